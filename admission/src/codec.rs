@@ -4,7 +4,7 @@
 //! strictly ascending. Decoding allocates no more than the input's length.
 
 use crate::{
-    Amounts, DimensionName, GrantId, LimitName, Principal, PriorityName, Stamp, TargetName,
+    Amounts, DimensionName, GrantId, LimitName, Principal, PriorityName, Rules, Stamp, TargetName,
     TenantName,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -275,7 +275,7 @@ names!(
 
 /// Implements [`Canonical`] for a struct. The order of the fields is the order of the bytes.
 macro_rules! canonical {
-    ($type:ty { $($field:ident),* $(,)? }) => {
+    ($type:ty { $($field:ident),* $(,)? } $(without $absent:ident)?) => {
         impl $crate::codec::Canonical for $type {
             fn put(&self, out: &mut Vec<u8>) {
                 $(self.$field.put(out);)*
@@ -283,7 +283,7 @@ macro_rules! canonical {
             fn take(
                 from: &mut $crate::codec::Reader<'_>,
             ) -> Result<Self, $crate::codec::DecodeError> {
-                Ok(Self { $($field: $crate::codec::Canonical::take(from)?),* })
+                Ok(Self { $($field: $crate::codec::Canonical::take(from)?,)* $($absent: Default::default())? })
             }
         }
     };
@@ -312,6 +312,16 @@ macro_rules! canonical_tags {
 pub(crate) use canonical_tags;
 
 canonical!(GrantId { index, offset });
+
+impl Canonical for Rules {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.number().put(out);
+    }
+    fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let error = from.expected("format 1 or 2");
+        Rules::from_number(u32::take(from)?).ok_or(error)
+    }
+}
 
 impl Canonical for Stamp {
     fn put(&self, out: &mut Vec<u8>) {

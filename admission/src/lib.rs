@@ -30,6 +30,7 @@ mod order;
 mod pacer;
 mod paged_queue;
 mod policy;
+mod rules;
 mod shard;
 mod state;
 mod target;
@@ -49,8 +50,10 @@ pub use operation::{
     Rejected, Release, ReleaseOutcome, Report, ReportOutcome,
 };
 pub use policy::{
-    EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, Priority, Violation,
+    EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, Priority, ProviderCounts,
+    Violation,
 };
+pub use rules::Rules;
 pub use shard::{ShardId, pool_of, shard_of};
 pub use state::{Checkpoint, CheckpointStep, State};
 pub use time::{Micros, Stamp};

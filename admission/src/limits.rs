@@ -43,6 +43,9 @@ pub const SIGMAS_MILLI_MAX: u32 = 10_000;
 pub const SIGMAS_MILLI_DEFAULT: u32 = 2_500;
 /// Longest deadline, Retry-After or age that a caller may send.
 pub const CALLER_DURATION_MAX: Micros = PERIOD_MAX;
+/// Longest hold after a Retry-After, unless the policy names another or has a longer period. A provider has no
+/// reason to ask for more than a period, and one wrong header must not close a target for days.
+pub const HOLD_MAX_DEFAULT: Micros = 3_600 * SECOND;
 
 /// Targets per shard.
 pub const TARGETS_MAX: usize = 10_000;

@@ -393,32 +393,33 @@ pub(crate) fn stamp_at(ns: i128) -> u64 {
 mod tests {
     use super::*;
     use crate::limits::PERIOD_MAX;
-    use crate::{DimensionName, InitialUse, LimitName};
+    use crate::{DimensionName, InitialUse, LimitName, ProviderCounts};
     use proptest::prelude::*;
 
     proptest! {
-        #[test]
-        fn the_fast_path_divides_like_the_slow_one(
-            units in (0..=UNITS_MAX, 0..47u32).prop_map(|(units, shift)| units >> shift),
-            cap in (1..=UNITS_MAX, 0..46u32).prop_map(|(cap, shift)| (cap >> shift).max(1)),
-            per in 1_000_000..=PERIOD_MAX,
-        ) {
-            let limit = Limit {
-                name: LimitName::new("limit").unwrap(),
-                dimension: DimensionName::new("tokens").unwrap(),
-                cap,
-                per,
-                kind: Kind::Sliding,
-                enforced_by: EnforcedBy::Us,
-                burst: None,
-                initial_use: InitialUse::Empty,
-            };
-            let meter = Meter::new(limit, 0, &Policy::default());
-            let long = u128::from(units) * u128::from(per) * 1_000;
-            prop_assert_eq!(meter.cap_time(units), long.div_ceil(u128::from(cap)) as i128);
-            let fraction = u128::from(units.min(cap)) * u128::from(per) * 1_000 / u128::from(cap);
-            let share = i64::try_from(fraction).unwrap_or(i64::MAX);
-            prop_assert_eq!(meter.share(units), share);
+            #[test]
+            fn the_fast_path_divides_like_the_slow_one(
+                units in (0..=UNITS_MAX, 0..47u32).prop_map(|(units, shift)| units >> shift),
+                cap in (1..=UNITS_MAX, 0..46u32).prop_map(|(cap, shift)| (cap >> shift).max(1)),
+                per in 1_000_000..=PERIOD_MAX,
+            ) {
+                let limit = Limit {
+                    name: LimitName::new("limit").unwrap(),
+                    dimension: DimensionName::new("tokens").unwrap(),
+                    cap,
+                    per,
+                    kind: Kind::Sliding,
+                    enforced_by: EnforcedBy::Us,
+                    burst: None,
+                    initial_use: InitialUse::Empty,
+    provider_counts: ProviderCounts::Use,
+    };
+                let meter = Meter::new(limit, 0, &Policy::default());
+                let long = u128::from(units) * u128::from(per) * 1_000;
+                prop_assert_eq!(meter.cap_time(units), long.div_ceil(u128::from(cap)) as i128);
+                let fraction = u128::from(units.min(cap)) * u128::from(per) * 1_000 / u128::from(cap);
+                let share = i64::try_from(fraction).unwrap_or(i64::MAX);
+                prop_assert_eq!(meter.share(units), share);
+            }
         }
-    }
 }

@@ -1,7 +1,7 @@
 //! Inputs and outputs of the state machine.
 
 use crate::{
-    Amounts, DimensionName, LimitName, Micros, Policy, Principal, PriorityName, TargetName,
+    Amounts, DimensionName, LimitName, Micros, Policy, Principal, PriorityName, Rules, TargetName,
     TenantName,
 };
 
@@ -30,10 +30,14 @@ pub enum Operation {
     DeletePolicy(DeletePolicy),
     /// Set the secret for the digests of ids. Only the first one has an effect.
     Seed([u8; 16]),
+    /// End a target's hold after a Retry-After. Needs [`Rules::V2`].
+    Resume(TargetName),
+    /// Decide all later operations by these rules. No effect if they or newer ones are in force.
+    Upgrade(Rules),
 }
 
 impl Operation {
-    /// The target of the operation; `None` for a seed.
+    /// The target of the operation; `None` for a seed and an upgrade.
     pub fn target(&self) -> Option<&TargetName> {
         match self {
             Operation::Admit(ask) => Some(&ask.target),
@@ -43,7 +47,25 @@ impl Operation {
             Operation::Report(report) => Some(&report.target),
             Operation::PutPolicy(put) => Some(&put.target),
             Operation::DeletePolicy(delete) => Some(&delete.target),
-            Operation::Seed(_) => None,
+            Operation::Resume(target) => Some(target),
+            Operation::Seed(_) | Operation::Upgrade(_) => None,
+        }
+    }
+
+    /// The oldest rules that do not refuse the operation with [`Refusal::RulesTooOld`].
+    pub fn rules_needed(&self) -> Rules {
+        match self {
+            Operation::PutPolicy(put) => put.policy.rules_needed(),
+            Operation::Resume(_) => Rules::V2,
+            Operation::Admit(_)
+            | Operation::Release(_)
+            | Operation::Cancel(_)
+            | Operation::Extend(_)
+            | Operation::Unwake(_)
+            | Operation::Report(_)
+            | Operation::DeletePolicy(_)
+            | Operation::Seed(_)
+            | Operation::Upgrade(_) => Rules::V1,
         }
     }
 }
@@ -67,6 +89,13 @@ pub enum Outcome {
     Policy(PolicyOutcome),
     /// To [`Operation::Seed`].
     Seeded,
+    /// To [`Operation::Resume`].
+    Resumed {
+        /// What was left of the hold; 0 if the target was not held.
+        held_for: Micros,
+    },
+    /// To [`Operation::Upgrade`], whether or not it had an effect.
+    Upgraded,
     /// The operation is invalid; nothing changed.
     Refused(Refusal),
 }
@@ -90,6 +119,8 @@ pub enum Refusal {
     },
     /// The grant or admission belongs to another principal.
     NotOwner,
+    /// The operation [needs newer rules](Operation::rules_needed) than those in force.
+    RulesTooOld,
 }
 
 /// Identifies a grant permanently, by the position of its ask in the shard's log.
@@ -131,6 +162,9 @@ pub struct Admit {
     /// The caller is woken when its turn is near ([`crate::State::near`]), so it may return later than by
     /// timer.
     pub wake: bool,
+    /// The reply window that the caller wants; it gets at most [`crate::TargetView::reply_window_max`]. 0: it names
+    /// none. Ignored by [`Rules::V1`].
+    pub answer_within: Micros,
 }
 
 /// The answer to an ask.
@@ -153,6 +187,8 @@ pub struct Admitted {
     pub start_in: Micros,
     /// If the answer took longer than this, measured from sending the ask, do not send: ask again.
     pub reply_window: Micros,
+    /// If the call still runs this long after its start, send one [`Extend`] with `sent_late`. 0: no need.
+    pub confirm_after: Micros,
     /// The charge.
     pub charged: Amounts,
     /// Version of the policy used.
@@ -222,6 +258,9 @@ pub struct Release {
     pub actual: Amounts,
     /// How the call ended.
     pub outcome: CallOutcome,
+    /// How long after its start the call was sent, at most. It then counts for that time instead of its whole reply
+    /// window. `None`: unknown. Ignored by [`Rules::V1`].
+    pub sent_late: Option<Micros>,
 }
 
 /// How a call ended.
@@ -293,6 +332,8 @@ pub struct Extend {
     pub principal: Principal,
     /// The grant.
     pub grant: GrantId,
+    /// As [`Release::sent_late`].
+    pub sent_late: Option<Micros>,
 }
 
 /// The answer to an extend.

@@ -1,11 +1,11 @@
 //! Policies: the limits of a target and how they are shared.
 
 use crate::limits::{
-    DIMENSIONS_MAX, HORIZON_DEFAULT, HORIZON_MAX, HORIZON_MIN, LIMITS_MAX, PERIOD_MAX, PERIOD_MIN,
-    PRIORITIES_MAX, SIGMAS_MILLI_DEFAULT, SIGMAS_MILLI_MAX, TENANT_WEIGHT_DEFAULT,
-    TENANT_WEIGHTS_MAX, UNITS_MAX, WEIGHT_MAX, WINDOW_KNOB_MAX,
+    CALLER_DURATION_MAX, DIMENSIONS_MAX, HORIZON_DEFAULT, HORIZON_MAX, HORIZON_MIN, LIMITS_MAX,
+    PERIOD_MAX, PERIOD_MIN, PRIORITIES_MAX, SIGMAS_MILLI_DEFAULT, SIGMAS_MILLI_MAX,
+    TENANT_WEIGHT_DEFAULT, TENANT_WEIGHTS_MAX, UNITS_MAX, WEIGHT_MAX, WINDOW_KNOB_MAX,
 };
-use crate::{DimensionName, LimitName, Micros, PriorityName, TenantName};
+use crate::{DimensionName, LimitName, Micros, PriorityName, Rules, TenantName};
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
@@ -20,7 +20,8 @@ pub struct Policy {
     pub tenant_weights: BTreeMap<TenantName, u32>,
     /// Weight of every other tenant.
     pub default_tenant_weight: u32,
-    /// Longest time from ask to answer after which a grant may still be used. `None`: a default per limit.
+    /// Longest time from ask to answer after which a grant may still be used, for callers that name no window of
+    /// their own. `None`: a default per limit.
     pub reply_window: Option<Micros>,
     /// Spread of the send-to-provider latency over all clients. `None`: a default per limit.
     pub send_spread: Option<Micros>,
@@ -34,6 +35,9 @@ pub struct Policy {
     pub rejected_counts: bool,
     /// Safety margin for estimated costs, in thousandths of a standard deviation.
     pub estimate_sigmas_milli: u32,
+    /// Longest hold after a Retry-After, 0 to [`CALLER_DURATION_MAX`]. `None`: the longest period of the policy, at
+    /// least [`HOLD_MAX_DEFAULT`](crate::limits::HOLD_MAX_DEFAULT).
+    pub hold_max: Option<Micros>,
 }
 
 impl Default for Policy {
@@ -51,6 +55,7 @@ impl Default for Policy {
             estimate: Estimate::Learned,
             rejected_counts: true,
             estimate_sigmas_milli: SIGMAS_MILLI_DEFAULT,
+            hold_max: None,
         }
     }
 }
@@ -76,6 +81,8 @@ pub struct Limit {
     pub burst: Option<Micros>,
     /// Use assumed when the limit is added to a target whose earlier use in this dimension is unknown.
     pub initial_use: InitialUse,
+    /// What a call counts for.
+    pub provider_counts: ProviderCounts,
 }
 
 /// How capacity returns.
@@ -94,6 +101,17 @@ pub enum EnforcedBy {
     Provider,
     /// We count starts; no guard is needed.
     Us,
+}
+
+/// What the provider counts against a limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ProviderCounts {
+    /// What the call really used.
+    #[default]
+    Use,
+    /// What the call may use, such as its `max_tokens`. Calls are charged their `cost_max` in this dimension, and
+    /// the limit ignores corrections downwards, unless the call was not sent or its 429 does not count.
+    Reservation,
 }
 
 /// Use assumed where it is unknown.
@@ -170,6 +188,16 @@ impl Policy {
         self.check_tenants(&mut report);
         self.check_knobs(&mut report);
         report.0
+    }
+
+    /// The oldest rules that know every key that the policy sets.
+    pub fn rules_needed(&self) -> Rules {
+        let reserves = |limit: &Limit| limit.provider_counts == ProviderCounts::Reservation;
+        if self.hold_max.is_some() || self.limits.iter().any(reserves) {
+            Rules::V2
+        } else {
+            Rules::V1
+        }
     }
 
     fn check_limits(&self, report: &mut Report) {
@@ -290,6 +318,11 @@ impl Policy {
             self.estimate_sigmas_milli <= SIGMAS_MILLI_MAX,
             || "estimate_sigmas_milli".into(),
             || format!("must be at most {SIGMAS_MILLI_MAX}"),
+        );
+        report.check(
+            self.hold_max.is_none_or(|us| us <= CALLER_DURATION_MAX),
+            || "hold_max_us".into(),
+            || format!("must be at most {CALLER_DURATION_MAX} microseconds"),
         );
     }
 }

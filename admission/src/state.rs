@@ -11,7 +11,8 @@ use crate::hash::sip128;
 use crate::limits::{PREFETCH_MAX, TARGETS_MAX};
 use crate::target::Prefetch;
 use crate::{
-    DeletePolicy, GrantId, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal, Stamp, TargetName,
+    DeletePolicy, GrantId, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal, Rules, Stamp,
+    TargetName,
 };
 use calls::Calls;
 pub use checkpoint::{Checkpoint, CheckpointStep};
@@ -19,12 +20,13 @@ use resolve::{Digester, Digests};
 use std::collections::BTreeSet;
 use targets::Targets;
 
-/// Version of the canonical encoding.
-const FORMAT: u32 = 1;
-
 /// The replicated state of one shard. Equal logs give equal states.
+///
+/// The default state has the newest rules. A replica begins [with](State::with_rules) [`Rules::V1`], as every log does.
 #[derive(Debug, Default)]
 pub struct State {
+    /// Encoded first: their number is that of the format.
+    rules: Rules,
     now: Stamp,
     secret: Option<u128>,
     targets: Targets,
@@ -36,6 +38,7 @@ pub struct State {
 }
 
 canonical!(State {
+    rules,
     now,
     secret,
     targets,
@@ -45,6 +48,19 @@ canonical!(State {
 });
 
 impl State {
+    /// An empty state under these rules.
+    pub fn with_rules(rules: Rules) -> State {
+        State {
+            rules,
+            ..State::default()
+        }
+    }
+
+    /// The rules in force.
+    pub fn rules(&self) -> Rules {
+        self.rules
+    }
+
     /// Applies one log entry and returns one outcome per operation. `index` is its position in the log,
     /// `stamp` its cluster time, clamped so that it never goes back. Total: no input causes a panic.
     pub fn apply(&mut self, index: u64, stamp: Stamp, batch: &[Operation]) -> Vec<Outcome> {
@@ -120,7 +136,11 @@ impl State {
                     }
                     Operation::Release(release) => prefetch.grant(target, release.grant),
                     Operation::Extend(extend) => prefetch.grant(target, extend.grant),
-                    Operation::PutPolicy(_) | Operation::DeletePolicy(_) | Operation::Seed(_) => {}
+                    Operation::PutPolicy(_)
+                    | Operation::DeletePolicy(_)
+                    | Operation::Resume(_)
+                    | Operation::Upgrade(_)
+                    | Operation::Seed(_) => {}
                 }
             }
         }
@@ -131,6 +151,12 @@ impl State {
     /// Applies a seed or a change of a policy. `None` for all other operations.
     fn administer(&mut self, operation: &Operation) -> Option<Outcome> {
         let outcome = match operation {
+            _ if operation.rules_needed() > self.rules => Err(Refusal::RulesTooOld),
+            Operation::Upgrade(rules) => {
+                self.rules = self.rules.max(*rules);
+                return Some(Outcome::Upgraded);
+            }
+            Operation::Resume(_) => return Some(Outcome::Resumed { held_for: 0 }),
             Operation::PutPolicy(put) => {
                 self.sweep(&put.target);
                 Ok(self.put_policy(put))
@@ -166,7 +192,6 @@ impl State {
     /// The canonical encoding: equal states give equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        FORMAT.put(&mut out);
         self.put(&mut out);
         out
     }
@@ -174,10 +199,6 @@ impl State {
     /// Decodes the output of [`State::encode`] and rejects anything else.
     pub fn decode(bytes: &[u8]) -> Result<State, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let start = reader.expected("format 1");
-        if u32::take(&mut reader)? != FORMAT {
-            return Err(start);
-        }
         let mut state = State::take(&mut reader)?;
         reader.end()?;
         state.targets.restore_waiting();
@@ -320,7 +341,11 @@ fn target_of(group: &[Operation]) -> Option<&TargetName> {
 /// count.
 fn is_administrative(operation: &Operation) -> bool {
     match operation {
-        Operation::Seed(_) | Operation::PutPolicy(_) | Operation::DeletePolicy(_) => true,
+        Operation::Seed(_)
+        | Operation::PutPolicy(_)
+        | Operation::DeletePolicy(_)
+        | Operation::Resume(_)
+        | Operation::Upgrade(_) => true,
         Operation::Admit(_)
         | Operation::Release(_)
         | Operation::Cancel(_)

@@ -27,6 +27,12 @@ pub struct TargetView {
     pub waiting: u64,
     /// Time left of a hold after a Retry-After.
     pub held_for: Micros,
+    /// Share of deferred callers that have lately returned, 0 to 100.
+    pub returns_percent: u32,
+    /// The policy's reply window, which callers get that name none.
+    pub reply_window: Micros,
+    /// The longest reply window that a caller can get.
+    pub reply_window_max: Micros,
 }
 
 /// Use of one limit.
@@ -49,6 +55,8 @@ pub struct PriorityUse {
     pub name: PriorityName,
     /// Number of tickets in line.
     pub waiting: u64,
+    /// How many of their callers are here: they can be woken, or are due back.
+    pub here: u64,
     /// Asks admitted since the priority was added to the policy.
     pub admitted: u64,
     /// Asks deferred, likewise.
@@ -57,6 +65,10 @@ pub struct PriorityUse {
     pub rejected: u64,
     /// Grants released as throttled, likewise.
     pub throttled: u64,
+    /// Grants replaced because they came too late to be used, likewise.
+    pub late: u64,
+    /// Those of them whose callers name no reply window.
+    pub late_unnamed: u64,
     /// Dominant share served, in nanoseconds of cap time.
     pub served_ns: u64,
 }
@@ -85,6 +97,8 @@ pub struct Explanation {
     pub known: Option<KnownAdmission>,
     /// Time left of a hold after a Retry-After.
     pub held_for: Micros,
+    /// Share of deferred callers that have lately returned, 0 to 100.
+    pub returns_percent: u32,
     /// Each limit, in the policy's order.
     pub limits: Vec<LimitAhead>,
     /// Each priority, in the policy's order.
@@ -143,9 +157,13 @@ pub struct PriorityAhead {
     pub name: PriorityName,
     /// Number of tickets in its line.
     pub waiting: u64,
-    /// How many of them are ahead.
+    /// How many of their callers are here: they can be woken, or are due back.
+    pub here: u64,
+    /// Number of tickets ahead.
     pub ahead: u64,
-    /// Their dominant share, in nanoseconds of cap time.
+    /// How many of their callers are here.
+    pub ahead_here: u64,
+    /// Dominant share of the tickets ahead, in nanoseconds of cap time.
     pub share_ns: u64,
 }
 

@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, EnforcedBy, GrantId, InitialUse,
     Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority, PriorityName,
-    PutPolicy, Release, Stamp, State, TargetName, TenantName,
+    ProviderCounts, PutPolicy, Release, Stamp, State, TargetName, TenantName,
 };
 
 /// The program's allocator, unless the system's is selected.
@@ -87,6 +87,7 @@ fn policy() -> Policy {
         enforced_by: EnforcedBy::Provider,
         burst: Some(0),
         initial_use: InitialUse::Empty,
+        provider_counts: ProviderCounts::Use,
     };
     let priority = |(name, weight): (&str, u32)| Priority {
         name: PriorityName::new(name).unwrap(),
@@ -157,6 +158,7 @@ impl Bench {
             deadline: None,
             dry_run: false,
             wake: self.callers.woken,
+            answer_within: 0,
         }))
     }
 
@@ -305,6 +307,7 @@ fn release(grant: GrantId) -> Operation {
         grant,
         actual: amounts(&[("tokens", 650)]),
         outcome: CallOutcome::Ok,
+        sent_late: None,
     }))
 }
 

@@ -13,7 +13,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
-use weir_client::wire::{EnforcedBy, InitialUse, Limit, LimitKind, Policy, Priority};
+use weir_client::wire::{
+    EnforcedBy, InitialUse, Limit, LimitKind, Policy, Priority, ProviderCounts,
+};
 use weir_client::{Answer, Call, Client, Mode, Options, Outcome, Transport};
 
 const TARGET: &str = "bench/call";
@@ -145,6 +147,7 @@ fn policy() -> Policy {
         enforced_by: EnforcedBy::Provider.into(),
         burst_us: Some(60_000_000),
         initial_use: InitialUse::Empty.into(),
+        provider_counts: ProviderCounts::Use.into(),
     };
     Policy {
         limits: vec![limit("requests"), limit("tokens")],

@@ -40,6 +40,7 @@ fn admit(i: usize) -> Operation {
         deadline: Some(30_000_000),
         dry_run: false,
         wake: false,
+        answer_within: 0,
     }))
 }
 
@@ -53,6 +54,7 @@ fn release(i: usize) -> Operation {
         },
         actual: amounts(&[("tokens", 2_048)]),
         outcome: CallOutcome::Ok,
+        sent_late: None,
     }))
 }
 

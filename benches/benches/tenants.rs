@@ -19,7 +19,7 @@ use weir_admission::limits::IDS_PER_TARGET_MAX;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, CheckpointStep, DimensionName, EnforcedBy,
     InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority,
-    PriorityName, PutPolicy, Release, Stamp, State, TargetName, TenantName,
+    PriorityName, ProviderCounts, PutPolicy, Release, Stamp, State, TargetName, TenantName,
 };
 
 /// Counts what is allocated.
@@ -78,6 +78,7 @@ impl Run {
                 enforced_by: EnforcedBy::Provider,
                 burst: Some(60 * SECOND),
                 initial_use: InitialUse::Empty,
+                provider_counts: ProviderCounts::Use,
             }],
             priorities: vec![Priority {
                 name: PriorityName::new("p1").unwrap(),
@@ -131,6 +132,7 @@ impl Run {
             deadline: None,
             dry_run: false,
             wake: false,
+            answer_within: 0,
         })));
         match outcome {
             Outcome::Admit(AdmitOutcome::Admitted(admitted)) => {
@@ -140,6 +142,7 @@ impl Run {
                     grant: admitted.grant.unwrap(),
                     actual: units(1),
                     outcome: CallOutcome::Ok,
+                    sent_late: None,
                 })));
                 "admitted"
             }

@@ -214,6 +214,7 @@ impl DuplicatingClient {
             outcome: CallOutcome::Ok.into(),
             retry_after_us: 0,
             throttled_dimension: String::new(),
+            sent_late_us: 0,
         };
         let mut applied = 0_u32;
         let mut answers = 0_u32;

@@ -47,6 +47,7 @@ pub fn policy() -> wire::Policy {
         enforced_by: wire::EnforcedBy::Us.into(),
         burst_us: Some(1_000_000),
         initial_use: wire::InitialUse::Empty.into(),
+        provider_counts: wire::ProviderCounts::Use.into(),
     };
     wire::Policy {
         limits: vec![limit],
@@ -434,5 +435,6 @@ fn release(grant: wire::Grant) -> wire::ReleaseRequest {
         outcome: wire::CallOutcome::Ok.into(),
         retry_after_us: 0,
         throttled_dimension: String::new(),
+        sent_late_us: 0,
     }
 }

@@ -66,7 +66,7 @@ impl Client {
                 .map(|shard| shared.node_for(Some(ShardId(*shard))))
                 .collect();
             for leader in leaders {
-                let request = wire::ListTargetsRequest {};
+                let request = wire::ListTargetsRequest::default();
                 match shared.send(None, &leader, request, timeout).await {
                     Ok(list) => {
                         missing.retain(|shard| !list.shards.contains(shard));

@@ -174,11 +174,12 @@ impl Failure {
             Reason::Overloaded | Reason::DeadlineExceeded => Failure::Overloaded {
                 retry_in: error.retry_after,
             },
-            Reason::Malformed | Reason::PriorityUnknown | Reason::DimensionUnknown => {
-                Failure::Fault(Error::Invalid {
-                    message: describe(&error),
-                })
-            }
+            Reason::Malformed
+            | Reason::PriorityUnknown
+            | Reason::DimensionUnknown
+            | Reason::RulesTooOld => Failure::Fault(Error::Invalid {
+                message: describe(&error),
+            }),
             Reason::TargetUnknown => {
                 let target = error
                     .resource
@@ -435,7 +436,8 @@ mod tests {
                 | Reason::Forbidden
                 | Reason::NotOwner
                 | Reason::VersionConflict
-                | Reason::Full => check(error, false, true, false),
+                | Reason::Full
+                | Reason::RulesTooOld => check(error, false, true, false),
                 Reason::Internal => check(error, false, false, true),
             }
         }

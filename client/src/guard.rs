@@ -144,6 +144,7 @@ fn release_request(
         outcome: outcome.into(),
         retry_after_us: retry_after_us.min(CALLER_DURATION_MAX),
         throttled_dimension,
+        sent_late_us: 0,
     }
 }
 
@@ -330,6 +331,7 @@ impl Guard {
         let request = ExtendRequest {
             target: self.target.as_str().to_owned(),
             grant: Some(*grant),
+            sent_late_us: 0,
         };
         let shared = &self.owner.shared;
         let destination = Destination::Target(self.target.clone());

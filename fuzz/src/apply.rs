@@ -96,6 +96,8 @@ fn check_answer(operation: &Operation, outcome: &Outcome) {
         Operation::Unwake(_)
         | Operation::PutPolicy(_)
         | Operation::DeletePolicy(_)
+        | Operation::Resume(_)
+        | Operation::Upgrade(_)
         | Operation::Seed(_) => return,
     };
     let Some(target) = operation.target() else {

@@ -145,6 +145,7 @@ impl<'a> Plan<'a> {
                 grant: self.grant(step),
                 actual: step.amounts(step.cost),
                 outcome: step.outcome(),
+                sent_late: None,
             })),
             Kind::Cancel => Operation::Cancel(Box::new(step.ask_name())),
             Kind::Unwake => Operation::Unwake(Box::new(step.ask_name())),
@@ -152,6 +153,7 @@ impl<'a> Plan<'a> {
                 target: step.target(),
                 principal: step.principal(),
                 grant: self.grant(step),
+                sent_late: None,
             }),
             Kind::Report => Operation::Report(Box::new(step.report())),
             Kind::Put => Operation::PutPolicy(Box::new(PutPolicy {

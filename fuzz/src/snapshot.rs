@@ -148,6 +148,7 @@ fn asks(view: &TargetView) -> Vec<Admit> {
                 deadline: None,
                 dry_run: false,
                 wake: false,
+                answer_within: 0,
             });
         }
     }
@@ -188,6 +189,7 @@ fn operations(state: &State, name: &TargetName) -> Vec<Operation> {
             target: name.clone(),
             principal: principal(),
             grant,
+            sent_late: None,
         }));
         let outcome = match index % 4 {
             0 => CallOutcome::NotSent,
@@ -203,6 +205,7 @@ fn operations(state: &State, name: &TargetName) -> Vec<Operation> {
             grant,
             actual: most.clone(),
             outcome,
+            sent_late: None,
         })));
     }
     batch.extend(replaced(&view));

@@ -38,6 +38,7 @@ pub fn request(operation: &Operation) -> Option<Request> {
             deadline_us: admit.deadline.unwrap_or(0),
             dry_run: admit.dry_run,
             wake: admit.wake,
+            answer_within_us: admit.answer_within,
         })),
         Operation::Release(release) => {
             let (outcome, retry_after_us) = outcome(release.outcome);
@@ -48,6 +49,7 @@ pub fn request(operation: &Operation) -> Option<Request> {
                 outcome: outcome.into(),
                 retry_after_us,
                 throttled_dimension: String::new(),
+                sent_late_us: release.sent_late.unwrap_or(0),
             }))
         }
         Operation::Cancel(cancel) => Request::Session(Wire::Cancel(v1::CancelRequest {
@@ -60,6 +62,7 @@ pub fn request(operation: &Operation) -> Option<Request> {
         Operation::Extend(extend) => Request::Session(Wire::Extend(v1::ExtendRequest {
             target: extend.target.to_string(),
             grant: grant(extend.grant, &extend.target),
+            sent_late_us: extend.sent_late.unwrap_or(0),
         })),
         Operation::Report(report) => Request::Session(Wire::Report(ungated(report)?)),
         Operation::PutPolicy(put) => Request::Put(v1::PutTargetRequest {
@@ -71,7 +74,10 @@ pub fn request(operation: &Operation) -> Option<Request> {
             target: delete.target.to_string(),
             expected_version: delete.expected_version,
         }),
-        Operation::Unwake(_) | Operation::Seed(_) => return None,
+        Operation::Unwake(_)
+        | Operation::Resume(_)
+        | Operation::Upgrade(_)
+        | Operation::Seed(_) => return None,
     })
 }
 

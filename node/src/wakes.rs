@@ -96,6 +96,8 @@ fn ends_wait(waits: &AskName, ask: &AskName, outcome: &Outcome) -> bool {
         | Outcome::Report(_)
         | Outcome::Unwoken
         | Outcome::Policy(_)
+        | Outcome::Resumed { .. }
+        | Outcome::Upgraded
         | Outcome::Seeded
         | Outcome::Refused(_) => false,
     }

@@ -10,7 +10,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
-use weir_admission::{Checkpoint, CheckpointStep, Operation, ShardId, Stamp, State};
+use weir_admission::{Checkpoint, CheckpointStep, Operation, Rules, ShardId, Stamp, State};
 use weir_proto::stored::{StoredError, decode_batch};
 
 /// Records copied at a time for a snapshot, which takes a few tenths of a millisecond.
@@ -90,7 +90,12 @@ impl Replica {
                 let state = decode_state(shard, state)?;
                 (state, meta.last_log_id, meta.last_membership.clone())
             }
-            None => (State::default(), None, StoredMembership::default()),
+            // Every log begins under the first rules.
+            None => (
+                State::with_rules(Rules::V1),
+                None,
+                StoredMembership::default(),
+            ),
         };
         let time = ClusterTime::loaded(term_of(applied), state.now(), clock.now());
         Ok(Self {

@@ -36,7 +36,11 @@ impl<'a> Calls<'a> {
             Operation::Extend(extend) => self.extend(extend, digests),
             Operation::Unwake(name) => self.unwake(name, digests),
             Operation::Report(report) => self.report(report, digests),
-            Operation::PutPolicy(_) | Operation::DeletePolicy(_) | Operation::Seed(_) => {
+            Operation::PutPolicy(_)
+            | Operation::DeletePolicy(_)
+            | Operation::Resume(_)
+            | Operation::Upgrade(_)
+            | Operation::Seed(_) => {
                 return None;
             }
         };

@@ -1,6 +1,6 @@
 //! [Checkpoints](crate::checkpoint) of the whole state.
 
-use super::{FORMAT, State};
+use super::State;
 use crate::TargetName;
 use crate::codec::{Canonical, DecodeError, Reader};
 use crate::target::TargetCopy;
@@ -50,7 +50,7 @@ impl State {
     /// once: before it changes, or when [`State::continue_checkpoint`] reaches it.
     pub fn begin_checkpoint(&mut self) {
         let mut eager = Eager::default();
-        FORMAT.put(&mut eager.before_targets);
+        self.rules.put(&mut eager.before_targets);
         self.now.put(&mut eager.before_targets);
         self.secret.put(&mut eager.before_targets);
         self.deleted.put(&mut eager.after_targets);

@@ -144,6 +144,8 @@ impl State {
             | Operation::Unwake(_)
             | Operation::PutPolicy(_)
             | Operation::DeletePolicy(_)
+            | Operation::Resume(_)
+            | Operation::Upgrade(_)
             | Operation::Seed(_) => return None,
         };
         Some((self.targets.get(target)?, grant_ref))
@@ -165,6 +167,8 @@ fn settlement(operation: &Operation, (target, grant): (&Target, GrantId)) -> Opt
         | Operation::Unwake(_)
         | Operation::PutPolicy(_)
         | Operation::DeletePolicy(_)
+        | Operation::Resume(_)
+        | Operation::Upgrade(_)
         | Operation::Seed(_) => None,
     }
 }

@@ -165,9 +165,11 @@ impl<'a> Digester<'a> {
                 owner: self.owner(&extend.principal),
                 ..Digests::default()
             },
-            Operation::PutPolicy(_) | Operation::DeletePolicy(_) | Operation::Seed(_) => {
-                Digests::default()
-            }
+            Operation::PutPolicy(_)
+            | Operation::DeletePolicy(_)
+            | Operation::Resume(_)
+            | Operation::Upgrade(_)
+            | Operation::Seed(_) => Digests::default(),
         }
     }
 

@@ -29,7 +29,7 @@ canonical!(Limit {
     enforced_by,
     burst,
     initial_use
-});
+} without provider_counts);
 canonical!(Policy {
     limits,
     priorities,
@@ -42,7 +42,7 @@ canonical!(Policy {
     estimate,
     rejected_counts,
     estimate_sigmas_milli,
-});
+} without hold_max);
 canonical!(Origin { at, by });
 canonical!(Former {
     version,

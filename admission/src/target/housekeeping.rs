@@ -413,7 +413,7 @@ mod tests {
     use crate::target::{Ask, Bounds};
     use crate::{
         AdmitOutcome, DimensionName, EnforcedBy, InitialUse, Kind, Limit, LimitName, Policy,
-        Principal, Priority, PriorityName, TenantName,
+        Principal, Priority, PriorityName, ProviderCounts, TenantName,
     };
 
     #[test]
@@ -429,6 +429,7 @@ mod tests {
             enforced_by: EnforcedBy::Us,
             burst: None,
             initial_use: InitialUse::Empty,
+            provider_counts: ProviderCounts::Use,
         };
         let policy = Policy {
             limits: vec![limit],

@@ -24,6 +24,9 @@ impl Target {
                 rejected: class.rejected,
                 throttled: class.throttled,
                 served_ns: class.served_ns,
+                here: 0,
+                late: 0,
+                late_unnamed: 0,
             })
             .collect();
         Some(TargetView {
@@ -36,6 +39,9 @@ impl Target {
             grants: self.live_grants,
             waiting: self.classes.iter().map(|class| class.line.len()).sum(),
             held_for: self.held_until.saturating_sub(now),
+            returns_percent: 0,
+            reply_window: 0,
+            reply_window_max: 0,
         })
     }
 }

@@ -2,8 +2,8 @@
 
 use proptest::prelude::*;
 use weir_admission::{
-    EnforcedBy, InitialUse, Kind, Limit, Operation, Policy, Principal, Priority, PutPolicy, Stamp,
-    State,
+    EnforcedBy, InitialUse, Kind, Limit, Operation, Policy, Principal, Priority, ProviderCounts,
+    PutPolicy, Stamp, State,
 };
 
 /// A state with a single policy.
@@ -17,6 +17,7 @@ fn state() -> State {
         enforced_by: EnforcedBy::Provider,
         burst: None,
         initial_use: InitialUse::Full,
+        provider_counts: ProviderCounts::Use,
     };
     let priority = Priority {
         name: weir_admission::PriorityName::new("p1").unwrap(),

@@ -38,6 +38,7 @@ fn ask(id: usize, class: usize, of: usize, tokens: u64) -> Admit {
         deadline: None,
         dry_run: false,
         wake: false,
+        answer_within: 0,
     }
 }
 

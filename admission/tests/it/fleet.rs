@@ -168,6 +168,7 @@ impl Run<'_> {
             deadline: None,
             dry_run: false,
             wake: false,
+            answer_within: 0,
         };
         self.seen.asks += u64::from(now > WARM_UP);
         match self.apply(now, Operation::Admit(Box::new(admit))) {
@@ -200,6 +201,7 @@ impl Run<'_> {
             grant,
             actual: amounts(&[("tokens", self.workers[i].actual)]),
             outcome: CallOutcome::Ok,
+            sent_late: None,
         };
         self.apply(now, Operation::Release(Box::new(release)));
         let worker = &mut self.workers[i];

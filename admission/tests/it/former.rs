@@ -3,7 +3,7 @@
 use weir_admission::limits::{FORMER_TENANT_WEIGHTS_MAX, TENANT_WEIGHTS_MAX};
 use weir_admission::{
     DimensionName, EnforcedBy, InitialUse, Kind, Limit, LimitName, Operation, Policy, Principal,
-    Priority, PriorityName, PutPolicy, Stamp, State, TargetName, TenantName,
+    Priority, PriorityName, ProviderCounts, PutPolicy, Stamp, State, TargetName, TenantName,
 };
 
 fn put(state: &mut State, index: u64, tenants: usize) {
@@ -17,6 +17,7 @@ fn put(state: &mut State, index: u64, tenants: usize) {
             enforced_by: EnforcedBy::Us,
             burst: None,
             initial_use: InitialUse::Empty,
+            provider_counts: ProviderCounts::Use,
         }],
         priorities: vec![Priority {
             name: PriorityName::new("p1").unwrap(),

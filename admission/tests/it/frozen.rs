@@ -7,7 +7,7 @@
 use crate::make::{amounts, limit, policy, principal, priority, target, tenant};
 use weir_admission::{
     Admit, AskName, CallOutcome, DeletePolicy, EnforcedBy, GrantId, InitialUse, Kind, Limit,
-    Operation, Policy, Release, Report, Stamp, State,
+    Operation, Policy, Release, Report, Rules, Stamp, State,
 };
 
 const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/state_v1.bin");
@@ -46,6 +46,7 @@ fn ask(id: &str, (attempt, ask): (u64, u32), requests: u64, tokens: (u64, u64)) 
         deadline: None,
         dry_run: false,
         wake: false,
+        answer_within: 0,
     }))
 }
 
@@ -56,6 +57,7 @@ fn release(index: u64, tokens: u64, outcome: CallOutcome) -> Operation {
         grant: GrantId { index, offset: 0 },
         actual: amounts(&[("tokens", tokens)]),
         outcome,
+        sent_late: None,
     }))
 }
 
@@ -121,7 +123,7 @@ fn history() -> State {
             vec![release(4, 1, throttled), ask("last", (1, 1), 98, (1, 1))],
         ),
     ];
-    let mut state = State::default();
+    let mut state = State::with_rules(Rules::V1);
     for (index, (seconds, batch)) in (1..).zip(entries) {
         state.apply(index, Stamp::from_micros(seconds * SECOND), &batch);
     }

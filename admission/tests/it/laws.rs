@@ -23,5 +23,6 @@ fn sweep(target: &TargetName) -> Operation {
         target: target.clone(),
         principal: Principal::new("fleet").unwrap(),
         grant: UNKNOWN_GRANT,
+        sent_late: None,
     })
 }

@@ -2,7 +2,7 @@
 
 use weir_admission::{
     Amounts, DimensionName, EnforcedBy, InitialUse, Kind, Limit, LimitName, Operation, Policy,
-    Principal, Priority, PriorityName, PutPolicy, TargetName, TenantName,
+    Principal, Priority, PriorityName, ProviderCounts, PutPolicy, TargetName, TenantName,
 };
 
 pub(crate) fn target(name: &str) -> TargetName {
@@ -38,6 +38,7 @@ pub(crate) fn limit(name: &str, cap: u64, per: u64) -> Limit {
         enforced_by: EnforcedBy::Provider,
         burst: None,
         initial_use: InitialUse::Empty,
+        provider_counts: ProviderCounts::Use,
     }
 }
 

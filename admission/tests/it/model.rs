@@ -247,6 +247,8 @@ impl Model {
                 Ok(Outcome::Policy(outcome))
             }
             Operation::Seed(_) => Ok(Outcome::Seeded),
+            Operation::Resume(_) => Ok(Outcome::Resumed { held_for: 0 }),
+            Operation::Upgrade(_) => Ok(Outcome::Upgraded),
         }
     }
 

@@ -99,6 +99,7 @@ fn ask(number: usize, caller: Caller) -> Operation {
         deadline: None,
         dry_run: false,
         wake: true,
+        answer_within: 0,
     }))
 }
 

@@ -70,6 +70,7 @@ fn admit(of: &str, id: &str, ask: u32, cost: u64) -> Operation {
         deadline: None,
         dry_run: false,
         wake: false,
+        answer_within: 0,
     }))
 }
 
@@ -140,6 +141,7 @@ impl World {
             grant,
             actual: amounts(&[("units", actual)]),
             outcome: CallOutcome::Ok,
+            sent_late: None,
         }));
         match self.apply(release) {
             Outcome::Release(outcome) => outcome,
@@ -373,6 +375,7 @@ fn extended_grants_of_one_log_entry_expire_one_by_one() {
             target: target(TARGET),
             principal: principal(),
             grant,
+            sent_late: None,
         }));
         let expires_in = UNRELEASED_MEMORY_MIN;
         assert_eq!(

@@ -8,8 +8,8 @@ use std::error::Error;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, AskName, CallOutcome, Deferred, DeletePolicy, DimensionName,
     EnforcedBy, Extend, ExtendOutcome, GrantId, InitialUse, Kind, Limit, LimitName, Operation,
-    Outcome, Policy, Principal, Priority, PriorityName, PutPolicy, Rejected, Release, Report,
-    Stamp, State, TargetName, TenantName,
+    Outcome, Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy, Rejected,
+    Release, Report, Stamp, State, TargetName, TenantName,
 };
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scripts");
@@ -59,6 +59,7 @@ impl goldenscript::Runner for Script {
                 target: target(),
                 principal: principal(args)?,
                 grant: grant(&args[0].value)?,
+                sent_late: None,
             })),
             "cancel" => self.apply(Operation::Cancel(ask_name(args)?)),
             "unwake" => self.apply(Operation::Unwake(ask_name(args)?)),
@@ -151,6 +152,8 @@ fn describe(outcome: &Outcome) -> String {
         Outcome::Policy(policy) => format!("{policy:?}"),
         Outcome::Unwoken => "unwoken".into(),
         Outcome::Seeded => "seeded".into(),
+        Outcome::Resumed { held_for } => format!("resumed held_for={held_for}"),
+        Outcome::Upgraded => "upgraded".into(),
         Outcome::Refused(refusal) => format!("refused: {refusal:?}"),
     }
 }
@@ -263,6 +266,7 @@ fn put(args: &[Argument]) -> Result<Operation, Failure> {
             enforced_by: EnforcedBy::Us,
             burst,
             initial_use: InitialUse::Empty,
+            provider_counts: ProviderCounts::Use,
         });
     }
     for arg in args
@@ -307,6 +311,7 @@ fn admit(args: &[Argument]) -> Result<Operation, Failure> {
         deadline: find(args, "deadline").map(seconds).transpose()?,
         dry_run: plain.get(1).is_some_and(|arg| arg.value == "dry"),
         wake: plain.get(1).is_some_and(|arg| arg.value == "wake"),
+        answer_within: 0,
     })))
 }
 
@@ -328,6 +333,7 @@ fn release(args: &[Argument]) -> Result<Operation, Failure> {
         grant: grant(&plain[0].value)?,
         actual: amounts(args, "")?,
         outcome,
+        sent_late: None,
     })))
 }
 

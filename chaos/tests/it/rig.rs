@@ -15,7 +15,8 @@ use weir_chaos::history::{Costs, History};
 use weir_chaos::judge::{Cap, Promises, audit, judge};
 use weir_chaos::recorder::Recorder;
 use weir_client::wire::{
-    EnforcedBy, InitialUse, Limit, LimitKind, Policy, Priority, PutTargetResponse, Target,
+    EnforcedBy, InitialUse, Limit, LimitKind, Policy, Priority, ProviderCounts, PutTargetResponse,
+    Target,
 };
 use weir_client::{Client, Error};
 
@@ -262,6 +263,7 @@ fn policy(caps: &[Cap]) -> Policy {
         enforced_by: enforced_by.into(),
         burst_us,
         initial_use: InitialUse::Empty.into(),
+        provider_counts: ProviderCounts::Use.into(),
     };
     let [pace, ledger] = caps else {
         panic!("two caps")

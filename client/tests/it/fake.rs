@@ -336,7 +336,8 @@ impl World {
             reply_window_us: self.reply_window_us,
             grant: Some(grant),
             charged: ask.cost.clone(),
-        })
+confirm_after_us: 0,
+})
     }
 }
 
@@ -575,7 +576,8 @@ impl TargetsService for Node {
             } else {
                 Vec::new()
             },
-        }))
+next_page_token: String::new(),
+}))
     }
 
     async fn delete_target(
@@ -587,6 +589,10 @@ impl TargetsService for Node {
             .into_inner()
             .map(|_| Response::new(DeleteTargetResponse {}))
             .ok_or_else(|| WireError::target_unknown(&name).to_status())
+    }
+
+    async fn resume_target(&self, _: Request<ResumeTargetRequest>) -> Result<Response<ResumeTargetResponse>, Status> {
+        self.deliver(|_| ResumeTargetResponse::default())
     }
 
     async fn list_versions(

@@ -42,6 +42,8 @@ impl Clock {
             | Outcome::Report(_)
             | Outcome::Unwoken
             | Outcome::Policy(_)
+            | Outcome::Resumed { .. }
+            | Outcome::Upgraded
             | Outcome::Seeded
             | Outcome::Refused(_) => return,
         };

@@ -5,7 +5,7 @@ use arbitrary::{Arbitrary, Unstructured};
 use weir_admission::limits::{HORIZON_DEFAULT, LIMITS_MAX, SIGMAS_MILLI_DEFAULT, WEIGHT_MAX};
 use weir_admission::{
     DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, LimitName, Policy,
-    Priority, PriorityName, TenantName,
+    Priority, PriorityName, ProviderCounts, TenantName,
 };
 
 /// A limit, not necessarily valid.
@@ -67,6 +67,7 @@ impl LimitPlan {
                 eighths => Some((per / 8).saturating_mul(u64::from(eighths) - 1)),
             },
             initial_use: either(Self::EMPTY, InitialUse::Empty, InitialUse::Full),
+            provider_counts: ProviderCounts::Use,
         }
     }
 }
@@ -163,6 +164,7 @@ impl PolicyPlan {
                 255 => SIGMAS_MILLI_DEFAULT,
                 hundredths => u32::from(hundredths) * 100,
             },
+            hold_max: None,
         }
     }
 }

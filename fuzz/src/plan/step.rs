@@ -225,6 +225,7 @@ impl Step {
             deadline: self.has(Step::DEADLINE).then(|| self.span.span()),
             dry_run: self.has(Step::DRY_RUN),
             wake: self.has(Step::WAKE),
+            answer_within: 0,
         }
     }
 

@@ -132,6 +132,8 @@ pub(crate) fn frees_capacity(operation: &Operation) -> bool {
         Operation::Admit(_)
         | Operation::PutPolicy(_)
         | Operation::DeletePolicy(_)
+        | Operation::Resume(_)
+        | Operation::Upgrade(_)
         | Operation::Seed(_) => false,
     }
 }

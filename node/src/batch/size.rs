@@ -47,6 +47,8 @@ pub(super) fn stored_bytes(operation: &Operation) -> usize {
             Operation::PutPolicy(put) => put.target.as_str().len() + policy(&put.policy),
             Operation::DeletePolicy(delete) => delete.target.as_str().len(),
             Operation::Seed(secret) => secret.len(),
+            Operation::Resume(target) => target.as_str().len(),
+            Operation::Upgrade(_) => 0,
         }
 }
 

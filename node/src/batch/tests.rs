@@ -118,6 +118,7 @@ fn extend(number: u64) -> Operation {
             index: number,
             offset: 0,
         },
+        sent_late: None,
     })
 }
 
@@ -137,6 +138,7 @@ fn admit(number: u64) -> Operation {
         deadline: None,
         dry_run: false,
         wake: false,
+        answer_within: 0,
     }))
 }
 

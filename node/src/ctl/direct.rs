@@ -45,6 +45,7 @@ pub(super) async fn admit(
         deadline_us: args.deadline.map_or(0, |deadline| micros(deadline).max(1)),
         dry_run: args.dry_run,
         wake: false,
+        answer_within_us: 0,
     };
     let answer = at_leader(client, &request.target, |mut leader| {
         let request = request.clone();
@@ -150,6 +151,7 @@ pub(super) async fn release(
         outcome: wire::CallOutcome::from(args.outcome).into(),
         retry_after_us: micros(args.retry_after),
         throttled_dimension: args.dimension,
+        sent_late_us: 0,
     };
     let answer = at_leader(client, &request.target, |mut leader| {
         let request = request.clone();
@@ -329,6 +331,7 @@ fn is_retryable(reason: Reason) -> bool {
         | Reason::NotOwner
         | Reason::VersionConflict
         | Reason::Full
+        | Reason::RulesTooOld
         | Reason::WrongCluster
         | Reason::DeadlineExceeded
         | Reason::Overloaded

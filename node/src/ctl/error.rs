@@ -55,7 +55,10 @@ fn client_exit(error: &weir_client::Error) -> Exit {
 
 fn reason_exit(reason: Reason) -> Exit {
     match reason {
-        Reason::Malformed | Reason::PriorityUnknown | Reason::DimensionUnknown => Exit::Usage,
+        Reason::Malformed
+        | Reason::PriorityUnknown
+        | Reason::DimensionUnknown
+        | Reason::RulesTooOld => Exit::Usage,
         Reason::Unauthenticated | Reason::Forbidden | Reason::NotOwner => Exit::Denied,
         Reason::NotLeader
         | Reason::Stopping

@@ -235,6 +235,7 @@ impl Target {
             }
             .into(),
             estimate_sigmas_milli: self.estimate_sigmas_milli,
+            hold_max_us: None,
         }
     }
 }
@@ -255,6 +256,7 @@ impl Limit {
                 .map(wire::InitialUse::from)
                 .unwrap_or_default()
                 .into(),
+            provider_counts: wire::ProviderCounts::Use.into(),
         }
     }
 }

@@ -142,6 +142,8 @@ pub(super) fn notes(
             | Operation::Unwake(_)
             | Operation::PutPolicy(_)
             | Operation::DeletePolicy(_)
+            | Operation::Resume(_)
+            | Operation::Upgrade(_)
             | Operation::Seed(_) => return None,
         };
         Some(Note {

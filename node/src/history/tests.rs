@@ -10,8 +10,8 @@ use std::time::Duration;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, AskName, CallOutcome, CancelOutcome, DimensionName, EnforcedBy,
     GrantId, InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority,
-    PriorityName, PutPolicy, Release, ReleaseOutcome, Report, ReportOutcome, Stamp, State,
-    TargetName, TenantName,
+    PriorityName, ProviderCounts, PutPolicy, Release, ReleaseOutcome, Report, ReportOutcome, Stamp,
+    State, TargetName, TenantName,
 };
 use weir_proto::convert::history::HistoryBy;
 use weir_proto::v1 as wire;
@@ -149,6 +149,7 @@ fn policy() -> Operation {
         enforced_by: EnforcedBy::Us,
         burst: Some(10_000_000),
         initial_use: InitialUse::Empty,
+        provider_counts: ProviderCounts::Use,
     };
     let priority = |place| Priority {
         name: priority(place),
@@ -411,6 +412,7 @@ impl World {
             deadline: None,
             dry_run,
             wake: false,
+            answer_within: 0,
         }))
     }
 
@@ -440,6 +442,7 @@ impl World {
                         2 => CallOutcome::Throttled { retry_after: 0 },
                         _ => CallOutcome::NotSent,
                     },
+                    sent_late: None,
                 }))
             }
             Act::Cancel { call } => {

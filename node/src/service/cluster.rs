@@ -89,6 +89,7 @@ impl ClusterApi {
             version: String::new(),
             uptime_us: 0,
             groups: Vec::new(),
+            newest_rules: 0,
         }
     }
 
@@ -330,5 +331,6 @@ fn group_status(group: GroupStatus) -> wire::GroupStatus {
             .digest
             .map_or_else(String::new, |digest| format!("{digest:032x}")),
         targets: group.targets,
+        rules: 0,
     }
 }

@@ -140,6 +140,22 @@ impl TargetsService for Targets {
         Ok(Response::new(answer))
     }
 
+    async fn resume_target(
+        &self,
+        request: Request<wire::ResumeTargetRequest>,
+    ) -> Result<Response<wire::ResumeTargetResponse>, Status> {
+        let principal = principal_of(&request)?;
+        let deadline = deadline_of(request.metadata());
+        let target = convert::target::read_resume(request.get_ref()).map_err(WireError::from)?;
+        let resume = Operation::Resume(target.clone());
+        let outcome = self.change(&target, resume, deadline).await?;
+        let answer = convert::target::answer_resume(outcome, &target)?;
+        if answer.held_for_us > 0 {
+            tracing::info!(%target, left_us = answer.held_for_us, %principal, "hold ended");
+        }
+        Ok(Response::new(answer))
+    }
+
     async fn list_versions(
         &self,
         request: Request<wire::ListVersionsRequest>,

@@ -276,6 +276,7 @@ fn admitted() -> Outcome {
         grant: None,
         charged: Amounts::default(),
         policy_version: 1,
+        confirm_after: 0,
     }))
 }
 

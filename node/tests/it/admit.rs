@@ -76,6 +76,7 @@ async fn grants_can_be_extended_and_unused_ones_are_refunded() {
     let extend = wire::ExtendRequest {
         target: TARGET.into(),
         grant: Some(grant),
+        sent_late_us: 0,
     };
     let extended = leader.extend(extend).await.unwrap().into_inner();
     assert_eq!(extended.status(), wire::ExtendStatus::Extended);

@@ -173,7 +173,7 @@ async fn routes_lead_to_the_leader() {
 async fn lists(cluster: &Cluster) -> (Vec<u32>, Vec<String>) {
     let (mut shards, mut names) = (Vec::new(), Vec::new());
     for (node, _) in cluster.nodes() {
-        let request = wire::ListTargetsRequest {};
+        let request = wire::ListTargetsRequest::default();
         let list = targets(cluster, node)
             .list_targets(request)
             .await

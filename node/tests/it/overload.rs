@@ -29,6 +29,7 @@ fn operation(number: u64) -> Operation {
         deadline: None,
         dry_run: false,
         wake: false,
+        answer_within: 0,
     }))
 }
 

@@ -247,6 +247,7 @@ async fn every_kind_of_call_produces_all_spans() {
     let extend = wire::ExtendRequest {
         target: TARGET.into(),
         grant: Some(grant),
+        sent_late_us: 0,
     };
     client.extend(extend).await.unwrap();
     client.release(release(grant)).await.unwrap();

@@ -102,6 +102,7 @@ pub(crate) fn policy() -> wire::Policy {
         enforced_by: wire::EnforcedBy::Provider.into(),
         burst_us: Some(60_000_000),
         initial_use: wire::InitialUse::Empty.into(),
+        provider_counts: wire::ProviderCounts::Use.into(),
     };
     let priority = |name: &str, weight| wire::Priority {
         name: name.into(),
@@ -186,6 +187,7 @@ pub(crate) fn release(grant: wire::Grant) -> wire::ReleaseRequest {
         outcome: wire::CallOutcome::Ok.into(),
         retry_after_us: 0,
         throttled_dimension: String::new(),
+        sent_late_us: 0,
     }
 }
 

@@ -37,7 +37,8 @@ pub(super) fn read_among(
         amounts::check_cost(&mut fields, cost, cost_max);
     }
     let labels_digest = labels::read(&mut fields, &request.labels);
-    let deadline_us = fields.duration("deadline_us", request.deadline_us);
+    let deadline = fields.optional_duration("deadline_us", request.deadline_us);
+    let answer_within = fields.duration("answer_within_us", request.answer_within_us);
     if request.wake && !caller.wakes {
         fields.refuse("wake", "must be false outside of a session");
     } else if request.wake && request.dry_run {
@@ -55,9 +56,10 @@ pub(super) fn read_among(
             cost: cost?,
             cost_max: cost_max?,
             labels_digest,
-            deadline: (deadline_us > 0).then_some(deadline_us),
+            deadline,
             dry_run: request.dry_run,
             wake: request.wake,
+            answer_within,
         })
     };
     fields.finish(admit())
@@ -104,6 +106,7 @@ fn write_admitted(admitted: &Admitted, shard: ShardId) -> v1::Admitted {
         reply_window_us: admitted.reply_window,
         grant: admitted.grant.map(|id| grant::write(id, shard)),
         charged: amounts::write(&admitted.charged),
+        confirm_after_us: admitted.confirm_after,
     }
 }
 

@@ -54,6 +54,7 @@ pub fn answer(
             target,
             shard,
         )?),
+        returns_percent: Some(explanation.returns_percent),
     })
 }
 
@@ -96,5 +97,7 @@ fn write_priority(priority: &PriorityAhead) -> v1::PriorityAhead {
         waiting: priority.waiting,
         ahead: priority.ahead,
         share_ns: priority.share_ns,
+        here: priority.here,
+        ahead_here: priority.ahead_here,
     }
 }

@@ -14,11 +14,13 @@ pub fn read(request: &v1::ExtendRequest, caller: Caller<'_>) -> Result<Extend, V
     let mut fields = Fields::new();
     let target = fields.name("target", &request.target);
     let grant = grant::read(&mut fields, request.grant, target.as_ref(), caller.shards);
+    let sent_late = fields.optional_duration("sent_late_us", request.sent_late_us);
     let extend = || {
         Some(Extend {
             target: target?,
             principal: caller.principal.clone(),
             grant: grant?,
+            sent_late,
         })
     };
     fields.finish(extend())

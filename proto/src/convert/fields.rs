@@ -115,6 +115,11 @@ impl<'a> Fields<'a> {
         ask
     }
 
+    /// Reads a duration given by a caller, where 0 means none.
+    pub(super) fn optional_duration(&mut self, field: &str, us: Micros) -> Option<Micros> {
+        Some(self.duration(field, us)).filter(|us| *us > 0)
+    }
+
     /// Reads a duration given by a caller.
     pub(super) fn duration(&mut self, field: &str, us: Micros) -> Micros {
         if us > CALLER_DURATION_MAX {

@@ -16,6 +16,8 @@ pub(super) fn error(outcome: Outcome, target: &TargetName, amounts: &str) -> Wir
         Outcome::Policy(_) => "a change of policy",
         Outcome::Unwoken => "a wake taken back",
         Outcome::Seeded => "a seed",
+        Outcome::Resumed { .. } => "the end of a hold",
+        Outcome::Upgraded => "an upgrade",
     };
     WireError::new(
         Reason::Internal,

@@ -4,7 +4,9 @@ use super::fields::Fields;
 use super::{Violations, weights};
 use crate::v1;
 use weir_admission::limits::{HORIZON_DEFAULT, LIMITS_MAX, SIGMAS_MILLI_DEFAULT};
-use weir_admission::{EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy};
+use weir_admission::{
+    EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, ProviderCounts,
+};
 
 /// Reads a policy; unset fields get their defaults.
 ///
@@ -34,6 +36,7 @@ pub(super) fn read_into(fields: &mut Fields<'_>, policy: &v1::Policy) -> Policy 
         estimate: read_estimate(fields, policy.estimate),
         rejected_counts: read_rejected_counts(fields, policy.rejected_counts),
         estimate_sigmas_milli: policy.estimate_sigmas_milli.unwrap_or(SIGMAS_MILLI_DEFAULT),
+        hold_max: policy.hold_max_us,
     };
     for violation in policy.violations() {
         fields.refuse(&violation.field, &violation.description);
@@ -67,6 +70,7 @@ fn read_limit(fields: &mut Fields<'_>, path: &str, limit: &v1::Limit) -> Option<
         enforced_by,
         burst: limit.burst_us,
         initial_use: read_initial_use(fields, path, limit.initial_use, enforced_by),
+        provider_counts: read_provider_counts(fields, path, limit.provider_counts),
     })
 }
 
@@ -111,6 +115,18 @@ fn read_initial_use(
             let rule = "must be INITIAL_USE_FULL, INITIAL_USE_EMPTY or unset";
             fields.refuse(&format!("{path}.initial_use"), rule);
             InitialUse::Full
+        }
+    }
+}
+
+fn read_provider_counts(fields: &mut Fields<'_>, path: &str, counts: i32) -> ProviderCounts {
+    match v1::ProviderCounts::try_from(counts) {
+        Ok(v1::ProviderCounts::Use | v1::ProviderCounts::Unspecified) => ProviderCounts::Use,
+        Ok(v1::ProviderCounts::Reservation) => ProviderCounts::Reservation,
+        Err(_) => {
+            let rule = "must be PROVIDER_COUNTS_USE, PROVIDER_COUNTS_RESERVATION or unset";
+            fields.refuse(&format!("{path}.provider_counts"), rule);
+            ProviderCounts::Use
         }
     }
 }
@@ -181,6 +197,7 @@ pub fn write(policy: &Policy) -> v1::Policy {
         estimate: estimate.into(),
         rejected_counts: rejected_counts.into(),
         estimate_sigmas_milli: Some(policy.estimate_sigmas_milli),
+        hold_max_us: policy.hold_max,
     }
 }
 
@@ -197,6 +214,10 @@ fn write_limit(limit: &Limit) -> v1::Limit {
         InitialUse::Full => v1::InitialUse::Full,
         InitialUse::Empty => v1::InitialUse::Empty,
     };
+    let provider_counts = match limit.provider_counts {
+        ProviderCounts::Use => v1::ProviderCounts::Use,
+        ProviderCounts::Reservation => v1::ProviderCounts::Reservation,
+    };
     v1::Limit {
         name: limit.name.to_string(),
         dimension: limit.dimension.to_string(),
@@ -206,5 +227,6 @@ fn write_limit(limit: &Limit) -> v1::Limit {
         enforced_by: enforced_by.into(),
         burst_us: limit.burst,
         initial_use: initial_use.into(),
+        provider_counts: provider_counts.into(),
     }
 }

@@ -37,6 +37,7 @@ pub(super) fn read_among(
             );
         }
     }
+    let sent_late = fields.optional_duration("sent_late_us", request.sent_late_us);
     let release = || {
         Some(Release {
             target: target?,
@@ -44,6 +45,7 @@ pub(super) fn read_among(
             grant: grant?,
             actual: actual?,
             outcome: outcome?,
+            sent_late,
         })
     };
     fields.finish(release())

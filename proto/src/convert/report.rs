@@ -84,6 +84,8 @@ pub fn answer(outcome: Outcome, target: &TargetName) -> Result<v1::ReportStatus,
         | Outcome::Extend(_)
         | Outcome::Policy(_)
         | Outcome::Unwoken
+        | Outcome::Resumed { .. }
+        | Outcome::Upgraded
         | Outcome::Seeded => return Err(outcome::error(outcome, target, "actual")),
     };
     Ok(match outcome {
@@ -99,6 +101,7 @@ fn write_refusal(refusal: &Refusal) -> v1::ReportStatus {
         | Refusal::PriorityUnknown(_)
         | Refusal::DimensionUnknown(_)
         | Refusal::Malformed { .. }
-        | Refusal::NotOwner => v1::ReportStatus::Dropped,
+        | Refusal::NotOwner
+        | Refusal::RulesTooOld => v1::ReportStatus::Dropped,
     }
 }

@@ -1,4 +1,4 @@
-//! Conversion of requests by operators: put, delete and read targets.
+//! Conversion of requests by operators: put, delete, resume and read targets.
 
 use super::fields::Fields;
 use super::{Caller, Violations, outcome, policy};
@@ -116,6 +116,32 @@ pub fn answer_delete(
     }
 }
 
+/// Reads the target to resume.
+///
+/// # Errors
+/// The name is invalid.
+pub fn read_resume(request: &v1::ResumeTargetRequest) -> Result<TargetName, Violations> {
+    let mut fields = Fields::new();
+    let target = fields.name("target", &request.target);
+    fields.finish(target)
+}
+
+/// The response to a resume of `target`.
+///
+/// # Errors
+/// The refusal.
+pub fn answer_resume(
+    outcome: Outcome,
+    target: &TargetName,
+) -> Result<v1::ResumeTargetResponse, WireError> {
+    let Outcome::Resumed { held_for } = outcome else {
+        return Err(outcome::error(outcome, target, ""));
+    };
+    Ok(v1::ResumeTargetResponse {
+        held_for_us: held_for,
+    })
+}
+
 enum Changed {
     Put { version: u64, changed: bool },
     Deleted,
@@ -178,6 +204,9 @@ pub fn write(view: &TargetView, ShardId(shard): ShardId) -> v1::Target {
         grants: view.grants,
         waiting: view.waiting,
         held_for_us: view.held_for,
+        returns_percent: Some(view.returns_percent),
+        reply_window_us: view.reply_window,
+        reply_window_max_us: view.reply_window_max,
     }
 }
 
@@ -199,5 +228,8 @@ fn write_priority(priority: &PriorityUse) -> v1::PriorityUse {
         rejected: priority.rejected,
         throttled: priority.throttled,
         served_ns: priority.served_ns,
+        here: priority.here,
+        late: priority.late,
+        late_unnamed: priority.late_unnamed,
     }
 }

@@ -75,6 +75,8 @@ reasons! {
     VersionConflict, "VERSION_CONFLICT", Aborted, Never, Nothing;
     /// The shard has reached its maximum number of targets.
     Full, "FULL", ResourceExhausted, Never, Nothing;
+    /// The request needs a version of the rules that not every node knows; the message names those to upgrade.
+    RulesTooOld, "RULES_TOO_OLD", FailedPrecondition, Never, Nothing;
     /// The request is for another cluster.
     WrongCluster, "WRONG_CLUSTER", FailedPrecondition, Never, Nothing;
     /// The caller's deadline passed before anything happened.

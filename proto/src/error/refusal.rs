@@ -29,6 +29,10 @@ impl WireError {
             Refusal::Malformed { field, rule } => {
                 about(Reason::Malformed, field.into(), rule.into())
             }
+            Refusal::RulesTooOld => WireError::new(
+                Reason::RulesTooOld,
+                "this needs newer rules than the shard has: upgrade all nodes",
+            ),
             Refusal::NotOwner => {
                 WireError::new(Reason::NotOwner, "it belongs to another principal")
             }

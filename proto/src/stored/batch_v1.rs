@@ -46,6 +46,9 @@ pub(super) fn write(w: &mut Writer, operation: &Operation) -> Result<(), Fault> 
         Operation::Report(report) => write_report(w, report)?,
         Operation::PutPolicy(put) => write_put(w, put)?,
         Operation::DeletePolicy(delete) => write_delete(w, delete),
+        Operation::Resume(_) | Operation::Upgrade(_) => {
+            return Err(Fault::invalid("kind", "needs format 2"));
+        }
         Operation::Seed(secret) => {
             w.u32(SEED);
             w.array(secret);
@@ -103,6 +106,7 @@ fn read_admit(r: &mut Reader<'_>, names: &mut NameCache) -> Result<Admit, Fault>
         deadline: r.optional_u64("deadline")?,
         dry_run: r.bool("dry_run")?,
         wake: r.bool("wake")?,
+        answer_within: 0,
     })
 }
 
@@ -140,6 +144,7 @@ fn read_release(r: &mut Reader<'_>, names: &mut NameCache) -> Result<Release, Fa
                 return Err(Fault::malformed("outcome", "is unknown"));
             }
         },
+        sent_late: None,
     })
 }
 
@@ -176,6 +181,7 @@ fn read_extend(r: &mut Reader<'_>, names: &mut NameCache) -> Result<Extend, Faul
         target: names.targets.read(r, "target")?,
         principal: names.principals.read(r, "principal")?,
         grant: read_grant(r)?,
+        sent_late: None,
     })
 }
 

@@ -7,7 +7,8 @@ use crate::name_cache::NameCache;
 use std::collections::BTreeMap;
 use weir_admission::limits::{LIMITS_MAX, PRIORITIES_MAX, TENANT_WEIGHTS_MAX};
 use weir_admission::{
-    EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, Priority, TenantName,
+    EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, Priority, ProviderCounts,
+    TenantName,
 };
 
 /// Writes a policy; refuses an invalid one.
@@ -52,6 +53,7 @@ pub(super) fn read(r: &mut Reader<'_>, names: &mut NameCache) -> Result<Policy, 
         estimate: variant(r, "estimate", &ESTIMATES)?,
         rejected_counts: r.bool("rejected_counts")?,
         estimate_sigmas_milli: r.u32("estimate_sigmas_milli")?,
+        hold_max: None,
     };
     check(&policy)?;
     Ok(policy)
@@ -78,6 +80,7 @@ fn read_limit(r: &mut Reader<'_>, names: &mut NameCache) -> Result<Limit, Fault>
         enforced_by: variant(r, "enforced_by", &ENFORCERS)?,
         burst: r.optional_u64("burst_us")?,
         initial_use: variant(r, "initial_use", &INITIAL_USES)?,
+        provider_counts: ProviderCounts::Use,
     })
 }
 

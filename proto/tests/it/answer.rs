@@ -33,6 +33,7 @@ fn admitted_is_converted() {
         reply_window: 2,
         charged: amounts(&[("requests", 1), ("tokens", 9)]),
         policy_version: 3,
+        confirm_after: 0,
     };
     let expected = |grant| v1::AdmitResponse {
         policy_version: 3,
@@ -41,6 +42,7 @@ fn admitted_is_converted() {
             reply_window_us: 2,
             grant,
             charged: [("requests".into(), 1), ("tokens".into(), 9)].into(),
+            confirm_after_us: 0,
         })),
     };
     let grant = GrantId {
@@ -310,11 +312,17 @@ fn a_target_is_converted() {
             rejected: 4,
             throttled: 5,
             served_ns: 6,
+            here: 0,
+            late: 0,
+            late_unnamed: 0,
         }],
         tenants: 7,
         grants: 8,
         waiting: 9,
         held_for: 10,
+        returns_percent: 0,
+        reply_window: 0,
+        reply_window_max: 0,
     };
     let expected = v1::Target {
         name: "openai/gpt-5".into(),
@@ -335,11 +343,17 @@ fn a_target_is_converted() {
             rejected: 4,
             throttled: 5,
             served_ns: 6,
+            here: 0,
+            late: 0,
+            late_unnamed: 0,
         }],
         tenants: 7,
         grants: 8,
         waiting: 9,
         held_for_us: 10,
+        returns_percent: Some(0),
+        reply_window_us: 0,
+        reply_window_max_us: 0,
     };
     assert_eq!(convert::target::write(&view, SHARD), expected);
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use weir_admission::{
     Admit, Amounts, AskName, CallOutcome, DeletePolicy, DimensionName, EnforcedBy, Estimate,
     Extend, GrantId, Headroom, InitialUse, Kind, Limit, LimitName, Operation, Policy, Principal,
-    Priority, PriorityName, PutPolicy, Release, Report, Stamp, TargetName, TenantName,
+    Priority, PriorityName, ProviderCounts, PutPolicy, Release, Report, Stamp, TargetName,
+    TenantName,
 };
 
 /// A stored batch.
@@ -124,6 +125,7 @@ pub(crate) fn admit() -> Admit {
         deadline: Some(30_000_000),
         dry_run: true,
         wake: false,
+        answer_within: 0,
     }
 }
 
@@ -143,6 +145,7 @@ fn admit_plain() -> Admit {
         deadline: None,
         dry_run: false,
         wake: false,
+        answer_within: 0,
     }
 }
 
@@ -156,6 +159,7 @@ fn release(outcome: CallOutcome) -> Release {
         },
         actual: amounts(&[("tokens", 1 << 46)]),
         outcome,
+        sent_late: None,
     }
 }
 
@@ -178,6 +182,7 @@ fn extend() -> Extend {
             index: 1,
             offset: 0,
         },
+        sent_late: None,
     }
 }
 
@@ -205,6 +210,7 @@ pub(crate) fn put_policy() -> PutPolicy {
         enforced_by,
         burst: Some(6_000_000),
         initial_use,
+        provider_counts: ProviderCounts::Use,
     };
     let policy = Policy {
         limits: vec![
@@ -242,6 +248,7 @@ pub(crate) fn put_policy() -> PutPolicy {
         estimate: Estimate::Reserve,
         rejected_counts: false,
         estimate_sigmas_milli: 1_250,
+        hold_max: None,
     };
     PutPolicy {
         target: target("openai/gpt-5"),
@@ -263,6 +270,7 @@ fn put_small() -> PutPolicy {
             enforced_by: EnforcedBy::Provider,
             burst: None,
             initial_use: InitialUse::Full,
+            provider_counts: ProviderCounts::Use,
         }],
         priorities: vec![Priority {
             name: priority("p1"),
@@ -277,6 +285,7 @@ fn put_small() -> PutPolicy {
         estimate: Estimate::Learned,
         rejected_counts: true,
         estimate_sigmas_milli: 2_500,
+        hold_max: None,
     };
     PutPolicy {
         target: target("t"),

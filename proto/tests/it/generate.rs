@@ -10,7 +10,8 @@ use weir_admission::limits::{
 use weir_admission::{
     Admit, Amounts, AskName, CallOutcome, DeletePolicy, DimensionName, EnforcedBy, Estimate,
     Extend, GrantId, Headroom, InitialUse, Kind, Limit, LimitName, Operation, Policy, Principal,
-    Priority, PriorityName, PutPolicy, Release, Report, Stamp, TargetName, TenantName,
+    Priority, PriorityName, ProviderCounts, PutPolicy, Release, Report, Stamp, TargetName,
+    TenantName,
 };
 
 /// A valid name, short or long, with or without special characters.
@@ -126,6 +127,7 @@ pub(crate) fn admit() -> impl Strategy<Value = Admit> {
                     dry_run,
                     // A dry run leaves no waiter to wake.
                     wake: wake && !dry_run,
+                    answer_within: 0,
                 }
             },
         )
@@ -149,6 +151,7 @@ pub(crate) fn release() -> impl Strategy<Value = Release> {
             grant,
             actual,
             outcome,
+            sent_late: None,
         },
     )
 }
@@ -179,6 +182,7 @@ pub(crate) fn extend() -> impl Strategy<Value = Extend> {
         target,
         principal,
         grant,
+        sent_late: None,
     })
 }
 
@@ -225,6 +229,7 @@ fn limit() -> impl Strategy<Value = Limit> {
                 enforced_by,
                 burst: burst.map(|burst| burst.min(per)),
                 initial_use,
+                provider_counts: ProviderCounts::Use,
             },
         )
 }
@@ -292,6 +297,7 @@ pub(crate) fn policy() -> impl Strategy<Value = Policy> {
                     estimate,
                     rejected_counts,
                     estimate_sigmas_milli,
+                    hold_max: None,
                 }
             },
         )

@@ -77,6 +77,7 @@ fn admit() -> v1::AdmitRequest {
         deadline_us: CALLER_DURATION_MAX,
         dry_run: false,
         wake: false,
+        answer_within_us: 0,
     }
 }
 
@@ -240,6 +241,7 @@ fn releases_are_checked() {
         outcome: v1::CallOutcome::Throttled.into(),
         retry_after_us: CALLER_DURATION_MAX,
         throttled_dimension: "a name that no policy knows".into(),
+        sent_late_us: 0,
     };
     let cases: &[Case<v1::ReleaseRequest>] = &[
         (|r| r.target.clear(), &["target must not be empty"]),
@@ -334,6 +336,7 @@ fn extensions_are_checked() {
     let valid = v1::ExtendRequest {
         target: "openai/gpt-5".into(),
         grant: grant(),
+        sent_late_us: 0,
     };
     let cases: &[Case<v1::ExtendRequest>] = &[
         (

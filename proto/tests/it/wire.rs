@@ -52,6 +52,7 @@ pub(crate) fn admit(admit: &Admit, labels: BTreeMap<String, String>) -> v1::Admi
         deadline_us: admit.deadline.unwrap_or(0),
         dry_run: admit.dry_run,
         wake: admit.wake,
+        answer_within_us: admit.answer_within,
     }
 }
 
@@ -69,6 +70,7 @@ pub(crate) fn release(release: &Release, shards: u32) -> v1::ReleaseRequest {
         outcome: outcome.into(),
         retry_after_us,
         throttled_dimension: String::new(),
+        sent_late_us: release.sent_late.unwrap_or(0),
     }
 }
 
@@ -86,6 +88,7 @@ pub(crate) fn extend(extend: &Extend, shards: u32) -> v1::ExtendRequest {
     v1::ExtendRequest {
         target: extend.target.to_string(),
         grant: grant(extend.grant, &extend.target, shards),
+        sent_late_us: extend.sent_late.unwrap_or(0),
     }
 }
 

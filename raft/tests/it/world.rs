@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 use tonic::transport::server::TcpIncoming;
 use weir_admission::{
     Admit, Amounts, DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit,
-    LimitName, Operation, Policy, Principal, Priority, PriorityName, PutPolicy, ShardId,
-    TargetName, TenantName, limits,
+    LimitName, Operation, Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy,
+    ShardId, TargetName, TenantName, limits,
 };
 use weir_raft::log::Worker;
 use weir_raft::{
@@ -414,6 +414,7 @@ pub(crate) fn put(name: &str, cap: u64) -> Operation {
         enforced_by: EnforcedBy::Provider,
         burst: Some(60_000_000),
         initial_use: InitialUse::Empty,
+        provider_counts: ProviderCounts::Use,
     };
     let policy = Policy {
         limits: vec![limit],
@@ -430,6 +431,7 @@ pub(crate) fn put(name: &str, cap: u64) -> Operation {
         estimate: Estimate::Learned,
         rejected_counts: true,
         estimate_sigmas_milli: limits::SIGMAS_MILLI_DEFAULT,
+        hold_max: None,
     };
     let put = PutPolicy {
         target: target(name),
@@ -460,5 +462,6 @@ pub(crate) fn admit(name: &str, id: u64) -> Operation {
         deadline: None,
         dry_run: false,
         wake: false,
+        answer_within: 0,
     }))
 }

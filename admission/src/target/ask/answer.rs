@@ -37,6 +37,7 @@ impl Target {
                 .saturating_sub(now.saturating_sub(start)),
             charged: self.amounts(units),
             policy_version: self.version,
+            confirm_after: 0,
         }
     }
 

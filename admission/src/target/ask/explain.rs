@@ -37,8 +37,11 @@ impl Target {
                     waiting: class.line.len(),
                     ahead: sums.count,
                     share_ns: u64::try_from(sums.share).unwrap_or(u64::MAX),
+                    here: 0,
+                    ahead_here: 0,
                 })
                 .collect(),
+            returns_percent: 0,
         }
     }
 

@@ -68,6 +68,8 @@ fn operation_text(operation: &Operation) -> String {
             )
         }
         Operation::Seed(_) => "seed".into(),
+        Operation::Resume(target) => format!("resume {target}"),
+        Operation::Upgrade(rules) => format!("upgrade {rules}"),
     }
 }
 

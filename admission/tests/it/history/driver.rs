@@ -126,6 +126,7 @@ impl<'a> Driver<'a> {
                     target,
                     principal: principal(false),
                     grant,
+                    sent_late: None,
                 })
             }
             Act::Report {
@@ -221,6 +222,7 @@ impl<'a> Driver<'a> {
             dry_run: *dry,
             // Every third caller stays connected and can be woken.
             wake: ask % 3 == 0 && !*dry,
+            answer_within: 0,
         })))
     }
 
@@ -308,6 +310,7 @@ impl<'a> Driver<'a> {
             grant,
             actual,
             outcome,
+            sent_late: None,
         })))
     }
 

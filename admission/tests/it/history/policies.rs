@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use weir_admission::{
     DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, LimitName, Policy,
-    Priority, PriorityName, TenantName,
+    Priority, PriorityName, ProviderCounts, TenantName,
 };
 
 /// What a history may contain.
@@ -57,6 +57,7 @@ fn limit(place: usize) -> impl Strategy<Value = Limit> {
             } else {
                 InitialUse::Empty
             },
+            provider_counts: ProviderCounts::Use,
         },
     )
 }
@@ -116,6 +117,7 @@ pub(crate) fn policy(scope: Scope) -> impl Strategy<Value = Policy> {
                     estimate: knobs.4,
                     rejected_counts,
                     estimate_sigmas_milli: knobs.5,
+                    hold_max: None,
                 }
             },
         )

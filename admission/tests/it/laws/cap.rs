@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, CancelOutcome, DimensionName, EnforcedBy, GrantId,
     InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Priority, PriorityName,
-    Rejected, Release, ReleaseOutcome, TargetName,
+    ProviderCounts, Rejected, Release, ReleaseOutcome, TargetName,
 };
 
 /// A call that may have been sent.
@@ -69,6 +69,8 @@ impl Fleet {
                     | Operation::Extend(_)
                     | Operation::Unwake(_)
                     | Operation::Report(_)
+                    | Operation::Resume(_)
+                    | Operation::Upgrade(_)
                     | Operation::Seed(_) => {}
                 }
             }
@@ -239,6 +241,7 @@ fn the_answer_to_a_duplicate_is_not_a_later_start() {
         enforced_by: EnforcedBy::Provider,
         burst: None,
         initial_use: InitialUse::Full,
+        provider_counts: ProviderCounts::Use,
     };
     let policy = Policy {
         limits: vec![limit.clone()],

@@ -26,6 +26,7 @@ fn ask(view: &TargetView, tenant: &str, id: &str, priority: usize, parts: [u64; 
         deadline: None,
         dry_run: false,
         wake: false,
+        answer_within: 0,
     }
 }
 

@@ -82,6 +82,7 @@ fn after_release(release: &Release) -> Vec<Extra> {
         target: release.target.clone(),
         principal: stranger(),
         grant: UNKNOWN_GRANT,
+        sent_late: None,
     };
     vec![
         (again(|r| r.outcome = CallOutcome::NotSent), |o| {
@@ -111,6 +112,8 @@ fn is_named(entries: &[Entry], admit: &Admit, grant: GrantId) -> bool {
         Operation::Report(_)
         | Operation::PutPolicy(_)
         | Operation::DeletePolicy(_)
+        | Operation::Resume(_)
+        | Operation::Upgrade(_)
         | Operation::Seed(_) => false,
     };
     entries.iter().flat_map(|entry| &entry.batch).any(names)
@@ -144,6 +147,7 @@ fn exact_release(
         grant,
         actual: admitted.charged.clone(),
         outcome: CallOutcome::Ok,
+        sent_late: None,
     };
     Some((Operation::Release(Box::new(release)), |o| {
         matches!(o, Outcome::Release(_))

@@ -31,6 +31,7 @@ fn ask(state: &State, place: usize, call: &Call, ask: u32) -> Operation {
         deadline: None,
         dry_run: false,
         wake: false,
+        answer_within: 0,
     }))
 }
 

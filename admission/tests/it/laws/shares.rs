@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, EnforcedBy, GrantId, Headroom,
     InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority,
-    PriorityName, PutPolicy, Release, Stamp, State, TenantName,
+    PriorityName, ProviderCounts, PutPolicy, Release, Stamp, State, TenantName,
 };
 
 const CAP: u64 = 400;
@@ -59,6 +59,7 @@ impl Fleet {
             enforced_by: EnforcedBy::Provider,
             burst: Some(0),
             initial_use: InitialUse::Empty,
+            provider_counts: ProviderCounts::Use,
         };
         let priorities = self.priorities.iter().enumerate();
         let tenants = priorities.clone().flat_map(|(place, (_, tenants))| {
@@ -179,6 +180,7 @@ impl Run<'_> {
             outcome: CallOutcome::Throttled {
                 retry_after: HORIZON + 1_000,
             },
+            sent_late: None,
         }));
         self.index = 2;
         let batch = [Operation::Admit(Box::new(admit)), throttled];
@@ -201,6 +203,7 @@ impl Run<'_> {
             deadline: None,
             dry_run: false,
             wake: false,
+            answer_within: 0,
         }
     }
 

@@ -188,6 +188,7 @@ impl Target {
                 reply_window: self.reply_window(),
                 charged: amounts(&charge),
                 policy_version: self.version,
+                confirm_after: 0,
             });
         }
         match self.too_late(ask, &slot) {
@@ -350,6 +351,7 @@ impl Target {
                 .saturating_sub(self.now.max(grant.start)),
             charged: amounts(&grant.charge),
             policy_version: self.version,
+            confirm_after: 0,
         }
     }
 

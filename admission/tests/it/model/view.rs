@@ -22,6 +22,9 @@ impl Target {
                 rejected: class.rejected,
                 throttled: class.throttled,
                 served_ns: class.served_ns as u64,
+                here: 0,
+                late: 0,
+                late_unnamed: 0,
             }
         });
         let live = |record: &&Record| matches!(record, Record::Live(_));
@@ -40,6 +43,9 @@ impl Target {
                 .filter(|ticket| !ticket.lapsed)
                 .count() as u64,
             held_for: self.held_until.saturating_sub(self.now),
+            returns_percent: 0,
+            reply_window: 0,
+            reply_window_max: 0,
         })
     }
 }

@@ -39,6 +39,7 @@ fn group(shard: u32, role: wire::GroupRole, applied: u64, digest: &str) -> wire:
         voters: vec![1, 2, 3],
         digest: digest.into(),
         targets: u64::from(shard) + 1,
+        rules: 0,
     }
 }
 
@@ -57,6 +58,7 @@ fn node(node_id: u64, groups: Vec<wire::GroupStatus>) -> wire::NodeStatus {
         drained: node_id == 2,
         refused_by: Vec::new(),
         groups,
+        newest_rules: 0,
     }
 }
 
@@ -136,6 +138,9 @@ fn a_target() -> wire::Target {
         rejected: 2,
         throttled: 1,
         served_ns: 61_500_000_000,
+        here: 0,
+        late: 0,
+        late_unnamed: 0,
     };
     wire::Target {
         name: "openai/gpt-5".into(),
@@ -151,6 +156,9 @@ fn a_target() -> wire::Target {
         grants: 12,
         waiting: 17,
         held_for_us: 1_500_000,
+        returns_percent: None,
+        reply_window_us: 0,
+        reply_window_max_us: 0,
     }
 }
 
@@ -235,6 +243,7 @@ fn decisions_show_what_to_do_next() {
         reply_window_us: 100_000,
         grant: Some(a_grant()),
         charged: [("tokens".to_owned(), 500), ("requests".to_owned(), 1)].into(),
+        confirm_after_us: 0,
     }));
     check_both("admitted", |form| decision(&request(), &admitted, form));
     check("admitted.quiet", &grant_only(&admitted));
@@ -419,6 +428,17 @@ fn a_grant() -> wire::Grant {
     }
 }
 
+fn line(name: &str, waiting: u64, ahead: u64, share_ns: u64) -> wire::PriorityAhead {
+    wire::PriorityAhead {
+        name: name.into(),
+        waiting,
+        ahead,
+        share_ns,
+        here: 0,
+        ahead_here: 0,
+    }
+}
+
 #[test]
 fn explanations_show_the_binding_limit_and_calls_ahead() {
     let limit = |name: &str, dimension: &str, used, cap, ahead, earliest_in_us| wire::LimitAhead {
@@ -429,12 +449,6 @@ fn explanations_show_the_binding_limit_and_calls_ahead() {
         ahead,
         cost: 1,
         earliest_in_us,
-    };
-    let priority = |name: &str, waiting, ahead, share_ns| wire::PriorityAhead {
-        name: name.into(),
-        waiting,
-        ahead,
-        share_ns,
     };
     let request = wire::ExplainRequest {
         target: "openai/gpt-5".into(),
@@ -453,9 +467,10 @@ fn explanations_show_the_binding_limit_and_calls_ahead() {
                 limit("daily", "tokens", 1_200_000, 400_000_000, 8_500, 0),
             ],
             priorities: vec![
-                priority("interactive", 2, 2, 200_000_000),
-                priority("batch", 20, 15, 1_500_000_000),
+                line("interactive", 2, 2, 200_000_000),
+                line("batch", 20, 15, 1_500_000_000),
             ],
+            returns_percent: None,
         };
         check_both(name, |form| explained(&request, &answer, form));
     };

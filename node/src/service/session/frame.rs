@@ -296,6 +296,8 @@ impl Asked {
             Operation::Unwake(_)
             | Operation::PutPolicy(_)
             | Operation::DeletePolicy(_)
+            | Operation::Resume(_)
+            | Operation::Upgrade(_)
             | Operation::Seed(_) => {
                 return None;
             }

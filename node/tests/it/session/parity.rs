@@ -169,6 +169,7 @@ impl Script {
         let extend = |grant| wire::ExtendRequest {
             target: self.target.into(),
             grant: Some(grant),
+            sent_late_us: 0,
         };
         let (known, mut unknown) = (extend(used), extend(used));
         unknown.grant.as_mut().unwrap().index = 1 << 40;
@@ -177,6 +178,7 @@ impl Script {
         let no_grant = wire::ExtendRequest {
             target: self.target.into(),
             grant: None,
+            sent_late_us: 0,
         };
         let _ = self.call(Operation::Extend(no_grant)).await;
         self.release(|r| r.actual = units(&[("tokens", 5)]), used)
