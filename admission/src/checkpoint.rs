@@ -7,15 +7,58 @@
 //!
 //! Records are copied in any order and sorted at the end, when the live state is no longer needed.
 
-use crate::codec::Canonical;
+use crate::codec::{Canonical, Writer};
+use crate::{GrantId, Rules};
 
 /// Size of a chunk. A single buffer would block decisions whenever it had to grow.
 const CHUNK_BYTES: usize = 256 << 10;
 
+/// A collection that a checkpoint copies in steps.
+pub(crate) trait Incremental {
+    /// Begins a checkpoint of the current content, and abandons any other.
+    fn begin_checkpoint(&mut self, format: Rules);
+
+    /// Copies about `budget` more records and deducts them from it. True if none are left.
+    fn continue_checkpoint(&mut self, budget: &mut usize) -> bool;
+
+    /// Ends the checkpoint; `None` if there is none. The copy is complete only if [`Self::continue_checkpoint`]
+    /// returned true.
+    fn end_checkpoint(&mut self) -> Option<Copied>;
+}
+
+/// The copy of one field.
+#[derive(Debug)]
+pub(crate) enum Copied {
+    Bytes(Vec<u8>),
+    ByDigest(EncodedRecords<u128>),
+    ByGrant(EncodedRecords<GrantId>),
+}
+
+impl Copied {
+    /// Appends the field's canonical encoding.
+    pub(crate) fn put(self, out: &mut Writer) {
+        match self {
+            Copied::Bytes(bytes) => out.extend_from_slice(&bytes),
+            Copied::ByDigest(records) => records.put(out),
+            Copied::ByGrant(records) => records.put(out),
+        }
+    }
+
+    /// Upper bound of the bytes that [`Self::put`] appends.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Copied::Bytes(bytes) => bytes.len(),
+            Copied::ByDigest(records) => records.size(),
+            Copied::ByGrant(records) => records.size(),
+        }
+    }
+}
+
 /// Encoded records by key.
 #[derive(Debug)]
 pub(crate) struct EncodedRecords<K> {
-    chunks: Vec<Vec<u8>>,
+    format: Rules,
+    chunks: Vec<Writer>,
     locations: Vec<Location<K>>,
 }
 
@@ -28,18 +71,10 @@ struct Location<K> {
     to: u32,
 }
 
-impl<K> Default for EncodedRecords<K> {
-    fn default() -> Self {
-        EncodedRecords {
-            chunks: Vec::new(),
-            locations: Vec::new(),
-        }
-    }
-}
-
 impl<K: Copy + Ord + Canonical> EncodedRecords<K> {
-    pub(crate) fn with_capacity(records: usize) -> EncodedRecords<K> {
+    pub(crate) fn new(format: Rules, records: usize) -> EncodedRecords<K> {
         EncodedRecords {
+            format,
             chunks: Vec::new(),
             locations: Vec::with_capacity(records),
         }
@@ -50,17 +85,17 @@ impl<K: Copy + Ord + Canonical> EncodedRecords<K> {
         if self
             .chunks
             .last()
-            .is_none_or(|chunk| chunk.len() >= CHUNK_BYTES)
+            .is_none_or(|chunk| chunk.bytes().len() >= CHUNK_BYTES)
         {
             // The last record may exceed the chunk size.
             let room = CHUNK_BYTES.saturating_add(CHUNK_BYTES / 8);
-            self.chunks.push(Vec::with_capacity(room));
+            self.chunks.push(Writer::new(self.format, room));
         }
         let chunk = to_u32(self.chunks.len().saturating_sub(1));
-        if let Some(bytes) = self.chunks.last_mut() {
-            let from = to_u32(bytes.len());
-            value.put(bytes);
-            let to = to_u32(bytes.len());
+        if let Some(out) = self.chunks.last_mut() {
+            let from = to_u32(out.bytes().len());
+            value.put(out);
+            let to = to_u32(out.bytes().len());
             self.locations.push(Location {
                 key,
                 chunk,
@@ -71,21 +106,24 @@ impl<K: Copy + Ord + Canonical> EncodedRecords<K> {
     }
 
     /// Appends all records in the encoding of a map.
-    pub(crate) fn put(mut self, out: &mut Vec<u8>) {
+    pub(crate) fn put(mut self, out: &mut Writer) {
         self.locations.sort_unstable_by_key(|location| location.key);
         self.locations.len().put(out);
         for location in &self.locations {
             location.key.put(out);
             let chunk = self.chunks.get(location.chunk as usize);
-            let bytes =
-                chunk.and_then(|chunk| chunk.get(location.from as usize..location.to as usize));
+            let bytes = chunk.and_then(|chunk| {
+                chunk
+                    .bytes()
+                    .get(location.from as usize..location.to as usize)
+            });
             out.extend_from_slice(bytes.unwrap_or_default());
         }
     }
 
     /// Upper bound of the bytes that [`Self::put`] appends.
     pub(crate) fn size(&self) -> usize {
-        let bytes = self.chunks.iter().map(Vec::len);
+        let bytes = self.chunks.iter().map(|chunk| chunk.bytes().len());
         let keys = self.locations.len().saturating_mul(size_of::<K>());
         bytes
             .fold(keys, usize::saturating_add)

@@ -2,7 +2,10 @@
 //!
 //! Integers are little-endian with fixed width, lists have a length prefix, and keys of maps and sets are
 //! strictly ascending. Decoding allocates no more than the input's length.
+//!
+//! Each version of the [`Rules`] has a format of its own, which adds fields at the ends of structures.
 
+use crate::checkpoint::Incremental;
 use crate::{
     Amounts, DimensionName, GrantId, LimitName, Principal, PriorityName, Rules, Stamp, TargetName,
     TenantName,
@@ -27,18 +30,70 @@ impl fmt::Display for DecodeError {
 
 impl std::error::Error for DecodeError {}
 
+/// The bytes written so far.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    bytes: Vec<u8>,
+    format: Rules,
+}
+
+impl Writer {
+    /// An empty buffer with room for `capacity` bytes.
+    pub(crate) fn new(format: Rules, capacity: usize) -> Writer {
+        let bytes = Vec::with_capacity(capacity);
+        Writer { bytes, format }
+    }
+
+    pub(crate) fn format(&self) -> Rules {
+        self.format
+    }
+
+    pub(crate) fn push(&mut self, byte: u8) {
+        self.bytes.push(byte);
+    }
+
+    pub(crate) fn extend_from_slice(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        self.bytes
+    }
+}
+
+/// The bytes that `write` produces.
+pub(crate) fn encoded(format: Rules, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
+    let mut out = Writer::new(format, 0);
+    write(&mut out);
+    out.into_bytes()
+}
+
 /// The bytes that are not read yet.
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
     length: usize,
+    format: Rules,
 }
 
 impl<'a> Reader<'a> {
-    pub(crate) fn new(bytes: &'a [u8]) -> Reader<'a> {
-        Reader {
+    /// Reads the number of the format, with which the bytes begin.
+    pub(crate) fn open(bytes: &'a [u8]) -> Result<Reader<'a>, DecodeError> {
+        let mut reader = Reader {
             rest: bytes,
             length: bytes.len(),
-        }
+            format: Rules::V1,
+        };
+        let unknown = reader.expected("a format that this version knows");
+        reader.format = Rules::from_number(u32::take(&mut reader)?).ok_or(unknown)?;
+        Ok(reader)
+    }
+
+    pub(crate) fn format(&self) -> Rules {
+        self.format
     }
 
     /// An error at the current position.
@@ -80,15 +135,61 @@ impl<'a> Reader<'a> {
 /// A value with a canonical encoding.
 pub(crate) trait Canonical: Sized {
     /// Appends the value.
-    fn put(&self, out: &mut Vec<u8>);
+    fn put(&self, out: &mut Writer);
     /// Reads a value.
     fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError>;
+    /// The value, if it can be so large that a checkpoint has to copy it in steps.
+    fn incremental(&mut self) -> Option<&mut dyn Incremental> {
+        None
+    }
 }
+
+/// A stored field of any type. It can be written and read back, and shows nothing else of itself.
+pub(crate) trait Field {
+    fn write(&self, out: &mut Writer);
+    fn read(&mut self, from: &mut Reader<'_>) -> Result<(), DecodeError>;
+    /// See [`Canonical::incremental`].
+    fn as_incremental(&mut self) -> Option<&mut dyn Incremental>;
+}
+
+impl<T: Canonical> Field for T {
+    fn write(&self, out: &mut Writer) {
+        self.put(out);
+    }
+    fn read(&mut self, from: &mut Reader<'_>) -> Result<(), DecodeError> {
+        *self = T::take(from)?;
+        Ok(())
+    }
+    fn as_incremental(&mut self) -> Option<&mut dyn Incremental> {
+        self.incremental()
+    }
+}
+
+/// Defines `Fields`, `fields` and `fields_mut` for a part of a target, whose encoding mixes the fields of its parts.
+macro_rules! stored_fields {
+    ($type:ty { $($field:ident),* $(,)? }) => {
+        /// The fields that are stored.
+        pub(crate) struct Fields<F> {
+            $(pub(crate) $field: F),*
+        }
+
+        impl $type {
+            pub(crate) fn fields(&self) -> Fields<&dyn $crate::codec::Field> {
+                Fields { $($field: &self.$field),* }
+            }
+
+            pub(crate) fn fields_mut(&mut self) -> Fields<&mut dyn $crate::codec::Field> {
+                Fields { $($field: &mut self.$field),* }
+            }
+        }
+    };
+}
+pub(crate) use stored_fields;
 
 macro_rules! integers {
     ($($type:ty),*) => {$(
         impl Canonical for $type {
-            fn put(&self, out: &mut Vec<u8>) {
+            fn put(&self, out: &mut Writer) {
                 out.extend_from_slice(&self.to_le_bytes());
             }
             fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -103,7 +204,7 @@ macro_rules! integers {
 integers!(u8, u32, u64, u128, i64, i128);
 
 impl Canonical for usize {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         (*self as u64).put(out);
     }
     fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -113,7 +214,7 @@ impl Canonical for usize {
 }
 
 impl Canonical for bool {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         out.push(u8::from(*self));
     }
     fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -127,7 +228,7 @@ impl Canonical for bool {
 }
 
 impl<T: Canonical> Canonical for Option<T> {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         self.is_some().put(out);
         if let Some(value) = self {
             value.put(out);
@@ -143,7 +244,7 @@ impl<T: Canonical> Canonical for Option<T> {
 }
 
 impl<T: Canonical> Canonical for Box<T> {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         (**self).put(out);
     }
     fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -152,7 +253,7 @@ impl<T: Canonical> Canonical for Box<T> {
 }
 
 impl<A: Canonical, B: Canonical> Canonical for (A, B) {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         self.0.put(out);
         self.1.put(out);
     }
@@ -162,7 +263,7 @@ impl<A: Canonical, B: Canonical> Canonical for (A, B) {
 }
 
 impl<T: Canonical, const N: usize> Canonical for [T; N] {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         for value in self {
             value.put(out);
         }
@@ -178,7 +279,7 @@ impl<T: Canonical, const N: usize> Canonical for [T; N] {
 }
 
 impl<T: Canonical> Canonical for Vec<T> {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         self.len().put(out);
         for value in self {
             value.put(out);
@@ -195,7 +296,7 @@ impl<T: Canonical> Canonical for Vec<T> {
 }
 
 impl<T: Canonical> Canonical for VecDeque<T> {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         self.len().put(out);
         for value in self {
             value.put(out);
@@ -207,7 +308,7 @@ impl<T: Canonical> Canonical for VecDeque<T> {
 }
 
 impl<T: Canonical + Ord> Canonical for BTreeSet<T> {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         self.len().put(out);
         for value in self {
             value.put(out);
@@ -227,7 +328,7 @@ impl<T: Canonical + Ord> Canonical for BTreeSet<T> {
 }
 
 impl<K: Canonical + Ord, V: Canonical> Canonical for BTreeMap<K, V> {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         self.len().put(out);
         for (key, value) in self {
             key.put(out);
@@ -250,7 +351,7 @@ impl<K: Canonical + Ord, V: Canonical> Canonical for BTreeMap<K, V> {
 macro_rules! names {
     ($($type:ty),*) => {$(
         impl Canonical for $type {
-            fn put(&self, out: &mut Vec<u8>) {
+            fn put(&self, out: &mut Writer) {
                 self.as_str().len().put(out);
                 out.extend_from_slice(self.as_str().as_bytes());
             }
@@ -273,35 +374,76 @@ names!(
     Principal
 );
 
-/// Implements [`Canonical`] for a struct. The order of the fields is the order of the bytes.
+/// Implements [`Canonical`] for a struct. The order of the fields is the order of the bytes. Fields after `; V2:`
+/// exist from that format on, and have their defaults before.
 macro_rules! canonical {
-    ($type:ty { $($field:ident),* $(,)? } $(without $absent:ident)?) => {
+    ($type:ty { $($field:ident),* $(,)? $(; $since:ident: $($added:ident),+)* }) => {
         impl $crate::codec::Canonical for $type {
-            fn put(&self, out: &mut Vec<u8>) {
-                $(self.$field.put(out);)*
+            fn put(&self, out: &mut $crate::codec::Writer) {
+                $($crate::codec::Canonical::put(&self.$field, out);)*
+                $(if out.format() >= $crate::Rules::$since {
+                    $($crate::codec::Canonical::put(&self.$added, out);)+
+                })*
             }
             fn take(
                 from: &mut $crate::codec::Reader<'_>,
             ) -> Result<Self, $crate::codec::DecodeError> {
-                Ok(Self { $($field: $crate::codec::Canonical::take(from)?,)* $($absent: Default::default())? })
+                Ok(Self {
+                    $($field: $crate::codec::Canonical::take(from)?,)*
+                    $($($added: if from.format() >= $crate::Rules::$since {
+                        $crate::codec::Canonical::take(from)?
+                    } else {
+                        Default::default()
+                    },)+)*
+                })
             }
         }
     };
 }
 pub(crate) use canonical;
 
+/// Implements [`Canonical`] for a newtype, as the value inside.
+macro_rules! canonical_newtype {
+    ($type:ident) => {
+        impl $crate::codec::Canonical for $type {
+            fn put(&self, out: &mut $crate::codec::Writer) {
+                $crate::codec::Canonical::put(&self.0, out);
+            }
+            fn take(
+                from: &mut $crate::codec::Reader<'_>,
+            ) -> Result<Self, $crate::codec::DecodeError> {
+                $crate::codec::Canonical::take(from).map($type)
+            }
+        }
+    };
+}
+pub(crate) use canonical_newtype;
+
+/// Implements [`Canonical`] for a type that is not stored: it takes no bytes, and reads as its default.
+macro_rules! transient {
+    ($type:ty) => {
+        impl $crate::codec::Canonical for $type {
+            fn put(&self, _: &mut $crate::codec::Writer) {}
+            fn take(_: &mut $crate::codec::Reader<'_>) -> Result<Self, $crate::codec::DecodeError> {
+                Ok(Self::default())
+            }
+        }
+    };
+}
+pub(crate) use transient;
+
 /// Implements [`Canonical`] for an enum without fields, as one byte.
 macro_rules! canonical_tags {
     ($type:ty, $what:literal { $($variant:ident = $tag:literal),* $(,)? }) => {
         impl $crate::codec::Canonical for $type {
-            fn put(&self, out: &mut Vec<u8>) {
+            fn put(&self, out: &mut $crate::codec::Writer) {
                 out.push(match self { $(<$type>::$variant => $tag),* });
             }
             fn take(
                 from: &mut $crate::codec::Reader<'_>,
             ) -> Result<Self, $crate::codec::DecodeError> {
                 let error = from.expected($what);
-                match u8::take(from)? {
+                match <u8 as $crate::codec::Canonical>::take(from)? {
                     $($tag => Ok(<$type>::$variant),)*
                     _ => Err(error),
                 }
@@ -313,18 +455,16 @@ pub(crate) use canonical_tags;
 
 canonical!(GrantId { index, offset });
 
+/// Takes no bytes of its own: the format says which rules a state has.
 impl Canonical for Rules {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.number().put(out);
-    }
+    fn put(&self, _: &mut Writer) {}
     fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let error = from.expected("format 1 or 2");
-        Rules::from_number(u32::take(from)?).ok_or(error)
+        Ok(from.format())
     }
 }
 
 impl Canonical for Stamp {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         self.as_micros().put(out);
     }
     fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -340,7 +480,7 @@ impl Canonical for Stamp {
 }
 
 impl Canonical for Amounts {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         self.len().put(out);
         for (name, units) in self.iter() {
             name.put(out);

@@ -11,8 +11,9 @@
     reason = "this module is what keeps the table's order from showing"
 )]
 
-use crate::checkpoint::EncodedRecords;
-use crate::codec::{Canonical, DecodeError, Reader};
+use crate::Rules;
+use crate::checkpoint::{Copied, EncodedRecords, Incremental};
+use crate::codec::{Canonical, DecodeError, Reader, Writer, transient};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fmt;
@@ -63,12 +64,7 @@ impl PartialEq for Epoch {
 
 impl Eq for Epoch {}
 
-impl Canonical for Epoch {
-    fn put(&self, _: &mut Vec<u8>) {}
-    fn take(_: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Epoch::default())
-    }
-}
+transient!(Epoch);
 
 /// Records by digest. They are boxed, so growing the table moves pointers, not records.
 ///
@@ -182,19 +178,19 @@ impl<V: Record> DigestMap<V> {
             change(record);
         }
     }
+}
 
-    /// Begins a checkpoint of all current records and abandons any other.
-    pub(crate) fn begin_checkpoint(&mut self) {
+impl<V: Record> Incremental for DigestMap<V> {
+    fn begin_checkpoint(&mut self, format: Rules) {
         self.checkpoint = self.checkpoint.wrapping_add(1);
         self.progress = Some(Box::new(Progress {
             number: self.checkpoint,
             remaining: self.records.keys().copied().collect(),
-            encoded: EncodedRecords::with_capacity(self.len()),
+            encoded: EncodedRecords::new(format, self.len()),
         }));
     }
 
-    /// Visits up to `budget` more records and deducts them from it. True if none are left.
-    pub(crate) fn continue_checkpoint(&mut self, budget: &mut usize) -> bool {
+    fn continue_checkpoint(&mut self, budget: &mut usize) -> bool {
         let Some(progress) = &mut self.progress else {
             return true;
         };
@@ -209,11 +205,9 @@ impl<V: Record> DigestMap<V> {
         progress.remaining.is_empty()
     }
 
-    /// Ends the checkpoint and returns its records. They are complete only if [`Self::continue_checkpoint`]
-    /// returned true.
-    pub(crate) fn end_checkpoint(&mut self) -> EncodedRecords<u128> {
-        let progress = self.progress.take();
-        progress.map_or_else(EncodedRecords::default, |progress| progress.encoded)
+    fn end_checkpoint(&mut self) -> Option<Copied> {
+        let progress = self.progress.take()?;
+        Some(Copied::ByDigest(progress.encoded))
     }
 }
 
@@ -229,7 +223,7 @@ impl Progress {
 }
 
 impl<V: Record> Canonical for DigestMap<V> {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         self.len().put(out);
         for (digest, record) in self.sorted() {
             digest.put(out);
@@ -250,11 +244,15 @@ impl<V: Record> Canonical for DigestMap<V> {
         }
         Ok(records)
     }
+    fn incremental(&mut self) -> Option<&mut dyn Incremental> {
+        Some(self)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codec::encoded;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
@@ -306,9 +304,7 @@ mod tests {
     }
 
     fn bytes(of: &impl Canonical) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        of.put(&mut bytes);
-        bytes
+        encoded(Rules::NEWEST, |out| of.put(out))
     }
 
     proptest! {
@@ -339,7 +335,7 @@ mod tests {
                         twin.values_mut().for_each(|value| *value ^= by);
                     }
                     Step::Begin => {
-                        table.begin_checkpoint();
+                        table.begin_checkpoint(Rules::NEWEST);
                         expected = Some(bytes(&twin));
                     }
                     Step::Continue(mut budget) => {
@@ -347,8 +343,7 @@ mod tests {
                             && let Some(expected) = expected.take()
                         {
                             prop_assert!(table.continue_checkpoint(&mut budget));
-                            let mut copied = Vec::new();
-                            table.end_checkpoint().put(&mut copied);
+                            let copied = encoded(Rules::NEWEST, |out| table.end_checkpoint().unwrap().put(out));
                             prop_assert_eq!(copied, expected);
                         }
                     }

@@ -18,25 +18,32 @@
 )]
 
 mod amounts;
+mod calls;
 mod checkpoint;
 mod codec;
 mod digest_map;
+mod estimate;
+mod gate;
+mod grants;
 mod hash;
+mod invariant;
 pub mod limits;
-mod meter;
+mod lines;
+mod meters;
 mod name;
 mod operation;
 mod order;
-mod pacer;
 mod paged_queue;
+mod policies;
 mod policy;
+mod returns;
 mod rules;
 mod shard;
 mod state;
-mod target;
+mod ticket;
 mod time;
+mod units;
 mod view;
-mod window;
 
 pub use amounts::{Amounts, AmountsError};
 pub use codec::DecodeError;

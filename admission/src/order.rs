@@ -103,6 +103,12 @@ pub(crate) struct Line {
     front: Option<(Key, Sums)>,
 }
 
+impl Default for Line {
+    fn default() -> Line {
+        Line::new(0)
+    }
+}
+
 impl Line {
     /// An empty line with sums for `dimensions` dimensions, at most [`DIMENSIONS_MAX`].
     pub(crate) fn new(dimensions: usize) -> Line {

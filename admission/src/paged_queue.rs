@@ -3,7 +3,9 @@
 //! A [checkpoint](crate::checkpoint) copies the items of one moment, a few at a time. An item that is popped
 //! before its turn is copied then. Items never change, and new ones go to the end.
 
-use crate::codec::{Canonical, DecodeError, Reader};
+use crate::Rules;
+use crate::checkpoint::{Copied, Incremental};
+use crate::codec::{Canonical, DecodeError, Reader, Writer};
 use std::collections::VecDeque;
 
 /// Items per page.
@@ -26,7 +28,7 @@ struct Progress {
     copied: usize,
     /// Items after them that remain to be copied.
     remaining: usize,
-    encoded: Vec<u8>,
+    encoded: Writer,
 }
 
 impl<T, const PAGE: usize> Default for PagedQueue<T, PAGE> {
@@ -71,6 +73,14 @@ impl<T: Canonical, const PAGE: usize> PagedQueue<T, PAGE> {
         }
     }
 
+    pub(crate) fn pop_front_if(&mut self, is_due: impl FnOnce(&T) -> bool) -> Option<T> {
+        if is_due(self.front()?) {
+            self.pop_front()
+        } else {
+            None
+        }
+    }
+
     pub(crate) fn pop_front(&mut self) -> Option<T> {
         let page = self.pages.front_mut()?;
         let item = page.pop_front()?;
@@ -86,10 +96,11 @@ impl<T: Canonical, const PAGE: usize> PagedQueue<T, PAGE> {
         }
         Some(item)
     }
+}
 
-    /// Begins a checkpoint of all current items and abandons any other.
-    pub(crate) fn begin_checkpoint(&mut self) {
-        let mut encoded = Vec::with_capacity(self.len().saturating_mul(size_of::<T>()));
+impl<T: Canonical, const PAGE: usize> Incremental for PagedQueue<T, PAGE> {
+    fn begin_checkpoint(&mut self, format: Rules) {
+        let mut encoded = Writer::new(format, self.len().saturating_mul(size_of::<T>()));
         self.len().put(&mut encoded);
         self.progress = Some(Box::new(Progress {
             copied: 0,
@@ -98,8 +109,7 @@ impl<T: Canonical, const PAGE: usize> PagedQueue<T, PAGE> {
         }));
     }
 
-    /// Copies up to `budget` more items and deducts them from it. True if none are left.
-    pub(crate) fn continue_checkpoint(&mut self, budget: &mut usize) -> bool {
+    fn continue_checkpoint(&mut self, budget: &mut usize) -> bool {
         let Some(progress) = &mut self.progress else {
             return true;
         };
@@ -112,11 +122,9 @@ impl<T: Canonical, const PAGE: usize> PagedQueue<T, PAGE> {
         progress.remaining == 0
     }
 
-    /// Ends the checkpoint and returns its encoding. It is complete only if [`Self::continue_checkpoint`]
-    /// returned true.
-    pub(crate) fn end_checkpoint(&mut self) -> Vec<u8> {
-        let progress = self.progress.take();
-        progress.map_or_else(Vec::new, |progress| progress.encoded)
+    fn end_checkpoint(&mut self) -> Option<Copied> {
+        let progress = self.progress.take()?;
+        Some(Copied::Bytes(progress.encoded.into_bytes()))
     }
 }
 
@@ -148,7 +156,7 @@ impl Progress {
 }
 
 impl<T: Canonical, const PAGE: usize> Canonical for PagedQueue<T, PAGE> {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         self.len.put(out);
         self.iter().for_each(|item| item.put(out));
     }
@@ -159,11 +167,15 @@ impl<T: Canonical, const PAGE: usize> Canonical for PagedQueue<T, PAGE> {
         }
         Ok(items)
     }
+    fn incremental(&mut self) -> Option<&mut dyn Incremental> {
+        Some(self)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codec::encoded;
     use proptest::prelude::*;
 
     #[derive(Clone, Debug)]
@@ -197,14 +209,14 @@ mod tests {
                     }
                     Step::Pop => prop_assert_eq!(items.pop_front(), twin.pop_front()),
                     Step::Begin => {
-                        items.begin_checkpoint();
-                        let mut bytes = Vec::new();
-                        twin.put(&mut bytes);
+                        items.begin_checkpoint(Rules::NEWEST);
+                        let bytes = encoded(Rules::NEWEST, |out| twin.put(out));
                         expected = Some(bytes);
                     }
                     Step::Continue(mut some) => {
                         if items.continue_checkpoint(&mut some) && let Some(expected) = expected.take() {
-                            prop_assert_eq!(items.end_checkpoint(), expected);
+                            let copy = items.end_checkpoint().unwrap();
+                            prop_assert_eq!(encoded(Rules::NEWEST, |out| copy.put(out)), expected);
                         }
                     }
                 }

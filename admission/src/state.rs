@@ -1,21 +1,22 @@
 //! The state of one shard: all targets with their policies, use, waiting tickets and grants.
 
-mod calls;
 mod checkpoint;
+mod dispatch;
 mod reads;
 mod resolve;
 mod targets;
 
-use crate::codec::{Canonical, DecodeError, Reader, canonical};
+use crate::codec::{Canonical, DecodeError, Reader, canonical, encoded};
+use crate::gate::Prefetch;
 use crate::hash::sip128;
 use crate::limits::{PREFETCH_MAX, TARGETS_MAX};
-use crate::target::Prefetch;
+use crate::time::Time;
 use crate::{
     DeletePolicy, GrantId, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal, Rules, Stamp,
     TargetName,
 };
-use calls::Calls;
 pub use checkpoint::{Checkpoint, CheckpointStep};
+use dispatch::Dispatch;
 use resolve::{Digester, Digests};
 use std::collections::BTreeSet;
 use targets::Targets;
@@ -25,13 +26,13 @@ use targets::Targets;
 /// The default state has the newest rules. A replica begins [with](State::with_rules) [`Rules::V1`], as every log does.
 #[derive(Debug, Default)]
 pub struct State {
-    /// Encoded first: their number is that of the format.
+    /// Their number is that of the format.
     rules: Rules,
     now: Stamp,
     secret: Option<u128>,
     targets: Targets,
     /// Deleted targets, by the time at which their last use expires.
-    deleted: BTreeSet<(u64, TargetName)>,
+    deleted: BTreeSet<(Time, TargetName)>,
     /// The target that [`State::sweep_next`] swept last.
     cursor: Option<TargetName>,
     checkpoint: checkpoint::Current,
@@ -81,20 +82,20 @@ impl State {
             let groups: Vec<_> = groups.collect();
             let mut digests = self.prefetch(&groups).into_iter();
             for group in groups {
-                let mut calls = self.calls(group);
+                let mut dispatch = self.dispatch(group);
                 for (operation, digests) in group.iter().zip(digests.by_ref()) {
                     let offset = u32::try_from(outcomes.len()).unwrap_or(u32::MAX);
                     let id = GrantId { index, offset };
-                    outcomes.extend(calls.apply(id, operation, digests));
+                    outcomes.extend(dispatch.apply(id, operation, digests));
                 }
             }
         }
         outcomes
     }
 
-    /// The calls of the target that all operations of a group name, swept up to now.
-    fn calls(&mut self, group: &[Operation]) -> Calls<'_> {
-        let (now, secret) = (self.now.as_micros(), self.secret());
+    /// The target that all operations of a group name, swept up to now.
+    fn dispatch(&mut self, group: &[Operation]) -> Dispatch<'_> {
+        let (now, secret) = (Time::from(self.now), self.secret());
         let mut target = target_of(group).and_then(|name| self.targets.get_mut(name));
         if let Some(target) = &mut target {
             // All operations have the same time, so once nothing is left nothing more expires between them.
@@ -104,13 +105,13 @@ impl State {
                 }
             }
         }
-        Calls::new(target, now, secret)
+        Dispatch::new(target, now, secret)
     }
 
     /// Resolves the names of the next operations, grouped by target, and prefetches the records that they need:
     /// most are cold, and reading them together overlaps the cache misses. Changes nothing.
     fn prefetch(&self, groups: &[&[Operation]]) -> Vec<Digests> {
-        let now = self.now.as_micros();
+        let now = Time::from(self.now);
         let mut digester = Digester::new(self.secret());
         let mut digests = Vec::with_capacity(PREFETCH_MAX);
         let mut prefetch = Prefetch::new();
@@ -118,7 +119,7 @@ impl State {
             let target = target_of(group).and_then(|name| self.targets.get(name));
             if let Some(target) = target {
                 prefetch.late(target, now);
-                target.touch_lines(group.len());
+                target.lines().touch(group.len());
             }
             for operation in *group {
                 let of = digester.digests(operation);
@@ -148,15 +149,15 @@ impl State {
         digests
     }
 
-    /// Applies a seed or a change of a policy. `None` for all other operations.
+    /// Applies an operation that is not about a call; `None` for all others.
     fn administer(&mut self, operation: &Operation) -> Option<Outcome> {
         let outcome = match operation {
             _ if operation.rules_needed() > self.rules => Err(Refusal::RulesTooOld),
             Operation::Upgrade(rules) => {
-                self.rules = self.rules.max(*rules);
+                self.upgrade(*rules);
                 return Some(Outcome::Upgraded);
             }
-            Operation::Resume(_) => return Some(Outcome::Resumed { held_for: 0 }),
+            Operation::Resume(target) => return Some(self.resume(target)),
             Operation::PutPolicy(put) => {
                 self.sweep(&put.target);
                 Ok(self.put_policy(put))
@@ -191,17 +192,17 @@ impl State {
 
     /// The canonical encoding: equal states give equal bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        self.put(&mut out);
-        out
+        encoded(self.rules, |out| {
+            self.rules.number().put(out);
+            self.put(out);
+        })
     }
 
     /// Decodes the output of [`State::encode`] and rejects anything else.
     pub fn decode(bytes: &[u8]) -> Result<State, DecodeError> {
-        let mut reader = Reader::new(bytes);
-        let mut state = State::take(&mut reader)?;
+        let mut reader = Reader::open(bytes)?;
+        let state = State::take(&mut reader)?;
         reader.end()?;
-        state.targets.restore_waiting();
         state
             .check()
             .map_err(|expected| reader.expected(expected))?;
@@ -220,15 +221,15 @@ impl State {
             target.check()?;
             let listed = self
                 .deleted
-                .contains(&(target.forgotten_after(), name.clone()));
-            if listed != target.policy.is_none() {
+                .contains(&(target.meters().retired_until(), name.clone()));
+            if listed == target.has_policy() {
                 return Err("targets without a policy are listed as deleted");
             }
         }
         let deleted = self
             .targets
             .iter()
-            .filter(|(_, target)| target.policy.is_none())
+            .filter(|(_, target)| !target.has_policy())
             .count();
         if deleted == self.deleted.len() {
             Ok(())
@@ -243,7 +244,7 @@ impl State {
 
     /// Removes deleted targets whose use has expired.
     fn forget_deleted(&mut self) {
-        let now = self.now.as_micros();
+        let now = Time::from(self.now);
         while self.deleted.first().is_some_and(|(until, _)| *until <= now) {
             if let Some((_, name)) = self.deleted.pop_first() {
                 self.targets.remove(&name);
@@ -253,7 +254,7 @@ impl State {
 
     /// Sweeps one target in turn, so that targets without traffic free their memory too.
     fn sweep_next(&mut self) {
-        let now = self.now.as_micros();
+        let now = Time::from(self.now);
         let next = self.targets.next_mut(self.cursor.as_ref());
         self.cursor = next.map(|(name, target)| {
             let mut prefetch = Prefetch::new();
@@ -265,9 +266,31 @@ impl State {
     }
 
     fn sweep(&mut self, target: &TargetName) {
-        let now = self.now.as_micros();
+        let now = Time::from(self.now);
         if let Some(target) = self.targets.get_mut(target) {
             target.sweep(now);
+        }
+    }
+
+    /// Takes time in proportion to the number of tenants, once.
+    fn upgrade(&mut self, rules: Rules) {
+        if rules > self.rules {
+            self.rules = rules;
+            self.targets.change_each(|target| target.upgrade(rules));
+        }
+    }
+
+    fn resume(&mut self, target: &TargetName) -> Outcome {
+        self.sweep(target);
+        match self
+            .targets
+            .get_mut(target)
+            .filter(|target| target.has_policy())
+        {
+            Some(target) => Outcome::Resumed {
+                held_for: target.resume(self.now.into()),
+            },
+            None => Outcome::Refused(Refusal::TargetUnknown),
         }
     }
 
@@ -276,7 +299,7 @@ impl State {
             let violation = format!("{}: {}", violation.field, violation.description);
             return PolicyOutcome::Invalid { violation };
         }
-        let now = self.now.as_micros();
+        let now = Time::from(self.now);
         let in_force = self.version_in_force(&put.target);
         if put
             .expected_version
@@ -287,23 +310,23 @@ impl State {
         if self.targets.get(&put.target).is_none() && self.targets.len() >= TARGETS_MAX {
             return PolicyOutcome::Full;
         }
-        let target = self.targets.get_or_insert(&put.target);
-        if target.policy.as_ref() == Some(&put.policy) {
+        let target = self.targets.get_or_insert(&put.target, self.rules);
+        if target.policies().in_force() == Some(&put.policy) {
             return PolicyOutcome::Put {
-                version: target.version,
+                version: target.policies().version(),
                 changed: false,
             };
         }
         self.deleted.retain(|(_, name)| *name != put.target);
         target.put(now, put.policy.clone(), &put.principal);
         PolicyOutcome::Put {
-            version: target.version,
+            version: target.policies().version(),
             changed: true,
         }
     }
 
     fn delete_policy(&mut self, delete: &DeletePolicy) -> Result<PolicyOutcome, Refusal> {
-        let now = self.now.as_micros();
+        let now = Time::from(self.now);
         let in_force = self.version_in_force(&delete.target);
         if in_force == 0 {
             return Err(Refusal::TargetUnknown);
@@ -317,18 +340,15 @@ impl State {
         if let Some(target) = self.targets.get_mut(&delete.target) {
             target.delete(now);
             self.deleted
-                .insert((target.forgotten_after(), delete.target.clone()));
+                .insert((target.meters().retired_until(), delete.target.clone()));
         }
         Ok(PolicyOutcome::Deleted)
     }
 
     /// Version of the policy in force, 0 if none.
     fn version_in_force(&self, name: &TargetName) -> u64 {
-        let target = self
-            .targets
-            .get(name)
-            .filter(|target| target.policy.is_some());
-        target.map_or(0, |target| target.version)
+        let target = self.targets.get(name).filter(|target| target.has_policy());
+        target.map_or(0, |target| target.policies().version())
     }
 }
 

@@ -1,9 +1,9 @@
 //! [Checkpoints](crate::checkpoint) of the whole state.
 
 use super::State;
-use crate::TargetName;
-use crate::codec::{Canonical, DecodeError, Reader};
-use crate::target::TargetCopy;
+use crate::codec::{Canonical, Writer, encoded, transient};
+use crate::gate::TargetCopy;
+use crate::{Rules, TargetName};
 
 /// The canonical encoding of a state as of the beginning of the checkpoint, in parts.
 #[derive(Debug)]
@@ -24,8 +24,9 @@ pub enum CheckpointStep {
 }
 
 /// The parts that are encoded when the checkpoint begins.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Eager {
+    format: Rules,
     before_targets: Vec<u8>,
     after_targets: Vec<u8>,
 }
@@ -34,12 +35,7 @@ struct Eager {
 #[derive(Debug, Default)]
 pub(super) struct Current(Option<Eager>);
 
-impl Canonical for Current {
-    fn put(&self, _: &mut Vec<u8>) {}
-    fn take(_: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Current(None))
-    }
-}
+transient!(Current);
 
 impl State {
     /// Begins to copy what [`State::encode`] would return now, while the state keeps changing. A checkpoint
@@ -49,12 +45,19 @@ impl State {
     /// targets. Until the checkpoint is done or [abandoned](State::abandon_checkpoint), each record is copied
     /// once: before it changes, or when [`State::continue_checkpoint`] reaches it.
     pub fn begin_checkpoint(&mut self) {
-        let mut eager = Eager::default();
-        self.rules.put(&mut eager.before_targets);
-        self.now.put(&mut eager.before_targets);
-        self.secret.put(&mut eager.before_targets);
-        self.deleted.put(&mut eager.after_targets);
-        self.cursor.put(&mut eager.after_targets);
+        let format = self.rules;
+        let eager = Eager {
+            format,
+            before_targets: encoded(format, |out| {
+                format.number().put(out);
+                self.now.put(out);
+                self.secret.put(out);
+            }),
+            after_targets: encoded(format, |out| {
+                self.deleted.put(out);
+                self.cursor.put(out);
+            }),
+        };
         self.checkpoint = Current(Some(eager));
         self.targets.begin_checkpoint();
     }
@@ -88,14 +91,14 @@ impl Checkpoint {
     pub fn encode(self) -> Vec<u8> {
         let targets = self.targets.iter();
         let sizes = targets.map(|(name, copy)| name.as_str().len().saturating_add(copy.size()));
-        let mut out = Vec::with_capacity(sizes.fold(1024, usize::saturating_add));
-        out.extend(self.eager.before_targets);
+        let mut out = Writer::new(self.eager.format, sizes.fold(1024, usize::saturating_add));
+        out.extend_from_slice(&self.eager.before_targets);
         self.targets.len().put(&mut out);
         for (name, copy) in self.targets {
             name.put(&mut out);
             copy.put(&mut out);
         }
-        out.extend(self.eager.after_targets);
-        out
+        out.extend_from_slice(&self.eager.after_targets);
+        out.into_bytes()
     }
 }

@@ -2,8 +2,10 @@
 
 use super::State;
 use super::resolve::{Digester, admission_key, ask_of, check_admit, settled};
+use crate::calls::AdmissionKey;
+use crate::gate::{Prefetch, Target};
 use crate::limits::PREFETCH_MAX;
-use crate::target::{AdmissionKey, Prefetch, Target};
+use crate::units::Known;
 use crate::{
     Admit, CallOutcome, Explanation, GrantId, Operation, PolicyVersion, Refusal, Settlement, Stamp,
     TargetName, TargetView,
@@ -21,7 +23,10 @@ impl GrantRef {
     fn resolve(self, target: &Target) -> Option<GrantId> {
         match self {
             GrantRef::Grant(grant) => Some(grant),
-            GrantRef::Attempt(key, attempt) => target.granted(key, attempt),
+            GrantRef::Attempt(key, attempt) => {
+                let admission = target.calls().get(key)?;
+                admission.grant().filter(|_| admission.attempt == attempt)
+            }
         }
     }
 }
@@ -35,26 +40,21 @@ impl State {
     /// Number of targets, tenants, calls and grants that are remembered. The cost of [`State::digest`] and
     /// [`State::encode`] grows with it.
     pub fn record_count(&self) -> usize {
-        self.targets
-            .iter()
-            .fold(self.targets.len(), |sum, (_, target)| {
-                let calls = target.admissions.len().saturating_add(target.grants.len());
-                sum.saturating_add(target.queues.len())
-                    .saturating_add(calls)
-            })
+        let records = self.targets.iter().map(|(_, target)| target.record_count());
+        records.fold(self.targets.len(), usize::saturating_add)
     }
 
     /// Names of all targets with a policy, in order.
     pub fn target_names(&self) -> impl Iterator<Item = &TargetName> {
         self.targets
             .iter()
-            .filter(|(_, target)| target.policy.is_some())
+            .filter(|(_, target)| target.has_policy())
             .map(|(name, _)| name)
     }
 
     /// One target at `now`, which may be later than the last stamp; `None` if it has no policy.
     pub fn view(&self, target: &TargetName, now: Stamp) -> Option<TargetView> {
-        let now = self.now.max(now).as_micros();
+        let now = self.now.max(now).into();
         self.targets.get(target)?.view(target, now)
     }
 
@@ -64,7 +64,7 @@ impl State {
     /// This is a hint for waking waiters. It changes nothing, and nothing depends on when or how often it is
     /// called.
     pub fn near(&self, target: &TargetName, now: Stamp, most: usize) -> Vec<u64> {
-        let now = self.now.max(now).as_micros();
+        let now = self.now.max(now).into();
         self.targets
             .get(target)
             .map_or_else(Vec::new, |target| target.near(now, most))
@@ -73,8 +73,8 @@ impl State {
     /// The policy in force and up to [`FORMER_POLICIES_MAX`](crate::limits::FORMER_POLICIES_MAX) earlier
     /// ones, newest first, with their ages at `now`; `None` if the target has no policy.
     pub fn versions(&self, target: &TargetName, now: Stamp) -> Option<Vec<PolicyVersion>> {
-        let now = self.now.max(now).as_micros();
-        self.targets.get(target)?.versions(now)
+        let now = self.now.max(now).into();
+        self.targets.get(target)?.policies().versions(now)
     }
 
     /// Explains the answer that an ask would get, as of the last stamp. Expired tickets that were not swept
@@ -86,12 +86,12 @@ impl State {
         check_admit(admit)?;
         let target = self.targets.get(&admit.target);
         let target = target
-            .filter(|target| target.policy.is_some())
+            .filter(|target| target.has_policy())
             .ok_or(Refusal::TargetUnknown)?;
         let secret = self.secret();
         let digests = Digester::new(secret).of_ask(admit);
         let ask = ask_of(target, secret, digests, admit)?;
-        Ok(target.explain(self.now.as_micros(), &ask))
+        Ok(target.explain(self.now.into(), &ask))
     }
 
     /// For each operation, the change to the charge of an earlier grant if the operation were applied next.
@@ -156,13 +156,15 @@ fn settlement(operation: &Operation, (target, grant): (&Target, GrantId)) -> Opt
     match operation {
         Operation::Release(release) => {
             let known = settled(target, &release.actual);
-            target.settlement_of(grant, &known, release.outcome)
+            target.settlement(grant, &known, release.outcome)
         }
         Operation::Report(report) => {
             let known = settled(target, &report.actual);
-            target.settlement_of(grant, &known, CallOutcome::Ok)
+            target.settlement(grant, &known, CallOutcome::Ok)
         }
-        Operation::Admit(_) | Operation::Cancel(_) => target.refund_of(grant),
+        Operation::Admit(_) | Operation::Cancel(_) => {
+            target.settlement(grant, &Known::default(), CallOutcome::NotSent)
+        }
         Operation::Extend(_)
         | Operation::Unwake(_)
         | Operation::PutPolicy(_)

@@ -1,11 +1,16 @@
-//! Resolves the names in operations: to digests under the state's secret, and to classes and slots of the
+//! Resolves the names in operations: to digests under the state's secret, and to ranks and slots of the
 //! target's policy.
 
+use crate::calls::{AdmissionKey, AskId};
+use crate::estimate::Bounds;
+use crate::gate::{Ask, Target};
 use crate::hash::{Fold, keyed};
 use crate::limits::{ADMISSION_ID_BYTES_MAX, CALLER_DURATION_MAX, DIMENSIONS_MAX};
-use crate::target::{AdmissionKey, Ask, Bounds, Known, QueueKey, Target, Units};
+use crate::lines::{Member, QueueKey, Rank};
+use crate::units::{Known, Units};
 use crate::{
-    Admit, Amounts, DimensionName, Operation, Principal, PriorityName, Refusal, TenantName,
+    Admit, Amounts, DimensionName, Estimate, Operation, Principal, PriorityName, Refusal,
+    TenantName,
 };
 
 /// Checks that need no target.
@@ -33,10 +38,10 @@ pub(super) fn ask_of<'a>(
     digests: Digests,
     admit: &'a Admit,
 ) -> Result<Ask<'a>, Refusal> {
-    let class = class_of(target, &admit.priority)?;
+    let rank = rank_of(target, &admit.priority)?;
     let bounds = bounds(target, &admit.cost, &admit.cost_max)?;
     let body = body(admit);
-    let known = target.admissions.get(digests.admission);
+    let known = target.calls().get(digests.admission);
     if known.is_some_and(|known| known.owner != digests.owner) {
         return Err(Refusal::NotOwner);
     }
@@ -47,15 +52,14 @@ pub(super) fn ask_of<'a>(
             .unwrap_or_else(|| queue_key(secret, &admit.tenant, &admit.priority)),
     };
     Ok(Ask {
-        key: digests.admission,
-        queue,
-        tenant: &admit.tenant,
-        priority: &admit.priority,
-        class,
-        owner: digests.owner,
+        id: digests.ask_id(admit.attempt, admit.ask),
+        member: Member {
+            queue,
+            rank,
+            tenant: &admit.tenant,
+            priority: &admit.priority,
+        },
         body,
-        attempt: admit.attempt,
-        ask: admit.ask,
         bounds,
         deadline: admit.deadline,
         wake: admit.wake,
@@ -78,12 +82,9 @@ pub(super) fn check_id(id: &[u8]) -> Result<(), Refusal> {
     )
 }
 
-pub(super) fn class_of(target: &Target, priority: &PriorityName) -> Result<usize, Refusal> {
-    let index = target
-        .classes
-        .iter()
-        .position(|class| class.name == *priority);
-    index.ok_or_else(|| Refusal::PriorityUnknown(priority.clone()))
+pub(super) fn rank_of(target: &Target, priority: &PriorityName) -> Result<Rank, Refusal> {
+    let rank = target.lines().rank_of(priority);
+    rank.ok_or_else(|| Refusal::PriorityUnknown(priority.clone()))
 }
 
 /// What a finished call used, by slot; `None` where that is unknown. Dimensions that no limit counts are ignored: the
@@ -91,7 +92,7 @@ pub(super) fn class_of(target: &Target, priority: &PriorityName) -> Result<usize
 pub(super) fn settled(target: &Target, actual: &Amounts) -> Known {
     let mut known = [None; DIMENSIONS_MAX];
     for (dimension, units) in actual.iter() {
-        let slot = target.slot_of(dimension);
+        let slot = target.meters().slot_of(dimension);
         if let Some(entry) = slot.and_then(|slot| known.get_mut(slot)) {
             *entry = Some(units);
         }
@@ -110,6 +111,9 @@ fn bounds(target: &Target, cost: &Amounts, cost_max: &Amounts) -> Result<Bounds,
         ensure(units >= *most, "cost_max", "must not be below cost")?;
         *most = units;
     }
+    if target.policies().settings().estimate == Estimate::Reserve {
+        lower = upper;
+    }
     Ok(Bounds { lower, upper })
 }
 
@@ -119,7 +123,7 @@ fn entry<'a, T>(
     by_slot: &'a mut [T; DIMENSIONS_MAX],
     dimension: &DimensionName,
 ) -> Result<&'a mut T, Refusal> {
-    let slot = target.slot_of(dimension);
+    let slot = target.meters().slot_of(dimension);
     slot.and_then(|slot| by_slot.get_mut(slot))
         .ok_or_else(|| Refusal::DimensionUnknown(dimension.clone()))
 }
@@ -131,6 +135,17 @@ pub(super) struct Digests {
     /// `None` for a repeated ask: its admission knows the queue, unless it was forgotten.
     pub(super) queue: Option<QueueKey>,
     pub(super) owner: u64,
+}
+
+impl Digests {
+    pub(super) fn ask_id(self, attempt: u64, ask: u32) -> AskId {
+        AskId {
+            key: self.admission,
+            owner: self.owner,
+            attempt,
+            ask,
+        }
+    }
 }
 
 /// Computes digests. It caches the last principal's: consecutive operations often share one.

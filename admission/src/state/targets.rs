@@ -2,9 +2,9 @@
 //!
 //! All changes go through this module, so that a checkpoint can copy a target before it changes.
 
-use crate::TargetName;
-use crate::codec::{Canonical, DecodeError, Reader};
-use crate::target::{Stage, Target, TargetCopy};
+use crate::codec::{Canonical, DecodeError, Reader, Writer};
+use crate::gate::{Target, TargetCopy};
+use crate::{Rules, TargetName};
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -56,9 +56,9 @@ impl Targets {
     }
 
     /// One target, for writing; created without a policy if it is missing.
-    pub(super) fn get_or_insert(&mut self, name: &TargetName) -> &mut Target {
+    pub(super) fn get_or_insert(&mut self, name: &TargetName, rules: Rules) -> &mut Target {
         let entry = self.by_name.entry(name.clone());
-        let target = entry.or_insert_with(Target::without_policy);
+        let target = entry.or_insert_with(|| Target::new(rules));
         target.begin_checkpoint();
         target
     }
@@ -66,25 +66,25 @@ impl Targets {
     /// Removes a target.
     pub(super) fn remove(&mut self, name: &TargetName) {
         let removed = self.by_name.remove_entry(name);
-        if let (Some((name, mut target)), Some(progress)) = (removed, &mut self.progress) {
-            target.begin_checkpoint();
-            match target.checkpoint {
-                Stage::Copying(_) => progress.removed.push((name, target)),
-                Stage::Idle | Stage::Pending => {}
-            }
+        if let (Some((name, target)), Some(progress)) = (removed, &mut self.progress)
+            && target.is_in_checkpoint()
+        {
+            progress.removed.push((name, target));
         }
     }
 
-    /// Restores what decoded targets derive from their tickets.
-    pub(super) fn restore_waiting(&mut self) {
-        self.by_name.values_mut().for_each(Target::restore_waiting);
+    /// Changes all targets.
+    pub(super) fn change_each(&mut self, mut change: impl FnMut(&mut Target)) {
+        for target in self.by_name.values_mut() {
+            target.begin_checkpoint();
+            change(target);
+        }
     }
 
     /// Begins a checkpoint of all targets and abandons any other.
     pub(super) fn begin_checkpoint(&mut self) {
         for target in self.by_name.values_mut() {
-            target.end_checkpoint();
-            target.checkpoint = Stage::Pending;
+            target.join_checkpoint();
         }
         self.progress = Some(Box::default());
     }
@@ -107,8 +107,7 @@ impl Targets {
             let Some((name, target)) = self.by_name.range_mut(rest).next() else {
                 return true;
             };
-            if !matches!(target.checkpoint, Stage::Idle) && !target.continue_checkpoint(&mut budget)
-            {
+            if target.is_in_checkpoint() && !target.continue_checkpoint(&mut budget) {
                 return false;
             }
             let copy = target.end_checkpoint();
@@ -144,7 +143,7 @@ fn from(after: Option<&TargetName>) -> std::ops::Bound<&TargetName> {
 }
 
 impl Canonical for Targets {
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Writer) {
         self.by_name.put(out);
     }
     fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {

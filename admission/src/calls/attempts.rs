@@ -1,0 +1,151 @@
+//! Sorts messages by attempt and ask, so that retries, duplicates and stragglers take effect once.
+//!
+//! Asks are numbered within their attempt. Attempts have no order: an ask of an unknown one is taken for the newest,
+//! but a cancel or report of an unknown one may be older, and leaves the known one alone.
+
+use super::{Admission, AdmissionState, AskId, Calls};
+use crate::lines::QueueKey;
+use crate::{GrantId, Refusal};
+
+/// What an ask is to its call.
+pub(crate) enum Asked {
+    /// The first, or the next of a call that has no grant.
+    Next,
+    /// The first of a new attempt. The one before may have been sent, so its charge stays.
+    Rerun,
+    /// The next of an attempt that has this grant, which proves that the call was not sent.
+    Retry(GrantId),
+    /// The newest once more.
+    Duplicate,
+    /// Older than what was seen.
+    Stale,
+    /// The id stands for another call.
+    Conflict,
+}
+
+/// What a cancel finds.
+pub(crate) enum Cancelled {
+    /// A call that was not known. Its ask may still arrive.
+    Unknown,
+    /// A call that holds nothing, likewise.
+    Inactive,
+    /// The attempt's place in line.
+    Place,
+    /// The attempt's grant, live or ended.
+    Grant(GrantId),
+    /// Nothing that it could take back.
+    Nothing,
+    /// A newer ask or attempt.
+    Stale,
+}
+
+/// What a report of an ungated call finds.
+pub(crate) enum Reported {
+    /// The newest attempt, not charged yet.
+    Newest,
+    /// Another attempt, not charged yet.
+    Other,
+    /// The attempt had this grant after all.
+    Granted(GrantId),
+    /// An earlier attempt that left a charge.
+    Settled,
+    /// The same report.
+    Already,
+}
+
+impl Calls {
+    /// Sorts an ask of the call's owner, and records it if it is the newest. `body` is what the id stands for.
+    pub(crate) fn ask(&mut self, id: AskId, queue: QueueKey, body: u64) -> Asked {
+        let Some(admission) = self.admissions.get_mut(id.key) else {
+            return Asked::Next;
+        };
+        if admission.body == 0 {
+            (admission.queue, admission.body) = (queue, body);
+        }
+        if admission.body != body {
+            return Asked::Conflict;
+        }
+        let reported = admission.state == AdmissionState::Reported;
+        if admission.attempt != id.attempt {
+            if admission.closed_attempt(id.attempt).is_some() {
+                return Asked::Stale;
+            }
+            let charged = reported || admission.grant().is_some();
+            admission.close_attempt(admission.attempt, charged);
+            (admission.attempt, admission.ask) = (id.attempt, id.ask);
+            return if charged { Asked::Rerun } else { Asked::Next };
+        }
+        if id.ask < admission.ask || reported {
+            return Asked::Stale;
+        }
+        if id.ask == admission.ask {
+            return Asked::Duplicate;
+        }
+        admission.ask = id.ask;
+        admission.grant().map_or(Asked::Next, Asked::Retry)
+    }
+
+    /// Sorts a cancel, and makes the asks that it covers stale.
+    pub(crate) fn cancel(&mut self, id: AskId) -> Result<Cancelled, Refusal> {
+        let Some(admission) = self.owned(id)? else {
+            self.open(id, 0, 0);
+            return Ok(Cancelled::Unknown);
+        };
+        let newest = admission.attempt == id.attempt;
+        if admission.closed_attempt(id.attempt).is_some() || (newest && id.ask < admission.ask) {
+            return Ok(Cancelled::Stale);
+        }
+        if newest {
+            admission.ask = id.ask;
+        } else {
+            admission.close_attempt(id.attempt, false);
+        }
+        Ok(match admission.state {
+            AdmissionState::Inactive => Cancelled::Inactive,
+            AdmissionState::Waiting(_) if newest => Cancelled::Place,
+            AdmissionState::Granted(grant) if newest => Cancelled::Grant(grant),
+            AdmissionState::Waiting(_) | AdmissionState::Granted(_) | AdmissionState::Reported => {
+                Cancelled::Nothing
+            }
+        })
+    }
+
+    /// Sorts a report. Another attempt than the newest is closed as charged.
+    pub(crate) fn report(&mut self, id: AskId) -> Result<Reported, Refusal> {
+        let Some(admission) = self.owned(id)? else {
+            return Ok(Reported::Newest);
+        };
+        if admission.closed_attempt(id.attempt) == Some(true) {
+            return Ok(Reported::Settled);
+        }
+        if admission.attempt != id.attempt {
+            admission.close_attempt(id.attempt, true);
+            return Ok(Reported::Other);
+        }
+        Ok(match admission.state {
+            AdmissionState::Reported => Reported::Already,
+            AdmissionState::Granted(grant) => Reported::Granted(grant),
+            AdmissionState::Inactive | AdmissionState::Waiting(_) => Reported::Newest,
+        })
+    }
+
+    /// Records that the newest attempt, which holds nothing, was charged by a report.
+    pub(crate) fn mark_reported(&mut self, id: AskId, queue: QueueKey) {
+        let admission = self
+            .admissions
+            .get_or_insert_with(id.key, || Admission::new(id));
+        admission.ask = id.ask;
+        if admission.body == 0 {
+            // What an ask said is not replaced: its queue belongs to its body.
+            admission.queue = queue;
+        }
+        admission.state = AdmissionState::Reported;
+    }
+
+    fn owned(&mut self, id: AskId) -> Result<Option<&mut Admission>, Refusal> {
+        match self.admissions.get_mut(id.key) {
+            Some(admission) if admission.owner != id.owner => Err(Refusal::NotOwner),
+            known => Ok(known),
+        }
+    }
+}

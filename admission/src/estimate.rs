@@ -1,0 +1,207 @@
+//! Estimates costs between a lower and an upper bound.
+
+use crate::codec::{canonical, canonical_newtype};
+use crate::limits::{DIMENSIONS_MAX, UNITS_MAX};
+use crate::units::{Known, Slots, Units, at};
+
+/// Number of samples after which the prior no longer counts.
+const PRIOR_SAMPLES: u32 = 16;
+/// A new sample's weight in the running mean and variance is at least one in this many.
+const WINDOW_SAMPLES: u32 = 32;
+
+/// Bounds of a call's cost.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Bounds {
+    pub(crate) lower: Units,
+    pub(crate) upper: Units,
+}
+
+/// A cost in one dimension.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Cost {
+    pub(crate) units: u64,
+    /// 0 unless the units are an estimate.
+    pub(crate) variance: u128,
+}
+
+impl Cost {
+    pub(crate) const NONE: Cost = Cost::exact(0);
+
+    pub(crate) const fn exact(units: u64) -> Cost {
+        Cost { units, variance: 0 }
+    }
+
+    /// What is left without `other`, if anything.
+    pub(crate) fn minus(self, other: Cost) -> Cost {
+        Cost {
+            units: self.units.saturating_sub(other.units),
+            variance: self.variance.saturating_sub(other.variance),
+        }
+    }
+
+    /// What is assumed of a cost between 0 and `span` that nothing is known of: half of it, give or take a quarter.
+    fn guess(span: u64) -> Cost {
+        let deviation = u128::from(span / 4);
+        Cost {
+            units: span / 2,
+            variance: deviation.saturating_mul(deviation),
+        }
+    }
+}
+
+/// The charge for a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Charge {
+    pub(crate) units: Units,
+    /// The estimated part, if any.
+    pub(crate) uncertain: Option<Box<Uncertain>>,
+}
+
+/// The estimated part of a charge.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Uncertain {
+    /// Lower bounds; learning measures actual use from here.
+    lower: Units,
+    /// The slots that are estimated.
+    slots: Slots,
+    variance: [u128; DIMENSIONS_MAX],
+}
+
+canonical!(Uncertain {
+    lower,
+    slots,
+    variance
+});
+
+impl Charge {
+    pub(crate) fn exact(units: Units) -> Charge {
+        Charge {
+            units,
+            uncertain: None,
+        }
+    }
+
+    /// A charge within `bounds`, by what a tenant's calls have used. It is at most what `largest` says can be admitted
+    /// in a slot, so that a high upper bound alone does not exclude a call.
+    pub(crate) fn estimate(
+        bounds: &Bounds,
+        of_tenant: Option<&Usage>,
+        largest: impl Fn(usize) -> u64,
+    ) -> Charge {
+        let mut units = bounds.lower;
+        let mut uncertain = Box::new(Uncertain {
+            lower: bounds.lower,
+            slots: Slots::default(),
+            variance: [0; DIMENSIONS_MAX],
+        });
+        for (slot, (units, variance)) in units.iter_mut().zip(&mut uncertain.variance).enumerate() {
+            let span = at(&bounds.upper, slot)
+                .saturating_sub(*units)
+                .min(UNITS_MAX);
+            if span == 0 {
+                continue;
+            }
+            let prior = Cost::guess(span);
+            let above = of_tenant.map_or(prior, |usage| usage.at(slot).over(span, prior));
+            *units = units.saturating_add(above.units).min(largest(slot));
+            *variance = above.variance;
+            uncertain.slots.insert(slot);
+        }
+        Charge {
+            units,
+            uncertain: Some(uncertain),
+        }
+    }
+
+    pub(crate) fn at(&self, slot: usize) -> Cost {
+        let variance = self
+            .uncertain
+            .as_ref()
+            .and_then(|part| part.variance.get(slot));
+        Cost {
+            units: at(&self.units, slot),
+            variance: variance.copied().unwrap_or(0),
+        }
+    }
+}
+
+/// What calls have used above their lower bounds, by slot. Empty until a call with an estimated cost is settled.
+#[derive(Debug, Default)]
+pub(crate) struct Usage(Vec<Learned>);
+
+canonical_newtype!(Usage);
+
+impl Usage {
+    fn at(&self, slot: usize) -> Learned {
+        self.0.get(slot).copied().unwrap_or_default()
+    }
+
+    /// Learns from the actual use, in slots that were estimated.
+    pub(crate) fn learn(&mut self, uncertain: &Uncertain, known: &Known) {
+        if self.0.is_empty() {
+            self.0 = vec![Learned::default(); DIMENSIONS_MAX];
+        }
+        let signed = |units| i64::try_from(units).unwrap_or(i64::MAX);
+        for (slot, (learned, actual)) in self.0.iter_mut().zip(known).enumerate() {
+            if let Some(actual) = actual.filter(|_| uncertain.slots.contains(slot)) {
+                learned.learn(signed(actual).saturating_sub(signed(at(&uncertain.lower, slot))));
+            }
+        }
+    }
+
+    pub(crate) fn forget(&mut self, slots: Slots) {
+        slots.clear(&mut self.0);
+    }
+}
+
+/// Running mean and variance of (actual - lower bound) in one dimension.
+#[derive(Clone, Copy, Debug, Default)]
+struct Learned {
+    mean: i64,
+    variance: i128,
+    samples: u32,
+}
+
+canonical!(Learned {
+    mean,
+    variance,
+    samples
+});
+
+impl Learned {
+    /// The cost to expect between 0 and `span`. The prior fades out with the number of samples.
+    fn over(&self, span: u64, prior: Cost) -> Cost {
+        let known = i128::from(self.samples.min(PRIOR_SAMPLES));
+        let unknown = i128::from(PRIOR_SAMPLES).saturating_sub(known);
+        let blend = |prior: i128, learned: i128| {
+            prior
+                .saturating_mul(unknown)
+                .saturating_add(learned.saturating_mul(known))
+                .checked_div(i128::from(PRIOR_SAMPLES))
+                .unwrap_or(0)
+        };
+        let mean = blend(i128::from(prior.units), i128::from(self.mean));
+        let variance = blend(
+            i128::try_from(prior.variance).unwrap_or(i128::MAX),
+            self.variance,
+        );
+        Cost {
+            units: u64::try_from(mean).unwrap_or(0).min(span),
+            variance: u128::try_from(variance).unwrap_or(0),
+        }
+    }
+
+    fn learn(&mut self, sample: i64) {
+        self.samples = self.samples.saturating_add(1).min(WINDOW_SAMPLES);
+        let weight = i64::from(self.samples);
+        let distance = sample.saturating_sub(self.mean);
+        self.mean = self
+            .mean
+            .saturating_add(distance.checked_div(weight).unwrap_or(0));
+        let squared = i128::from(distance).saturating_mul(i128::from(distance));
+        let step = squared
+            .saturating_sub(self.variance)
+            .checked_div(i128::from(weight));
+        self.variance = self.variance.saturating_add(step.unwrap_or(0));
+    }
+}

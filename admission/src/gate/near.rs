@@ -1,0 +1,59 @@
+//! Finds tickets whose turn is near, to wake their callers.
+
+use super::Target;
+use crate::estimate::Charge;
+use crate::limits::{DIMENSIONS_MAX, NEAR_PASSES_MAX, NEAR_SKIPS_MAX};
+use crate::order::Sums;
+use crate::time::Time;
+use crate::units::Units;
+
+/// What a search has skipped.
+#[derive(Default)]
+struct Skips {
+    /// Delayed tickets, by the slot of the dimension that delays them.
+    delayed: [usize; DIMENSIONS_MAX],
+    /// Tickets passed over.
+    passed: usize,
+}
+
+impl Skips {
+    fn add(&mut self, slot: usize) {
+        if let Some(delayed) = self.delayed.get_mut(slot) {
+            *delayed = delayed.saturating_add(1);
+        }
+    }
+
+    /// True if a ticket uses a dimension that delays enough others. It is then counted as passed over.
+    fn pass(&mut self, units: &Units) -> bool {
+        let mut used = self.delayed.iter().zip(units);
+        let pass = used.any(|(delayed, units)| *delayed > NEAR_SKIPS_MAX && *units > 0);
+        self.passed = self.passed.saturating_add(usize::from(pass));
+        pass
+    }
+}
+
+impl Target {
+    /// Serial numbers of up to `most` tickets that would be granted now, in order of turn.
+    pub(crate) fn near(&self, now: Time, most: usize) -> Vec<u64> {
+        let mut near = Vec::new();
+        let mut ahead = Sums::default();
+        let mut skips = Skips::default();
+        for (rank, place, own) in self.lines.in_turn() {
+            if near.len() >= most || skips.passed > NEAR_PASSES_MAX {
+                break;
+            }
+            if !skips.pass(&own.units) {
+                let earliest = self.earliest(now, rank, &Charge::exact(own.units), &ahead);
+                if earliest.start.since(now) <= self.horizon() {
+                    near.push(place.serial);
+                } else if let Some((_, slot)) = self.meters.binding(earliest) {
+                    skips.add(slot);
+                } else {
+                    break;
+                }
+            }
+            ahead.add(&own);
+        }
+        near
+    }
+}

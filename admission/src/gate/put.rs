@@ -1,0 +1,78 @@
+//! What operators do to a target with existing use, tickets and grants.
+
+use super::Target;
+use crate::calls::AdmissionKey;
+use crate::lines::Queue;
+use crate::ticket::Presence;
+use crate::time::Time;
+use crate::{Micros, Policy, Principal, Rules};
+
+impl Target {
+    /// Puts a valid policy of the author `by` in force. Use, tags and places are kept, later charges follow
+    /// the new caps, and a hold after a Retry-After ends.
+    pub(crate) fn put(&mut self, now: Time, policy: Policy, by: &Principal) {
+        let freed = self.meters.put(now, &policy);
+        if !freed.is_empty() {
+            self.grants.clear_slots(freed);
+            self.calls.clear_slots(freed);
+            self.lines.clear_slots(freed);
+        }
+        self.lines.put(&policy);
+        self.lines.reset(Some(&policy), self.meters.width());
+        self.policies.replace(now, policy, by);
+        self.resume(now);
+        for key in self.all_waiting() {
+            self.line_up_again(now, key);
+        }
+    }
+
+    /// Puts a ticket back in line with its share of the new caps, or drops it if its priority is gone. One that can no
+    /// longer fit lapses, so that it does not block the line until its caller returns and is rejected.
+    fn line_up_again(&mut self, now: Time, key: AdmissionKey) {
+        if self.lost_its_priority(key) {
+            return self.drop_ticket(now, key);
+        }
+        self.calls.change_ticket(key, |queue, ticket| {
+            ticket.share = self.meters.share(&ticket.units);
+            if !self.meters.fits(&ticket.units) {
+                ticket.presence = Presence::Lapsed;
+            }
+            self.lines.update(queue, ticket, Presence::Lapsed);
+        });
+    }
+
+    /// True if the policy no longer names the priority in which a call asked.
+    pub(super) fn lost_its_priority(&self, key: AdmissionKey) -> bool {
+        let queue = self
+            .calls
+            .get(key)
+            .and_then(|admission| self.lines.queue(admission.queue));
+        queue.map(Queue::rank) == Some(None)
+    }
+
+    /// Removes the policy and drops all tickets. Grants can still be released.
+    pub(crate) fn delete(&mut self, now: Time) {
+        for key in self.all_waiting() {
+            self.drop_ticket(now, key);
+        }
+        self.policies.retire();
+        self.meters.delete(now);
+        self.lines.delete();
+    }
+
+    fn all_waiting(&self) -> Vec<AdmissionKey> {
+        self.calls.due(Time::MAX).collect()
+    }
+
+    /// Ends a hold after a Retry-After, and returns what was left of it.
+    pub(crate) fn resume(&mut self, now: Time) -> Micros {
+        let held_for = self.meters.held_for(now);
+        self.meters.resume(now);
+        held_for
+    }
+
+    /// Goes on under newer rules.
+    pub(crate) fn upgrade(&mut self, rules: Rules) {
+        self.rules = rules;
+    }
+}

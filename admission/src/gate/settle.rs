@@ -1,0 +1,219 @@
+//! Ends grants and places in line: release, cancel, extend, report, and undoing a start.
+
+use super::Target;
+use crate::calls::{AdmissionState, AskId, Cancelled, Reported};
+use crate::grants::{Grant, NotHeld};
+use crate::invariant::Certain;
+use crate::limits::UNRELEASED_MEMORY_MIN;
+use crate::lines::{Ending, Event, Member, Queue};
+use crate::ticket::{Presence, Ticket};
+use crate::time::Time;
+use crate::units::{Known, Units, is_zero};
+use crate::{
+    CallOutcome, CancelOutcome, ExtendOutcome, GrantId, Micros, Refusal, ReleaseOutcome,
+    ReportOutcome,
+};
+
+/// A call sent ungated, with its names resolved.
+pub(crate) struct Ungated<'a> {
+    /// Its number is above that of any ask.
+    pub(crate) id: AskId,
+    pub(crate) member: Member<'a>,
+    pub(crate) known: Known,
+    /// How long ago it was sent.
+    pub(crate) age: Micros,
+}
+
+impl Target {
+    /// When a grant that is given or extended now ends, unless it is released.
+    pub(super) fn grant_expiry(&self, now: Time) -> Time {
+        now.after(self.meters.longest_period().max(UNRELEASED_MEMORY_MIN))
+    }
+
+    /// Settles a grant with the reported outcome.
+    pub(crate) fn release(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        owner: u64,
+        known: &Known,
+        outcome: CallOutcome,
+    ) -> Result<ReleaseOutcome, Refusal> {
+        let grant = match self.grants.release(now, id, owner) {
+            Ok(grant) => grant,
+            Err(NotHeld::Released) => return Ok(ReleaseOutcome::Already),
+            Err(NotHeld::Expired) => return Ok(ReleaseOutcome::Expired),
+            Err(NotHeld::Unknown) => return Ok(ReleaseOutcome::Unknown),
+            Err(NotHeld::Foreign) => return Err(Refusal::NotOwner),
+        };
+        if let CallOutcome::Throttled { retry_after } = outcome {
+            self.throttled(now, &grant, retry_after);
+        }
+        if let (CallOutcome::Ok, Some(uncertain)) = (outcome, &grant.charge.uncertain) {
+            self.lines.learn(grant.queue, uncertain, known);
+        }
+        match self.used(&grant, known, outcome) {
+            Some(used) => self.settle(now, &grant, &used),
+            None => self.refund(now, &grant, Ending::Over),
+        }
+        Ok(ReleaseOutcome::Applied)
+    }
+
+    /// Holds the target after a 429.
+    fn throttled(&mut self, now: Time, grant: &Grant, retry_after: Micros) {
+        self.meters.hold(now.after(retry_after));
+        if let Some(rank) = self.lines.queue(grant.queue).and_then(Queue::rank) {
+            self.lines.count(rank, Event::Throttled);
+        }
+    }
+
+    /// What a call has used; `None` if the provider has not counted it.
+    pub(super) fn used(&self, grant: &Grant, known: &Known, outcome: CallOutcome) -> Option<Units> {
+        let mut used = grant.charge.units;
+        match outcome {
+            CallOutcome::Ok | CallOutcome::Failed => {
+                for (used, known) in used.iter_mut().zip(known) {
+                    *used = known.unwrap_or(*used);
+                }
+                Some(used)
+            }
+            CallOutcome::Throttled { .. } => {
+                self.policies.settings().rejected_counts.then_some(used)
+            }
+            CallOutcome::NotSent => None,
+        }
+    }
+
+    /// Replaces the charge of an ended grant by what was used, in the meters and in the tags.
+    fn settle(&mut self, now: Time, grant: &Grant, used: &Units) {
+        self.meters.settle(now, grant.start, &grant.charge, used);
+        // Both shares are computed with the current caps, so a changed cap alone does not move the tags.
+        let change = if is_zero(used) {
+            grant.share.refunded()
+        } else {
+            self.meters
+                .share(used)
+                .minus(self.meters.share(&grant.charge.units))
+        };
+        self.lines.end_grant(now, grant.queue, change, Ending::Over);
+    }
+
+    /// Takes back the whole charge of an ended grant.
+    fn refund(&mut self, now: Time, grant: &Grant, ending: Ending) {
+        self.meters
+            .settle(now, grant.start, &grant.charge, &Units::default());
+        self.lines
+            .end_grant(now, grant.queue, grant.share.refunded(), ending);
+    }
+
+    /// Undoes a start that was not used. The call waits again at its old place.
+    pub(super) fn undo(&mut self, now: Time, id: GrantId) {
+        let Some(grant) = self
+            .grants
+            .revoke(id)
+            .certain("only live grants are undone")
+        else {
+            return;
+        };
+        self.refund(now, &grant, Ending::Undone);
+        // The ask that undid the start decides about this ticket in the same operation.
+        let ticket = Ticket {
+            place: grant.place,
+            units: grant.charge.units,
+            share: grant.share,
+            due: now,
+            check_at: now,
+            presence: Presence::Lapsed,
+        };
+        self.add_ticket(grant.admission, grant.queue, ticket);
+    }
+
+    /// Gives up what an attempt holds, unless a newer ask was seen.
+    pub(crate) fn cancel(&mut self, now: Time, id: AskId) -> Result<CancelOutcome, Refusal> {
+        match self.calls.cancel(id)? {
+            Cancelled::Stale => return Ok(CancelOutcome::Stale),
+            Cancelled::Place => {
+                self.drop_ticket(now, id.key);
+                return Ok(CancelOutcome::PlaceDropped);
+            }
+            Cancelled::Grant(grant) => {
+                if let Ok(grant) = self.grants.release(now, grant, id.owner) {
+                    self.refund(now, &grant, Ending::Over);
+                    self.deactivate(now, id.key);
+                    return Ok(CancelOutcome::GrantRefunded);
+                }
+            }
+            Cancelled::Unknown => {
+                self.deactivate(now, id.key);
+                self.enforce_id_bound(now);
+            }
+            // Extends the memory: the cancelled ask may still arrive.
+            Cancelled::Inactive => self.deactivate(now, id.key),
+            Cancelled::Nothing => {}
+        }
+        Ok(CancelOutcome::Nothing)
+    }
+
+    /// Extends the lifetime of a live grant.
+    pub(crate) fn extend(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        owner: u64,
+    ) -> Result<ExtendOutcome, Refusal> {
+        let grant = match self.grants.extend(id, owner, self.grant_expiry(now)) {
+            Ok(grant) => grant,
+            Err(NotHeld::Released | NotHeld::Expired) => return Ok(ExtendOutcome::Ended),
+            Err(NotHeld::Unknown) => return Ok(ExtendOutcome::Unknown),
+            Err(NotHeld::Foreign) => return Err(Refusal::NotOwner),
+        };
+        let expires_in = grant.expires.since(now);
+        Ok(ExtendOutcome::Extended { expires_in })
+    }
+
+    /// Charges an ungated call, unless a grant of its attempt was charged already.
+    pub(crate) fn report(
+        &mut self,
+        now: Time,
+        call: &Ungated<'_>,
+    ) -> Result<ReportOutcome, Refusal> {
+        let key = call.id.key;
+        match self.calls.report(call.id)? {
+            Reported::Settled => return Ok(ReportOutcome::Settled),
+            Reported::Already => return Ok(ReportOutcome::Already),
+            Reported::Granted(id) => {
+                let released = self.release(now, id, call.id.owner, &call.known, CallOutcome::Ok);
+                let settled = released == Ok(ReleaseOutcome::Applied);
+                return Ok(if settled {
+                    ReportOutcome::Settled
+                } else {
+                    ReportOutcome::Already
+                });
+            }
+            Reported::Newest => {
+                self.charge_ungated(now, call);
+                self.drop_ticket(now, key);
+                self.calls.mark_reported(call.id, call.member.queue);
+            }
+            Reported::Other => self.charge_ungated(now, call),
+        }
+        // The call has to be remembered as long as this report may be repeated.
+        match self.calls.get(key).map(|admission| &admission.state) {
+            Some(AdmissionState::Inactive) => self.deactivate(now, key),
+            Some(AdmissionState::Reported) => {
+                self.calls.forget_later(now, key);
+            }
+            Some(AdmissionState::Waiting(_) | AdmissionState::Granted(_)) | None => {}
+        }
+        self.enforce_id_bound(now);
+        Ok(ReportOutcome::Charged)
+    }
+
+    fn charge_ungated(&mut self, now: Time, call: &Ungated<'_>) {
+        let units = call.known.map(Option::unwrap_or_default);
+        self.meters
+            .charge_ungated(now, now.before(call.age), &units, self.busy());
+        self.lines
+            .serve_ungated(call.member, self.meters.share(&units));
+    }
+}

@@ -1,0 +1,83 @@
+//! The canonical encoding of a target. What the tickets and the policy determine is not stored, but rebuilt.
+
+use super::Target;
+use crate::codec::{Canonical, DecodeError, Field, Reader, Writer};
+use crate::ticket::Presence;
+use crate::{calls, grants, lines, meters};
+
+/// The fields of a target's parts, in the order of their bytes.
+fn layout<F>(
+    [policies, returns]: [F; 2],
+    meters: meters::Fields<F>,
+    lines: lines::Fields<F>,
+    calls: calls::Fields<F>,
+    grants: grants::Fields<F>,
+) -> impl Iterator<Item = F> {
+    [
+        policies,
+        meters.slots,
+        meters.in_force,
+        meters.retired,
+        lines.classes,
+        lines.queues,
+        calls.admissions,
+        grants.table,
+        calls.forgetting,
+        grants.expiring,
+        grants.ended,
+        lines.idle,
+        lines.virtual_time,
+        meters.last_start,
+        meters.held_until,
+        returns,
+        meters.largest,
+        lines.next_serial,
+        calls.tickets,
+        grants.live,
+        meters.served,
+    ]
+    .into_iter()
+}
+
+impl Target {
+    fn fields(&self) -> impl Iterator<Item = &dyn Field> {
+        let whole: [&dyn Field; _] = [&self.policies, &self.returns];
+        layout(
+            whole,
+            self.meters.fields(),
+            self.lines.fields(),
+            self.calls.fields(),
+            self.grants.fields(),
+        )
+    }
+
+    pub(super) fn fields_mut(&mut self) -> impl Iterator<Item = &mut dyn Field> {
+        let whole: [&mut dyn Field; _] = [&mut self.policies, &mut self.returns];
+        layout(
+            whole,
+            self.meters.fields_mut(),
+            self.lines.fields_mut(),
+            self.calls.fields_mut(),
+            self.grants.fields_mut(),
+        )
+    }
+}
+
+impl Canonical for Target {
+    fn put(&self, out: &mut Writer) {
+        self.fields().for_each(|field| field.write(out));
+    }
+
+    fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut target = Target::new(from.format());
+        target.fields_mut().try_for_each(|field| field.read(from))?;
+        target.calls.restore();
+        target
+            .lines
+            .reset(target.policies.in_force(), target.meters.width());
+        for (queue, ticket) in target.calls.tickets() {
+            target.lines.update(queue, ticket, Presence::Lapsed);
+        }
+        Ok(target)
+    }
+}

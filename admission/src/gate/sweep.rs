@@ -1,0 +1,157 @@
+//! Expires use, late callers, grants and remembered ids, and keeps their number bounded.
+
+use super::Target;
+use crate::grants::Expiry;
+use crate::invariant::Certain;
+use crate::limits::{IDS_PER_TARGET_MAX, SWEEP_PER_OPERATION_MAX};
+use crate::lines::Ending;
+use crate::time::Time;
+use crate::units::Share;
+
+impl Target {
+    /// Expires what is over at `now`: at most a bounded number of records of each kind, so that no operation
+    /// pays for a long time without traffic. True if none are left.
+    pub(crate) fn sweep(&mut self, now: Time) -> bool {
+        self.meters.expire(now);
+        let none_due = (0..SWEEP_PER_OPERATION_MAX).any(|_| !self.check_next_caller(now));
+        let none_ended = self.forget_ended(now, SWEEP_PER_OPERATION_MAX) < SWEEP_PER_OPERATION_MAX;
+        let none_over = (0..SWEEP_PER_OPERATION_MAX).any(|_| {
+            let swept = [
+                self.expire_next_grant(now),
+                self.calls.forget_next(now),
+                self.lines.sweep_idle(now),
+            ];
+            swept == [false; 3]
+        });
+        none_due && none_ended && none_over
+    }
+
+    /// False if it is time for none. The charge of an expired grant stays until it leaves the log.
+    fn expire_next_grant(&mut self, now: Time) -> bool {
+        let next = self.grants.next_expiry(now);
+        if let Expiry::Of(id) = next
+            && let Some(grant) = self
+                .grants
+                .expire(now, id)
+                .certain("only live grants expire")
+        {
+            self.lines
+                .end_grant(now, grant.queue, Share::NONE, Ending::Over);
+        }
+        !matches!(next, Expiry::None)
+    }
+
+    /// Forgets up to `most` ended grants with their calls, and returns their number.
+    fn forget_ended(&mut self, until: Time, most: usize) -> usize {
+        let forgotten = self.grants.forget_ended(until, most);
+        self.calls.forget_granted(&forgotten);
+        forgotten.len()
+    }
+
+    /// Enforces the bound on remembered ids. The oldest that do not wait are forgotten; their charges stay in the logs.
+    pub(super) fn enforce_id_bound(&mut self, now: Time) {
+        while self.calls.len().max(self.grants.len()) > IDS_PER_TARGET_MAX {
+            let progress = self.calls.forget_next(Time::MAX)
+                || self.forget_ended(Time::MAX, 1) > 0
+                || self.forget_oldest_grant(now);
+            if !progress {
+                return;
+            }
+        }
+        self.trim_schedules();
+    }
+
+    /// False if no grant is live.
+    fn forget_oldest_grant(&mut self, now: Time) -> bool {
+        let next = self.grants.next_expiry(Time::MAX);
+        if let Expiry::Of(id) = next
+            && let Some(grant) = self.grants.revoke(id).certain("only live grants expire")
+        {
+            self.lines
+                .end_grant(now, grant.queue, Share::NONE, Ending::Over);
+            self.calls.forget_granted(&[(grant.admission, id)]);
+        }
+        !matches!(next, Expiry::None)
+    }
+
+    pub(super) fn trim_schedules(&mut self) {
+        self.calls.trim_schedule();
+        self.grants.trim_schedule();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::calls::AskId;
+    use crate::estimate::Bounds;
+    use crate::gate::Ask;
+    use crate::limits::TENANT_MEMORY;
+    use crate::lines::Member;
+    use crate::{
+        AdmitOutcome, DimensionName, EnforcedBy, GrantId, InitialUse, Kind, Limit, LimitName,
+        Policy, Principal, Priority, PriorityName, ProviderCounts, Rules, TenantName,
+    };
+
+    #[test]
+    fn a_tenant_is_idle_once_its_last_grant_is_forgotten() {
+        let (priority, tenant) = (PriorityName::new("p1"), TenantName::new("a"));
+        let (priority, tenant) = (priority.unwrap(), tenant.unwrap());
+        let limit = Limit {
+            name: LimitName::new("calls").unwrap(),
+            dimension: DimensionName::new("calls").unwrap(),
+            cap: 10,
+            per: 1_000_000,
+            kind: Kind::Sliding,
+            enforced_by: EnforcedBy::Us,
+            burst: None,
+            initial_use: InitialUse::Empty,
+            provider_counts: ProviderCounts::Use,
+        };
+        let policy = Policy {
+            limits: vec![limit],
+            priorities: vec![Priority {
+                name: priority.clone(),
+                weight: 1,
+            }],
+            ..Policy::default()
+        };
+        let mut target = Target::new(Rules::NEWEST);
+        target.put(Time::ZERO, policy, &Principal::new("admin").unwrap());
+        let mut cost = [0; crate::limits::DIMENSIONS_MAX];
+        cost[0] = 1;
+        let ask = Ask {
+            id: AskId {
+                key: 1,
+                owner: 3,
+                attempt: 5,
+                ask: 1,
+            },
+            member: Member {
+                queue: 2,
+                rank: target.lines.rank_of(&priority).unwrap(),
+                tenant: &tenant,
+                priority: &priority,
+            },
+            body: 4,
+            bounds: Bounds {
+                lower: cost,
+                upper: cost,
+            },
+            deadline: None,
+            wake: false,
+        };
+        let id = GrantId {
+            index: 1,
+            offset: 0,
+        };
+        assert!(matches!(
+            target.ask(Time::ZERO, id, &ask),
+            AdmitOutcome::Admitted(_)
+        ));
+        assert!(!target.lines.sweep_idle(Time::MAX));
+        target.forget_oldest_grant(Time::ZERO.after(7));
+        assert!(!target.lines.sweep_idle(Time::ZERO.after(6 + TENANT_MEMORY)));
+        assert!(target.lines.sweep_idle(Time::ZERO.after(7 + TENANT_MEMORY)));
+    }
+}

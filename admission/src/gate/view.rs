@@ -1,0 +1,69 @@
+//! Views of a target for operators.
+
+use super::{Ask, Target};
+use crate::calls::{Admission, AdmissionState};
+use crate::estimate::Bounds;
+use crate::time::Time;
+use crate::{Explanation, Holds, KnownAdmission, TargetName, TargetView};
+
+impl Target {
+    /// Policy and use at `now`; `None` without a policy.
+    pub(crate) fn view(&self, name: &TargetName, now: Time) -> Option<TargetView> {
+        let priorities = self.lines.view();
+        Some(TargetView {
+            name: name.clone(),
+            version: self.policies.version(),
+            policy: self.policies.in_force()?.clone(),
+            limits: self.meters.view(now),
+            tenants: self.lines.tenants() as u64,
+            grants: self.grants.held(),
+            waiting: priorities.iter().map(|priority| priority.waiting).sum(),
+            priorities,
+            held_for: self.meters.held_for(now),
+            returns_percent: 0,
+            reply_window: 0,
+            reply_window_max: 0,
+        })
+    }
+
+    /// The answer to a dry run, and what is ahead of the ask. A call that waits is explained with the cost it was
+    /// queued with.
+    pub(crate) fn explain(&self, now: Time, ask: &Ask<'_>) -> Explanation {
+        let ticket = self.calls.ticket(ask.id.key);
+        let bounds = ticket.map_or(ask.bounds, |ticket| Bounds {
+            lower: ticket.units,
+            upper: ticket.units,
+        });
+        let ask = &Ask { bounds, ..*ask };
+        let (rank, claim) = (ask.member.rank, self.claim(ask));
+        let ahead = self.lines.ahead(rank, claim.place);
+        Explanation {
+            outcome: self.ask_dry(now, ask),
+            waits: claim.waited,
+            known: self
+                .calls
+                .get(ask.id.key)
+                .map(|admission| self.known(admission)),
+            held_for: self.meters.held_for(now),
+            limits: self
+                .meters
+                .explain(now, &self.demand(now, rank, &claim.charge, &ahead)),
+            priorities: self.lines.explain(rank, claim.place),
+            returns_percent: 0,
+        }
+    }
+
+    fn known(&self, admission: &Admission) -> KnownAdmission {
+        KnownAdmission {
+            attempt: admission.attempt,
+            ask: admission.ask,
+            holds: match admission.state {
+                AdmissionState::Inactive => Holds::Nothing,
+                AdmissionState::Waiting(_) => Holds::Place,
+                AdmissionState::Granted(id) if self.grants.live(id).is_some() => Holds::Grant(id),
+                AdmissionState::Granted(id) => Holds::EndedGrant(id),
+                AdmissionState::Reported => Holds::Charge,
+            },
+        }
+    }
+}

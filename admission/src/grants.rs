@@ -1,0 +1,239 @@
+//! The grants of a target: what is held, by whom, until when. A grant ends once.
+
+mod record;
+mod table;
+
+use crate::GrantId;
+use crate::calls::AdmissionKey;
+use crate::codec::stored_fields;
+use crate::invariant::{Checked, ensure};
+use crate::limits::{IDS_PER_TARGET_MAX, RELEASED_MEMORY};
+use crate::paged_queue::PagedQueue;
+use crate::time::Time;
+use crate::units::Slots;
+use record::GrantRecord;
+use table::Table;
+
+pub(crate) use record::Grant;
+
+/// Live grants, and ended ones that are still remembered.
+#[derive(Debug, Default)]
+pub(crate) struct Grants {
+    table: Table,
+    /// Log entries that granted calls, by when those expire. If one was extended, the entry is queued again when that
+    /// comes.
+    expiring: PagedQueue<(Time, u64)>,
+    /// Ended grants by when to forget them.
+    ended: PagedQueue<(Time, GrantId)>,
+    /// Number of grants neither released nor expired.
+    live: u64,
+}
+
+stored_fields!(Grants {
+    table,
+    expiring,
+    ended,
+    live
+});
+
+/// Why a caller does not hold a grant.
+#[derive(Clone, Copy)]
+pub(crate) enum NotHeld {
+    Released,
+    Expired,
+    /// It never existed, or is forgotten.
+    Unknown,
+    /// It belongs to another principal.
+    Foreign,
+}
+
+/// One step through the schedule of expiries.
+pub(crate) enum Expiry {
+    /// Nothing is scheduled that early.
+    None,
+    /// The next grants had ended or were extended.
+    Skipped,
+    /// This one's time has come.
+    Of(GrantId),
+}
+
+/// Questions.
+impl Grants {
+    /// Number of grants that are remembered.
+    pub(crate) fn len(&self) -> usize {
+        self.table.len()
+    }
+
+    /// Number of grants neither released nor expired.
+    pub(crate) fn held(&self) -> u64 {
+        self.live
+    }
+
+    pub(crate) fn live(&self, id: GrantId) -> Option<&Grant> {
+        self.table.get(id)?.live()
+    }
+
+    /// The live ones among several grants.
+    pub(crate) fn live_among(
+        &self,
+        ids: impl Iterator<Item = GrantId>,
+    ) -> impl Iterator<Item = &Grant> {
+        self.table.get_many(ids).filter_map(GrantRecord::live)
+    }
+
+    pub(crate) fn all_live(&self) -> impl Iterator<Item = &Grant> {
+        self.table.iter().filter_map(|(_, record)| record.live())
+    }
+
+    /// The call that a remembered grant was given to.
+    pub(crate) fn admission(&self, id: GrantId) -> Option<AdmissionKey> {
+        self.table.get(id).map(GrantRecord::admission)
+    }
+
+    pub(crate) fn check(&self) -> Checked {
+        ensure(
+            self.live == self.all_live().count() as u64,
+            "live grants are counted",
+        )?;
+        let ended = self.ended.iter().all(|(_, id)| self.live(*id).is_none());
+        ensure(ended, "only ended grants are to be forgotten")
+    }
+}
+
+/// The life of a grant.
+impl Grants {
+    pub(crate) fn add(&mut self, id: GrantId, grant: Grant) {
+        // All grants of a log entry expire together, unless the policy changes between them.
+        let entry = (grant.expires, id.index);
+        if self.expiring.back() != Some(&entry) {
+            self.expiring.push_back(entry);
+        }
+        self.table.insert(id, GrantRecord::Live(Box::new(grant)));
+        self.live = self.live.saturating_add(1);
+    }
+
+    /// Keeps a grant of `owner` alive at least `until` then.
+    pub(crate) fn extend(
+        &mut self,
+        id: GrantId,
+        owner: u64,
+        until: Time,
+    ) -> Result<&Grant, NotHeld> {
+        let grant = held_by(self.table.get_mut(id).ok_or(NotHeld::Unknown)?, owner)?;
+        grant.expires = grant.expires.max(until);
+        Ok(grant)
+    }
+
+    /// Ends a grant for its `owner`.
+    pub(crate) fn release(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        owner: u64,
+    ) -> Result<Box<Grant>, NotHeld> {
+        let record = self.table.get_mut(id).ok_or(NotHeld::Unknown)?;
+        held_by(record, owner)?;
+        let grant = record.end(false).ok_or(NotHeld::Released)?;
+        self.forget_later(now, id);
+        Ok(grant)
+    }
+
+    /// Ends a grant that was never released.
+    pub(crate) fn expire(&mut self, now: Time, id: GrantId) -> Option<Box<Grant>> {
+        let grant = self.table.get_mut(id)?.end(true)?;
+        self.forget_later(now, id);
+        Some(grant)
+    }
+
+    /// Removes a live grant without a trace.
+    pub(crate) fn revoke(&mut self, id: GrantId) -> Option<Box<Grant>> {
+        let grant = self.table.remove(id)?.end(false)?;
+        self.live = self.live.saturating_sub(1);
+        Some(grant)
+    }
+
+    fn forget_later(&mut self, now: Time, id: GrantId) {
+        self.ended.push_back((now.after(RELEASED_MEMORY), id));
+        self.live = self.live.saturating_sub(1);
+    }
+
+    /// Looks for the next grant that expires at or before `until`.
+    pub(crate) fn next_expiry(&mut self, until: Time) -> Expiry {
+        let Some(&(_, index)) = self.expiring.front().filter(|(at, _)| *at <= until) else {
+            return Expiry::None;
+        };
+        let over = self
+            .table
+            .live_of(index)
+            .find(|(_, grant)| grant.expires <= until);
+        if let Some((id, _)) = over {
+            return Expiry::Of(id);
+        }
+        self.postpone_expiry();
+        Expiry::Skipped
+    }
+
+    /// Moves the first log entry of `expiring` to its end, if it still has live grants.
+    fn postpone_expiry(&mut self) {
+        let Some((_, index)) = self.expiring.pop_front() else {
+            return;
+        };
+        let live = self.table.live_of(index);
+        if let Some(expires) = live.map(|(_, grant)| grant.expires).min() {
+            self.expiring.push_back((expires, index));
+        }
+    }
+
+    /// Forgets up to `most` ended grants that are scheduled for `until` or before. Returns them with their calls.
+    pub(crate) fn forget_ended(
+        &mut self,
+        until: Time,
+        most: usize,
+    ) -> Vec<(AdmissionKey, GrantId)> {
+        let is_over = |(at, _): &(Time, GrantId)| *at <= until;
+        if !self.ended.front().is_some_and(is_over) {
+            return Vec::new();
+        }
+        let mut ids = Vec::with_capacity(most);
+        let over = std::iter::from_fn(|| self.ended.pop_front_if(is_over));
+        ids.extend(over.take(most).map(|(_, id)| id));
+        let mut forgotten = Vec::with_capacity(ids.len());
+        self.table
+            .remove_many(&ids, |id, record| forgotten.push((record.admission(), id)));
+        forgotten
+    }
+
+    /// Bounds the schedule of expiries, in which ended grants leave entries behind until their time comes.
+    ///
+    /// The grant of a very long call stays live and moves to the end, so one that is never released may expire late, by
+    /// up to the lifetime of a grant. Checking two entries per new grant keeps the schedule below twice the largest
+    /// number of live grants.
+    pub(crate) fn trim_schedule(&mut self) {
+        for _ in 0..2 {
+            if self.expiring.len() > IDS_PER_TARGET_MAX {
+                self.postpone_expiry();
+            }
+        }
+    }
+
+    /// Clears the charges of all live grants in these slots. Nothing is learned from them afterwards.
+    pub(crate) fn clear_slots(&mut self, slots: Slots) {
+        self.table.change_each(|record| {
+            if let GrantRecord::Live(grant) = record {
+                slots.clear(&mut grant.charge.units);
+                grant.charge.uncertain = None;
+            }
+        });
+    }
+}
+
+fn held_by(record: &mut GrantRecord, owner: u64) -> Result<&mut Grant, NotHeld> {
+    if record.owner() != owner {
+        return Err(NotHeld::Foreign);
+    }
+    match record {
+        GrantRecord::Live(grant) => Ok(grant),
+        GrantRecord::Ended { expired: true, .. } => Err(NotHeld::Expired),
+        GrantRecord::Ended { expired: false, .. } => Err(NotHeld::Released),
+    }
+}

@@ -1,0 +1,146 @@
+//! The record of one grant.
+
+use crate::calls::AdmissionKey;
+use crate::codec::{Canonical, DecodeError, Reader, Writer};
+use crate::estimate::Charge;
+use crate::lines::QueueKey;
+use crate::ticket::Place;
+use crate::time::Time;
+use crate::units::Share;
+
+/// A live grant.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Grant {
+    pub(crate) admission: AdmissionKey,
+    /// The tenant and priority that are charged.
+    pub(crate) queue: QueueKey,
+    /// Digest of the principal that owns it.
+    pub(crate) owner: u64,
+    pub(crate) start: Time,
+    pub(crate) charge: Charge,
+    /// Dominant share of the charge.
+    pub(crate) share: Share,
+    /// The place that the call had, and gets back if the start is undone.
+    pub(crate) place: Place,
+    /// When it ends unless it is released or extended.
+    pub(crate) expires: Time,
+}
+
+/// A grant, or what is remembered of it.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum GrantRecord {
+    Live(Box<Grant>),
+    /// Released, cancelled or expired. Remembered to answer repeated releases.
+    Ended {
+        admission: AdmissionKey,
+        /// Digest of the principal that owned it.
+        owner: u64,
+        /// True if it expired.
+        expired: bool,
+    },
+}
+
+impl GrantRecord {
+    pub(super) fn owner(&self) -> u64 {
+        match self {
+            GrantRecord::Live(grant) => grant.owner,
+            GrantRecord::Ended { owner, .. } => *owner,
+        }
+    }
+
+    pub(super) fn admission(&self) -> AdmissionKey {
+        match self {
+            GrantRecord::Live(grant) => grant.admission,
+            GrantRecord::Ended { admission, .. } => *admission,
+        }
+    }
+
+    /// The grant, unless it ended.
+    pub(super) fn live(&self) -> Option<&Grant> {
+        match self {
+            GrantRecord::Live(grant) => Some(grant),
+            GrantRecord::Ended { .. } => None,
+        }
+    }
+
+    /// Ends the grant and returns it, unless it had ended before.
+    pub(super) fn end(&mut self, expired: bool) -> Option<Box<Grant>> {
+        let &Grant {
+            admission, owner, ..
+        } = self.live()?;
+        match std::mem::replace(
+            self,
+            GrantRecord::Ended {
+                admission,
+                owner,
+                expired,
+            },
+        ) {
+            GrantRecord::Live(grant) => Some(grant),
+            GrantRecord::Ended { .. } => None,
+        }
+    }
+}
+
+impl Canonical for Grant {
+    fn put(&self, out: &mut Writer) {
+        (self.admission, self.queue).put(out);
+        (self.owner, self.start).put(out);
+        (self.charge.units, self.share).put(out);
+        self.charge.uncertain.put(out);
+        (self.place.tag, self.place.serial).put(out);
+        self.expires.put(out);
+    }
+    fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (admission, queue) = Canonical::take(from)?;
+        let (owner, start) = Canonical::take(from)?;
+        let (units, share) = Canonical::take(from)?;
+        let uncertain = Canonical::take(from)?;
+        let (tag, serial) = Canonical::take(from)?;
+        let expires = Canonical::take(from)?;
+        let (charge, place) = (Charge { units, uncertain }, Place { tag, serial });
+        Ok(Grant {
+            admission,
+            queue,
+            owner,
+            start,
+            charge,
+            share,
+            place,
+            expires,
+        })
+    }
+}
+
+impl Canonical for GrantRecord {
+    fn put(&self, out: &mut Writer) {
+        match self {
+            GrantRecord::Live(grant) => {
+                out.push(0);
+                grant.put(out);
+            }
+            GrantRecord::Ended {
+                admission,
+                owner,
+                expired,
+            } => {
+                out.push(1);
+                admission.put(out);
+                owner.put(out);
+                expired.put(out);
+            }
+        }
+    }
+    fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let error = from.expected("a grant record");
+        match u8::take(from)? {
+            0 => Canonical::take(from).map(GrantRecord::Live),
+            1 => Ok(GrantRecord::Ended {
+                admission: Canonical::take(from)?,
+                owner: Canonical::take(from)?,
+                expired: Canonical::take(from)?,
+            }),
+            2.. => Err(error),
+        }
+    }
+}

@@ -1,0 +1,348 @@
+//! Tracks the use of one limit: its guard, its pacer and, for a sliding limit, its log.
+
+use super::guard::Guard;
+use super::pacer::Pacer;
+use super::window::Window;
+use crate::codec::canonical;
+use crate::estimate::Cost;
+use crate::limits::{BUSY_BURST_HORIZONS, PACED_PERIOD_MAX, UNITS_MAX};
+use crate::time::{Time, nanos};
+use crate::units::Share;
+use crate::{Kind, Limit, Micros, Policy};
+
+/// A limit and its use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Meter {
+    /// The limit.
+    pub(super) limit: Limit,
+    /// Index of its dimension in [`Units`](crate::units::Units).
+    pub(super) slot: usize,
+    /// Its guard.
+    pub(super) guard: Guard,
+    /// Spends cap time.
+    pub(super) pacer: Pacer,
+    /// Starts that still count; `None` for a bucket.
+    pub(super) window: Option<Window>,
+}
+
+canonical!(Meter {
+    limit,
+    slot,
+    guard,
+    pacer,
+    window
+});
+
+/// What a call needs of one limit, in units of its dimension.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Need {
+    /// The call's cost.
+    pub(super) cost: u64,
+    /// Cost of the calls ahead of it.
+    pub(super) ahead: u64,
+    /// Headroom for a higher priority.
+    pub(super) room: u64,
+    /// Variance of the estimated cost.
+    pub(super) variance: u128,
+    /// Safety margin, in thousandths of a standard deviation.
+    pub(super) sigmas_milli: u32,
+    /// True for a priority that is behind its share and has nothing ahead: it skips the pacer.
+    pub(super) skip_pacer: bool,
+}
+
+impl Meter {
+    /// A limit without use.
+    pub(super) fn new(limit: Limit, slot: usize, policy: &Policy) -> Meter {
+        let guard = Guard::of(policy, &limit);
+        let window = match limit.kind {
+            Kind::Sliding => Some(Window::new(
+                limit.per.saturating_add(guard.total(limit.enforced_by)),
+            )),
+            Kind::Bucket => None,
+        };
+        Meter {
+            limit,
+            slot,
+            guard,
+            pacer: Pacer::new(),
+            window,
+        }
+    }
+
+    /// The period over which use counts and the pacer spreads the cap: guarded, or for a bucket extended by
+    /// clock drift.
+    pub(super) fn period(&self) -> Micros {
+        match &self.window {
+            Some(window) => window.period(),
+            None => self.limit.per.saturating_add(self.guard.drift),
+        }
+    }
+
+    /// Cap time of `units` in nanoseconds, rounded up: their part of the cap times the period.
+    pub(super) fn cap_time(&self, units: u64) -> i128 {
+        if units == 0 {
+            return 0;
+        }
+        let (period, cap) = (self.period(), self.limit.cap.max(1));
+        // Fast path: 64-bit division is one instruction.
+        if let Some(time) = in_64_bits(units, period) {
+            return i128::from(time.div_ceil(cap));
+        }
+        let time = u128::from(units)
+            .saturating_mul(u128::from(period))
+            .saturating_mul(1_000)
+            .div_ceil(u128::from(cap));
+        i128::try_from(time).unwrap_or(i128::MAX)
+    }
+
+    /// The fraction of the cap that `units` take, in nanoseconds of the period without guard. More than the cap
+    /// counts as the cap: a wrongly reported cost must not put its priority last for days.
+    pub(super) fn share(&self, units: u64) -> Share {
+        let units = units.min(self.limit.cap);
+        if let Some(share) = in_64_bits(units, self.limit.per) {
+            let share = share.checked_div(self.limit.cap).unwrap_or(0);
+            return Share::from_nanos(share);
+        }
+        let share = u128::from(units)
+            .saturating_mul(u128::from(self.limit.per))
+            .saturating_mul(1_000)
+            .checked_div(u128::from(self.limit.cap))
+            .unwrap_or(0);
+        Share::from_nanos(share)
+    }
+
+    /// The largest cost that this limit can ever admit.
+    pub(super) fn largest_fitting(&self) -> u64 {
+        match self.limit.kind {
+            Kind::Sliding => self.limit.cap,
+            Kind::Bucket => {
+                let burst = self.limit.burst.unwrap_or(self.limit.per);
+                let depth = u128::from(self.limit.cap)
+                    .saturating_mul(u128::from(burst))
+                    .checked_div(u128::from(self.limit.per))
+                    .unwrap_or(0);
+                u64::try_from(depth)
+                    .unwrap_or(UNITS_MAX)
+                    .min(self.limit.cap)
+            }
+        }
+    }
+
+    /// Cap time that an idle limit grants at once, in nanoseconds. A bucket's burst is reduced by the guard:
+    /// calls may arrive that much closer together than they start.
+    pub(super) fn burst(&self, largest_call: u64, busy: Option<Micros>) -> i128 {
+        let burst = match (self.limit.kind, self.limit.burst) {
+            (Kind::Sliding, Some(burst)) => nanos(burst),
+            (Kind::Sliding, None) if self.is_budget() => nanos(self.limit.per),
+            (Kind::Sliding, None) => {
+                let tenth = nanos(self.limit.per.checked_div(10).unwrap_or(0));
+                tenth
+                    .max(self.cap_time(largest_call).saturating_mul(10))
+                    .min(nanos(self.limit.per))
+            }
+            (Kind::Bucket, burst) => {
+                let guard = self.guard.total(self.limit.enforced_by);
+                nanos(burst.unwrap_or(self.limit.per))
+                    .saturating_sub(nanos(guard))
+                    .max(0)
+            }
+        };
+        match (self.limit.kind, busy) {
+            // With waiters, credit is small. Otherwise the first burst would repeat in every period.
+            (Kind::Sliding, Some(horizon)) if !self.is_budget() => {
+                burst.min(nanos(horizon).saturating_mul(i128::from(BUSY_BURST_HORIZONS)))
+            }
+            (Kind::Sliding | Kind::Bucket, _) => burst,
+        }
+    }
+
+    fn is_budget(&self) -> bool {
+        self.limit.per > PACED_PERIOD_MAX
+    }
+
+    /// The first time at or after `now` at which a call may start.
+    pub(super) fn earliest(&self, now: Time, need: Need) -> Time {
+        if need.cost == 0 && need.variance == 0 {
+            // A limit never delays a call that does not use it.
+            return now;
+        }
+        match &self.window {
+            Some(window) => self.earliest_sliding(now, need, window),
+            None => self.earliest_bucket(now, need),
+        }
+    }
+
+    fn earliest_sliding(&self, now: Time, need: Need, window: &Window) -> Time {
+        let cap = self.limit.cap.max(1);
+        let paced = if need.skip_pacer {
+            now
+        } else {
+            Time::from_nanos(
+                self.pacer
+                    .spent_until()
+                    .saturating_add(self.cap_time(need.ahead)),
+            )
+        };
+        let quarter = cap.checked_div(4).unwrap_or(0);
+        // Headroom never excludes a call that fits alone.
+        let room = need.room.min(quarter).min(cap.saturating_sub(need.cost));
+        let margin = margin(window.variance(), need, quarter);
+        let full = need
+            .cost
+            .min(cap.saturating_sub(margin))
+            .saturating_add(need.ahead)
+            .saturating_add(room);
+        // Each full cap ahead takes a period. If the last one is exactly full, it needs no further period, so
+        // that a call of the whole cap fits an empty log.
+        let cycles = full.saturating_sub(1).checked_div(cap).unwrap_or(0);
+        let rest = full
+            .saturating_sub(cycles.saturating_mul(cap))
+            .saturating_add(margin)
+            .min(cap);
+        let over = window.units().saturating_add(rest).saturating_sub(cap);
+        let fits = if over == 0 {
+            now
+        } else {
+            window.freed_at(over).unwrap_or(now)
+        };
+        let logged = fits.after(cycles.saturating_mul(self.period()));
+        now.max(paced).max(logged)
+    }
+
+    /// A bucket must contain the whole cost at the start. What exceeds its guarded depth has to flow in
+    /// first.
+    fn earliest_bucket(&self, now: Time, need: Need) -> Time {
+        let cost = self.cap_time(need.cost);
+        let beyond = cost.saturating_sub(self.burst(0, None)).max(0);
+        let start = self
+            .pacer
+            .spent_until()
+            .saturating_add(self.cap_time(need.ahead))
+            .saturating_add(cost)
+            .saturating_add(beyond);
+        now.max(Time::from_nanos(start))
+    }
+
+    /// Charges a start. `busy` is the horizon if other calls wait.
+    pub(super) fn charge(
+        &mut self,
+        start: Time,
+        cost: Cost,
+        largest_call: u64,
+        busy: Option<Micros>,
+    ) {
+        if cost == Cost::NONE {
+            return;
+        }
+        let floor = start
+            .as_nanos()
+            .saturating_sub(self.burst(largest_call, busy));
+        let cap_time = self.cap_time(cost.units);
+        match &mut self.window {
+            Some(window) => {
+                self.pacer.spend(floor, cap_time);
+                window.add(start, cost);
+            }
+            None => self.pacer.spend_marked(start, floor, cap_time),
+        }
+    }
+
+    /// Corrects the cost of an earlier start: in the log while it counts, and in the pacer.
+    pub(super) fn correct(&mut self, now: Time, start: Time, old: Cost, new: Cost) {
+        if old == new {
+            return;
+        }
+        let change = self
+            .cap_time(new.units)
+            .saturating_sub(self.cap_time(old.units));
+        let spent = self.pacer.spent_until();
+        match &mut self.window {
+            Some(window) => {
+                window.correct(now, start, old, new);
+                self.pacer.correct(change);
+            }
+            None => self.pacer.correct_marked(start, change),
+        }
+        // A call that used far more than estimated, or reported a wrong number, is owed for one period at most.
+        self.pacer
+            .cap_debt(spent.max(now.after(self.period()).as_nanos()));
+    }
+
+    /// Drops what no longer counts.
+    pub(super) fn expire(&mut self, now: Time) {
+        if let Some(window) = &mut self.window {
+            window.expire(now);
+        }
+    }
+
+    /// Units that count against the cap now.
+    pub(super) fn used(&self, now: Time) -> u64 {
+        match &self.window {
+            Some(window) => window.units_at(now),
+            None => {
+                let full = now.as_nanos().saturating_sub(self.burst(0, None));
+                let spent = self.pacer.spent_until().saturating_sub(full).max(0);
+                let units = u128::try_from(spent)
+                    .unwrap_or(0)
+                    .saturating_mul(u128::from(self.limit.cap))
+                    .checked_div(u128::from(self.period()).saturating_mul(1_000))
+                    .unwrap_or(0);
+                u64::try_from(units).unwrap_or(u64::MAX).min(self.limit.cap)
+            }
+        }
+    }
+}
+
+/// `units * period` in nanoseconds if it fits into 64 bits.
+fn in_64_bits(units: u64, period: Micros) -> Option<u64> {
+    units.checked_mul(period)?.checked_mul(1_000)
+}
+
+/// The safety margin for estimated costs, in units, at most `most`.
+fn margin(logged: u128, need: Need, most: u64) -> u64 {
+    let variance = logged.saturating_add(need.variance);
+    if variance == 0 {
+        // Fast path: all costs are exact.
+        return 0;
+    }
+    let deviation = variance.isqrt();
+    let held = deviation
+        .saturating_mul(u128::from(need.sigmas_milli))
+        .div_ceil(1_000);
+    u64::try_from(held).unwrap_or(most).min(most)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::PERIOD_MAX;
+    use crate::{DimensionName, EnforcedBy, InitialUse, LimitName, ProviderCounts};
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn the_fast_path_divides_like_the_slow_one(
+            units in (0..=UNITS_MAX, 0..47u32).prop_map(|(units, shift)| units >> shift),
+            cap in (1..=UNITS_MAX, 0..46u32).prop_map(|(cap, shift)| (cap >> shift).max(1)),
+            per in 1_000_000..=PERIOD_MAX,
+        ) {
+            let limit = Limit {
+                name: LimitName::new("limit").unwrap(),
+                dimension: DimensionName::new("tokens").unwrap(),
+                cap,
+                per,
+                kind: Kind::Sliding,
+                enforced_by: EnforcedBy::Us,
+                burst: None,
+                initial_use: InitialUse::Empty,
+                provider_counts: ProviderCounts::Use,
+            };
+            let meter = Meter::new(limit, 0, &Policy::default());
+            let long = u128::from(units) * u128::from(per) * 1_000;
+            prop_assert_eq!(meter.cap_time(units), long.div_ceil(u128::from(cap)) as i128);
+            let fraction = u128::from(units.min(cap)) * u128::from(per) * 1_000 / u128::from(cap);
+            let share = Share::from_nanos(fraction);
+            prop_assert_eq!(meter.share(units), share);
+        }
+    }
+}

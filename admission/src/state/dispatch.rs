@@ -1,0 +1,134 @@
+//! Hands operations on calls to their target.
+
+use super::resolve::{Digests, ask_of, check_admit, check_id, rank_of, settled};
+use crate::gate::{Target, Ungated};
+use crate::lines::Member;
+use crate::time::Time;
+use crate::{
+    Admit, AdmitOutcome, AskName, Extend, GrantId, Operation, Outcome, Refusal, Release, Report,
+};
+
+/// A target, for operations that all name it.
+pub(super) struct Dispatch<'a> {
+    target: Option<&'a mut Target>,
+    now: Time,
+    secret: u128,
+}
+
+impl<'a> Dispatch<'a> {
+    pub(super) fn new(target: Option<&'a mut Target>, now: Time, secret: u128) -> Dispatch<'a> {
+        Dispatch {
+            target,
+            now,
+            secret,
+        }
+    }
+
+    /// Applies an operation. A grant gets the id `id`. `None` if the operation is not about a call.
+    pub(super) fn apply(
+        &mut self,
+        id: GrantId,
+        operation: &Operation,
+        digests: Digests,
+    ) -> Option<Outcome> {
+        let outcome = match operation {
+            Operation::Admit(admit) => self.admit(id, admit, digests).map(Outcome::Admit),
+            Operation::Release(release) => self.release(release, digests),
+            Operation::Cancel(name) => self.cancel(name, digests),
+            Operation::Extend(extend) => self.extend(extend, digests),
+            Operation::Unwake(name) => self.unwake(name, digests),
+            Operation::Report(report) => self.report(report, digests),
+            Operation::PutPolicy(_)
+            | Operation::DeletePolicy(_)
+            | Operation::Resume(_)
+            | Operation::Upgrade(_)
+            | Operation::Seed(_) => {
+                return None;
+            }
+        };
+        Some(outcome.unwrap_or_else(Outcome::Refused))
+    }
+
+    /// A target with a policy.
+    fn target(&mut self) -> Result<&mut Target, Refusal> {
+        let target = self.any_target()?;
+        target
+            .has_policy()
+            .then_some(target)
+            .ok_or(Refusal::TargetUnknown)
+    }
+
+    /// A target with or without a policy: grants outlive their policy.
+    fn any_target(&mut self) -> Result<&mut Target, Refusal> {
+        self.target.as_deref_mut().ok_or(Refusal::TargetUnknown)
+    }
+
+    fn admit(
+        &mut self,
+        id: GrantId,
+        admit: &Admit,
+        digests: Digests,
+    ) -> Result<AdmitOutcome, Refusal> {
+        check_admit(admit)?;
+        let (now, secret) = (self.now, self.secret);
+        let target = self.target()?;
+        let ask = ask_of(target, secret, digests, admit)?;
+        if admit.dry_run {
+            return Ok(target.ask_dry(now, &ask));
+        }
+        Ok(target.ask(now, id, &ask))
+    }
+
+    fn release(&mut self, release: &Release, digests: Digests) -> Result<Outcome, Refusal> {
+        let now = self.now;
+        let target = self.any_target()?;
+        let known = settled(target, &release.actual);
+        target
+            .release(now, release.grant, digests.owner, &known, release.outcome)
+            .map(Outcome::Release)
+    }
+
+    fn cancel(&mut self, name: &AskName, digests: Digests) -> Result<Outcome, Refusal> {
+        check_id(&name.admission_id)?;
+        let now = self.now;
+        let id = digests.ask_id(name.attempt, name.ask);
+        let target = self.any_target()?;
+        target.cancel(now, id).map(Outcome::Cancel)
+    }
+
+    fn unwake(&mut self, name: &AskName, digests: Digests) -> Result<Outcome, Refusal> {
+        check_id(&name.admission_id)?;
+        let now = self.now;
+        let id = digests.ask_id(name.attempt, name.ask);
+        let target = self.target()?;
+        target.unwake(now, id);
+        Ok(Outcome::Unwoken)
+    }
+
+    fn extend(&mut self, extend: &Extend, digests: Digests) -> Result<Outcome, Refusal> {
+        let now = self.now;
+        let target = self.any_target()?;
+        target
+            .extend(now, extend.grant, digests.owner)
+            .map(Outcome::Extend)
+    }
+
+    fn report(&mut self, report: &Report, digests: Digests) -> Result<Outcome, Refusal> {
+        check_id(&report.admission_id)?;
+        let now = self.now;
+        let target = self.target()?;
+        let member = Member {
+            queue: digests.queue.unwrap_or_default(),
+            rank: rank_of(target, &report.priority)?,
+            tenant: &report.tenant,
+            priority: &report.priority,
+        };
+        let call = Ungated {
+            id: digests.ask_id(report.attempt, u32::MAX),
+            member,
+            known: settled(target, &report.actual),
+            age: report.age,
+        };
+        target.report(now, &call).map(Outcome::Report)
+    }
+}

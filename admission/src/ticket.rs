@@ -1,0 +1,50 @@
+//! What a waiting call holds.
+
+use crate::codec::{canonical, canonical_tags};
+use crate::lines::Tag;
+use crate::time::Time;
+use crate::units::{Share, Units};
+
+/// A position among the calls of a priority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    /// Start tag.
+    pub(crate) tag: Tag,
+    /// Unique in the target; breaks ties.
+    pub(crate) serial: u64,
+}
+
+/// A place in line, and when its caller is expected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Ticket {
+    pub(crate) place: Place,
+    /// The cost that it has in line.
+    pub(crate) units: Units,
+    /// Dominant share of this cost.
+    pub(crate) share: Share,
+    /// When its caller is due back; after it lapsed, when it is dropped.
+    pub(crate) due: Time,
+    /// When to check on its caller. That may be too early: an ask that only postpones `due` leaves this as it is.
+    pub(crate) check_at: Time,
+    pub(crate) presence: Presence,
+}
+
+/// Whether others have to leave room for a ticket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Presence {
+    /// They do.
+    Here,
+    /// It has left the line, because its caller is late or its cost no longer fits. It keeps its place for a while.
+    Lapsed,
+}
+
+canonical!(Place { serial, tag });
+canonical!(Ticket {
+    place,
+    units,
+    share,
+    due,
+    check_at,
+    presence
+});
+canonical_tags!(Presence, "the presence of a caller" { Here = 0, Lapsed = 1 });
