@@ -3,14 +3,15 @@
 mod record;
 mod table;
 
-use crate::GrantId;
 use crate::calls::AdmissionKey;
 use crate::codec::stored_fields;
 use crate::invariant::{Checked, ensure};
 use crate::limits::{IDS_PER_TARGET_MAX, RELEASED_MEMORY};
+use crate::meters::Start;
 use crate::paged_queue::PagedQueue;
 use crate::time::Time;
 use crate::units::Slots;
+use crate::{GrantId, Micros};
 use record::GrantRecord;
 use table::Table;
 
@@ -112,16 +113,20 @@ impl Grants {
         self.live = self.live.saturating_add(1);
     }
 
-    /// Keeps a grant of `owner` alive at least `until` then.
+    /// Keeps a grant of `owner` alive at least `until` then, and notes how `late` its call was sent. Returns it with
+    /// the start that it had before.
     pub(crate) fn extend(
         &mut self,
         id: GrantId,
         owner: u64,
         until: Time,
-    ) -> Result<&Grant, NotHeld> {
+        late: Option<Micros>,
+    ) -> Result<(&Grant, Start), NotHeld> {
         let grant = held_by(self.table.get_mut(id).ok_or(NotHeld::Unknown)?, owner)?;
         grant.expires = grant.expires.max(until);
-        Ok(grant)
+        let start = grant.start;
+        grant.start = start.sent(late);
+        Ok((grant, start))
     }
 
     /// Ends a grant for its `owner`.

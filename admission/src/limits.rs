@@ -30,6 +30,9 @@ pub const PERIOD_MIN: Micros = SECOND;
 pub const PERIOD_MAX: Micros = 31 * 86_400 * SECOND;
 /// Longest reply window and send spread.
 pub const WINDOW_KNOB_MAX: Micros = 10 * SECOND;
+/// Long calls confirm when they were sent if their reply window is more than this part of a period: 1/50. Below it,
+/// the extra message costs more than the cap that it frees.
+pub const CONFIRM_PART: u64 = 50;
 /// Shortest commit horizon.
 pub const HORIZON_MIN: Micros = 1_000;
 /// Longest commit horizon.

@@ -9,11 +9,13 @@ mod window;
 use crate::codec::{canonical, stored_fields};
 use crate::estimate::{Bounds, Charge, Cost};
 use crate::invariant::{Checked, ensure};
-use crate::limits::{DIMENSIONS_MAX, UNITS_MAX};
+use crate::limits::{CONFIRM_PART, DIMENSIONS_MAX, UNITS_MAX, WINDOW_KNOB_MAX};
 use crate::time::Time;
 use crate::units::{Share, Units, at};
 use crate::{Amounts, DimensionName, EnforcedBy, Limit, LimitAhead, LimitUse, Micros, Rejected};
 use meter::{Meter, Need};
+
+pub(crate) use guard::Start;
 
 /// The slot of a retired limit whose dimension the policy does not name. Out of range, so nothing is charged to it.
 const NO_SLOT: usize = DIMENSIONS_MAX;
@@ -53,9 +55,11 @@ struct Retired {
     meter: Meter,
     /// When its last use expires.
     until: Time,
+    /// The part of the time until then, beyond its period, for which late starts count.
+    overhang: Micros,
 }
 
-canonical!(Retired { meter, until });
+canonical!(Retired { meter, until; V2: overhang });
 
 /// What a call needs of all limits.
 pub(crate) struct Demand<'a> {
@@ -132,6 +136,26 @@ impl Meters {
         let window = |meter: &Meter| meter.guard.reply_window;
         let strict = self.of_provider().map(window).min();
         strict.unwrap_or_else(|| self.in_force.iter().map(window).max().unwrap_or(0))
+    }
+
+    /// The longest reply window that a caller can get: the shortest period, so that even the slowest one takes no more
+    /// than twice its part of a cap.
+    pub(crate) fn reply_window_max(&self) -> Micros {
+        let periods = self.in_force.iter().map(|meter| meter.limit.per);
+        periods.fold(WINDOW_KNOB_MAX, Micros::min)
+    }
+
+    /// The reply window of a start.
+    pub(crate) fn window_of(&self, start: Start) -> Micros {
+        start.within.unwrap_or_else(|| self.reply_window())
+    }
+
+    /// When a call that still runs should say how late it was sent, if that frees enough of a cap: well before its
+    /// start could leave any log.
+    pub(crate) fn confirm_after(&self, start: Start) -> Option<Micros> {
+        let window = start.within?;
+        let shortest = self.of_provider().map(|meter| meter.limit.per).min()?;
+        (window.saturating_mul(CONFIRM_PART) > shortest).then_some(shortest / 2)
     }
 
     fn of_provider(&self) -> impl Iterator<Item = &Meter> {
@@ -273,8 +297,8 @@ impl Meters {
 /// Changes of the use.
 impl Meters {
     /// Charges a granted start. `busy` is the horizon if other calls wait.
-    pub(crate) fn charge(&mut self, start: Time, charge: &Charge, busy: Option<Micros>) {
-        self.last_start = self.last_start.max(start);
+    pub(crate) fn charge(&mut self, start: Start, charge: &Charge, busy: Option<Micros>) {
+        self.last_start = self.last_start.max(start.at);
         let largest = self.note_served(&charge.units);
         for meter in self.counting() {
             meter.charge(start, charge.at(meter.slot), at(&largest, meter.slot), busy);
@@ -292,6 +316,10 @@ impl Meters {
         units: &Units,
         busy: Option<Micros>,
     ) {
+        let start = Start {
+            at: start,
+            within: None,
+        };
         let largest = self.note_served(units);
         for meter in self.counting() {
             let debt_max = meter.pacer.spent_until().max(now.as_nanos());
@@ -311,11 +339,50 @@ impl Meters {
         self.largest
     }
 
-    /// Replaces the charge of an earlier start.
-    pub(crate) fn settle(&mut self, now: Time, start: Time, charged: &Charge, used: &Units) {
+    /// Replaces the charge of an earlier start by what the call has used. `late` is how late it was sent, if known.
+    pub(crate) fn settle(
+        &mut self,
+        now: Time,
+        start: Start,
+        charged: &Charge,
+        used: &Units,
+        late: Option<Micros>,
+    ) {
+        self.correct(now, start, charged, late, |meter| {
+            Cost::exact(at(used, meter.slot))
+        });
+    }
+
+    /// Takes back the charge of a start that the provider has not counted.
+    pub(crate) fn refund(&mut self, now: Time, start: Start, charged: &Charge) {
+        self.correct(now, start, charged, None, |_| Cost::NONE);
+    }
+
+    /// Counts a start only for as `late` as its call was sent, if that is known.
+    pub(crate) fn confirm(
+        &mut self,
+        now: Time,
+        start: Start,
+        charged: &Charge,
+        late: Option<Micros>,
+    ) {
+        self.correct(now, start, charged, late, |meter| charged.at(meter.slot));
+    }
+
+    fn correct(
+        &mut self,
+        now: Time,
+        start: Start,
+        charged: &Charge,
+        late: Option<Micros>,
+        cost: impl Fn(&Meter) -> Cost,
+    ) {
         for meter in self.counting() {
-            let used = Cost::exact(at(used, meter.slot));
-            meter.correct(now, start, charged.at(meter.slot), used);
+            meter.correct(
+                now,
+                (start, charged.at(meter.slot)),
+                (start.sent(late), cost(meter)),
+            );
         }
     }
 

@@ -4,24 +4,33 @@ use super::Target;
 use super::turn::Wait;
 use crate::estimate::Charge;
 use crate::limits::{RETRY_IN_MAX, RETRY_IN_MIN, WAKE_GRACE, WAKE_MARGIN};
+use crate::meters::Start;
 use crate::ticket::Place;
 use crate::time::Time;
-use crate::{Admitted, Deferred, GrantId, Micros};
+use crate::{Admitted, Deferred, GrantId, Micros, Rules};
 
 impl Target {
+    /// The reply window for a caller that wants this one; `None` for the policy's.
+    pub(crate) fn own_window(&self, wanted: Micros) -> Option<Micros> {
+        (wanted > 0 && self.rules >= Rules::V2).then(|| wanted.min(self.meters.reply_window_max()))
+    }
+
     pub(super) fn admitted(
         &self,
         now: Time,
-        start: Time,
+        start: Start,
         grant: Option<GrantId>,
         charge: &Charge,
     ) -> Admitted {
         Admitted {
             grant,
-            start_in: start.since(now),
+            start_in: start.at.since(now),
             // If the start has passed, a part of the window has too.
-            reply_window: self.meters.reply_window().saturating_sub(now.since(start)),
-            confirm_after: 0,
+            reply_window: self
+                .meters
+                .window_of(start)
+                .saturating_sub(now.since(start.at)),
+            confirm_after: self.meters.confirm_after(start).unwrap_or(0),
             charged: self.meters.amounts(&charge.units),
             policy_version: self.policies.version(),
         }

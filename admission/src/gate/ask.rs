@@ -1,12 +1,14 @@
 //! How an ask is answered.
 
 use super::Target;
+use super::recognise::Recognised;
 use super::turn::{Turn, Wait};
 use crate::calls::{AdmissionState, AskId};
 use crate::estimate::{Bounds, Charge};
 use crate::grants::Grant;
 use crate::limits::{TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
 use crate::lines::{Event, Member, Queue};
+use crate::meters::Start;
 use crate::ticket::Place;
 use crate::time::Time;
 use crate::units::Share;
@@ -24,6 +26,8 @@ pub(crate) struct Ask<'a> {
     pub(crate) deadline: Option<Micros>,
     /// The caller will be woken when its turn is near.
     pub(crate) wake: bool,
+    /// The reply window of its grant; `None` for the policy's.
+    pub(crate) window: Option<Micros>,
 }
 
 /// What a call wants, and where it stands.
@@ -40,11 +44,11 @@ impl Target {
     /// Answers an ask. A grant gets the id `id`.
     pub(crate) fn ask(&mut self, now: Time, id: GrantId, ask: &Ask<'_>) -> AdmitOutcome {
         let answer = match self.recognise(now, ask) {
-            Some(answer) => answer,
-            None => self
-                .decide(now, id, ask)
-                .unwrap_or_else(AdmitOutcome::Rejected),
+            Recognised::Answered(answer) => Ok(answer),
+            Recognised::Open => self.decide(now, id, ask),
+            Recognised::Late { window } => self.decide(now, id, &Ask { window, ..*ask }),
         };
+        let answer = answer.unwrap_or_else(AdmitOutcome::Rejected);
         if let AdmitOutcome::Rejected(_) = answer {
             self.lines.count(ask.member.rank, Event::Rejected);
         }
@@ -135,7 +139,7 @@ impl Target {
         id: GrantId,
         ask: &Ask<'_>,
         claim: Claim,
-        start: Time,
+        start: Start,
     ) -> Admitted {
         self.hold(ask.id.key, AdmissionState::Granted(id));
         self.meters.charge(start, &claim.charge, self.busy());

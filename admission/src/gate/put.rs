@@ -11,7 +11,7 @@ impl Target {
     /// Puts a valid policy of the author `by` in force. Use, tags and places are kept, later charges follow
     /// the new caps, and a hold after a Retry-After ends.
     pub(crate) fn put(&mut self, now: Time, policy: Policy, by: &Principal) {
-        let freed = self.meters.put(now, &policy);
+        let freed = self.meters.put(now, &policy, self.rules);
         if !freed.is_empty() {
             self.grants.clear_slots(freed);
             self.calls.clear_slots(freed);

@@ -3,25 +3,35 @@
 use super::{Ask, Target};
 use crate::calls::Asked;
 use crate::limits::RETRY_IN_MIN;
+use crate::lines::Event;
 use crate::ticket::Presence;
 use crate::time::Time;
-use crate::{AdmitOutcome, GrantId, Rejected};
+use crate::{AdmitOutcome, GrantId, Micros, Rejected, Rules};
 
 const STALE: AdmitOutcome = AdmitOutcome::Rejected(Rejected::Stale);
 
+/// What a call's earlier asks mean for this one.
+pub(super) enum Recognised {
+    /// They determine its answer.
+    Answered(AdmitOutcome),
+    /// It has to be decided. The call holds a ticket or nothing.
+    Open,
+    /// Likewise, with this reply window: the call's grant came too late and was undone.
+    Late { window: Option<Micros> },
+}
+
 impl Target {
-    /// The answer, if the call's earlier asks determine it. Otherwise the call holds a ticket or nothing afterwards.
-    pub(super) fn recognise(&mut self, now: Time, ask: &Ask<'_>) -> Option<AdmitOutcome> {
+    pub(super) fn recognise(&mut self, now: Time, ask: &Ask<'_>) -> Recognised {
         match self.calls.ask(ask.id, ask.member.queue, ask.body) {
-            Asked::Next => None,
+            Asked::Next => Recognised::Open,
             Asked::Rerun => {
                 self.deactivate(now, ask.id.key);
-                None
+                Recognised::Open
             }
-            Asked::Retry(grant) => self.retry(now, grant),
-            Asked::Duplicate => Some(self.repeat(now, ask).unwrap_or(STALE)),
-            Asked::Stale => Some(STALE),
-            Asked::Conflict => Some(AdmitOutcome::Rejected(Rejected::IdConflict)),
+            Asked::Retry(grant) => self.retry(now, ask, grant),
+            Asked::Duplicate => Recognised::Answered(self.repeat(now, ask).unwrap_or(STALE)),
+            Asked::Stale => Recognised::Answered(STALE),
+            Asked::Conflict => Recognised::Answered(AdmitOutcome::Rejected(Rejected::IdConflict)),
         }
     }
 
@@ -43,23 +53,38 @@ impl Target {
         }
         let id = admission.grant()?;
         let grant = self.grants.live(id)?;
-        let usable = now <= grant.start.after(self.meters.reply_window());
+        let usable = now <= grant.start.at.after(self.meters.window_of(grant.start));
         usable.then(|| {
             AdmitOutcome::Admitted(self.admitted(now, grant.start, Some(id), &grant.charge))
         })
     }
 
-    /// Gives an unused grant again if its start is still ahead. Otherwise it is undone, and the ask is decided at the
-    /// call's old place.
-    fn retry(&mut self, now: Time, id: GrantId) -> Option<AdmitOutcome> {
+    /// Gives an unused grant again if its start is still ahead and its window long enough. Otherwise it is undone.
+    fn retry(&mut self, now: Time, ask: &Ask<'_>, id: GrantId) -> Recognised {
         let Some(grant) = self.grants.live(id) else {
-            return Some(STALE);
+            return Recognised::Answered(STALE);
         };
-        if grant.start >= now {
-            let again = self.admitted(now, grant.start, Some(id), &grant.charge);
-            return Some(AdmitOutcome::Admitted(again));
+        let start = grant.start;
+        if start.at >= now
+            && ask
+                .window
+                .is_none_or(|wanted| wanted <= self.meters.window_of(start))
+        {
+            let again = self.admitted(now, start, Some(id), &grant.charge);
+            return Recognised::Answered(AdmitOutcome::Admitted(again));
         }
         self.undo(now, id);
-        None
+        if self.rules >= Rules::V2 {
+            let named = ask.window.is_some();
+            self.lines.count(ask.member.rank, Event::Late { named });
+        }
+        // A caller that names no window has just shown how long it needs to get an answer and ask again.
+        let twice = now.since(start.at).saturating_mul(2);
+        let measured = self
+            .own_window(twice)
+            .filter(|window| *window > self.meters.reply_window());
+        Recognised::Late {
+            window: ask.window.or(measured),
+        }
     }
 }

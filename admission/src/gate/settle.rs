@@ -38,6 +38,7 @@ impl Target {
         owner: u64,
         known: &Known,
         outcome: CallOutcome,
+        sent_late: Option<Micros>,
     ) -> Result<ReleaseOutcome, Refusal> {
         let grant = match self.grants.release(now, id, owner) {
             Ok(grant) => grant,
@@ -53,7 +54,7 @@ impl Target {
             self.lines.learn(grant.queue, uncertain, known);
         }
         match self.used(&grant, known, outcome) {
-            Some(used) => self.settle(now, &grant, &used),
+            Some(used) => self.settle(now, &grant, &used, sent_late),
             None => self.refund(now, &grant, Ending::Over),
         }
         Ok(ReleaseOutcome::Applied)
@@ -85,8 +86,9 @@ impl Target {
     }
 
     /// Replaces the charge of an ended grant by what was used, in the meters and in the tags.
-    fn settle(&mut self, now: Time, grant: &Grant, used: &Units) {
-        self.meters.settle(now, grant.start, &grant.charge, used);
+    fn settle(&mut self, now: Time, grant: &Grant, used: &Units, sent_late: Option<Micros>) {
+        self.meters
+            .settle(now, grant.start, &grant.charge, used, sent_late);
         // Both shares are computed with the current caps, so a changed cap alone does not move the tags.
         let change = if is_zero(used) {
             grant.share.refunded()
@@ -100,8 +102,7 @@ impl Target {
 
     /// Takes back the whole charge of an ended grant.
     fn refund(&mut self, now: Time, grant: &Grant, ending: Ending) {
-        self.meters
-            .settle(now, grant.start, &grant.charge, &Units::default());
+        self.meters.refund(now, grant.start, &grant.charge);
         self.lines
             .end_grant(now, grant.queue, grant.share.refunded(), ending);
     }
@@ -154,19 +155,24 @@ impl Target {
         Ok(CancelOutcome::Nothing)
     }
 
-    /// Extends the lifetime of a live grant.
+    /// Extends the lifetime of a live grant, whose call may have been sent by now.
     pub(crate) fn extend(
         &mut self,
         now: Time,
         id: GrantId,
         owner: u64,
+        sent_late: Option<Micros>,
     ) -> Result<ExtendOutcome, Refusal> {
-        let grant = match self.grants.extend(id, owner, self.grant_expiry(now)) {
-            Ok(grant) => grant,
+        let (grant, start) = match self
+            .grants
+            .extend(id, owner, self.grant_expiry(now), sent_late)
+        {
+            Ok(extended) => extended,
             Err(NotHeld::Released | NotHeld::Expired) => return Ok(ExtendOutcome::Ended),
             Err(NotHeld::Unknown) => return Ok(ExtendOutcome::Unknown),
             Err(NotHeld::Foreign) => return Err(Refusal::NotOwner),
         };
+        self.meters.confirm(now, start, &grant.charge, sent_late);
         let expires_in = grant.expires.since(now);
         Ok(ExtendOutcome::Extended { expires_in })
     }
@@ -182,7 +188,8 @@ impl Target {
             Reported::Settled => return Ok(ReportOutcome::Settled),
             Reported::Already => return Ok(ReportOutcome::Already),
             Reported::Granted(id) => {
-                let released = self.release(now, id, call.id.owner, &call.known, CallOutcome::Ok);
+                let released =
+                    self.release(now, id, call.id.owner, &call.known, CallOutcome::Ok, None);
                 let settled = released == Ok(ReleaseOutcome::Applied);
                 return Ok(if settled {
                     ReportOutcome::Settled

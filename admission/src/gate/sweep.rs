@@ -140,6 +140,7 @@ mod tests {
             },
             deadline: None,
             wake: false,
+            window: None,
         };
         let id = GrantId {
             index: 1,

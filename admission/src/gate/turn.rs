@@ -5,7 +5,7 @@ use super::ask::{Ask, Claim};
 use crate::estimate::Charge;
 use crate::limits::{HEADROOM_AUTO_PART, HEADROOM_MEMORY_MIN};
 use crate::lines::Rank;
-use crate::meters::{Demand, Earliest};
+use crate::meters::{Demand, Earliest, Start};
 use crate::order::Sums;
 use crate::ticket::Ticket;
 use crate::time::Time;
@@ -15,7 +15,7 @@ use crate::{Headroom, Micros, Rejected};
 /// When a call gets its turn.
 pub(super) enum Turn {
     /// So soon that it is granted.
-    Start(Time),
+    Start(Start),
     /// Later.
     Wait(Wait),
     /// After its deadline.
@@ -38,9 +38,13 @@ impl Target {
         let (rank, charge) = (ask.member.rank, &claim.charge);
         let wait = self.wait_behind(now, rank, charge, &self.lines.ahead(rank, claim.place));
         if wait.longest <= self.horizon() {
-            return Turn::Start(match wait.ahead {
+            let at = match wait.ahead {
                 0 => wait.earliest.start,
                 1.. => self.earliest(now, rank, charge, &Sums::default()).start,
+            };
+            return Turn::Start(Start {
+                at,
+                within: ask.window,
             });
         }
         if ask.deadline.is_some_and(|deadline| wait.longest > deadline) {

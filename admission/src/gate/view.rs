@@ -21,8 +21,8 @@ impl Target {
             priorities,
             held_for: self.meters.held_for(now),
             returns_percent: 0,
-            reply_window: 0,
-            reply_window_max: 0,
+            reply_window: self.meters.reply_window(),
+            reply_window_max: self.meters.reply_window_max(),
         })
     }
 

@@ -4,6 +4,7 @@ use crate::calls::AdmissionKey;
 use crate::codec::{Canonical, DecodeError, Reader, Writer};
 use crate::estimate::Charge;
 use crate::lines::QueueKey;
+use crate::meters::Start;
 use crate::ticket::Place;
 use crate::time::Time;
 use crate::units::Share;
@@ -16,7 +17,7 @@ pub(crate) struct Grant {
     pub(crate) queue: QueueKey,
     /// Digest of the principal that owns it.
     pub(crate) owner: u64,
-    pub(crate) start: Time,
+    pub(crate) start: Start,
     pub(crate) charge: Charge,
     /// Dominant share of the charge.
     pub(crate) share: Share,

@@ -28,6 +28,10 @@ pub(crate) enum Event {
     Rejected,
     /// A grant was released with a 429.
     Throttled,
+    /// A grant was replaced because it came too late, for a caller that has `named` a reply window or not.
+    Late {
+        named: bool,
+    },
 }
 
 /// A priority of the policy and its state.
@@ -55,6 +59,8 @@ struct Counts {
     throttled: u64,
     /// Dominant share served, in nanoseconds of cap time.
     served_ns: u64,
+    late_named: u64,
+    late_unnamed: u64,
 }
 
 canonical!(Class {
@@ -70,9 +76,7 @@ canonical!(Counts {
     admitted,
     deferred,
     rejected,
-    throttled,
-    served_ns
-});
+    throttled, served_ns; V2: late_named, late_unnamed });
 transient!(Line);
 
 impl From<Place> for Key {
@@ -145,6 +149,8 @@ impl Class {
             Event::Deferred => &mut self.counts.deferred,
             Event::Rejected => &mut self.counts.rejected,
             Event::Throttled => &mut self.counts.throttled,
+            Event::Late { named: true } => &mut self.counts.late_named,
+            Event::Late { named: false } => &mut self.counts.late_unnamed,
         };
         *count = count.saturating_add(1);
     }
@@ -158,8 +164,11 @@ impl Class {
             deferred: self.counts.deferred,
             rejected: self.counts.rejected,
             throttled: self.counts.throttled,
-            late: 0,
-            late_unnamed: 0,
+            late: self
+                .counts
+                .late_named
+                .saturating_add(self.counts.late_unnamed),
+            late_unnamed: self.counts.late_unnamed,
             served_ns: self.counts.served_ns,
         }
     }

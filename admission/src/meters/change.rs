@@ -5,17 +5,36 @@ use crate::estimate::Cost;
 use crate::limits::LIMITS_MAX;
 use crate::time::Time;
 use crate::units::Slots;
-use crate::{InitialUse, Limit, Policy};
+use crate::{EnforcedBy, InitialUse, Limit, Micros, Policy, Rules};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+
+/// The moment at which a policy is put.
+#[derive(Clone, Copy)]
+struct Change {
+    now: Time,
+    /// Now, or the latest start if that is still ahead.
+    latest: Time,
+    rules: Rules,
+}
 
 impl Meters {
     /// Puts the limits of a policy in force. Returns the slots whose dimensions it no longer names: they may be reused
     /// at once, so costs that are kept elsewhere have to be cleared in them.
-    pub(crate) fn put(&mut self, now: Time, policy: &Policy) -> Slots {
+    pub(crate) fn put(&mut self, now: Time, policy: &Policy, rules: Rules) -> Slots {
         let freed = self.assign_slots(policy);
         let mut known = self.retire_in_force(now);
         known.append(&mut self.retired);
+        let change = Change {
+            now,
+            latest: now.max(self.last_start),
+            rules,
+        };
+        if rules >= Rules::V2 {
+            known
+                .iter_mut()
+                .for_each(|old| old.change_guard(change, policy));
+        }
         let mut superseded = BTreeSet::new();
         let mut continued = BTreeSet::new();
         for limit in &policy.limits {
@@ -29,7 +48,7 @@ impl Meters {
                 .find(|(index, old)| meter.counts_like(&old.meter) && continued.insert(**index))
             {
                 Some((_, old)) => meter.continue_from(&old.meter),
-                None => self.inherit(now, &mut meter, &related),
+                None => meter.inherit_all(change, &related),
             }
             if limit.initial_use == InitialUse::Full {
                 let has_gap = related.iter().any(|old| self.missed_a_start(old));
@@ -80,7 +99,8 @@ impl Meters {
         // The latest start may be in the future.
         let latest = now.max(self.last_start);
         let retire = |meter: Meter| Retired {
-            until: latest.after(meter.period()),
+            until: latest.max(meter.last_late).after(meter.period()),
+            overhang: meter.last_late.since(latest),
             meter,
         };
         self.in_force.drain(..).map(retire).collect()
@@ -98,16 +118,7 @@ impl Meters {
 
     /// True if calls have started while no limit named this one's dimension.
     fn missed_a_start(&self, old: &Retired) -> bool {
-        old.meter.slot == NO_SLOT && self.last_start > old.until.before(old.meter.period())
-    }
-
-    /// Gives a new meter the use that the other limits of its dimension have recorded.
-    fn inherit(&self, now: Time, meter: &mut Meter, related: &[&Retired]) {
-        let mut related: Vec<&Meter> = related.iter().map(|old| &old.meter).collect();
-        related.sort_by_key(|old| fitness(&old.limit, &meter.limit));
-        for old in related {
-            meter.inherit(now, now.max(self.last_start), old);
-        }
+        old.meter.slot == NO_SLOT && self.last_start > old.since()
     }
 
     /// Counts a meter as used up if there were calls in its period that no limit has `recorded`.
@@ -132,6 +143,26 @@ fn fitness(old: &Limit, new: &Limit) -> impl Ord + use<> {
     (old.per >= new.per, Reverse(old.per.abs_diff(new.per)))
 }
 
+impl Retired {
+    /// When it was retired, or the latest start if that was still ahead then.
+    fn since(&self) -> Time {
+        self.until.before(self.meter.period()).before(self.overhang)
+    }
+
+    /// Counts later starts with the guard of a new policy, and earlier ones at least as long as before.
+    fn change_guard(&mut self, change: Change, policy: &Policy) {
+        let mut meter = Meter::new(self.meter.limit.clone(), self.meter.slot, policy);
+        if meter.guard == self.meter.guard {
+            return;
+        }
+        meter.pacer.clone_from(&self.meter.pacer);
+        let (since, delay) = (self.since(), meter.inherit_log(change, &self.meter));
+        self.overhang = self.overhang.saturating_add(delay);
+        self.until = since.after(self.overhang).after(meter.period());
+        self.meter = meter;
+    }
+}
+
 impl Meter {
     /// True if the other's record of use can be continued as it is.
     fn counts_like(&self, other: &Meter) -> bool {
@@ -140,6 +171,7 @@ impl Meter {
 
     /// Continues a meter that [counts like](Meter::counts_like) this. What a raise adds to a sliding cap is credit.
     fn continue_from(&mut self, other: &Meter) {
+        self.last_late = other.last_late;
         self.window.clone_from(&other.window);
         self.pacer.clone_from(&other.pacer);
         if self.window.is_some() {
@@ -148,26 +180,47 @@ impl Meter {
         }
     }
 
-    /// Takes over the use recorded by another limit of the same dimension; its log replaces this one's. `latest` is
-    /// the latest start.
-    fn inherit(&mut self, now: Time, latest: Time, other: &Meter) {
+    /// Takes over the use that the other limits of its dimension have recorded.
+    fn inherit_all(&mut self, change: Change, related: &[&Retired]) {
+        let mut related: Vec<&Meter> = related.iter().map(|old| &old.meter).collect();
+        related.sort_by_key(|old| fitness(&old.limit, &self.limit));
+        for old in related {
+            self.inherit_debt(change, old);
+            self.inherit_log(change, old);
+        }
+    }
+
+    fn inherit_debt(&mut self, Change { now, .. }: Change, other: &Meter) {
         self.pacer.inherit(&other.pacer);
         // What is owed to a limit with a long period must not delay calls for longer than this one's.
         self.pacer.cap_debt(now.after(self.period()).as_nanos());
-        match (&self.window, &other.window) {
-            (Some(mine), Some(theirs)) => {
-                self.window = Some(theirs.with_period(mine.period(), latest));
-            }
-            (None, Some(theirs)) => {
-                // The bucket lacks what the log holds, as if it had been taken just now. It cannot be more than empty.
-                let left = self
-                    .burst(0, None)
-                    .saturating_sub(self.cap_time(theirs.units_at(now)));
-                self.pacer
-                    .spend_until(now.as_nanos().saturating_sub(left.max(0)));
-            }
-            (_, None) => {}
+        if let (None, Some(theirs)) = (&self.window, &other.window) {
+            // The bucket lacks what the log holds, as if it had been taken just now. It cannot be more than empty.
+            let left = self
+                .burst(0, None)
+                .saturating_sub(self.cap_time(theirs.units_at(now)));
+            self.pacer
+                .spend_until(now.as_nanos().saturating_sub(left.max(0)));
         }
+    }
+
+    /// Replaces its log by the other's, if both have one. Returns how much later the starts count from, so that they
+    /// keep their guard.
+    fn inherit_log(&mut self, change: Change, other: &Meter) -> Micros {
+        let guarded = change.rules >= Rules::V2 && self.limit.enforced_by == EnforcedBy::Provider;
+        let delay = if guarded {
+            self.guard.shortfall(other.guard)
+        } else {
+            0
+        };
+        let latest = change.latest.max(other.last_late);
+        if let (Some(mine), Some(theirs)) = (&mut self.window, &other.window) {
+            *mine = theirs.with_period(mine.period(), latest, delay);
+        }
+        if latest.after(delay) > change.latest {
+            self.last_late = self.last_late.max(latest.after(delay));
+        }
+        delay
     }
 
     /// Assumes that the whole cap was used just now.

@@ -1,10 +1,34 @@
 //! The guard: how much longer than its period a limit counts a start.
+//!
+//! A call that starts at g with a reply window w is sent by g + w and arrives within J of that, so it has to count
+//! until g + w + J + drift + the period. A log has one period for all starts, which covers the policy's window R. A
+//! start with another window is therefore dated w - R later.
 
 use crate::codec::canonical;
+use crate::time::Time;
 use crate::{EnforcedBy, Limit, Micros, Policy};
 
 /// Difference between clock rates that the guard covers, in parts per million.
 const CLOCK_RATE_PPM: u64 = 200;
+
+/// When a call may be sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Start {
+    /// Not before this.
+    pub(crate) at: Time,
+    /// And at most this much later: its caller's own reply window, or how late it really was. `None` for the policy's.
+    pub(crate) within: Option<Micros>,
+}
+
+canonical!(Start { at; V2: within });
+
+impl Start {
+    /// The same start once its caller has said how late it sent the call. Only a window of its own can shrink.
+    pub(crate) fn sent(self, late: Option<Micros>) -> Start {
+        let within = self.within.map(|window| window.min(late.unwrap_or(window)));
+        Start { within, ..self }
+    }
+}
 
 /// The time added to a limit's period, G = R + J + drift: calls that start a guarded period apart arrive at
 /// the provider at least a period apart.
@@ -41,6 +65,23 @@ impl Guard {
                 drift: limit.per.saturating_mul(CLOCK_RATE_PPM).div_ceil(1_000_000),
             },
         }
+    }
+
+    /// The time from which a start counts for the guarded period.
+    pub(super) fn date(self, start: Start, enforced_by: EnforcedBy) -> Time {
+        match (enforced_by, start.within) {
+            (EnforcedBy::Provider, Some(within)) => {
+                start.at.after(within).before(self.reply_window)
+            }
+            (EnforcedBy::Provider, None) | (EnforcedBy::Us, _) => start.at,
+        }
+    }
+
+    /// How much later the starts that were counted with `old` have to be dated, for this guard to cover them as long.
+    /// A longer part does not make up for a shorter one: no start may lie before the date that this guard gives it.
+    pub(super) fn shortfall(self, old: Guard) -> Micros {
+        let window = old.reply_window.saturating_sub(self.reply_window);
+        window.saturating_add(old.spread.saturating_sub(self.spread))
     }
 
     /// The sum, or 0 if we count starts ourselves.

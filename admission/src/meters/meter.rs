@@ -1,6 +1,6 @@
 //! Tracks the use of one limit: its guard, its pacer and, for a sliding limit, its log.
 
-use super::guard::Guard;
+use super::guard::{Guard, Start};
 use super::pacer::Pacer;
 use super::window::Window;
 use crate::codec::canonical;
@@ -23,15 +23,15 @@ pub(super) struct Meter {
     pub(super) pacer: Pacer,
     /// Starts that still count; `None` for a bucket.
     pub(super) window: Option<Window>,
+    /// The latest date that a start got because of a longer reply window than the guard's.
+    pub(super) last_late: Time,
 }
 
 canonical!(Meter {
     limit,
     slot,
     guard,
-    pacer,
-    window
-});
+    pacer, window; V2: last_late });
 
 /// What a call needs of one limit, in units of its dimension.
 #[derive(Clone, Copy, Debug, Default)]
@@ -65,6 +65,7 @@ impl Meter {
             slot,
             guard,
             pacer: Pacer::new(),
+            last_late: Time::ZERO,
             window,
         }
     }
@@ -226,7 +227,7 @@ impl Meter {
     /// Charges a start. `busy` is the horizon if other calls wait.
     pub(super) fn charge(
         &mut self,
-        start: Time,
+        start: Start,
         cost: Cost,
         largest_call: u64,
         busy: Option<Micros>,
@@ -234,22 +235,42 @@ impl Meter {
         if cost == Cost::NONE {
             return;
         }
-        let floor = start
-            .as_nanos()
-            .saturating_sub(self.burst(largest_call, busy));
-        let cap_time = self.cap_time(cost.units);
-        match &mut self.window {
-            Some(window) => {
-                self.pacer.spend(floor, cap_time);
-                window.add(start, cost);
-            }
-            None => self.pacer.spend_marked(start, floor, cap_time),
+        let (date, cap_time) = (self.date(start), self.cap_time(cost.units));
+        if date > start.at {
+            self.last_late = self.last_late.max(date);
         }
+        let mut credit = self.burst(largest_call, busy);
+        let Some(window) = &mut self.window else {
+            // The provider's bucket may be full, and gain nothing, until the call arrives.
+            let floor = date.max(start.at).as_nanos().saturating_sub(credit);
+            return self.pacer.spend_marked(start.at, floor, cap_time);
+        };
+        if let (Some(_), Some(within)) = (busy, start.within) {
+            // Slow callers come for their turns a round trip late, which is about two thirds of their window. The pace
+            // may make up for that, but not beyond a burst that the policy names.
+            credit = credit
+                .max(nanos(within).saturating_mul(2) / 3)
+                .saturating_add(cap_time);
+            credit = credit.min(self.limit.burst.map_or(credit, nanos));
+        }
+        self.pacer
+            .spend(start.at.as_nanos().saturating_sub(credit), cap_time);
+        window.add(date, cost);
     }
 
-    /// Corrects the cost of an earlier start: in the log while it counts, and in the pacer.
-    pub(super) fn correct(&mut self, now: Time, start: Time, old: Cost, new: Cost) {
-        if old == new {
+    fn date(&self, start: Start) -> Time {
+        self.guard.date(start, self.limit.enforced_by)
+    }
+
+    /// Corrects an earlier start: in the log while it counts, and its cost in the pacer.
+    pub(super) fn correct(
+        &mut self,
+        now: Time,
+        (start, old): (Start, Cost),
+        (sent, new): (Start, Cost),
+    ) {
+        let (date, new_date) = (self.date(start), self.date(sent));
+        if (date, old) == (new_date, new) {
             return;
         }
         let change = self
@@ -258,10 +279,10 @@ impl Meter {
         let spent = self.pacer.spent_until();
         match &mut self.window {
             Some(window) => {
-                window.correct(now, start, old, new);
+                window.correct(now, (date, old), (new_date, new));
                 self.pacer.correct(change);
             }
-            None => self.pacer.correct_marked(start, change),
+            None => self.pacer.correct_marked(start.at, change),
         }
         // A call that used far more than estimated, or reported a wrong number, is owed for one period at most.
         self.pacer

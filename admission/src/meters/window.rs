@@ -133,17 +133,24 @@ impl Window {
         }
     }
 
-    /// Corrects the cost of one earlier start, if it still counts.
+    /// Corrects the date and the cost of one earlier start, if it still counts.
     ///
-    /// After a change of the period a start may be in a neighbouring bucket. Units that are not found in the
+    /// After a change of the period or the guard a start may be in a later bucket. Units that are not found in the
     /// expected one stay charged, so a correction never frees units that still count.
-    pub(super) fn correct(&mut self, now: Time, at: Time, old: Cost, new: Cost) {
+    pub(super) fn correct(
+        &mut self,
+        now: Time,
+        (at, old): (Time, Cost),
+        (new_at, new): (Time, Cost),
+    ) {
         let number = self.number(at);
         if self.expires_at(number) <= now {
             return;
         }
         let missing = old.minus(self.subtract(number, old));
-        self.add(at, new.minus(missing));
+        if self.expires_at(self.number(new_at)) > now {
+            self.add(new_at, new.minus(missing));
+        }
     }
 
     /// Takes up to `most` out of a bucket, and returns what it took.
@@ -184,8 +191,8 @@ impl Window {
     }
 
     /// The same starts under another period. Each is dated to the end of its quantum, or to `latest`, when the last
-    /// one was, so no use expires early.
-    pub(super) fn with_period(&self, period: Micros, latest: Time) -> Window {
+    /// one was, so no use expires early, and then `delay` later.
+    pub(super) fn with_period(&self, period: Micros, latest: Time, delay: Micros) -> Window {
         let mut other = Window::new(period);
         for &Bucket {
             number,
@@ -193,7 +200,7 @@ impl Window {
             variance,
         } in &self.buckets
         {
-            let at = self.end_of(number).before(1).min(latest);
+            let at = self.end_of(number).before(1).min(latest).after(delay);
             other.add(at, Cost { units, variance });
         }
         other
@@ -259,7 +266,11 @@ mod tests {
         assert_eq!(window.units(), u64::MAX);
         let buckets = window.buckets.iter().copied().collect();
         assert_eq!(Window::restore(period, buckets), Some(window.clone()));
-        window.correct(time(0), time(9_000), absurd, Cost::exact(7));
+        window.correct(
+            time(0),
+            (time(9_000), absurd),
+            (time(9_000), Cost::exact(7)),
+        );
         window.expire(time(period + 6_000));
         assert_eq!((window.units(), window.variance()), (7, 0));
         window.expire(time(2 * period));

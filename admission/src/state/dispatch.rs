@@ -84,7 +84,14 @@ impl<'a> Dispatch<'a> {
         let target = self.any_target()?;
         let known = settled(target, &release.actual);
         target
-            .release(now, release.grant, digests.owner, &known, release.outcome)
+            .release(
+                now,
+                release.grant,
+                digests.owner,
+                &known,
+                release.outcome,
+                release.sent_late,
+            )
             .map(Outcome::Release)
     }
 
@@ -109,7 +116,7 @@ impl<'a> Dispatch<'a> {
         let now = self.now;
         let target = self.any_target()?;
         target
-            .extend(now, extend.grant, digests.owner)
+            .extend(now, extend.grant, digests.owner, extend.sent_late)
             .map(Outcome::Extend)
     }
 

@@ -63,6 +63,7 @@ pub(super) fn ask_of<'a>(
         bounds,
         deadline: admit.deadline,
         wake: admit.wake,
+        window: target.own_window(admit.answer_within),
     })
 }
 

@@ -95,6 +95,8 @@ pub(crate) enum Act {
         cost: Cost,
         /// Milliseconds from now.
         deadline: Option<u64>,
+        /// The reply window that it wants, or 0.
+        within: u64,
         dry: bool,
         stranger: bool,
     },
@@ -116,6 +118,7 @@ pub(crate) enum Act {
     },
     Extend {
         grant: usize,
+        late: Option<u64>,
     },
     Report {
         call: CallRef,
@@ -150,6 +153,8 @@ pub(crate) struct Cost {
 pub(crate) struct End {
     pub(crate) quarters: Option<u64>,
     pub(crate) how: How,
+    /// How late it was sent, if it says.
+    pub(crate) late: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -181,8 +186,6 @@ pub(crate) fn history(scope: Scope, steps: usize) -> impl Strategy<Value = Histo
         if let (Scope::Exact, Some((first, others))) = (scope, policies.split_first_mut()) {
             for other in others {
                 other.limits.clone_from(&first.limits);
-                other.reply_window = first.reply_window;
-                other.send_spread = first.send_spread;
             }
         }
         History { policies, steps }
@@ -251,7 +254,16 @@ fn end() -> impl Strategy<Value = End> {
         1 => prop::sample::select(vec![0, 1, 500, 20_000, 700_000]).prop_map(How::Throttled),
     ];
     let quarters = prop_oneof![1 => Just(None), 2 => (0..7u64).prop_map(Some)];
-    (quarters, how).prop_map(|(quarters, how)| End { quarters, how })
+    (quarters, how, late()).prop_map(|(quarters, how, late)| End {
+        quarters,
+        how,
+        late,
+    })
+}
+
+/// None, or a time around the usual reply windows and their bounds.
+fn late() -> impl Strategy<Value = Option<u64>> {
+    prop::option::of(prop_oneof![3 => 1..30_000u64, 3 => 1..600_000u64, 1 => 1..20_000_000u64])
 }
 
 fn act(scope: Scope) -> BoxedStrategy<Act> {
@@ -263,17 +275,21 @@ fn act(scope: Scope) -> BoxedStrategy<Act> {
         which(),
         cost(),
         deadline,
+        late(),
         prop::bool::weighted(0.1),
         rarely(),
     )
-        .prop_map(|(call, which, cost, deadline, dry, stranger)| Act::Ask {
-            call,
-            which,
-            cost,
-            deadline,
-            dry,
-            stranger,
-        });
+        .prop_map(
+            |(call, which, cost, deadline, within, dry, stranger)| Act::Ask {
+                within: within.unwrap_or(0),
+                call,
+                which,
+                cost,
+                deadline,
+                dry,
+                stranger,
+            },
+        );
     let release = (0..8usize, end(), rarely()).prop_map(|(grant, end, stranger)| Act::Release {
         grant,
         end,
@@ -289,7 +305,7 @@ fn act(scope: Scope) -> BoxedStrategy<Act> {
         which,
         stranger,
     });
-    let extend = (0..8usize).prop_map(|grant| Act::Extend { grant });
+    let extend = (0..8usize, late()).prop_map(|(grant, late)| Act::Extend { grant, late });
     let age = prop_oneof![Just(0), 0..2_000_000u64, 0..700_000_000u64];
     let report = (call(), which(), cost(), age).prop_map(|(call, which, cost, age)| Act::Report {
         call,

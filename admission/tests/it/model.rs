@@ -83,6 +83,8 @@ struct Class {
     deferred: u64,
     rejected: u64,
     throttled: u64,
+    /// For each grant that was replaced, whether its caller named a window.
+    late: Vec<bool>,
     served_ns: i128,
 }
 
@@ -145,6 +147,8 @@ struct Grant {
     queue: QueueName,
     owner: Principal,
     start: u64,
+    /// How late it may be sent, unless the policy says.
+    window: Option<u64>,
     charge: Charge,
     share: i128,
     tag: i128,
@@ -219,16 +223,9 @@ impl Model {
                 well_formed(admit)?;
                 self.in_force(&admit.target)?.admit(id, admit)
             }
-            Operation::Release(release) => self.known(&release.target)?.release(
-                &release.principal,
-                release.grant,
-                &release.actual,
-                release.outcome,
-            ),
+            Operation::Release(release) => self.known(&release.target)?.release(release),
             Operation::Cancel(cancel) => self.cancel(cancel),
-            Operation::Extend(extend) => self
-                .known(&extend.target)?
-                .extend(&extend.principal, extend.grant),
+            Operation::Extend(extend) => self.known(&extend.target)?.extend(extend),
             Operation::Unwake(unwake) => {
                 well_named(&unwake.admission_id)?;
                 self.in_force(&unwake.target)?.unwake(unwake);

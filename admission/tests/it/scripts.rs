@@ -59,7 +59,7 @@ impl goldenscript::Runner for Script {
                 target: target(),
                 principal: principal(args)?,
                 grant: grant(&args[0].value)?,
-                sent_late: None,
+                sent_late: duration(args, "late")?,
             })),
             "cancel" => self.apply(Operation::Cancel(ask_name(args)?)),
             "unwake" => self.apply(Operation::Unwake(ask_name(args)?)),
@@ -133,7 +133,16 @@ fn describe(outcome: &Outcome) -> String {
             let grant = admitted
                 .grant
                 .map_or("nothing".into(), |id| id.index.to_string());
-            format!("admitted as {grant}, start in {}", span(admitted.start_in))
+            let mut text = format!("admitted as {grant}, start in {}", span(admitted.start_in));
+            for (what, us) in [
+                ("window", admitted.reply_window),
+                ("confirm after", admitted.confirm_after),
+            ] {
+                if us > 0 {
+                    text += &format!(", {what} {}", span(us));
+                }
+            }
+            text
         }
         Outcome::Admit(AdmitOutcome::Deferred(deferred)) => describe_deferred(deferred),
         Outcome::Admit(AdmitOutcome::Rejected(Rejected::NeverFits {
@@ -195,6 +204,10 @@ fn find<'a>(args: &'a [Argument], key: &str) -> Option<&'a str> {
         .map(|arg| arg.value.as_str())
 }
 
+fn duration(args: &[Argument], key: &str) -> Result<Option<u64>, Failure> {
+    find(args, key).map(seconds).transpose()
+}
+
 fn number<T: std::str::FromStr>(args: &[Argument], key: &str, default: T) -> Result<T, Failure>
 where
     T::Err: Error + 'static,
@@ -207,9 +220,9 @@ fn principal(args: &[Argument]) -> Result<Principal, Failure> {
 }
 
 /// Arguments that are not dimensions.
-const WORDS: [&str; 11] = [
-    "tenant", "priority", "attempt", "ask", "deadline", "by", "outcome", "after", "age", "burst",
-    "expect",
+const WORDS: &[&str] = &[
+    "within", "late", "window", "spread", "tenant", "priority", "attempt", "ask", "deadline", "by",
+    "outcome", "after", "age", "burst", "expect",
 ];
 
 /// All other named arguments are dimensions, with the prefix `max_` for upper bounds.
@@ -241,14 +254,16 @@ fn grant(text: &str) -> Result<GrantId, Failure> {
 }
 
 /// `put req=10/60 tokens=500/60/bucket priority=p1/5 burst=60`. We enforce these limits ourselves, so there
-/// is no guard, and times in the scripts are round.
+/// is no guard, and times in the scripts are round. With `window=0.012` a provider enforces them, with that reply
+/// window and an optional `spread`.
 fn put(args: &[Argument]) -> Result<Operation, Failure> {
+    let window = duration(args, "window")?;
     let mut policy = Policy {
-        reply_window: Some(0),
-        send_spread: Some(0),
+        reply_window: window.or(Some(0)),
+        send_spread: duration(args, "spread")?.or(Some(0)),
         ..Policy::default()
     };
-    let burst = find(args, "burst").map(seconds).transpose()?;
+    let burst = duration(args, "burst")?;
     for (name, value) in dimensions(args) {
         let mut parts = value.split('/');
         let cap = parts.next().ok_or("cap")?.parse()?;
@@ -263,7 +278,7 @@ fn put(args: &[Argument]) -> Result<Operation, Failure> {
             } else {
                 Kind::Sliding
             },
-            enforced_by: EnforcedBy::Us,
+            enforced_by: window.map_or(EnforcedBy::Us, |_| EnforcedBy::Provider),
             burst,
             initial_use: InitialUse::Empty,
             provider_counts: ProviderCounts::Use,
@@ -293,7 +308,7 @@ fn put(args: &[Argument]) -> Result<Operation, Failure> {
     })))
 }
 
-/// `admit ID req=1 max_req=2 tenant=t priority=p1 attempt=1 ask=1 deadline=… by=…`, with an optional second
+/// `admit ID req=1 max_req=2 tenant=t priority=p1 attempt=1 ask=1 deadline=… within=… by=…`, with an optional second
 /// word `dry` or `wake`.
 fn admit(args: &[Argument]) -> Result<Operation, Failure> {
     let plain: Vec<_> = args.iter().filter(|arg| arg.key.is_none()).collect();
@@ -308,14 +323,14 @@ fn admit(args: &[Argument]) -> Result<Operation, Failure> {
         cost: amounts(args, "")?,
         cost_max: amounts(args, "max_")?,
         labels_digest: 0,
-        deadline: find(args, "deadline").map(seconds).transpose()?,
+        deadline: duration(args, "deadline")?,
         dry_run: plain.get(1).is_some_and(|arg| arg.value == "dry"),
         wake: plain.get(1).is_some_and(|arg| arg.value == "wake"),
-        answer_within: 0,
+        answer_within: duration(args, "within")?.unwrap_or(0),
     })))
 }
 
-/// `release GRANT req=1 outcome=ok|failed|throttled|not_sent after=…`
+/// `release GRANT req=1 outcome=ok|failed|throttled|not_sent after=… late=…`
 fn release(args: &[Argument]) -> Result<Operation, Failure> {
     let plain: Vec<_> = args.iter().filter(|arg| arg.key.is_none()).collect();
     let outcome = match find(args, "outcome").unwrap_or("ok") {
@@ -333,7 +348,7 @@ fn release(args: &[Argument]) -> Result<Operation, Failure> {
         grant: grant(&plain[0].value)?,
         actual: amounts(args, "")?,
         outcome,
-        sent_late: None,
+        sent_late: duration(args, "late")?,
     })))
 }
 

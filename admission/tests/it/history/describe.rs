@@ -35,16 +35,20 @@ fn operation_text(operation: &Operation) -> String {
     match operation {
         Operation::Admit(admit) => ask(admit),
         Operation::Release(release) => format!(
-            "release {} {:?} by {} {:?} used{}",
+            "release {} {:?} by {} {:?} late {:?} used{}",
             release.target,
             release.grant,
             release.principal,
             release.outcome,
+            release.sent_late,
             units(&release.actual)
         ),
         Operation::Cancel(ask) => format!("cancel {}", ask_name(ask)),
         Operation::Unwake(ask) => format!("unwake {}", ask_name(ask)),
-        Operation::Extend(extend) => format!("extend {} {:?}", extend.target, extend.grant),
+        Operation::Extend(extend) => format!(
+            "extend {} {:?} late {:?}",
+            extend.target, extend.grant, extend.sent_late
+        ),
         Operation::Report(report) => format!(
             "report {} {}/{} {} attempt {} {} us ago{}",
             report.target,
@@ -90,6 +94,9 @@ fn ask(admit: &Admit) -> String {
     }
     if let Some(deadline) = admit.deadline {
         text += &format!(" within {deadline} us");
+    }
+    if admit.answer_within > 0 {
+        text += &format!(" window {} us", admit.answer_within);
     }
     if admit.dry_run {
         text += " (dry)";

@@ -120,13 +120,13 @@ impl<'a> Driver<'a> {
                 which,
                 stranger,
             } => Operation::Unwake(self.ask_name(*call, *which, *stranger)),
-            Act::Extend { grant } => {
+            Act::Extend { grant, late } => {
                 let (target, grant, _) = self.grant(*grant)?;
                 Operation::Extend(Extend {
                     target,
                     principal: principal(false),
                     grant,
-                    sent_late: None,
+                    sent_late: *late,
                 })
             }
             Act::Report {
@@ -199,6 +199,7 @@ impl<'a> Driver<'a> {
             which,
             cost,
             deadline,
+            within,
             dry,
             stranger,
         } = act
@@ -222,7 +223,7 @@ impl<'a> Driver<'a> {
             dry_run: *dry,
             // Every third caller stays connected and can be woken.
             wake: ask % 3 == 0 && !*dry,
-            answer_within: 0,
+            answer_within: *within,
         })))
     }
 
@@ -310,7 +311,7 @@ impl<'a> Driver<'a> {
             grant,
             actual,
             outcome,
-            sent_late: None,
+            sent_late: end.late,
         })))
     }
 

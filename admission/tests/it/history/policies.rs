@@ -12,7 +12,7 @@ use weir_admission::{
 pub(crate) enum Scope {
     /// Everything.
     Everything,
-    /// Exact costs, no ungated calls, and the same limits and guards in all policies, so that caps can be
+    /// Exact costs, no ungated calls, and the same limits in all policies, so that caps can be
     /// judged from the answers.
     Exact,
 }

@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
 use std::collections::BTreeMap;
 use weir_admission::{
-    Admit, AdmitOutcome, Amounts, CallOutcome, CancelOutcome, DimensionName, EnforcedBy, GrantId,
-    InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Priority, PriorityName,
-    ProviderCounts, Rejected, Release, ReleaseOutcome, TargetName,
+    Admit, AdmitOutcome, Amounts, CallOutcome, CancelOutcome, DimensionName, EnforcedBy,
+    ExtendOutcome, GrantId, InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy,
+    Priority, PriorityName, ProviderCounts, Rejected, Release, ReleaseOutcome, TargetName,
 };
 
 /// A call that may have been sent.
@@ -22,7 +22,10 @@ struct Sent {
     /// measures from its own ask, which came before the first answer. So whichever answer it gets, it sends
     /// within the reply window of this start.
     start: u64,
+    /// How late it is sent at most.
     reply_window: u64,
+    /// That of the policy that granted it.
+    send_spread: Option<u64>,
     units: Amounts,
     /// The provider certainly did not count the call.
     void: bool,
@@ -35,15 +38,16 @@ struct Fleet(BTreeMap<GrantId, Sent>);
 impl Fleet {
     fn of(entries: &[Entry]) -> Fleet {
         let mut fleet = Fleet::default();
-        let mut rejected_counts = BTreeMap::new();
+        let mut policies = BTreeMap::<&TargetName, &Policy>::new();
         for entry in entries {
             for (operation, outcome) in entry.batch.iter().zip(&entry.outcomes) {
                 match operation {
                     Operation::Admit(admit) if !admit.dry_run => {
-                        fleet.asked(entry.now, admit, outcome);
+                        let spread = policies.get(&admit.target).and_then(|it| it.send_spread);
+                        fleet.asked(entry.now, admit, outcome, spread);
                     }
                     Operation::Release(release) => {
-                        let counts = rejected_counts.get(&release.target).copied();
+                        let counts = policies.get(&release.target).map(|it| it.rejected_counts);
                         fleet.released(release, outcome, counts.unwrap_or(true));
                     }
                     Operation::Cancel(cancel)
@@ -55,14 +59,18 @@ impl Fleet {
                     Operation::PutPolicy(put) => {
                         if let Outcome::Policy(weir_admission::PolicyOutcome::Put { .. }) = outcome
                         {
-                            let counts = put.policy.rejected_counts;
-                            rejected_counts.insert(put.target.clone(), counts);
+                            policies.insert(&put.target, &put.policy);
                         }
                     }
                     Operation::DeletePolicy(delete) => {
                         if *outcome == Outcome::Policy(weir_admission::PolicyOutcome::Deleted) {
-                            rejected_counts.remove(&delete.target);
+                            policies.remove(&delete.target);
                         }
+                    }
+                    Operation::Extend(extend)
+                        if matches!(outcome, Outcome::Extend(ExtendOutcome::Extended { .. })) =>
+                    {
+                        fleet.sent(extend.grant, extend.sent_late);
                     }
                     Operation::Admit(_)
                     | Operation::Cancel(_)
@@ -80,7 +88,7 @@ impl Fleet {
 
     /// A client that asks again has not sent, so an earlier grant of the attempt is void, unless the answer
     /// is the same grant.
-    fn asked(&mut self, now: u64, admit: &Admit, outcome: &Outcome) {
+    fn asked(&mut self, now: u64, admit: &Admit, outcome: &Outcome, send_spread: Option<u64>) {
         let call = (admit.tenant.clone(), admit.admission_id.clone());
         let granted = match outcome {
             Outcome::Admit(AdmitOutcome::Admitted(admitted)) => {
@@ -93,6 +101,7 @@ impl Fleet {
                     start: now + admitted.start_in,
                     reply_window: admitted.reply_window,
                     units: admitted.charged.clone(),
+                    send_spread,
                     void: false,
                 });
                 known.ask = known.ask.max(admit.ask);
@@ -129,11 +138,18 @@ impl Fleet {
         }
     }
 
+    /// Callers tell the truth about how late they were.
+    fn sent(&mut self, grant: GrantId, late: Option<u64>) -> &mut Sent {
+        let sent = self.0.get_mut(&grant).unwrap();
+        sent.reply_window = sent.reply_window.min(late.unwrap_or(u64::MAX));
+        sent
+    }
+
     fn released(&mut self, release: &Release, outcome: &Outcome, rejected_counts: bool) {
         if *outcome != Outcome::Release(ReleaseOutcome::Applied) {
             return;
         }
-        let sent = self.0.get_mut(&release.grant).unwrap();
+        let sent = self.sent(release.grant, release.sent_late);
         match release.outcome {
             // Use above the estimate could not be foreseen.
             CallOutcome::Ok | CallOutcome::Failed => {
@@ -148,57 +164,60 @@ impl Fleet {
         }
     }
 
-    /// Start and units of the calls that count under a limit, by start.
-    fn counted(&self, target: &TargetName, limit: &Limit) -> Vec<(u64, u64)> {
-        let mut counted: Vec<(u64, u64)> = self
+    /// The calls that count under a limit, by start.
+    fn counted(&self, target: &TargetName, limit: &Limit) -> Vec<Arrival> {
+        let usual = (limit.per / 600).clamp(10_000, 100_000);
+        let mut counted = Vec::new();
+        for sent in self
             .0
             .values()
             .filter(|sent| sent.target == *target && !sent.void)
-            .filter_map(|sent| Some((sent.start, sent.units.get(&limit.dimension)?)))
-            .collect();
+        {
+            let late = sent.reply_window + sent.send_spread.unwrap_or(usual);
+            let late = if limit.enforced_by == EnforcedBy::Us {
+                0
+            } else {
+                late
+            };
+            let units = sent.units.get(&limit.dimension);
+            counted.extend(units.map(|units| (sent.start, sent.start + late, units)));
+        }
         counted.sort();
         counted
     }
-
-    /// The largest difference between the arrivals of two calls that start together.
-    fn spread(&self, target: &TargetName, policy: &Policy, limit: &Limit) -> u64 {
-        if limit.enforced_by == EnforcedBy::Us {
-            return 0;
-        }
-        let windows = self.0.values().filter(|sent| sent.target == *target);
-        let reply_window = windows.map(|sent| sent.reply_window).max().unwrap_or(0);
-        let usual = (limit.per / 600).clamp(10_000, 100_000);
-        reply_window + policy.send_spread.unwrap_or(usual)
-    }
 }
 
-/// The most units that can arrive within one period if each call is as late as is worst.
-fn worst_window(counted: &[(u64, u64)], reach: u64) -> (u64, u64) {
-    let window = |from: u64| {
-        let within = counted
-            .iter()
-            .filter(|(start, _)| (from..from + reach).contains(start));
-        (within.map(|(_, units)| units).sum::<u64>(), from)
-    };
-    let worst = counted.iter().map(|(start, _)| window(*start)).max();
-    worst.unwrap_or((0, 0))
+/// The earliest and the latest time at which a call can arrive, and its units.
+type Arrival = (u64, u64, u64);
+
+/// For each time at which a run of arrivals can begin and each at which it can end, the most units that it can have.
+fn runs(counted: &[Arrival]) -> impl Iterator<Item = (u64, u64, u64)> {
+    counted.iter().flat_map(move |&(_, from, _)| {
+        let possible = counted.iter().filter(move |(_, latest, _)| *latest >= from);
+        possible.scan(0, move |sum, (earliest, _, units)| {
+            *sum += units;
+            Some((from, from.max(*earliest), *sum))
+        })
+    })
 }
 
-/// For any consecutive calls, a bucket must hold their cost: its depth, plus what flows in between the latest
-/// arrival of the first and the earliest arrival of the last.
-fn bucket_is_short(counted: &[(u64, u64)], limit: &Limit, spread: u64) -> Option<(u64, u64)> {
+/// The most units that can arrive within one period, and from when on.
+fn worst_window(counted: &[Arrival], per: u64) -> (u64, u64) {
+    let windows = runs(counted).filter(|(from, to, _)| to - from < per);
+    windows
+        .map(|(from, _, units)| (units, from))
+        .max()
+        .unwrap_or((0, 0))
+}
+
+/// A bucket must hold the cost of every run: in its depth, plus what flows in meanwhile.
+fn bucket_is_short(counted: &[Arrival], limit: &Limit) -> Option<(u64, u64)> {
     let burst = limit.burst.unwrap_or(limit.per);
-    for (place, (first, _)) in counted.iter().enumerate() {
-        let mut cost = 0;
-        for (start, units) in &counted[place..] {
-            cost += u128::from(*units);
-            let flows = (start - first).saturating_sub(spread) + burst;
-            if cost * u128::from(limit.per) > u128::from(limit.cap) * u128::from(flows) {
-                return Some((*first, *start));
-            }
-        }
-    }
-    None
+    let short = runs(counted).find(|(from, to, units)| {
+        u128::from(*units) * u128::from(limit.per)
+            > u128::from(limit.cap) * u128::from(to - from + burst)
+    });
+    short.map(|(from, to, _)| (from, to))
 }
 
 fn judge(history: &History) -> Result<(), TestCaseError> {
@@ -209,13 +228,12 @@ fn judge(history: &History) -> Result<(), TestCaseError> {
         let target = crate::history::target(place);
         for limit in &policy.limits {
             let counted = fleet.counted(&target, limit);
-            let spread = fleet.spread(&target, policy, limit);
             let what = match limit.kind {
                 Kind::Sliding => {
-                    let (worst, from) = worst_window(&counted, limit.per + spread);
+                    let (worst, from) = worst_window(&counted, limit.per);
                     (worst > limit.cap).then(|| format!("{worst} of {} from {from}", limit.cap))
                 }
-                Kind::Bucket => bucket_is_short(&counted, limit, spread)
+                Kind::Bucket => bucket_is_short(&counted, limit)
                     .map(|(first, last)| format!("short between {first} and {last}")),
             };
             if let Some(what) = what {
@@ -266,6 +284,7 @@ fn the_answer_to_a_duplicate_is_not_a_later_start() {
                 differs: false,
             },
             deadline: None,
+            within: 0,
             dry: false,
             stranger: false,
         }])
@@ -285,11 +304,11 @@ fn the_answer_to_a_duplicate_is_not_a_later_start() {
     let (entries, _) = history.run();
     let fleet = Fleet::of(&entries);
     let target = crate::history::target(0);
-    let reach = limit.per + fleet.spread(&target, &policy, &limit);
     let counted = fleet.counted(&target, &limit);
-    assert_eq!(counted, [(0, 1), (other, 1)]);
-    assert_eq!(worst_window(&counted, reach).0, 1);
-    assert_eq!(worst_window(&[(late, 1), (other, 1)], reach).0, 2);
+    let starts = |starts: [u64; 2]| starts.map(|start| (start, start + 12_000 + 10_000, 1));
+    assert_eq!(counted, starts([0, other]));
+    assert_eq!(worst_window(&counted, limit.per).0, 1);
+    assert_eq!(worst_window(&starts([late, other]), limit.per).0, 2);
 }
 
 proptest! {

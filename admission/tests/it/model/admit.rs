@@ -15,6 +15,7 @@ struct Ask<'a> {
     queue: QueueName,
     class: usize,
     bounds: Bounds,
+    window: Option<u64>,
 }
 
 type Answer = Result<Outcome, Refusal>;
@@ -26,7 +27,9 @@ impl Target {
 
     pub(super) fn admit(&mut self, id: GrantId, admit: &Admit) -> Answer {
         let unknown = || Refusal::PriorityUnknown(admit.priority.clone());
-        let ask = Ask {
+        let wanted = admit.answer_within.min(self.longest_window());
+        let mut ask = Ask {
+            window: (wanted > 0).then_some(wanted),
             admit,
             call: (admit.tenant.clone(), admit.admission_id.clone()),
             queue: (admit.tenant.clone(), admit.priority.clone()),
@@ -41,7 +44,7 @@ impl Target {
         let answer = if admit.dry_run {
             self.dry(&ask)
         } else {
-            let answer = self.recognise(&ask);
+            let answer = self.recognise(&mut ask);
             let answer = answer.unwrap_or_else(|| self.decide(id, &ask));
             let class = &mut self.classes[ask.class];
             class.rejected += u64::from(matches!(answer, AdmitOutcome::Rejected(_)));
@@ -51,7 +54,7 @@ impl Target {
     }
 
     /// The answer, if the admission's id, attempt and ask number determine it.
-    fn recognise(&mut self, ask: &Ask<'_>) -> Option<AdmitOutcome> {
+    fn recognise(&mut self, ask: &mut Ask<'_>) -> Option<AdmitOutcome> {
         let call = self.calls.get_mut(&ask.call)?;
         let (attempt, number) = (ask.admit.attempt, ask.admit.ask);
         let body = body(ask.admit);
@@ -86,10 +89,19 @@ impl Target {
             return None;
         };
         match self.grants.get(&id) {
-            Some(Record::Live(grant)) if grant.start >= self.now => {
+            Some(Record::Live(grant))
+                if grant.start >= self.now && ask.window.unwrap_or(0) <= self.window(grant) =>
+            {
                 Some(AdmitOutcome::Admitted(self.admitted(id, grant)))
             }
-            Some(Record::Live(_)) => {
+            Some(Record::Live(grant)) => {
+                let twice = self
+                    .longest_window()
+                    .min(2 * self.now.saturating_sub(grant.start));
+                self.classes[ask.class].late.push(ask.window.is_some());
+                if ask.window.is_none() && twice > self.reply_window() {
+                    ask.window = Some(twice);
+                }
                 self.undo(id);
                 None
             }
@@ -114,7 +126,7 @@ impl Target {
                 })
             }
             Holds::Grant(id) => match self.grants.get(id) {
-                Some(Record::Live(grant)) if self.now <= grant.start + self.reply_window() => {
+                Some(Record::Live(grant)) if self.now <= grant.start + self.window(grant) => {
                     AdmitOutcome::Admitted(self.admitted(*id, grant))
                 }
                 Some(_) | None => AdmitOutcome::Rejected(Rejected::Stale),
@@ -185,10 +197,10 @@ impl Target {
             return AdmitOutcome::Admitted(Admitted {
                 grant: None,
                 start_in: slot.start - self.now,
-                reply_window: self.reply_window(),
+                reply_window: ask.window.unwrap_or(self.reply_window()),
                 charged: amounts(&charge),
                 policy_version: self.version,
-                confirm_after: 0,
+                confirm_after: self.confirm_after(ask.window),
             });
         }
         match self.too_late(ask, &slot) {
@@ -294,7 +306,7 @@ impl Target {
         start: u64,
     ) -> Admitted {
         let share = self.share(&charge.units);
-        self.charge(start, &charge);
+        self.charge(start, ask.window, &charge);
         self.serve(ask.class, share);
         let class = &mut self.classes[ask.class];
         class.virtual_time = class.virtual_time.max(ticket.tag);
@@ -306,6 +318,7 @@ impl Target {
             queue: ask.queue.clone(),
             owner: ask.admit.principal.clone(),
             start,
+            window: ask.window,
             charge,
             share,
             tag: ticket.tag,
@@ -330,8 +343,27 @@ impl Target {
         self.queues.get_mut(name).expect("a tenant")
     }
 
+    fn window(&self, grant: &Grant) -> u64 {
+        grant.window.unwrap_or(self.reply_window())
+    }
+
+    /// No period is shorter, nor 10 s.
+    pub(super) fn longest_window(&self) -> u64 {
+        let periods = self.meters.iter().map(|meter| meter.limit.per);
+        periods.chain([10 * super::SECOND]).min().unwrap()
+    }
+
+    /// Half way through the first period of a provider of which the window is more than 2 %.
+    fn confirm_after(&self, window: Option<u64>) -> u64 {
+        let limits = self.meters.iter().map(|meter| &meter.limit);
+        let wasted = limits.filter(|it| {
+            it.enforced_by == EnforcedBy::Provider && 50 * window.unwrap_or(0) > it.per
+        });
+        wasted.map(|it| it.per / 2).min().unwrap_or(0)
+    }
+
     /// A grant must be valid under all limits of a provider.
-    fn reply_window(&self) -> u64 {
+    pub(super) fn reply_window(&self) -> u64 {
         let of = |by: EnforcedBy| {
             let limits = self
                 .meters
@@ -347,11 +379,11 @@ impl Target {
         Admitted {
             grant: Some(id),
             start_in: grant.start.saturating_sub(self.now),
-            reply_window: (grant.start + self.reply_window())
+            reply_window: (grant.start + self.window(grant))
                 .saturating_sub(self.now.max(grant.start)),
             charged: amounts(&grant.charge),
             policy_version: self.version,
-            confirm_after: 0,
+            confirm_after: self.confirm_after(grant.window),
         }
     }
 

@@ -4,8 +4,8 @@ use super::estimate::without_zeros;
 use super::meter::ns;
 use super::{Call, CallName, Charge, Grant, Holds, Record, Target, Ticket, Units, of};
 use weir_admission::{
-    Amounts, AskName, CallOutcome, CancelOutcome, ExtendOutcome, GrantId, Outcome, Principal,
-    Refusal, ReleaseOutcome, Report, ReportOutcome,
+    Amounts, AskName, CallOutcome, CancelOutcome, Extend, ExtendOutcome, GrantId, Outcome,
+    Principal, Refusal, Release, ReleaseOutcome, Report, ReportOutcome,
 };
 
 /// Earlier attempts that are remembered.
@@ -59,6 +59,16 @@ impl Call {
     }
 }
 
+impl Grant {
+    /// Its window once the caller has said how late it was.
+    fn sent(&self, late: Option<u64>) -> Option<u64> {
+        match (self.window, late) {
+            (Some(window), Some(late)) if late < window => Some(late),
+            _ => self.window,
+        }
+    }
+}
+
 impl Record {
     fn owner(&self) -> &Principal {
         match self {
@@ -69,21 +79,16 @@ impl Record {
 }
 
 impl Target {
-    pub(super) fn release(
-        &mut self,
-        principal: &Principal,
-        id: GrantId,
-        actual: &Amounts,
-        outcome: CallOutcome,
-    ) -> Answer {
+    pub(super) fn release(&mut self, release: &Release) -> Answer {
+        let (principal, id) = (&release.principal, release.grant);
         let outcome = match self.grants.get(&id) {
             None => ReleaseOutcome::Unknown,
             Some(record) if record.owner() != principal => return Err(Refusal::NotOwner),
             Some(Record::Ended { expired: true, .. }) => ReleaseOutcome::Expired,
             Some(Record::Ended { expired: false, .. }) => ReleaseOutcome::Already,
             Some(Record::Live(_)) => {
-                let known = self.counted_units(actual);
-                self.finish(id, &known, outcome);
+                let known = self.counted_units(&release.actual);
+                self.finish(id, &known, release.outcome, release.sent_late);
                 ReleaseOutcome::Applied
             }
         };
@@ -98,7 +103,7 @@ impl Target {
         counted.map(|(name, units)| (name.clone(), units)).collect()
     }
 
-    fn finish(&mut self, id: GrantId, known: &Units, outcome: CallOutcome) {
+    fn finish(&mut self, id: GrantId, known: &Units, outcome: CallOutcome, late: Option<u64>) {
         let Some(grant) = self.end(id, false) else {
             return;
         };
@@ -120,20 +125,26 @@ impl Target {
             }
             CallOutcome::NotSent => units.clear(),
         }
-        self.settle(&grant, &without_zeros(units), true);
+        self.settle(&grant, &without_zeros(units), late, true);
         if outcome == CallOutcome::Ok {
             self.learn(&grant.queue, &grant.charge, known);
         }
     }
 
     /// Replaces the charge of an ended grant, in the limits and in the tags.
-    fn settle(&mut self, grant: &Grant, units: &Units, over: bool) {
+    fn settle(&mut self, grant: &Grant, units: &Units, late: Option<u64>, over: bool) {
         let now = self.now;
         for meter in self.all_meters() {
             let dimension = meter.dimension().clone();
             let charged = of(&grant.charge.units, &dimension);
             let old = (charged, grant.charge.variance(&dimension));
-            meter.correct(now, grant.start, old, (of(units, &dimension), 0));
+            meter.correct(
+                now,
+                grant.start,
+                [grant.window, grant.sent(late)],
+                old,
+                (of(units, &dimension), 0),
+            );
         }
         let change = match units.is_empty() {
             true => -grant.share,
@@ -174,7 +185,7 @@ impl Target {
             due: self.now,
             lapsed: true,
         };
-        self.settle(&grant, &Units::new(), false);
+        self.settle(&grant, &Units::new(), None, false);
         self.hold(&grant.call, Holds::Ticket(ticket));
     }
 
@@ -221,7 +232,7 @@ impl Target {
             Holds::Grant(id) => match self.end(id, false) {
                 None => CancelOutcome::Nothing,
                 Some(grant) => {
-                    self.settle(&grant, &Units::new(), true);
+                    self.settle(&grant, &Units::new(), None, true);
                     self.deactivate(name);
                     CancelOutcome::GrantRefunded
                 }
@@ -229,7 +240,8 @@ impl Target {
         }
     }
 
-    pub(super) fn extend(&mut self, principal: &Principal, id: GrantId) -> Answer {
+    pub(super) fn extend(&mut self, extend: &Extend) -> Answer {
+        let (principal, id) = (&extend.principal, extend.grant);
         let (now, memory) = (self.now, self.grant_memory());
         let outcome = match self.grants.get_mut(&id) {
             None => ExtendOutcome::Unknown,
@@ -238,6 +250,16 @@ impl Target {
             Some(Record::Live(grant)) => {
                 grant.expires = grant.expires.max(now + memory);
                 let expires_in = grant.expires - now;
+                let windows = [grant.window, grant.sent(extend.sent_late)];
+                grant.window = windows[1];
+                let (start, charge) = (grant.start, grant.charge.clone());
+                for meter in self.all_meters() {
+                    let cost = (
+                        of(&charge.units, meter.dimension()),
+                        charge.variance(meter.dimension()),
+                    );
+                    meter.correct(now, start, windows, cost, cost);
+                }
                 ExtendOutcome::Extended { expires_in }
             }
         };
@@ -270,7 +292,7 @@ impl Target {
     fn settle_report(&mut self, id: GrantId, known: &Units) -> Outcome {
         let outcome = match self.grants.get(&id) {
             Some(Record::Live(_)) => {
-                self.finish(id, known, CallOutcome::Ok);
+                self.finish(id, known, CallOutcome::Ok, None);
                 ReportOutcome::Settled
             }
             Some(Record::Ended { .. }) | None => ReportOutcome::Already,
@@ -282,7 +304,7 @@ impl Target {
         let share = self.share(&units);
         let now = self.now;
         let owed: Vec<i128> = self.all_meters().map(|meter| meter.spent).collect();
-        self.charge(now.saturating_sub(report.age), &Charge::exact(units));
+        self.charge(now.saturating_sub(report.age), None, &Charge::exact(units));
         for (meter, owed) in self.all_meters().zip(owed) {
             meter.forgive(owed.max(ns(now)));
             meter.sweep(now);

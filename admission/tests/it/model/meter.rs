@@ -59,7 +59,7 @@ impl Ledger {
     }
 
     /// Corrects the charge of a start. Units that are not in its bucket stay charged.
-    fn correct(&mut self, now: u64, start: u64, old: (u64, u128), new: (u64, u128)) {
+    fn correct(&mut self, now: u64, [start, moved]: [u64; 2], old: (u64, u128), new: (u64, u128)) {
         let step = start / self.step();
         if self.ends(step) <= now {
             return;
@@ -68,19 +68,21 @@ impl Ledger {
         let (units, variance) = there.fold((0, 0), |sum, line| (sum.0 + line.1, sum.1 + line.2));
         let replace = |found: i128, old: i128, new: i128| {
             let found = found.min(old);
-            (new - (old - found)).max(0) - found
+            [-found, (new - (old - found)).max(0)]
         };
         let units = replace(units, i128::from(old.0), i128::from(new.0));
         let variance = replace(variance, old.1 as i128, new.1 as i128);
-        self.lines.push((step, units, variance));
+        self.add(start, units[0], variance[0]);
+        self.add(moved, units[1], variance[1]);
+        self.sweep(now);
     }
 
     /// The same starts under another period, each dated as late as possible.
-    fn with_period(&self, period: u64, latest: u64) -> Ledger {
+    fn with_period(&self, period: u64, latest: u64, delay: u64) -> Ledger {
         let mut other = Ledger::new(period);
         for (step, units, variance) in &self.lines {
             let end = (step + 1) * self.step() - 1;
-            other.add(end.min(latest), *units, *variance);
+            other.add(end.min(latest) + delay, *units, *variance);
         }
         other
     }
@@ -92,7 +94,12 @@ pub(super) struct Meter {
     pub(super) limit: Limit,
     pub(super) reply_window: u64,
     pub(super) guard: u64,
+    spread: u64,
     drift: u64,
+    /// No start counts from later than this.
+    pub(super) last_date: u64,
+    /// The latest start when it was retired, or that moment.
+    pub(super) retired_at: u64,
     /// The cap is spent up to this time, in nanoseconds.
     pub(super) spent: i128,
     /// All starts in ascending order, each with the credit that it lacked to a full burst.
@@ -143,6 +150,9 @@ impl Meter {
             reply_window,
             guard,
             drift,
+            spread: guard.saturating_sub(reply_window + drift),
+            last_date: 0,
+            retired_at: 0,
             spent: -ns(31 * 24 * 3_600 * super::SECOND),
             deficits: Vec::new(),
             ledger,
@@ -253,9 +263,16 @@ impl Meter {
         fits + rounds * self.period()
     }
 
+    /// From when on a start counts for the guarded period.
+    fn date(&self, start: u64, window: Option<u64>) -> u64 {
+        let window = window.filter(|_| self.limit.enforced_by == EnforcedBy::Provider);
+        (start + window.unwrap_or(self.reply_window)).saturating_sub(self.reply_window)
+    }
+
     pub(super) fn charge(
         &mut self,
         start: u64,
+        window: Option<u64>,
         units: u64,
         variance: u128,
         largest_call: u64,
@@ -264,7 +281,17 @@ impl Meter {
         if units == 0 && variance == 0 {
             return;
         }
-        let floor = ns(start) - self.credit(largest_call, waiting);
+        let date = self.date(start, window);
+        self.last_date = self.last_date.max(date);
+        let credit = self.credit(largest_call, waiting);
+        let floor = match (self.limit.kind, waiting.and(window)) {
+            (Kind::Bucket, _) => ns(start.max(date)) - credit,
+            (Kind::Sliding, None) => ns(start) - credit,
+            (Kind::Sliding, Some(window)) => {
+                let slow = credit.max(ns(2 * window) / 3) + self.cap_time(units);
+                ns(start) - slow.min(ns(self.limit.burst.unwrap_or(u64::MAX)))
+            }
+        };
         let last = self.deficits.last().map_or(0, |(start, _)| *start);
         let deficit = (self.spent - floor).max(0);
         if self.ledger.is_none() {
@@ -272,14 +299,22 @@ impl Meter {
         }
         self.spent = self.spent.max(floor) + self.cap_time(units);
         if let Some(ledger) = &mut self.ledger {
-            ledger.add(start, i128::from(units), variance as i128);
+            ledger.add(date, i128::from(units), variance as i128);
         }
     }
 
     /// Corrects the cost of a start. A bucket refunds no credit that later starts had no room for.
-    pub(super) fn correct(&mut self, now: u64, start: u64, old: (u64, u128), new: (u64, u128)) {
+    pub(super) fn correct(
+        &mut self,
+        now: u64,
+        start: u64,
+        windows: [Option<u64>; 2],
+        old: (u64, u128),
+        new: (u64, u128),
+    ) {
+        let dates = windows.map(|window| self.date(start, window));
         if let Some(ledger) = &mut self.ledger {
-            ledger.correct(now, start, old, new);
+            ledger.correct(now, dates, old, new);
         }
         let before = self.spent;
         let mut change = self.cap_time(new.0) - self.cap_time(old.0);
@@ -325,6 +360,7 @@ impl Meter {
     /// Takes over all use of a limit with the same kind and period. The new part of a raised sliding cap is credit.
     pub(super) fn continue_from(&mut self, other: &Meter) {
         self.ledger.clone_from(&other.ledger);
+        self.last_date = other.last_date;
         self.spent = other.spent;
         self.deficits.clone_from(&other.deficits);
         if self.ledger.is_some() {
@@ -332,11 +368,45 @@ impl Meter {
         }
     }
 
+    /// Takes over another limit's starts, later by what their guard was longer. Returns that.
+    fn take_ledger(&mut self, latest: u64, other: &Meter) -> u64 {
+        let delay = match self.limit.enforced_by {
+            EnforcedBy::Us => 0,
+            EnforcedBy::Provider => {
+                other.reply_window.saturating_sub(self.reply_window)
+                    + other.spread.saturating_sub(self.spread)
+            }
+        };
+        let latest = latest.max(other.last_date);
+        self.last_date = self.last_date.max(latest + delay);
+        if let (Some(_), Some(theirs)) = (&self.ledger, &other.ledger) {
+            self.ledger = Some(theirs.with_period(self.period(), latest, delay));
+        }
+        delay
+    }
+
+    /// The same limit and use with the guard of another policy, and how much longer that use counts.
+    pub(super) fn under(&self, policy: &Policy, latest: u64) -> (Meter, u64) {
+        let Meter {
+            reply_window,
+            spread,
+            guard,
+            ..
+        } = Meter::new(&self.limit, policy);
+        let mut meter = Meter {
+            reply_window,
+            spread,
+            guard,
+            ..self.clone()
+        };
+        let delay = meter.take_ledger(latest, self);
+        let longer = delay + meter.period() - self.period();
+        (meter, longer)
+    }
+
     /// Takes over the use that another limit of the dimension recorded.
     pub(super) fn inherit(&mut self, now: u64, latest: u64, other: &Meter) {
-        if let (Some(_), Some(theirs)) = (&self.ledger, &other.ledger) {
-            self.ledger = Some(theirs.with_period(self.period(), latest));
-        }
+        self.take_ledger(latest, other);
         if other.spent > self.spent {
             self.spent = other.spent;
             self.deficits.clone_from(&other.deficits);

@@ -182,7 +182,7 @@ impl Target {
     }
 
     /// Charges a start in all limits, also those of earlier policies.
-    pub(super) fn charge(&mut self, start: u64, charge: &Charge) {
+    pub(super) fn charge(&mut self, start: u64, window: Option<u64>, charge: &Charge) {
         let waiting = self.any_in_line().then(|| self.policy().horizon);
         for (dimension, units) in &charge.units {
             let largest = self.largest.entry(dimension.clone()).or_default();
@@ -193,7 +193,14 @@ impl Target {
         for meter in self.all_meters() {
             let dimension = meter.dimension().clone();
             let (units, variance) = (of(&charge.units, &dimension), charge.variance(&dimension));
-            meter.charge(start, units, variance, of(&largest, &dimension), waiting);
+            meter.charge(
+                start,
+                window,
+                units,
+                variance,
+                of(&largest, &dimension),
+                waiting,
+            );
         }
     }
 

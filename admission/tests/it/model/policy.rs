@@ -53,16 +53,22 @@ impl Target {
         for name in self.waiting() {
             self.drop_ticket(&name);
         }
-        let latest = self.now.max(self.last_start);
-        let meters = self.meters.drain(..);
-        let until = |meter: Meter| {
-            let until = latest + meter.period();
-            (meter, until)
-        };
-        self.former.extend(meters.map(until));
+        let retired = self.retire();
+        self.former.extend(retired);
         self.sort_former();
         self.classes.clear();
         self.policy = None;
+    }
+
+    /// Removes the limits in force, and says when their use expires.
+    fn retire(&mut self) -> Vec<(Meter, u64)> {
+        let latest = self.now.max(self.last_start);
+        let retire = |mut meter: Meter| {
+            meter.retired_at = latest;
+            let until = latest.max(meter.last_date) + meter.period();
+            (meter, until)
+        };
+        self.meters.drain(..).map(retire).collect()
     }
 
     fn sort_former(&mut self) {
@@ -102,21 +108,18 @@ impl Target {
         let now = self.now;
         // A granted start may be in the future.
         let latest = now.max(self.last_start);
-        let known: Vec<(Meter, u64)> = self
-            .meters
-            .drain(..)
-            .map(|meter| {
-                let until = latest + meter.period();
-                (meter, until)
-            })
-            .chain(self.former.drain(..))
-            .collect();
+        let mut known = self.retire();
+        known.append(&mut self.former);
+        for (meter, until) in &mut known {
+            let (guarded, longer) = meter.under(policy, latest);
+            (*meter, *until) = (guarded, *until + longer);
+        }
         let mut continued = BTreeSet::new();
         let mut filled_gaps = BTreeSet::new();
         for limit in &policy.limits {
             let mut meter = self.meter_for(policy, limit, &known, &mut continued);
-            let missed_a_start = |(old, until): &(Meter, u64)| {
-                !counted_before.contains(old.dimension()) && self.last_start > until - old.period()
+            let missed_a_start = |(old, _): &(Meter, u64)| {
+                !counted_before.contains(old.dimension()) && self.last_start > old.retired_at
             };
             let records = known
                 .iter()
@@ -201,6 +204,7 @@ impl Target {
                     deferred: 0,
                     rejected: 0,
                     throttled: 0,
+                    late: Vec::new(),
                     served_ns: 0,
                 },
             };

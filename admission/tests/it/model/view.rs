@@ -23,8 +23,8 @@ impl Target {
                 throttled: class.throttled,
                 served_ns: class.served_ns as u64,
                 here: 0,
-                late: 0,
-                late_unnamed: 0,
+                late: class.late.len() as u64,
+                late_unnamed: class.late.iter().filter(|named| !**named).count() as u64,
             }
         });
         let live = |record: &&Record| matches!(record, Record::Live(_));
@@ -44,8 +44,8 @@ impl Target {
                 .count() as u64,
             held_for: self.held_until.saturating_sub(self.now),
             returns_percent: 0,
-            reply_window: 0,
-            reply_window_max: 0,
+            reply_window: self.reply_window(),
+            reply_window_max: self.longest_window(),
         })
     }
 }
