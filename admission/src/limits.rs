@@ -56,6 +56,9 @@ pub const TARGETS_MAX: usize = 10_000;
 pub const FORMER_POLICIES_MAX: usize = 15;
 /// Tenant weights in all kept policies of a target together: they are what makes a policy large.
 pub const FORMER_TENANT_WEIGHTS_MAX: usize = 2 * TENANT_WEIGHTS_MAX;
+/// Dimensions of earlier policies that calls may go on naming, per target: eight times what one policy can have.
+/// Beyond it, those that were limited longest ago are unknown again.
+pub const FORMER_DIMENSIONS_MAX: usize = 64;
 /// Waiting tickets per target.
 pub const TICKETS_PER_TARGET_MAX: u64 = 100_000;
 /// Waiting tickets per tenant, priority and target.

@@ -173,6 +173,17 @@ impl Meters {
         shares.fold(Share::LEAST, Share::max)
     }
 
+    /// These units, but at least those `reserved` where a limit counts reservations.
+    pub(crate) fn with_reservations(&self, units: &Units, reserved: &Units) -> Units {
+        let mut counted = *units;
+        for meter in &self.in_force {
+            if let Some(counted) = counted.get_mut(meter.slot) {
+                *counted = meter.counted(*counted, at(reserved, meter.slot));
+            }
+        }
+        counted
+    }
+
     /// True if every cap holds this cost `times` times.
     pub(crate) fn caps_hold(&self, units: &Units, times: u64) -> bool {
         let holds = |meter: &Meter| at(units, meter.slot).saturating_mul(times) <= meter.limit.cap;
@@ -349,7 +360,7 @@ impl Meters {
         late: Option<Micros>,
     ) {
         self.correct(now, start, charged, late, |meter| {
-            Cost::exact(at(used, meter.slot))
+            Cost::exact(meter.counted(at(used, meter.slot), at(&charged.units, meter.slot)))
         });
     }
 

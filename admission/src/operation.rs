@@ -107,7 +107,7 @@ pub enum Refusal {
     TargetUnknown,
     /// The policy has no such priority.
     PriorityUnknown(PriorityName),
-    /// No limit of the policy counts this dimension.
+    /// No limit of the policy counts this dimension, and none of an earlier policy did.
     DimensionUnknown(DimensionName),
     /// A zero cost, an upper bound below the cost, an id of the wrong length and so on. The edge checks these
     /// first; every replica refuses a log entry that has one anyway.

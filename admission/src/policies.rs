@@ -2,11 +2,11 @@
 
 use crate::codec::{canonical, canonical_tags};
 use crate::invariant::{Checked, ensure};
-use crate::limits::{FORMER_POLICIES_MAX, FORMER_TENANT_WEIGHTS_MAX};
+use crate::limits::{FORMER_DIMENSIONS_MAX, FORMER_POLICIES_MAX, FORMER_TENANT_WEIGHTS_MAX};
 use crate::time::Time;
 use crate::{
-    EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, PolicyVersion, Principal,
-    Priority, ProviderCounts,
+    DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, PolicyVersion,
+    Principal, Priority, ProviderCounts,
 };
 use std::collections::VecDeque;
 use std::sync::LazyLock;
@@ -22,6 +22,8 @@ pub(crate) struct Policies {
     origin: Option<Origin>,
     /// Earlier policies, oldest first.
     former: VecDeque<Former>,
+    /// The dimensions of earlier policies, also of those that are no longer kept. Those limited last are at the end.
+    former_dimensions: VecDeque<DimensionName>,
 }
 
 /// When a policy was put, and its author.
@@ -80,6 +82,25 @@ impl Policies {
         while self.is_too_large() {
             self.former.pop_front();
         }
+    }
+
+    /// Notes the dimensions of the earlier policies that are kept, to know them when those no longer are.
+    pub(crate) fn remember_dimensions(&mut self) {
+        for limit in self.former.iter().flat_map(|former| &former.policy.limits) {
+            self.former_dimensions
+                .retain(|known| *known != limit.dimension);
+            self.former_dimensions.push_back(limit.dimension.clone());
+        }
+        let surplus = self
+            .former_dimensions
+            .len()
+            .saturating_sub(FORMER_DIMENSIONS_MAX);
+        self.former_dimensions.drain(..surplus);
+    }
+
+    /// True if an earlier policy is remembered to have had a limit in this dimension.
+    pub(crate) fn once_limited(&self, dimension: &DimensionName) -> bool {
+        self.former_dimensions.contains(dimension)
     }
 
     fn is_too_large(&self) -> bool {
@@ -157,6 +178,4 @@ canonical!(Former {
 canonical!(Policies {
     version,
     policy,
-    origin,
-    former
-});
+    origin, former; V2: former_dimensions });

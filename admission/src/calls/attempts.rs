@@ -85,6 +85,20 @@ impl Calls {
         admission.grant().map_or(Asked::Next, Asked::Retry)
     }
 
+    /// Lets a call's id stand for what this ask names, unless the ask could get a grant that was given for something
+    /// else. True if it does. The call must not wait.
+    pub(crate) fn rename(&mut self, id: AskId, queue: QueueKey, body: u64) -> bool {
+        let is_new =
+            |it: &Admission| it.attempt != id.attempt && it.closed_attempt(id.attempt).is_none();
+        let free = self
+            .get(id.key)
+            .is_some_and(|it| it.grant().is_none() || is_new(it));
+        if free {
+            self.open(id, queue, body);
+        }
+        free
+    }
+
     /// Sorts a cancel, and makes the asks that it covers stale.
     pub(crate) fn cancel(&mut self, id: AskId) -> Result<Cancelled, Refusal> {
         let Some(admission) = self.owned(id)? else {

@@ -20,6 +20,9 @@ impl Target {
         self.lines.put(&policy);
         self.lines.reset(Some(&policy), self.meters.width());
         self.policies.replace(now, policy, by);
+        if self.rules >= Rules::V2 {
+            self.policies.remember_dimensions();
+        }
         self.resume(now);
         for key in self.all_waiting() {
             self.line_up_again(now, key);
@@ -74,5 +77,6 @@ impl Target {
     /// Goes on under newer rules.
     pub(crate) fn upgrade(&mut self, rules: Rules) {
         self.rules = rules;
+        self.policies.remember_dimensions();
     }
 }

@@ -31,8 +31,16 @@ impl Target {
             Asked::Retry(grant) => self.retry(now, ask, grant),
             Asked::Duplicate => Recognised::Answered(self.repeat(now, ask).unwrap_or(STALE)),
             Asked::Stale => Recognised::Answered(STALE),
+            Asked::Conflict if self.change_priority(ask) => self.recognise(now, ask),
             Asked::Conflict => Recognised::Answered(AdmitOutcome::Rejected(Rejected::IdConflict)),
         }
+    }
+
+    /// Lets a call whose priority is gone keep its id in another. True if it may.
+    fn change_priority(&mut self, ask: &Ask<'_>) -> bool {
+        self.rules >= Rules::V2
+            && self.lost_its_priority(ask.id.key)
+            && self.calls.rename(ask.id, ask.member.queue, ask.body)
     }
 
     /// The last answer again, as long as it can be used.

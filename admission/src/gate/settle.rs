@@ -4,14 +4,14 @@ use super::Target;
 use crate::calls::{AdmissionState, AskId, Cancelled, Reported};
 use crate::grants::{Grant, NotHeld};
 use crate::invariant::Certain;
-use crate::limits::UNRELEASED_MEMORY_MIN;
+use crate::limits::{HOLD_MAX_DEFAULT, UNRELEASED_MEMORY_MIN};
 use crate::lines::{Ending, Event, Member, Queue};
 use crate::ticket::{Presence, Ticket};
 use crate::time::Time;
 use crate::units::{Known, Units, is_zero};
 use crate::{
     CallOutcome, CancelOutcome, ExtendOutcome, GrantId, Micros, Refusal, ReleaseOutcome,
-    ReportOutcome,
+    ReportOutcome, Rules,
 };
 
 /// A call sent ungated, with its names resolved.
@@ -62,7 +62,15 @@ impl Target {
 
     /// Holds the target after a 429.
     fn throttled(&mut self, now: Time, grant: &Grant, retry_after: Micros) {
-        self.meters.hold(now.after(retry_after));
+        let policy = self.policies.settings();
+        let periods = policy.limits.iter().map(|limit| limit.per);
+        let hold_max = match self.rules {
+            Rules::V1 => Micros::MAX,
+            Rules::V2 => policy
+                .hold_max
+                .unwrap_or(periods.fold(HOLD_MAX_DEFAULT, Micros::max)),
+        };
+        self.meters.hold(now.after(retry_after.min(hold_max)));
         if let Some(rank) = self.lines.queue(grant.queue).and_then(Queue::rank) {
             self.lines.count(rank, Event::Throttled);
         }
@@ -89,12 +97,13 @@ impl Target {
     fn settle(&mut self, now: Time, grant: &Grant, used: &Units, sent_late: Option<Micros>) {
         self.meters
             .settle(now, grant.start, &grant.charge, used, sent_late);
+        let counted = self.meters.with_reservations(used, &grant.charge.units);
         // Both shares are computed with the current caps, so a changed cap alone does not move the tags.
-        let change = if is_zero(used) {
+        let change = if is_zero(&counted) {
             grant.share.refunded()
         } else {
             self.meters
-                .share(used)
+                .share(&counted)
                 .minus(self.meters.share(&grant.charge.units))
         };
         self.lines.end_grant(now, grant.queue, change, Ending::Over);

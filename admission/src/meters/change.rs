@@ -5,7 +5,7 @@ use crate::estimate::Cost;
 use crate::limits::LIMITS_MAX;
 use crate::time::Time;
 use crate::units::Slots;
-use crate::{EnforcedBy, InitialUse, Limit, Micros, Policy, Rules};
+use crate::{EnforcedBy, InitialUse, Kind, Limit, Micros, Policy, Rules};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -44,15 +44,15 @@ impl Meters {
             let slot = self.slot_of(&limit.dimension).unwrap_or(NO_SLOT);
             let mut meter = Meter::new(limit.clone(), slot, policy);
             let mut candidates = indices.iter().zip(&related);
-            match candidates
-                .find(|(index, old)| meter.counts_like(&old.meter) && continued.insert(**index))
-            {
-                Some((_, old)) => meter.continue_from(&old.meter),
+            match candidates.find(|(index, old)| {
+                meter.counts_like(&old.meter, rules) && continued.insert(**index)
+            }) {
+                Some((_, old)) => meter.continue_from(change, &old.meter),
                 None => meter.inherit_all(change, &related),
             }
             if limit.initial_use == InitialUse::Full {
                 let has_gap = related.iter().any(|old| self.missed_a_start(old));
-                self.assume_used(now, &mut meter, if has_gap { &[] } else { &related });
+                self.assume_used(change, &mut meter, if has_gap { &[] } else { &related });
                 if has_gap {
                     // A later limit could not tell that these logs have gaps.
                     superseded.extend(indices);
@@ -121,18 +121,33 @@ impl Meters {
         old.meter.slot == NO_SLOT && self.last_start > old.since()
     }
 
-    /// Counts a meter as used up if there were calls in its period that no limit has `recorded`.
-    fn assume_used(&self, now: Time, meter: &mut Meter, recorded: &[&Retired]) {
+    /// Counts as used what calls in a meter's period may have taken without being `recorded`.
+    fn assume_used(&self, change: Change, meter: &mut Meter, recorded: &[&Retired]) {
+        let Change { now, rules, .. } = change;
         if !self.served || self.last_start.after(meter.period()) <= now {
             return;
         }
         // A bucket has no log that a sliding limit could start with.
-        let useful = |old: &&Meter| old.window.is_some() || meter.window.is_none();
+        let useful = |old: &&Meter| meter.is_bucket() || !old.is_bucket();
         let recorded = recorded.iter().map(|old| &old.meter).filter(useful);
         let longest = recorded.max_by_key(|old| old.period());
-        // A slightly longer period, as after a change of the guard, starts with what is known.
-        if longest.is_none_or(|old| old.period().saturating_mul(2) < meter.period()) {
-            meter.fill(now);
+        let Some(old) = longest.filter(|old| old.period().saturating_mul(2) >= meter.period())
+        else {
+            meter.fill(now, now);
+            meter.pacer.spend_until(now.as_nanos());
+            meter.unknown_until = (rules >= Rules::V2).then_some(now);
+            return;
+        };
+        if rules >= Rules::V2
+            && old.limit.per < meter.limit.per
+            && let (Some(window), Some(forgotten)) =
+                (&mut meter.window, now.checked_before(old.period()))
+        {
+            // The old log lacks one of its periods at most, in which it let one cap through at most.
+            window.add(forgotten, Cost::exact(old.limit.cap));
+        }
+        if let Some(unknown_until) = meter.unknown_until {
+            meter.fill(now, unknown_until);
         }
     }
 }
@@ -164,17 +179,29 @@ impl Retired {
 }
 
 impl Meter {
-    /// True if the other's record of use can be continued as it is.
-    fn counts_like(&self, other: &Meter) -> bool {
-        self.limit.kind == other.limit.kind && self.period() == other.period()
+    fn is_bucket(&self) -> bool {
+        self.limit.kind == Kind::Bucket
+    }
+
+    /// True if the other's record of use can be continued as it is. A bucket's is a time, which stands for other units
+    /// in a bucket of another size.
+    fn counts_like(&self, other: &Meter, rules: Rules) -> bool {
+        let size = |meter: &Meter| (meter.limit.cap, meter.limit.burst);
+        let is_resized = rules >= Rules::V2 && self.is_bucket() && size(self) != size(other);
+        self.limit.kind == other.limit.kind && self.period() == other.period() && !is_resized
     }
 
     /// Continues a meter that [counts like](Meter::counts_like) this. What a raise adds to a sliding cap is credit.
-    fn continue_from(&mut self, other: &Meter) {
-        self.last_late = other.last_late;
+    fn continue_from(&mut self, change: Change, other: &Meter) {
+        (self.last_late, self.unknown_until) = (other.last_late, other.unknown_until);
         self.window.clone_from(&other.window);
         self.pacer.clone_from(&other.pacer);
-        if self.window.is_some() {
+        if change.rules >= Rules::V2 {
+            // While it was retired, it was charged whatever higher caps let through.
+            let latest = change.latest.max(self.last_late);
+            self.pacer.cap_debt(latest.after(self.period()).as_nanos());
+        }
+        if !self.is_bucket() {
             let added = self.limit.cap.saturating_sub(other.limit.cap);
             self.pacer.correct(self.cap_time(added).saturating_neg());
         }
@@ -183,13 +210,43 @@ impl Meter {
     /// Takes over the use that the other limits of its dimension have recorded.
     fn inherit_all(&mut self, change: Change, related: &[&Retired]) {
         let mut related: Vec<&Meter> = related.iter().map(|old| &old.meter).collect();
+        let is_resized =
+            |old: &&Meter| self.is_bucket() && old.is_bucket() && old.limit.per == self.limit.per;
+        if change.rules >= Rules::V2 && related.iter().any(is_resized) {
+            // Limits over other periods know less about this bucket.
+            related.retain(is_resized);
+        }
         related.sort_by_key(|old| fitness(&old.limit, &self.limit));
         for old in related {
-            self.inherit_debt(change, old);
+            if change.rules >= Rules::V2 && self.is_bucket() && old.is_bucket() {
+                self.inherit_level(change, old);
+            } else {
+                self.inherit_debt(change, old);
+            }
             self.inherit_log(change, old);
         }
     }
 
+    /// Takes as many units out of this bucket as the other lacks, until it is empty.
+    fn inherit_level(&mut self, change: Change, other: &Meter) {
+        let full = |meter: &Meter| change.now.as_nanos().saturating_sub(meter.burst(0, None));
+        let scaled = |ns: i128, by: u64, over: u64| {
+            let ns = ns.saturating_mul(i128::from(by.max(1)));
+            ns.checked_div(i128::from(over)).unwrap_or(ns)
+        };
+        let lacking = other.pacer.spent_until().saturating_sub(full(other)).max(0);
+        let lacking = scaled(
+            scaled(lacking, other.limit.cap, self.limit.cap),
+            self.period(),
+            other.period(),
+        );
+        let empty = change.latest.max(other.last_late).as_nanos();
+        self.pacer
+            .spend_until(full(self).saturating_add(lacking).min(empty));
+        self.pacer.forbid_refunds(change.latest);
+    }
+
+    /// Takes over the time up to which the other limit has spent its cap.
     fn inherit_debt(&mut self, Change { now, .. }: Change, other: &Meter) {
         self.pacer.inherit(&other.pacer);
         // What is owed to a limit with a long period must not delay calls for longer than this one's.
@@ -216,6 +273,7 @@ impl Meter {
         let latest = change.latest.max(other.last_late);
         if let (Some(mine), Some(theirs)) = (&mut self.window, &other.window) {
             *mine = theirs.with_period(mine.period(), latest, delay);
+            self.unknown_until = other.unknown_until;
         }
         if latest.after(delay) > change.latest {
             self.last_late = self.last_late.max(latest.after(delay));
@@ -223,12 +281,11 @@ impl Meter {
         delay
     }
 
-    /// Assumes that the whole cap was used just now.
-    fn fill(&mut self, now: Time) {
+    /// Logs what is left of the cap as used `at` that time.
+    fn fill(&mut self, now: Time, at: Time) {
         if let Some(window) = &mut self.window {
             let unused = self.limit.cap.saturating_sub(window.units_at(now));
-            window.add(now, Cost::exact(unused));
+            window.add(at, Cost::exact(unused));
         }
-        self.pacer.spend_until(now.as_nanos());
     }
 }

@@ -8,7 +8,7 @@ use crate::estimate::Cost;
 use crate::limits::{BUSY_BURST_HORIZONS, PACED_PERIOD_MAX, UNITS_MAX};
 use crate::time::{Time, nanos};
 use crate::units::Share;
-use crate::{Kind, Limit, Micros, Policy};
+use crate::{Kind, Limit, Micros, Policy, ProviderCounts};
 
 /// A limit and its use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,13 +25,15 @@ pub(super) struct Meter {
     pub(super) window: Option<Window>,
     /// The latest date that a start got because of a longer reply window than the guard's.
     pub(super) last_late: Time,
+    /// The use up to this time is unknown: the log holds a whole cap for it, and has to hold a raised one too.
+    pub(super) unknown_until: Option<Time>,
 }
 
 canonical!(Meter {
     limit,
     slot,
     guard,
-    pacer, window; V2: last_late });
+    pacer, window; V2: last_late, unknown_until });
 
 /// What a call needs of one limit, in units of its dimension.
 #[derive(Clone, Copy, Debug, Default)]
@@ -66,6 +68,7 @@ impl Meter {
             guard,
             pacer: Pacer::new(),
             last_late: Time::ZERO,
+            unknown_until: None,
             window,
         }
     }
@@ -110,6 +113,14 @@ impl Meter {
             .checked_div(u128::from(self.limit.cap))
             .unwrap_or(0);
         Share::from_nanos(share)
+    }
+
+    /// What counts of a call that has `used` these units and `reserved` those.
+    pub(super) fn counted(&self, used: u64, reserved: u64) -> u64 {
+        match self.limit.provider_counts {
+            ProviderCounts::Use => used,
+            ProviderCounts::Reservation => used.max(reserved),
+        }
     }
 
     /// The largest cost that this limit can ever admit.
@@ -337,7 +348,7 @@ fn margin(logged: u128, need: Need, most: u64) -> u64 {
 mod tests {
     use super::*;
     use crate::limits::PERIOD_MAX;
-    use crate::{DimensionName, EnforcedBy, InitialUse, LimitName, ProviderCounts};
+    use crate::{DimensionName, EnforcedBy, InitialUse, LimitName};
     use proptest::prelude::*;
 
     proptest! {

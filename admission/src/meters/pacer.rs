@@ -115,8 +115,7 @@ impl Pacer {
         }
         self.spent_until = limit;
         if let Some(Mark { start, .. }) = self.marks.back().copied() {
-            self.marks.clear();
-            self.marks.push_back(Mark { start, deficit: 0 });
+            self.forbid_refunds(start);
         }
     }
 
@@ -125,6 +124,15 @@ impl Pacer {
         if other.spent_until > self.spent_until {
             self.clone_from(other);
         }
+    }
+
+    /// Lets no start before `latest` be refunded: what room the bucket had for it is unknown.
+    pub(super) fn forbid_refunds(&mut self, latest: Time) {
+        self.marks.clear();
+        self.marks.push_back(Mark {
+            start: latest,
+            deficit: 0,
+        });
     }
 
     /// Removes the credit from before `until`.

@@ -101,32 +101,40 @@ pub(super) fn settled(target: &Target, actual: &Amounts) -> Known {
     known
 }
 
+/// The bounds of a cost. Where the upper one is reserved, both are that.
 fn bounds(target: &Target, cost: &Amounts, cost_max: &Amounts) -> Result<Bounds, Refusal> {
     let mut lower = Units::default();
     for (dimension, units) in cost.iter() {
-        *entry(target, &mut lower, dimension)? = units;
+        if let Some(least) = entry(target, &mut lower, dimension)? {
+            *least = units;
+        }
     }
     let mut upper = lower;
     for (dimension, units) in cost_max.iter() {
-        let most = entry(target, &mut upper, dimension)?;
-        ensure(units >= *most, "cost_max", "must not be below cost")?;
-        *most = units;
+        if let Some(most) = entry(target, &mut upper, dimension)? {
+            ensure(units >= *most, "cost_max", "must not be below cost")?;
+            *most = units;
+        }
     }
-    if target.policies().settings().estimate == Estimate::Reserve {
-        lower = upper;
-    }
+    let lower = match target.policies().settings().estimate {
+        Estimate::Reserve => upper,
+        Estimate::Learned => target.meters().with_reservations(&lower, &upper),
+    };
     Ok(Bounds { lower, upper })
 }
 
-/// The entry of a dimension.
-fn entry<'a, T>(
+/// The entry of a dimension; `None` if its limits were removed. A name that never had one is probably misspelt, and
+/// must not pass for unlimited.
+fn entry<'a>(
     target: &Target,
-    by_slot: &'a mut [T; DIMENSIONS_MAX],
+    units: &'a mut Units,
     dimension: &DimensionName,
-) -> Result<&'a mut T, Refusal> {
-    let slot = target.meters().slot_of(dimension);
-    slot.and_then(|slot| by_slot.get_mut(slot))
-        .ok_or_else(|| Refusal::DimensionUnknown(dimension.clone()))
+) -> Result<Option<&'a mut u64>, Refusal> {
+    match target.meters().slot_of(dimension) {
+        Some(slot) => Ok(units.get_mut(slot)),
+        None if target.policies().once_limited(dimension) => Ok(None),
+        None => Err(Refusal::DimensionUnknown(dimension.clone())),
+    }
 }
 
 /// Digests of the names in an operation; 0 for names that it does not have.

@@ -131,6 +131,9 @@ pub(crate) enum Act {
         policy: usize,
         expect: Option<u64>,
     },
+    Resume {
+        target: usize,
+    },
     Delete {
         target: usize,
         expect: Option<u64>,
@@ -251,7 +254,7 @@ fn end() -> impl Strategy<Value = End> {
         6 => Just(How::Ok),
         1 => Just(How::Failed),
         2 => Just(How::NotSent),
-        1 => prop::sample::select(vec![0, 1, 500, 20_000, 700_000]).prop_map(How::Throttled),
+        1 => prop::sample::select(vec![0, 1, 500, 20_000, 700_000, 9_000_000]).prop_map(How::Throttled),
     ];
     let quarters = prop_oneof![1 => Just(None), 2 => (0..7u64).prop_map(Some)];
     (quarters, how, late()).prop_map(|(quarters, how, late)| End {
@@ -320,10 +323,11 @@ fn act(scope: Scope) -> BoxedStrategy<Act> {
         expect,
     });
     let delete = (0..TARGETS, expect()).prop_map(|(target, expect)| Act::Delete { target, expect });
+    let resume = (0..TARGETS).prop_map(|target| Act::Resume { target });
     match scope {
         Scope::Everything => prop_oneof![
             30 => ask, 10 => release, 3 => cancel, 3 => unwake, 1 => extend, 3 => report, 2 => put,
-            1 => delete
+            1 => delete, 1 => resume
         ]
         .boxed(),
         Scope::Exact => prop_oneof![

@@ -48,6 +48,8 @@ struct Target {
     policy: Option<Policy>,
     /// The dimensions of the last policy.
     counted: BTreeSet<DimensionName>,
+    /// Those of all policies.
+    ever_counted: BTreeSet<DimensionName>,
     meters: Vec<Meter>,
     /// Limits of earlier policies, and when their use expires.
     former: Vec<(Meter, u64)>,
@@ -244,7 +246,11 @@ impl Model {
                 Ok(Outcome::Policy(outcome))
             }
             Operation::Seed(_) => Ok(Outcome::Seeded),
-            Operation::Resume(_) => Ok(Outcome::Resumed { held_for: 0 }),
+            Operation::Resume(name) => {
+                let target = self.in_force(name)?;
+                let held_for = std::mem::take(&mut target.held_until).saturating_sub(target.now);
+                Ok(Outcome::Resumed { held_for })
+            }
             Operation::Upgrade(_) => Ok(Outcome::Upgraded),
         }
     }

@@ -558,7 +558,7 @@ fn tenants_that_call_once_are_forgotten() {
 #[test]
 fn a_much_longer_period_counts_as_used_up() {
     const CAP: u64 = 10;
-    for (longer, used) in [(3 * SECOND, CAP), (60 * SECOND, 10 * CAP)] {
+    for (longer, used) in [(3 * SECOND, 2 * CAP), (60 * SECOND, 10 * CAP)] {
         let of = |per| Limit {
             initial_use: InitialUse::Full,
             ..limit("units", 10 * CAP, per)

@@ -64,6 +64,7 @@ impl goldenscript::Runner for Script {
             "cancel" => self.apply(Operation::Cancel(ask_name(args)?)),
             "unwake" => self.apply(Operation::Unwake(ask_name(args)?)),
             "report" => self.apply(report(args)?),
+            "resume" => self.apply(Operation::Resume(target())),
             "show" => self.show(),
             "near" => self.near(),
             "versions" => self.versions(),
@@ -161,7 +162,7 @@ fn describe(outcome: &Outcome) -> String {
         Outcome::Policy(policy) => format!("{policy:?}"),
         Outcome::Unwoken => "unwoken".into(),
         Outcome::Seeded => "seeded".into(),
-        Outcome::Resumed { held_for } => format!("resumed held_for={held_for}"),
+        Outcome::Resumed { held_for } => format!("resumed {} early", span(*held_for)),
         Outcome::Upgraded => "upgraded".into(),
         Outcome::Refused(refusal) => format!("refused: {refusal:?}"),
     }
@@ -221,8 +222,8 @@ fn principal(args: &[Argument]) -> Result<Principal, Failure> {
 
 /// Arguments that are not dimensions.
 const WORDS: &[&str] = &[
-    "within", "late", "window", "spread", "tenant", "priority", "attempt", "ask", "deadline", "by",
-    "outcome", "after", "age", "burst", "expect",
+    "hold_max", "within", "late", "window", "spread", "tenant", "priority", "attempt", "ask",
+    "deadline", "by", "outcome", "after", "age", "burst", "expect",
 ];
 
 /// All other named arguments are dimensions, with the prefix `max_` for upper bounds.
@@ -255,12 +256,13 @@ fn grant(text: &str) -> Result<GrantId, Failure> {
 
 /// `put req=10/60 tokens=500/60/bucket priority=p1/5 burst=60`. We enforce these limits ourselves, so there
 /// is no guard, and times in the scripts are round. With `window=0.012` a provider enforces them, with that reply
-/// window and an optional `spread`.
+/// window and an optional `spread`. Beside `/bucket`, a limit may have `/full` and `/reservation`.
 fn put(args: &[Argument]) -> Result<Operation, Failure> {
     let window = duration(args, "window")?;
     let mut policy = Policy {
         reply_window: window.or(Some(0)),
         send_spread: duration(args, "spread")?.or(Some(0)),
+        hold_max: duration(args, "hold_max")?,
         ..Policy::default()
     };
     let burst = duration(args, "burst")?;
@@ -268,20 +270,29 @@ fn put(args: &[Argument]) -> Result<Operation, Failure> {
         let mut parts = value.split('/');
         let cap = parts.next().ok_or("cap")?.parse()?;
         let per = seconds(parts.next().ok_or("seconds")?)?;
+        let is = |word| parts.clone().any(|part| part == word);
         policy.limits.push(Limit {
             name: LimitName::new(name)?,
             dimension: DimensionName::new(name)?,
             cap,
             per,
-            kind: if parts.next() == Some("bucket") {
+            kind: if is("bucket") {
                 Kind::Bucket
             } else {
                 Kind::Sliding
             },
             enforced_by: window.map_or(EnforcedBy::Us, |_| EnforcedBy::Provider),
             burst,
-            initial_use: InitialUse::Empty,
-            provider_counts: ProviderCounts::Use,
+            initial_use: if is("full") {
+                InitialUse::Full
+            } else {
+                InitialUse::Empty
+            },
+            provider_counts: if is("reservation") {
+                ProviderCounts::Reservation
+            } else {
+                ProviderCounts::Use
+            },
         });
     }
     for arg in args

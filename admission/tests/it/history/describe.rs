@@ -118,7 +118,7 @@ fn policy(policy: &Policy) -> String {
     let mut text = String::new();
     for limit in &policy.limits {
         text += &format!(
-            "\n    {}: {} {} per {} us, {:?} by {:?}, burst {:?}, {:?}",
+            "\n    {}: {} {} per {} us, {:?} by {:?}, burst {:?}, {:?}, counts {:?}",
             limit.name,
             limit.cap,
             limit.dimension,
@@ -126,7 +126,8 @@ fn policy(policy: &Policy) -> String {
             limit.kind,
             limit.enforced_by,
             limit.burst,
-            limit.initial_use
+            limit.initial_use,
+            limit.provider_counts
         );
     }
     let priorities = policy.priorities.iter();
@@ -134,7 +135,7 @@ fn policy(policy: &Policy) -> String {
         .map(|p| format!("{}/{}", p.name, p.weight))
         .collect();
     text + &format!(
-        "\n    {} tenants {:?} usual {} R {:?} J {:?} horizon {} {:?} {:?} rejected count {} sigmas {}",
+        "\n    {} tenants {:?} usual {} R {:?} J {:?} horizon {} {:?} {:?} rejected count {} sigmas {} hold {:?}",
         priorities.join(" "),
         policy.tenant_weights,
         policy.default_tenant_weight,
@@ -144,6 +145,7 @@ fn policy(policy: &Policy) -> String {
         policy.headroom,
         policy.estimate,
         policy.rejected_counts,
-        policy.estimate_sigmas_milli
+        policy.estimate_sigmas_milli,
+        policy.hold_max
     )
 }

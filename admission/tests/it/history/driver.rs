@@ -134,25 +134,7 @@ impl<'a> Driver<'a> {
                 which,
                 cost,
                 age,
-            } => {
-                let (attempt, _) = self.number(*call, *which);
-                let known = self.books.entry(*call).or_default().body.clone();
-                let (priority, actual, _) = self.body(*call, *cost);
-                if known.is_some() {
-                    // Asks go on with what the first one said.
-                    self.books.entry(*call).or_default().body = known;
-                }
-                Operation::Report(Box::new(Report {
-                    target: target(call.target),
-                    tenant: tenant(call.tenant),
-                    principal: principal(false),
-                    priority,
-                    admission_id: id(*call),
-                    attempt,
-                    actual,
-                    age: *age,
-                }))
-            }
+            } => self.report(*call, *which, *cost, *age),
             Act::Put {
                 target,
                 policy,
@@ -162,6 +144,7 @@ impl<'a> Driver<'a> {
                 let policy = policies[policy % policies.len()].clone();
                 self.put(*target, policy, *expect)
             }
+            Act::Resume { target: place } => Operation::Resume(target(*place)),
             Act::Delete {
                 target: place,
                 expect,
@@ -170,6 +153,26 @@ impl<'a> Driver<'a> {
                 expected_version: *expect,
             }),
         })
+    }
+
+    fn report(&mut self, call: CallRef, which: Which, cost: Cost, age: u64) -> Operation {
+        let (attempt, _) = self.number(call, which);
+        let known = self.books.entry(call).or_default().body.clone();
+        let (priority, actual, _) = self.body(call, cost);
+        if known.is_some() {
+            // Asks go on with what the first one said.
+            self.books.entry(call).or_default().body = known;
+        }
+        Operation::Report(Box::new(Report {
+            target: target(call.target),
+            tenant: tenant(call.tenant),
+            principal: principal(false),
+            priority,
+            admission_id: id(call),
+            attempt,
+            actual,
+            age,
+        }))
     }
 
     fn ask_name(&mut self, call: CallRef, which: Which, stranger: bool) -> Box<AskName> {

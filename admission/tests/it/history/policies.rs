@@ -43,8 +43,10 @@ fn limit(place: usize) -> impl Strategy<Value = Limit> {
     let by = prop_oneof![Just(EnforcedBy::Provider), Just(EnforcedBy::Us)];
     let burst = prop_oneof![2 => Just(None), 2 => (0..9u64).prop_map(Some)];
     let full = prop::bool::ANY;
-    (dimension_of, cap, per, kind, by, burst, full).prop_map(
-        move |(dimension_of, cap, per, kind, enforced_by, burst, full)| Limit {
+    let counts =
+        prop_oneof![4 => Just(ProviderCounts::Use), 1 => Just(ProviderCounts::Reservation)];
+    (dimension_of, cap, per, kind, by, burst, full, counts).prop_map(
+        move |(dimension_of, cap, per, kind, enforced_by, burst, full, provider_counts)| Limit {
             name: LimitName::new(["a", "b", "c"][place]).unwrap(),
             dimension: dimension(dimension_of),
             cap,
@@ -57,7 +59,7 @@ fn limit(place: usize) -> impl Strategy<Value = Limit> {
             } else {
                 InitialUse::Empty
             },
-            provider_counts: ProviderCounts::Use,
+            provider_counts,
         },
     )
 }
@@ -90,7 +92,7 @@ pub(crate) fn policy(scope: Scope) -> impl Strategy<Value = Policy> {
         Scope::Exact => Just(Estimate::Reserve).boxed(),
     };
     let sigmas = prop::sample::select(vec![0, 1_250, 2_500, 10_000u32]);
-    let knobs = (knob(), knob(), horizon, headroom, estimate, sigmas);
+    let knobs = (knob(), knob(), horizon, headroom, estimate, sigmas, knob());
     let usual = prop::sample::select(vec![100, 100, 1, 7, 10_000u32]);
     (
         limits,
@@ -117,7 +119,7 @@ pub(crate) fn policy(scope: Scope) -> impl Strategy<Value = Policy> {
                     estimate: knobs.4,
                     rejected_counts,
                     estimate_sigmas_milli: knobs.5,
-                    hold_max: None,
+                    hold_max: knobs.6,
                 }
             },
         )

@@ -26,6 +26,7 @@ struct Sent {
     reply_window: u64,
     /// That of the policy that granted it.
     send_spread: Option<u64>,
+    reserved: Amounts,
     units: Amounts,
     /// The provider certainly did not count the call.
     void: bool,
@@ -100,6 +101,7 @@ impl Fleet {
                     ask: admit.ask,
                     start: now + admitted.start_in,
                     reply_window: admitted.reply_window,
+                    reserved: admitted.charged.clone(),
                     units: admitted.charged.clone(),
                     send_spread,
                     void: false,
@@ -179,7 +181,10 @@ impl Fleet {
             } else {
                 late
             };
-            let units = sent.units.get(&limit.dimension);
+            let units = match limit.provider_counts {
+                ProviderCounts::Use => sent.units.get(&limit.dimension),
+                ProviderCounts::Reservation => sent.reserved.get(&limit.dimension),
+            };
             counted.extend(units.map(|units| (sent.start, sent.start + late, units)));
         }
         counted.sort();

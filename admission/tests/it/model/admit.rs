@@ -58,7 +58,15 @@ impl Target {
         let call = self.calls.get_mut(&ask.call)?;
         let (attempt, number) = (ask.admit.attempt, ask.admit.ask);
         let body = body(ask.admit);
-        if call.stands_for.is_none() {
+        let is_gone = |queue: &QueueName| {
+            self.queues.contains_key(queue)
+                && self.classes.iter().all(|class| class.name != queue.1)
+        };
+        let may_get_old_grant = matches!(call.holds, Holds::Grant(_))
+            && (call.attempt == attempt || call.was_closed(attempt).is_some());
+        if call.stands_for.is_none()
+            || (call.queue.as_ref().is_some_and(is_gone) && !may_get_old_grant)
+        {
             call.stands_for = Some(body.clone());
             call.queue = Some(ask.queue.clone());
         }

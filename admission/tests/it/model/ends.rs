@@ -109,46 +109,54 @@ impl Target {
         };
         let policy = self.policy.as_ref();
         let rejected_counts = policy.is_none_or(|policy| policy.rejected_counts);
-        let mut units = grant.charge.units.clone();
+        let periods = self.meters.iter().map(|meter| meter.limit.per);
+        let usual = periods.max().unwrap_or(0).max(3_600 * super::SECOND);
+        let hold_max = policy.and_then(|policy| policy.hold_max).unwrap_or(usual);
+        let (mut units, mut counts) = (grant.charge.units.clone(), true);
         match outcome {
             CallOutcome::Ok | CallOutcome::Failed => {
                 units.extend(known.iter().map(|(name, units)| (name.clone(), *units)));
             }
             CallOutcome::Throttled { retry_after } => {
-                self.held_until = self.held_until.max(self.now + retry_after);
+                self.held_until = self.held_until.max(self.now + retry_after.min(hold_max));
                 if let Some(class) = self.class(&grant.queue.1) {
                     self.classes[class].throttled += 1;
                 }
-                if !rejected_counts {
-                    units.clear();
-                }
+                counts = rejected_counts;
             }
-            CallOutcome::NotSent => units.clear(),
+            CallOutcome::NotSent => counts = false,
         }
-        self.settle(&grant, &without_zeros(units), late, true);
+        self.settle(&grant, counts.then_some(units), late, true);
         if outcome == CallOutcome::Ok {
             self.learn(&grant.queue, &grant.charge, known);
         }
     }
 
     /// Replaces the charge of an ended grant, in the limits and in the tags.
-    fn settle(&mut self, grant: &Grant, units: &Units, late: Option<u64>, over: bool) {
+    fn settle(&mut self, grant: &Grant, used: Option<Units>, late: Option<u64>, over: bool) {
         let now = self.now;
         for meter in self.all_meters() {
             let dimension = meter.dimension().clone();
             let charged = of(&grant.charge.units, &dimension);
             let old = (charged, grant.charge.variance(&dimension));
+            let least = if meter.reserves() { charged } else { 0 };
+            let new = used
+                .as_ref()
+                .map_or(0, |used| of(used, &dimension).max(least));
             meter.correct(
                 now,
                 grant.start,
                 [grant.window, grant.sent(late)],
                 old,
-                (of(units, &dimension), 0),
+                (new, 0),
             );
         }
+        let units = used
+            .map(|used| self.reserved(used, &grant.charge.units))
+            .unwrap_or_default();
         let change = match units.is_empty() {
             true => -grant.share,
-            false => self.share(units) - self.share(&grant.charge.units),
+            false => self.share(&units) - self.share(&grant.charge.units),
         };
         self.leave_queue(grant, change, over);
     }
@@ -185,7 +193,7 @@ impl Target {
             due: self.now,
             lapsed: true,
         };
-        self.settle(&grant, &Units::new(), None, false);
+        self.settle(&grant, None, None, false);
         self.hold(&grant.call, Holds::Ticket(ticket));
     }
 
@@ -232,7 +240,7 @@ impl Target {
             Holds::Grant(id) => match self.end(id, false) {
                 None => CancelOutcome::Nothing,
                 Some(grant) => {
-                    self.settle(&grant, &Units::new(), None, true);
+                    self.settle(&grant, None, None, true);
                     self.deactivate(name);
                     CancelOutcome::GrantRefunded
                 }

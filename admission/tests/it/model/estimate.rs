@@ -41,14 +41,16 @@ pub(super) struct Bounds {
 }
 
 impl Target {
-    /// Units of all named dimensions, including zeros. Fails if a dimension is not counted.
+    /// Units of the counted dimensions, including zeros. Fails for one that never was.
     pub(super) fn named(&self, amounts: &Amounts) -> Result<Units, Refusal> {
         let mut units = Units::new();
         for (dimension, number) in amounts.iter() {
-            if !self.counted.contains(dimension) {
+            if !self.ever_counted.contains(dimension) {
                 return Err(Refusal::DimensionUnknown(dimension.clone()));
             }
-            units.insert(dimension.clone(), number);
+            if self.counted.contains(dimension) {
+                units.insert(dimension.clone(), number);
+            }
         }
         Ok(units)
     }
@@ -61,9 +63,18 @@ impl Target {
         super::rule(most.iter().all(fits), "cost_max", "must not be below cost")?;
         upper.extend(most);
         Ok(Bounds {
-            lower: without_zeros(lower),
+            lower: self.reserved(lower, &upper),
             upper: without_zeros(upper),
         })
+    }
+
+    /// Raises units to their reservation where a limit counts that.
+    pub(super) fn reserved(&self, mut units: Units, reservation: &Units) -> Units {
+        for meter in self.meters.iter().filter(|meter| meter.reserves()) {
+            let units = units.entry(meter.dimension().clone()).or_default();
+            *units = of(reservation, meter.dimension()).max(*units);
+        }
+        without_zeros(units)
     }
 
     pub(super) fn estimate(&self, queue: &QueueName, bounds: &Bounds) -> Charge {

@@ -1,6 +1,6 @@
 //! One limit and its use.
 
-use weir_admission::{DimensionName, EnforcedBy, Kind, Limit, Policy};
+use weir_admission::{DimensionName, EnforcedBy, Kind, Limit, Policy, ProviderCounts};
 
 /// Buckets per period. A start counts until its whole bucket is a period old.
 const STEPS: u64 = 256;
@@ -105,6 +105,8 @@ pub(super) struct Meter {
     /// All starts in ascending order, each with the credit that it lacked to a full burst.
     deficits: Vec<(u64, i128)>,
     ledger: Option<Ledger>,
+    /// When it was taken for used up.
+    filled_at: Option<u64>,
 }
 
 /// What an ask needs of a limit.
@@ -153,10 +155,15 @@ impl Meter {
             spread: guard.saturating_sub(reply_window + drift),
             last_date: 0,
             retired_at: 0,
+            filled_at: None,
             spent: -ns(31 * 24 * 3_600 * super::SECOND),
             deficits: Vec::new(),
             ledger,
         }
+    }
+
+    pub(super) fn reserves(&self) -> bool {
+        self.limit.provider_counts == ProviderCounts::Reservation
     }
 
     pub(super) fn dimension(&self) -> &DimensionName {
@@ -358,11 +365,13 @@ impl Meter {
     }
 
     /// Takes over all use of a limit with the same kind and period. The new part of a raised sliding cap is credit.
-    pub(super) fn continue_from(&mut self, other: &Meter) {
+    pub(super) fn continue_from(&mut self, latest: u64, other: &Meter) {
         self.ledger.clone_from(&other.ledger);
         self.last_date = other.last_date;
         self.spent = other.spent;
         self.deficits.clone_from(&other.deficits);
+        self.filled_at = other.filled_at;
+        self.forgive(ns(latest.max(self.last_date) + self.period()));
         if self.ledger.is_some() {
             self.spent -= self.cap_time(self.limit.cap.saturating_sub(other.limit.cap));
         }
@@ -381,6 +390,7 @@ impl Meter {
         self.last_date = self.last_date.max(latest + delay);
         if let (Some(_), Some(theirs)) = (&self.ledger, &other.ledger) {
             self.ledger = Some(theirs.with_period(self.period(), latest, delay));
+            self.filled_at = other.filled_at;
         }
         delay
     }
@@ -407,6 +417,17 @@ impl Meter {
     /// Takes over the use that another limit of the dimension recorded.
     pub(super) fn inherit(&mut self, now: u64, latest: u64, other: &Meter) {
         self.take_ledger(latest, other);
+        if self.ledger.is_none() && other.ledger.is_none() {
+            // The same units are missing in both buckets, until this one is empty.
+            let theirs = (other.spent + other.depth() - ns(now)).max(0);
+            let by_cap =
+                theirs * i128::from(other.limit.cap.max(1)) / i128::from(self.limit.cap.max(1));
+            let missing = by_cap * i128::from(self.period()) / i128::from(other.period());
+            let spent = (ns(now) - self.depth() + missing).min(ns(latest.max(other.last_date)));
+            self.spent = self.spent.max(spent);
+            self.deficits = vec![(latest, 0)];
+            return;
+        }
         if other.spent > self.spent {
             self.spent = other.spent;
             self.deficits.clone_from(&other.deficits);
@@ -421,10 +442,26 @@ impl Meter {
 
     /// Counts as used up just now.
     pub(super) fn fill(&mut self, now: u64) {
-        if let Some(ledger) = &mut self.ledger {
-            let left = self.limit.cap.saturating_sub(ledger.sum(now).0);
-            ledger.add(now, i128::from(left), 0);
-        }
+        self.filled_at = Some(now);
         self.spent = self.spent.max(ns(now));
+        self.refill(now);
+    }
+
+    /// What was taken for used up stays so under any cap.
+    pub(super) fn refill(&mut self, now: u64) {
+        if let (Some(ledger), Some(at)) = (&mut self.ledger, self.filled_at) {
+            let left = self.limit.cap.saturating_sub(ledger.sum(now).0);
+            ledger.add(at, i128::from(left), 0);
+        }
+    }
+
+    /// Counts a whole cap of a shorter limit just before what that one knows.
+    pub(super) fn lengthen(&mut self, now: u64, old: &Meter) {
+        if let Some(ledger) = &mut self.ledger
+            && old.limit.per < self.limit.per
+            && now >= old.period()
+        {
+            ledger.add(now - old.period(), i128::from(old.limit.cap), 0);
+        }
     }
 }

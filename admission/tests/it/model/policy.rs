@@ -33,6 +33,7 @@ impl Target {
         let named = limits.map(|limit| limit.dimension.clone()).collect();
         self.forget_dimensions(&named);
         let counted_before = std::mem::replace(&mut self.counted, named);
+        self.ever_counted.extend(self.counted.clone());
         self.put_limits(policy, &counted_before);
         for (name, queue) in &mut self.queues {
             if self.classes.iter().all(|class| class.name != name.1) {
@@ -131,12 +132,15 @@ impl Target {
             // A bucket has no log that a sliding limit could start with.
             let useful =
                 |it: &&(Meter, u64)| it.0.limit.kind == Kind::Sliding || limit.kind == Kind::Bucket;
-            let longest = records.filter(useful).map(|it| it.0.period()).max();
-            let longest = longest.unwrap_or(0);
-            let is_known = longest * 2 >= meter.period();
+            let longest = records.filter(useful).max_by_key(|it| it.0.period());
             let lately = self.served && self.last_start + meter.period() > now;
-            if (!is_known || has_gap) && lately && limit.initial_use == InitialUse::Full {
-                meter.fill(now);
+            match longest {
+                _ if !lately || limit.initial_use == InitialUse::Empty => {}
+                Some((old, _)) if !has_gap && old.period() * 2 >= meter.period() => {
+                    meter.lengthen(now, old);
+                    meter.refill(now);
+                }
+                Some(_) | None => meter.fill(now),
             }
             meter.sweep(now);
             self.meters.push(meter);
@@ -160,18 +164,26 @@ impl Target {
         continued: &mut BTreeSet<usize>,
     ) -> Meter {
         let mut meter = Meter::new(limit, policy);
-        let related: Vec<(usize, &Meter)> = known
+        let mut related: Vec<(usize, &Meter)> = known
             .iter()
             .map(|(other, _)| other)
             .enumerate()
             .filter(|(_, other)| other.dimension() == &limit.dimension)
             .collect();
+        let latest = self.now.max(self.last_start);
         for (index, other) in &related {
             let same = other.limit.kind == limit.kind && other.period() == meter.period();
-            if same && continued.insert(*index) {
-                meter.continue_from(other);
+            let same_size = (other.limit.cap, other.limit.burst) == (limit.cap, limit.burst);
+            if same && (same_size || limit.kind == Kind::Sliding) && continued.insert(*index) {
+                meter.continue_from(latest, other);
                 return meter;
             }
+        }
+        let same_bucket = |(_, old): &(usize, &Meter)| {
+            (old.limit.kind, old.limit.per) == (Kind::Bucket, limit.per)
+        };
+        if limit.kind == Kind::Bucket && related.iter().any(same_bucket) {
+            related.retain(same_bucket);
         }
         // The log of the last one counts.
         let related = related.into_iter().map(|(_, other)| other);
@@ -180,7 +192,6 @@ impl Target {
         related.sort_by_key(|other| other.limit.per);
         longer.sort_by_key(|other| Reverse(other.limit.per));
         related.extend(longer);
-        let latest = self.now.max(self.last_start);
         for other in related {
             meter.inherit(self.now, latest, other);
         }
