@@ -61,14 +61,27 @@ impl Calls {
         self.due.until(until)
     }
 
+    /// The first of them, with its ticket.
+    pub(crate) fn next_due(&self, until: Time) -> Option<(AdmissionKey, &Ticket)> {
+        let key = self.due(until).next()?;
+        Some((
+            key,
+            self.ticket(key)
+                .certain("only waiting admissions are due")?,
+        ))
+    }
+
     /// All tickets with their queues.
     pub(crate) fn tickets(&self) -> impl Iterator<Item = (QueueKey, &Ticket)> {
         let waiting = self.due(Time::MAX).filter_map(|key| self.get(key));
         waiting.filter_map(|admission| Some((admission.queue, admission.ticket()?)))
     }
 
-    /// `is_for` says whether a grant is remembered as that of an admission.
-    pub(crate) fn check(&self, is_for: impl Fn(GrantId, AdmissionKey) -> bool) -> Checked {
+    /// `is_for` says whether a grant is remembered as that of a call in a queue.
+    pub(crate) fn check(
+        &self,
+        is_for: impl Fn(GrantId, AdmissionKey, QueueKey) -> bool,
+    ) -> Checked {
         let is_due = |key, it: &Admission| {
             it.ticket()
                 .is_none_or(|ticket| self.due.get(ticket) == Some(key))
@@ -79,7 +92,13 @@ impl Calls {
             "only waiting admissions are due",
         )?;
         ensure(self.tickets == self.due.len() as u64, "tickets are counted")?;
-        let has_grant = |key, it: &Admission| it.grant().is_none_or(|id| is_for(id, key));
+        let has_asked =
+            |_, it: &Admission| it.body != 0 || (it.ticket().is_none() && it.grant().is_none());
+        ensure(
+            self.admissions.all(has_asked),
+            "only asks get tickets and grants",
+        )?;
+        let has_grant = |key, it: &Admission| it.grant().is_none_or(|id| is_for(id, key, it.queue));
         ensure(
             self.admissions.all(has_grant),
             "granted admissions have their grant",

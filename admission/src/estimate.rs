@@ -81,10 +81,11 @@ impl Charge {
         }
     }
 
-    /// A charge within `bounds`, by what a tenant's calls have used. It is at most what `largest` says can be admitted
-    /// in a slot, so that a high upper bound alone does not exclude a call.
+    /// A charge within `bounds`, by what a tenant's calls have used, or at first by those of all tenants. It is at most
+    /// what `largest` says can be admitted in a slot, so that a high upper bound alone does not exclude a call.
     pub(crate) fn estimate(
         bounds: &Bounds,
+        of_all: &Usage,
         of_tenant: Option<&Usage>,
         largest: impl Fn(usize) -> u64,
     ) -> Charge {
@@ -101,7 +102,7 @@ impl Charge {
             if span == 0 {
                 continue;
             }
-            let prior = Cost::guess(span);
+            let prior = of_all.at(slot).over(span, Cost::guess(span));
             let above = of_tenant.map_or(prior, |usage| usage.at(slot).over(span, prior));
             *units = units.saturating_add(above.units).min(largest(slot));
             *variance = above.variance;
@@ -111,6 +112,13 @@ impl Charge {
             units,
             uncertain: Some(uncertain),
         }
+    }
+
+    /// What the call uses at least.
+    pub(crate) fn certain(&self) -> &Units {
+        self.uncertain
+            .as_ref()
+            .map_or(&self.units, |part| &part.lower)
     }
 
     pub(crate) fn at(&self, slot: usize) -> Cost {
@@ -134,6 +142,14 @@ canonical_newtype!(Usage);
 impl Usage {
     fn at(&self, slot: usize) -> Learned {
         self.0.get(slot).copied().unwrap_or_default()
+    }
+
+    /// True if these bounds leave a cost open that too few calls have reported.
+    pub(crate) fn has_to_guess(&self, bounds: &Bounds) -> bool {
+        let is_open = |slot: &usize| at(&bounds.lower, *slot) != at(&bounds.upper, *slot);
+        (0..DIMENSIONS_MAX)
+            .filter(is_open)
+            .any(|slot| self.at(slot).samples < PRIOR_SAMPLES)
     }
 
     /// Learns from the actual use, in slots that were estimated.

@@ -14,6 +14,7 @@ mod settle;
 mod stored;
 mod sweep;
 mod turn;
+mod v1;
 mod view;
 mod waiting;
 
@@ -24,7 +25,6 @@ use crate::invariant::Checked;
 use crate::lines::Lines;
 use crate::meters::Meters;
 use crate::policies::Policies;
-use crate::returns::Returns;
 use checkpoint::Stage;
 
 pub(crate) use ask::Ask;
@@ -41,14 +41,12 @@ pub(crate) struct Target {
     policies: Policies,
     /// Limits and their use.
     meters: Meters,
-    /// Who waits, in which order.
+    /// Who waits, in which order, and how they come back.
     lines: Lines,
     /// Ids and attempts, and what each call holds.
     calls: Calls,
     /// What is held, until when.
     grants: Grants,
-    /// How deferred callers come back.
-    returns: Returns,
     checkpoint: Stage,
 }
 
@@ -59,10 +57,9 @@ impl Target {
             rules,
             policies: Policies::default(),
             meters: Meters::default(),
-            lines: Lines::default(),
+            lines: Lines::new(rules),
             calls: Calls::default(),
             grants: Grants::default(),
-            returns: Returns::default(),
             checkpoint: Stage::Idle,
         }
     }
@@ -101,7 +98,7 @@ impl Target {
         self.meters.check(&policy.limits)?;
         self.grants.check()?;
         self.calls
-            .check(|id, key| self.grants.admission(id) == Some(key))?;
+            .check(|id, key, queue| self.grants.is_for(id, key, queue))?;
         let grants = self.grants.all_live().map(|grant| grant.queue);
         self.lines
             .check(&policy.priorities, self.calls.tickets(), grants)

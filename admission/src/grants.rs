@@ -7,6 +7,7 @@ use crate::calls::AdmissionKey;
 use crate::codec::stored_fields;
 use crate::invariant::{Checked, ensure};
 use crate::limits::{IDS_PER_TARGET_MAX, RELEASED_MEMORY};
+use crate::lines::QueueKey;
 use crate::meters::Start;
 use crate::paged_queue::PagedQueue;
 use crate::time::Time;
@@ -86,9 +87,11 @@ impl Grants {
         self.table.iter().filter_map(|(_, record)| record.live())
     }
 
-    /// The call that a remembered grant was given to.
-    pub(crate) fn admission(&self, id: GrantId) -> Option<AdmissionKey> {
-        self.table.get(id).map(GrantRecord::admission)
+    /// True if a grant is remembered as that of this call, and while it is live, is charged to this queue.
+    pub(crate) fn is_for(&self, id: GrantId, key: AdmissionKey, queue: QueueKey) -> bool {
+        self.table.get(id).is_some_and(|record| {
+            record.admission() == key && record.live().is_none_or(|grant| grant.queue == queue)
+        })
     }
 
     pub(crate) fn check(&self) -> Checked {

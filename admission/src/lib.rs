@@ -36,7 +36,6 @@ mod order;
 mod paged_queue;
 mod policies;
 mod policy;
-mod returns;
 mod rules;
 mod shard;
 mod state;

@@ -106,6 +106,22 @@ pub const TENANT_MEMORY: Micros = 600 * SECOND;
 pub const LATENESS_MAX: Micros = 200_000;
 /// Initial average lateness, before any measurement.
 pub const LATENESS_START: Micros = 35_000;
+/// Callers over which it is averaged how many return, and how much too late. At ten calls a second, a dead worker
+/// shows within two seconds.
+pub const RETURN_SAMPLES: u32 = 16;
+/// The share of callers that may stay away before others are told to return earlier, in 1/1024: a few are always lost,
+/// and early returns cost asks.
+pub const MISSING_USUAL: u32 = 128;
+/// After this many callers in a row that returned in time, nobody starts out of turn. With 4, a fleet that loses a
+/// fifth of its callers would leave 2 % of the cap unused.
+pub const PUNCTUAL_MIN: u32 = 16;
+/// From this average of oversleeping on, a priority keeps its claim while its line is empty. One caller that is very
+/// late does not reach it.
+pub const OVERSLEPT_MUCH: Micros = 100_000;
+/// Until a target has learned what calls use, waits are guesses, and sleepers return after this time at the latest.
+pub const LEARNING_SLEEP: Micros = SECOND;
+/// They sleep this much longer for each ticket ahead, so that a long line asks 16 times a second.
+pub const LEARNING_SLEEP_PER_PLACE: Micros = SECOND / 16;
 /// Headroom is kept for a higher priority that asked within this time, or within the longest period if that
 /// is more.
 pub const HEADROOM_MEMORY_MIN: Micros = 10 * SECOND;
@@ -126,6 +142,9 @@ pub const NEAR_PASSES_MAX: usize = 64;
 pub const RETRY_IN_MIN: Micros = 1_000;
 /// Credit that an idle priority can save, in nanoseconds of cap time.
 pub const PRIORITY_CREDIT_NS: i128 = 200_000_000;
+/// How far a priority or tenant that waits can fall behind and still catch up, likewise. Others use what its callers
+/// sleep through: with the credit of an idle one, shares would be off by 5 to 13 %.
+pub const WAITING_CREDIT_NS: i128 = 2_000_000_000;
 /// Credit that an idle tenant can save, in nanoseconds of cap time.
 pub const TENANT_CREDIT_NS: i128 = 100_000_000;
 

@@ -8,6 +8,7 @@
 mod ahead;
 mod class;
 mod queue;
+mod returns;
 mod tag;
 
 use crate::codec::stored_fields;
@@ -19,18 +20,20 @@ use crate::paged_queue::PagedQueue;
 use crate::ticket::{Place, Presence, Ticket};
 use crate::time::Time;
 use crate::units::{Known, Share, Slots, Units};
-use crate::{Policy, Priority, PriorityName, PriorityUse, TenantName};
+use crate::{Policy, Priority, PriorityName, PriorityUse, Rules, TenantName};
 use class::Class;
+use returns::Returns;
 use std::collections::BTreeMap;
 use tag::Weight;
 
-pub(crate) use class::{Event, Rank};
+pub(crate) use class::{Among, Event, Rank};
 pub(crate) use queue::{Queue, QueueKey};
 pub(crate) use tag::Tag;
 
 /// The lines of one target.
 #[derive(Debug, Default)]
 pub(crate) struct Lines {
+    rules: Rules,
     /// One per priority of the policy, highest first.
     classes: Vec<Class>,
     /// Tenants, separately for each priority.
@@ -41,6 +44,9 @@ pub(crate) struct Lines {
     virtual_time: Tag,
     /// Serial number of the next place.
     next_serial: u64,
+    /// What the calls of all tenants have used.
+    usage: Usage,
+    returns: Returns,
     /// From the policy: the sum of the priorities' weights.
     total_weight: u64,
     /// From the policy: the weight of tenants that it does not name.
@@ -52,7 +58,9 @@ stored_fields!(Lines {
     queues,
     idle,
     virtual_time,
-    next_serial
+    next_serial,
+    usage,
+    returns
 });
 
 /// A tenant in a priority of the policy.
@@ -87,6 +95,10 @@ impl Lines {
         self.queues.get(key)
     }
 
+    pub(crate) fn returns(&self) -> &Returns {
+        &self.returns
+    }
+
     /// Number of tenants with state, counted per priority.
     pub(crate) fn tenants(&self) -> usize {
         self.queues.len()
@@ -97,9 +109,21 @@ impl Lines {
         self.queues.get(key).map(|queue| &queue.usage)
     }
 
+    /// What the calls of all tenants have used.
+    pub(crate) fn usage_of_all(&self) -> &Usage {
+        &self.usage
+    }
+
+    /// True if any ticket in line is of a caller that sleeps.
+    pub(crate) fn is_anyone_away(&self) -> bool {
+        self.classes
+            .iter()
+            .any(|class| class.here.len() < class.line.len())
+    }
+
     /// True if others have to leave room for any ticket.
     pub(crate) fn is_anyone_here(&self) -> bool {
-        self.classes.iter().any(|class| !class.line.is_empty())
+        self.classes.iter().any(|class| !class.here.is_empty())
     }
 
     /// True if a priority was served less than its share.
@@ -120,13 +144,12 @@ impl Lines {
 
     /// The place that a new call would get, behind its tenant's others.
     pub(crate) fn next_place(&self, member: Member<'_>) -> Place {
-        let finish = self
-            .queues
-            .get(member.queue)
-            .map_or(Tag::NEVER, |queue| queue.finish);
+        let queue = self.queues.get(member.queue);
+        let finish = queue.map_or(Tag::NEVER, |queue| queue.finish);
+        let waits = queue.is_some_and(|queue| queue.tickets > 0) && self.rules >= Rules::V2;
         let class = self.class(member.rank);
         Place {
-            tag: class.map_or(finish, |class| class.tenant_tag(finish)),
+            tag: class.map_or(finish, |class| class.tenant_tag(finish, waits)),
             serial: self.next_serial,
         }
     }
@@ -139,6 +162,7 @@ impl Lines {
     pub(crate) fn touch(&self, count: usize) {
         for class in &self.classes {
             class.line.touch(count);
+            class.here.touch(count);
         }
     }
 
@@ -155,19 +179,21 @@ impl Lines {
         tickets: impl Iterator<Item = (QueueKey, &'a Ticket)>,
         grants: impl Iterator<Item = QueueKey>,
     ) -> Checked {
+        self.returns.check()?;
         let classes = self.classes.iter().map(|class| (&class.name, class.weight));
         let priorities = priorities.iter().map(|it| (&it.name, it.weight));
         ensure(classes.eq(priorities), "one class for each priority")?;
         let ranked = |_, queue: &Queue| queue.rank() == self.rank_of(&queue.priority);
         ensure(self.queues.all(ranked), "queues point to their priority")?;
         let mut held = BTreeMap::<QueueKey, (u32, u32)>::new();
-        let mut in_line = 0u64;
+        let (mut in_line, mut here) = (0u64, 0u64);
         for (key, ticket) in tickets {
             ensure(
                 ticket.place.serial < self.next_serial,
                 "places were given out",
             )?;
             in_line = in_line.saturating_add(u64::from(ticket.presence != Presence::Lapsed));
+            here = here.saturating_add(u64::from(ticket.presence == Presence::Here));
             let (tickets, _) = held.entry(key).or_default();
             *tickets = tickets.saturating_add(1);
         }
@@ -180,6 +206,8 @@ impl Lines {
             lengths.sum::<u64>() == in_line,
             "lines hold the tickets in line",
         )?;
+        let lengths = self.classes.iter().map(|class| class.here.len());
+        ensure(lengths.sum::<u64>() == here, "lines know who is here")?;
         let counted = |key, queue: &Queue| {
             (queue.tickets, queue.grants) == held.remove(&key).unwrap_or_default()
         };
@@ -203,10 +231,20 @@ impl Lines {
         share: Share,
         policy: &Policy,
     ) {
+        if self.rules >= Rules::V2
+            && let Some(tag) = self.class(member.rank).map(|class| self.start_tag(class))
+            && let Some(class) = self.classes.get_mut(member.rank.0)
+        {
+            // Time that it has idled must not turn into the claim of a priority that waits.
+            class.tag = tag;
+        }
         self.next_serial = self.next_serial.saturating_add(1);
         let queue = self
             .queues
             .get_or_insert_with(member.queue, || Queue::new(member, policy));
+        if queue.tickets == 0 {
+            queue.tag = place.tag;
+        }
         queue.finish = place
             .tag
             .after(share, queue.weight_among(self.usual_weight));
@@ -253,10 +291,18 @@ impl Lines {
 
     /// Advances the tags for a call that is granted.
     pub(crate) fn serve(&mut self, member: Member<'_>, place: Place, share: Share) {
+        let mut tag = place.tag;
         if let Some(queue) = self.queues.get_mut(member.queue).certain(HAVE_A_QUEUE) {
             queue.grants = queue.grants.saturating_add(1);
+            if let Some(class) = self.classes.get(member.rank.0)
+                && self.rules >= Rules::V2
+            {
+                // A call may be served long before its place: what counts is how much its tenant has got.
+                tag = class.tenant_tag(queue.tag, true);
+                queue.tag = tag.after(share, queue.weight_among(self.usual_weight));
+            }
         }
-        self.serve_class(member.rank, place.tag, share);
+        self.serve_class(member.rank, tag, share);
     }
 
     /// Advances the tags for a call that started without a place.
@@ -299,6 +345,13 @@ impl Lines {
         if let Some(queue) = self.queues.get_mut(key).certain(HAVE_A_QUEUE) {
             queue.usage.learn(uncertain, known);
         }
+        if self.rules >= Rules::V2 {
+            self.usage.learn(uncertain, known);
+        }
+    }
+
+    pub(crate) fn returns_mut(&mut self) -> &mut Returns {
+        &mut self.returns
     }
 
     /// Remembers a priority's last ask, for which lower ones may leave headroom.
@@ -317,6 +370,23 @@ impl Lines {
 
 /// Tenants that come and go, and policies that change.
 impl Lines {
+    /// Lines without priorities.
+    pub(crate) fn new(rules: Rules) -> Lines {
+        let mut lines = Lines::default();
+        lines.upgrade(rules);
+        lines
+    }
+
+    /// Goes on under newer rules. So far calls were served in order, so no tenant is behind the others.
+    pub(crate) fn upgrade(&mut self, rules: Rules) {
+        self.rules = rules;
+        self.returns.set_rules(rules);
+        self.queues.change_each(|queue| {
+            let class = self.classes.get(queue.rank.0);
+            queue.tag = class.map_or(Tag::NEVER, |class| class.virtual_time);
+        });
+    }
+
     /// Lists a queue as idle if it has neither tickets nor grants.
     pub(crate) fn rest(&mut self, now: Time, key: QueueKey) {
         if self
@@ -342,7 +412,8 @@ impl Lines {
             return true;
         };
         let class = self.classes.get(queue.rank.0);
-        let is_level = class.is_none_or(|class| class.tenant_tag(queue.finish) != queue.finish);
+        let is_level =
+            class.is_none_or(|class| class.tenant_tag(queue.finish, false) != queue.finish);
         if !queue.is_idle() {
             queue.listed = false;
         } else if surplus || (is_long_ago(queue.idle_since) && is_level) {
@@ -390,6 +461,7 @@ impl Lines {
 
     /// Forgets what is known of costs in these slots.
     pub(crate) fn clear_slots(&mut self, slots: Slots) {
+        self.usage.forget(slots);
         self.classes
             .iter_mut()
             .for_each(|class| class.last_ask = None);

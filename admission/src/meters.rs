@@ -173,6 +173,15 @@ impl Meters {
         shares.fold(Share::LEAST, Share::max)
     }
 
+    /// How long the limits take to free this cost at an even pace.
+    pub(crate) fn time_to_free(&self, units: &Units) -> Micros {
+        let times = self
+            .in_force
+            .iter()
+            .map(|meter| meter.cap_time(at(units, meter.slot)));
+        Micros::try_from(times.max().unwrap_or(0) / 1_000).unwrap_or(Micros::MAX)
+    }
+
     /// These units, but at least those `reserved` where a limit counts reservations.
     pub(crate) fn with_reservations(&self, units: &Units, reserved: &Units) -> Units {
         let mut counted = *units;

@@ -22,9 +22,10 @@ pub(crate) struct Ticket {
     pub(crate) units: Units,
     /// Dominant share of this cost.
     pub(crate) share: Share,
-    /// When its caller is due back; after it lapsed, when it is dropped.
+    /// When its caller is due back. Under rules 1, after it lapsed, when it is dropped.
     pub(crate) due: Time,
-    /// When to check on its caller. That may be too early: an ask that only postpones `due` leaves this as it is.
+    /// When its presence changes next, or it is dropped. While it is here that may be too early: an ask that only
+    /// postpones `due` leaves this as it is.
     pub(crate) check_at: Time,
     pub(crate) presence: Presence,
 }
@@ -32,8 +33,10 @@ pub(crate) struct Ticket {
 /// Whether others have to leave room for a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {
-    /// They do.
+    /// They do: its caller can be woken, or is due back and not late yet.
     Here,
+    /// Its caller sleeps, or has died. Others may use what it cannot.
+    Away,
     /// It has left the line, because its caller is late or its cost no longer fits. It keeps its place for a while.
     Lapsed,
 }
@@ -47,4 +50,4 @@ canonical!(Ticket {
     check_at,
     presence
 });
-canonical_tags!(Presence, "the presence of a caller" { Here = 0, Lapsed = 1 });
+canonical_tags!(Presence, "the presence of a caller" { Here = 0, Lapsed = 1, Away = 2 });

@@ -51,17 +51,20 @@ impl Target {
         }
     }
 
-    /// When a caller without wakes should return: a little before its turn, allowing for the usual lateness.
+    /// When a caller without wakes should return: for its turn, allowing for the usual lateness.
     pub(super) fn sleep(&self, wait: &Wait) -> Micros {
-        let sleep = wait.longest.saturating_sub(self.horizon() / 2);
+        let sleep = match self.rules {
+            Rules::V1 => wait.longest.saturating_sub(self.horizon() / 2),
+            Rules::V2 => wait.expected,
+        };
         sleep
-            .saturating_sub(self.returns.lateness())
+            .saturating_sub(self.lines.returns().lateness())
             .clamp(RETRY_IN_MIN, RETRY_IN_MAX)
     }
 
     /// When a caller with wakes should return if it gets none.
     pub(super) fn patience(&self, wait: &Wait) -> Micros {
-        if wait.longest <= self.horizon().saturating_add(WAKE_MARGIN) {
+        if wait.longest <= self.reach().saturating_add(WAKE_MARGIN) {
             return self.sleep(wait);
         }
         wait.longest

@@ -22,6 +22,8 @@ pub(crate) struct Ask<'a> {
     pub(crate) body: u64,
     /// Equal in dimensions in which the upper bound is reserved.
     pub(crate) bounds: Bounds,
+    /// True if they leave a cost open that too few calls have reported.
+    pub(crate) is_guess: bool,
     /// Reject the ask if it cannot start within this time from now.
     pub(crate) deadline: Option<Micros>,
     /// The caller will be woken when its turn is near.
@@ -62,7 +64,12 @@ impl Target {
             return Err(never);
         }
         let claim = self.line_up(now, ask)?;
-        match self.turn(now, ask, &claim) {
+        let turn = self.turn(now, ask, &claim);
+        // Only now, so that the turn is the one that a wake or a dry run has seen.
+        if let Some(ticket) = self.calls.ticket(ask.id.key) {
+            self.lines.returns_mut().returned(now, ticket);
+        }
+        match turn {
             Turn::Start(start) => Ok(AdmitOutcome::Admitted(
                 self.grant(now, id, ask, claim, start),
             )),
@@ -97,7 +104,9 @@ impl Target {
             Charge::exact(ask.bounds.upper)
         } else {
             let usage = self.lines.usage(ask.member.queue);
-            Charge::estimate(&ask.bounds, usage, |slot| self.meters.largest_fitting(slot))
+            Charge::estimate(&ask.bounds, self.lines.usage_of_all(), usage, |slot| {
+                self.meters.largest_fitting(slot)
+            })
         };
         let place = self.calls.ticket(ask.id.key).map(|ticket| ticket.place);
         Claim {
@@ -108,12 +117,10 @@ impl Target {
         }
     }
 
-    /// Welcomes a caller back to its place, or gives it one if the line has room.
+    /// The claim of a call, which gets a place if it has none and the line has room.
     fn line_up(&mut self, now: Time, ask: &Ask<'_>) -> Result<Claim, Rejected> {
         let claim = self.claim(ask);
-        if let Some(ticket) = self.calls.ticket(ask.id.key) {
-            self.returns.returned(now, ticket);
-        } else {
+        if !claim.waited {
             let tenant = self.lines.queue(ask.member.queue).map_or(0, Queue::tickets)
                 >= TICKETS_PER_TENANT_MAX;
             if tenant || self.calls.waiting() >= TICKETS_PER_TARGET_MAX {
@@ -168,7 +175,7 @@ impl Target {
         } else {
             self.sleep(wait)
         };
-        self.keep_place(ask, claim, now.after(retry_in));
+        self.keep_place(now, ask, claim, now.after(retry_in));
         self.lines.count(ask.member.rank, Event::Deferred);
         self.deferred(wait, retry_in, Some(claim.place))
     }

@@ -38,14 +38,18 @@ impl Target {
         let mut near = Vec::new();
         let mut ahead = Sums::default();
         let mut skips = Skips::default();
+        let anyone_away = self.lines.is_anyone_away();
         for (rank, place, own) in self.lines.in_turn() {
             if near.len() >= most || skips.passed > NEAR_PASSES_MAX {
                 break;
             }
             if !skips.pass(&own.units) {
-                let earliest = self.earliest(now, rank, &Charge::exact(own.units), &ahead);
-                if earliest.start.since(now) <= self.horizon() {
-                    near.push(place.serial);
+                let charge = Charge::exact(own.units);
+                let earliest = self.earliest(now, rank, &charge, &ahead);
+                if earliest.start.since(now) <= self.reach() {
+                    if !anyone_away || self.may_start(&self.wait(now, rank, place, &charge), None) {
+                        near.push(place.serial);
+                    }
                 } else if let Some((_, slot)) = self.meters.binding(earliest) {
                     skips.add(slot);
                 } else {

@@ -52,7 +52,7 @@ impl<'a> Prefetch<'a> {
 
     /// Adds the late callers that the next sweep will find.
     pub(crate) fn late(&mut self, target: &'a Target, now: Time) {
-        let late = target.callers_to_check(now);
+        let late = target.calls.due(now);
         let late = late.take(LATE_MAX).map(|key| (target, key));
         self.admissions.extend(late);
     }

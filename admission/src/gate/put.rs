@@ -35,10 +35,19 @@ impl Target {
         if self.lost_its_priority(key) {
             return self.drop_ticket(now, key);
         }
+        let lapse = self.lapse();
         self.calls.change_ticket(key, |queue, ticket| {
+            let was = ticket.presence;
             ticket.share = self.meters.share(&ticket.units);
             if !self.meters.fits(&ticket.units) {
                 ticket.presence = Presence::Lapsed;
+            }
+            if self.rules >= Rules::V2
+                && was != Presence::Lapsed
+                && ticket.presence != Presence::Away
+            {
+                // The horizon may have changed.
+                ticket.check_at = ticket.due.after(lapse);
             }
             self.lines.update(queue, ticket, Presence::Lapsed);
         });
@@ -71,6 +80,7 @@ impl Target {
     pub(crate) fn resume(&mut self, now: Time) -> Micros {
         let held_for = self.meters.held_for(now);
         self.meters.resume(now);
+        self.lines.returns_mut().turns_changed();
         held_for
     }
 
@@ -78,5 +88,10 @@ impl Target {
     pub(crate) fn upgrade(&mut self, rules: Rules) {
         self.rules = rules;
         self.policies.remember_dimensions();
+        self.lines.upgrade(rules);
+        let lapse = self.lapse();
+        for key in self.all_waiting() {
+            self.change_ticket(key, |ticket| ticket.check_at = ticket.due.after(lapse));
+        }
     }
 }

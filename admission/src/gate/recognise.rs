@@ -49,9 +49,8 @@ impl Target {
         if let Some(ticket) = admission.ticket() {
             let wait = self.wait_of(now, ask.member.rank, ticket);
             let retry_in = match ticket.presence {
-                // It is due when it is dropped: its caller has to return before that.
                 Presence::Lapsed => self.sleep(&wait),
-                Presence::Here => ticket.due.since(now).max(RETRY_IN_MIN),
+                Presence::Here | Presence::Away => ticket.due.since(now).max(RETRY_IN_MIN),
             };
             return Some(AdmitOutcome::Deferred(self.deferred(
                 &wait,

@@ -98,6 +98,9 @@ impl Target {
         self.meters
             .settle(now, grant.start, &grant.charge, used, sent_late);
         let counted = self.meters.with_reservations(used, &grant.charge.units);
+        if counted != grant.charge.units {
+            self.lines.returns_mut().turns_changed();
+        }
         // Both shares are computed with the current caps, so a changed cap alone does not move the tags.
         let change = if is_zero(&counted) {
             grant.share.refunded()
@@ -112,6 +115,7 @@ impl Target {
     /// Takes back the whole charge of an ended grant.
     fn refund(&mut self, now: Time, grant: &Grant, ending: Ending) {
         self.meters.refund(now, grant.start, &grant.charge);
+        self.lines.returns_mut().turns_changed();
         self.lines
             .end_grant(now, grant.queue, grant.share.refunded(), ending);
     }

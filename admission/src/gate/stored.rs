@@ -3,11 +3,12 @@
 use super::Target;
 use crate::codec::{Canonical, DecodeError, Field, Reader, Writer};
 use crate::ticket::Presence;
-use crate::{calls, grants, lines, meters};
+use crate::{Rules, calls, grants, lines, meters};
 
 /// The fields of a target's parts, in the order of their bytes.
 fn layout<F>(
-    [policies, returns]: [F; 2],
+    format: Rules,
+    policies: F,
     meters: meters::Fields<F>,
     lines: lines::Fields<F>,
     calls: calls::Fields<F>,
@@ -29,7 +30,7 @@ fn layout<F>(
         lines.virtual_time,
         meters.last_start,
         meters.held_until,
-        returns,
+        lines.returns,
         meters.largest,
         lines.next_serial,
         calls.tickets,
@@ -37,13 +38,15 @@ fn layout<F>(
         meters.served,
     ]
     .into_iter()
+    .chain((format >= Rules::V2).then_some(lines.usage))
 }
 
 impl Target {
     fn fields(&self) -> impl Iterator<Item = &dyn Field> {
-        let whole: [&dyn Field; _] = [&self.policies, &self.returns];
+        let policies: &dyn Field = &self.policies;
         layout(
-            whole,
+            self.rules,
+            policies,
             self.meters.fields(),
             self.lines.fields(),
             self.calls.fields(),
@@ -52,9 +55,10 @@ impl Target {
     }
 
     pub(super) fn fields_mut(&mut self) -> impl Iterator<Item = &mut dyn Field> {
-        let whole: [&mut dyn Field; _] = [&mut self.policies, &mut self.returns];
+        let policies: &mut dyn Field = &mut self.policies;
         layout(
-            whole,
+            self.rules,
+            policies,
             self.meters.fields_mut(),
             self.lines.fields_mut(),
             self.calls.fields_mut(),

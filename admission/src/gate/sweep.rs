@@ -138,6 +138,7 @@ mod tests {
                 lower: cost,
                 upper: cost,
             },
+            is_guess: false,
             deadline: None,
             wake: false,
             window: None,

@@ -3,11 +3,13 @@
 use super::Target;
 use super::ask::{Ask, Claim};
 use crate::estimate::Charge;
-use crate::limits::{HEADROOM_AUTO_PART, HEADROOM_MEMORY_MIN};
-use crate::lines::Rank;
+use crate::limits::{
+    HEADROOM_AUTO_PART, HEADROOM_MEMORY_MIN, LEARNING_SLEEP, LEARNING_SLEEP_PER_PLACE,
+};
+use crate::lines::{Among, Rank};
 use crate::meters::{Demand, Earliest, Start};
 use crate::order::Sums;
-use crate::ticket::Ticket;
+use crate::ticket::{Place, Ticket};
 use crate::time::Time;
 use crate::units::{Units, is_zero};
 use crate::{Headroom, Micros, Rejected};
@@ -28,16 +30,21 @@ pub(super) struct Wait {
     pub(super) earliest: Earliest,
     /// The time until then.
     pub(super) longest: Micros,
+    /// The time until it could start if none of those who are away returned.
+    shortest: Micros,
+    /// The time after which it is worth asking again.
+    pub(super) expected: Micros,
     /// Number of tickets ahead.
     pub(super) ahead: u64,
 }
 
 impl Target {
-    /// A call is granted if it can start within the horizon behind those ahead. It need not wait for them to ask.
+    /// A call that [may start](Target::may_start) does so as early as the limits allow: it need not wait for those
+    /// ahead to ask.
     pub(super) fn turn(&self, now: Time, ask: &Ask<'_>, claim: &Claim) -> Turn {
         let (rank, charge) = (ask.member.rank, &claim.charge);
-        let wait = self.wait_behind(now, rank, charge, &self.lines.ahead(rank, claim.place));
-        if wait.longest <= self.horizon() {
+        let mut wait = self.wait(now, rank, claim.place, charge);
+        if self.may_start(&wait, ask.deadline) {
             let at = match wait.ahead {
                 0 => wait.earliest.start,
                 1.. => self.earliest(now, rank, charge, &Sums::default()).start,
@@ -52,21 +59,54 @@ impl Target {
                 earliest_in: wait.longest,
             });
         }
+        if ask.is_guess {
+            // The first calls that end may show the wait to be far shorter.
+            let spread = wait.ahead.saturating_mul(LEARNING_SLEEP_PER_PLACE);
+            wait.expected = wait.expected.min(spread.saturating_add(LEARNING_SLEEP));
+        }
         Turn::Wait(wait)
+    }
+
+    /// A call may start in turn, if that is within [reach](Target::reach). Unless sleepers have been coming for their
+    /// turns, it may also take what is free now and needed by nobody ahead who is here.
+    pub(super) fn may_start(&self, wait: &Wait, deadline: Option<Micros>) -> bool {
+        let allowed = deadline.map_or(Micros::MAX, |deadline| deadline.max(self.horizon()));
+        let in_turn = wait.longest.max(wait.shortest) <= self.reach().min(allowed);
+        in_turn || (wait.shortest == 0 && !self.lines.returns().are_punctual())
+    }
+
+    /// How far ahead starts are granted: the horizon, or as long as callers oversleep. Some engines take a second for
+    /// any timer, and a caller that is sent away for less would be sure to miss its turn.
+    pub(super) fn reach(&self) -> Micros {
+        self.horizon().max(self.lines.returns().overslept())
     }
 
     /// The wait of a ticket, with the cost that it has in line.
     pub(super) fn wait_of(&self, now: Time, rank: Rank, ticket: &Ticket) -> Wait {
-        let ahead = self.lines.ahead(rank, ticket.place);
-        self.wait_behind(now, rank, &Charge::exact(ticket.units), &ahead)
+        self.wait(now, rank, ticket.place, &Charge::exact(ticket.units))
     }
 
-    fn wait_behind(&self, now: Time, rank: Rank, charge: &Charge, ahead: &Sums) -> Wait {
-        let earliest = self.earliest(now, rank, charge, ahead);
+    pub(super) fn wait(&self, now: Time, rank: Rank, place: Place, charge: &Charge) -> Wait {
+        let all = self.lines.ahead(rank, place, Among::All);
+        let earliest = self.earliest(now, rank, charge, &all);
+        let longest = earliest.start.since(now);
+        let shortest = if self.lines.is_anyone_away() {
+            let here = self.lines.ahead(rank, place, Among::Here);
+            self.earliest(now, rank, charge, &here).start.since(now)
+        } else {
+            longest
+        };
+        let for_sleepers = self
+            .lines
+            .returns()
+            .expected_part(longest.saturating_sub(shortest));
+        let expected = shortest.saturating_add(for_sleepers);
         Wait {
             earliest,
-            longest: earliest.start.since(now),
-            ahead: ahead.count,
+            longest,
+            shortest,
+            expected,
+            ahead: all.count,
         }
     }
 

@@ -3,6 +3,7 @@
 use super::{Ask, Target};
 use crate::calls::{Admission, AdmissionState};
 use crate::estimate::Bounds;
+use crate::lines::Among;
 use crate::time::Time;
 use crate::{Explanation, Holds, KnownAdmission, TargetName, TargetView};
 
@@ -20,7 +21,7 @@ impl Target {
             waiting: priorities.iter().map(|priority| priority.waiting).sum(),
             priorities,
             held_for: self.meters.held_for(now),
-            returns_percent: 0,
+            returns_percent: self.lines.returns().percent(),
             reply_window: self.meters.reply_window(),
             reply_window_max: self.meters.reply_window_max(),
         })
@@ -36,7 +37,7 @@ impl Target {
         });
         let ask = &Ask { bounds, ..*ask };
         let (rank, claim) = (ask.member.rank, self.claim(ask));
-        let ahead = self.lines.ahead(rank, claim.place);
+        let ahead = self.lines.ahead(rank, claim.place, Among::All);
         Explanation {
             outcome: self.ask_dry(now, ask),
             waits: claim.waited,
@@ -49,7 +50,7 @@ impl Target {
                 .meters
                 .explain(now, &self.demand(now, rank, &claim.charge, &ahead)),
             priorities: self.lines.explain(rank, claim.place),
-            returns_percent: 0,
+            returns_percent: self.lines.returns().percent(),
         }
     }
 

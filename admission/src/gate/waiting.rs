@@ -1,18 +1,30 @@
 //! The life of a ticket. Its call holds it and the lines count it; everything here keeps the two in step.
+//!
+//! A deferred caller keeps its place, but not the capacity that passes while it sleeps. Its ticket is *away* until the
+//! caller is due back, *here* until it is late, then *lapsed*, and in the end dropped. A caller that can be woken is
+//! here all along.
 
 use super::Target;
 use super::ask::{Ask, Claim};
-use crate::Micros;
 use crate::calls::{AdmissionKey, AdmissionState, AskId};
 use crate::limits::{BUSY_BURST_HORIZONS, EXPIRE_MAX, EXPIRE_MIN, LAPSE_HORIZONS};
 use crate::lines::{Queue, QueueKey};
 use crate::ticket::{Presence, Ticket};
 use crate::time::Time;
+use crate::{Micros, Rules};
 
 const _: () = assert!(
     BUSY_BURST_HORIZONS == LAPSE_HORIZONS,
     "a burst bridges one late caller"
 );
+
+/// When a caller is expected; see the fields of [`Ticket`].
+#[derive(Clone, Copy)]
+struct Appointment {
+    due: Time,
+    presence: Presence,
+    check_at: Time,
+}
 
 impl Target {
     /// Lateness after which a ticket lapses.
@@ -26,21 +38,50 @@ impl Target {
     }
 
     /// Gives a call a ticket for its claim, or renews the one that it has.
-    pub(super) fn keep_place(&mut self, ask: &Ask<'_>, claim: &Claim, due: Time) {
+    pub(super) fn keep_place(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim, due: Time) {
+        let here_from = if ask.wake {
+            now
+        } else if claim.waited {
+            // Small calls would take every unit as it becomes free. A caller that has shown itself to be alive is
+            // therefore here early enough for the room of a large call to build up.
+            let building = self.meters.time_to_free(claim.charge.certain());
+            due.before(building.saturating_sub(self.lapse()))
+        } else {
+            due
+        };
+        let appointment = self.appointment(now, due, here_from);
         let (key, units) = (ask.id.key, claim.charge.units);
         let stays = |ticket: &Ticket| ticket.presence != Presence::Lapsed && ticket.units == units;
         if self.calls.ticket(key).is_some_and(stays) {
-            return self.reschedule(key, due);
+            return self.reschedule(key, appointment);
         }
+        let Appointment {
+            due,
+            presence,
+            check_at,
+        } = appointment;
         let ticket = Ticket {
             place: claim.place,
             units,
             share: claim.share,
             due,
-            check_at: due,
-            presence: Presence::Here,
+            check_at,
+            presence,
         };
         self.add_ticket(key, ask.member.queue, ticket);
+    }
+
+    fn appointment(&self, now: Time, due: Time, here_from: Time) -> Appointment {
+        let (presence, check_at) = match self.rules {
+            Rules::V1 => (Presence::Here, due),
+            Rules::V2 if here_from <= now => (Presence::Here, due.after(self.lapse())),
+            Rules::V2 => (Presence::Away, here_from),
+        };
+        Appointment {
+            due,
+            presence,
+            check_at,
+        }
     }
 
     /// Makes a waiting caller due back by timer, because it can no longer be woken. No effect after a newer ask.
@@ -52,48 +93,49 @@ impl Target {
             && let Some(rank) = self.lines.queue(admission.queue).and_then(Queue::rank)
         {
             let sleep = self.sleep(&self.wait_of(now, rank, ticket));
-            self.reschedule(id.key, ticket.due.min(now.after(sleep)));
+            let due = ticket.due.min(now.after(sleep));
+            self.reschedule(id.key, self.appointment(now, due, due));
         }
     }
 
-    fn reschedule(&mut self, key: AdmissionKey, due: Time) {
+    fn reschedule(&mut self, key: AdmissionKey, new: Appointment) {
         self.change_ticket(key, |ticket| {
-            ticket.due = due;
-            ticket.check_at = ticket.check_at.min(due);
+            (ticket.due, ticket.presence) = (new.due, new.presence);
+            if new.presence == Presence::Away || new.check_at < ticket.check_at {
+                ticket.check_at = new.check_at;
+            }
         });
     }
 
-    /// The waiting calls to check on at `now`, in that order.
-    pub(super) fn callers_to_check(&self, now: Time) -> impl Iterator<Item = AdmissionKey> {
-        let until = now.checked_before(self.lapse());
-        until.into_iter().flat_map(|until| self.calls.due(until))
-    }
-
-    /// Checks on the next caller; false if it is time for none. If it is late, its ticket first lapses, and the second
-    /// time is dropped.
+    /// Moves the next ticket whose time has come to its next stage. False if there is none.
     pub(super) fn check_next_caller(&mut self, now: Time) -> bool {
-        let Some(key) = self.callers_to_check(now).next() else {
+        if self.rules == Rules::V1 {
+            return self.check_next_caller_v1(now);
+        }
+        let Some((key, ticket)) = self.calls.next_due(now) else {
             return false;
         };
-        let (lapse, kept_for) = (self.lapse(), self.kept_for());
-        let late = self
-            .calls
-            .ticket(key)
-            .filter(|ticket| ticket.due.after(lapse) <= now);
-        match late.map(|ticket| ticket.presence) {
-            Some(Presence::Lapsed) => self.drop_ticket(now, key),
-            Some(Presence::Here) => self.change_ticket(key, |ticket| {
-                ticket.presence = Presence::Lapsed;
-                ticket.due = now.after(kept_for);
-                ticket.check_at = ticket.due;
-            }),
-            None => self.change_ticket(key, |ticket| ticket.check_at = ticket.due),
-        }
+        let late_at = ticket.due.after(self.lapse());
+        let next = match ticket.presence {
+            Presence::Away | Presence::Here if now < late_at => (Presence::Here, late_at),
+            Presence::Away | Presence::Here => {
+                self.lines.returns_mut().lapsed();
+                (
+                    Presence::Lapsed,
+                    now.after(self.lapse()).after(self.kept_for()),
+                )
+            }
+            Presence::Lapsed => {
+                self.drop_ticket(now, key);
+                return true;
+            }
+        };
+        self.change_ticket(key, |ticket| (ticket.presence, ticket.check_at) = next);
         true
     }
 
     /// Changes the times or the presence of a ticket.
-    fn change_ticket(&mut self, key: AdmissionKey, change: impl FnOnce(&mut Ticket)) {
+    pub(super) fn change_ticket(&mut self, key: AdmissionKey, change: impl FnOnce(&mut Ticket)) {
         self.calls.change_ticket(key, |queue, ticket| {
             let was = ticket.presence;
             change(ticket);
@@ -120,6 +162,7 @@ impl Target {
             && let Some(ticket) = admission.ticket()
         {
             self.lines.give_up_place(admission.queue, ticket.share);
+            self.lines.returns_mut().turns_changed();
             self.deactivate(now, key);
         }
     }

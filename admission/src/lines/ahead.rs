@@ -1,35 +1,38 @@
 //! Merges the lines of all priorities into one order: by start tag, and of equal ones the higher priority first.
 
-use super::{Class, Lines, Rank, Tag};
-use crate::PriorityAhead;
-use crate::limits::PRIORITY_CREDIT_NS;
+use super::{Among, Class, Lines, Rank, Tag};
+use crate::limits::{OVERSLEPT_MUCH, PRIORITY_CREDIT_NS, WAITING_CREDIT_NS};
 use crate::order::Sums;
 use crate::ticket::Place;
 use crate::units::Share;
+use crate::{PriorityAhead, Rules};
 
 impl Lines {
     /// Sums over the tickets that are served before a place.
-    pub(crate) fn ahead(&self, rank: Rank, place: Place) -> Sums {
+    pub(crate) fn ahead(&self, rank: Rank, place: Place, among: Among) -> Sums {
         let mut ahead = Sums::default();
-        self.visit_ahead(rank, place, |_, sums| ahead.add(sums));
+        self.visit_ahead(rank, place, among, |_, sums| ahead.add(sums));
         ahead
     }
 
     /// The same for each priority.
     pub(crate) fn explain(&self, rank: Rank, place: Place) -> Vec<PriorityAhead> {
         let explain = |(index, class): (usize, &Class)| {
-            let mut ahead = Sums::default();
-            self.visit_ahead(rank, place, |of, sums| {
-                if of == Rank(index) {
-                    ahead = *sums;
-                }
+            let [ahead, here] = [Among::All, Among::Here].map(|among| {
+                let mut ahead = Sums::default();
+                self.visit_ahead(rank, place, among, |of, sums| {
+                    if of == Rank(index) {
+                        ahead = *sums;
+                    }
+                });
+                ahead
             });
             PriorityAhead {
                 name: class.name.clone(),
                 waiting: class.line.len(),
-                here: 0,
+                here: class.here.len(),
                 ahead: ahead.count,
-                ahead_here: 0,
+                ahead_here: here.count,
                 share_ns: u64::try_from(ahead.share).unwrap_or(u64::MAX),
             }
         };
@@ -37,13 +40,19 @@ impl Lines {
     }
 
     /// Visits what is ahead of a place in its own line, and in the others if they have anything.
-    fn visit_ahead(&self, rank: Rank, place: Place, mut visit: impl FnMut(Rank, &Sums)) {
+    fn visit_ahead(
+        &self,
+        rank: Rank,
+        place: Place,
+        among: Among,
+        mut visit: impl FnMut(Rank, &Sums),
+    ) {
         let Some(own) = self.class(rank) else { return };
-        let before = own.line.before(place.into());
+        let before = own.line(among).before(place.into());
         visit(rank, &before);
         let start = self.tag_after(own, before.share);
         for (index, other) in self.classes.iter().enumerate() {
-            let line = &other.line;
+            let line = other.line(among);
             if index == rank.0 || line.is_empty() {
                 continue;
             }
@@ -57,11 +66,11 @@ impl Lines {
         }
     }
 
-    /// The tickets in order of turn, each with its own sums.
+    /// The tickets whose callers are here, in order of turn, each with its own sums.
     pub(crate) fn in_turn(&self) -> impl Iterator<Item = (Rank, Place, Sums)> {
         let classes = self.classes.iter().enumerate();
         let lines =
-            classes.map(|(index, class)| (Rank(index), class, class.line.iter().peekable(), 0i128));
+            classes.map(|(index, class)| (Rank(index), class, class.here.iter().peekable(), 0i128));
         let mut lines: Vec<_> = lines.collect();
         std::iter::from_fn(move || {
             lines.retain_mut(|(_, _, tickets, _)| tickets.peek().is_some());
@@ -79,9 +88,17 @@ impl Lines {
         })
     }
 
-    /// Start tag of a priority's next call. Idling saves it no more than a fixed credit.
+    /// Start tag of a priority's next call. Idling saves it a small credit; while it waits, it keeps a larger claim.
     pub(super) fn start_tag(&self, class: &Class) -> Tag {
-        class.tag.within(PRIORITY_CREDIT_NS, self.virtual_time)
+        let credit = match self.rules {
+            Rules::V1 => PRIORITY_CREDIT_NS,
+            // Where callers oversleep, an empty line does not show that nobody wants to call.
+            Rules::V2 if class.line.is_empty() && self.returns.overslept() < OVERSLEPT_MUCH => {
+                PRIORITY_CREDIT_NS
+            }
+            Rules::V2 => WAITING_CREDIT_NS,
+        };
+        class.tag.within(credit, self.virtual_time)
     }
 
     /// The same after tickets with this sum of shares were served.

@@ -2,7 +2,7 @@
 
 use super::{Tag, Weight};
 use crate::codec::{canonical, canonical_newtype, transient};
-use crate::limits::TENANT_CREDIT_NS;
+use crate::limits::{TENANT_CREDIT_NS, WAITING_CREDIT_NS};
 use crate::order::{Key, Line};
 use crate::ticket::{Place, Presence, Ticket};
 use crate::time::Time;
@@ -18,6 +18,15 @@ canonical_newtype!(Rank);
 impl Rank {
     /// Of a priority that the policy does not name. Out of range, so every lookup misses.
     pub(super) const NONE: Rank = Rank(usize::MAX);
+}
+
+/// Which tickets count as ahead.
+#[derive(Clone, Copy)]
+pub(crate) enum Among {
+    /// All in line.
+    All,
+    /// Those whose callers are here.
+    Here,
 }
 
 /// What is counted for operators.
@@ -45,6 +54,8 @@ pub(super) struct Class {
     pub(super) virtual_time: Tag,
     /// Its tickets, except lapsed ones.
     pub(super) line: Line,
+    /// Those of them whose callers are here.
+    pub(super) here: Line,
     /// Time and cost of its last ask.
     pub(super) last_ask: Option<(Time, Units)>,
     counts: Counts,
@@ -69,6 +80,7 @@ canonical!(Class {
     tag,
     virtual_time,
     line,
+    here,
     last_ask,
     counts
 });
@@ -96,6 +108,7 @@ impl Class {
             tag,
             virtual_time: Tag::default(),
             line: Line::default(),
+            here: Line::default(),
             last_ask: None,
             counts: Counts::default(),
         }
@@ -108,9 +121,21 @@ impl Class {
         }
     }
 
-    /// A tenant's tag. Idling saves it no more than a fixed credit.
-    pub(super) fn tenant_tag(&self, tag: Tag) -> Tag {
-        tag.within(TENANT_CREDIT_NS, self.virtual_time)
+    pub(super) fn line(&self, among: Among) -> &Line {
+        match among {
+            Among::All => &self.line,
+            Among::Here => &self.here,
+        }
+    }
+
+    /// A tenant's tag. Idling saves it a small credit; while it `waits`, it keeps a larger claim.
+    pub(super) fn tenant_tag(&self, tag: Tag, waits: bool) -> Tag {
+        let credit = if waits {
+            WAITING_CREDIT_NS
+        } else {
+            TENANT_CREDIT_NS
+        };
+        tag.within(credit, self.virtual_time)
     }
 
     /// Accounts for a share that is served, or corrected.
@@ -124,7 +149,7 @@ impl Class {
 
     /// Drops all tickets, and prepares for costs in `width` slots.
     pub(super) fn empty(&mut self, width: usize) {
-        self.line = Line::new(width);
+        (self.line, self.here) = (Line::new(width), Line::new(width));
     }
 
     /// Moves a ticket from where one presence puts it to where the other does.
@@ -141,6 +166,7 @@ impl Class {
             from != Presence::Lapsed,
             to != Presence::Lapsed,
         );
+        shift(&mut self.here, from == Presence::Here, to == Presence::Here);
     }
 
     pub(super) fn count(&mut self, event: Event) {
@@ -159,7 +185,7 @@ impl Class {
         PriorityUse {
             name: self.name.clone(),
             waiting: self.line.len(),
-            here: 0,
+            here: self.here.len(),
             admitted: self.counts.admitted,
             deferred: self.counts.deferred,
             rejected: self.counts.rejected,

@@ -21,6 +21,8 @@ pub(crate) struct Queue {
     weight: u32,
     /// Finish tag of its last place.
     pub(super) finish: Tag,
+    /// Start tag of its next call, whichever of its callers gets that.
+    pub(super) tag: Tag,
     /// Number of tickets, lapsed ones included.
     pub(super) tickets: u32,
     /// Number of live grants.
@@ -42,9 +44,7 @@ canonical!(Queue {
     grants,
     usage,
     idle_since,
-    listed,
-    epoch
-});
+    listed, epoch; V2: tag });
 
 impl Record for Queue {
     fn epoch(&mut self) -> &mut Epoch {
@@ -60,6 +60,7 @@ impl Queue {
             rank: member.rank,
             weight: weight_of(member.tenant, policy),
             finish: Tag::NEVER,
+            tag: Tag::NEVER,
             tickets: 0,
             grants: 0,
             usage: Usage::default(),
@@ -115,6 +116,7 @@ impl Queue {
     /// Accounts for a call that took `change` more than its place was given for.
     pub(super) fn correct(&mut self, change: Share, usual_weight: u64, ending: Ending) {
         let weight = self.weight_among(usual_weight);
+        self.tag = self.tag.after(change, weight);
         if ending == Ending::Over {
             self.finish = self.finish.after(change, weight);
         }
@@ -124,7 +126,7 @@ impl Queue {
     pub(super) fn follow(&mut self, policy: &Policy) {
         if self.rank == Rank::NONE {
             // The priority was removed in between: it starts anew, and all of its tenants start equal.
-            self.finish = Tag::NEVER;
+            (self.tag, self.finish) = (Tag::NEVER, Tag::NEVER);
         }
         let rank = policy
             .priorities

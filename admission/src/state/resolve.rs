@@ -61,6 +61,8 @@ pub(super) fn ask_of<'a>(
         },
         body,
         bounds,
+        is_guess: bounds.lower != bounds.upper
+            && target.lines().usage_of_all().has_to_guess(&bounds),
         deadline: admit.deadline,
         wake: admit.wake,
         window: target.own_window(admit.answer_within),

@@ -1,16 +1,15 @@
 //! Freezes the canonical encoding: a history that covers every part of the state must give the stored bytes,
 //! and they must decode.
 //!
-//! Changing them requires a new format version. `UPDATE_GOLDENFILES=1` rewrites the file, which is allowed
-//! only before the first release.
+//! Changing them requires a new version of the rules. `UPDATE_GOLDENFILES=1` writes the file of a new one.
 
 use crate::make::{amounts, limit, policy, principal, priority, target, tenant};
 use weir_admission::{
     Admit, AskName, CallOutcome, DeletePolicy, EnforcedBy, GrantId, InitialUse, Kind, Limit,
-    Operation, Policy, Release, Report, Rules, Stamp, State,
+    Operation, Policy, ProviderCounts, Release, Report, Rules, Stamp, State,
 };
 
-const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/state_v1.bin");
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
 const SECOND: u64 = 1_000_000;
 
 fn put(name: &str) -> Operation {
@@ -130,14 +129,14 @@ fn history() -> State {
     state
 }
 
-#[test]
-fn the_canonical_encoding_is_unchanged() {
-    let state = history();
+/// Compares a state with the file of its rules, and returns what that holds.
+fn frozen(state: &State) -> String {
     state.check().unwrap();
-    if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-        std::fs::write(PATH, state.encode()).unwrap();
+    let path = format!("{FIXTURES}/state_v{}.bin", state.rules());
+    if std::env::var_os("UPDATE_GOLDENFILES").is_some() && !std::fs::exists(&path).unwrap() {
+        std::fs::write(&path, state.encode()).unwrap();
     }
-    let frozen = std::fs::read(PATH).unwrap();
+    let frozen = std::fs::read(path).unwrap();
     assert!(
         state.encode() == frozen,
         "the same history makes other bytes"
@@ -147,7 +146,62 @@ fn the_canonical_encoding_is_unchanged() {
         again.encode() == frozen,
         "the frozen bytes read back as others"
     );
-    let parts = format!("{again:?}");
+    format!("{again:?}")
+}
+
+#[test]
+fn format_2_is_unchanged() {
+    let slow = |id, number| {
+        let Operation::Admit(admit) = ask(id, (1, number), 1, (1, 9)) else {
+            unreachable!()
+        };
+        Operation::Admit(Box::new(Admit {
+            answer_within: SECOND,
+            ..*admit
+        }))
+    };
+    let reserving = Limit {
+        provider_counts: ProviderCounts::Reservation,
+        initial_use: InitialUse::Full,
+        ..limit("requests", 100, 600 * SECOND)
+    };
+    let longer = Policy {
+        hold_max: Some(SECOND),
+        ..policy(
+            vec![reserving, limit("tokens", 100, SECOND)],
+            &[("high", 3)],
+        )
+    };
+    let entries = [
+        (680, vec![Operation::Upgrade(Rules::V2)]),
+        (690, vec![slow("used", 1), slow("late", 1)]),
+        (692, vec![slow("late", 2), release(21, 4, CallOutcome::Ok)]),
+        (
+            692,
+            vec![crate::make::put("api/x", longer), slow("asleep", 1)],
+        ),
+    ];
+    let mut state = history();
+    for (index, (seconds, batch)) in (20..).zip(entries) {
+        state.apply(index, Stamp::from_micros(seconds * SECOND), &batch);
+    }
+    let parts = frozen(&state);
+    for part in [
+        "presence: Away",
+        "within: Some",
+        "late_named: 1",
+        "unknown_until: Some",
+        "overhang: 900000",
+        "former_dimensions: [\"",
+        "Reservation",
+    ] {
+        assert!(parts.contains(part), "nothing in the state says {part}");
+    }
+}
+
+#[test]
+fn format_1_is_unchanged() {
+    let parts = frozen(&history());
     for part in [
         "Live(",
         "expired: true",

@@ -15,7 +15,7 @@ pub(crate) use policies::{Scope, policy};
 
 use proptest::prelude::*;
 use std::fmt;
-use weir_admission::{Policy, State};
+use weir_admission::{Policy, ProviderCounts, State};
 
 /// Numbers of targets, tenants per target, and ids per tenant.
 pub(crate) const TARGETS: usize = 2;
@@ -55,6 +55,16 @@ pub(crate) enum Wait {
 }
 
 impl History {
+    /// Takes the keys out of its policies that rules 1 refuse.
+    pub(crate) fn fit_rules_1(&mut self) {
+        for policy in &mut self.policies {
+            policy.hold_max = None;
+            for limit in &mut policy.limits {
+                limit.provider_counts = ProviderCounts::Use;
+            }
+        }
+    }
+
     /// Runs the history on a new state.
     pub(crate) fn run(&self) -> (Vec<Entry>, State) {
         let (mut driver, first) = Driver::start(self);

@@ -8,6 +8,7 @@ mod replay;
 mod served;
 mod settlements;
 mod shares;
+mod upgrade;
 
 use weir_admission::{Extend, GrantId, Operation, Principal, TargetName};
 

@@ -68,6 +68,13 @@ struct Target {
     last_start: u64,
     held_until: u64,
     lateness: u64,
+    /// Callers that stay away, of 1024.
+    missing: u64,
+    /// Returns in time since turns last changed.
+    punctual: u64,
+    overslept: u64,
+    /// From the calls of all tenants.
+    learned: BTreeMap<DimensionName, estimate::Learned>,
     largest: Units,
     next_serial: u64,
     served: bool,
@@ -95,6 +102,8 @@ struct Queue {
     weight: u32,
     /// Finish tag of its last ticket.
     finish: i128,
+    /// Start tag of the next call that it is served.
+    tag: i128,
     grants: u32,
     learned: BTreeMap<DimensionName, estimate::Learned>,
     idle_since: u64,
@@ -130,8 +139,10 @@ struct Ticket {
     units: Units,
     share: i128,
     due: u64,
-    /// It is not in line.
-    lapsed: bool,
+    /// When its caller counts as here, until a sweep has seen that time.
+    away_until: Option<u64>,
+    /// When it is dropped, if it is not in line.
+    lapsed: Option<u64>,
 }
 
 enum Record {
@@ -249,6 +260,7 @@ impl Model {
             Operation::Resume(name) => {
                 let target = self.in_force(name)?;
                 let held_for = std::mem::take(&mut target.held_until).saturating_sub(target.now);
+                target.punctual = 0;
                 Ok(Outcome::Resumed { held_for })
             }
             Operation::Upgrade(_) => Ok(Outcome::Upgraded),

@@ -249,8 +249,7 @@ fn waiting_calls_benefit_from_a_raised_cap() {
     assert!(waits(&mut world, "second", 1) >= PER);
     world.put(one_limit(20, PER, EnforcedBy::Us));
     assert!(world.ask("t", "first", 2, 1).is_start());
-    // With waiters, free capacity is granted at the pace of the cap.
-    assert!(waits(&mut world, "second", 2) <= PER / 20);
+    assert!(world.ask("t", "second", 2, 1).is_start());
 }
 
 #[test]
@@ -574,7 +573,7 @@ fn a_much_longer_period_counts_as_used_up() {
             assert!(call.is_start(), "{call:?}");
         }
         world.put(policy(vec![of(longer)], &[("p1", 1)]));
-        // The log of two seconds has only the last of these calls.
+        // The log of two seconds has only the last of these calls. Three seconds have the one before too.
         assert_eq!(world.used(), used);
     }
 }

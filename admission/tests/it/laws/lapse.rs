@@ -1,5 +1,5 @@
 //! A caller that does not return blocks nobody: once it is late, all others get the same answers as if it had
-//! cancelled at once.
+//! cancelled at once, except that sleepers may be called back earlier, in case more of them have died.
 
 use super::sweep;
 use crate::history::{Driver, History, Scope, cases, describe, history, target};
@@ -101,10 +101,17 @@ fn judge(
     for (place, (parts, priority)) in others.iter().enumerate() {
         let name = format!("other-{place}");
         let ask = Operation::Admit(Box::new(ask(&view, &name, &name, *priority, *parts)));
-        let (one, other) = (
+        let (mut one, other) = (
             waits.apply(late, ask.clone()),
             gives_up.apply(late, ask.clone()),
         );
+        if let Outcome::Admit(AdmitOutcome::Deferred(one)) = &mut one
+            && let Outcome::Admit(AdmitOutcome::Deferred(other)) = &other
+        {
+            let earlier = other.retry_in.saturating_sub(one.retry_in);
+            one.retry_in += earlier;
+            one.place_until += earlier;
+        }
         prop_assert_eq!(one, other, "{}at {}: {:?}", log, late, ask);
     }
     Ok(())

@@ -304,3 +304,11 @@ proptest! {
         run(&fleet)?;
     }
 }
+
+/// The small calls of the second priority overtake the first one within the horizon. If a priority that waits could
+/// fall no further behind than an idle one, it would lose a little of its share each time.
+#[test]
+fn a_priority_that_is_overtaken_keeps_its_claim() {
+    let priorities = vec![(1, vec![(1, 2)]), (1, vec![(5, 1), (2, 16)])];
+    run(&Fleet { priorities }).unwrap();
+}

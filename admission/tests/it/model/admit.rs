@@ -1,7 +1,7 @@
 //! Decides asks.
 
 use super::estimate::Bounds;
-use super::order::{Ahead, Slot};
+use super::order::{Ahead, Outlook};
 use super::{Call, CallName, Charge, Grant, Holds, Queue, QueueName, Record, Target, Ticket, of};
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, Amounts, AskName, Deferred, EnforcedBy, Estimate, GrantId,
@@ -123,15 +123,12 @@ impl Target {
             Holds::Nothing | Holds::Report => AdmitOutcome::Rejected(Rejected::Stale),
             Holds::Ticket(ticket) => {
                 let charge = Charge::exact(ticket.units.clone());
-                let ahead = self.ahead(ask.class, (ticket.tag, ticket.serial));
-                let slot = self.earliest(ask.class, &charge, &ahead);
-                // The due time of a lapsed ticket is when it is dropped.
-                let due = (!ticket.lapsed).then_some(ticket.due);
-                let back_in = due.map(|due| due.saturating_sub(self.now).max(1_000));
-                AdmitOutcome::Deferred(Deferred {
-                    ticket: Some(ticket.serial),
-                    ..self.deferred(slot, &ahead, back_in)
-                })
+                let outlook = self.outlook(ask.class, ticket, &charge);
+                let back_in = match ticket.lapsed {
+                    Some(_) => self.sleep(&outlook, &charge),
+                    None => ticket.due.saturating_sub(self.now).max(1_000),
+                };
+                AdmitOutcome::Deferred(self.deferred(outlook, back_in, Some(ticket.serial)))
             }
             Holds::Grant(id) => match self.grants.get(id) {
                 Some(Record::Live(grant)) if self.now <= grant.start + self.window(grant) => {
@@ -155,17 +152,16 @@ impl Target {
         let Some(class) = self.class(&queue.1) else {
             return;
         };
-        if asked != (&unwake.principal, unwake.attempt, unwake.ask) || ticket.lapsed {
+        if asked != (&unwake.principal, unwake.attempt, unwake.ask) || ticket.lapsed.is_some() {
             return;
         }
         let charge = Charge::exact(ticket.units.clone());
-        let ahead = self.ahead(class, (ticket.tag, ticket.serial));
-        let slot = self.earliest(class, &charge, &ahead);
-        let due = self.now + self.deferred(slot, &ahead, None).retry_in;
+        let due = self.now + self.sleep(&self.outlook(class, ticket, &charge), &charge);
         if let Some(call) = self.calls.get_mut(&name)
             && let Holds::Ticket(ticket) = &mut call.holds
         {
             ticket.due = ticket.due.min(due);
+            ticket.away_until = Some(ticket.due).filter(|due| *due > self.now);
         }
     }
 
@@ -198,9 +194,8 @@ impl Target {
         let ticket = self.calls.get(&ask.call).and_then(Call::ticket).cloned();
         let ticket = ticket.unwrap_or_else(|| self.ticket_at_end(ask));
         let charge = self.estimate(&ask.queue, &ask.bounds);
-        let ahead = self.ahead(ask.class, (ticket.tag, ticket.serial));
-        let slot = self.earliest(ask.class, &charge, &ahead);
-        if slot.start <= self.now + self.policy().horizon {
+        let outlook = self.outlook(ask.class, &ticket, &charge);
+        if self.starts(ask, &outlook) {
             let slot = self.earliest(ask.class, &charge, &Ahead::default());
             return AdmitOutcome::Admitted(Admitted {
                 grant: None,
@@ -211,15 +206,39 @@ impl Target {
                 confirm_after: self.confirm_after(ask.window),
             });
         }
-        match self.too_late(ask, &slot) {
+        match self.too_late(ask, &outlook) {
             Some(refusal) => refusal,
-            None => AdmitOutcome::Deferred(self.deferred(slot, &ahead, None)),
+            None => {
+                let sleep = self.sleep(&outlook, &charge);
+                AdmitOutcome::Deferred(self.deferred(outlook, sleep, None))
+            }
         }
     }
 
-    fn too_late(&self, ask: &Ask<'_>, slot: &Slot) -> Option<AdmitOutcome> {
+    /// In turn within the horizon or the time that callers oversleep; or now, if sleepers are not to be relied on.
+    fn starts(&self, ask: &Ask<'_>, outlook: &Outlook) -> bool {
+        let wait = outlook.longest.max(outlook.shortest);
+        wait <= self.policy().horizon
+            || (wait <= self.overslept && ask.admit.deadline.is_none_or(|most| wait <= most))
+            || (outlook.shortest == 0 && self.punctual < 16)
+    }
+
+    /// How long before it is due a caller that has returned counts as here: the time of its certain cost, less a lapse.
+    fn head_start(&self, charge: &Charge) -> u64 {
+        let certain = charge
+            .guess
+            .as_ref()
+            .map_or(&charge.units, |(lower, _)| lower);
+        let times = self
+            .meters
+            .iter()
+            .map(|meter| meter.cap_time(of(certain, meter.dimension())) / 1_000);
+        (times.max().unwrap() as u64).saturating_sub(self.lapse())
+    }
+
+    fn too_late(&self, ask: &Ask<'_>, outlook: &Outlook) -> Option<AdmitOutcome> {
         let deadline = ask.admit.deadline?;
-        let earliest_in = slot.start - self.now;
+        let earliest_in = outlook.longest;
         let late = earliest_in > deadline;
         late.then_some(AdmitOutcome::Rejected(Rejected::Deadline { earliest_in }))
     }
@@ -229,30 +248,37 @@ impl Target {
         let units = self.estimate(&ask.queue, &ask.bounds).units;
         let finish = self.queues.get(&ask.queue).map(|queue| queue.finish);
         Ticket {
-            tag: self.next_tag(ask.class, finish),
+            tag: self.next_tag(ask.class, finish, self.waits(&ask.queue)),
             serial: self.next_serial,
             share: self.share(&units),
             units,
             due: 0,
-            lapsed: false,
+            away_until: None,
+            lapsed: None,
         }
     }
 
     fn new_ticket(&mut self, ask: &Ask<'_>) -> Ticket {
         let ticket = self.ticket_at_end(ask);
         self.next_serial += 1;
+        self.classes[ask.class].tag = self.class_start(&self.classes[ask.class]);
+        let waited = self.waits(&ask.queue);
         let weight = self.tenant_weight(&ask.admit.tenant);
         let finish = ticket.tag + self.tenant_step(weight, ticket.share);
         let queue = self.queues.entry(ask.queue.clone());
         let queue = queue.or_insert_with(|| Queue {
             weight,
             finish,
+            tag: 0,
             grants: 0,
             learned: Default::default(),
             idle_since: 0,
             listed: false,
         });
         queue.finish = finish;
+        if !waited {
+            queue.tag = ticket.tag;
+        }
         let (owner, attempt) = (&ask.admit.principal, ask.admit.attempt);
         let call = self.calls.entry(ask.call.clone());
         let call = call.or_insert_with(|| Call::new(owner, attempt, ask.admit.ask));
@@ -270,34 +296,42 @@ impl Target {
         let waiting = self.calls.get(&ask.call).and_then(Call::ticket).cloned();
         let fresh = waiting.is_none();
         let ticket = waiting.unwrap_or_else(|| self.new_ticket(ask));
-        if !fresh && !ticket.lapsed {
-            self.record_lateness(ticket.due);
-        }
+
         let charge = self.estimate(&ask.queue, &ask.bounds);
         self.classes[ask.class].last_ask = Some((self.now, charge.units.clone()));
-        let ahead = self.ahead(ask.class, (ticket.tag, ticket.serial));
-        let slot = self.earliest(ask.class, &charge, &ahead);
-        if slot.start <= self.now + self.policy().horizon {
+        let outlook = self.outlook(ask.class, &ticket, &charge);
+        let starts = self.starts(ask, &outlook);
+        if !fresh {
+            self.record_return(&ticket);
+        }
+        if starts {
             self.remove_ticket(&ask.call);
             let slot = self.earliest(ask.class, &charge, &Ahead::default());
             return AdmitOutcome::Admitted(self.grant(id, ask, &ticket, charge, slot.start));
         }
-        if let Some(refusal) = self.too_late(ask, &slot) {
+        if let Some(refusal) = self.too_late(ask, &outlook) {
             self.remove_ticket(&ask.call);
+            if !fresh {
+                self.punctual = 0;
+            }
             self.rewind_finish(&ask.queue, &ticket);
             self.deactivate(&ask.call);
             return refusal;
         }
-        let patience = self.wake_patience(ask, &slot);
-        let answer = Deferred {
-            ticket: Some(ticket.serial),
-            ..self.deferred(slot, &ahead, patience)
+        let patience = self.wake_patience(ask, &outlook);
+        let back_in = patience.unwrap_or(self.sleep(&outlook, &charge));
+        let answer = self.deferred(outlook, back_in, Some(ticket.serial));
+        let here_in = match (ask.admit.wake, fresh) {
+            (true, _) => 0,
+            (false, true) => back_in,
+            (false, false) => back_in.saturating_sub(self.head_start(&charge)),
         };
         let ticket = Ticket {
             share: self.share(&charge.units),
             units: charge.units,
             due: self.now + answer.retry_in,
-            lapsed: false,
+            away_until: (here_in > 0).then_some(self.now + here_in),
+            lapsed: None,
             ..ticket
         };
         self.hold(&ask.call, Holds::Ticket(ticket));
@@ -316,8 +350,11 @@ impl Target {
         let share = self.share(&charge.units);
         self.charge(start, ask.window, &charge);
         self.serve(ask.class, share);
+        let queue = &self.queues[&ask.queue];
+        let tag = self.next_tag(ask.class, Some(queue.tag), true);
+        self.queue_mut(&ask.queue).tag = tag + self.tenant_step(queue.weight, share);
         let class = &mut self.classes[ask.class];
-        class.virtual_time = class.virtual_time.max(ticket.tag);
+        class.virtual_time = class.virtual_time.max(tag);
         class.admitted += 1;
         self.last_start = self.last_start.max(start);
         self.queue_mut(&ask.queue).grants += 1;
@@ -397,26 +434,32 @@ impl Target {
 
     /// When a caller with wakes returns unprompted: after twice the wait plus 1 s, at most 60 s. `None` if
     /// its turn is too near for a wake.
-    fn wake_patience(&self, ask: &Ask<'_>, slot: &Slot) -> Option<u64> {
-        let wait = slot.start - self.now;
-        let told = ask.admit.wake && wait > self.policy().horizon + 20_000;
+    fn wake_patience(&self, ask: &Ask<'_>, outlook: &Outlook) -> Option<u64> {
+        let wait = outlook.longest;
+        let told = ask.admit.wake && wait > self.policy().horizon.max(self.overslept) + 20_000;
         told.then(|| (2 * wait + super::SECOND).min(60 * super::SECOND))
     }
 
-    /// Without `back_in`, the caller returns half a horizon and the average lateness before its slot, but
-    /// within 1 ms to 60 s.
-    fn deferred(&self, slot: Slot, ahead: &Ahead, back_in: Option<u64>) -> Deferred {
-        let earliest_in = slot.start - self.now;
-        let early = self.policy().horizon / 2 + self.lateness;
-        let usual = earliest_in.saturating_sub(early);
-        let retry_in = back_in.unwrap_or(usual.clamp(1_000, 60 * super::SECOND));
+    /// A sleeper expects the usual share of the others to return, and allows for the average lateness.
+    fn sleep(&self, outlook: &Outlook, charge: &Charge) -> u64 {
+        let away = outlook.longest.saturating_sub(outlook.shortest);
+        let mut sleep = outlook.shortest + away * outlook.returning.min(896) / 896;
+        if self.is_guess(charge) {
+            sleep = sleep.min((16 + outlook.ahead) * super::SECOND / 16);
+        }
+        sleep
+            .saturating_sub(self.lateness)
+            .clamp(1_000, 60 * super::SECOND)
+    }
+
+    fn deferred(&self, outlook: Outlook, retry_in: u64, ticket: Option<u64>) -> Deferred {
         Deferred {
             retry_in,
-            earliest_in,
-            place: ahead.tickets,
-            limit: slot.limit,
+            earliest_in: outlook.longest,
+            place: outlook.ahead,
+            limit: outlook.limit,
             place_until: retry_in + self.lapse() + self.expire(),
-            ticket: None,
+            ticket,
             policy_version: self.version,
         }
     }

@@ -151,9 +151,11 @@ impl Target {
                 (new, 0),
             );
         }
-        let units = used
-            .map(|used| self.reserved(used, &grant.charge.units))
-            .unwrap_or_default();
+        let units = used.map(|used| self.reserved(used, &grant.charge.units));
+        if units.as_ref() != Some(&grant.charge.units) {
+            self.punctual = 0;
+        }
+        let units = units.unwrap_or_default();
         let change = match units.is_empty() {
             true => -grant.share,
             false => self.share(&units) - self.share(&grant.charge.units),
@@ -168,6 +170,7 @@ impl Target {
         let step = self.tenant_step(weight, change);
         let queue = self.queue_mut(&grant.queue);
         queue.grants -= 1;
+        queue.tag += step;
         if over {
             queue.finish += step;
         }
@@ -191,7 +194,8 @@ impl Target {
             units: Units::new(),
             share: grant.share,
             due: self.now,
-            lapsed: true,
+            away_until: None,
+            lapsed: Some(self.now),
         };
         self.settle(&grant, None, None, false);
         self.hold(&grant.call, Holds::Ticket(ticket));
@@ -322,6 +326,7 @@ impl Target {
         if let Some(weight) = self.queues.get(&queue).map(|queue| queue.weight) {
             let step = self.tenant_step(weight, share);
             self.queue_mut(&queue).finish += step;
+            self.queue_mut(&queue).tag += step;
         }
         let name = (report.tenant.clone(), report.admission_id.clone());
         if let Some(call) = self.calls.get_mut(&name)

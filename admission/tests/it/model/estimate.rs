@@ -1,5 +1,6 @@
 //! Estimates costs: mean and variance of a tenant's recent calls above their lower bound, blended with a
-//! prior (half the span, a quarter of it as deviation) until 16 calls were seen.
+//! prior until 16 calls were seen. The prior is the same for all tenants together, whose own prior is half the span,
+//! with a quarter of it as deviation.
 
 use super::{Charge, QueueName, Target, Units, of};
 use std::collections::BTreeMap;
@@ -26,10 +27,10 @@ impl Learned {
     }
 
     /// Mean and variance for a span.
-    fn over(&self, span: u64) -> (u64, u128) {
+    fn over(&self, span: u64, prior: (u64, u128)) -> (u64, u128) {
         let span = i128::from(span);
-        let mean = self.mixed(span / 2, self.mean).clamp(0, span);
-        let variance = self.mixed((span / 4) * (span / 4), self.variance).max(0);
+        let mean = self.mixed(prior.0.into(), self.mean).clamp(0, span);
+        let variance = self.mixed(prior.1 as i128, self.variance).max(0);
         (mean as u64, variance as u128)
     }
 }
@@ -93,7 +94,10 @@ impl Target {
                 .queues
                 .get(queue)
                 .and_then(|queue| queue.learned.get(dimension));
-            let (mean, variance) = learned.copied().unwrap_or_default().over(most - least);
+            let span = most - least;
+            let of_all = self.learned.get(dimension).copied().unwrap_or_default();
+            let prior = of_all.over(span, (span / 2, u128::from(span / 4).pow(2)));
+            let (mean, variance) = learned.copied().unwrap_or_default().over(span, prior);
             // An estimate never exceeds what can be admitted.
             let limits = self.meters.iter().filter(|m| m.dimension() == dimension);
             let largest = limits.map(|meter| meter.largest()).min();
@@ -109,6 +113,14 @@ impl Target {
         }
     }
 
+    pub(super) fn is_guess(&self, charge: &Charge) -> bool {
+        let mut estimated = charge
+            .guess
+            .iter()
+            .flat_map(|(_, variances)| variances.keys());
+        estimated.any(|dimension| self.learned.get(dimension).is_none_or(|it| it.seen < 16))
+    }
+
     /// Learns from the actual use of estimated dimensions.
     pub(super) fn learn(&mut self, name: &QueueName, charge: &Charge, known: &Units) {
         let (Some(queue), Some((lower, variances))) = (self.queues.get_mut(name), &charge.guess)
@@ -118,8 +130,9 @@ impl Target {
         for dimension in variances.keys() {
             if let Some(actual) = known.get(dimension) {
                 let sample = i128::from(*actual) - i128::from(of(lower, dimension));
-                let learned = queue.learned.entry(dimension.clone()).or_default();
-                learned.learn(sample);
+                for learned in [&mut queue.learned, &mut self.learned] {
+                    learned.entry(dimension.clone()).or_default().learn(sample);
+                }
             }
         }
     }

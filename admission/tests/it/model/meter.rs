@@ -179,7 +179,7 @@ impl Meter {
     }
 
     /// Cap time in nanoseconds, rounded up.
-    fn cap_time(&self, units: u64) -> i128 {
+    pub(super) fn cap_time(&self, units: u64) -> i128 {
         let cap = i128::from(self.limit.cap.max(1));
         (i128::from(units) * ns(self.period()) + cap - 1) / cap
     }

@@ -15,6 +15,9 @@ const LATENESS_MAX: u64 = 200_000;
 const CLASS_CREDIT: i128 = 200_000_000 * 1_024;
 const TENANT_CREDIT: i128 = 100_000_000 * 1_024;
 
+/// Who waits can claim 2 s.
+const CLAIM: i128 = 2_000_000_000 * 1_024;
+
 /// Sums over the tickets ahead.
 #[derive(Default)]
 pub(super) struct Ahead {
@@ -37,6 +40,16 @@ impl Ahead {
 pub(super) struct Slot {
     pub(super) start: u64,
     pub(super) limit: Option<LimitName>,
+}
+
+/// How long a call waits if all ahead of it return, and if none does who is away.
+pub(super) struct Outlook {
+    pub(super) longest: u64,
+    pub(super) limit: Option<LimitName>,
+    pub(super) shortest: u64,
+    pub(super) ahead: u64,
+    /// How many of 1024 usually do.
+    pub(super) returning: u64,
 }
 
 impl Target {
@@ -74,12 +87,16 @@ impl Target {
 
     /// A priority's tag, with limited idle credit.
     pub(super) fn class_start(&self, class: &Class) -> i128 {
-        class.tag.max(self.virtual_time - CLASS_CREDIT)
+        let idle =
+            self.line(self.class(&class.name).unwrap()).is_empty() && self.overslept < 100_000;
+        class
+            .tag
+            .max(self.virtual_time - if idle { CLASS_CREDIT } else { CLAIM })
     }
 
     /// Start tag of a tenant's next ticket.
-    pub(super) fn next_tag(&self, class: usize, finish: Option<i128>) -> i128 {
-        let floor = self.classes[class].virtual_time - TENANT_CREDIT;
+    pub(super) fn next_tag(&self, class: usize, finish: Option<i128>, waits: bool) -> i128 {
+        let floor = self.classes[class].virtual_time - if waits { CLAIM } else { TENANT_CREDIT };
         finish.unwrap_or(floor).max(floor)
     }
 
@@ -91,21 +108,32 @@ impl Target {
             .values()
             .filter(|call| call.queue.as_ref().is_some_and(|queue| queue.1 == *name))
             .filter_map(|call| call.ticket())
-            .filter(|ticket| !ticket.lapsed)
+            .filter(|ticket| ticket.lapsed.is_none())
             .collect();
         line.sort_by_key(|ticket| (ticket.tag, ticket.serial));
         line
     }
 
-    pub(super) fn any_in_line(&self) -> bool {
-        (0..self.classes.len()).any(|class| !self.line(class).is_empty())
+    /// Those of them whose callers are here.
+    pub(super) fn here(&self, class: usize) -> Vec<&Ticket> {
+        let line = self.line(class).into_iter();
+        line.filter(|ticket| ticket.away_until.is_none()).collect()
+    }
+
+    fn any_here(&self) -> bool {
+        (0..self.classes.len()).any(|class| !self.here(class).is_empty())
     }
 
     /// The tickets before a position in its own line, and from every other line the tickets with a smaller
     /// start tag; of equal tags the higher priority goes first.
-    pub(super) fn ahead(&self, class: usize, place: (i128, u64)) -> Ahead {
+    pub(super) fn ahead(
+        &self,
+        class: usize,
+        place: (i128, u64),
+        line: fn(&Self, usize) -> Vec<&Ticket>,
+    ) -> Ahead {
         let mut ahead = Ahead::default();
-        for ticket in self.line(class) {
+        for ticket in line(self, class) {
             if (ticket.tag, ticket.serial) < place {
                 ahead.add(ticket);
             }
@@ -115,7 +143,7 @@ impl Target {
             let weight = i128::from(self.classes[other].weight);
             let first = self.class_start(&self.classes[other]);
             let mut before = 0;
-            for ticket in self.line(other) {
+            for ticket in line(self, other) {
                 // Compares first + before * 1024 * weights / weight with start, without rounding.
                 let theirs = before * 1_024 * self.weights();
                 let ours = (start - first) * weight;
@@ -183,7 +211,7 @@ impl Target {
 
     /// Charges a start in all limits, also those of earlier policies.
     pub(super) fn charge(&mut self, start: u64, window: Option<u64>, charge: &Charge) {
-        let waiting = self.any_in_line().then(|| self.policy().horizon);
+        let waiting = self.any_here().then(|| self.policy().horizon);
         for (dimension, units) in &charge.units {
             let largest = self.largest.entry(dimension.clone()).or_default();
             *largest = (*largest).max(*units);
@@ -214,11 +242,31 @@ impl Target {
         class.served_ns += share;
     }
 
-    /// Moving average of the lateness of returning callers; a new value counts 1/32.
-    pub(super) fn record_lateness(&mut self, due: u64) {
-        if self.now >= due {
-            let late = (self.now - due).min(LATENESS_MAX);
-            self.lateness = (31 * self.lateness + late).div_ceil(32);
+    /// Moving averages of returning callers: a new one counts 1/16, in the lateness 1/32.
+    pub(super) fn record_return(&mut self, ticket: &Ticket) {
+        let late = self.now.saturating_sub(ticket.due);
+        self.missing = self.missing * 15 / 16;
+        self.overslept = self.overslept * 15 / 16;
+        if ticket.lapsed.is_some() {
+            self.missing = self.missing.saturating_sub(64);
+            self.overslept += late.min(super::SECOND).div_ceil(16);
+        } else if self.now >= ticket.due {
+            self.lateness = (31 * self.lateness + late.min(LATENESS_MAX)).div_ceil(32);
+            self.punctual += 1;
+        }
+    }
+
+    /// The first start behind all who wait, and behind those who are here.
+    pub(super) fn outlook(&self, class: usize, ticket: &Ticket, charge: &Charge) -> Outlook {
+        let [all, here] = [Self::line, Self::here]
+            .map(|line| self.ahead(class, (ticket.tag, ticket.serial), line));
+        let slot = self.earliest(class, charge, &all);
+        Outlook {
+            longest: slot.start - self.now,
+            limit: slot.limit,
+            shortest: self.earliest(class, charge, &here).start - self.now,
+            ahead: all.tickets,
+            returning: 1_024 - self.missing,
         }
     }
 }

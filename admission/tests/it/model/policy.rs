@@ -23,7 +23,7 @@ impl Target {
         }
     }
 
-    fn waiting(&self) -> Vec<CallName> {
+    pub(super) fn waiting(&self) -> Vec<CallName> {
         let waits = |call: &&CallName| self.calls[call].ticket().is_some();
         self.calls.keys().filter(waits).cloned().collect()
     }
@@ -39,6 +39,7 @@ impl Target {
             if self.classes.iter().all(|class| class.name != name.1) {
                 // The priority is new or returns: all of its tenants start equal.
                 queue.finish = i128::from(i64::MIN);
+                queue.tag = queue.finish;
             }
             let weight = policy.tenant_weights.get(&name.0).copied();
             queue.weight = weight.unwrap_or(policy.default_tenant_weight);
@@ -46,6 +47,7 @@ impl Target {
         self.put_classes(policy);
         self.version += 1;
         self.held_until = self.now;
+        self.punctual = 0;
         self.policy = Some(policy.clone());
         self.rebuild_lines();
     }
@@ -84,6 +86,8 @@ impl Target {
         }
         let cut = |units: &mut Units| units.retain(|dimension, _| named.contains(dimension));
         cut(&mut self.largest);
+        self.learned
+            .retain(|dimension, _| named.contains(dimension));
         for record in self.grants.values_mut() {
             if let Record::Live(grant) = record {
                 cut(&mut grant.charge.units);
@@ -237,7 +241,9 @@ impl Target {
             };
             ticket.share = self.share(&ticket.units);
             let fits = |meter: &Meter| of(&ticket.units, meter.dimension()) <= meter.largest();
-            ticket.lapsed |= !self.meters.iter().all(fits);
+            if !self.meters.iter().all(fits) {
+                ticket.lapsed.get_or_insert(ticket.due + self.lapse());
+            }
             self.hold(&name, Holds::Ticket(ticket));
         }
     }

@@ -64,18 +64,15 @@ impl Target {
     /// The ticket of a late caller first lapses and is dropped later.
     fn sweep_tickets(&mut self) {
         let (now, lapse, expire) = (self.now, self.lapse(), self.expire());
-        let late = |call: &Call| call.ticket().is_some_and(|t| t.due + lapse <= now);
-        let names: Vec<CallName> = self.calls.keys().cloned().collect();
-        for name in names {
-            let call = &self.calls[&name];
-            if !late(call) {
-                continue;
-            }
-            if call.ticket().is_some_and(|ticket| ticket.lapsed) {
+        for name in self.waiting() {
+            let ticket = self.ticket_mut(&name).unwrap();
+            ticket.away_until.take_if(|until| *until <= now);
+            if ticket.lapsed.is_some_and(|dropped| dropped <= now) {
                 self.drop_ticket(&name);
-            } else if let Some(ticket) = self.ticket_mut(&name) {
-                ticket.lapsed = true;
-                ticket.due = now + expire;
+            } else if ticket.lapsed.is_none() && ticket.due + lapse <= now {
+                ticket.lapsed = Some(now + lapse + expire);
+                self.missing = 1_024 - (1_024 - self.missing) * 15 / 16;
+                self.punctual = 0;
             }
         }
     }
@@ -139,7 +136,7 @@ impl Target {
         };
         let (since, finish) = (queue.idle_since, queue.finish);
         let rested = since <= before
-            && class.is_none_or(|class| self.next_tag(class, Some(finish)) != finish);
+            && class.is_none_or(|class| self.next_tag(class, Some(finish), false) != finish);
         if !idle {
             self.queue_mut(&name).listed = false;
         } else if rested {
@@ -149,11 +146,13 @@ impl Target {
         }
     }
 
+    pub(super) fn waits(&self, name: &QueueName) -> bool {
+        let waits = |call: &Call| call.ticket().is_some() && call.queue.as_ref() == Some(name);
+        self.calls.values().any(waits)
+    }
+
     fn is_idle(&self, name: &QueueName) -> bool {
-        let waits =
-            |call: &Call| call.ticket().is_some() && call.queue.as_ref().is_some_and(|q| q == name);
-        let runs = self.queues.get(name).is_some_and(|queue| queue.grants > 0);
-        !runs && !self.calls.values().any(waits)
+        !self.waits(name) && self.queues.get(name).is_none_or(|queue| queue.grants == 0)
     }
 
     pub(super) fn mark_idle(&mut self, name: &QueueName) {
@@ -176,6 +175,7 @@ impl Target {
             if let Some(queue) = self.calls[name].queue.clone() {
                 self.rewind_finish(&queue, &ticket);
             }
+            self.punctual = 0;
             self.deactivate(name);
         }
     }

@@ -22,7 +22,7 @@ impl Target {
                 rejected: class.rejected,
                 throttled: class.throttled,
                 served_ns: class.served_ns as u64,
-                here: 0,
+                here: self.here(place).len() as u64,
                 late: class.late.len() as u64,
                 late_unnamed: class.late.iter().filter(|named| !**named).count() as u64,
             }
@@ -40,10 +40,10 @@ impl Target {
                 .calls
                 .values()
                 .filter_map(Call::ticket)
-                .filter(|ticket| !ticket.lapsed)
+                .filter(|ticket| ticket.lapsed.is_none())
                 .count() as u64,
             held_for: self.held_until.saturating_sub(self.now),
-            returns_percent: 0,
+            returns_percent: ((1_024 - self.missing) * 100 / 1_024) as u32,
             reply_window: self.reply_window(),
             reply_window_max: self.longest_window(),
         })
