@@ -19,7 +19,7 @@ const NEAR: usize = 8;
 /// A property of this module is violated.
 pub fn run(bytes: &[u8]) {
     let mut plan = Plan::new(bytes);
-    let (mut one, mut two) = (State::default(), State::default());
+    let [mut one, mut two] = [Plan::first_rules(bytes); 2].map(State::with_rules);
     let mut checkpoint = None;
     while let Some(entry) = plan.entry() {
         if entry.restores {

@@ -17,7 +17,8 @@ use arbitrary::{Arbitrary, Unstructured};
 use clock::Clock;
 use std::collections::VecDeque;
 use weir_admission::{
-    AdmitOutcome, DeletePolicy, Extend, GrantId, Operation, Outcome, PutPolicy, Release, Stamp,
+    AdmitOutcome, DeletePolicy, Extend, GrantId, Operation, Outcome, PutPolicy, Release, Rules,
+    Stamp,
 };
 
 /// Name pools. The first target is that of the golden scripts.
@@ -71,6 +72,14 @@ impl<'a> Plan<'a> {
             clock: Clock::default(),
             index: 0,
             grants: VecDeque::new(),
+        }
+    }
+
+    /// The rules under which the history of these bytes begins.
+    pub fn first_rules(bytes: &[u8]) -> Rules {
+        match bytes.first() {
+            Some(what) if what & Step::OLD_RULES != 0 => Rules::V1,
+            Some(_) | None => Rules::NEWEST,
         }
     }
 
@@ -145,7 +154,7 @@ impl<'a> Plan<'a> {
                 grant: self.grant(step),
                 actual: step.amounts(step.cost),
                 outcome: step.outcome(),
-                sent_late: None,
+                sent_late: step.late(),
             })),
             Kind::Cancel => Operation::Cancel(Box::new(step.ask_name())),
             Kind::Unwake => Operation::Unwake(Box::new(step.ask_name())),
@@ -153,7 +162,7 @@ impl<'a> Plan<'a> {
                 target: step.target(),
                 principal: step.principal(),
                 grant: self.grant(step),
-                sent_late: None,
+                sent_late: step.late(),
             }),
             Kind::Report => Operation::Report(Box::new(step.report())),
             Kind::Put => Operation::PutPolicy(Box::new(PutPolicy {
@@ -166,6 +175,8 @@ impl<'a> Plan<'a> {
                 target: step.target(),
                 expected_version: step.expected(),
             }),
+            Kind::Resume => Operation::Resume(step.target()),
+            Kind::Upgrade => Operation::Upgrade(Rules::NEWEST),
             Kind::Seed => Operation::Seed([step.number; 16]),
             Kind::Nothing => return Some(None),
         }))

@@ -17,8 +17,8 @@ pub struct LimitPlan {
     pub cap: Number,
     /// The period.
     pub per: Number,
-    /// Flags [`LimitPlan::BUCKET`], [`LimitPlan::US`], [`LimitPlan::EMPTY`]; the upper four bits are the burst in
-    /// eighths of the period, or 0 for none.
+    /// Flags [`LimitPlan::BUCKET`], [`LimitPlan::US`], [`LimitPlan::EMPTY`], [`LimitPlan::RESERVATION`]; the upper
+    /// four bits are the burst in eighths of the period, or 0 for none.
     pub shape: u8,
 }
 
@@ -29,6 +29,8 @@ impl LimitPlan {
     pub const US: u8 = 2;
     /// Initial use is empty.
     pub const EMPTY: u8 = 4;
+    /// The provider counts reservations.
+    pub const RESERVATION: u8 = 8;
 
     /// The inverse of [`LimitPlan::arbitrary`].
     pub fn bytes(&self) -> Vec<u8> {
@@ -67,7 +69,10 @@ impl LimitPlan {
                 eighths => Some((per / 8).saturating_mul(u64::from(eighths) - 1)),
             },
             initial_use: either(Self::EMPTY, InitialUse::Empty, InitialUse::Full),
-            provider_counts: ProviderCounts::Use,
+            provider_counts: match self.shape & Self::RESERVATION {
+                0 => ProviderCounts::Use,
+                _ => ProviderCounts::Reservation,
+            },
         }
     }
 }
@@ -87,7 +92,7 @@ pub struct PolicyPlan {
     pub windows: [Number; 2],
     /// The horizon; 0 means the default.
     pub horizon: Number,
-    /// Headroom, estimate, and whether rejected calls count (two bits each).
+    /// Headroom, estimate, whether rejected calls count, and the longest hold (two bits each).
     pub knobs: u8,
     /// Safety margin in tenths of a standard deviation; 255 means the default.
     pub sigmas: u8,
@@ -164,7 +169,7 @@ impl PolicyPlan {
                 255 => SIGMAS_MILLI_DEFAULT,
                 hundredths => u32::from(hundredths) * 100,
             },
-            hold_max: None,
+            hold_max: [None, None, Some(0), Some(1_000_000)][usize::from(self.knobs >> 6)],
         }
     }
 }

@@ -11,8 +11,8 @@ use weir_admission::{
 /// An operation and its time.
 #[derive(Arbitrary, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Step {
-    /// The kind of operation in the low four bits ([`Step::KINDS`]), and the flags [`Step::JOINS`] and
-    /// [`Step::RESTORES`].
+    /// The kind of operation in the low four bits ([`Step::KINDS`]), and the flags [`Step::JOINS`],
+    /// [`Step::RESTORES`], [`Step::SLOW`] and [`Step::OLD_RULES`].
     pub what: u8,
     /// Target and tenant (two bits each), id (three bits), and principal (one bit).
     pub who: u8,
@@ -26,7 +26,7 @@ pub struct Step {
     pub cost: [Number; 2],
     /// Upper bounds.
     pub cost_max: [Number; 2],
-    /// Deadline, Retry-After or age.
+    /// Deadline, Retry-After, age, reply window or lateness.
     pub span: Number,
     /// How much time passes before it; see [`Clock::wait`].
     pub wait: Number,
@@ -51,6 +51,10 @@ pub enum Kind {
     Put,
     /// A delete.
     Delete,
+    /// The end of a hold.
+    Resume,
+    /// The change to the newest rules.
+    Upgrade,
     /// The seed.
     Seed,
     /// Nothing; only time passes.
@@ -71,16 +75,20 @@ impl Step {
         Kind::Nothing,
         Kind::Admit,
         Kind::Admit,
-        Kind::Admit,
+        Kind::Upgrade,
         Kind::Unwake,
         Kind::Release,
-        Kind::Release,
+        Kind::Resume,
         Kind::Put,
     ];
     /// The operation belongs to the same entry as the previous one.
     pub const JOINS: u8 = 0x80;
     /// One replica is restored from its bytes before the entry.
     pub const RESTORES: u8 = 0x40;
+    /// The caller names its reply window, or says how late it was.
+    pub const SLOW: u8 = 0x20;
+    /// In the first step: the history begins under rules 1.
+    pub const OLD_RULES: u8 = 0x10;
     /// Flags of asks.
     pub const DRY_RUN: u8 = 0x04;
     /// See [`Step::DRY_RUN`].
@@ -171,6 +179,10 @@ impl Step {
         self.flags & flag != 0
     }
 
+    pub(super) fn late(&self) -> Option<u64> {
+        (self.what & Step::SLOW != 0).then(|| self.span.span().max(1))
+    }
+
     pub(super) fn expected(&self) -> Option<u64> {
         self.has(Step::EXPECTS).then_some(self.number.into())
     }
@@ -225,7 +237,7 @@ impl Step {
             deadline: self.has(Step::DEADLINE).then(|| self.span.span()),
             dry_run: self.has(Step::DRY_RUN),
             wake: self.has(Step::WAKE),
-            answer_within: 0,
+            answer_within: self.late().unwrap_or(0),
         }
     }
 
