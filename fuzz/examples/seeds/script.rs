@@ -6,9 +6,9 @@ use weir_fuzz::plan::{Kind, LimitPlan, Number, PolicyPlan, Step};
 type Failure = Box<dyn Error>;
 
 /// Argument keys that are not dimensions.
-const WORDS: [&str; 11] = [
-    "tenant", "priority", "attempt", "ask", "deadline", "by", "outcome", "after", "age", "burst",
-    "expect",
+const WORDS: &[&str] = &[
+    "hold_max", "within", "late", "window", "spread", "tenant", "priority", "attempt", "ask",
+    "deadline", "by", "outcome", "after", "age", "burst", "expect",
 ];
 
 /// Reads commands and writes steps.
@@ -70,7 +70,7 @@ impl Script {
         script.principals.place("anonymous");
         let mut commands = true;
         for line in text.lines().filter(|line| !line.starts_with('#')) {
-            match line.trim() {
+            match line.trim().trim_matches(['(', ')']) {
                 "---" => commands = false,
                 "" => commands = true,
                 command if commands => script.run(command)?,
@@ -96,6 +96,7 @@ impl Script {
             "extend" => Kind::Extend,
             "cancel" => Kind::Cancel,
             "unwake" => Kind::Unwake,
+            "resume" => Kind::Resume,
             "report" => Kind::Report,
             _ => return Ok(()),
         };
@@ -152,7 +153,11 @@ impl Script {
                     step.number = version.parse()?;
                 }
             }
-            Kind::Seed | Kind::Nothing => {}
+            Kind::Resume | Kind::Upgrade | Kind::Seed | Kind::Nothing => {}
+        }
+        if let Some(late) = find(args, "within").or(find(args, "late")) {
+            step.what |= Step::SLOW;
+            step.span = Number::of_span(micros(late)?);
         }
         self.bytes.extend(step.bytes());
         if kind == Kind::Put {
@@ -208,12 +213,16 @@ impl Script {
             };
             let per = micros(seconds)?;
             let eighths = burst.map_or(0, |burst| 1 + (8 * burst / per.max(1)).min(14));
-            let bucket = parts.get(2).map_or(0, |_| LimitPlan::BUCKET);
+            let flag = |set: bool, flag: u8| if set { flag } else { 0 };
+            let flags = flag(parts.contains(&"bucket"), LimitPlan::BUCKET)
+                | flag(parts.contains(&"reservation"), LimitPlan::RESERVATION)
+                | flag(!parts.contains(&"full"), LimitPlan::EMPTY)
+                | flag(find(args, "window").is_none(), LimitPlan::US);
             policy.limits.push(LimitPlan {
                 name: self.dimensions.place(name) & 0x0f,
                 cap: Number::of_units(cap.parse()?),
                 per: Number::of_span(per),
-                shape: bucket | LimitPlan::US | LimitPlan::EMPTY | (eighths as u8) << 4,
+                shape: flags | (eighths as u8) << 4,
             });
         }
         for arg in args
