@@ -380,7 +380,7 @@ impl Lines {
     /// Goes on under newer rules. So far calls were served in order, so no tenant is behind the others.
     pub(crate) fn upgrade(&mut self, rules: Rules) {
         self.rules = rules;
-        self.returns.set_rules(rules);
+        self.returns.begin(rules);
         self.queues.change_each(|queue| {
             let class = self.classes.get(queue.rank.0);
             queue.tag = class.map_or(Tag::NEVER, |class| class.virtual_time);

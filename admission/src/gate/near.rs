@@ -46,14 +46,18 @@ impl Target {
             if !skips.pass(&own.units) {
                 let charge = Charge::exact(own.units);
                 let earliest = self.earliest(now, rank, &charge, &ahead);
-                if earliest.start.since(now) <= self.reach() {
-                    if !anyone_away || self.may_start(&self.wait(now, rank, place, &charge), None) {
-                        near.push(place.serial);
-                    }
-                } else if let Some((_, slot)) = self.meters.binding(earliest) {
-                    skips.add(slot);
+                let in_reach = earliest.start.since(now) <= self.reach();
+                let starts = if anyone_away {
+                    self.may_start(&self.wait(now, rank, place, &charge), None)
                 } else {
-                    break;
+                    in_reach
+                };
+                match self.meters.binding(earliest) {
+                    _ if starts => near.push(place.serial),
+                    // It leaves room for sleepers.
+                    _ if in_reach => skips.passed = skips.passed.saturating_add(1),
+                    Some((_, slot)) => skips.add(slot),
+                    None => break,
                 }
             }
             ahead.add(&own);

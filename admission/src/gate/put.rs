@@ -80,7 +80,9 @@ impl Target {
     pub(crate) fn resume(&mut self, now: Time) -> Micros {
         let held_for = self.meters.held_for(now);
         self.meters.resume(now);
-        self.lines.returns_mut().turns_changed();
+        if self.calls.waiting() > 0 {
+            self.lines.returns_mut().turns_changed();
+        }
         held_for
     }
 

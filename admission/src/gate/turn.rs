@@ -71,7 +71,7 @@ impl Target {
     /// turns, it may also take what is free now and needed by nobody ahead who is here.
     pub(super) fn may_start(&self, wait: &Wait, deadline: Option<Micros>) -> bool {
         let allowed = deadline.map_or(Micros::MAX, |deadline| deadline.max(self.horizon()));
-        let in_turn = wait.longest.max(wait.shortest) <= self.reach().min(allowed);
+        let in_turn = wait.longest <= self.reach().min(allowed);
         in_turn || (wait.shortest == 0 && !self.lines.returns().are_punctual())
     }
 
@@ -92,7 +92,8 @@ impl Target {
         let longest = earliest.start.since(now);
         let shortest = if self.lines.is_anyone_away() {
             let here = self.lines.ahead(rank, place, Among::Here);
-            self.earliest(now, rank, charge, &here).start.since(now)
+            // Without its sleepers, another priority would put later calls first. They must not delay who is in turn.
+            longest.min(self.earliest(now, rank, charge, &here).start.since(now))
         } else {
             longest
         };

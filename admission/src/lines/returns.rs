@@ -114,8 +114,10 @@ impl Returns {
         self.punctual = 0;
     }
 
-    pub(super) fn set_rules(&mut self, rules: Rules) {
+    /// Begins to count under these rules. Nobody has been missed yet, so the first return in time earns trust.
+    pub(super) fn begin(&mut self, rules: Rules) {
         self.rules = rules;
+        self.punctual = PUNCTUAL_MIN - 1;
     }
 
     pub(crate) fn check(&self) -> Checked {

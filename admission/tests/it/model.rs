@@ -260,7 +260,7 @@ impl Model {
             Operation::Resume(name) => {
                 let target = self.in_force(name)?;
                 let held_for = std::mem::take(&mut target.held_until).saturating_sub(target.now);
-                target.punctual = 0;
+                target.distrust_sleepers();
                 Ok(Outcome::Resumed { held_for })
             }
             Operation::Upgrade(_) => Ok(Outcome::Upgraded),
@@ -306,6 +306,7 @@ impl Model {
         let target = self.targets.entry(name.clone()).or_insert_with(|| Target {
             now,
             lateness: order::LATENESS_START,
+            punctual: 15,
             ..Target::default()
         });
         let changed = target.policy.as_ref() != Some(policy);

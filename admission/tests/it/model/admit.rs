@@ -217,7 +217,7 @@ impl Target {
 
     /// In turn within the horizon or the time that callers oversleep; or now, if sleepers are not to be relied on.
     fn starts(&self, ask: &Ask<'_>, outlook: &Outlook) -> bool {
-        let wait = outlook.longest.max(outlook.shortest);
+        let wait = outlook.longest;
         wait <= self.policy().horizon
             || (wait <= self.overslept && ask.admit.deadline.is_none_or(|most| wait <= most))
             || (outlook.shortest == 0 && self.punctual < 16)

@@ -264,7 +264,7 @@ impl Target {
         Outlook {
             longest: slot.start - self.now,
             limit: slot.limit,
-            shortest: self.earliest(class, charge, &here).start - self.now,
+            shortest: self.earliest(class, charge, &here).start.min(slot.start) - self.now,
             ahead: all.tickets,
             returning: 1_024 - self.missing,
         }

@@ -28,6 +28,12 @@ impl Target {
         self.calls.keys().filter(waits).cloned().collect()
     }
 
+    pub(super) fn distrust_sleepers(&mut self) {
+        if !self.waiting().is_empty() {
+            self.punctual = 0;
+        }
+    }
+
     pub(super) fn put(&mut self, policy: &Policy) {
         let limits = policy.limits.iter();
         let named = limits.map(|limit| limit.dimension.clone()).collect();
@@ -47,7 +53,7 @@ impl Target {
         self.put_classes(policy);
         self.version += 1;
         self.held_until = self.now;
-        self.punctual = 0;
+        self.distrust_sleepers();
         self.policy = Some(policy.clone());
         self.rebuild_lines();
     }
