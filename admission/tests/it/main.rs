@@ -10,7 +10,6 @@
 mod decoding;
 mod differential;
 mod explain;
-mod fleet;
 mod former;
 mod frozen;
 mod history;

@@ -1,0 +1,90 @@
+//! What callers get who sleep, answer late or die: `cargo bench -p weir-benches --bench callers`.
+//!
+//! Prints the tables of `RESULTS.md`, with means over four seeds. Time is simulated, so they are the same on every
+//! machine.
+
+use weir_admission::Rules;
+use weir_benches::fleet::loads::{self, Table};
+use weir_benches::fleet::{Figures, Load, SECOND};
+
+/// Not those with which the rules were tuned.
+const SEEDS: [u64; 4] = [2_001, 2_002, 2_003, 2_004];
+
+/// A heading, the number of decimals, and the figure.
+type Column = (&'static str, usize, fn(&Figures) -> f64);
+
+const USED: Column = ("cap used %", 1, |it| 100.0 * it.used);
+const LATE: Column = ("late grants %", 0, |it| 100.0 * it.late);
+const ASKS: Column = ("asks per call", 1, |it| it.asks);
+const SHARES: Column = ("shares off by %", 1, |it| {
+    100.0 * it.priority_error.max(it.tenant_error)
+});
+const WAIT: Column = ("wait p95, s", 2, |it| {
+    it.groups[0].wait_p95 as f64 / SECOND as f64
+});
+const CALLS: Column = ("calls", 0, |it| it.groups[0].calls as f64);
+
+/// The rules, and whether clients that can name a reply window do.
+type Setup = (Rules, bool);
+
+const BOTH_RULES: [Setup; 2] = [(Rules::V1, true), (Rules::V2, true)];
+
+fn main() {
+    let usual = [USED, ASKS, SHARES, WAIT];
+    print(
+        "sleepers: rules 1, 2",
+        loads::sleepers(),
+        &BOTH_RULES,
+        &usual,
+    );
+    print(
+        "workflows: rules 1, 2",
+        loads::workflows(),
+        &BOTH_RULES,
+        &usual,
+    );
+    print(
+        "after others died: rules 1, 2",
+        loads::survivors(),
+        &BOTH_RULES,
+        &[CALLS, WAIT],
+    );
+    let setups = [(Rules::V1, false), (Rules::V2, false), (Rules::V2, true)];
+    print(
+        "period, round trip: rules 1, 2, 2 with named windows",
+        loads::distant(),
+        &setups,
+        &[USED, LATE],
+    );
+}
+
+fn print(title: &str, table: Table, setups: &[Setup], columns: &[Column]) {
+    let headings: Vec<_> = columns.iter().map(|(heading, ..)| *heading).collect();
+    println!("| {title} | {} | worst window |", headings.join(" | "));
+    println!("{}|", "|---".repeat(columns.len() + 2));
+    for (name, load) in table {
+        let runs: Vec<_> = setups.iter().map(|setup| run(&load, *setup)).collect();
+        let cell = |&(_, decimals, figure): &Column| {
+            let means = runs
+                .iter()
+                .map(|runs| runs.iter().map(figure).sum::<f64>() / runs.len() as f64);
+            let means: Vec<_> = means.map(|mean| format!("{mean:.decimals$}")).collect();
+            means.join(", ")
+        };
+        let cells: Vec<_> = columns.iter().map(cell).collect();
+        let worst = runs
+            .iter()
+            .flatten()
+            .map(|it| it.worst_window)
+            .fold(0.0, f64::max);
+        println!("| {name} | {} | {worst:.3} |", cells.join(" | "));
+    }
+    println!();
+}
+
+fn run(load: &Load, (rules, name_windows): Setup) -> [Figures; SEEDS.len()] {
+    let load = load
+        .clone()
+        .with(|group| group.name_windows &= name_windows);
+    SEEDS.map(|seed| load.run(rules, seed))
+}

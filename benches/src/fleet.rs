@@ -1,0 +1,144 @@
+//! Callers that sleep, answer late or die, around the real rules, in virtual time. A run depends only on its seed.
+//!
+//! The callers follow the client rule, a leader applies each message when it arrives, and a provider notes what
+//! reaches it. No message is lost, and nothing times out.
+
+mod figures;
+pub mod loads;
+mod random;
+mod run;
+
+pub use figures::{Figures, GroupFigures};
+use std::ops::RangeInclusive;
+use weir_admission::Micros;
+
+/// A millisecond.
+pub const MS: Micros = 1_000;
+/// A second.
+pub const SECOND: Micros = 1_000 * MS;
+
+/// A number that is drawn evenly from a range each time.
+pub type Between = RangeInclusive<u64>;
+
+/// A target and its callers.
+#[derive(Clone, Debug)]
+pub struct Load {
+    /// Sliding limits that a provider enforces. The first should be the one that binds.
+    pub caps: Vec<Cap>,
+    /// A time at which the first cap changes, and its new units.
+    pub change: Option<(Micros, u64)>,
+    /// The policy's reply window, unless it is the default.
+    pub reply_window: Option<Micros>,
+    /// Weights of the priorities, highest first.
+    pub weights: Vec<u32>,
+    /// The callers.
+    pub groups: Vec<Group>,
+    /// The time that is judged. The run ends with it.
+    pub judged: std::ops::Range<Micros>,
+}
+
+/// At most `units` of a dimension in any window of `per`.
+#[derive(Clone, Copy, Debug)]
+pub struct Cap {
+    /// What it counts.
+    pub of: Dimension,
+    /// The most in one window.
+    pub units: u64,
+    /// The length of a window.
+    pub per: Micros,
+}
+
+/// What a cap counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dimension {
+    /// One for each call.
+    Requests,
+    /// See [`Group::tokens`].
+    Tokens,
+}
+
+/// Callers that behave alike, each making one call after the other. Groups of one priority share their tenants.
+#[derive(Clone, Debug)]
+pub struct Group {
+    /// Index into [`Load::weights`].
+    pub priority: usize,
+    /// How many there are.
+    pub callers: usize,
+    /// Weights of the tenants to which they belong in turn. Not empty.
+    pub tenants: Vec<u32>,
+    /// How they come back when deferred.
+    pub back: Back,
+    /// How late a timer fires, or an engine runs the next step.
+    pub late: Between,
+    /// Median time from an ask to its answer.
+    pub round_trip: Micros,
+    /// The 99th percentile of that time over its median.
+    pub tail: f64,
+    /// Every two seconds, each caller's process stands still this long.
+    pub stall: Micros,
+    /// False for clients that name no reply window.
+    pub name_windows: bool,
+    /// The bounds of tokens that they ask with.
+    pub bounds: Between,
+    /// The tokens that a call uses.
+    pub tokens: Between,
+    /// How long the provider takes.
+    pub service: Between,
+    /// The time between a call and the next.
+    pub pause: Between,
+    /// When they first ask.
+    pub begin: Between,
+    /// When they die.
+    pub end: Micros,
+    /// Percentage of deferrals after which a caller never returns. Its work begins anew five seconds later.
+    pub lost_percent: u64,
+}
+
+/// How a deferred caller comes back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Back {
+    /// It waits in its process for a wake.
+    Woken,
+    /// One step of a workflow waits for the wake. The next asks for the grant that is used.
+    WokenInEngine,
+    /// It sleeps as long as it is told.
+    Timer {
+        /// But at least this long: Temporal's timers take about a second.
+        at_least: Micros,
+    },
+    /// It asks at this interval, whatever it is told.
+    Polling(Micros),
+}
+
+impl Default for Group {
+    /// One sleeper close to the leader, with short calls of exact cost.
+    fn default() -> Group {
+        Group {
+            priority: 0,
+            callers: 1,
+            tenants: vec![100],
+            back: Back::Timer { at_least: 0 },
+            late: 10 * MS..=100 * MS,
+            round_trip: 3 * MS,
+            tail: 2.0,
+            stall: 0,
+            name_windows: true,
+            bounds: 100..=100,
+            tokens: 100..=100,
+            service: 50 * MS..=150 * MS,
+            pause: 5 * MS..=20 * MS,
+            begin: 0..=200 * MS,
+            end: Micros::MAX,
+            lost_percent: 0,
+        }
+    }
+}
+
+impl Load {
+    /// The same load with every group changed.
+    #[must_use]
+    pub fn with(mut self, change: impl Fn(&mut Group)) -> Load {
+        self.groups.iter_mut().for_each(change);
+        self
+    }
+}

@@ -1,0 +1,142 @@
+//! What a run shows, judged by what reached the provider.
+
+use super::{Cap, Dimension, Load};
+use weir_admission::Micros;
+
+/// The result of a run. Shares are of the first cap, and 1 is all.
+#[derive(Clone, Debug)]
+pub struct Figures {
+    /// The share of the cap that was used.
+    pub used: f64,
+    /// The fullest window of any cap in the whole run.
+    pub worst_window: f64,
+    /// Asks for each call that was sent.
+    pub asks: f64,
+    /// The share of grants that came too late.
+    pub late: f64,
+    /// By how much of it a priority missed the share of its weight at most.
+    pub priority_error: f64,
+    /// The same for the tenants of a group.
+    pub tenant_error: f64,
+    /// In the order of the load.
+    pub groups: Vec<GroupFigures>,
+}
+
+/// What the callers of one group got. Calls that still wait at the end count with their time so far.
+#[derive(Clone, Copy, Debug)]
+pub struct GroupFigures {
+    /// Calls that were sent.
+    pub calls: usize,
+    /// 95th percentile of the time from the first ask to sending.
+    pub wait_p95: Micros,
+    /// The longest such time.
+    pub wait_max: Micros,
+}
+
+/// A call at the provider.
+pub(super) struct Arrival {
+    pub(super) at: Micros,
+    pub(super) group: usize,
+    pub(super) tenant: usize,
+    pub(super) tokens: u64,
+    pub(super) waited: Micros,
+}
+
+impl Arrival {
+    fn units(&self, cap: Cap) -> u64 {
+        match cap.of {
+            Dimension::Requests => 1,
+            Dimension::Tokens => self.tokens,
+        }
+    }
+}
+
+/// What happened in a run. The counts cover the time that is judged.
+#[derive(Default)]
+pub(super) struct Record {
+    pub(super) arrivals: Vec<Arrival>,
+    /// The groups of the calls that wait at the end, and since when.
+    pub(super) unserved: Vec<(usize, Micros)>,
+    pub(super) asks: u64,
+    pub(super) late: u64,
+}
+
+impl Record {
+    pub(super) fn judge(mut self, load: &Load) -> Figures {
+        let mut caps = load.caps.clone();
+        caps[0].units = load.change.map_or(caps[0].units, |(_, units)| units);
+        self.arrivals.sort_by_key(|arrival| arrival.at);
+        let worst_window = caps
+            .iter()
+            .map(|cap| self.fullest(*cap))
+            .fold(0.0, f64::max);
+        self.arrivals
+            .retain(|arrival| load.judged.contains(&arrival.at));
+        let mut by_priority = vec![0; load.weights.len()];
+        let mut by_tenant: Vec<_> = load
+            .groups
+            .iter()
+            .map(|it| vec![0; it.tenants.len()])
+            .collect();
+        for arrival in &self.arrivals {
+            by_priority[load.groups[arrival.group].priority] += arrival.units(caps[0]);
+            by_tenant[arrival.group][arrival.tenant] += arrival.units(caps[0]);
+        }
+        let tenant_errors = load
+            .groups
+            .iter()
+            .zip(&by_tenant)
+            .map(|(it, got)| error(got, &it.tenants));
+        let periods = (load.judged.end - load.judged.start) as f64 / caps[0].per as f64;
+        let calls = self.arrivals.len() as f64;
+        Figures {
+            used: by_priority.iter().sum::<u64>() as f64 / caps[0].units as f64 / periods,
+            worst_window,
+            asks: self.asks as f64 / calls,
+            late: self.late as f64 / (self.late as f64 + calls),
+            priority_error: error(&by_priority, &load.weights),
+            tenant_error: tenant_errors.fold(0.0, f64::max),
+            groups: (0..load.groups.len())
+                .map(|group| self.of_group(group, load.judged.end))
+                .collect(),
+        }
+    }
+
+    fn fullest(&self, cap: Cap) -> f64 {
+        let (mut most, mut sum) = (0, 0);
+        let mut oldest = self.arrivals.iter().peekable();
+        for arrival in &self.arrivals {
+            sum += arrival.units(cap);
+            while let Some(gone) = oldest.next_if(|old| old.at + cap.per <= arrival.at) {
+                sum -= gone.units(cap);
+            }
+            most = most.max(sum);
+        }
+        most as f64 / cap.units as f64
+    }
+
+    fn of_group(&self, group: usize, end: Micros) -> GroupFigures {
+        let served = self
+            .arrivals
+            .iter()
+            .filter(|arrival| arrival.group == group);
+        let mut waits: Vec<Micros> = served.map(|arrival| arrival.waited).collect();
+        let calls = waits.len();
+        let unserved = self.unserved.iter().filter(|(of, _)| *of == group);
+        waits.extend(unserved.map(|(_, since)| end - since));
+        waits.sort_unstable();
+        GroupFigures {
+            calls,
+            wait_p95: waits.get(waits.len() * 95 / 100).copied().unwrap_or(0),
+            wait_max: waits.last().copied().unwrap_or(0),
+        }
+    }
+}
+
+/// The largest relative difference between a part of what all `got` and its weight's part.
+fn error(got: &[u64], weights: &[u32]) -> f64 {
+    let per_weight = got.iter().sum::<u64>() as f64 / f64::from(weights.iter().sum::<u32>());
+    let error =
+        |(got, weight): (&u64, &u32)| (*got as f64 / f64::from(*weight) / per_weight - 1.0).abs();
+    got.iter().zip(weights).map(error).fold(0.0, f64::max)
+}

@@ -1,0 +1,317 @@
+//! The events of a run.
+
+mod messages;
+
+use super::figures::{Arrival, Record};
+use super::random::Random;
+use super::{Back, Figures, Group, Load, MS, SECOND};
+use std::collections::{BTreeMap, VecDeque};
+use weir_admission::{
+    AdmitOutcome, Admitted, Deferred, Micros, Operation, Outcome, Rules, Stamp, State,
+};
+
+/// A leader looks this often for callers to wake.
+const WAKE_INTERVAL: Micros = 5 * MS;
+
+#[derive(Default)]
+struct Caller {
+    group: usize,
+    tenant: usize,
+    /// The id of its call.
+    call: u64,
+    ask: u32,
+    /// When it first asked for this call; `None` between calls.
+    since: Option<Micros>,
+    /// When it last asked.
+    asked: Micros,
+    /// When it has the answer to that.
+    answered: Micros,
+    /// The reply window that it wants.
+    window: Micros,
+    /// Grants in a row that came too late.
+    late: u32,
+    /// True in the step of a workflow that only waits for the turn.
+    only_queues: bool,
+}
+
+/// An ask that has to be a caller's last for its timer or wake to count.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct After {
+    caller: usize,
+    call: u64,
+    ask: u32,
+}
+
+enum Event {
+    /// A caller has a new call.
+    Begin(usize),
+    /// It asks again.
+    Return(After),
+    /// Its ask reaches the leader.
+    Decide(usize),
+    /// Any other message does.
+    Apply(Operation),
+    Wake,
+}
+
+struct Run<'a> {
+    load: &'a Load,
+    state: State,
+    random: Random,
+    now: Micros,
+    /// Numbers events, calls and log entries.
+    count: u64,
+    events: BTreeMap<(Micros, u64), Event>,
+    callers: Vec<Caller>,
+    /// The last round trips of each group.
+    trips: Vec<VecDeque<Micros>>,
+    /// Who waits for a wake, by ticket.
+    to_wake: BTreeMap<u64, After>,
+    record: Record,
+}
+
+impl Load {
+    /// Runs the load.
+    ///
+    /// # Panics
+    /// If an ask is rejected or refused, or the rules break an invariant.
+    pub fn run(&self, rules: Rules, seed: u64) -> Figures {
+        let mut run = Run {
+            load: self,
+            state: State::with_rules(rules),
+            random: Random(seed),
+            now: 0,
+            count: 0,
+            events: BTreeMap::new(),
+            callers: Vec::new(),
+            trips: vec![VecDeque::new(); self.groups.len()],
+            to_wake: BTreeMap::new(),
+            record: Record::default(),
+        };
+        for (at, units) in [(0, self.caps[0].units)].into_iter().chain(self.change) {
+            run.at(at, Event::Apply(messages::put(self, units)));
+        }
+        run.at(0, Event::Wake);
+        for (group, of) in self.groups.iter().enumerate() {
+            for tenant in (0..of.tenants.len()).cycle().take(of.callers) {
+                let begin = run.random.draw(&of.begin);
+                run.at(begin, Event::Begin(run.callers.len()));
+                run.callers.push(Caller {
+                    group,
+                    tenant,
+                    ..Caller::default()
+                });
+            }
+        }
+        while let Some(((now, _), event)) = run.events.pop_first()
+            && now < self.judged.end
+        {
+            run.now = now;
+            run.handle(event);
+        }
+        assert_eq!(run.state.check(), Ok(()));
+        let waiting = run
+            .callers
+            .iter()
+            .filter_map(|it| Some((it.group, it.since?)));
+        run.record.unserved = waiting.collect();
+        run.record.judge(self)
+    }
+}
+
+impl<'a> Run<'a> {
+    fn at(&mut self, time: Micros, event: Event) {
+        self.count += 1;
+        self.events.insert((time, self.count), event);
+    }
+
+    fn handle(&mut self, event: Event) {
+        match event {
+            Event::Begin(number) => {
+                self.count += 1;
+                let caller = &mut self.callers[number];
+                (caller.call, caller.ask, caller.since) = (self.count, 0, Some(self.now));
+                self.ask(number);
+            }
+            Event::Return(after) if after == self.last_ask(after.caller) => self.ask(after.caller),
+            Event::Return(_) => {}
+            Event::Decide(number) => self.decide(number),
+            Event::Apply(operation) => drop(self.apply(operation)),
+            Event::Wake => self.wake(),
+        }
+    }
+
+    fn apply(&mut self, operation: Operation) -> Outcome {
+        self.count += 1;
+        let stamp = Stamp::from_micros(self.now);
+        self.state.apply(self.count, stamp, &[operation]).remove(0)
+    }
+
+    fn group(&self, caller: usize) -> &'a Group {
+        &self.load.groups[self.callers[caller].group]
+    }
+
+    fn last_ask(&self, caller: usize) -> After {
+        let Caller { call, ask, .. } = self.callers[caller];
+        After { caller, call, ask }
+    }
+
+    /// The time of a message between a caller and the leader.
+    fn one_way(&mut self, caller: usize) -> Micros {
+        let group = self.group(caller);
+        self.random.skewed(group.round_trip, group.tail) / 2
+    }
+
+    /// The first moment from `time` on at which a caller's process runs. Twenty processes stall in turn.
+    fn running(&self, caller: usize, time: Micros) -> Micros {
+        let phase = (time + caller as u64 * 100 * MS) % (2 * SECOND);
+        time + self.group(caller).stall.saturating_sub(phase)
+    }
+
+    fn ask(&mut self, number: usize) {
+        let (group, asked) = (self.group(number), self.running(number, self.now));
+        if asked >= group.end {
+            return;
+        }
+        let caller = &mut self.callers[number];
+        if caller.late == 0 {
+            caller.window = measured_window(&self.trips[caller.group]);
+            caller.only_queues = group.back == Back::WokenInEngine && !caller.only_queues;
+        }
+        (caller.ask, caller.asked) = (caller.ask + 1, asked);
+        let arrives = asked + self.one_way(number);
+        self.at(arrives, Event::Decide(number));
+    }
+
+    fn decide(&mut self, number: usize) {
+        let outcome = self.apply(messages::ask(self.load, &self.callers[number]));
+        self.record.asks += u64::from(self.load.judged.contains(&self.now));
+        let arrives = self.now + self.one_way(number);
+        let answered = self.running(number, arrives);
+        let caller = &mut self.callers[number];
+        caller.answered = answered;
+        self.trips[caller.group].push_front(answered - caller.asked);
+        self.trips[caller.group].truncate(100);
+        if let Outcome::Admit(AdmitOutcome::Deferred(deferred)) = &outcome {
+            return self.sleep(number, deferred);
+        }
+        let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = &outcome else {
+            unreachable!("an ask was answered {outcome:?}");
+        };
+        if caller.only_queues {
+            self.come_back(number, answered)
+        } else {
+            self.send(number, admitted)
+        }
+    }
+
+    /// Lets a caller ask again at `time`, or as soon after that as its engine does.
+    fn come_back(&mut self, number: usize, time: Micros) {
+        let group = self.group(number);
+        let late = match group.back {
+            Back::Woken | Back::Polling(_) => 0,
+            Back::WokenInEngine | Back::Timer { .. } => self.random.draw(&group.late),
+        };
+        self.at(time + late, Event::Return(self.last_ask(number)));
+    }
+
+    fn sleep(&mut self, number: usize, deferred: &Deferred) {
+        let (group, last_ask) = (self.group(number), self.last_ask(number));
+        let caller = &mut self.callers[number];
+        caller.late = 0;
+        if self.random.draw(&(0..=99)) < group.lost_percent {
+            return self.at(self.now + 5 * SECOND, Event::Begin(number));
+        }
+        let sleep = match group.back {
+            Back::WokenInEngine if !caller.only_queues => 0,
+            Back::Woken | Back::WokenInEngine => {
+                self.to_wake
+                    .extend(deferred.ticket.map(|ticket| (ticket, last_ask)));
+                deferred.retry_in
+            }
+            Back::Timer { at_least } => deferred.retry_in.max(at_least),
+            Back::Polling(interval) => interval,
+        };
+        self.come_back(number, self.callers[number].answered + sleep);
+    }
+
+    fn wake(&mut self) {
+        self.at(self.now + WAKE_INTERVAL, Event::Wake);
+        if self.to_wake.is_empty() {
+            return;
+        }
+        for ticket in self
+            .state
+            .near(&messages::target(), Stamp::from_micros(self.now), 512)
+        {
+            if let Some(after) = self.to_wake.remove(&ticket)
+                && after == self.last_ask(after.caller)
+            {
+                let woken = self.now + self.one_way(after.caller);
+                self.come_back(after.caller, woken.max(self.callers[after.caller].answered));
+            }
+        }
+    }
+
+    /// Follows the client rule: the call is sent only if it is no later than the reply window allows.
+    fn send(&mut self, number: usize, admitted: &Admitted) {
+        let Caller {
+            asked, answered, ..
+        } = self.callers[number];
+        let sent = self.running(number, answered + admitted.start_in);
+        let late = sent - asked - admitted.start_in;
+        let Some(grant) = admitted.grant.filter(|_| late <= admitted.reply_window) else {
+            return self.ask_for_longer(number, sent, late);
+        };
+        let group = self.group(number);
+        let tokens = self.random.draw(&group.tokens);
+        let at = sent + self.random.draw(&(MS..=10 * MS));
+        let caller = &mut self.callers[number];
+        let waited = sent - caller.since.take().unwrap_or(sent);
+        caller.late = 0;
+        self.record.arrivals.push(Arrival {
+            at,
+            group: caller.group,
+            tenant: caller.tenant,
+            tokens,
+            waited,
+        });
+        let done = at + self.random.draw(&group.service);
+        let (way, sent_late) = (self.one_way(number), group.name_windows.then_some(late));
+        if (1..done - sent).contains(&admitted.confirm_after) {
+            let extend = messages::extend(grant, sent_late);
+            self.at(sent + admitted.confirm_after + way, Event::Apply(extend));
+        }
+        self.at(
+            done + way,
+            Event::Apply(messages::release(self.load, grant, tokens, sent_late)),
+        );
+        let pause = self.random.draw(&group.pause);
+        self.at(done + pause, Event::Begin(number));
+    }
+
+    /// Asks again after a grant that was this `late`; after every third with a pause.
+    fn ask_for_longer(&mut self, number: usize, time: Micros, late: Micros) {
+        self.record.late += u64::from(self.load.judged.contains(&self.now));
+        let caller = &mut self.callers[number];
+        caller.late += 1;
+        caller.window = caller.window.max(late).saturating_mul(2);
+        let pause = if caller.late.is_multiple_of(3) {
+            self.random.draw(&(100 * MS..=400 * MS))
+        } else {
+            0
+        };
+        self.at(time + pause, Event::Return(self.last_ask(number)));
+    }
+}
+
+/// The reply window that a client names: half more than nearly the longest of its last round trips.
+fn measured_window(trips: &VecDeque<Micros>) -> Micros {
+    if trips.is_empty() {
+        return 50 * MS;
+    }
+    let mut sorted = Vec::from(trips.clone());
+    let outliers = (trips.len() / 8).min(2);
+    let (_, trip, _) = sorted.select_nth_unstable(trips.len() - 1 - outliers);
+    (*trip * 3 / 2).max(2 * MS)
+}

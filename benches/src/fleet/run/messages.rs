@@ -1,0 +1,124 @@
+//! The operations of a run.
+
+use super::Caller;
+use crate::fleet::{Back, Cap, Dimension, Load};
+use weir_admission::{
+    Admit, Amounts, CallOutcome, DimensionName, EnforcedBy, Extend, GrantId, InitialUse, Kind,
+    Limit, LimitName, Micros, Operation, Policy, Principal, Priority, PriorityName, ProviderCounts,
+    PutPolicy, Release, TargetName, TenantName,
+};
+
+#[expect(clippy::expect_used, reason = "all names and costs are made here")]
+fn valid<T>(checked: Result<T, impl std::fmt::Debug>) -> T {
+    checked.expect("a valid name or cost")
+}
+
+pub(super) fn target() -> TargetName {
+    valid(TargetName::new("api/x"))
+}
+
+fn principal() -> Principal {
+    valid(Principal::new("fleet"))
+}
+
+fn tenant(priority: usize, number: usize) -> TenantName {
+    valid(TenantName::new(&format!("{priority}-{number}")))
+}
+
+fn priority(number: usize) -> PriorityName {
+    valid(PriorityName::new(&number.to_string()))
+}
+
+fn dimension(of: Dimension) -> DimensionName {
+    valid(DimensionName::new(&format!("{of:?}")))
+}
+
+fn cost(load: &Load, tokens: u64) -> Amounts {
+    let all = [(Dimension::Requests, 1), (Dimension::Tokens, tokens)].into_iter();
+    let capped = all.filter(|(of, _)| load.caps.iter().any(|cap| cap.of == *of));
+    valid(Amounts::new(
+        capped.map(|(of, units)| (dimension(of), units)).collect(),
+    ))
+}
+
+/// The load's policy, with these units in its first cap.
+pub(super) fn put(load: &Load, first_cap: u64) -> Operation {
+    let limit = |(number, cap): (usize, &Cap)| Limit {
+        name: valid(LimitName::new(&number.to_string())),
+        dimension: dimension(cap.of),
+        cap: if number == 0 { first_cap } else { cap.units },
+        per: cap.per,
+        kind: Kind::Sliding,
+        enforced_by: EnforcedBy::Provider,
+        burst: None,
+        initial_use: InitialUse::Full,
+        provider_counts: ProviderCounts::Use,
+    };
+    let mut policy = Policy {
+        limits: load.caps.iter().enumerate().map(limit).collect(),
+        reply_window: load.reply_window,
+        ..Policy::default()
+    };
+    for (number, &weight) in load.weights.iter().enumerate() {
+        let name = priority(number);
+        policy.priorities.push(Priority { name, weight });
+    }
+    for group in &load.groups {
+        for (number, &weight) in group.tenants.iter().enumerate() {
+            policy
+                .tenant_weights
+                .insert(tenant(group.priority, number), weight);
+        }
+    }
+    Operation::PutPolicy(Box::new(PutPolicy {
+        target: target(),
+        principal: principal(),
+        policy,
+        expected_version: None,
+    }))
+}
+
+pub(super) fn ask(load: &Load, caller: &Caller) -> Operation {
+    let group = &load.groups[caller.group];
+    Operation::Admit(Box::new(Admit {
+        target: target(),
+        tenant: tenant(group.priority, caller.tenant),
+        principal: principal(),
+        priority: priority(group.priority),
+        admission_id: caller.call.to_le_bytes().into(),
+        attempt: 1,
+        ask: caller.ask,
+        cost: cost(load, *group.bounds.start()),
+        cost_max: cost(load, *group.bounds.end()),
+        labels_digest: 0,
+        deadline: None,
+        dry_run: false,
+        wake: group.back == Back::Woken || caller.only_queues,
+        answer_within: if group.name_windows { caller.window } else { 0 },
+    }))
+}
+
+pub(super) fn extend(grant: GrantId, sent_late: Option<Micros>) -> Operation {
+    Operation::Extend(Extend {
+        target: target(),
+        principal: principal(),
+        grant,
+        sent_late,
+    })
+}
+
+pub(super) fn release(
+    load: &Load,
+    grant: GrantId,
+    tokens: u64,
+    sent_late: Option<Micros>,
+) -> Operation {
+    Operation::Release(Box::new(Release {
+        target: target(),
+        principal: principal(),
+        grant,
+        actual: cost(load, tokens),
+        outcome: CallOutcome::Ok,
+        sent_late,
+    }))
+}
