@@ -2,6 +2,7 @@
 
 use crate::failure::Failure;
 use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, PROBE_MIN, RETRY_MAX};
+use crate::options::Timeout;
 use crate::rpc::Rpc;
 use crate::shared::{Destination, Undelivered};
 use crate::{Client, Error, wire};
@@ -194,7 +195,7 @@ impl Client {
             let next = Instant::now() + timeout;
             let message = request.clone();
             let delivered = shared
-                .deliver_on(destination, message, timeout, next, again)
+                .deliver_on(destination, message, Timeout::Exactly(timeout), next, again)
                 .await;
             match delivered {
                 Ok(answer) => return Ok(answer),
@@ -205,7 +206,13 @@ impl Client {
                 Err(undelivered) => return Err(undelivered),
             }
         }
-        let delivered = shared.deliver_on(destination, request, ADMIN_TIMEOUT, until, again);
+        let delivered = shared.deliver_on(
+            destination,
+            request,
+            Timeout::Exactly(ADMIN_TIMEOUT),
+            until,
+            again,
+        );
         delivered.await.map_err(|mut undelivered| {
             if let Error::Unavailable { message, .. } = &mut undelivered.error {
                 // The message is about the last try only; add how long all of them took.

@@ -91,9 +91,9 @@ pub enum Origin {
     Cluster,
     /// The cluster is overloaded. Nothing was decided.
     Overloaded,
-    /// Grants kept arriving later than the policy's reply window allows: the cluster or the network is too
-    /// slow, or the window too short. Pauses grow up to 6.4 s while the shard gives no usable answer. Before
-    /// a long one the grant is returned, and with it the place in line.
+    /// A grant came too late, and no time was left to replace it: it is returned, and the call may ask again almost
+    /// at once. Or grants keep missing the longest reply window that the cluster gives: then pauses grow up to 6.4 s,
+    /// and the grant is returned before a long one. With a grant goes the place in line.
     LateAnswer,
     /// No answer came, and the outage is shorter than [`crate::Options::ungated_after`]. Pauses grow as for
     /// [`Origin::LateAnswer`], unless the mode is about to take over.

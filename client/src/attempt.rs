@@ -1,26 +1,23 @@
 //! One attempt of one call: its asks, and how their answers are handled.
 //!
-//! **The client rule** is implemented in [`AttemptDriver::use_grant`]. Let `a` be the time just before the ask
-//! was handed to the transport, and `r` the time its answer arrived. The grant's start lies at most `r - a`
-//! before `r + start_in`, so a call sent at time `t` is late by at most `t - a - start_in`. If that exceeds the
-//! reply window, the call must not be sent. This is checked when the answer arrives, to avoid a useless sleep,
-//! and again just before the guard is returned, which also catches a process that stalled while sleeping. The
-//! policy's send spread covers the time from there to the caller's socket; [`crate::Guard::is_current`] lets
-//! the caller check once more.
-//!
 //! **Numbering.** Every send takes the next ask number. Answers to older numbers are never read: their futures
 //! are dropped before the next ask is sent.
 
+mod granted;
 mod sleep;
 mod unanswered;
 
+use self::granted::Exchange;
+pub(crate) use self::granted::Resumption;
 use crate::answer::{Deferral, Origin, RejectReason, Rejection};
 use crate::breaker::Verdict;
 use crate::call::CheckedCall;
-use crate::client::Owner;
+use crate::client::{Owner, pause_before};
+use crate::clock::Moment;
+use crate::connections::Timed;
 use crate::failure::Failure;
 use crate::guard::Guard;
-use crate::limits::RETRY_IN_MAX;
+use crate::lateness::given_us;
 use crate::lock::lock;
 use crate::retry::{Next, Purpose, RetryState, TryFailure};
 use crate::shard_table::ShardKey;
@@ -30,14 +27,23 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_admission::limits::{CALLER_DURATION_MAX, WINDOW_KNOB_MAX};
+use weir_admission::limits::CALLER_DURATION_MAX;
 use weir_proto::v1::{self, AdmitRequest, AdmitResponse, admit_response::Decision};
 
 /// Drives one attempt; see the module.
 pub(crate) struct AttemptDriver {
     owner: Arc<Owner>,
-    call: CheckedCall,
+    call: Arc<CheckedCall>,
     ticket: Ticket,
+    /// The call's own deadline.
+    deadline_at: Option<Instant>,
+    /// The shortest reply window to ask for: zero, unless a grant came too late.
+    window_min: Duration,
+    /// Guards in a row that missed a window that cannot grow, and the pause that they cause before the next decision.
+    futile_renewals: u32,
+    first_pause: Option<Duration>,
+    /// True if the next decision is certain to follow when a deferral says so.
+    is_punctual: bool,
     /// True while nothing tells whether another run of the same work has used the attempt: its ticket came from
     /// the caller, and no ask was answered yet.
     unconfirmed: bool,
@@ -83,8 +89,6 @@ struct DecisionState {
     started_at: Instant,
     /// No asks after this.
     until: Instant,
-    /// The call's own deadline.
-    deadline_at: Option<Instant>,
     retries: RetryState,
     /// Since when no answer has come, if the last try got none.
     silent_since: Option<Instant>,
@@ -97,6 +101,19 @@ struct DecisionState {
     counted_for: Option<ShardKey>,
 }
 
+impl DecisionState {
+    /// Records a failed try, see [`Step::TryFailure`].
+    fn failed(&mut self, failure: TryFailure, message: String, silent: bool) {
+        let cut_short = matches!(failure, TryFailure::NoAnswer { .. }) && !silent;
+        if !cut_short {
+            self.wasted = failure.is_wasted();
+        }
+        if !cut_short || self.failure.is_none() {
+            self.failure = Some((failure, message));
+        }
+    }
+}
+
 impl AttemptDriver {
     /// A new attempt, or the attempt of a ticket. Dropping a new attempt midway cancels it; one with a ticket
     /// belongs to the holder of the ticket.
@@ -105,8 +122,9 @@ impl AttemptDriver {
     /// work may have sent the call, and the next ask of the same attempt would refund it.
     pub(crate) fn new(
         owner: Arc<Owner>,
-        call: CheckedCall,
+        call: Arc<CheckedCall>,
         ticket: Option<Ticket>,
+        deadline_at: Option<Instant>,
     ) -> AttemptDriver {
         // Why a call with a ticket was deferred is unknown here, so it does not count as new.
         let is_new = ticket.is_none();
@@ -118,6 +136,11 @@ impl AttemptDriver {
             owner,
             call,
             ticket,
+            deadline_at,
+            window_min: Duration::ZERO,
+            futile_renewals: 0,
+            first_pause: None,
+            is_punctual: false,
             unconfirmed,
             unshared: !unconfirmed,
             admitted: false,
@@ -141,9 +164,18 @@ impl AttemptDriver {
         }
     }
 
-    /// From now on, dropping this cancels the attempt.
-    pub(crate) fn cancel_if_dropped(&mut self) {
-        self.cancel_on_drop = true;
+    pub(crate) fn deadline_at(&self) -> Option<Instant> {
+        self.deadline_at
+    }
+
+    /// `at`, or the deadline if that comes first.
+    fn or_deadline(&self, at: Instant) -> Instant {
+        self.deadline_at.map_or(at, |deadline| deadline.min(at))
+    }
+
+    /// When the time of a decision is used up.
+    fn decide_by(&self, started_at: Instant) -> Instant {
+        self.or_deadline(started_at + self.owner.shared.answer_within(&self.call.target))
     }
 
     /// The result belongs to the caller: dropping this cancels nothing.
@@ -152,17 +184,34 @@ impl AttemptDriver {
         self.unshared = false;
     }
 
+    /// Decides and sleeps in turn, until the call is admitted or cannot be. Dropping the future cancels the attempt.
+    pub(crate) async fn wait(mut self) -> Result<Guard, Error> {
+        self.enable_wakes();
+        self.is_punctual = true;
+        loop {
+            let deferral = match self.decide().await? {
+                Answer::Admitted(guard) => return Ok(guard),
+                Answer::Rejected(rejection) => return Err(Error::Rejected(rejection)),
+                Answer::Deferred(deferral) => deferral,
+            };
+            self.cancel_on_drop = true;
+            let pause = pause_before(&deferral, self.deadline_at).ok_or(Error::DeadlinePassed)?;
+            self.sleep(pause).await;
+        }
+    }
+
     /// Asks until there is an answer, the mode decides, or the time for one decision is used up.
-    pub(crate) async fn decide(&mut self, deadline_at: Option<Instant>) -> Result<Answer, Error> {
+    pub(crate) async fn decide(&mut self) -> Result<Answer, Error> {
+        if let Some(pause) = self.first_pause.take() {
+            tokio::time::sleep_until(self.or_deadline(Instant::now() + pause)).await;
+        }
         let started = Instant::now();
-        if deadline_at.is_some_and(|deadline| deadline <= started) {
+        if self.deadline_at.is_some_and(|deadline| deadline <= started) {
             return Err(Error::DeadlinePassed);
         }
-        let answer_by = started + self.owner.shared.options.answer_within;
         let mut decision = DecisionState {
             started_at: started,
-            until: deadline_at.map_or(answer_by, |deadline| deadline.min(answer_by)),
-            deadline_at,
+            until: self.decide_by(started),
             retries: RetryState::new(Purpose::Decision),
             silent_since: None,
             failure: None,
@@ -245,16 +294,15 @@ impl AttemptDriver {
                     }
                     decision.silent_since
                 }
-                TryFailure::Late | TryFailure::Stale | TryFailure::Overloaded { .. } => None,
+                TryFailure::WindowTooShort
+                | TryFailure::Late
+                | TryFailure::Stale
+                | TryFailure::Overloaded { .. } => None,
             };
-            let cut_short = matches!(failure, TryFailure::NoAnswer { .. }) && !silent;
-            if !cut_short {
-                decision.wasted = failure.is_wasted();
-            }
-            if !cut_short || decision.failure.is_none() {
-                decision.failure = Some((failure, message));
-            }
-            let remaining = decision.until.saturating_duration_since(now);
+            decision.failed(failure, message, silent);
+            // An ask whose answer cannot come in time would only be held against the node.
+            let answered_at = now + shared.shard_table.latency(shard, |it| it.shortest());
+            let remaining = decision.until.saturating_duration_since(answered_at);
             let jitter = shared.rng.jitter();
             match decision.retries.after(failure, remaining, jitter) {
                 Next::Send(pause) => {
@@ -304,7 +352,12 @@ impl AttemptDriver {
         if remaining.is_zero() {
             return self.handle_failure(Failure::cut_short(remaining));
         }
-        let mut timeout = shared.options.try_timeout;
+        let forecast = shared.shard_table.forecast(shard);
+        let window = forecast.window.max(self.window_min);
+        let mut timeout = shared
+            .options
+            .try_timeout
+            .given(forecast.per_try.max(window));
         if shared.shard_table.is_backing_off(shard, Instant::now()) {
             // This decision has only one try: give a slow node time to answer.
             timeout = timeout.saturating_mul(2);
@@ -315,20 +368,28 @@ impl AttemptDriver {
         }
         let sent = match shard {
             None => match shared.learn_routes(timeout).await {
-                Ok(()) => return Ok(Step::Routed),
+                Ok(()) => {
+                    // Now the distance is known.
+                    decision.until = self.decide_by(decision.started_at);
+                    return Ok(Step::Routed);
+                }
                 Err(failure) => Err(failure),
             },
             Some(_) => {
-                let request = self.next_ask(decision.deadline_at)?;
+                let request = self.next_ask(window)?;
                 let node = shared.node_for(shard);
                 shared.counters.asks.add(1);
-                let timed = shared.send_timed(shard, &node, request, timeout).await;
-                timed.map(|timed| (timed.handed_at, timed.answer))
+                shared.send_timed(shard, &node, request, timeout).await
             }
         };
         match sent {
-            Ok((asked_at, answer)) => self.handle_answer(asked_at, answer).await,
+            Ok(timed) => self.handle_answer(shard, window, timed).await,
             Err(failure) => {
+                if shard.is_some() && failure.is_timeout() {
+                    shared
+                        .shard_table
+                        .latency(shard, |it| it.timed_out(timeout));
+                }
                 decision.may_have_happened |= shard.is_some() && failure.may_have_happened();
                 self.handle_failure(failure)
             }
@@ -353,7 +414,7 @@ impl AttemptDriver {
         }
     }
 
-    fn next_ask(&mut self, deadline_at: Option<Instant>) -> Result<AdmitRequest, Error> {
+    fn next_ask(&mut self, window: Duration) -> Result<AdmitRequest, Error> {
         let ask = self
             .ticket
             .ask
@@ -362,7 +423,9 @@ impl AttemptDriver {
                 message: "the ticket has no ask numbers left: start again without it".to_owned(),
             })?;
         self.ticket.ask = ask;
-        let left = deadline_at.map(|at| at.saturating_duration_since(Instant::now()).as_micros());
+        let left = self
+            .deadline_at
+            .map(|at| at.saturating_duration_since(Instant::now()).as_micros());
         Ok(AdmitRequest {
             attempt: self.ticket.attempt,
             ask,
@@ -372,22 +435,35 @@ impl AttemptDriver {
                 us.clamp(1, CALLER_DURATION_MAX)
             }),
             wake: self.waiting.is_some(),
+            answer_within_us: given_us(window),
             ..self.call.ask.clone()
         })
     }
 
     async fn handle_answer(
         &mut self,
-        asked_at: Instant,
-        answer: AdmitResponse,
+        shard: ShardKey,
+        wanted: Duration,
+        timed: Timed<AdmitResponse>,
     ) -> Result<Step, Error> {
-        let received_at = Instant::now();
+        let (asked_at, answer) = (timed.handed_at, timed.answer);
+        let received_at = Moment::now();
+        let took = received_at.at_most_since(asked_at);
+        let shard_table = &self.owner.shared.shard_table;
+        let sample = shard_table.latency(shard, |it| it.answered(took));
         self.owner
             .note_policy(&self.call.target, answer.policy_version);
         match answer.decision {
             Some(Decision::Admitted(admitted)) => {
                 self.unconfirmed = false;
-                self.use_grant(asked_at, received_at, admitted).await
+                let exchange = Exchange {
+                    shard,
+                    wanted,
+                    asked_at,
+                    received_at,
+                    sample,
+                };
+                self.use_grant(exchange, admitted).await
             }
             Some(Decision::Deferred(deferred)) => {
                 self.unconfirmed = false;
@@ -401,60 +477,6 @@ impl AttemptDriver {
             None => Err(Error::Internal {
                 message: "answer without a decision".to_owned(),
             }),
-        }
-    }
-
-    /// Sleeps until the grant's start and returns it, unless it would be used too late: see the module.
-    async fn use_grant(
-        &mut self,
-        asked_at: Instant,
-        received_at: Instant,
-        admitted: v1::Admitted,
-    ) -> Result<Step, Error> {
-        let window = Duration::from_micros(admitted.reply_window_us.min(WINDOW_KNOB_MAX));
-        let start_in = Duration::from_micros(admitted.start_in_us);
-        let grant = admitted.grant.filter(|_| start_in <= RETRY_IN_MAX);
-        let Some(grant) = grant else {
-            return Err(Error::Internal {
-                message: "grant without an id or a valid start".to_owned(),
-            });
-        };
-        let lateness = |now: Instant| now.duration_since(asked_at).saturating_sub(start_in);
-        if received_at.duration_since(asked_at) > window {
-            return Ok(self.late(received_at.duration_since(asked_at), window));
-        }
-        if start_in > Duration::ZERO {
-            let cancel_on_drop = self.cancel_on_drop;
-            // The next try could not find this grant, and would be charged again.
-            self.cancel_on_drop |= self.unshared;
-            tokio::time::sleep_until(received_at + start_in).await;
-            self.cancel_on_drop = cancel_on_drop;
-        }
-        let (owner, target) = (self.owner.clone(), self.call.target.clone());
-        let send_by = asked_at + start_in + window;
-        // Nothing waits between here and the caller, so this check decides.
-        let late_by = lateness(Instant::now());
-        if late_by > window {
-            return Ok(self.late(late_by, window));
-        }
-        self.admitted = true;
-        self.keep_if_dropped();
-        let guard = Guard::granted(owner, target, grant, admitted.charged, send_by);
-        Ok(Step::Done(Answer::Admitted(guard)))
-    }
-
-    fn late(&self, late_by: Duration, window: Duration) -> Step {
-        self.owner.shared.counters.late_answers.add(1);
-        let message = format!(
-            "a grant is {} us late, more than the reply window of {} us",
-            late_by.as_micros(),
-            window.as_micros()
-        );
-        tracing::debug!(target_name = %self.call.target, "{message}");
-        Step::TryFailure {
-            failure: TryFailure::Late,
-            message,
-            silent: false,
         }
     }
 

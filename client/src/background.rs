@@ -1,5 +1,5 @@
-//! The background task shared by all clones of a client: releases, cancels, probes, reports, routes and
-//! policies.
+//! The background task shared by all clones of a client: releases, cancels, probes, reports, routes,
+//! policies and measurements.
 //!
 //! Its subtasks end with it. It sleeps unless a job is queued, a shard is out, a report is pending or routes
 //! are needed.
@@ -48,6 +48,7 @@ enum Subtask {
     Probe,
     Report,
     Policy,
+    Measurement,
     Routes { learned: bool },
 }
 
@@ -107,6 +108,13 @@ impl Background {
         let reports_left = lock(&self.shared.ungated).len() > 0;
         for probe in self.shared.shard_table.due_probes(reports_left, now) {
             self.work.spawn(send_probe(self.shared.clone(), probe));
+        }
+        for (node, shard) in lock(&self.shared.measurements).take_due() {
+            let shared = self.shared.clone();
+            self.work.spawn(async move {
+                shared.measure(&node, shard).await;
+                Subtask::Measurement
+            });
         }
         self.start_reports(now, false);
         while let Some(target) = self.next_policy() {
@@ -187,7 +195,8 @@ impl Background {
                 };
                 self.fetch_routes_after = Instant::now() + pause;
             }
-            Some(Subtask::Probe | Subtask::Report | Subtask::Policy) | None => {}
+            Some(Subtask::Probe | Subtask::Report | Subtask::Policy | Subtask::Measurement)
+            | None => {}
         }
         self.shared.progress.notify_waiters();
     }
@@ -230,7 +239,7 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, job: BackgroundJob) -> Su
             .err(),
         BackgroundJobKind::CancelOnce(request) => {
             let sent = shared
-                .send_to(&destination, request, try_timeout.saturating_mul(2))
+                .send_to(&destination, request, shared.try_timeout(shard) * 2)
                 .await;
             if let Err(failure) = sent {
                 tracing::debug!(?failure, "a late grant was not returned at once");
@@ -247,7 +256,7 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, job: BackgroundJob) -> Su
 
 /// Repeats an unanswered ask as a dry run. Follows hints, because it probes the shard, not a node.
 async fn send_probe(shared: Arc<Shared>, probe: Probe) -> Subtask {
-    let timeout = shared.options.try_timeout;
+    let timeout = shared.try_timeout(probe.shard);
     let of = |failure: &Failure| {
         if failure.is_full() {
             ProbeResult::Full
@@ -295,10 +304,7 @@ async fn send_probe(shared: Arc<Shared>, probe: Probe) -> Subtask {
 }
 
 async fn fetch_routes(shared: Arc<Shared>) -> Subtask {
-    let learned = shared
-        .learn_routes(shared.options.try_timeout)
-        .await
-        .is_ok();
+    let learned = shared.learn_routes(shared.try_timeout(None)).await.is_ok();
     Subtask::Routes { learned }
 }
 
@@ -306,7 +312,7 @@ async fn read_policy(shared: Arc<Shared>, target: TargetName) -> Subtask {
     let request = GetTargetRequest {
         target: target.as_str().to_owned(),
     };
-    let until = Instant::now() + shared.options.answer_within;
+    let until = Instant::now() + shared.answer_within(&target);
     let destination = Destination::Target(target.clone());
     match shared
         .deliver(&destination, request, shared.options.try_timeout, until)
@@ -326,7 +332,7 @@ async fn read_policy(shared: Arc<Shared>, target: TargetName) -> Subtask {
 
 async fn send_report(shared: Arc<Shared>, batch: Batch) -> Subtask {
     let sent_at = Instant::now();
-    let answer_by = sent_at + shared.options.answer_within;
+    let answer_by = sent_at + shared.answer_within(&batch.target);
     let until = batch.until.map_or(answer_by, |until| until.min(answer_by));
     let request = ReportRequest { calls: batch.calls };
     let destination = Destination::Target(batch.target.clone());

@@ -87,9 +87,17 @@ impl Client {
     /// Dropping the future of a new attempt cancels its place or grant. With a ticket the place is kept for the
     /// next try, but a call that was just admitted may be charged again: better wait for the answer.
     pub async fn try_admit(&self, call: &Call, ticket: Option<Ticket>) -> Result<Answer, Error> {
-        let deadline_at = deadline_of(call);
-        let mut attempt = AttemptDriver::new(self.owner.clone(), CheckedCall::new(call)?, ticket);
-        attempt.decide(deadline_at).await
+        self.attempt(call, ticket)?.decide().await
+    }
+
+    fn attempt(&self, call: &Call, ticket: Option<Ticket>) -> Result<AttemptDriver, Error> {
+        let (owner, checked) = (self.owner.clone(), Arc::new(CheckedCall::new(call)?));
+        Ok(AttemptDriver::new(
+            owner,
+            checked,
+            ticket,
+            deadline_of(call),
+        ))
     }
 
     /// Like [`Client::try_admit`], for callers that free their slot but can be notified when their turn is
@@ -123,8 +131,7 @@ impl Client {
     /// # Errors
     /// [`Error::Invalid`] if the call is malformed.
     pub fn turn(&self, call: &Call, ticket: Option<Ticket>) -> Result<Turn, Error> {
-        let attempt = AttemptDriver::new(self.owner.clone(), CheckedCall::new(call)?, ticket);
-        Ok(Turn::new(attempt, deadline_of(call)))
+        Ok(Turn::new(self.attempt(call, ticket)?))
     }
 
     /// Waits until the call is admitted or rejected, or its deadline passes. Asks again after the time given by
@@ -132,20 +139,7 @@ impl Client {
     ///
     /// Dropping the future gives up its place in line.
     pub async fn admit_wait(&self, call: &Call) -> Result<Guard, Error> {
-        let deadline_at = deadline_of(call);
-        let mut attempt = AttemptDriver::new(self.owner.clone(), CheckedCall::new(call)?, None);
-        attempt.enable_wakes();
-        loop {
-            attempt.cancel_if_dropped();
-            let deferral = match attempt.decide(deadline_at).await? {
-                Answer::Admitted(guard) => return Ok(guard),
-                Answer::Rejected(rejection) => return Err(Error::Rejected(rejection)),
-                Answer::Deferred(deferral) => deferral,
-            };
-            attempt.cancel_if_dropped();
-            let pause = pause_before(&deferral, deadline_at).ok_or(Error::DeadlinePassed)?;
-            attempt.sleep(pause).await;
-        }
+        self.attempt(call, None)?.wait().await
     }
 
     /// Gives up a place in line or an unused grant. Anything newer than the ticket is left alone. Retried for

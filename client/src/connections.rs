@@ -1,6 +1,7 @@
 //! One connection per node, opened on first use, and one session over it.
 
 use crate::Transport;
+use crate::clock::Moment;
 use crate::failure::Failure;
 use crate::limits::{
     CONNECT_MAX, KEEP_ALIVE_EVERY, KEEP_ALIVE_WITHIN, NODES_MAX, RENEW_MAX, RENEW_MIN, REOPEN_MAX,
@@ -71,7 +72,7 @@ enum SendPath {
 /// An answer, and when its request was handed to the transport: the client rule counts from there.
 #[derive(Debug)]
 pub(crate) struct Timed<A> {
-    pub(crate) handed_at: Instant,
+    pub(crate) handed_at: Moment,
     pub(crate) answer: A,
 }
 
@@ -143,8 +144,8 @@ impl Connections {
                 }
             }
         };
-        let handed_at = Instant::now();
-        let left = until.saturating_duration_since(handed_at);
+        let handed_at = Moment::now();
+        let left = until.saturating_duration_since(handed_at.instant());
         let mut request = Request::new(message);
         // Lets the node drop the work when the caller has stopped waiting.
         request.set_timeout(left);

@@ -280,6 +280,14 @@ impl Failure {
         }
     }
 
+    /// True if the node had a fair time to answer, and did not.
+    pub(crate) fn is_timeout(&self) -> bool {
+        match self {
+            Failure::NoAnswer { cause, .. } => *cause == Cause::Timeout,
+            Failure::NotLeader { .. } | Failure::Overloaded { .. } | Failure::Fault(_) => false,
+        }
+    }
+
     /// True if the node has no room for the connection.
     pub(crate) fn is_full(&self) -> bool {
         match self {

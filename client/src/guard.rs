@@ -1,12 +1,18 @@
 //! Permission to send once.
 
+mod held;
+
+use self::held::Confirmation;
+pub(crate) use self::held::HeldGrant;
+use crate::attempt::AttemptDriver;
 use crate::call::{check_amounts, check_dimension};
 use crate::client::Owner;
+use crate::lateness::given_us;
 use crate::limits::RETRY_MAX;
 use crate::lock::lock;
 use crate::shared::Destination;
 use crate::ungated::UngatedKey;
-use crate::{Client, Error, Grant};
+use crate::{Answer, Client, Error, Grant};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -14,9 +20,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::TargetName;
 use weir_admission::limits::CALLER_DURATION_MAX;
-use weir_proto::v1::{
-    self, CallOutcome, ExtendRequest, ExtendStatus, ReleaseRequest, ReleaseStatus,
-};
+use weir_proto::v1::{self, CallOutcome, ExtendStatus, ReleaseRequest, ReleaseStatus};
 
 /// Permission to send one call now, and the obligation to report how it ended.
 ///
@@ -33,11 +37,13 @@ pub struct Guard {
     end: Option<End>,
     /// True once a release was sent.
     released: bool,
+    /// Set while the cluster waits to hear when a long call was sent.
+    confirmation: Option<Confirmation>,
 }
 
 /// What permits the call.
 enum Right {
-    Granted { grant: v1::Grant, send_by: Instant },
+    Granted { held: Arc<HeldGrant> },
     Ungated { key: UngatedKey },
 }
 
@@ -122,6 +128,7 @@ fn release_request(
     grant: v1::Grant,
     outcome: Outcome,
     actual: BTreeMap<String, u64>,
+    sent_late: Option<Duration>,
 ) -> ReleaseRequest {
     let mut throttled_dimension = String::new();
     let (outcome, retry_after) = match outcome {
@@ -144,7 +151,7 @@ fn release_request(
         outcome: outcome.into(),
         retry_after_us: retry_after_us.min(CALLER_DURATION_MAX),
         throttled_dimension,
-        sent_late_us: 0,
+        sent_late_us: sent_late.map_or(0, given_us),
     }
 }
 
@@ -180,7 +187,7 @@ impl Client {
         let actual = collected(actual);
         check_amounts("actual", &actual)?;
         outcome.check()?;
-        let request = release_request(&target, grant.into(), outcome, actual);
+        let request = release_request(&target, grant.into(), outcome, actual, None);
         let shared = &self.owner.shared;
         let until = Instant::now() + RETRY_MAX;
         let destination = Destination::Target(target);
@@ -193,14 +200,10 @@ impl Client {
 }
 
 impl Guard {
-    pub(crate) fn granted(
-        owner: Arc<Owner>,
-        target: TargetName,
-        grant: v1::Grant,
-        charged: BTreeMap<String, u64>,
-        send_by: Instant,
-    ) -> Guard {
-        let right = Right::Granted { grant, send_by };
+    pub(crate) fn granted(owner: Arc<Owner>, held: HeldGrant, admitted: v1::Admitted) -> Guard {
+        let held = Arc::new(held);
+        let confirm_after = Duration::from_micros(admitted.confirm_after_us);
+        let confirmation = held.confirm_after(confirm_after, &owner.shared);
         // By default, assume that the call was sent: the estimate stays.
         let end = Some(End {
             outcome: Outcome::Failed,
@@ -208,11 +211,12 @@ impl Guard {
         });
         Guard {
             owner,
-            target,
-            right,
-            charged,
+            target: held.resumption.target().clone(),
+            right: Right::Granted { held },
+            charged: admitted.charged,
             end,
             released: false,
+            confirmation,
         }
     }
 
@@ -230,6 +234,7 @@ impl Guard {
             charged,
             end: None,
             released: false,
+            confirmation: None,
         }
     }
 
@@ -248,14 +253,75 @@ impl Guard {
 
     /// True if the call may still be sent.
     ///
-    /// It is true when the guard is returned. If anything slow happens before the call is written to the
-    /// socket, check again just before writing, and return the guard with [`Guard::not_sent`] if this is false:
-    /// the cap is guaranteed only for calls sent in time.
+    /// The cap is guaranteed only for calls that are sent right after a successful check. The client makes one when
+    /// it returns the guard. If anything can wait between that and the socket, such as another thread, an event loop
+    /// or a pool of connections, check again just before writing:
+    ///
+    /// ```no_run
+    /// # async fn run(mut guard: weir_client::Guard) -> Result<(), weir_client::Error> {
+    /// # async fn wait_for_a_connection() {}
+    /// wait_for_a_connection().await;
+    /// while !guard.is_current() {
+    ///     guard = guard.renew().await?;
+    /// }
+    /// // ... send now ...
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The cluster counts the call as sent at the last check, and later grants get a reply window that allows for the
+    /// delay. Works on any thread, also outside a runtime.
     pub fn is_current(&self) -> bool {
         match &self.right {
-            Right::Granted { send_by, .. } => Instant::now() <= *send_by,
+            Right::Granted { held } => held.check(&self.owner.shared),
             Right::Ungated { .. } => true,
         }
+    }
+
+    /// Replaces a guard that is no longer current, and waits as [`Client::admit_wait`] does. Only for calls that were
+    /// certainly not sent. A guard that is still current is returned as it is.
+    ///
+    /// The call keeps its place in line and its deadline, is charged once, and asks for a reply window of twice the
+    /// delay. Dropping the future while it waits gives up place and charge.
+    ///
+    /// # Errors
+    /// The same as [`Client::admit_wait`].
+    pub async fn renew(mut self) -> Result<Guard, Error> {
+        match self.resume_if_late() {
+            Some(attempt) => attempt.wait().await,
+            None => Ok(self),
+        }
+    }
+
+    /// Like [`Guard::renew`], but asks once, as [`Client::try_admit`] does. If the cluster gives no longer window,
+    /// repeated renewals of a call first pause for up to 200 ms.
+    ///
+    /// # Errors
+    /// The same as [`Client::try_admit`].
+    pub async fn try_renew(mut self) -> Result<Answer, Error> {
+        match self.resume_if_late() {
+            Some(mut attempt) => attempt.decide().await,
+            None => Ok(Answer::Admitted(self)),
+        }
+    }
+
+    /// Hands a grant that is no longer current back to its attempt, and leaves this guard nothing to do.
+    pub(crate) fn resume_if_late(&mut self) -> Option<AttemptDriver> {
+        let Right::Granted { held } = &self.right else {
+            return None;
+        };
+        if held.check(&self.owner.shared) {
+            return None;
+        }
+        self.end = None;
+        self.confirmation = None;
+        held.count_last_check(&self.owner.shared);
+        let missed = *lock(&held.lateness);
+        Some(AttemptDriver::resume(
+            self.owner.clone(),
+            &held.resumption,
+            &missed,
+        ))
     }
 
     /// Settles the call with its actual use. Dimensions that are not given keep their estimate.
@@ -298,7 +364,11 @@ impl Guard {
                     Settlement::Already
                 })
             }
-            Right::Granted { .. } => {
+            Right::Granted { held } => {
+                if end.outcome == Outcome::NotSent {
+                    held.count_last_check(&self.owner.shared);
+                }
+                self.confirmation = None;
                 // If this future is dropped while it waits, the background task sends the same release.
                 self.end = Some(end);
                 checked?;
@@ -315,24 +385,22 @@ impl Guard {
     /// Takes the grant out of its guard, to be settled later with [`Client::settle`], perhaps by another
     /// process. If that never happens, it expires and its estimate stays. `None` for an ungated call, whose
     /// estimate is reported.
+    ///
+    /// The call counts as sent at the end of its reply window, which takes a little more of the cap.
     pub fn detach(mut self) -> Option<Grant> {
         self.end = None;
         match &self.right {
-            Right::Granted { grant, .. } => Some(Grant::from(*grant)),
+            Right::Granted { held } => Some(Grant::from(held.id)),
             Right::Ungated { .. } => None,
         }
     }
 
     /// Extends the grant while a long call runs. Retried for up to ten seconds.
     pub async fn extend(&self) -> Result<Extension, Error> {
-        let Right::Granted { grant, .. } = &self.right else {
+        let Right::Granted { held } = &self.right else {
             return Ok(Extension::Ungated);
         };
-        let request = ExtendRequest {
-            target: self.target.as_str().to_owned(),
-            grant: Some(*grant),
-            sent_late_us: 0,
-        };
+        let request = held.extend_request();
         let shared = &self.owner.shared;
         let destination = Destination::Target(self.target.clone());
         let until = Instant::now() + RETRY_MAX;
@@ -359,7 +427,7 @@ impl Guard {
             return Ok(Settlement::Pending);
         }
         let destination = Destination::Target(self.target.clone());
-        let until = Instant::now() + shared.options.answer_within;
+        let until = Instant::now() + shared.answer_within(&self.target);
         self.released = true;
         match shared
             .deliver(&destination, request, shared.options.try_timeout, until)
@@ -379,15 +447,16 @@ impl Guard {
     }
 
     fn release_request(&self) -> Option<ReleaseRequest> {
-        let Right::Granted { grant, .. } = &self.right else {
+        let Right::Granted { held } = &self.right else {
             return None;
         };
         let end = self.end.as_ref()?;
         Some(release_request(
             &self.target,
-            *grant,
+            held.id,
             end.outcome.clone(),
             end.actual.clone(),
+            Some(lock(&held.lateness).late_by()),
         ))
     }
 }

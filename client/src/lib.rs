@@ -27,8 +27,10 @@
 //! [`Options::mode`] decides. Calls that go out without a decision are counted ([`Stats`]), and reported once,
 //! when the cluster answers again.
 //!
-//! **The cap holds** only if calls are sent in time. Each grant limits how old its answer may be; the client
-//! discards older ones and asks again, without losing its place in line.
+//! **The cap holds** only if calls are sent in time. Each grant has a *reply window*, which limits how old it may be
+//! when its call is sent. The client measures how long answers take and asks for a window that fits, so a slow or
+//! distant caller needs no setting. It replaces grants that come too late, without losing the place in line. Send as
+//! soon as you have the guard; if anything can wait in between, see [`Guard::is_current`].
 
 mod admin;
 mod answer;
@@ -38,12 +40,16 @@ mod breaker;
 mod budget;
 mod call;
 mod client;
+mod clock;
 mod connections;
+mod distance;
 mod error;
 mod failure;
 mod grant;
 mod guard;
 mod history;
+mod latency;
+mod lateness;
 pub mod limits;
 mod local;
 mod lock;

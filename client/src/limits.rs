@@ -1,7 +1,7 @@
 //! All limits of the client, with their units and reasons, and the relations between them.
 
 use std::time::Duration;
-use weir_admission::limits::{CLIENT_RETRY_MAX, EXPIRE_MIN, RELEASED_MEMORY};
+use weir_admission::limits::{CLIENT_RETRY_MAX, EXPIRE_MIN, RELEASED_MEMORY, WINDOW_KNOB_MAX};
 
 /// Seed addresses of one client. They only serve to find the cluster; three to five are usual.
 pub const SEEDS_MAX: usize = 64;
@@ -40,7 +40,31 @@ pub const RETRY_RESERVE: u32 = 10;
 /// Retries that a client can save up for one shard, so that quiet hours do not pay for a retry storm.
 pub const RETRY_SAVED_MAX: u32 = 100;
 
-/// Shortest `retry_in` of a deferral by the client itself.
+/// Recent answers of a shard from which its reply window is chosen.
+pub const LATENCY_SAMPLES: usize = 100;
+/// The longest of them that are ignored: replacing a rare late grant costs less than a long window for all.
+pub const LATENCY_OUTLIERS: usize = 2;
+/// While there are few answers, only one in so many is ignored.
+pub const LATENCY_SAMPLES_PER_OUTLIER: usize = 8;
+/// The reply window before a shard's first answer: enough within a region.
+pub const REPLY_WINDOW_FIRST: Duration = Duration::from_millis(50);
+/// Shortest reply window that is asked for: timers are a millisecond coarse.
+pub const REPLY_WINDOW_MIN: Duration = Duration::from_millis(2);
+/// Longest reply window that a cluster grants.
+pub const REPLY_WINDOW_MAX: Duration = Duration::from_micros(WINDOW_KNOB_MAX);
+/// Round trips allowed for a node's first answer: connection, session, ask, and one to spare.
+pub const ROUND_TRIPS_PER_FIRST_ANSWER: u32 = 4;
+/// How far slow answers stretch the default timeout of a try: enough for a first answer over a satellite link.
+pub const TRY_STRETCH_MAX: Duration = Duration::from_secs(2);
+/// How far they stretch the default time of a decision. A single one must not amount to an outage.
+pub const DECISION_STRETCH_MAX: Duration = Duration::from_millis(2_500);
+/// Shortest interval between two measurements of the round trip to a node for one shard. They follow timeouts, when
+/// the node may be overloaded.
+pub const MEASURE_EVERY: Duration = Duration::from_secs(5);
+/// Measurements of one client in that interval: for sixteen shards at each of four nodes.
+pub const MEASUREMENTS_MAX: usize = 64;
+
+/// Shortest `retry_in` of a deferral by the client itself, for lack of a usable answer.
 pub const LOCAL_RETRY_MIN: Duration = Duration::from_millis(100);
 /// Longest `retry_in` of a deferral by the client itself, without backoff. Short, because most outages are
 /// failovers; jittered, because they hit a whole fleet at once.
@@ -179,6 +203,9 @@ const _: () = assert!(
 );
 const _: () = assert!(LOCAL_RETRY_MAX.as_micros() <= FULL_PAUSE_MAX.as_micros());
 const _: () = assert!(BACKOFF_MIN.as_micros() < BACKOFF_MAX.as_micros());
+const _: () = assert!(TRY_STRETCH_MAX.as_micros() < DECISION_STRETCH_MAX.as_micros());
+const _: () = assert!(DECISION_STRETCH_MAX.as_micros() < OUTAGE_NEAR.as_micros());
+const _: () = assert!(TRY_STRETCH_MAX.as_micros() < MEASURE_EVERY.as_micros());
 const _: () = assert!(RETRY_RESERVE <= RETRY_SAVED_MAX);
 const _: () = assert!(PROBE_MIN.as_micros() < PROBE_MAX.as_micros());
 // An outage is over within five seconds: the connection is replaced, then the probes are answered.

@@ -36,6 +36,30 @@ pub enum Transport {
     Unary,
 }
 
+/// A time limit among the options.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Timeout {
+    /// A default, which gives way to slow answers.
+    AtLeast(Duration),
+    /// The user's choice.
+    Exactly(Duration),
+}
+
+impl Timeout {
+    /// The limit while answers are fast.
+    pub(crate) fn shortest(self) -> Duration {
+        self.given(Duration::ZERO)
+    }
+
+    /// The limit, given that answers need `needed`.
+    pub(crate) fn given(self, needed: Duration) -> Duration {
+        match self {
+            Timeout::AtLeast(limit) => limit.max(needed),
+            Timeout::Exactly(limit) => limit,
+        }
+    }
+}
+
 /// Options of a client. Created by [`Options::new`], changed by the methods, validated by
 /// [`crate::Client::new`].
 #[derive(Clone)]
@@ -43,8 +67,8 @@ pub struct Options {
     pub(crate) seeds: Vec<String>,
     pub(crate) mode: Mode,
     pub(crate) ungated_after: Duration,
-    pub(crate) try_timeout: Duration,
-    pub(crate) answer_within: Duration,
+    pub(crate) try_timeout: Timeout,
+    pub(crate) answer_within: Timeout,
     pub(crate) local_share_ppm: u32,
     pub(crate) transport: Transport,
     pub(crate) connector: Connector,
@@ -61,8 +85,8 @@ impl Options {
             seeds: seeds.into_iter().map(Into::into).collect(),
             mode: Mode::Open,
             ungated_after: Duration::from_secs(3),
-            try_timeout: Duration::from_millis(250),
-            answer_within: Duration::from_millis(500),
+            try_timeout: Timeout::AtLeast(Duration::from_millis(250)),
+            answer_within: Timeout::AtLeast(Duration::from_millis(500)),
             local_share_ppm: 10_000,
             transport: Transport::Session,
             connector: Arc::new(|endpoint| endpoint.connect_lazy()),
@@ -83,18 +107,18 @@ impl Options {
         self
     }
 
-    /// Timeout of one send, 1 ms to 10 s. Default 250 ms. Clients in another region than the cluster need
-    /// several round trips. Doubled while the client backs off from a shard, when a decision sends only once.
+    /// Timeout of one send, 1 ms to 10 s. By default 250 ms, and up to 2 s where answers take longer; a time that
+    /// is set does not adapt. Doubled while the client backs off from a shard, when a decision sends only once.
     pub fn try_timeout(mut self, try_timeout: Duration) -> Options {
-        self.try_timeout = try_timeout;
+        self.try_timeout = Timeout::Exactly(try_timeout);
         self
     }
 
-    /// How long one decision may take while answers are missing, 1 ms to 10 s. Default 500 ms: two tries. After
-    /// that the caller gets a deferral (or what the mode decides) and can free its slot. The call's deadline
-    /// shortens it.
+    /// How long one decision may take while answers are missing, 1 ms to 10 s. After that the caller gets a deferral
+    /// (or what the mode decides) and can free its slot. By default two tries: 500 ms, and up to 2.5 s where answers
+    /// take longer; a time that is set does not adapt. The call's deadline shortens it.
     pub fn answer_within(mut self, answer_within: Duration) -> Options {
-        self.answer_within = answer_within;
+        self.answer_within = Timeout::Exactly(answer_within);
         self
     }
 
@@ -141,13 +165,13 @@ impl Options {
             endpoint_of(seed).map_err(|reason| wrong(reason.to_string()))?;
         }
         let tries = TRY_TIMEOUT_MIN..=TRY_TIMEOUT_MAX;
-        if !tries.contains(&self.try_timeout) {
+        if !tries.contains(&self.try_timeout.shortest()) {
             return Err(OptionsError::Range {
                 option: "try_timeout",
                 range: "1 ms to 10 s",
             });
         }
-        if !tries.contains(&self.answer_within) {
+        if !tries.contains(&self.answer_within.shortest()) {
             return Err(OptionsError::Range {
                 option: "answer_within",
                 range: "1 ms to 10 s",

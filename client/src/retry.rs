@@ -21,7 +21,10 @@ pub(crate) enum TryFailure {
         /// What the try may have left at the node.
         leftover: Leftover,
     },
-    /// A grant came after its reply window. The next ask undoes it and keeps the place in line.
+    /// A grant came after the reply window that was asked for. The next ask undoes it, keeps the place in line, and
+    /// asks for a longer window.
+    WindowTooShort,
+    /// The same, but the cluster gives no longer window.
     Late,
     /// The cluster has seen a newer ask or attempt.
     Stale,
@@ -46,7 +49,7 @@ impl TryFailure {
             TryFailure::NoAnswer { retry_in, leftover } => {
                 retry_in.is_none() && leftover == Leftover::Work
             }
-            TryFailure::NotLeader { .. } | TryFailure::Stale => false,
+            TryFailure::NotLeader { .. } | TryFailure::WindowTooShort | TryFailure::Stale => false,
         }
     }
 }
@@ -122,6 +125,7 @@ impl RetryState {
                 retry_in,
                 leftover: _,
             } => self.pause(retry_in, jitter),
+            TryFailure::WindowTooShort => Duration::ZERO,
             TryFailure::Late => {
                 self.late += 1;
                 if self.late == 1 {
@@ -162,11 +166,12 @@ impl RetryState {
     ///
     /// Free retries are bounded in other ways. A node that does not lead did no work, and only three hints are
     /// followed in a row; a node that names a pause has chosen its own load; a try that was never sent is
-    /// followed by a backoff; stale answers are retried twice. The calls of a session that ended move to the
-    /// next one together: the first of them pays, and so does every call that has to move again.
+    /// followed by a backoff; stale answers are retried twice; a reply window can double only a dozen times. The
+    /// calls of a session that ended move to the next one together: the first of them pays, and so does every call
+    /// that has to move again.
     pub(crate) fn costs(&mut self, failure: TryFailure) -> bool {
         match failure {
-            TryFailure::NotLeader { .. } | TryFailure::Stale => false,
+            TryFailure::NotLeader { .. } | TryFailure::WindowTooShort | TryFailure::Stale => false,
             TryFailure::NoAnswer {
                 retry_in: Some(_), ..
             } => false,

@@ -4,9 +4,9 @@
 //! keep the shard slow, and the overload outlives its cause. The retry budget limits retries within one
 //! decision; this limits how often callers return for another.
 //!
-//! A decision is *wasted* if it ends with a late grant, a timeout, a connection refused for lack of room, or an
-//! overload error that names no pause. A shard without a leader does not count: looking for one puts no load on
-//! a leader, and a client's callers do it one at a time.
+//! A decision is *wasted* if it ends with a late grant whose window cannot grow, a timeout, a connection refused for
+//! lack of room, or an overload error that names no pause. A shard without a leader does not count: looking for one
+//! puts no load on a leader, and a client's callers do it one at a time.
 
 use crate::limits::{
     LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, SHARD_BACKOFF_AFTER, SHARD_BACKOFF_DOUBLINGS_MAX,

@@ -1,8 +1,9 @@
-//! What a client tracks per shard: circuit breaker, retry budget, backoff, probes, pending reports.
+//! What a client tracks per shard: latency, circuit breaker, retry budget, backoff, probes, pending reports.
 
 use crate::Mode;
 use crate::breaker::{Breaker, EndedOutage, Verdict};
 use crate::budget::Budget;
+use crate::latency::{Forecast, Latency};
 use crate::limits::{
     LATE_WARNING_EVERY, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, OUTAGE_NEAR, PROBE_DOUBLINGS_MAX,
     PROBE_IDLE, PROBE_IDLE_SLOWDOWN, PROBE_MAX, PROBE_MIN, RESUMED_PER_ANSWER,
@@ -37,6 +38,7 @@ pub(crate) struct ShardTable {
 }
 
 struct ShardRecord {
+    latency: Latency,
     breaker: Breaker,
     budget: Budget,
     backoff: ShardBackoff,
@@ -96,8 +98,9 @@ pub(crate) enum ProbeResult {
 }
 
 impl ShardRecord {
-    fn new(now: Instant) -> ShardRecord {
+    fn new(latency: Latency, now: Instant) -> ShardRecord {
         ShardRecord {
+            latency,
             breaker: Breaker::new(now),
             budget: Budget::new(),
             backoff: ShardBackoff::default(),
@@ -159,9 +162,22 @@ impl ShardTable {
 
     fn with<T>(&self, key: ShardKey, act: impl FnOnce(&mut ShardRecord) -> T) -> T {
         let mut shards = lock(&self.shards);
-        act(shards
-            .entry(key)
-            .or_insert_with(|| ShardRecord::new(self.created_at)))
+        if let Some(record) = shards.get_mut(&key) {
+            return act(record);
+        }
+        let latency = shards.get(&None).map(|cluster| cluster.latency.inherited());
+        let record = ShardRecord::new(latency.unwrap_or_default(), self.created_at);
+        act(shards.entry(key).or_insert(record))
+    }
+
+    /// Reads or adds to what was measured of a shard.
+    pub(crate) fn latency<T>(&self, key: ShardKey, act: impl FnOnce(&mut Latency) -> T) -> T {
+        self.with(key, |record| act(&mut record.latency))
+    }
+
+    /// What to expect of the next ask.
+    pub(crate) fn forecast(&self, key: ShardKey) -> Forecast {
+        self.with(key, |record| record.latency.forecast())
     }
 
     /// Counts a try for the retry budget.

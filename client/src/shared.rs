@@ -1,10 +1,14 @@
 //! What all clones of a client share, and the two ways to send: once, or until delivered.
 
 use crate::connections::{Connections, Timed};
+use crate::distance::Measurements;
 use crate::failure::{Cause, Failure};
-use crate::limits::{FAIR_TRY_MIN, FULL_TRIES_OTHER_NODE, PENALTY_BROKEN, PENALTY_TIMEOUT};
+use crate::limits::{
+    FAIR_TRY_MIN, FULL_TRIES_OTHER_NODE, PENALTY_BROKEN, PENALTY_TIMEOUT, TRY_STRETCH_MAX,
+};
 use crate::local::LocalShares;
 use crate::lock::lock;
+use crate::options::Timeout;
 use crate::retry::{Next, Purpose, RetryState, TryFailure};
 use crate::rng::ClientRng;
 use crate::route::{Address, Routes, RoutesError};
@@ -25,9 +29,12 @@ use weir_proto::v1::{RoutesRequest, RoutesResponse};
 
 /// Shared by all clones of a client, its guards and its background task.
 pub(crate) struct Shared {
+    /// The client's own runtime. Callers may be in others, which can end earlier.
+    pub(crate) runtime: Handle,
     pub(crate) options: Options,
     pub(crate) counters: Counters,
     pub(crate) shard_table: ShardTable,
+    pub(crate) measurements: Mutex<Measurements>,
     pub(crate) ungated: Mutex<Ungated>,
     pub(crate) shares: Mutex<LocalShares>,
     /// Releases and cancels that the background task still has to send.
@@ -79,6 +86,7 @@ impl Undelivered {
             | TryFailure::Full
             | TryFailure::NotLeader { .. }
             | TryFailure::NoAnswer { .. }
+            | TryFailure::WindowTooShort
             | TryFailure::Late
             | TryFailure::Stale => Error::Unavailable {
                 message,
@@ -104,13 +112,15 @@ impl Shared {
         let rng = Arc::new(rng);
         let wakes = Arc::new(WakeRegistry::default());
         let connections = Connections::new(
-            runtime,
+            runtime.clone(),
             options.connector.clone(),
             options.transport,
             rng.clone(),
             wakes.clone(),
         );
         Shared {
+            runtime,
+            measurements: Mutex::default(),
             counters: Counters::default(),
             shard_table: ShardTable::new(options.ungated_after, options.mode, rng.clone(), now),
             ungated: Mutex::new(Ungated::default()),
@@ -141,6 +151,40 @@ impl Shared {
     /// The node to ask about a shard now.
     pub(crate) fn node_for(&self, shard: Option<ShardId>) -> Address {
         lock(&self.routes).node_for(shard)
+    }
+
+    /// The timeout of one send to a shard.
+    pub(crate) fn try_timeout(&self, shard: ShardKey) -> Duration {
+        self.stretched(self.options.try_timeout, shard)
+    }
+
+    /// Timeouts alone stretch it no further than a decision takes, or an outage would slow its own probes.
+    fn stretched(&self, try_timeout: Timeout, shard: ShardKey) -> Duration {
+        let forecast = self.shard_table.forecast(shard);
+        let decision = self.options.answer_within.given(forecast.per_decision);
+        try_timeout.given(forecast.per_try.min(decision))
+    }
+
+    /// How long a caller waits for an answer about a target, over all tries.
+    pub(crate) fn answer_within(&self, target: &TargetName) -> Duration {
+        let forecast = self.shard_table.forecast(self.shard_of(target));
+        self.options.answer_within.given(forecast.per_decision)
+    }
+
+    /// Measures the round trip to a node, see [`crate::distance`]. A failure adds nothing to the timeout before it.
+    pub(crate) async fn measure(&self, node: &Address, shard: ShardKey) {
+        let sent_at = Instant::now();
+        let sent = self
+            .connections
+            .send(node, RoutesRequest {}, sent_at, TRY_STRETCH_MAX);
+        let Ok(routes) = sent.await else { return };
+        self.shard_table
+            .latency(shard, |it| it.measured(sent_at.elapsed()));
+        if shard.is_none()
+            && let Err(error) = self.learn(&routes.answer)
+        {
+            tracing::debug!(%node, %error, "routes refused");
+        }
     }
 
     /// Sends one request to one node and waits at most `timeout` for its answer. Updates routes and circuit
@@ -200,11 +244,19 @@ impl Shared {
             return Err(self.learn_from(shard, address, failure));
         }
         // The time left of a decision is always a little less than all of it.
-        let whole = self.options.try_timeout.min(self.options.answer_within);
+        let whole = self
+            .options
+            .try_timeout
+            .shortest()
+            .min(self.options.answer_within.shortest());
         if timeout < whole.min(FAIR_TRY_MIN).mul_f64(0.9) {
             return Err(Failure::cut_short(timeout));
         }
         self.connections.unanswered(address, sent_at);
+        let adapts = matches!(self.options.try_timeout, Timeout::AtLeast(_));
+        if adapts && lock(&self.measurements).timed_out(address, shard, Instant::now()) {
+            self.wake_background.notify_one();
+        }
         Err(self.learn_from(shard, address, Failure::timed_out(timeout)))
     }
 
@@ -307,8 +359,11 @@ impl Shared {
             return Ok(());
         }
         let address = self.node_for(None);
-        let left = until.saturating_duration_since(Instant::now());
+        let sent_at = Instant::now();
+        let left = until.saturating_duration_since(sent_at);
         let routes = self.send(None, &address, RoutesRequest {}, left).await?;
+        self.shard_table
+            .latency(None, |it| it.measured(sent_at.elapsed()));
         let learned = self.learn(&routes);
         // Not earlier: the next caller would not see these routes, and fetch them again.
         drop(turn);
@@ -336,7 +391,7 @@ impl Shared {
         &self,
         destination: &Destination,
         message: R,
-        try_timeout: Duration,
+        try_timeout: Timeout,
         until: Instant,
     ) -> Result<R::Answer, Undelivered> {
         self.deliver_on(destination, message, try_timeout, until, false)
@@ -348,7 +403,7 @@ impl Shared {
         &self,
         destination: &Destination,
         message: R,
-        mut try_timeout: Duration,
+        try_timeout: Timeout,
         until: Instant,
         again: bool,
     ) -> Result<R::Answer, Undelivered> {
@@ -356,8 +411,9 @@ impl Shared {
         let mut may_have_happened = again;
         let mut counted_for = None;
         let mut reason = None;
+        let mut patience = 1_u32;
         if again && !self.shard_table.spend_retry(self.shard_at(destination)) {
-            try_timeout = try_timeout.saturating_mul(2);
+            patience = patience.saturating_mul(2);
         }
         loop {
             let shard = self.shard_at(destination);
@@ -365,7 +421,8 @@ impl Shared {
                 self.shard_table.count_try(shard);
             }
             let remaining = until.saturating_duration_since(Instant::now());
-            let timeout = try_timeout.min(remaining);
+            let timeout = self.stretched(try_timeout, shard).saturating_mul(patience);
+            let timeout = timeout.min(remaining);
             let failure = match self.send_to(destination, message.clone(), timeout).await {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
@@ -389,7 +446,7 @@ impl Shared {
             if next != Next::Stop && retries.costs(failure) && !self.shard_table.spend_retry(shard)
             {
                 if R::MUST_ARRIVE {
-                    try_timeout = try_timeout.saturating_mul(2);
+                    patience = patience.saturating_mul(2);
                 } else {
                     self.counters.retries_withheld.add(1);
                     message += "; not sent again, the retry budget is used up";

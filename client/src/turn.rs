@@ -2,24 +2,22 @@
 
 use crate::attempt::AttemptDriver;
 use crate::client::pause_before;
-use crate::{Answer, Error};
+use crate::{Answer, Error, Guard};
 use std::fmt;
 use tokio::time::Instant;
 
 /// One decision of a call, and the wait until the next: see [`crate::Client::turn`].
 pub struct Turn {
     attempt: AttemptDriver,
-    deadline_at: Option<Instant>,
     /// When to ask again if no wake comes earlier.
     resume_at: Instant,
 }
 
 impl Turn {
-    pub(crate) fn new(mut attempt: AttemptDriver, deadline_at: Option<Instant>) -> Turn {
+    pub(crate) fn new(mut attempt: AttemptDriver) -> Turn {
         attempt.enable_wakes();
         Turn {
             attempt,
-            deadline_at,
             resume_at: Instant::now(),
         }
     }
@@ -29,12 +27,27 @@ impl Turn {
     /// # Errors
     /// The same as [`crate::Client::try_admit`].
     pub async fn try_admit(&mut self) -> Result<Answer, Error> {
-        let answer = self.attempt.decide(self.deadline_at).await?;
+        let answer = self.attempt.decide().await?;
         if let Answer::Deferred(deferral) = &answer {
-            let pause = pause_before(deferral, self.deadline_at).unwrap_or(deferral.retry_in);
+            let pause =
+                pause_before(deferral, self.attempt.deadline_at()).unwrap_or(deferral.retry_in);
             self.resume_at = Instant::now() + pause;
         }
         Ok(answer)
+    }
+
+    /// Like [`Guard::try_renew`], for a guard of this turn. If the call is deferred, [`Turn::near`] says when to ask
+    /// again.
+    ///
+    /// # Errors
+    /// The same as [`crate::Client::try_admit`].
+    pub async fn try_renew(&mut self, mut guard: Guard) -> Result<Answer, Error> {
+        let Some(attempt) = guard.resume_if_late() else {
+            return Ok(Answer::Admitted(guard));
+        };
+        self.attempt = attempt;
+        self.attempt.enable_wakes();
+        self.try_admit().await
     }
 
     /// Resolves when the deferred call should ask again: the cluster says that its turn is near, or the

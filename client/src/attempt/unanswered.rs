@@ -4,7 +4,7 @@ use super::{AttemptDriver, DecisionState, LocalPause};
 use crate::answer::{Deferral, Origin, Rejection};
 use crate::breaker::Verdict;
 use crate::guard::Guard;
-use crate::limits::{FULL_PAUSE_MAX, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN};
+use crate::limits::{BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN};
 use crate::local::Take;
 use crate::lock::lock;
 use crate::retry::TryFailure;
@@ -41,6 +41,14 @@ impl AttemptDriver {
             TryFailure::Stale => {
                 self.keep_if_dropped();
                 Ok(Answer::Rejected(Rejection::taken_over()))
+            }
+            TryFailure::WindowTooShort => {
+                // The next ask would undo the grant and keep the place, but only if it comes.
+                if !self.is_punctual || self.deadline_at == Some(decision.until) {
+                    let cancel = self.call.cancel(self.ticket);
+                    self.owner.cancel_later(self.call.target.clone(), cancel);
+                }
+                Ok(self.defer_locally(Origin::LateAnswer, BACKOFF_MIN))
             }
             TryFailure::Late => {
                 if shared.shard_table.should_warn_late(shard, now) {
@@ -105,7 +113,7 @@ impl AttemptDriver {
         let shared = &self.owner.shared;
         // A decision that seems to wait longer was stopped with its process, and its timeouts are over before the
         // answers are read.
-        let earliest = now.checked_sub(shared.options.answer_within);
+        let earliest = now.checked_sub(shared.answer_within(&self.call.target));
         let since = earliest.map_or(since, |earliest| since.max(earliest));
         let out = shared.shard_table.missed(shard, since, now, &self.call.ask);
         if out {

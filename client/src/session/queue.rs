@@ -1,6 +1,7 @@
 //! The operations of one session: those queued for a frame, and those waiting for an answer. No socket, no
 //! task.
 
+use crate::clock::Moment;
 use crate::failure::{Cause, Failure};
 use crate::limits::SESSION_QUEUE_MAX;
 use std::collections::{BTreeMap, VecDeque};
@@ -21,7 +22,7 @@ const FRAME_BYTES: usize = 16;
 /// An answer, and when its operation was handed to the stream: the client rule counts from there.
 #[derive(Debug)]
 pub(crate) struct TimedAnswer {
-    pub(crate) handed_at: Instant,
+    pub(crate) handed_at: Moment,
     pub(crate) answer: Answer,
 }
 
@@ -48,7 +49,7 @@ struct Queued {
 
 /// An operation that waits for its answer.
 struct InFlight {
-    handed_at: Instant,
+    handed_at: Moment,
     reply: oneshot::Sender<Reply>,
 }
 
@@ -168,7 +169,7 @@ impl OperationQueue {
     /// The stage of an operation whose caller, which arrived at `since`, has stopped waiting.
     pub(super) fn stage(&self, sequence: u64, since: Instant) -> Stage {
         if let Some(in_flight) = self.in_flight.get(&sequence) {
-            return Stage::Sent(in_flight.handed_at);
+            return Stage::Sent(in_flight.handed_at.instant());
         }
         match self.received_at {
             Some(received_at) if self.limits.is_some() && received_at >= since => Stage::Backlogged,
@@ -193,7 +194,7 @@ impl OperationQueue {
     }
 
     /// The next frame, if operations are queued and the node has room for them.
-    pub(super) fn next_frame(&mut self, now: Instant) -> Option<ClientFrame> {
+    pub(super) fn next_frame(&mut self, now: Moment) -> Option<ClientFrame> {
         let limits = self.limits?;
         if self.is_room_too_small(limits) {
             return None;
@@ -216,7 +217,7 @@ impl OperationQueue {
             bytes += next.bytes;
             operations.push(SessionOperation {
                 sequence: next.sequence,
-                timeout_us: micros_left(next.until, now),
+                timeout_us: micros_left(next.until, now.instant()),
                 operation: Some(next.operation),
             });
             let in_flight = InFlight {

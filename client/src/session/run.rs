@@ -2,6 +2,7 @@
 
 use super::Shared;
 use super::queue::CallFailure;
+use crate::clock::Moment;
 use crate::failure::Failure;
 use crate::limits::{ANSWER_BYTES_MAX, RESUME_SPREAD};
 use crate::lock::lock;
@@ -164,7 +165,7 @@ impl Stream for Outgoing {
             return Poll::Ready(Some(request(Out::Hello(hello))));
         }
         let mut queue = lock(&self.shared.queue);
-        if let Some(frame) = queue.next_frame(Instant::now()) {
+        if let Some(frame) = queue.next_frame(Moment::now()) {
             return Poll::Ready(Some(request(Out::Frame(frame))));
         }
         if queue.end_reason().is_some() {

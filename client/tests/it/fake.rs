@@ -72,6 +72,9 @@ pub(crate) struct World {
     pub(crate) no_quorum: bool,
     pub(crate) cluster_id: String,
     pub(crate) reply_window_us: u64,
+    /// Whether asks get the reply window that they name instead.
+    pub(crate) grants_wishes: bool,
+    pub(crate) confirm_after_us: u64,
     pub(crate) script: Script,
     /// Every ask that reached the leader.
     pub(crate) asks: Vec<AdmitRequest>,
@@ -112,6 +115,7 @@ pub(crate) struct Granted {
     pub(crate) attempt: u64,
     pub(crate) ask: u32,
     pub(crate) start_at: Instant,
+    pub(crate) reply_window_us: u64,
 }
 
 #[derive(Clone)]
@@ -157,6 +161,8 @@ impl Fake {
             no_quorum: false,
             cluster_id: "fake".into(),
             reply_window_us: 100_000,
+            grants_wishes: false,
+            confirm_after_us: 0,
             script: Box::new(|_| admit()),
             asks: Vec::new(),
             probes: 0,
@@ -325,18 +331,24 @@ impl World {
         self.next_index += 1;
         self.held.insert(ask.attempt, (ask.ask, grant));
         let start_at = Instant::now() + Duration::from_micros(start_in_us);
+        let reply_window_us = if self.grants_wishes {
+            ask.answer_within_us
+        } else {
+            self.reply_window_us
+        };
         let granted = Granted {
             attempt: ask.attempt,
             ask: ask.ask,
             start_at,
+            reply_window_us,
         };
         self.granted.insert(grant.index, granted);
         Decision::Admitted(Admitted {
             start_in_us,
-            reply_window_us: self.reply_window_us,
+            reply_window_us,
+            confirm_after_us: self.confirm_after_us,
             grant: Some(grant),
             charged: ask.cost.clone(),
-confirm_after_us: 0,
 })
     }
 }

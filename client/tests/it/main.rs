@@ -33,6 +33,7 @@ mod session {
         net;
         outage;
         property;
+        replies;
         retries;
         routing;
         sessions;
@@ -55,6 +56,7 @@ mod unary {
         net;
         outage;
         property;
+        replies;
         retries;
         routing;
         storm;

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, watch};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::transport::{Endpoint, Uri};
 use weir_client::Connector;
 
@@ -45,6 +45,7 @@ pub(crate) struct Net {
     nodes: Arc<Mutex<BTreeMap<String, Node>>>,
     /// Connection attempts.
     connection_attempts: Arc<AtomicUsize>,
+    round_trip: Arc<Mutex<Duration>>,
 }
 
 impl Net {
@@ -67,6 +68,11 @@ impl Net {
         for (node, _) in self.nodes.lock().unwrap().values() {
             node.send_replace(link);
         }
+    }
+
+    /// Sets the distance to all nodes, for new connections.
+    pub(crate) fn set_round_trip(&self, round_trip: Duration) {
+        *self.round_trip.lock().unwrap() = round_trip;
     }
 
     /// A connector for clients of this network.
@@ -115,8 +121,43 @@ impl Net {
         let (far, theirs) = tokio::io::duplex(64 * 1024);
         incoming.send(Ok(theirs)).await.map_err(|_| refused())?;
         tokio::spawn(relay(near, far, link));
-        Ok(ours)
+        let round_trip = *self.round_trip.lock().unwrap();
+        Ok(at_a_distance(ours, round_trip).await)
     }
+}
+
+/// The same connection from afar. TCP takes one round trip to open it.
+async fn at_a_distance(far: DuplexStream, round_trip: Duration) -> DuplexStream {
+    if round_trip.is_zero() {
+        return far;
+    }
+    sleep(round_trip).await;
+    let (ours, near) = tokio::io::duplex(64 * 1024);
+    let (near_read, near_write) = tokio::io::split(near);
+    let (far_read, far_write) = tokio::io::split(far);
+    tokio::spawn(delay(near_read, far_write, round_trip / 2));
+    tokio::spawn(delay(far_read, near_write, round_trip / 2));
+    ours
+}
+
+async fn delay(
+    mut from: ReadHalf<DuplexStream>,
+    mut to: WriteHalf<DuplexStream>,
+    by: Duration,
+) -> io::Result<()> {
+    let (sent, mut under_way) = mpsc::channel(1_024);
+    tokio::spawn(async move {
+        let mut buffer = vec![0; 16 * 1024];
+        while let Ok(read @ 1..) = from.read(&mut buffer).await {
+            let packet = (Instant::now() + by, buffer[..read].to_vec());
+            let _ = sent.send(packet).await;
+        }
+    });
+    while let Some((arrives_at, bytes)) = under_way.recv().await {
+        sleep_until(arrives_at).await;
+        to.write_all(&bytes).await?;
+    }
+    to.shutdown().await
 }
 
 fn refused() -> io::Error {

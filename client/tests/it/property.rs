@@ -139,7 +139,7 @@ fn in_order(fake: &Fake, grant: weir_client::Grant) {
         "a higher number was decided"
     );
     let late_by = Instant::now().saturating_duration_since(granted.start_at);
-    let window = Duration::from_micros(world.reply_window_us);
+    let window = Duration::from_micros(granted.reply_window_us);
     assert!(late_by <= window, "late by {late_by:?}");
     assert!(Instant::now() >= granted.start_at, "before its start");
     let used_before = world.used.insert(granted.attempt, granted.ask);
@@ -165,8 +165,9 @@ fn numbers_never_repeat_or_follow_a_grant_in_use(fake: &Fake) {
     }
 }
 
-async fn run(acts: Vec<Act>, events: Vec<Event>, mode: Mode) {
+async fn run(acts: Vec<Act>, events: Vec<Event>, mode: Mode, grants_wishes: bool) {
     let fake = Fake::start();
+    fake.world().grants_wishes = grants_wishes;
     let mut script = acts.into_iter().cycle();
     fake.script(move |_| script.next().unwrap_or_else(admit));
     let options = fake
@@ -221,6 +222,7 @@ proptest! {
         acts in prop::collection::vec(act(), 1..40),
         events in prop::collection::vec(event(), 0..16),
         closed in any::<bool>(),
+        grants_wishes in any::<bool>(),
     ) {
         let mode = if closed { Mode::Closed } else { Mode::Open };
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -228,6 +230,6 @@ proptest! {
             .start_paused(true)
             .build()
             .unwrap();
-        runtime.block_on(run(acts, events, mode));
+        runtime.block_on(run(acts, events, mode, grants_wishes));
     }
 }

@@ -36,7 +36,7 @@ fn push(queue: &mut OperationQueue, count: usize) -> Vec<(u64, Answered)> {
 }
 
 fn frame(queue: &mut OperationQueue) -> Vec<u64> {
-    let frame = queue.next_frame(Instant::now());
+    let frame = queue.next_frame(Moment::now());
     let operations = frame.map_or_else(Vec::new, |frame| frame.operations);
     operations.iter().map(|it| it.sequence).collect()
 }
@@ -136,9 +136,12 @@ fn an_answer_carries_the_time_its_operation_was_sent() {
     let mut queue = open(100);
     let (_, mut answered) = queue.push(operation(1), until()).unwrap();
     let handed_at = Instant::now() + Duration::from_millis(7);
-    queue.next_frame(handed_at).unwrap();
+    queue.next_frame(handed_at.into()).unwrap();
     queue.answered(vec![answer(1)], handed_at + Duration::from_millis(5));
-    assert_eq!(answered.try_recv().unwrap().unwrap().handed_at, handed_at);
+    assert_eq!(
+        answered.try_recv().unwrap().unwrap().handed_at.instant(),
+        handed_at
+    );
 }
 
 #[test]
@@ -224,7 +227,7 @@ fn an_abandoned_operation_knows_whether_it_was_sent() {
     };
     queue.opened(&limits, since);
     let sent = Instant::now();
-    queue.next_frame(sent).unwrap();
+    queue.next_frame(sent.into()).unwrap();
     let later = since + Duration::from_millis(1);
     assert_eq!(
         (queue.stage(1, later), queue.stage(2, later)),

@@ -1,0 +1,138 @@
+//! From a grant to its guard, and back if it comes too late.
+//!
+//! The client rule ([`crate::lateness`]) is checked when the answer arrives, to avoid a useless sleep, and again just
+//! before the guard is returned, which also catches a process that stalled while sleeping.
+
+use super::{AttemptDriver, Step};
+use crate::call::CheckedCall;
+use crate::client::Owner;
+use crate::clock::Moment;
+use crate::guard::{Guard, HeldGrant};
+use crate::latency::SampleId;
+use crate::lateness::Lateness;
+use crate::limits::RETRY_IN_MAX;
+use crate::retry::{TryFailure, backoff};
+use crate::shard_table::ShardKey;
+use crate::{Answer, Error, Ticket};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_admission::TargetName;
+use weir_proto::v1;
+
+/// An ask that was answered.
+pub(super) struct Exchange {
+    pub(super) shard: ShardKey,
+    /// The reply window that it asked for.
+    pub(super) wanted: Duration,
+    pub(super) asked_at: Moment,
+    pub(super) received_at: Moment,
+    pub(super) sample: SampleId,
+}
+
+/// What an attempt needs to go on if its guard comes back unused.
+pub(crate) struct Resumption {
+    call: Arc<CheckedCall>,
+    ticket: Ticket,
+    deadline_at: Option<Instant>,
+    futile_renewals: u32,
+}
+
+impl Resumption {
+    pub(crate) fn target(&self) -> &TargetName {
+        &self.call.target
+    }
+}
+
+impl AttemptDriver {
+    /// Continues an attempt whose guard missed its window. The next ask undoes the grant; dropping this cancels it.
+    pub(crate) fn resume(owner: Arc<Owner>, from: &Resumption, missed: &Lateness) -> AttemptDriver {
+        let mut attempt = AttemptDriver::new(owner, from.call.clone(), None, from.deadline_at);
+        attempt.ticket = from.ticket;
+        attempt.is_new = false;
+        attempt.note_late(missed);
+        if !missed.can_grow() {
+            // The next guard will probably be late too. As for late answers, only the first is replaced at once.
+            attempt.futile_renewals = from.futile_renewals.saturating_add(1);
+            let jitter = attempt.owner.shared.rng.jitter();
+            let pauses = from.futile_renewals.checked_sub(1);
+            attempt.first_pause = pauses.map(|pauses| backoff(pauses, jitter));
+        }
+        attempt
+    }
+
+    /// Sleeps until the grant's start and returns it, unless it would be used too late.
+    pub(super) async fn use_grant(
+        &mut self,
+        exchange: Exchange,
+        admitted: v1::Admitted,
+    ) -> Result<Step, Error> {
+        let Exchange {
+            shard,
+            wanted,
+            asked_at,
+            received_at,
+            sample,
+        } = exchange;
+        let start_in = Duration::from_micros(admitted.start_in_us);
+        let Some(id) = admitted.grant.filter(|_| start_in <= RETRY_IN_MAX) else {
+            return Err(Error::Internal {
+                message: "grant without an id or a valid start".to_owned(),
+            });
+        };
+        let took = received_at.at_most_since(asked_at);
+        let mut lateness = Lateness::new(asked_at, took, wanted, &admitted);
+        if lateness.was_in_time() && start_in > Duration::ZERO {
+            let cancel_on_drop = self.cancel_on_drop;
+            // The next try could not find this grant, and would be charged again.
+            self.cancel_on_drop |= self.unshared;
+            received_at.sleep_for(start_in).await;
+            self.cancel_on_drop = cancel_on_drop;
+        }
+        // Nothing waits between here and the caller, so this check decides.
+        let in_time = lateness.check(Moment::now());
+        let shard_table = &self.owner.shared.shard_table;
+        let sample = shard_table.latency(shard, |it| it.used(sample, lateness.late_by()));
+        if !in_time {
+            return Ok(Step::TryFailure {
+                failure: if lateness.can_grow() {
+                    TryFailure::WindowTooShort
+                } else {
+                    TryFailure::Late
+                },
+                message: self.note_late(&lateness),
+                silent: false,
+            });
+        }
+        self.admitted = true;
+        self.keep_if_dropped();
+        self.window_min = Duration::ZERO;
+        let held = HeldGrant {
+            id,
+            shard,
+            resumption: Resumption {
+                call: self.call.clone(),
+                ticket: self.ticket,
+                deadline_at: self.deadline_at,
+                futile_renewals: std::mem::take(&mut self.futile_renewals),
+            },
+            lateness: Mutex::new(lateness),
+            sample: Mutex::new(sample),
+        };
+        let guard = Guard::granted(self.owner.clone(), held, admitted);
+        Ok(Step::Done(Answer::Admitted(guard)))
+    }
+
+    /// Counts a late grant, and asks for a longer window from now on. Returns a message for people.
+    fn note_late(&mut self, lateness: &Lateness) -> String {
+        self.owner.shared.counters.late_answers.add(1);
+        self.window_min = lateness.next_window();
+        let message = format!(
+            "a grant is {} us late, more than the reply window of {} us",
+            lateness.late_by().as_micros(),
+            lateness.window().as_micros()
+        );
+        tracing::debug!(target_name = %self.call.target, "{message}");
+        message
+    }
+}

@@ -1,0 +1,153 @@
+//! The clock of the client rule.
+//!
+//! Timers run on `CLOCK_MONOTONIC`, which stands still while the machine is suspended, and which NTP may run 8 %
+//! fast or slow. That is good enough for a timeout, but the cap depends on how old a grant really is.
+
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A point in time, read from all clocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Moment {
+    timer: Instant,
+    /// `None` if the timer's clock is the only one: in simulated time, and on systems without others.
+    machine: Option<MachineClocks>,
+}
+
+/// Times since arbitrary origins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct MachineClocks {
+    /// Never adjusted. `None` where that holds for the timer's clock.
+    raw: Option<Duration>,
+    /// Like the timer's clock, but goes on during suspension.
+    boot: Duration,
+}
+
+impl Moment {
+    pub(crate) fn now() -> Moment {
+        // tokio does not say whether its time is paused. If it is not, it lies between two readings of the real one.
+        let before = std::time::Instant::now();
+        let timer = Instant::now();
+        let is_real = (before..=std::time::Instant::now()).contains(&timer.into_std());
+        let machine = is_real.then(MachineClocks::read).flatten();
+        Moment { timer, machine }
+    }
+
+    /// The same point, for timers.
+    pub(crate) fn instant(self) -> Instant {
+        self.timer
+    }
+
+    /// The longest time that may have passed since `earlier`.
+    pub(crate) fn at_most_since(self, earlier: Moment) -> Duration {
+        let timer = self.timer.duration_since(earlier.timer);
+        let both = self.machine.zip(earlier.machine);
+        let boot = both.map_or(timer, |(now, then)| now.boot.saturating_sub(then.boot));
+        let suspended = boot.saturating_sub(timer);
+        self.at_least_since(earlier).max(timer) + suspended
+    }
+
+    /// The time that has certainly passed since `earlier`.
+    fn at_least_since(self, earlier: Moment) -> Duration {
+        let raw = |moment: Moment| moment.machine?.raw;
+        match raw(self).zip(raw(earlier)) {
+            Some((now, then)) => now.saturating_sub(then),
+            None => self.timer.duration_since(earlier.timer),
+        }
+    }
+
+    /// Sleeps until `duration` has certainly passed since this moment, even if timers run fast.
+    pub(crate) async fn sleep_for(self, duration: Duration) {
+        loop {
+            let left = duration.saturating_sub(Moment::now().at_least_since(self));
+            if left.is_zero() {
+                return;
+            }
+            tokio::time::sleep(left).await;
+        }
+    }
+}
+
+#[cfg(test)]
+impl From<Instant> for Moment {
+    fn from(timer: Instant) -> Moment {
+        Moment {
+            timer,
+            machine: None,
+        }
+    }
+}
+
+impl MachineClocks {
+    #[cfg(target_os = "linux")]
+    fn read() -> Option<MachineClocks> {
+        use rustix::time::{ClockId, clock_gettime};
+        Some(MachineClocks {
+            raw: clock_gettime(ClockId::MonotonicRaw).try_into().ok(),
+            boot: clock_gettime(ClockId::Boottime).try_into().ok()?,
+        })
+    }
+
+    /// Here timers run on `CLOCK_UPTIME_RAW`, and it is `CLOCK_MONOTONIC` that counts suspension.
+    #[cfg(target_os = "macos")]
+    fn read() -> Option<MachineClocks> {
+        use rustix::time::{ClockId, clock_gettime};
+        Some(MachineClocks {
+            raw: None,
+            boot: clock_gettime(ClockId::Monotonic).try_into().ok()?,
+        })
+    }
+
+    #[cfg(not(any(target_os = "linux", target_os = "macos")))]
+    fn read() -> Option<MachineClocks> {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn neither_suspension_nor_ntp_hides_time() {
+        let origin = Instant::now();
+        let at = |[timer, raw, boot]: [u32; 3]| Moment {
+            timer: origin + MS * timer,
+            machine: Some(MachineClocks {
+                raw: Some(MS * (raw + 7)),
+                boot: MS * (boot + 900),
+            }),
+        };
+        let rows = [
+            ("clocks that agree", [100, 100, 100], 100),
+            ("slowed down", [92, 100, 92], 100),
+            ("sped up", [108, 100, 108], 108),
+            ("suspended", [100, 100, 5_100], 5_100),
+            ("slowed down and suspended", [92, 100, 5_092], 5_100),
+        ];
+        for (claim, clocks, at_most) in rows {
+            let (then, now) = (at([0; 3]), at(clocks));
+            assert_eq!(now.at_most_since(then), MS * at_most, "{claim}");
+            assert_eq!(now.at_least_since(then), MS * 100, "{claim}");
+        }
+    }
+
+    #[cfg(any(target_os = "linux", target_os = "macos"))]
+    #[tokio::test]
+    async fn real_time_is_read_from_the_machine() {
+        let then = Moment::now();
+        assert!(then.machine.is_some());
+        then.sleep_for(MS * 3).await;
+        assert!(Moment::now().at_least_since(then) >= MS * 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn paused_time_is_exact() {
+        let then = Moment::now();
+        assert_eq!(Moment::now().at_most_since(then), Duration::ZERO);
+        then.sleep_for(MS * 60_000).await;
+        assert_eq!(Moment::now().at_most_since(then), MS * 60_000);
+    }
+}

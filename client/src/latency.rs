@@ -1,0 +1,186 @@
+//! How long a shard's answers take, and the reply window and timeouts that follow from it. No socket, no clock.
+
+use crate::limits::{
+    DECISION_STRETCH_MAX, LATENCY_OUTLIERS, LATENCY_SAMPLES, LATENCY_SAMPLES_PER_OUTLIER,
+    REPLY_WINDOW_FIRST, REPLY_WINDOW_MAX, REPLY_WINDOW_MIN, ROUND_TRIPS_PER_FIRST_ANSWER,
+    TRY_STRETCH_MAX,
+};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// What a client has measured of one shard.
+#[derive(Debug, Default)]
+pub(crate) struct Latency {
+    /// Times from an ask to the use of its answer, in microseconds, the newest first.
+    samples_us: VecDeque<u32>,
+    /// Samples ever taken.
+    taken: u64,
+    /// The last timeout since the last answer, or zero. It is no sample: most timeouts mean that a node is gone, and
+    /// say nothing about its successor (P. Karn's rule, RFC 6298, 3 and 5).
+    timed_out: Duration,
+    /// The round trip to a node, if it was measured since the last answer; or zero.
+    round_trip: Duration,
+}
+
+/// Identifies a sample of a [`Latency`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SampleId(u64);
+
+/// What to expect of the next ask.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Forecast {
+    /// The reply window to ask for.
+    pub(crate) window: Duration,
+    /// The time that one try needs.
+    pub(crate) per_try: Duration,
+    /// The time that a decision needs. Only answers lengthen it, so that callers keep their slots no longer in an
+    /// outage.
+    pub(crate) per_decision: Duration,
+}
+
+impl Latency {
+    /// Records that an answer came `took` after its ask.
+    pub(crate) fn answered(&mut self, took: Duration) -> SampleId {
+        self.timed_out = Duration::ZERO;
+        self.round_trip = Duration::ZERO;
+        self.push(took)
+    }
+
+    /// Records that an answer was used later than it came, `took` after its ask.
+    pub(crate) fn used(&mut self, id: SampleId, took: Duration) -> SampleId {
+        let age = usize::try_from(self.taken.saturating_sub(id.0)).unwrap_or(usize::MAX);
+        let Some(sample_us) = self.samples_us.get_mut(age) else {
+            // The longest delays outlast their samples, and matter most.
+            return self.push(took);
+        };
+        *sample_us = micros(took).max(*sample_us);
+        id
+    }
+
+    fn push(&mut self, took: Duration) -> SampleId {
+        self.samples_us.truncate(LATENCY_SAMPLES - 1);
+        self.samples_us.push_front(micros(took));
+        self.taken += 1;
+        SampleId(self.taken)
+    }
+
+    /// Records that an ask got no answer within `timeout`.
+    pub(crate) fn timed_out(&mut self, timeout: Duration) {
+        self.timed_out = timeout;
+    }
+
+    /// Records the round trip to a node.
+    pub(crate) fn measured(&mut self, round_trip: Duration) {
+        self.round_trip = round_trip;
+    }
+
+    /// What is known about a shard that was never asked, if this is known about its cluster.
+    pub(crate) fn inherited(&self) -> Latency {
+        Latency {
+            round_trip: self.round_trip,
+            ..Latency::default()
+        }
+    }
+
+    /// No recent answer took less than this.
+    pub(crate) fn shortest(&self) -> Duration {
+        let shortest_us = self.samples_us.iter().copied().min();
+        Duration::from_micros(shortest_us.unwrap_or(0).into())
+    }
+
+    pub(crate) fn forecast(&self) -> Forecast {
+        let with_margin = |time: Duration| time * 3 / 2;
+        let usual = self.longest().map_or(REPLY_WINDOW_FIRST, with_margin);
+        // Any try may be the first at a new leader.
+        let round_trip = self.round_trip.max(self.shortest());
+        let per_answer = usual.max(round_trip * ROUND_TRIPS_PER_FIRST_ANSWER);
+        let after_timeout = self.timed_out * 2;
+        let window = usual.max(with_margin(self.round_trip)).max(after_timeout);
+        Forecast {
+            window: window.clamp(REPLY_WINDOW_MIN, REPLY_WINDOW_MAX),
+            per_try: per_answer.max(after_timeout).min(TRY_STRETCH_MAX),
+            per_decision: (per_answer * 2).min(DECISION_STRETCH_MAX),
+        }
+    }
+
+    /// The longest sample, apart from outliers. `None` if there is none.
+    fn longest(&self) -> Option<Duration> {
+        self.samples_us.front()?;
+        let mut longest_us = [0; LATENCY_OUTLIERS + 1];
+        for mut sample_us in self.samples_us.iter().copied() {
+            for kept_us in &mut longest_us {
+                (*kept_us, sample_us) = (sample_us.max(*kept_us), sample_us.min(*kept_us));
+            }
+        }
+        let outliers = (self.samples_us.len() / LATENCY_SAMPLES_PER_OUTLIER).min(LATENCY_OUTLIERS);
+        let us = longest_us.get(outliers)?;
+        Some(Duration::from_micros((*us).into()))
+    }
+}
+
+fn micros(time: Duration) -> u32 {
+    u32::try_from(time.as_micros()).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    fn in_ms(latency: &Latency) -> [u128; 3] {
+        let forecast = latency.forecast();
+        [forecast.window, forecast.per_try, forecast.per_decision].map(|time| time.as_millis())
+    }
+
+    #[test]
+    fn timeouts_and_round_trips_count_until_the_next_answer() {
+        let mut latency = Latency::default();
+        assert_eq!(in_ms(&latency), [50, 50, 100]);
+        latency.timed_out(MS * 250);
+        assert_eq!(in_ms(&latency), [500, 500, 100]);
+        latency.measured(MS * 300);
+        assert_eq!(in_ms(&latency), [500, 1_200, 2_400]);
+        assert_eq!(in_ms(&latency.inherited()), [450, 1_200, 2_400]);
+        latency.answered(MS * 20);
+        assert_eq!(in_ms(&latency), [30, 80, 160]);
+        latency.answered(Duration::MAX);
+        assert_eq!(in_ms(&latency), [10_000, 2_000, 2_500]);
+    }
+
+    #[test]
+    fn an_answer_is_one_sample_however_often_and_late_it_is_used() {
+        for others in [30, 300] {
+            let mut latency = Latency::default();
+            let ids = [(); 3].map(|()| latency.answered(MS * 2));
+            for _ in 0..others {
+                latency.answered(MS * 2);
+            }
+            let windows = ids.map(|id| {
+                [20, 30, 40]
+                    .into_iter()
+                    .fold(id, |id, ms| latency.used(id, MS * ms));
+                latency.forecast().window
+            });
+            assert_eq!(windows, [MS * 3, MS * 3, MS * 60]);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn the_window_follows_the_third_longest_of_the_last_hundred(
+            times_us in prop::collection::vec(0_u64..5_000, 1..250),
+        ) {
+            let mut latency = Latency::default();
+            for (at, us) in times_us.iter().enumerate() {
+                latency.answered(Duration::from_micros(*us));
+                let mut last = times_us[at.saturating_sub(99)..=at].to_vec();
+                last.sort_unstable();
+                let rank = if last.len() < 24 { last.len() / 8 + 1 } else { 3 };
+                let expected = Duration::from_nanos(last[last.len() - rank] * 1_500);
+                prop_assert_eq!(latency.forecast().window, expected.max(MS * 2));
+            }
+        }
+    }
+}
