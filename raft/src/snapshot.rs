@@ -215,6 +215,8 @@ impl SnapshotStore {
             source,
         };
         let file = self.disk.open(path, Open::Read).map_err(at)?;
+        // The page cache has what was written, whatever the device made of it.
+        file.drop_cache();
         let mut piece = vec![0; limits::SNAPSHOT_READ_BYTES];
         let mut crc = crc32fast::Hasher::new();
         let mut offset = 0;

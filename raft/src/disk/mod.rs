@@ -58,6 +58,9 @@ pub trait DiskFile: Send + Sync {
     fn truncate(&self, len: u64) -> io::Result<()>;
     /// Returns when everything written is durable (`fdatasync`).
     fn sync(&self) -> io::Result<()>;
+    /// Drops what is synced from the page cache, so that the next read comes from the device. Does nothing where the
+    /// system cannot.
+    fn drop_cache(&self);
 }
 
 /// Repeats an attempt to lock something until it is no longer `held`, for at most [`LOCK_WITHIN`]; returns the last

@@ -24,6 +24,8 @@ pub enum Fault {
     Syncs,
     /// Every sync; what a file's sync should have stored is served until the power is cut, but never stored.
     LostSyncs,
+    /// No call fails, but the sync of a file stores nothing: its bytes are only in the page cache.
+    FalseSyncs,
     /// Everything that needs space.
     Full,
 }
@@ -144,7 +146,7 @@ impl State {
         }
         Err(match self.fault {
             Fault::Full => io::Error::from(io::ErrorKind::StorageFull),
-            Fault::None | Fault::Writes | Fault::Syncs | Fault::LostSyncs => {
+            Fault::None | Fault::Writes | Fault::Syncs | Fault::LostSyncs | Fault::FalseSyncs => {
                 io::Error::other("input/output error (simulated)")
             }
         })
@@ -301,7 +303,7 @@ impl DiskFile for SimFile {
         let mut state = self.powered()?;
         state.syncs += 1;
         let mut content = lock(&self.file);
-        if state.fault == Fault::LostSyncs {
+        if matches!(state.fault, Fault::LostSyncs | Fault::FalseSyncs) {
             content.unsynced.clear();
         }
         state.refuse(&[Fault::Syncs, Fault::LostSyncs])?;
@@ -309,6 +311,13 @@ impl DiskFile for SimFile {
             change.apply(&mut content.durable)?;
         }
         Ok(())
+    }
+
+    fn drop_cache(&self) {
+        let mut content = lock(&self.file);
+        if content.unsynced.is_empty() {
+            content.bytes = content.durable.clone();
+        }
     }
 }
 

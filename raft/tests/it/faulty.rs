@@ -165,4 +165,8 @@ impl DiskFile for FaultyFile {
         }
         self.file.sync()
     }
+
+    fn drop_cache(&self) {
+        self.file.drop_cache();
+    }
 }

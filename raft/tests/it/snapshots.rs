@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tempfile::TempDir;
 use weir_admission::ShardId;
+use weir_raft::disk::sim::{Fault, SimDisk};
 use weir_raft::disk::{Disk, RealDisk};
 use weir_raft::snapshot::{Loaded, SnapshotError, SnapshotStore};
 use weir_raft::types::{SnapshotMeta, StoredMembership};
@@ -55,6 +56,17 @@ fn saved(indices: &[u64]) -> (TempDir, SnapshotStore) {
         save(&store, index).unwrap();
     }
     (dir, store)
+}
+
+#[test]
+fn a_snapshot_that_is_only_in_the_page_cache_is_not_trusted() {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), SimDisk::new());
+    let store = open(dir.path(), disk.clone());
+    save(&store, 5).unwrap();
+    disk.set_fault(Fault::FalseSyncs);
+    let error = save(&store, 9).unwrap_err();
+    assert!(matches!(error, SnapshotError::Damaged { .. }), "{error}");
+    assert_eq!(store.newest(6).unwrap(), Some(snapshot(5)));
 }
 
 #[test]
