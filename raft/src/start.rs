@@ -338,8 +338,10 @@ fn raft_config(config: &Config) -> Result<openraft::Config, StartError> {
         heartbeat_interval: timing.heartbeat_ms,
         election_timeout_min: timing.election_min_ms,
         election_timeout_max: timing.election_max_ms,
-        // Appends count as heartbeats while a group is busy.
-        heartbeat_min_interval: Some(timing.heartbeat_ms),
+        // Appends count as heartbeats while a group is busy. A follower may then hear nothing for a little more than
+        // two intervals, so the election timeout must have room for three.
+        heartbeat_min_interval: (timing.election_min_ms / 3 >= timing.heartbeat_ms)
+            .then_some(timing.heartbeat_ms),
         // A restarted node must not disrupt a working leader.
         enable_pre_vote: Some(true),
         // A leader without a quorum stops sending heartbeats, so that nodes that still hear it can elect another.

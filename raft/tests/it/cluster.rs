@@ -50,6 +50,18 @@ async fn followers_refuse_and_name_the_leader() {
 }
 
 #[tokio::test]
+async fn every_election_timeout_from_two_heartbeats_on_is_accepted() {
+    for (heartbeat_ms, election_min_ms) in [(10, 20), (10, 30), (100, 200), (100, 220), (100, 300)]
+    {
+        let mut world = World::unstarted(1, 1).await;
+        world.config.timing.heartbeat_ms = heartbeat_ms;
+        world.config.timing.election_min_ms = election_min_ms;
+        world.try_start(NodeId(1)).await.unwrap();
+        world.commit(0, vec![put("a", 1)]).await;
+    }
+}
+
+#[tokio::test]
 async fn invalid_batches_never_reach_the_log() {
     let world = World::new(1, 1).await;
     let leader = world.leader(0).await;
