@@ -1,16 +1,20 @@
 //! One shard's Raft group on this node.
 
 use crate::cluster_time::Anchor;
+use crate::leader_contact::LeaderContact;
 use crate::limits::{DIGEST_RECORDS_MAX, IN_FLIGHT_BYTES, IN_FLIGHT_ENTRIES, READY_LAG_ENTRIES};
 use crate::peer::PeerAsk;
 use crate::replica::Replica;
 use crate::reply::{InFlightPermit, Reply};
-use crate::types::{Batch, CommittedLeaderId, Metrics, Raft, RaftError, ReadError};
+use crate::types::{
+    Batch, CommittedLeaderId, ForwardToLeader, Metrics, Raft, RaftError, ReadError,
+};
 use crate::{
     GroupStatus, Leadership, NodeId, Pending, Positions, ProposeError, Role, Timing, TransferError,
 };
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
+use openraft::errors::ForwardReason;
 use openraft::{Instant, ReadPolicy, ServerState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +34,7 @@ struct Inner {
     timing: Timing,
     peers: PeerAsk,
     leadership: watch::Receiver<Leadership>,
+    contact: LeaderContact,
     /// Held from stamping a batch until it is proposed, so that stamps and log have the same order.
     order: Mutex<()>,
     entries: Arc<Semaphore>,
@@ -56,6 +61,7 @@ impl Group {
             timing,
             peers,
             leadership,
+            contact: LeaderContact::default(),
             order: Mutex::new(()),
             entries: Arc::new(Semaphore::new(IN_FLIGHT_ENTRIES)),
             bytes: Arc::new(Semaphore::new(IN_FLIGHT_BYTES)),
@@ -98,7 +104,7 @@ impl Group {
         let confirm = self.inner.raft.ensure_linearizable(ReadPolicy::ReadIndex);
         match tokio::time::timeout(self.lease(), confirm).await {
             Ok(Ok(_)) => Ok(self.peek(f)),
-            Ok(Err(error)) => Err(read_error(error)),
+            Ok(Err(error)) => Err(self.read_error(error)),
             Err(_) => Err(ProposeError::NoQuorum),
         }
     }
@@ -168,6 +174,14 @@ impl Group {
         self.inner.leadership.clone()
     }
 
+    /// Where to send callers. It gives up on a silent leader sooner than [`Group::leadership`], whose changes wake all
+    /// waiting calls and decide readiness.
+    pub fn route(&self) -> Leadership {
+        let Leadership { leader, term } = *self.inner.leadership.borrow();
+        let leader = leader.filter(|_| self.hears_leader() || self.leads());
+        Leadership { leader, term }
+    }
+
     /// Transfers leadership to another voter and waits until it leads. Does nothing if it already leads.
     ///
     /// # Errors
@@ -177,7 +191,7 @@ impl Group {
         let metrics = self.metrics();
         if metrics.state != ServerState::Leader {
             return Err(TransferError::NotLeader {
-                leader: metrics.current_leader.map(NodeId),
+                leader: self.route().leader,
             });
         }
         if metrics.id == to.0 {
@@ -255,6 +269,32 @@ impl Group {
         &self.inner.replica
     }
 
+    pub(crate) fn contact(&self) -> &LeaderContact {
+        &self.inner.contact
+    }
+
+    /// True if a leader was heard within the shortest election timeout.
+    fn hears_leader(&self) -> bool {
+        let silence = Duration::from_millis(self.inner.timing.election_min_ms);
+        self.inner.contact.heard_within(silence)
+    }
+
+    /// The error for a request that is for the leader. openraft names a dead one until the next is elected.
+    fn redirect(&self, forward: ForwardToLeader) -> ProposeError {
+        if forward.reason == ForwardReason::NotLeader && !self.hears_leader() {
+            return ProposeError::NotLeader { leader: None };
+        }
+        forward.into()
+    }
+
+    fn read_error(&self, error: RaftError<ReadError>) -> ProposeError {
+        match error {
+            RaftError::APIError(ReadError::ForwardToLeader(forward)) => self.redirect(forward),
+            RaftError::APIError(_) => ProposeError::NoQuorum,
+            RaftError::Fatal(_) => ProposeError::Stopped,
+        }
+    }
+
     /// Whether a peer answered recently and has nearly all of the log.
     fn is_ready(&self, metrics: &Metrics, peer: NodeId) -> bool {
         let heard_within = Duration::from_millis(self.inner.timing.election_min_ms);
@@ -285,7 +325,11 @@ impl Group {
     /// What this node needs to propose in the current term, if it leads. Waits until the term's first entry is
     /// applied, which sets the anchor.
     async fn leader_term(&self) -> Result<LeaderTerm, ProposeError> {
-        let leader = self.inner.raft.as_leader().map_err(ProposeError::from)?;
+        let leader = self
+            .inner
+            .raft
+            .as_leader()
+            .map_err(|to| self.redirect(to))?;
         let term = leader.term();
         let leader = leader.to_committed_leader_id();
         let mut anchors = self.inner.replica.anchors();
@@ -364,14 +408,6 @@ impl Group {
             return ProposeError::NoQuorum;
         }
         ProposeError::Overloaded
-    }
-}
-
-fn read_error(error: RaftError<ReadError>) -> ProposeError {
-    match error {
-        RaftError::APIError(ReadError::ForwardToLeader(forward)) => forward.into(),
-        RaftError::APIError(_) => ProposeError::NoQuorum,
-        RaftError::Fatal(_) => ProposeError::Stopped,
     }
 }
 

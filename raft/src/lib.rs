@@ -15,6 +15,7 @@ mod group;
 mod groups;
 mod identity;
 mod known_peers;
+mod leader_contact;
 mod leadership_gate;
 pub mod limits;
 pub mod log;

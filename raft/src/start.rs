@@ -196,7 +196,12 @@ impl Starter {
         };
         tokio::spawn(supervisor.run());
         self.bootstrap(shard, &raft).await?;
-        Ok((group, PeerGroup { raft, transferred }))
+        let peer = PeerGroup {
+            raft,
+            transferred,
+            contact: group.contact().clone(),
+        };
+        Ok((group, peer))
     }
 
     /// Loads the replica from its newest snapshot; openraft then applies the log.

@@ -1,6 +1,6 @@
 //! The API for cluster status, routes and leadership.
 
-use super::error::hint;
+use super::error::not_leader;
 use super::principal_of;
 use crate::limits::{DRAIN_LEADS_WITHIN, STATUS_WAIT};
 use crate::plural::named;
@@ -156,7 +156,7 @@ impl ClusterService for ClusterApi {
                 address: member.client.clone(),
             });
         let routes = self.shards.groups().all().map(|group| {
-            let leadership = *group.leadership().borrow();
+            let leadership = group.route();
             wire::ShardRoute {
                 shard: group.shard().0,
                 leader: leadership.leader.map_or(0, |leader| leader.0),
@@ -273,9 +273,7 @@ impl ClusterApi {
 
     fn transfer_error(&self, error: TransferError) -> WireError {
         match error {
-            TransferError::NotLeader { leader } => {
-                WireError::not_leader(hint(leader, &self.shards))
-            }
+            TransferError::NotLeader { leader } => not_leader(leader, &self.shards),
             TransferError::NotVoter(node) => malformed(
                 "to",
                 format!("must be a voter of the shard, node {node} is not"),

@@ -8,6 +8,8 @@ use weir_raft::NodeId;
 
 /// Retry delay for a shard without a quorum: about one election.
 const NO_QUORUM_RETRY: Duration = Duration::from_millis(500);
+/// Retry delay while no leader is known: a small part of an election, so that little is lost after it.
+const NO_LEADER_RETRY: Duration = Duration::from_millis(100);
 
 /// The API error for operations without an outcome.
 pub(crate) fn wire_error(error: SubmitError, shards: &Shards) -> WireError {
@@ -19,7 +21,7 @@ pub(crate) fn wire_error(error: SubmitError, shards: &Shards) -> WireError {
             Reason::DeadlineExceeded,
             "the deadline passed before the request was processed; nothing happened",
         ),
-        SubmitError::NotLeader { leader } => WireError::not_leader(hint(leader, shards)),
+        SubmitError::NotLeader { leader } => not_leader(leader, shards),
         SubmitError::NoQuorum => WireError::new(
             Reason::NoQuorum,
             "the shard has no quorum; nothing happened",
@@ -37,8 +39,20 @@ pub(crate) fn wire_error(error: SubmitError, shards: &Shards) -> WireError {
     }
 }
 
+/// Names the leader, or says when to ask again.
+pub(super) fn not_leader(leader: Option<NodeId>, shards: &Shards) -> WireError {
+    match hint(leader, shards) {
+        Some(hint) => WireError::not_leader(Some(hint)),
+        None => {
+            let message =
+                format!("the shard has no known leader now; ask again in {NO_LEADER_RETRY:?}");
+            WireError::new(Reason::NotLeader, message).retry_after(NO_LEADER_RETRY)
+        }
+    }
+}
+
 /// The leader's address, if the leader is known and not this node.
-pub(super) fn hint(leader: Option<NodeId>, shards: &Shards) -> Option<LeaderHint> {
+fn hint(leader: Option<NodeId>, shards: &Shards) -> Option<LeaderHint> {
     let leader = leader.filter(|leader| *leader != shards.identity().node)?;
     let address = shards.client_address(leader)?.to_owned();
     Some(LeaderHint {

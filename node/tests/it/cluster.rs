@@ -99,6 +99,42 @@ async fn a_dead_node_is_reported_as_unreachable() {
     cluster.shutdown().await;
 }
 
+#[tokio::test]
+async fn a_follower_stops_naming_a_dead_leader_and_says_when_to_ask_again() {
+    let mut cluster = start_with_target(3).await;
+    let survivor = follower(&cluster);
+    // Without a quorum no election ends the state under test.
+    for node in (1..=3).map(NodeId).filter(|node| *node != survivor) {
+        cluster.kill(node).await.unwrap();
+    }
+    let deadline = Instant::now() + PATIENCE;
+    let refused = loop {
+        let refused = admission(&cluster, survivor).admit(ask("job")).await;
+        let refused = error(&refused.unwrap_err());
+        if refused.leader.is_none() {
+            break refused;
+        }
+        assert!(Instant::now() < deadline, "{refused:?}");
+        sleep(Duration::from_millis(20)).await;
+    };
+    assert_eq!(refused.reason, Reason::NotLeader);
+    assert!(refused.retry_after > Some(Duration::ZERO), "{refused:?}");
+
+    let get = wire::GetTargetRequest {
+        target: TARGET.into(),
+    };
+    let read = targets(&cluster, survivor).get_target(get).await;
+    assert_eq!(error(&read.unwrap_err()), refused);
+
+    let request = wire::RoutesRequest::default();
+    let routes = cluster_service(&cluster, survivor).routes(request).await;
+    let routes = routes.unwrap().into_inner();
+    let target = weir_admission::TargetName::new(TARGET).unwrap();
+    let ShardId(shard) = weir_admission::shard_of(&target, routes.shards);
+    assert_eq!(routes.routes[shard as usize].leader, 0);
+    cluster.shutdown().await;
+}
+
 /// A node has few file descriptors for connections to others, and would end without any left for its log.
 #[tokio::test]
 async fn many_status_requests_open_few_connections() {

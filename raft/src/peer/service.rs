@@ -5,6 +5,7 @@ use super::body;
 use super::envelope::PeerIdentity;
 use super::snapshot;
 use crate::NodeId;
+use crate::leader_contact::LeaderContact;
 use crate::leadership_gate::LeadershipGate;
 use crate::limits::{PEER_MESSAGE_BYTES, PEER_SNAPSHOTS_AT_ONCE};
 use crate::types::{AppendRequest, Raft, TransferRequest};
@@ -27,6 +28,7 @@ pub(crate) struct PeerGroup {
     pub(crate) raft: Raft,
     /// Set when leadership was transferred to this node.
     pub(crate) transferred: Arc<AtomicBool>,
+    pub(crate) contact: LeaderContact,
 }
 
 /// Serves peers for all groups of this node.
@@ -191,6 +193,8 @@ async fn append_session(
     let (raft, id) = (group.raft.clone(), first.group);
     let refused = Refused::default();
     let appends = appends(handler.clone(), id, first, requests, refused.clone());
+    let contact = group.contact.clone();
+    let appends = appends.inspect(move |_| contact.heard());
     let me = handler.inner.me.clone();
     let answers = raft
         .stream_append(appends)
