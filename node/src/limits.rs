@@ -219,6 +219,9 @@ pub const HISTORY_DIMENSIONS_MAX: usize = 2 * DIMENSIONS_MAX;
 pub const HISTORY_MINUTES_MAX: usize = 5;
 /// How often they are written. A crash loses the counts since the last write.
 pub const HISTORY_INTERVAL: Duration = Duration::from_secs(10);
+/// Milliseconds between fsyncs of the store, each of which competes with the Raft log for the disk. A power failure
+/// loses as much more than a crash.
+pub const HISTORY_SYNC_EVERY_MS: u64 = 10_000;
 /// Rows written or removed in one batch.
 pub const HISTORY_BATCH_MAX: usize = 1_000;
 /// Batches of rows removed per [`HISTORY_INTERVAL`]: twice as many rows as can be added in it.

@@ -1,13 +1,14 @@
 //! The rows on disk. The only file that uses sled.
 //!
-//! sled does not sync its writes: a power failure loses the latest ones and may damage its files. That is acceptable
-//! for the usage history, which may be lost, but for nothing else.
+//! A flush of sled survives the end of the process, but is no fsync; a thread of sled does that periodically, even if
+//! nothing was written. A power failure loses the latest writes and may damage the files. That is acceptable for the
+//! usage history, which may be lost, but for nothing else.
 
 use super::counts::{Counts, Key};
 use super::row::{
     RowError, decode_counts, decode_key, encode_counts, encode_key, minute_of, prefix,
 };
-use crate::limits::{HISTORY_BATCH_MAX, HISTORY_CACHE_BYTES};
+use crate::limits::{HISTORY_BATCH_MAX, HISTORY_CACHE_BYTES, HISTORY_SYNC_EVERY_MS};
 use std::path::Path;
 use weir_admission::TargetName;
 
@@ -69,7 +70,7 @@ impl Store {
         let db = sled::Config::default()
             .path(dir)
             .cache_capacity(HISTORY_CACHE_BYTES)
-            .flush_every_ms(Some(1_000))
+            .flush_every_ms(Some(HISTORY_SYNC_EVERY_MS))
             .open()?;
         let about = db.open_tree(ABOUT)?;
         if known && about.get(FORMAT)?.is_none() {
@@ -158,7 +159,7 @@ impl Store {
         })
     }
 
-    /// Writes buffered data to disk.
+    /// Hands buffered data to the operating system.
     pub(super) fn flush(&self) -> Result<(), StoreError> {
         self.db.flush()?;
         Ok(())
@@ -172,6 +173,14 @@ fn size(key: &[u8], value: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_store_is_synced_no_more_often_than_it_is_written() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path()).unwrap();
+        let every_ms = store.db.context.flush_every_ms.unwrap();
+        assert!(u128::from(every_ms) >= crate::limits::HISTORY_INTERVAL.as_millis());
+    }
 
     #[test]
     fn an_undecodable_row_is_reported_as_damage() {

@@ -78,6 +78,9 @@ impl StoreWorker {
                 Err(RecvTimeoutError::Timeout) => {
                     self.write();
                     self.trim();
+                    if let Some(Err(error)) = self.store.as_ref().map(Store::flush) {
+                        self.fail(&error);
+                    }
                     write_at = Instant::now() + HISTORY_INTERVAL;
                 }
                 // Dropped without closing, as in a crash: unwritten counts are lost.
