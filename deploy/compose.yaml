@@ -10,8 +10,9 @@ x-node: &node
     context: ..
     dockerfile: deploy/Dockerfile
   networks: [weir]
-  restart: on-failure
-    # On SIGTERM a node hands over its leaderships, which takes up to 5 s.
+  # Bounded, because compose cannot exempt exit code 2: a wrong configuration, which no restart mends.
+  restart: on-failure:5
+  # On SIGTERM a node hands over its leaderships, which takes up to 5 s.
   stop_grace_period: 10s
   read_only: true
   cap_drop: [ALL]

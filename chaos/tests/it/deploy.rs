@@ -63,3 +63,12 @@ fn the_sample_policies_are_valid() {
         weir_proto::convert::policy::read(&target.policy).unwrap();
     }
 }
+
+#[test]
+fn compose_gives_up_on_a_node_that_keeps_failing() {
+    let text = std::fs::read_to_string(sample("../compose.yaml")).unwrap();
+    let restarts = text
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("restart: "));
+    assert_eq!(restarts.collect::<Vec<_>>(), ["on-failure:5"]);
+}
