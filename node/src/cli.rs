@@ -104,9 +104,7 @@ impl Cli {
         match self.command {
             Command::Dev(args) => {
                 // All nodes start and stop together, so replication's messages about lost peers are noise.
-                init_trace(
-                    "warn,openraft=error,openraft::raft=off,openraft::core::heartbeat=off,weir_raft=error",
-                );
+                init_trace("warn,weir_raft=error");
                 report(dev::run(args).await)
             }
             Command::Demo(args) => {
@@ -127,7 +125,12 @@ impl Cli {
 
 /// Initializes logging for commands without a configuration, with the filter from RUST_LOG or this default.
 fn init_trace(default: &str) {
-    let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| default.to_owned());
+    let mut filter = std::env::var("RUST_LOG").unwrap_or_else(|_| default.to_owned());
+    // No error, since the variable may be meant for another program.
+    if let Err(error) = trace::filter::parse(&filter) {
+        eprintln!("warning: RUST_LOG is ignored; it {error}");
+        default.clone_into(&mut filter);
+    }
     let log = LogConfig {
         format: LogFormat::Text,
         filter,

@@ -6,9 +6,9 @@ mod tests;
 
 pub use self::file::{ConfigError, Overlay, env_overlay, file_overlay};
 
+use crate::trace::filter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use tracing_subscriber::EnvFilter;
 use weir_admission::limits::NAME_BYTES_MAX;
 use weir_raft::limits::SHARDS_MAX;
 use weir_raft::{NodeId, Retention, Timing};
@@ -156,9 +156,9 @@ impl Config {
         self.check_raft()?;
         self.check_history()?;
         self.check_trace()?;
-        EnvFilter::try_new(&self.log.filter)
+        filter::parse(&self.log.filter)
             .map(|_| ())
-            .map_err(|error| ("log.filter".to_owned(), format!("is not a filter: {error}")))
+            .map_err(|error| ("log.filter".to_owned(), error.to_string()))
     }
 
     fn check_cluster(&self) -> Result<(), (String, String)> {

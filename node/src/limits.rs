@@ -180,6 +180,15 @@ pub const BROKEN_CALLS_MAX: usize = 64;
 
 /// Minimum interval between log messages that any connection could cause.
 pub const LOG_EVERY: Duration = Duration::from_secs(1);
+/// Times that the same line is logged in one [`LOG_REPEATS_PERIOD`]: enough to show its rhythm, and a few megabytes a day.
+pub const LOG_REPEATS_MAX: u64 = 10;
+/// See [`LOG_REPEATS_MAX`].
+pub const LOG_REPEATS_PERIOD: Duration = Duration::from_secs(60);
+/// Different lines counted in one such period: several for every shard and peer, two megabytes in all. Further ones are
+/// logged without a limit.
+pub const LOG_LINES_COUNTED_MAX: usize = 4096;
+/// Bytes of a line's fields that tell it from others: a message and three names.
+pub const LOG_LINE_COMPARED_BYTES: usize = 512;
 /// Pause after a connection could not be accepted, for example because there are no file descriptors.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 

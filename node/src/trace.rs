@@ -1,5 +1,9 @@
 //! Sets up logging and the export of spans.
 
+pub(crate) mod filter;
+mod repeats;
+
+use self::repeats::Repeats;
 use crate::config::{LogConfig, LogFormat};
 use crate::otlp::Exporter;
 use crate::road;
@@ -15,22 +19,28 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt, registry};
 
 /// Logs to stderr, and exports the spans of requests to `spans`. Only the first call in a process has an effect.
+/// Requires a tokio runtime.
 pub fn init(log: &LogConfig, spans: Option<&Exporter>) {
     // The filter was validated with the configuration; fall back to "info" all the same.
-    let filter = EnvFilter::try_new(&log.filter).unwrap_or_else(|_| EnvFilter::new("info"));
+    let filter = filter::parse(&log.filter).unwrap_or_else(|_| EnvFilter::new("info"));
+    let repeats = Repeats::default();
+    tokio::spawn(repeats.clone().summarize());
     // Fails only if a subscriber is already set, for example by a test harness.
     let _ = match spans {
-        None => registry().with(filter).with(lines(log)).try_init(),
+        None => registry()
+            .with(filter)
+            .with(lines(log, &repeats))
+            .try_init(),
         // The log filter does not apply to exported spans.
         Some(exporter) => registry()
             .with(exported(exporter.tracer()))
-            .with(lines(log).with_filter(filter))
+            .with(lines(log, &repeats).with_filter(filter))
             .try_init(),
     };
 }
 
 /// Formats log lines and writes them to stderr.
-fn lines<S>(log: &LogConfig) -> Box<dyn Layer<S> + Send + Sync>
+fn lines<S>(log: &LogConfig, repeats: &Repeats) -> Box<dyn Layer<S> + Send + Sync>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
 {
@@ -46,9 +56,11 @@ where
         .with_writer(std::io::stderr);
     let colors = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     if json {
-        layer.json().flatten_event(true).boxed()
+        let layer = layer.json().flatten_event(true);
+        layer.map_event_format(|it| repeats.limit(it)).boxed()
     } else {
-        layer.with_ansi(colors).boxed()
+        let layer = layer.with_ansi(colors);
+        layer.map_event_format(|it| repeats.limit(it)).boxed()
     }
 }
 

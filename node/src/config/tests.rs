@@ -115,6 +115,7 @@ const MISTAKES: &[Mistake] = &[
     ("[trace]\notlp_endpoint = \"http://a/b:1\"", &[], &["trace.otlp_endpoint: must be http://host:port"]),
     ("[trace]\notlp_endpoint = \"http://:1\"", &[], &["trace.otlp_endpoint: must be http://host:port"]),
     ("", &[("OTEL_EXPORTER_OTLP_ENDPOINT", "a:1")], &["trace.otlp_endpoint: must be http://host:port", "OTEL_EXPORTER_OTLP_ENDPOINT"]),
+    ("[log]\nfilter = \"warning\"", &[], &["log.filter: is not a filter: \"warning\"", "error, warn, info"]),
     ("[log]\nfilter = \"a=b=c\"", &[], &["log.filter: is not a filter"]),
     ("", &[("WEIR__NODE__ID", "two")], &["environment variable WEIR__NODE__ID: ", "\"two\""]),
     ("", &[("WEIR__NODE__IDD", "2")], &["variable WEIR__NODE__IDD: ", "unknown field `idd`"]),
