@@ -8,7 +8,7 @@ use crate::files::{TooFewFiles, connections_max, raise_limit};
 use crate::history::wall;
 use crate::listen::{BindError, bind, tcp};
 use crate::metrics::SpanMetrics;
-use crate::otlp::{Exporter, OtlpError};
+use crate::otlp::Exporter;
 use crate::server::{Ended, Parts, Server};
 use crate::{ctl, demo, dev, manual, signals, trace};
 use clap::{Parser, Subcommand};
@@ -156,8 +156,6 @@ enum ServeError {
     Files(#[from] TooFewFiles),
     #[error(transparent)]
     Start(#[from] StartError),
-    #[error(transparent)]
-    Otlp(#[from] OtlpError),
 }
 
 impl ServeError {
@@ -167,12 +165,10 @@ impl ServeError {
             ServeError::Config(_)
             | ServeError::Files(_)
             | ServeError::Bind(BindError::Exposed { .. })
-            | ServeError::Start(StartError::Config(_) | StartError::Address(_))
-            | ServeError::Otlp(OtlpError::Exporter(_)) => Exit::Usage,
+            | ServeError::Start(StartError::Config(_) | StartError::Address(_)) => Exit::Usage,
             ServeError::Start(StartError::Identity(error)) => identity_exit(error),
             ServeError::Start(StartError::Log(error)) => log_exit(error),
-            ServeError::Otlp(OtlpError::Thread(_))
-            | ServeError::Bind(BindError::Resolve { .. } | BindError::Bind { .. })
+            ServeError::Bind(BindError::Resolve { .. } | BindError::Bind { .. })
             | ServeError::Start(
                 StartError::Snapshot(_) | StartError::State(_) | StartError::Group { .. },
             ) => Exit::Failed,
@@ -223,33 +219,31 @@ async fn try_serve(args: ServerArgs) -> Result<Ended, ServeError> {
         overlays.push(file_overlay(file)?);
     }
     overlays.push(env_overlay(std::env::vars_os())?);
-    overlays.push(flags(&args));
-    let config = Config::from_overlays(overlays)?;
+    overlays.extend(flags(&args));
+    let (config, provenance) = Config::with_provenance(overlays)?;
     let spans = SpanMetrics::default();
-    let exporter = match &config.trace.otlp_endpoint {
-        Some(endpoint) => Some(Exporter::start(endpoint, &config, spans.clone()).await?),
-        None => None,
-    };
-    trace::init(&config.log, exporter.as_ref());
+    let exporter = start_tracing(&config, &spans).await;
     let connections_max = connections_max(raise_limit())?;
     // Installed first: a signal during startup then stops the node cleanly right after it.
     let stop = signals::stop();
     let listen = &config.listen;
-    let client = bind("listen.client", &listen.client, args.insecure).await?;
-    let peer = bind("listen.peer", &listen.peer, args.insecure).await?;
-    let admin = bind("listen.admin", &listen.admin, args.insecure).await?;
+    let data_dir = std::path::absolute(&config.data_dir);
     tracing::info!(
         node = config.node.0,
         cluster = config.cluster,
         client = listen.client,
         peer = listen.peer,
         admin = listen.admin,
-        data_dir = %config.data_dir.display(),
+        data_dir = %data_dir.as_ref().unwrap_or(&config.data_dir).display(),
         version = env!("CARGO_PKG_VERSION"),
         connections_max,
         otlp_endpoint = config.trace.otlp_endpoint,
         "starting node"
     );
+    provenance.log();
+    let client = bind("listen.client", &listen.client, args.insecure).await?;
+    let peer = bind("listen.peer", &listen.peer, args.insecure).await?;
+    let admin = bind("listen.admin", &listen.admin, args.insecure).await?;
     let server = Server::start(Parts {
         config,
         client: tcp(client),
@@ -269,22 +263,32 @@ async fn try_serve(args: ServerArgs) -> Result<Ended, ServeError> {
     Ok(ended)
 }
 
-fn flags(args: &ServerArgs) -> Overlay {
-    let mut overlay = Overlay::default();
-    overlay.node.id = args.node_id;
-    overlay.node.data_dir.clone_from(&args.data_dir);
-    overlay.log.format = args.log_format;
-    overlay.trace.otlp_endpoint.clone_from(&args.otlp_endpoint);
-    let given = [
-        ("--node-id", args.node_id.is_some()),
-        ("--data-dir", args.data_dir.is_some()),
-        ("--log-format", args.log_format.is_some()),
-        ("--otlp-endpoint", args.otlp_endpoint.is_some()),
-    ];
-    overlay.sources = given
-        .iter()
-        .filter(|(_, given)| *given)
-        .map(|(flag, _)| (*flag).to_owned())
-        .collect();
-    overlay
+/// One overlay for each flag, empty unless the flag was given.
+fn flags(args: &ServerArgs) -> [Overlay; 4] {
+    let [mut id, mut dir, mut format, mut otlp]: [Overlay; 4] = Default::default();
+    id.node.id = args.node_id;
+    dir.node.data_dir.clone_from(&args.data_dir);
+    format.log.format = args.log_format;
+    otlp.trace.otlp_endpoint.clone_from(&args.otlp_endpoint);
+    [
+        id.set_by("--node-id"),
+        dir.set_by("--data-dir"),
+        format.set_by("--log-format"),
+        otlp.set_by("--otlp-endpoint"),
+    ]
+}
+
+/// Starts the log, and the export of spans if it is configured and possible: a node is of use without it.
+async fn start_tracing(config: &Config, spans: &SpanMetrics) -> Option<Exporter> {
+    let started = match &config.trace.otlp_endpoint {
+        Some(endpoint) => Some(Exporter::start(endpoint, config, spans.clone()).await),
+        None => None,
+    };
+    trace::init(
+        &config.log,
+        started.as_ref().and_then(|it| it.as_ref().ok()),
+    );
+    started?
+        .inspect_err(|error| tracing::warn!(%error, "the node runs without exporting spans"))
+        .ok()
 }

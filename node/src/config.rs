@@ -1,10 +1,14 @@
 //! A node's configuration: defaults, overridden by a file, then the environment, then flags.
 
 mod file;
+pub(crate) mod home;
+mod otel;
+mod provenance;
 #[cfg(test)]
 mod tests;
 
 pub use self::file::{ConfigError, Overlay, env_overlay, file_overlay};
+pub use self::provenance::Provenance;
 
 use crate::trace::filter;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +31,9 @@ const ELECTION_MS_MAX: u64 = 60_000;
 const HISTORY_HOURS_MAX: u32 = 744;
 /// Range of `history.max_mib`.
 const HISTORY_MIB: std::ops::RangeInclusive<u32> = 1..=65_536;
+
+/// What [`is_collector`] requires.
+const COLLECTOR_RULE: &str = "must be http://host:port, for gRPC without TLS";
 
 /// A node's complete configuration, validated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,6 +128,13 @@ impl Config {
     pub fn from_overlays(
         overlays: impl IntoIterator<Item = Overlay>,
     ) -> Result<Config, ConfigError> {
+        Config::with_provenance(overlays).map(|(config, _)| config)
+    }
+
+    /// Like [`Config::from_overlays`], and tells where each setting came from.
+    pub fn with_provenance(
+        overlays: impl IntoIterator<Item = Overlay>,
+    ) -> Result<(Config, Provenance), ConfigError> {
         let mut all = Overlay::defaults()?;
         for overlay in overlays {
             all.merge(overlay);
@@ -236,13 +250,8 @@ impl Config {
         let Some(endpoint) = &self.trace.otlp_endpoint else {
             return Ok(());
         };
-        let key = "trace.otlp_endpoint";
-        let address = endpoint.strip_prefix("http://").unwrap_or_default();
-        let address = address.strip_suffix('/').unwrap_or(address);
-        let plain = |byte: u8| byte.is_ascii_graphic() && !b"/?#@".contains(&byte);
-        let well_formed = address.bytes().all(plain) && check_address(key, address).is_ok();
-        rule(well_formed, key, || {
-            format!("must be http://host:port, for gRPC without TLS, is {endpoint:?}")
+        rule(is_collector(endpoint), "trace.otlp_endpoint", || {
+            format!("{COLLECTOR_RULE}, is {endpoint:?}")
         })
     }
 
@@ -304,12 +313,23 @@ fn rule(holds: bool, key: &str, sentence: impl FnOnce() -> String) -> Result<(),
     }
 }
 
-/// Requires `host:port` with a numeric port.
 fn check_address(key: &str, address: &str) -> Result<(), (String, String)> {
-    let well_formed = address.rsplit_once(':').is_some_and(|(host, port)| {
-        !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok()
-    });
-    rule(well_formed, key, || {
+    rule(is_address(address), key, || {
         format!("must be host:port, is {address:?}")
     })
+}
+
+/// True for `host:port` with a numeric port.
+fn is_address(address: &str) -> bool {
+    address.rsplit_once(':').is_some_and(|(host, port)| {
+        !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok()
+    })
+}
+
+/// True for a URL that spans can be exported to.
+fn is_collector(endpoint: &str) -> bool {
+    let address = endpoint.strip_prefix("http://").unwrap_or_default();
+    let address = address.strip_suffix('/').unwrap_or(address);
+    let plain = |byte: u8| byte.is_ascii_graphic() && !b"/?#@".contains(&byte);
+    address.bytes().all(plain) && is_address(address)
 }

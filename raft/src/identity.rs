@@ -193,6 +193,11 @@ impl DataDir {
             {
                 disk.sync_dir(parent).map_err(at)?;
             }
+            // A warning, because at any start but the first it means a wrong path or a missing volume.
+            tracing::warn!(
+                data_dir = %std::path::absolute(path).as_deref().unwrap_or(path).display(),
+                "starting on a new, empty data directory"
+            );
         }
         Ok(DataDir {
             path: path.to_path_buf(),

@@ -1,6 +1,9 @@
 //! Reads a single source of configuration: a file or environment variables.
 
-use super::{Config, DEFAULT_CONFIG, HistoryConfig, LogConfig, LogFormat, Member, TraceConfig};
+use super::{
+    Config, DEFAULT_CONFIG, HistoryConfig, LogConfig, LogFormat, Member, Provenance, TraceConfig,
+    home, otel,
+};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -9,12 +12,8 @@ use weir_raft::NodeId;
 
 /// Prefix of environment variables that configure a node.
 const ENV_PREFIX: &str = "WEIR__";
-
-/// OpenTelemetry's variables for the collector's address; later ones take precedence.
-const OTLP_VARIABLES: [&str; 2] = [
-    "OTEL_EXPORTER_OTLP_ENDPOINT",
-    "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
-];
+/// The source of what nobody has set.
+const DEFAULTS: &str = "defaults";
 
 /// Why the configuration is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +74,13 @@ pub struct Overlay {
     pub trace: TraceSection,
     /// The sources, for error messages.
     #[serde(skip)]
-    pub sources: Vec<String>,
+    sources: Vec<String>,
+    /// The source of each key that is set.
+    #[serde(skip)]
+    origins: BTreeMap<&'static str, String>,
+    /// What an operator may not have intended.
+    #[serde(skip)]
+    pub(super) warnings: Vec<String>,
 }
 
 /// Section `node`.
@@ -164,6 +169,9 @@ pub struct LogSection {
 pub struct TraceSection {
     /// The collector's address.
     pub otlp_endpoint: Option<String>,
+    /// True if the environment forbids the export.
+    #[serde(skip)]
+    pub(super) disabled: bool,
 }
 
 /// Reads a file.
@@ -172,52 +180,43 @@ pub fn file_overlay(file: &Path) -> Result<Overlay, ConfigError> {
         file: file.to_owned(),
         error,
     })?;
-    let mut overlay: Overlay = toml::from_str(&text).map_err(|error| ConfigError::File {
+    let overlay: Overlay = toml::from_str(&text).map_err(|error| ConfigError::File {
         file: file.to_owned(),
         message: error.to_string().trim_end().to_owned(),
     })?;
-    overlay.sources.push(file.display().to_string());
+    let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+    let mut overlay = overlay.set_by(&file.to_string_lossy());
+    // No error: variables and flags may say all there is to say.
+    if overlay.origins.is_empty() {
+        let warning = format!("the configuration file {file:?} is empty: it sets nothing");
+        overlay.warnings.push(warning);
+    }
     Ok(overlay)
 }
 
-/// Reads the variables that start with `WEIR__`, and OpenTelemetry's variables for the collector unless
-/// `WEIR__TRACE__OTLP_ENDPOINT` is set. Others are ignored.
+/// Reads the variables that start with `WEIR__`, and OpenTelemetry's. Others are ignored.
 pub fn env_overlay(
     variables: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Overlay, ConfigError> {
+    let variables: Vec<_> = variables.into_iter().collect();
     let mut all = Overlay::default();
-    let mut collectors = [const { None }; OTLP_VARIABLES.len()];
-    for (variable, value) in variables {
+    for (variable, value) in &variables {
         // Lossy, so that an error can name it.
-        let variable = variable.to_string_lossy().into_owned();
-        if !variable.starts_with(ENV_PREFIX) && !OTLP_VARIABLES.contains(&variable.as_str()) {
+        let variable = variable.to_string_lossy();
+        let Some(path) = variable.strip_prefix(ENV_PREFIX) else {
             continue;
-        }
-        let value = value.into_string().map_err(|_| ConfigError::Env {
-            variable: variable.clone(),
-            message: "must be UTF-8".into(),
-        })?;
-        let known = OTLP_VARIABLES.iter().zip(&mut collectors);
-        for (_, collector) in known.filter(|(name, _)| **name == variable) {
-            // OpenTelemetry specifies that an empty variable counts as unset.
-            *collector = (!value.is_empty()).then(|| value.clone());
-        }
-        if let Some(path) = variable.strip_prefix(ENV_PREFIX) {
-            let mut overlay = read_variable(path, &value).map_err(|message| ConfigError::Env {
-                variable: variable.clone(),
-                message,
-            })?;
-            overlay.sources.push(variable);
-            all.merge(overlay);
-        }
+        };
+        let wrong = |message| ConfigError::Env {
+            variable: variable.to_string(),
+            message,
+        };
+        let value = value
+            .to_str()
+            .ok_or_else(|| wrong("must be UTF-8".into()))?;
+        let overlay = read_variable(path, value).map_err(wrong)?;
+        all.merge(overlay.set_by(&variable));
     }
-    if all.trace.otlp_endpoint.is_none() {
-        let found = OTLP_VARIABLES.iter().zip(collectors);
-        for (variable, collector) in found.filter(|(_, collector)| collector.is_some()) {
-            all.trace.otlp_endpoint = collector;
-            all.sources.push((*variable).to_owned());
-        }
-    }
+    otel::read(&variables, &mut all);
     Ok(all)
 }
 
@@ -247,10 +246,48 @@ fn read_variable(path: &str, value: &str) -> Result<Overlay, String> {
 impl Overlay {
     /// The defaults, read from the documented example.
     pub(super) fn defaults() -> Result<Overlay, ConfigError> {
-        toml::from_str(DEFAULT_CONFIG).map_err(|error| ConfigError::File {
+        let read = toml::from_str(DEFAULT_CONFIG);
+        let overlay: Overlay = read.map_err(|error| ConfigError::File {
             file: "default.toml".into(),
             message: error.to_string(),
+        })?;
+        // Errors name the defaults only if there is no other source.
+        Ok(Overlay {
+            sources: Vec::new(),
+            ..overlay.set_by(DEFAULTS)
         })
+    }
+
+    /// Names the file, variable or flag that all values of this overlay come from.
+    pub fn set_by(mut self, source: &str) -> Overlay {
+        let keys = [
+            ("node.id", self.node.id.is_some()),
+            ("node.data_dir", self.node.data_dir.is_some()),
+            ("cluster.name", self.cluster.name.is_some()),
+            ("cluster.shards", self.cluster.shards.is_some()),
+            ("cluster.member", self.cluster.member.is_some()),
+            ("listen.client", self.listen.client.is_some()),
+            ("listen.peer", self.listen.peer.is_some()),
+            ("listen.admin", self.listen.admin.is_some()),
+            ("raft.heartbeat_ms", self.raft.heartbeat_ms.is_some()),
+            ("raft.election_min_ms", self.raft.election_min_ms.is_some()),
+            ("raft.election_max_ms", self.raft.election_max_ms.is_some()),
+            (
+                "history.retention_hours",
+                self.history.retention_hours.is_some(),
+            ),
+            ("history.max_mib", self.history.max_mib.is_some()),
+            ("log.format", self.log.format.is_some()),
+            ("log.filter", self.log.filter.is_some()),
+            ("trace.otlp_endpoint", self.trace.otlp_endpoint.is_some()),
+        ];
+        for (key, _) in keys.into_iter().filter(|(_, is_set)| *is_set) {
+            self.origins.insert(key, source.to_owned());
+        }
+        if !self.origins.is_empty() {
+            self.sources.push(source.to_owned());
+        }
+        self
     }
 
     /// Merges another overlay into this one; its values take precedence.
@@ -272,13 +309,30 @@ impl Overlay {
         replace(&mut self.log.format, over.log.format);
         replace(&mut self.log.filter, over.log.filter);
         replace(&mut self.trace.otlp_endpoint, over.trace.otlp_endpoint);
+        self.trace.disabled |= over.trace.disabled;
         self.sources.extend(over.sources);
+        self.origins.extend(over.origins);
+        self.warnings.extend(over.warnings);
+    }
+
+    /// Removes the collector, whichever source has set it.
+    fn disable_export(&mut self) {
+        let variable = otel::DISABLED;
+        let configured = self.trace.otlp_endpoint.replace(String::new());
+        self.origins.insert("trace.otlp_endpoint", variable.into());
+        if configured.is_some_and(|endpoint| !endpoint.is_empty()) {
+            let warning = format!("trace.otlp_endpoint is ignored: {variable} is true");
+            self.warnings.push(warning);
+        }
     }
 
     /// The configuration, if it is complete and every rule holds.
-    pub(super) fn into_config(self) -> Result<Config, ConfigError> {
+    pub(super) fn into_config(mut self) -> Result<(Config, Provenance), ConfigError> {
+        if self.trace.disabled {
+            self.disable_export();
+        }
         let sources = if self.sources.is_empty() {
-            "defaults".into()
+            DEFAULTS.into()
         } else {
             self.sources.join(", ")
         };
@@ -291,9 +345,12 @@ impl Overlay {
                 peer: listen(self.listen.peer, own.map(|member| &member.peer)),
                 admin: listen(self.listen.admin, own.map(|member| &member.admin)),
             };
+            let data_dir = present("node.data_dir", self.node.data_dir)?;
+            let data_dir = home::expand(&data_dir, |warning| self.warnings.push(warning))
+                .map_err(|rule| ("node.data_dir".to_owned(), rule))?;
             let config = Config {
                 node,
-                data_dir: present("node.data_dir", self.node.data_dir)?,
+                data_dir,
                 cluster: present("cluster.name", self.cluster.name)?,
                 shards: present("cluster.shards", self.cluster.shards)?,
                 listen,
@@ -320,7 +377,9 @@ impl Overlay {
             config.check()?;
             Ok(config)
         };
-        build().map_err(|(key, rule)| ConfigError::Rule { key, rule, sources })
+        let config = build().map_err(|(key, rule)| ConfigError::Rule { key, rule, sources })?;
+        let (origins, warnings) = (self.origins, self.warnings);
+        Ok((config, Provenance { origins, warnings }))
     }
 }
 

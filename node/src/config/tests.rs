@@ -57,6 +57,17 @@ fn the_printed_example_shows_every_key() {
 }
 
 #[test]
+fn every_key_has_an_origin() {
+    let (_, provenance) = Config::with_provenance([]).unwrap();
+    let sections: BTreeMap<String, toml::Table> = toml::from_str(DEFAULT_CONFIG).unwrap();
+    for (section, table) in sections {
+        for key in table.keys() {
+            assert_eq!(provenance.origins[&*format!("{section}.{key}")], "defaults");
+        }
+    }
+}
+
+#[test]
 fn later_sources_win() {
     let env = [
         ("WEIR__NODE__ID", "3"),
@@ -114,7 +125,8 @@ const MISTAKES: &[Mistake] = &[
     ("[trace]\notlp_endpoint = \"http://a\"", &[], &["trace.otlp_endpoint: must be http://host:port"]),
     ("[trace]\notlp_endpoint = \"http://a/b:1\"", &[], &["trace.otlp_endpoint: must be http://host:port"]),
     ("[trace]\notlp_endpoint = \"http://:1\"", &[], &["trace.otlp_endpoint: must be http://host:port"]),
-    ("", &[("OTEL_EXPORTER_OTLP_ENDPOINT", "a:1")], &["trace.otlp_endpoint: must be http://host:port", "OTEL_EXPORTER_OTLP_ENDPOINT"]),
+    ("", &[("WEIR__TRACE__OTLP_ENDPOINT", "a:1")], &["trace.otlp_endpoint: must be http://host:port", "WEIR__TRACE__OTLP_ENDPOINT"]),
+    ("[node]\ndata_dir = \"~weir/data\"", &[], &["node.data_dir: must be written out"]),
     ("[log]\nfilter = \"warning\"", &[], &["log.filter: is not a filter: \"warning\"", "error, warn, info"]),
     ("[log]\nfilter = \"a=b=c\"", &[], &["log.filter: is not a filter"]),
     ("", &[("WEIR__NODE__ID", "two")], &["environment variable WEIR__NODE__ID: ", "\"two\""]),
@@ -131,6 +143,8 @@ fn the_collector_is_where_the_most_particular_source_says() {
     let ours = ("WEIR__TRACE__OTLP_ENDPOINT", "http://ours:3");
     let unset = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "");
     let off = ("WEIR__TRACE__OTLP_ENDPOINT", "");
+    let tls = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "https://traces:2");
+    let disabled = |value| ("OTEL_SDK_DISABLED", value);
     let file = "[trace]\notlp_endpoint = \"http://file:4\"";
     for (file, env, expected) in [
         ("", &[][..], None),
@@ -142,6 +156,12 @@ fn the_collector_is_where_the_most_particular_source_says() {
         (file, &[general, unset], Some(general.1)),
         (file, &[unset], Some("http://file:4")),
         (file, &[general, off], None),
+        ("", &[general, tls], None),
+        (file, &[tls], Some("http://file:4")),
+        (file, &[general, disabled("true")], None),
+        (file, &[ours, disabled("TRUE")], None),
+        (file, &[general, disabled("false")], Some(general.1)),
+        (file, &[general, disabled("1")], Some(general.1)),
     ] {
         let endpoint = config(file, env).unwrap().trace.otlp_endpoint;
         assert_eq!(endpoint.as_deref(), expected, "{file} {env:?}");

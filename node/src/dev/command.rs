@@ -1,6 +1,7 @@
 //! `weir dev`.
 
 use super::{Cluster, ClusterError, ClusterOptions};
+use crate::config::home;
 use crate::ctl::policy_file::{self, write_span};
 use crate::exit::Exit;
 use crate::listen::BindError;
@@ -8,6 +9,7 @@ use crate::output;
 use crate::plural::counted;
 use crate::signals;
 use anyhow::Context as _;
+use clap::builder::{PathBufValueParser, TypedValueParser as _};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -30,11 +32,15 @@ pub struct DevArgs {
     #[arg(long, default_value_t = 3, value_parser = parse_nodes)]
     pub nodes: usize,
     /// Data directory. Default: a temporary directory, removed at the end.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = PathBufValueParser::new().try_map(expand_home))]
     pub data: Option<PathBuf>,
     /// Client port of the first node. Its peer and admin ports follow; the next node's are ten higher.
     #[arg(long, value_name = "BASE", default_value_t = BASE_PORT, value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
     pub port: u16,
+}
+
+fn expand_home(path: PathBuf) -> Result<PathBuf, String> {
+    home::expand(&path, |warning| eprintln!("warning: {warning}"))
 }
 
 fn parse_nodes(text: &str) -> Result<usize, String> {

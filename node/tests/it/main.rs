@@ -21,5 +21,6 @@ mod overload;
 mod process;
 mod road;
 mod session;
+mod start;
 mod stop;
 mod support;

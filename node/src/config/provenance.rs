@@ -1,0 +1,27 @@
+//! Where a configuration came from. It is read before there is a log, so this is kept until there is one.
+
+use std::collections::BTreeMap;
+
+/// The source of each setting, and what was odd about the sources.
+#[derive(Debug)]
+pub struct Provenance {
+    /// The file, variable or flag that decided each key, or `defaults`.
+    pub(super) origins: BTreeMap<&'static str, String>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Provenance {
+    /// Logs one line for each source with the keys that it decided, then the warnings.
+    pub fn log(&self) {
+        let mut by_source: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (key, source) in &self.origins {
+            by_source.entry(source).or_default().push(key);
+        }
+        for (source, keys) in by_source {
+            tracing::info!(source, keys = keys.join(", "), "settings");
+        }
+        for warning in &self.warnings {
+            tracing::warn!("{warning}");
+        }
+    }
+}
