@@ -30,6 +30,7 @@ pub mod server;
 pub mod service;
 pub mod shards;
 pub mod signals;
+mod toml_text;
 pub mod trace;
 pub mod traceparent;
 pub mod wakes;

@@ -4,6 +4,7 @@ use super::{
     Config, DEFAULT_CONFIG, HistoryConfig, LogConfig, LogFormat, Member, Provenance, TraceConfig,
     home, otel,
 };
+use crate::toml_text;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -176,14 +177,16 @@ pub struct TraceSection {
 
 /// Reads a file.
 pub fn file_overlay(file: &Path) -> Result<Overlay, ConfigError> {
-    let text = std::fs::read_to_string(file).map_err(|error| ConfigError::Read {
+    let bytes = std::fs::read(file).map_err(|error| ConfigError::Read {
         file: file.to_owned(),
         error,
     })?;
-    let overlay: Overlay = toml::from_str(&text).map_err(|error| ConfigError::File {
+    let wrong = |message: String| ConfigError::File {
         file: file.to_owned(),
-        message: error.to_string().trim_end().to_owned(),
-    })?;
+        message: message.trim_end().to_owned(),
+    };
+    let text = toml_text::decode(&bytes).map_err(wrong)?;
+    let overlay: Overlay = toml::from_str(text).map_err(|error| wrong(error.to_string()))?;
     let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
     let mut overlay = overlay.set_by(&file.to_string_lossy());
     // No error: variables and flags may say all there is to say.

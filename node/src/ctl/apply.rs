@@ -7,7 +7,9 @@ use super::progress::Progress;
 use super::{CtlError, Form, confirm, show};
 use crate::exit::Exit;
 use crate::plural::counted;
+use crate::toml_text;
 use clap::Args;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use weir_client::{Client, Error};
 use weir_proto::v1 as wire;
@@ -246,13 +248,14 @@ async fn put(client: &Client, planned: &Planned, expected: u64) -> Result<Versio
 /// Reads a file and lists all its errors by line.
 fn read(file: &Path) -> Result<Vec<FileTarget>, CtlError> {
     let name = file.display();
-    let text = if file == Path::new("-") {
-        std::io::read_to_string(std::io::stdin())
+    let bytes = if file == Path::new("-") {
+        std::io::stdin().lock().bytes().collect()
     } else {
-        std::fs::read_to_string(file)
+        std::fs::read(file)
     };
-    let text = text.map_err(|error| CtlError::Usage(format!("{name}: {error}")))?;
-    let targets = policy_file::parse(&text)
+    let bytes = bytes.map_err(|error| CtlError::Usage(format!("{name}: {error}")))?;
+    let targets = toml_text::decode(&bytes)
+        .and_then(policy_file::parse)
         .map_err(|message| CtlError::Usage(format!("{name}: {message}")))?;
     let mut mistakes: Vec<String> = Vec::new();
     for target in &targets {

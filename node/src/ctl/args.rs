@@ -134,9 +134,14 @@ pub(super) type Units = Arc<BTreeMap<String, u64>>;
 
 fn parse_units(text: &str) -> Result<Units, String> {
     let mut units = BTreeMap::new();
-    for part in text.split(',').filter(|part| !part.is_empty()) {
+    for part in text
+        .split(',')
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
+    {
         let wrong = || format!("{part:?} is not dimension=units");
         let (dimension, number) = part.split_once('=').ok_or_else(wrong)?;
+        let (dimension, number) = (dimension.trim(), number.trim());
         let number = number.parse().map_err(|_| wrong())?;
         if units.insert(dimension.to_owned(), number).is_some() {
             return Err(format!("dimension {dimension:?} is given twice"));
@@ -162,4 +167,22 @@ fn parse_grant(text: &str) -> Result<wire::Grant, String> {
         })
     };
     read().ok_or_else(|| format!("{text:?} is not SHARD:INDEX:OFFSET"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spaces_around_dimensions_and_units_do_not_count() {
+        let plain = parse_units("requests=1,input tokens=900").unwrap();
+        assert_eq!(plain["input tokens"], 900);
+        for text in [
+            "requests=1, input tokens=900",
+            " requests = 1 ,input tokens= 900, ",
+        ] {
+            assert_eq!(parse_units(text).unwrap(), plain, "{text}");
+        }
+        assert!(parse_units("a=1, a=2").unwrap_err().contains("twice"));
+    }
 }

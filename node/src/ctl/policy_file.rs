@@ -127,6 +127,7 @@ pub fn parse(text: &str) -> Result<Vec<FileTarget>, String> {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Document {
+    #[serde(default)]
     target: Vec<Spanned<Target>>,
 }
 

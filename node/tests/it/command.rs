@@ -136,6 +136,22 @@ async fn wrong_usage_exits_with_2() {
 }
 
 #[tokio::test]
+async fn what_pasting_did_to_a_file_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    for (text, cause) in [("a\u{a0}= 1", "no-break space"), ("```toml", "code fence")] {
+        let path = file(dir.path(), "pasted.toml", text);
+        for arguments in [
+            &["server", "--config", &path][..],
+            &["ctl", "apply", "--check", "-f", &path],
+        ] {
+            let (code, _, stderr) = run(arguments).await;
+            assert_eq!(code, 2, "{arguments:?}: {stderr}");
+            assert!(stderr.contains(cause), "{arguments:?}: {stderr}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn only_our_environment_variables_must_be_text() {
     for (variable, message) in [
         ("LS_COLORS", "node.id: must be one of the members"),

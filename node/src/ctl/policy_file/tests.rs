@@ -99,6 +99,8 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     ("per = \"60s\"", "per = \"s\"", "line 11", "must be a whole number"),
     ("per = \"60s\"", "per = \"99999999999999d\"", "line 11", "is too long"),
     ("kind = \"bucket\"", "kind = true", "line 18: kind", "must be text in quotes (sliding, bucket), not true"),
+    ("acme = 300", "acme.eu = 300", "line 6: tenant_weights", "needs quotes, as in \"acme.eu\""),
+    ("tenant_weights = { acme = 300 }", "[target.tenant_weights]\na = 1\nacme.co.uk = 3", "line 8", "as in \"acme.co.uk\""),
     ("{ acme = 300 }", "{ acme = \"300\" }", "line 6: tenant_weights", "must be a table of tenant = weight"),
     ("kind = \"bucket\"", "kind = \"leaky\"", "line 18", "unknown variant `leaky`"),
     ("weight = 600", "weight = 600\nweights = 1", "line 26", "unknown field `weights`"),

@@ -3,6 +3,7 @@
 
 use super::super::policy_keys::{Key, TARGET, TIME};
 use super::line_at;
+use std::iter::successors;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -18,10 +19,33 @@ pub(super) fn first_mistake(text: &str) -> Option<String> {
     let span = first.value.span();
     let line = line_at(text, span.start);
     let found = text.get(span)?.lines().next().unwrap_or_default();
-    let Mistake { key, expected, .. } = first;
+    let Mistake {
+        key,
+        expected,
+        value,
+    } = first;
+    if key == "tenant_weights"
+        && let Some((offset, tenant)) = dotted_key(value.get_ref())
+    {
+        let (line, quoted) = (line_at(text, offset), toml::Value::from(tenant));
+        return Some(format!(
+            "line {line}: {key}: a name with a dot needs quotes, as in {quoted}"
+        ));
+    }
     Some(format!(
         "line {line}: {key} must be {expected}, not {found}"
     ))
+}
+
+/// A key such as `acme.eu` in a table, with its byte offset. TOML reads it as a table `acme` with the key `eu`.
+fn dotted_key(table: &DeValue<'_>) -> Option<(usize, String)> {
+    table.as_table()?.iter().find_map(|entry| {
+        let nested = successors(Some(entry), |(_, value)| {
+            value.get_ref().as_table()?.iter().next()
+        });
+        let parts: Vec<&str> = nested.map(|(key, _)| &**key.get_ref()).collect();
+        (parts.len() > 1).then(|| (entry.0.span().start, parts.join(".")))
+    })
 }
 
 struct Mistake<'a> {
