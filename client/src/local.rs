@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::{TargetName, limits::UNITS_MAX};
+use weir_proto::spelling::Spellings;
 use weir_proto::v1::Target;
 
 /// The local shares of all targets in use.
@@ -64,6 +65,19 @@ pub(crate) enum Take {
 const PARTS_PER_UNIT_AND_US: i128 = 4_000_000;
 
 impl Bucket {
+    /// The part of a cost that this limit counts, in whichever spelling the caller names the dimension.
+    fn units_of(&self, cost: &BTreeMap<String, u64>) -> u64 {
+        let respelt = || {
+            Spellings::of(&self.dimension)?
+                .iter()
+                .find_map(|it| cost.get(it))
+        };
+        cost.get(&self.dimension)
+            .or_else(respelt)
+            .copied()
+            .unwrap_or(0)
+    }
+
     fn parts(&self, units: u64) -> i128 {
         i128::from(units.min(UNITS_MAX)) * i128::from(self.per_us) * PARTS_PER_UNIT_AND_US
     }
@@ -209,7 +223,7 @@ impl LocalShares {
         let mut longest = Duration::ZERO;
         for bucket in &mut shares.limits {
             bucket.refill(share_ppm, since, now);
-            let units = cost.get(&bucket.dimension).copied().unwrap_or(0);
+            let units = bucket.units_of(cost);
             match bucket.wait(share_ppm, units) {
                 Some(wait) => longest = longest.max(wait),
                 None => return Take::Never,
@@ -219,7 +233,7 @@ impl LocalShares {
             return Take::Wait(longest);
         }
         for bucket in &mut shares.limits {
-            let units = cost.get(&bucket.dimension).copied().unwrap_or(0);
+            let units = bucket.units_of(cost);
             bucket.level -= bucket.parts(units);
         }
         Take::Go

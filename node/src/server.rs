@@ -320,8 +320,7 @@ fn client_routes(
         .max_encoding_message_size(ANSWER_BYTES_MAX);
     let cluster = ClusterServiceServer::new(ClusterApi::new(shards.clone(), connector))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
-    let node = shards.identity().node;
-    let history = HistoryServiceServer::new(HistoryApi::new(history, node))
+    let history = HistoryServiceServer::new(HistoryApi::new(history, shards.clone()))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
     let routes = Routes::new(health)

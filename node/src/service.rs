@@ -6,6 +6,7 @@ mod deadline;
 mod error;
 pub mod history;
 pub mod large_responses;
+mod respell;
 pub mod session;
 pub mod targets;
 

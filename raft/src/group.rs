@@ -16,7 +16,7 @@ use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ForwardReason;
 use openraft::{Instant, ReadPolicy, ServerState};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore, watch};
 use weir_admission::{Operation, ShardId, Stamp, State, TargetName};
@@ -35,6 +35,8 @@ struct Inner {
     peers: PeerAsk,
     leadership: watch::Receiver<Leadership>,
     contact: LeaderContact,
+    /// The first commit index that a leader confirmed after this node started.
+    first_commit: OnceLock<u64>,
     /// Held from stamping a batch until it is proposed, so that stamps and log have the same order.
     order: Mutex<()>,
     entries: Arc<Semaphore>,
@@ -62,6 +64,7 @@ impl Group {
             peers,
             leadership,
             contact: LeaderContact::default(),
+            first_commit: OnceLock::new(),
             order: Mutex::new(()),
             entries: Arc::new(Semaphore::new(IN_FLIGHT_ENTRIES)),
             bytes: Arc::new(Semaphore::new(IN_FLIGHT_BYTES)),
@@ -112,6 +115,31 @@ impl Group {
     /// Reads this node's copy of the state, which may be stale.
     pub fn peek<R>(&self, f: impl FnOnce(&State) -> R) -> R {
         self.inner.replica.peek(f)
+    }
+
+    /// True once this node's copy holds everything that it had applied before the node started, and what a leader then
+    /// reported as committed. It may still lag, like that of any follower.
+    pub fn has_caught_up(&self) -> bool {
+        self.note_first_commit();
+        let applied = self.inner.replica.peek_at(|applied, _| applied);
+        self.inner
+            .first_commit
+            .get()
+            .is_some_and(|first| *first <= applied)
+    }
+
+    /// Remembers how far [`Group::has_caught_up`] requires the log to be applied, if that is known by now.
+    pub(crate) fn note_first_commit(&self) {
+        if self.inner.first_commit.get().is_some() {
+            return;
+        }
+        // A new leader knows all that is committed only when an entry of its own term is.
+        let metrics = self.metrics();
+        if let Some(commit) = metrics.cluster_committed
+            && **commit.committed_leader_id() == metrics.current_term
+        {
+            self.inner.first_commit.get_or_init(|| commit.index);
+        }
     }
 
     /// Tickets of a target whose turn is near, by this leader's cluster time; used to wake waiters. See

@@ -70,6 +70,7 @@ impl GroupSupervisor {
             let in_contact = self.in_contact().await;
             let now = self.group.raft().server_metrics().borrow_watched().clone();
             self.publish(&now, in_contact);
+            self.group.note_first_commit();
             self.snapshot_if_due().await;
             self.bound_log().await;
             self.rebalance(&mut balance).await;

@@ -7,8 +7,8 @@ use crate::gate::{Prefetch, Target};
 use crate::limits::PREFETCH_MAX;
 use crate::units::Known;
 use crate::{
-    Admit, CallOutcome, Explanation, GrantId, Operation, PolicyVersion, Refusal, Settlement, Stamp,
-    TargetName, TargetView,
+    Admit, CallOutcome, Explanation, GrantId, Operation, Policy, PolicyVersion, Refusal,
+    Settlement, Stamp, TargetName, TargetView,
 };
 
 /// How an operation refers to an earlier grant.
@@ -50,6 +50,16 @@ impl State {
             .iter()
             .filter(|(_, target)| target.has_policy())
             .map(|(name, _)| name)
+    }
+
+    /// The policy in force for a target.
+    pub fn policy(&self, target: &TargetName) -> Option<&Policy> {
+        self.targets.get(target)?.policies().in_force()
+    }
+
+    /// True if a target has a policy, or had one whose use still counts.
+    pub fn remembers(&self, target: &TargetName) -> bool {
+        self.targets.get(target).is_some()
     }
 
     /// One target at `now`, which may be later than the last stamp; `None` if it has no policy.

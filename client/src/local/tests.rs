@@ -46,6 +46,15 @@ fn cost(pairs: &[(&str, u64)]) -> BTreeMap<String, u64> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_dimension_is_limited_in_either_spelling() {
+    let now = Instant::now();
+    let limits = vec![limit("rpm", "reque\u{302}tes", 4_000, 60_000_000)];
+    let one = cost(&[("requ\u{ea}tes", 1)]);
+    let take = shares(100_000, limits, now).take(&name("t"), &one, now, now);
+    assert!(matches!(take, Take::Wait(_)), "{take:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_bucket_starts_empty_and_fills_to_a_quarter_of_the_share() {
     let since = Instant::now();
     // A tenth of 4 000 a minute is 400: refilled with 5 a second, at most 100 at once.

@@ -1,6 +1,7 @@
 //! The unary API for workers: ask, release, cancel, extend, report.
 
 use super::deadline::deadline_of;
+use super::respell::respell;
 use super::{principal_of, wire_error};
 use crate::metrics::Metrics;
 use crate::road;
@@ -83,8 +84,9 @@ impl Admission {
 
     async fn decide(
         &self,
-        call: Call<wire::AdmitRequest>,
+        mut call: Call<wire::AdmitRequest>,
     ) -> Result<wire::AdmitResponse, WireError> {
+        respell(&self.shards, &mut call.message)?;
         let arrived = Instant::now();
         let admit = convert::admit::read(call.message, self.caller(&call.principal))?;
         let (target, priority) = (admit.target.clone(), admit.priority.clone());
@@ -108,8 +110,9 @@ impl Admission {
 
     async fn settle(
         &self,
-        call: Call<wire::ReleaseRequest>,
+        mut call: Call<wire::ReleaseRequest>,
     ) -> Result<wire::ReleaseResponse, WireError> {
+        respell(&self.shards, &mut call.message)?;
         let dimension = convert::release::throttled_dimension(&call.message);
         let release = convert::release::read(call.message, self.caller(&call.principal))?;
         let (target, ended) = (release.target.clone(), release.outcome);
@@ -129,8 +132,9 @@ impl Admission {
 
     async fn cancel_ask(
         &self,
-        call: Call<wire::CancelRequest>,
+        mut call: Call<wire::CancelRequest>,
     ) -> Result<wire::CancelResponse, WireError> {
+        respell(&self.shards, &mut call.message)?;
         let cancel = convert::cancel::read(call.message, self.caller(&call.principal))?;
         let (target, name) = (cancel.target.clone(), cancel.clone());
         let operation = Operation::Cancel(Box::new(cancel));
@@ -142,8 +146,9 @@ impl Admission {
 
     async fn extend_grant(
         &self,
-        call: Call<wire::ExtendRequest>,
+        mut call: Call<wire::ExtendRequest>,
     ) -> Result<wire::ExtendResponse, WireError> {
+        respell(&self.shards, &mut call.message)?;
         let extend = convert::extend::read(&call.message, self.caller(&call.principal))?;
         let target = extend.target.clone();
         let operation = Operation::Extend(extend);
@@ -154,8 +159,11 @@ impl Admission {
 
     async fn charge(
         &self,
-        call: Call<wire::ReportRequest>,
+        mut call: Call<wire::ReportRequest>,
     ) -> Result<wire::ReportResponse, WireError> {
+        for call in &mut call.message.calls {
+            respell(&self.shards, call)?;
+        }
         let reports = convert::report::read(call.message, self.caller(&call.principal))?;
         let targets: Vec<TargetName> = reports.iter().map(|report| report.target.clone()).collect();
         let Some(first) = targets.first() else {

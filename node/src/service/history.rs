@@ -1,29 +1,30 @@
 //! The API for the usage history of this node.
 
 use super::principal_of;
+use super::respell::respell;
 use crate::history::{Answer, History, ReadError};
 use crate::limits::RETRY_HINT_MAX;
+use crate::shards::Shards;
 use tonic::{Request, Response, Status};
 use weir_proto::convert;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::limits::HISTORY_POINTS_MAX;
 use weir_proto::v1 as wire;
 use weir_proto::v1::history_service_server::HistoryService;
-use weir_raft::NodeId;
 
 /// Serves the usage history of one node.
 pub struct HistoryApi {
     history: History,
-    node: NodeId,
+    shards: Shards,
 }
 
 impl HistoryApi {
     /// Methods with large responses.
     pub const LARGE: &'static [&'static str] = &["ReadHistory"];
 
-    /// Serves the history of `node`.
-    pub fn new(history: History, node: NodeId) -> HistoryApi {
-        HistoryApi { history, node }
+    /// Serves the history of the node that has `shards`.
+    pub fn new(history: History, shards: Shards) -> HistoryApi {
+        HistoryApi { history, shards }
     }
 }
 
@@ -31,9 +32,11 @@ impl HistoryApi {
 impl HistoryService for HistoryApi {
     async fn read_history(
         &self,
-        request: Request<wire::ReadHistoryRequest>,
+        mut request: Request<wire::ReadHistoryRequest>,
     ) -> Result<Response<wire::ReadHistoryResponse>, Status> {
         principal_of(&request)?;
+        // The history is served without a quorum too; names are then taken as they are.
+        drop(respell(&self.shards, request.get_mut()));
         let read = convert::history::read(request.get_ref()).map_err(WireError::from)?;
         let Answer {
             points,
@@ -41,7 +44,7 @@ impl HistoryService for HistoryApi {
             trouble,
         } = self.history.read(read).await.map_err(wire_error)?;
         Ok(Response::new(wire::ReadHistoryResponse {
-            node_id: self.node.0,
+            node_id: self.shards.identity().node.0,
             points,
             oldest_unix_s: oldest_minute.map_or(0, |minute| u64::from(minute) * 60),
             trouble,

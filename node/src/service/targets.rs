@@ -1,6 +1,7 @@
 //! The API for operators: policies of targets and their use.
 
 use super::deadline::deadline_of;
+use super::respell::respell;
 use super::{principal_of, wire_error};
 use crate::batch::SubmitError;
 use crate::shards::Shards;
@@ -56,9 +57,10 @@ impl Targets {
 impl TargetsService for Targets {
     async fn put_target(
         &self,
-        request: Request<wire::PutTargetRequest>,
+        mut request: Request<wire::PutTargetRequest>,
     ) -> Result<Response<wire::PutTargetResponse>, Status> {
         let principal = principal_of(&request)?;
+        respell(&self.shards, request.get_mut())?;
         let deadline = deadline_of(request.metadata());
         let caller = self.caller(&principal);
         let put = convert::target::read_put(request.get_ref(), caller).map_err(WireError::from)?;
@@ -75,9 +77,10 @@ impl TargetsService for Targets {
 
     async fn get_target(
         &self,
-        request: Request<wire::GetTargetRequest>,
+        mut request: Request<wire::GetTargetRequest>,
     ) -> Result<Response<wire::GetTargetResponse>, Status> {
         principal_of(&request)?;
+        respell(&self.shards, request.get_mut())?;
         let target = convert::target::read_get(request.get_ref()).map_err(WireError::from)?;
         let shard = self.shards.shard_of(&target);
         let now = self.shards.now(shard);
@@ -126,9 +129,10 @@ impl TargetsService for Targets {
 
     async fn delete_target(
         &self,
-        request: Request<wire::DeleteTargetRequest>,
+        mut request: Request<wire::DeleteTargetRequest>,
     ) -> Result<Response<wire::DeleteTargetResponse>, Status> {
         let principal = principal_of(&request)?;
+        respell(&self.shards, request.get_mut())?;
         let deadline = deadline_of(request.metadata());
         let delete = convert::target::read_delete(request.get_ref()).map_err(WireError::from)?;
         let target = delete.target.clone();
@@ -142,9 +146,10 @@ impl TargetsService for Targets {
 
     async fn resume_target(
         &self,
-        request: Request<wire::ResumeTargetRequest>,
+        mut request: Request<wire::ResumeTargetRequest>,
     ) -> Result<Response<wire::ResumeTargetResponse>, Status> {
         let principal = principal_of(&request)?;
+        respell(&self.shards, request.get_mut())?;
         let deadline = deadline_of(request.metadata());
         let target = convert::target::read_resume(request.get_ref()).map_err(WireError::from)?;
         let resume = Operation::Resume(target.clone());
@@ -158,9 +163,10 @@ impl TargetsService for Targets {
 
     async fn list_versions(
         &self,
-        request: Request<wire::ListVersionsRequest>,
+        mut request: Request<wire::ListVersionsRequest>,
     ) -> Result<Response<wire::ListVersionsResponse>, Status> {
         principal_of(&request)?;
+        respell(&self.shards, request.get_mut())?;
         let target = convert::target::read_versions(request.get_ref()).map_err(WireError::from)?;
         let shard = self.shards.shard_of(&target);
         let now = self.shards.now(shard);
@@ -175,9 +181,10 @@ impl TargetsService for Targets {
 
     async fn explain(
         &self,
-        request: Request<wire::ExplainRequest>,
+        mut request: Request<wire::ExplainRequest>,
     ) -> Result<Response<wire::ExplainResponse>, Status> {
         let principal = principal_of(&request)?;
+        respell(&self.shards, request.get_mut())?;
         let deadline = deadline_of(request.metadata());
         let new_id = || format!("explain-{:032x}", rand::random::<u128>());
         let ask = convert::explain::read(request.into_inner(), new_id, self.caller(&principal))

@@ -21,6 +21,7 @@ mod overload;
 mod process;
 mod road;
 mod session;
+mod spelling;
 mod start;
 mod stop;
 mod support;

@@ -62,6 +62,22 @@ async fn every_election_timeout_from_two_heartbeats_on_is_accepted() {
 }
 
 #[tokio::test]
+async fn a_restarted_node_has_caught_up_when_it_has_its_state_back() {
+    let mut world = World::new(3, 1).await;
+    world.commit(0, vec![put("a", 1)]).await;
+    world.converge(0).await;
+    let away = world.others(world.leader(0).await)[0];
+    world.kill(away).await;
+    world.gate.isolate(away, world.others(away));
+    world.start(away).await;
+    let group = world.group(away, 0);
+    assert!(!group.has_caught_up());
+    world.gate.heal();
+    eventually("catching up", async || group.has_caught_up().then_some(())).await;
+    assert_eq!(group.status().targets, 1);
+}
+
+#[tokio::test]
 async fn invalid_batches_never_reach_the_log() {
     let world = World::new(1, 1).await;
     let leader = world.leader(0).await;

@@ -4,6 +4,7 @@ use super::Context;
 use crate::batch::{Answer as BatchAnswer, Completion, Refused, SubmitError, frees_capacity};
 use crate::limits::RETRY_HINT_MIN;
 use crate::metrics::LastDecisions;
+use crate::service::respell::respell;
 use crate::service::wire_error;
 use crate::wakes::{Line, TicketRef, Waiters, Wakes, ask_name};
 use futures::FutureExt;
@@ -138,7 +139,7 @@ pub(super) fn process(
     // A linear search suffices: clients send a node only operations for the few shards that it leads.
     let mut parts: Vec<Part> = Vec::new();
     let mut names = NameCache::default();
-    for operation in frame.operations {
+    for mut operation in frame.operations {
         let sequence = operation.sequence;
         let deadline = deadline_of(operation.timeout_us, arrived);
         if matches!(
@@ -152,6 +153,12 @@ pub(super) fn process(
                 continue;
             };
             asks_max = left;
+        }
+        if let Some(request) = &mut operation.operation
+            && let Err(error) = respell(&context.shards, request)
+        {
+            processed.refuse(context, sequence, error);
+            continue;
         }
         let dimension = dimension_of(operation.operation.as_ref());
         let operation = match read_operation(&mut names, operation.operation, caller) {
