@@ -41,10 +41,12 @@ pub enum Kind {
     Versions,
     /// An ask to explain.
     Explain,
+    /// A resume of a target.
+    Resume,
 }
 
 /// Every kind, at the index that selects it.
-pub const KINDS: [Kind; 11] = [
+pub const KINDS: [Kind; 12] = [
     Kind::Session,
     Kind::Admit,
     Kind::Release,
@@ -56,6 +58,7 @@ pub const KINDS: [Kind; 11] = [
     Kind::Get,
     Kind::Versions,
     Kind::Explain,
+    Kind::Resume,
 ];
 
 /// Memory for a message: an operation without fields takes two bytes, and lists grow by doubling.
@@ -107,6 +110,7 @@ fn read(kind: Kind, bytes: &[u8]) -> Vec<Answer> {
         Kind::Report => decoded(bytes, read_report),
         Kind::Put => decoded(bytes, |it| vec![read_put(&it)]),
         Kind::Delete => decoded(bytes, |it| vec![read_delete(&it)]),
+        Kind::Resume => decoded(bytes, |it| vec![read_resume(&it)]),
         Kind::Get => decoded(bytes, |it: v1::GetTargetRequest| {
             only_refused(convert::target::read_get(&it))
         }),
@@ -180,6 +184,10 @@ fn read_delete(request: &v1::DeleteTargetRequest) -> Answer {
     Ok(Operation::DeletePolicy(delete))
 }
 
+fn read_resume(request: &v1::ResumeTargetRequest) -> Answer {
+    convert::target::read_resume(request).map(Operation::Resume)
+}
+
 /// An accepted operation round-trips through the log and the wire.
 fn accepted(operation: &Operation) {
     let batch = std::slice::from_ref(operation);
@@ -193,6 +201,7 @@ fn accepted(operation: &Operation) {
         Request::Session(wire) => read_session_operation(sent(wire), true),
         Request::Put(put) => read_put(&resent(&put)),
         Request::Delete(delete) => read_delete(&resent(&delete)),
+        Request::Resume(resume) => read_resume(&resent(&resume)),
     }
     .expect("what was accepted is accepted again");
     if let (Operation::Admit(again), Operation::Admit(before)) = (&mut again, operation) {

@@ -19,6 +19,8 @@ pub enum Request {
     Put(v1::PutTargetRequest),
     /// An operator's delete.
     Delete(v1::DeleteTargetRequest),
+    /// An operator's resume.
+    Resume(v1::ResumeTargetRequest),
 }
 
 /// The request for an operation; `None` if clients cannot send it. Labels are omitted, because an operation only
@@ -74,10 +76,10 @@ pub fn request(operation: &Operation) -> Option<Request> {
             target: delete.target.to_string(),
             expected_version: delete.expected_version,
         }),
-        Operation::Unwake(_)
-        | Operation::Resume(_)
-        | Operation::Upgrade(_)
-        | Operation::Seed(_) => return None,
+        Operation::Resume(target) => Request::Resume(v1::ResumeTargetRequest {
+            target: target.to_string(),
+        }),
+        Operation::Unwake(_) | Operation::Upgrade(_) | Operation::Seed(_) => return None,
     })
 }
 

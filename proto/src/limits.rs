@@ -36,7 +36,7 @@ pub const STORED_VALUE_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub(crate) const DECODER_BYTES_MAX: usize = 8 * STORED_VALUE_BYTES_MAX;
 
 /// Maximum size of a stored policy: names with their lengths, and integers at their widest.
-const POLICY_BYTES_MAX: usize = LIMITS_MAX * (2 * (NAME_BYTES_MAX + 1) + 6 * 9)
+const POLICY_BYTES_MAX: usize = LIMITS_MAX * (2 * (NAME_BYTES_MAX + 1) + 7 * 9)
     + PRIORITIES_MAX * (NAME_BYTES_MAX + 1 + 5)
     + TENANT_WEIGHTS_MAX * (NAME_BYTES_MAX + 1 + 5)
     + 128;

@@ -34,7 +34,8 @@ fn main() -> Result<(), Failure> {
         root.join("admission/tests/fixtures/state_v1.bin"),
     )?)?;
     seeds.state("frozen", &state)?;
-    for (name, bytes) in files(&root.join("proto/tests/fixtures/v1"))? {
+    let batches = |format| files(&root.join("proto/tests/fixtures").join(format));
+    for (name, bytes) in batches("v1")?.into_iter().chain(batches("v2")?) {
         seeds.put(
             "stored",
             &name,
@@ -138,6 +139,10 @@ impl Seeds {
                 Some(Request::Delete(delete)) => {
                     let bytes = delete.encode_to_vec();
                     self.put("client_frame", name, of(client_frame::Kind::Delete), &bytes)?;
+                }
+                Some(Request::Resume(resume)) => {
+                    let bytes = resume.encode_to_vec();
+                    self.put("client_frame", name, of(client_frame::Kind::Resume), &bytes)?;
                 }
                 None => {}
             }

@@ -3,7 +3,7 @@
 use super::fault::Fault;
 use super::reader::Reader;
 use super::writer::Writer;
-use super::{StoredError, batch_v1, codec};
+use super::{StoredError, batch_v1, batch_v2, codec};
 use crate::limits::STORED_BATCH_BYTES_MAX;
 use crate::name_cache::NameCache;
 use bytes::Bytes;
@@ -19,28 +19,55 @@ pub const BATCH_FORMAT: u32 = BatchFormat::NEWEST.number();
 const OPERATION_CAPACITY: usize = 192;
 
 /// All batch formats ever released.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BatchFormat {
     V1,
+    V2,
 }
 
 impl BatchFormat {
     const OLDEST: BatchFormat = BatchFormat::V1;
-    const NEWEST: BatchFormat = BatchFormat::V1;
+    const NEWEST: BatchFormat = BatchFormat::V2;
 
     const fn number(self) -> u32 {
         match self {
             BatchFormat::V1 => 1,
+            BatchFormat::V2 => 2,
         }
     }
 
     fn from_number(found: u32) -> Result<BatchFormat, StoredError> {
         codec::check_format(WHAT, found, Self::OLDEST.number(), Self::NEWEST.number())?;
-        Ok(BatchFormat::V1)
+        Ok(if found == 1 { Self::V1 } else { Self::V2 })
+    }
+
+    /// The oldest format that holds all of these operations.
+    fn of(operations: &[Operation]) -> BatchFormat {
+        if operations.iter().any(batch_v2::is_needed) {
+            BatchFormat::V2
+        } else {
+            BatchFormat::V1
+        }
+    }
+
+    fn write(self, w: &mut Writer, operation: &Operation) -> Result<(), Fault> {
+        match self {
+            BatchFormat::V1 => batch_v1::write(w, operation),
+            BatchFormat::V2 => batch_v2::write(w, operation),
+        }
+    }
+
+    fn read(self, r: &mut Reader<'_>, names: &mut NameCache) -> Result<Operation, Fault> {
+        let kind = r.u32("kind")?;
+        match self {
+            BatchFormat::V1 => batch_v1::read(kind, r, names),
+            BatchFormat::V2 => batch_v2::read(kind, r, names),
+        }
     }
 }
 
-/// Encodes a batch with its stamp.
+/// Encodes a batch with its stamp, in the oldest format that holds all of it: earlier versions can read a batch
+/// that uses nothing new.
 ///
 /// # Errors
 /// [`StoredError::Invalid`] for more than [`BATCH_OPERATIONS_MAX`] operations and for anything else that
@@ -53,11 +80,14 @@ pub fn encode_batch(stamp: Stamp, operations: &[Operation]) -> Result<Bytes, Sto
         return Err(Fault::invalid("operations", rule).of(WHAT));
     }
     let mut w = Writer::with_capacity(OPERATION_CAPACITY.saturating_mul(count.saturating_add(1)));
-    w.u32(BatchFormat::NEWEST.number());
+    let format = BatchFormat::of(operations);
+    w.u32(format.number());
     w.u64(stamp.as_micros());
     w.length(count);
     for (i, operation) in operations.iter().enumerate() {
-        batch_v1::write(&mut w, operation).map_err(|fault| at(i, fault))?;
+        format
+            .write(&mut w, operation)
+            .map_err(|fault| at(i, fault))?;
         if w.len() > STORED_BATCH_BYTES_MAX {
             return Err(StoredError::TooLong {
                 what: WHAT,
@@ -85,17 +115,19 @@ pub fn decode_batch(bytes: &[u8]) -> Result<(Stamp, Vec<Operation>), StoredError
     }
     let mut r = Reader::new(bytes);
     let found = r.u32("format").map_err(|fault| fault.of(WHAT))?;
-    match BatchFormat::from_number(found)? {
-        BatchFormat::V1 => read_v1(&mut r),
-    }
-}
-
-fn read_v1(r: &mut Reader<'_>) -> Result<(Stamp, Vec<Operation>), StoredError> {
-    let (stamp, count) = read_head(r).map_err(|fault| fault.of(WHAT))?;
+    let format = BatchFormat::from_number(found)?;
+    let (stamp, count) = read_head(&mut r).map_err(|fault| fault.of(WHAT))?;
     let mut names = NameCache::default();
     let mut operations = Vec::with_capacity(count);
     for i in 0..count {
-        operations.push(batch_v1::read(r, &mut names).map_err(|fault| at(i, fault))?);
+        operations.push(
+            format
+                .read(&mut r, &mut names)
+                .map_err(|fault| at(i, fault))?,
+        );
+    }
+    if format != BatchFormat::of(&operations) {
+        return Err(Fault::malformed("format", "is newer than the batch needs").of(WHAT));
     }
     match r.left() {
         0 => Ok((stamp, operations)),

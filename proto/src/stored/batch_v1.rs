@@ -1,7 +1,7 @@
 //! Format 1 of a batch.
 //!
-//! Each kind of operation is written and read field by field, in the same order. Nothing in this file may change
-//! once it is released; a change needs a new format in a new file.
+//! Each kind of operation is written and read field by field, in the same order. These bytes are released and
+//! must never change; a change needs a new format in a new file.
 
 use super::fault::Fault;
 use super::reader::Reader;
@@ -29,7 +29,7 @@ const THROTTLED: u32 = 1;
 const FAILED: u32 = 2;
 const NOT_SENT: u32 = 3;
 
-/// Writes an operation; refuses one that could not be read back.
+/// Writes the fields of an operation that this format has; refuses one that could not be read back.
 pub(super) fn write(w: &mut Writer, operation: &Operation) -> Result<(), Fault> {
     match operation {
         Operation::Admit(admit) => write_admit(w, admit)?,
@@ -57,9 +57,13 @@ pub(super) fn write(w: &mut Writer, operation: &Operation) -> Result<(), Fault> 
     Ok(())
 }
 
-/// Reads an operation; refuses values that the rules do not allow.
-pub(super) fn read(r: &mut Reader<'_>, names: &mut NameCache) -> Result<Operation, Fault> {
-    Ok(match r.u32("kind")? {
+/// Reads an operation of this kind; refuses values that the rules do not allow.
+pub(super) fn read(
+    kind: u32,
+    r: &mut Reader<'_>,
+    names: &mut NameCache,
+) -> Result<Operation, Fault> {
+    Ok(match kind {
         ADMIT => Operation::Admit(Box::new(read_admit(r, names)?)),
         RELEASE => Operation::Release(Box::new(read_release(r, names)?)),
         CANCEL => Operation::Cancel(Box::new(read_ask_name(r, names)?)),

@@ -6,6 +6,7 @@
 mod amounts_v1;
 mod batch;
 mod batch_v1;
+mod batch_v2;
 mod codec;
 mod error;
 mod fault;

@@ -129,7 +129,7 @@ fn read_tenant_weights(
     Ok(weights)
 }
 
-fn check(policy: &Policy) -> Result<(), Fault> {
+pub(super) fn check(policy: &Policy) -> Result<(), Fault> {
     match policy.violations().into_iter().next() {
         Some(violation) => Err(Fault::invalid(violation.field, violation.description)),
         None => Ok(()),
@@ -143,14 +143,18 @@ const INITIAL_USES: [InitialUse; 2] = [InitialUse::Full, InitialUse::Empty];
 const HEADROOMS: [Headroom; 3] = [Headroom::Auto, Headroom::On, Headroom::Off];
 const ESTIMATES: [Estimate; 2] = [Estimate::Learned, Estimate::Reserve];
 
-fn number<T: PartialEq>(value: T, values: &[T]) -> u32 {
+pub(super) fn number<T: PartialEq>(value: T, values: &[T]) -> u32 {
     let place = values.iter().position(|listed| *listed == value);
     place
         .and_then(|place| u32::try_from(place).ok())
         .unwrap_or(u32::MAX)
 }
 
-fn variant<T: Copy>(r: &mut Reader<'_>, field: &'static str, values: &[T]) -> Result<T, Fault> {
+pub(super) fn variant<T: Copy>(
+    r: &mut Reader<'_>,
+    field: &'static str,
+    values: &[T],
+) -> Result<T, Fault> {
     let number = r.u32(field)?;
     let value = usize::try_from(number)
         .ok()

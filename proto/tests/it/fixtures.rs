@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use weir_admission::{
     Admit, Amounts, AskName, CallOutcome, DeletePolicy, DimensionName, EnforcedBy, Estimate,
     Extend, GrantId, Headroom, InitialUse, Kind, Limit, LimitName, Operation, Policy, Principal,
-    Priority, PriorityName, ProviderCounts, PutPolicy, Release, Report, Stamp, TargetName,
+    Priority, PriorityName, ProviderCounts, PutPolicy, Release, Report, Rules, Stamp, TargetName,
     TenantName,
 };
 
@@ -58,6 +58,44 @@ pub(crate) fn batches_v1() -> Vec<Fixture> {
         batch("seed", 1 << 60, vec![Operation::Seed(*b"0123456789abcdef")]),
         batch("mixed", 11, mixed()),
         batch("unwake", 12, vec![Operation::Unwake(Box::new(ask_name()))]),
+    ]
+}
+
+/// Every fixture of format 2: each new kind and field, and all operations of format 1 beside a new one.
+pub(crate) fn batches_v2() -> Vec<Fixture> {
+    let admit = Admit {
+        answer_within: 45_000,
+        ..admit()
+    };
+    let release = Release {
+        sent_late: Some(30_000),
+        ..release(CallOutcome::Ok)
+    };
+    let extend = Extend {
+        sent_late: Some(1),
+        ..extend()
+    };
+    let mut put = put_policy();
+    put.policy.hold_max = Some(600_000_000);
+    put.policy.limits[1].provider_counts = ProviderCounts::Reservation;
+    let upgrade = Operation::Upgrade(Rules::V2);
+    let older = batches_v1().into_iter().flat_map(|batch| batch.operations);
+    vec![
+        batch("upgrade", 1, vec![upgrade.clone()]),
+        batch("resume", 2, vec![Operation::Resume(target("openai/gpt-5"))]),
+        batch("admit_window", 3, vec![asked(admit)]),
+        batch(
+            "release_late",
+            4,
+            vec![Operation::Release(Box::new(release))],
+        ),
+        batch("extend_late", 5, vec![Operation::Extend(extend)]),
+        batch(
+            "put_reserving",
+            6,
+            vec![Operation::PutPolicy(Box::new(put))],
+        ),
+        batch("older", 7, older.chain([upgrade]).collect()),
     ]
 }
 

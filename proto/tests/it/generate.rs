@@ -10,7 +10,7 @@ use weir_admission::limits::{
 use weir_admission::{
     Admit, Amounts, AskName, CallOutcome, DeletePolicy, DimensionName, EnforcedBy, Estimate,
     Extend, GrantId, Headroom, InitialUse, Kind, Limit, LimitName, Operation, Policy, Principal,
-    Priority, PriorityName, ProviderCounts, PutPolicy, Release, Report, Stamp, TargetName,
+    Priority, PriorityName, ProviderCounts, PutPolicy, Release, Report, Rules, Stamp, TargetName,
     TenantName,
 };
 
@@ -107,30 +107,30 @@ pub(crate) fn admit() -> impl Strategy<Value = Admit> {
         who,
         what,
         option::of(caller_duration()),
+        option::of(caller_duration()),
         any::<(bool, bool)>(),
     )
-        .prop_map(
-            |(who, (attempt, ask, (cost, cost_max), labels_digest), deadline, (dry_run, wake))| {
-                let (target, tenant, principal, priority, admission_id) = who;
-                Admit {
-                    target,
-                    tenant,
-                    principal,
-                    priority,
-                    admission_id,
-                    attempt,
-                    ask,
-                    cost,
-                    cost_max,
-                    labels_digest,
-                    deadline,
-                    dry_run,
-                    // A dry run leaves no waiter to wake.
-                    wake: wake && !dry_run,
-                    answer_within: 0,
-                }
-            },
-        )
+        .prop_map(|(who, what, deadline, answer_within, (dry_run, wake))| {
+            let (attempt, ask, (cost, cost_max), labels_digest) = what;
+            let (target, tenant, principal, priority, admission_id) = who;
+            Admit {
+                target,
+                tenant,
+                principal,
+                priority,
+                admission_id,
+                attempt,
+                ask,
+                cost,
+                cost_max,
+                labels_digest,
+                deadline,
+                dry_run,
+                // A dry run leaves no waiter to wake.
+                wake: wake && !dry_run,
+                answer_within: answer_within.unwrap_or(0),
+            }
+        })
 }
 
 pub(crate) fn call_outcome() -> impl Strategy<Value = CallOutcome> {
@@ -144,16 +144,24 @@ pub(crate) fn call_outcome() -> impl Strategy<Value = CallOutcome> {
 }
 
 pub(crate) fn release() -> impl Strategy<Value = Release> {
-    (target(), principal(), grant(), amounts(), call_outcome()).prop_map(
-        |(target, principal, grant, actual, outcome)| Release {
-            target,
-            principal,
-            grant,
-            actual,
-            outcome,
-            sent_late: None,
-        },
+    (
+        target(),
+        principal(),
+        grant(),
+        amounts(),
+        call_outcome(),
+        option::of(caller_duration()),
     )
+        .prop_map(
+            |(target, principal, grant, actual, outcome, sent_late)| Release {
+                target,
+                principal,
+                grant,
+                actual,
+                outcome,
+                sent_late,
+            },
+        )
 }
 
 pub(crate) fn ask_name() -> impl Strategy<Value = AskName> {
@@ -178,12 +186,18 @@ pub(crate) fn ask_name() -> impl Strategy<Value = AskName> {
 }
 
 pub(crate) fn extend() -> impl Strategy<Value = Extend> {
-    (target(), principal(), grant()).prop_map(|(target, principal, grant)| Extend {
-        target,
-        principal,
-        grant,
-        sent_late: None,
-    })
+    (
+        target(),
+        principal(),
+        grant(),
+        option::of(caller_duration()),
+    )
+        .prop_map(|(target, principal, grant, sent_late)| Extend {
+            target,
+            principal,
+            grant,
+            sent_late,
+        })
 }
 
 pub(crate) fn report() -> impl Strategy<Value = Report> {
@@ -207,6 +221,8 @@ fn limit() -> impl Strategy<Value = Limit> {
     let kind = prop_oneof![Just(Kind::Sliding), Just(Kind::Bucket)];
     let enforced_by = prop_oneof![Just(EnforcedBy::Provider), Just(EnforcedBy::Us)];
     let initial_use = prop_oneof![Just(InitialUse::Full), Just(InitialUse::Empty)];
+    let counts =
+        prop_oneof![9 => Just(ProviderCounts::Use), 1 => Just(ProviderCounts::Reservation)];
     let burst = option::of(0..=PERIOD_MAX);
     let per = prop_oneof![Just(PERIOD_MIN), Just(PERIOD_MAX), PERIOD_MIN..=PERIOD_MAX];
     (
@@ -218,9 +234,10 @@ fn limit() -> impl Strategy<Value = Limit> {
         enforced_by,
         burst,
         initial_use,
+        counts,
     )
         .prop_map(
-            |(name, dimension, cap, per, kind, enforced_by, burst, initial_use)| Limit {
+            |(name, dimension, cap, per, kind, enforced_by, burst, initial_use, counts)| Limit {
                 name,
                 dimension,
                 cap,
@@ -229,7 +246,7 @@ fn limit() -> impl Strategy<Value = Limit> {
                 enforced_by,
                 burst: burst.map(|burst| burst.min(per)),
                 initial_use,
-                provider_counts: ProviderCounts::Use,
+                provider_counts: counts,
             },
         )
 }
@@ -270,6 +287,7 @@ pub(crate) fn policy() -> impl Strategy<Value = Policy> {
         option::of(0..=WINDOW_KNOB_MAX),
         HORIZON_MIN..=HORIZON_MAX,
         0..=SIGMAS_MILLI_MAX,
+        option::of(0..=CALLER_DURATION_MAX),
     );
     let weights = (btree_map(tenant(), 1..=WEIGHT_MAX, 0..20), 1..=WEIGHT_MAX);
     (
@@ -284,7 +302,7 @@ pub(crate) fn policy() -> impl Strategy<Value = Policy> {
         .prop_map(
             |(limits, priorities, weights, knobs, headroom, estimate, rejected_counts)| {
                 let (tenant_weights, default_tenant_weight) = weights;
-                let (reply_window, send_spread, horizon, estimate_sigmas_milli) = knobs;
+                let (reply_window, send_spread, horizon, estimate_sigmas_milli, hold_max) = knobs;
                 Policy {
                     limits,
                     priorities,
@@ -297,7 +315,7 @@ pub(crate) fn policy() -> impl Strategy<Value = Policy> {
                     estimate,
                     rejected_counts,
                     estimate_sigmas_milli,
-                    hold_max: None,
+                    hold_max,
                 }
             },
         )
@@ -333,5 +351,7 @@ pub(crate) fn operation() -> impl Strategy<Value = Operation> {
         put_policy().prop_map(|put| Operation::PutPolicy(Box::new(put))),
         delete_policy().prop_map(Operation::DeletePolicy),
         any::<[u8; 16]>().prop_map(Operation::Seed),
+        target().prop_map(Operation::Resume),
+        Just(Operation::Upgrade(Rules::V2)),
     ]
 }

@@ -1,17 +1,28 @@
 //! Every version can read the bytes written by earlier ones.
 
-use crate::fixtures::{Fixture, batches_v1};
+use crate::fixtures::{Fixture, batches_v1, batches_v2};
 use std::path::PathBuf;
 use weir_proto::stored::{BATCH_FORMAT, decode_batch, encode_batch};
 
-fn path(fixture: &Fixture) -> PathBuf {
-    let name = format!("tests/fixtures/v1/{}.bin", fixture.name);
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(name)
+/// All fixtures, with their formats.
+fn fixtures() -> impl Iterator<Item = (u32, Fixture)> {
+    let formats: [_; BATCH_FORMAT as usize] = [batches_v1(), batches_v2()];
+    (1..)
+        .zip(formats)
+        .flat_map(|(format, all)| all.into_iter().map(move |one| (format, one)))
+}
+
+fn folder(format: u32) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/v{format}"))
+}
+
+fn path(format: u32, fixture: &Fixture) -> PathBuf {
+    folder(format).join(format!("{}.bin", fixture.name))
 }
 
 /// The frozen bytes. With `WEIR_FREEZE=1` a missing file is created; existing ones are never overwritten.
-fn frozen(fixture: &Fixture) -> Vec<u8> {
-    let path = path(fixture);
+fn frozen(format: u32, fixture: &Fixture) -> Vec<u8> {
+    let path = path(format, fixture);
     if !path.exists() && std::env::var_os("WEIR_FREEZE").is_some() {
         let bytes = encode_batch(fixture.stamp, &fixture.operations).unwrap();
         std::fs::write(&path, bytes).unwrap();
@@ -21,8 +32,8 @@ fn frozen(fixture: &Fixture) -> Vec<u8> {
 
 #[test]
 fn every_fixture_decodes_to_its_value() {
-    for fixture in batches_v1() {
-        let (stamp, operations) = decode_batch(&frozen(&fixture)).unwrap();
+    for (format, fixture) in fixtures() {
+        let (stamp, operations) = decode_batch(&frozen(format, &fixture)).unwrap();
         assert_eq!(stamp, fixture.stamp, "{}", fixture.name);
         assert_eq!(operations, fixture.operations, "{}", fixture.name);
     }
@@ -30,18 +41,22 @@ fn every_fixture_decodes_to_its_value() {
 
 #[test]
 fn every_value_encodes_to_its_fixture() {
-    assert_eq!(BATCH_FORMAT, 1, "a new format needs fixtures of its own");
-    for fixture in batches_v1() {
+    for (format, fixture) in fixtures() {
         let bytes = encode_batch(fixture.stamp, &fixture.operations).unwrap();
-        assert_eq!(&bytes[..], &frozen(&fixture)[..], "{}", fixture.name);
+        assert_eq!(u32::from(bytes[0]), format, "{}", fixture.name);
+        assert_eq!(
+            &bytes[..],
+            &frozen(format, &fixture)[..],
+            "{}",
+            fixture.name
+        );
     }
 }
 
 #[test]
 fn every_fixture_file_has_a_value() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/v1");
-    let known: Vec<_> = batches_v1().iter().map(path).collect();
-    for entry in std::fs::read_dir(folder).unwrap() {
+    let known: Vec<_> = fixtures().map(|(format, one)| path(format, &one)).collect();
+    for entry in (1..=BATCH_FORMAT).flat_map(|format| folder(format).read_dir().unwrap()) {
         let path = entry.unwrap().path();
         assert!(
             known.contains(&path),
