@@ -24,7 +24,7 @@ pub enum Kind {
 }
 
 /// Every kind, at the index that selects it.
-pub const KINDS: [Kind; 12] = [
+pub const KINDS: [Kind; 13] = [
     Kind::Body(PeerBody::Vote),
     Kind::Body(PeerBody::VoteAnswer),
     Kind::Body(PeerBody::Append),
@@ -37,6 +37,7 @@ pub const KINDS: [Kind; 12] = [
     Kind::Body(PeerBody::SnapshotAnswer),
     Kind::Envelope,
     Kind::Snapshot,
+    Kind::Body(PeerBody::RulesAnswer),
 ];
 
 /// Memory for a body: an entry or a member takes a few bytes on the wire, and the decoder may allocate up to four

@@ -1,5 +1,9 @@
 //! One shard's Raft group on this node.
 
+mod upgrade;
+
+pub use upgrade::UpgradeError;
+
 use crate::cluster_time::Anchor;
 use crate::leader_contact::LeaderContact;
 use crate::limits::{DIGEST_RECORDS_MAX, IN_FLIGHT_BYTES, IN_FLIGHT_ENTRIES, READY_LAG_ENTRIES};
@@ -81,19 +85,19 @@ impl Group {
 
     /// Stamps a batch and proposes it. Entries enter the log in the order of the calls.
     ///
-    /// Waits only until a new leader's first entry is applied, for at most one lease.
+    /// Waits only until a new leader's first entry is applied, for at most one lease. Operations that
+    /// [need newer rules](Operation::rules_needed) must follow an [upgrade](Group::upgrade).
     ///
     /// # Errors
     /// Every [`ProposeError`] except `Unknown`: after an error here, nothing happened.
-    pub async fn submit(&self, batch: Vec<Operation>) -> Result<Pending, ProposeError> {
+    pub async fn submit(&self, mut batch: Vec<Operation>) -> Result<Pending, ProposeError> {
         if batch.is_empty() {
             return Err(ProposeError::NotABatch("it is empty".to_owned()));
         }
         let _order = self.inner.order.lock().await;
         let leader_term = self.leader_term().await?;
-        if !self.inner.replica.peek(State::is_seeded) {
-            self.seed(&leader_term).await?;
-        }
+        let rules = self.prepare(&leader_term).await?;
+        upgrade::restrict_to(rules, &mut batch)?;
         self.write(&leader_term, &batch).await
     }
 
@@ -163,11 +167,12 @@ impl Group {
 
     /// Positions, term and role. Reads the whole state for its digest, unless it is large.
     pub fn status(&self) -> GroupStatus {
-        let (applied_index, digest, targets) = self.inner.replica.peek_at(|applied, state| {
-            let small = state.record_count() <= DIGEST_RECORDS_MAX;
-            let digest = small.then(|| state.digest());
-            (applied, digest, state.target_count() as u64)
-        });
+        let (applied_index, digest, targets, rules) =
+            self.inner.replica.peek_at(|applied, state| {
+                let small = state.record_count() <= DIGEST_RECORDS_MAX;
+                let digest = small.then(|| state.digest());
+                (applied, digest, state.target_count() as u64, state.rules())
+            });
         let metrics = self.metrics();
         GroupStatus {
             shard: self.shard(),
@@ -181,6 +186,7 @@ impl Group {
             voters: voters(&metrics),
             digest,
             targets,
+            rules,
         }
     }
 
@@ -379,19 +385,6 @@ impl Group {
         match anchor {
             Some(anchor) if anchor.term == term => Ok(LeaderTerm { anchor, leader }),
             Some(_) | None => Err(ProposeError::NotLeader { leader: None }),
-        }
-    }
-
-    /// Writes a new shard's random secret, once in its life, and waits until it is applied.
-    async fn seed(&self, leader_term: &LeaderTerm) -> Result<(), ProposeError> {
-        let seeding = self
-            .write(leader_term, &[Operation::Seed(rand::random())])
-            .await?;
-        match seeding.await {
-            Ok(_) => Ok(()),
-            // Whether or not the secret was committed, the caller's batch was not proposed.
-            Err(ProposeError::Unknown) => Err(ProposeError::NoQuorum),
-            Err(other) => Err(other),
         }
     }
 

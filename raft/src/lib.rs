@@ -45,7 +45,7 @@ pub mod seam {
 pub use clock::{Clock, MonotonicClock};
 pub use config::{Config, NodeId, Retention, Timing};
 pub use failure::Failure;
-pub use group::Group;
+pub use group::{Group, UpgradeError};
 pub use groups::{Connector, Groups};
 pub use identity::{DataDir, DirectoryId, Identity, IdentityError};
 pub use peer::peer_server;

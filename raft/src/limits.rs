@@ -144,6 +144,8 @@ pub const DIGEST_RECORDS_MAX: usize = 16_384;
 
 /// How often a group's log size and leader are checked, and whether a snapshot is due.
 pub const SUPERVISE_EVERY: Duration = Duration::from_secs(1);
+/// How often the leader of a shard with older rules asks its voters for theirs: a tenth of its heartbeats.
+pub const UPGRADE_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Consecutive checks at which the preferred leader must be ready before it gets leadership.
 pub const READY_CHECKS: u32 = 3;
 /// Checks before a failed transfer is retried; doubles each time ...

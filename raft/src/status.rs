@@ -1,7 +1,7 @@
 //! Status of a group, as reported to operators and clients.
 
 use crate::NodeId;
-use weir_admission::ShardId;
+use weir_admission::{Rules, ShardId};
 
 /// Detailed status of a group on one node.
 #[derive(Clone, Debug)]
@@ -28,6 +28,8 @@ pub struct GroupStatus {
     pub digest: Option<u128>,
     /// Targets with a policy.
     pub targets: u64,
+    /// The rules in force at `applied_index`.
+    pub rules: Rules,
 }
 
 /// Role and log positions of a group on one node; cheap to read.

@@ -1,4 +1,5 @@
-//! Supervises one group: publishes its leader, bounds its log, moves a misplaced lead back, detects a dead core.
+//! Supervises one group: publishes its leader, bounds its log, moves a misplaced lead back, upgrades its rules,
+//! detects a dead core.
 
 use crate::balance::{Balance, Check};
 use crate::leadership_gate::LeadershipGate;
@@ -37,12 +38,19 @@ pub(crate) struct GroupSupervisor {
 impl GroupSupervisor {
     /// Runs until the group's core ends.
     pub(crate) async fn run(self) {
-        // A transfer waits until the new leader is published, so the two run concurrently.
+        // A transfer waits until the new leader is published, so these run concurrently.
         tokio::select! {
             () = self.publish_leaders() => {}
             () = self.check_periodically() => {}
+            () = self.upgrade() => {}
         }
         self.report_end();
+    }
+
+    /// Switches the group to the newest rules. Never returns.
+    async fn upgrade(&self) {
+        self.group.upgrade_when_possible().await;
+        std::future::pending().await
     }
 
     /// Publishes every change of the leader, until the core has ended.

@@ -2,6 +2,8 @@
 
 /// For `status`.
 pub(super) const STATUS: &str = "\
+The rules version says how calls are decided. Shards switch to a newer one when all nodes answer and know it.
+
 Columns of nodes:
     CLIENTS, PEERS  addresses for clients and for the other nodes
     STATE           up, drained, no answer, or `refused by` nodes that reject it because it lost its data directory

@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status};
-use weir_admission::ShardId;
+use weir_admission::{Rules, ShardId};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -70,6 +70,7 @@ impl ClusterApi {
             version: env!("CARGO_PKG_VERSION").into(),
             uptime_us: u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX),
             groups,
+            newest_rules: Rules::NEWEST.number(),
             ..self.unreachable_status(own)
         }
     }
@@ -329,6 +330,6 @@ fn group_status(group: GroupStatus) -> wire::GroupStatus {
             .digest
             .map_or_else(String::new, |digest| format!("{digest:032x}")),
         targets: group.targets,
-        rules: 0,
+        rules: group.rules.number(),
     }
 }

@@ -1,10 +1,12 @@
 //! Maps submission errors to API errors.
 
 use crate::batch::SubmitError;
+use crate::plural::named;
 use crate::shards::Shards;
 use std::time::Duration;
+use weir_admission::Rules;
 use weir_proto::error::{LeaderHint, Reason, WireError};
-use weir_raft::NodeId;
+use weir_raft::{NodeId, UpgradeError};
 
 /// Retry delay for a shard without a quorum: about one election.
 const NO_QUORUM_RETRY: Duration = Duration::from_millis(500);
@@ -49,6 +51,25 @@ pub(super) fn not_leader(leader: Option<NodeId>, shards: &Shards) -> WireError {
             WireError::new(Reason::NotLeader, message).retry_after(NO_LEADER_RETRY)
         }
     }
+}
+
+/// The API error for an operation that needs newer rules than its shard can switch to.
+pub(super) fn upgrade_error(error: UpgradeError, shards: &Shards) -> WireError {
+    let (older, silent) = match error {
+        UpgradeError::Voters { older, silent } => (older, silent),
+        UpgradeError::Propose(error) => return wire_error(error.into(), shards),
+    };
+    let steps: Vec<String> = [("upgrade", older), ("bring back", silent)]
+        .iter()
+        .filter(|(_, nodes)| !nodes.is_empty())
+        .map(|(step, nodes)| format!("{step} {}", named("node", nodes)))
+        .collect();
+    let message = format!(
+        "provider_counts, hold_max and resume need version {} of the rules on all nodes: {}",
+        Rules::NEWEST,
+        steps.join(" and ")
+    );
+    WireError::new(Reason::RulesTooOld, message)
 }
 
 /// The leader's address, if the leader is known and not this node.

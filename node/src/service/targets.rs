@@ -1,6 +1,7 @@
 //! The API for operators: policies of targets and their use.
 
 use super::deadline::deadline_of;
+use super::error::upgrade_error;
 use super::respell::respell;
 use super::{principal_of, wire_error};
 use crate::batch::SubmitError;
@@ -42,9 +43,17 @@ impl Targets {
         operation: Operation,
         deadline: Option<Instant>,
     ) -> Result<Outcome, WireError> {
+        let shard = self.shards.shard_of(target);
+        // Here, because the group would refuse the whole entry, with the operations of other callers.
+        if let Some(group) = self.shards.groups().group(shard)
+            && group.rules() < operation.rules_needed()
+        {
+            let upgraded = group.upgrade().await;
+            upgraded.map_err(|error| upgrade_error(error, &self.shards))?;
+        }
         let outcomes = self
             .shards
-            .submit(self.shards.shard_of(target), vec![operation], deadline)
+            .submit(shard, vec![operation], deadline)
             .await
             .map_err(|error| wire_error(error, &self.shards))?;
         let [outcome] = <[Outcome; 1]>::try_from(outcomes)

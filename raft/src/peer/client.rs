@@ -26,6 +26,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Code, Response, Status};
+use weir_admission::Rules;
 use weir_proto::peer::v1::Envelope;
 
 /// Initial buffer size for small messages.
@@ -131,6 +132,18 @@ impl PeerAsk {
         let send = |link: Link, envelope| async move { link.client().takes_lead(envelope).await };
         client.call(&(), timeout, send).await.ok()
     }
+
+    /// The number of the newest rules that a peer knows; `None` if it does not answer in time.
+    pub(crate) async fn newest_rules(&self, peer: NodeId, timeout: Duration) -> Option<u32> {
+        let purge = ForcedPurge::default();
+        let client = PeerClient::new(&self.links, self.group, peer, timeout, purge);
+        let send = |link: Link, envelope| async move { link.client().newest_rules(envelope).await };
+        match client.call(&(), timeout, send).await {
+            Ok(number) => Some(number),
+            Err(status) if status.code() == Code::Unimplemented => Some(Rules::V1.number()),
+            Err(_) => None,
+        }
+    }
 }
 
 /// Wraps a failed call in an error after which openraft backs off.
@@ -204,7 +217,7 @@ impl PeerClient {
             tokio::time::sleep(PEER_RETRY_AFTER).await;
             let ask =
                 |link: Link, envelope| async move { link.client().takes_lead(envelope).await };
-            let answer: Result<bool, RpcError> = self.call(&(), CONTACT_WITHIN, ask).await;
+            let answer: Result<bool, Status> = self.call(&(), CONTACT_WITHIN, ask).await;
             if answer.is_ok() {
                 return;
             }
@@ -222,25 +235,20 @@ impl PeerClient {
         request: &Q,
         deadline: Duration,
         send: impl FnOnce(Link, Envelope) -> F,
-    ) -> Result<A, RpcError>
+    ) -> Result<A, Status>
     where
         Q: Serialize,
         A: DeserializeOwned,
         F: Future<Output = Result<Response<Envelope>, Status>>,
     {
-        let exchange = async {
-            let link = self.link()?;
-            let body = body::encode(request, SMALL_BYTES)?;
-            let envelope = link.sender.envelope(link.to, self.group, 0, body);
-            let answer = within(deadline, send(link.clone(), envelope)).await;
-            link.heard(&answer);
-            let answer = answer?.into_inner();
-            link.sender.check_answer(&answer, link.to)?;
-            body::decode(answer.version, &answer.body)
-        };
-        exchange
-            .await
-            .map_err(|status: Status| unreachable(&status))
+        let link = self.link()?;
+        let body = body::encode(request, SMALL_BYTES)?;
+        let envelope = link.sender.envelope(link.to, self.group, 0, body);
+        let answer = within(deadline, send(link.clone(), envelope)).await;
+        link.heard(&answer);
+        let answer = answer?.into_inner();
+        link.sender.check_answer(&answer, link.to)?;
+        body::decode(answer.version, &answer.body)
     }
 }
 
@@ -273,7 +281,8 @@ impl NetVote<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
         let send = |link: Link, envelope| async move { link.client().vote(envelope).await };
-        self.call(&request, option.soft_ttl(), send).await
+        let answer = self.call(&request, option.soft_ttl(), send).await;
+        answer.map_err(|status| unreachable(&status))
     }
 
     async fn pre_vote(
@@ -282,7 +291,8 @@ impl NetVote<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
         let send = |link: Link, envelope| async move { link.client().pre_vote(envelope).await };
-        self.call(&request, option.soft_ttl(), send).await
+        let answer = self.call(&request, option.soft_ttl(), send).await;
+        answer.map_err(|status| unreachable(&status))
     }
 }
 
@@ -294,7 +304,8 @@ impl NetTransferLeader<TypeConfig> for PeerClient {
     ) -> Result<TransferResponse, RpcError> {
         let send =
             |link: Link, envelope| async move { link.client().transfer_leader(envelope).await };
-        self.call(&order, option.soft_ttl(), send).await
+        let answer = self.call(&order, option.soft_ttl(), send).await;
+        answer.map_err(|status| unreachable(&status))
     }
 }
 

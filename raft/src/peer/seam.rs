@@ -40,11 +40,13 @@ pub enum PeerBody {
     SnapshotHeader,
     /// The answer to a snapshot.
     SnapshotAnswer,
+    /// The newest rules that a node knows; the question has an empty body.
+    RulesAnswer,
 }
 
 impl PeerBody {
     /// Every kind.
-    pub const ALL: [PeerBody; 10] = [
+    pub const ALL: [PeerBody; 11] = [
         PeerBody::Vote,
         PeerBody::VoteAnswer,
         PeerBody::Append,
@@ -55,6 +57,7 @@ impl PeerBody {
         PeerBody::TakesLeadAnswer,
         PeerBody::SnapshotHeader,
         PeerBody::SnapshotAnswer,
+        PeerBody::RulesAnswer,
     ];
 
     /// Decodes a body of this kind and encodes it again.
@@ -81,6 +84,7 @@ impl PeerBody {
             PeerBody::TakesLeadAnswer => again::<bool>(version, bytes),
             PeerBody::SnapshotHeader => again::<Header>(version, bytes),
             PeerBody::SnapshotAnswer => again::<SnapshotResponse>(version, bytes),
+            PeerBody::RulesAnswer => again::<u32>(version, bytes),
         }
     }
 }
@@ -175,6 +179,7 @@ pub fn samples(batch: Bytes, state: &[u8]) -> Result<Vec<(PeerBody, Bytes)>, Sta
             body::encode(&TransferRequest::new(vote, 2, Some(id(9))), 0)?,
         ),
         (PeerBody::TakesLeadAnswer, body::encode(&true, 0)?),
+        (PeerBody::RulesAnswer, body::encode(&2_u32, 0)?),
         (PeerBody::SnapshotHeader, body::encode(&header, 0)?),
         (
             PeerBody::SnapshotAnswer,

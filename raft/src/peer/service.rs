@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
+use weir_admission::Rules;
 use weir_proto::peer::v1::Envelope;
 use weir_proto::peer::v1::peer_service_server::{PeerService, PeerServiceServer};
 
@@ -120,6 +121,13 @@ impl PeerService for PeerHandler {
         let (from, _) = self.group(&envelope)?;
         let () = body::decode(envelope.version, &envelope.body)?;
         self.answer(from, envelope.group, &self.inner.gate.accepts_leadership())
+    }
+
+    async fn newest_rules(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
+        let envelope = request.into_inner();
+        let (from, _) = self.group(&envelope)?;
+        let () = body::decode(envelope.version, &envelope.body)?;
+        self.answer(from, envelope.group, &Rules::NEWEST.number())
     }
 
     async fn transfer_leader(

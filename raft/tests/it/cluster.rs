@@ -26,6 +26,7 @@ async fn three_nodes_elect_a_leader_and_replicate() {
 async fn followers_refuse_and_name_the_leader() {
     let world = World::new(3, 1).await;
     let leader = world.leader(0).await;
+    world.upgraded(0).await;
     let (before, _) = world.converge(0).await;
     for follower in world.others(leader) {
         let refused = propose(world.group(follower, 0), vec![put("a", 1)])

@@ -57,6 +57,18 @@ pub(crate) async fn all(log: &mut GroupLog) -> Vec<Entry> {
     log.try_get_log_entries(..).await.unwrap()
 }
 
+/// The batches in the log of a stopped node with one shard, each with its index.
+pub(crate) async fn batches(dir: &std::path::Path) -> Vec<(u64, Bytes)> {
+    let store = open(dir, 1);
+    let entries = all(&mut group(&store, 0)).await;
+    store.close().await.unwrap();
+    let batch = |entry: Entry| match entry.payload {
+        EntryPayload::Normal(Batch(bytes)) => Some((entry.log_id.index, bytes)),
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
+    };
+    entries.into_iter().filter_map(batch).collect()
+}
+
 pub(crate) fn open(dir: &std::path::Path, shards: u32) -> LogStore {
     LogStore::open(&LogOptions::new(dir, shards)).unwrap()
 }

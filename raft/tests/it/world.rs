@@ -3,7 +3,7 @@
 
 use crate::faulty::{Faults, FaultyDisk};
 use crate::gate::Gate;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,10 +11,11 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tonic::transport::server::TcpIncoming;
+use tower::util::MapRequestLayer;
 use weir_admission::{
     Admit, Amounts, DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit,
     LimitName, Operation, Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy,
-    ShardId, TargetName, TenantName, limits,
+    Rules, ShardId, TargetName, TenantName, limits,
 };
 use weir_raft::log::Worker;
 use weir_raft::{
@@ -32,6 +33,8 @@ pub(crate) struct World {
     pub(crate) config: Config,
     pub(crate) clocks: BTreeMap<NodeId, Arc<dyn Clock>>,
     pub(crate) disks: BTreeMap<NodeId, Arc<Faults>>,
+    /// Nodes that, from their next start, answer peers as a program does that knows only the first rules.
+    pub(crate) older: BTreeSet<NodeId>,
     nodes: BTreeMap<NodeId, Node>,
 }
 
@@ -79,6 +82,7 @@ impl World {
                 retention: Retention::default(),
             },
             disks,
+            older: BTreeSet::new(),
             nodes: BTreeMap::new(),
         }
     }
@@ -131,6 +135,7 @@ impl World {
         let address: SocketAddr = config.members[&node].parse().unwrap();
         let clock = Arc::clone(&self.clocks[&node]);
         let disk = Arc::new(FaultyDisk(Arc::clone(&self.disks[&node])));
+        let older = self.older.contains(&node);
         let (started, starting) = oneshot::channel();
         let (kill, killed) = oneshot::channel();
         let thread = std::thread::spawn(move || {
@@ -141,7 +146,7 @@ impl World {
             runtime.block_on(async {
                 match Groups::start_on(config, connector, clock, disk, Worker::Thread).await {
                     Ok(groups) => {
-                        let serving = serve(groups.clone(), address);
+                        let serving = serve(groups.clone(), address, older);
                         drop(started.send(Ok(groups)));
                         tokio::select! {
                             _ = killed => {}
@@ -182,6 +187,11 @@ impl World {
         tokio::task::spawn_blocking(move || thread.join().unwrap())
             .await
             .unwrap();
+    }
+
+    /// A node's data directory.
+    pub(crate) fn data_dir(&self, node: NodeId) -> std::path::PathBuf {
+        self.directory.path().join(node.to_string())
     }
 
     /// Deletes a node's data directory.
@@ -316,6 +326,15 @@ impl World {
         last
     }
 
+    /// Waits until every running node has the newest rules. After that a leader writes nothing by itself.
+    pub(crate) async fn upgraded(&self, shard: u32) {
+        let upgraded = |node| self.group(node, shard).rules() == Rules::NEWEST;
+        eventually("the newest rules", async || {
+            self.running().into_iter().all(upgraded).then_some(())
+        })
+        .await;
+    }
+
     /// Waits until every running node has a recent snapshot.
     pub(crate) async fn snapshot_everywhere(&self, shard: u32) {
         eventually("snapshots", async || {
@@ -364,13 +383,19 @@ impl Drop for World {
     }
 }
 
-async fn serve(groups: Groups, address: SocketAddr) {
+async fn serve(groups: Groups, address: SocketAddr, older: bool) {
     // A connection of the node's previous run may still hold the port.
     let listener = eventually("the peer port", async || {
         TcpListener::bind(address).await.ok()
     })
     .await;
-    let server = peer_server().add_routes(groups.peer_service());
+    let hide = MapRequestLayer::new(move |mut request: http::Request<tonic::body::Body>| {
+        if older && request.uri().path().ends_with("/NewestRules") {
+            *request.uri_mut() = http::Uri::from_static("/weir.peer.v1.PeerService/Unknown");
+        }
+        request
+    });
+    let server = peer_server().layer(hide).add_routes(groups.peer_service());
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     server.serve_with_incoming(incoming).await.unwrap();
 }

@@ -13,6 +13,7 @@ pub(super) fn status(status: &wire::StatusResponse) -> Value {
             "leader": view.leader,
             "term": view.term,
             "targets": view.targets,
+            "rules": view.rules,
             "state": view.state(),
         })
     });
@@ -32,6 +33,7 @@ fn node(node: &wire::NodeStatus) -> Value {
         "drained": node.drained,
         "refused_by": node.refused_by,
         "version": node.version,
+        "newest_rules": (node.newest_rules != 0).then_some(node.newest_rules),
         "uptime_us": node.uptime_us,
         "groups": node.groups.iter().map(group).collect::<Vec<_>>(),
     })
@@ -50,6 +52,7 @@ fn group(group: &wire::GroupStatus) -> Value {
         "voters": group.voters,
         "digest": (!group.digest.is_empty()).then_some(&group.digest),
         "targets": group.targets,
+        "rules": group.rules.max(1),
     })
 }
 

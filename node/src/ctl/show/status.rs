@@ -28,12 +28,34 @@ pub(in crate::ctl) fn status(status: &wire::StatusResponse, form: Form) -> Strin
             let nodes = counted(status.nodes.len(), "node");
             let shards = counted(status.shards, "shard");
             format!(
-                "cluster {}, {nodes}, {shards}\n\n{}\n{}",
+                "cluster {}, {nodes}, {shards}\n{}\n\n{}\n{}",
                 status.cluster_id,
+                rules_line(status),
                 nodes_table(status),
                 shards_table(status)
             )
         }
+    }
+}
+
+/// The oldest rules in force in any shard, and the nodes that newer ones wait for.
+fn rules_line(status: &wire::StatusResponse) -> String {
+    let shards = (0..status.shards).map(|shard| ShardView::of(status, shard).rules);
+    let in_force = shards.min().unwrap_or(1);
+    let newest = status.nodes.iter().map(|node| node.newest_rules).max();
+    let Some(newest) = newest.filter(|newest| *newest > in_force) else {
+        return format!("rules version {in_force}");
+    };
+    let behind = status
+        .nodes
+        .iter()
+        .filter(|node| node.newest_rules < newest || !node.refused_by.is_empty());
+    let behind: Vec<u64> = behind.map(|node| node.node_id).collect();
+    if behind.is_empty() {
+        format!("rules version {in_force}, switching to {newest}")
+    } else {
+        let behind = named("node", &behind);
+        format!("rules version {in_force}; version {newest} waits for {behind}")
     }
 }
 
@@ -117,6 +139,8 @@ pub(super) struct ShardView {
     /// Node to applied index.
     pub(super) applied: BTreeMap<u64, u64>,
     pub(super) targets: u64,
+    /// Version of the rules at the replica that is furthest.
+    pub(super) rules: u32,
     voters: usize,
     /// Replicas that answered and that their peers accept.
     in_service: usize,
@@ -169,6 +193,10 @@ impl ShardView {
                 .map(|(_, group)| group.targets)
                 .max()
                 .unwrap_or(0),
+            rules: groups
+                .iter()
+                .map(|(_, group)| group.rules)
+                .fold(1, u32::max),
             voters: groups
                 .iter()
                 .map(|(_, group)| group.voters.len())

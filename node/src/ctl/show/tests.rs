@@ -58,7 +58,7 @@ fn node(node_id: u64, groups: Vec<wire::GroupStatus>) -> wire::NodeStatus {
         drained: node_id == 2,
         refused_by: Vec::new(),
         groups,
-        newest_rules: 0,
+        newest_rules: if node_id == 1 { 2 } else { 0 },
     }
 }
 

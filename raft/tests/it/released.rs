@@ -1,0 +1,106 @@
+//! A data directory that a program with version 1 of the rules wrote opens whole.
+//!
+//! `fixtures/data_v1` is that of a single node and must never change. Its snapshot holds two policies, a released
+//! call, a grant and a waiting call; the log after it a cancel, a new policy, and such three calls again. The
+//! expected values are those that the program reported before it was stopped.
+
+use crate::store::batches;
+use crate::world::{eventually, propose, target};
+use std::path::Path;
+use std::sync::Arc;
+use tempfile::TempDir;
+use weir_admission::{
+    Amounts, CallOutcome, GrantId, Operation, Outcome, Principal, Release, ReleaseOutcome, Rules,
+    ShardId, State,
+};
+use weir_proto::stored::decode_batch;
+use weir_raft::disk::RealDisk;
+use weir_raft::snapshot::SnapshotStore;
+use weir_raft::{Config, Connector, Groups, MonotonicClock, NodeId, Retention, Timing};
+
+const DIGEST: u128 = 0xd562_75e2_a663_41ae_1955_caf3_efdc_1be3;
+/// Entries of the grants that were not released: one in the snapshot, one after it.
+const GRANTS: [u64; 2] = [9957, 10_014];
+
+fn copy(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for entry in from.read_dir().unwrap().map(Result::unwrap) {
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        if from.is_dir() {
+            copy(&from, &to);
+        } else {
+            std::fs::copy(from, to).unwrap();
+        }
+    }
+}
+
+fn fixture() -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/data_v1");
+    copy(&frozen, dir.path());
+    dir
+}
+
+#[tokio::test]
+async fn snapshot_and_log_give_the_same_state_bit_for_bit() {
+    let dir = fixture();
+    let snapshots = SnapshotStore::open(Arc::new(RealDisk), dir.path(), ShardId(0)).unwrap();
+    let snapshot = snapshots.newest(0).unwrap().unwrap();
+    let mut state = State::decode(&snapshot.state).unwrap();
+    for (index, bytes) in batches(dir.path()).await {
+        if index > snapshot.meta.last_log_id.unwrap().index {
+            let (stamp, operations) = decode_batch(&bytes).unwrap();
+            state.apply(index, stamp, &operations);
+        }
+    }
+    assert_eq!((state.rules(), state.digest()), (Rules::V1, DIGEST));
+}
+
+#[tokio::test]
+async fn policies_use_places_and_grants_outlive_the_switch() {
+    let dir = fixture();
+    // Name and address are part of the directory's identity. Nothing listens there.
+    let config = Config {
+        data_dir: dir.path().to_owned(),
+        cluster: "t24400".into(),
+        node: NodeId(1),
+        members: [(NodeId(1), "127.0.0.1:24401".into())].into(),
+        shards: 1,
+        timing: Timing::default(),
+        retention: Retention::default(),
+    };
+    let connector: Connector = Arc::new(|endpoint| endpoint.connect_lazy());
+    let groups = Groups::start(config, connector, Arc::new(MonotonicClock::new()))
+        .await
+        .unwrap();
+    let group = groups.group(ShardId(0)).unwrap();
+    let chat = target("demo/chat");
+    let releases = GRANTS.map(|index| {
+        Operation::Release(Box::new(Release {
+            target: chat.clone(),
+            principal: Principal::new("anonymous").unwrap(),
+            grant: GrantId { index, offset: 0 },
+            actual: Amounts::default(),
+            outcome: CallOutcome::Ok,
+            sent_late: None,
+        }))
+    });
+    let first = eventually("a leader", async || {
+        propose(group, releases.to_vec()).await.ok()
+    })
+    .await;
+    assert_eq!(
+        first.outcomes,
+        vec![Outcome::Release(ReleaseOutcome::Applied); 2]
+    );
+    group.peek(|state| {
+        assert_eq!(state.rules(), Rules::NEWEST);
+        let view = state.view(&chat, state.now()).unwrap();
+        let used: Vec<_> = view.limits.iter().map(|it| (it.used, it.cap)).collect();
+        assert_eq!((used, view.waiting), (vec![(4, 60), (1612, 100_000)], 1));
+        assert_eq!(state.versions(&chat, state.now()).unwrap().len(), 2);
+        // Its bucket holds less than one unit, for which a new policy would be refused.
+        assert!(state.view(&target("demo/shallow"), state.now()).is_some());
+    });
+    groups.shutdown().await;
+}
