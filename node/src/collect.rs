@@ -107,6 +107,7 @@ struct Targets {
     waiting: Vec<(LineLabels, u64)>,
     /// Dominant share served, in nanoseconds of cap time: of the priority, and of the whole target.
     served: Vec<(LineLabels, u64, u64)>,
+    late: Vec<(LineLabels, u64)>,
     available: Vec<(DimensionLabels, u64)>,
 }
 
@@ -121,6 +122,7 @@ impl Targets {
                 priority: label_value(priority.name.as_str()),
             };
             self.waiting.push((labels(), priority.waiting));
+            self.late.push((labels(), priority.late));
             self.served.push((labels(), priority.served_ns, all));
         }
         // If a dimension has several limits, the tightest counts.
@@ -170,6 +172,12 @@ impl Targets {
         for (labels, served, _) in &self.served {
             let served = Duration::from_nanos(*served).as_secs_f64();
             ConstCounter::new(served).encode(metric.encode_family(labels)?)?;
+        }
+        let help = "Grants replaced because they came too late to be used, by target and priority";
+        let mut metric =
+            encoder.encode_descriptor("late_grants", help, None, MetricType::Counter)?;
+        for (labels, late) in &self.late {
+            ConstCounter::new(*late).encode(metric.encode_family(labels)?)?;
         }
         Ok(())
     }

@@ -18,6 +18,7 @@ pub mod files;
 pub mod health;
 pub mod history;
 mod http;
+mod late_grants;
 pub mod limits;
 pub mod listen;
 mod manual;

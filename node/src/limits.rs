@@ -208,6 +208,15 @@ pub const DRAIN_WITHIN: Duration = Duration::from_millis(1500);
 /// Part of [`STOP_WITHIN`] for clients to close their connections.
 pub const CLOSE_WITHIN: Duration = Duration::from_millis(1000);
 
+/// How often a leader looks for targets with many late grants, and so the least time between two warnings about one.
+pub const LATE_CHECK_EVERY: Duration = Duration::from_secs(60);
+/// A warning takes more than this share of a target's grants in that time, in percent: healthy fleets have 1 or 2 ...
+pub const LATE_PERCENT_MAX: u64 = 10;
+/// ... and at least this many, so that one stall at a quiet target is no news.
+pub const LATE_GRANTS_MIN: u64 = 5;
+/// Warnings per shard and check. More have a common cause, and the metric has the rest.
+pub const LATE_WARNINGS_MAX: usize = 8;
+
 /// Combinations of target and priority with their own metrics. Further ones are counted as `other`, so that a scrape
 /// stays small.
 pub const METRIC_SERIES_MAX: usize = 1000;

@@ -7,6 +7,7 @@ use crate::config::Config;
 use crate::health::Health;
 use crate::history::{History, Wall};
 use crate::http::{self, AdminConnections};
+use crate::late_grants;
 use crate::limits::{
     ANSWER_BYTES_MAX, BROKEN_CALLS_MAX, CALL_DURATION_MAX, CLIENT_MESSAGE_BYTES_MAX, CLOSE_WITHIN,
     DRAIN_WITHIN, HAND_OVER_WITHIN, HEADER_BYTES_MAX, HTTP2_WINDOW_BYTES, KEEPALIVE_INTERVAL,
@@ -100,7 +101,7 @@ pub struct Server {
     client: AbortOnDropHandle<()>,
     /// The listeners for peers and for metrics and probes.
     _others: [AbortOnDropHandle<()>; 2],
-    _background: [AbortOnDropHandle<()>; 5],
+    _background: [AbortOnDropHandle<()>; 6],
     /// Cancelled to close the client port: clients are asked to disconnect, and no new ones are accepted.
     closing: CancellationToken,
     /// The same for the peer port.
@@ -230,14 +231,15 @@ impl Server {
     }
 }
 
-/// The tasks that track health and wake waiting calls.
-fn background_tasks(shards: &Shards, health: &Health, wakes: &Wakes) -> [AbortOnDropHandle<()>; 5] {
+/// The tasks that track health, wake waiting calls and warn of late grants.
+fn background_tasks(shards: &Shards, health: &Health, wakes: &Wakes) -> [AbortOnDropHandle<()>; 6] {
     [
         spawn(health.clone().follow(shards.clone())),
         spawn(wakes.clone().follow(shards.clone())),
         spawn(wakes.clone().report_unreachable(shards.clone())),
         spawn(wakes.clone().watch(shards.clone())),
         spawn(wakes.clone().forget_old()),
+        spawn(late_grants::watch(shards.clone())),
     ]
 }
 
