@@ -1,14 +1,18 @@
 //! Administrative requests. Answers are wire types ([`crate::wire`]).
 
 use crate::failure::Failure;
-use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, PROBE_MIN, RETRY_MAX};
+use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX, PROBE_MIN, RETRY_MAX};
 use crate::options::Timeout;
+use crate::route::Address;
 use crate::rpc::Rpc;
 use crate::shared::{Destination, Undelivered};
 use crate::{Client, Error, wire};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use tokio::time::Instant;
-use weir_admission::{ShardId, TargetName};
+use weir_admission::{Rules, ShardId, TargetName};
+use weir_proto::convert;
+use weir_proto::limits::PAGE_TARGETS_MAX;
 
 /// The targets of a cluster, and which shards are missing.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -25,12 +29,18 @@ impl Client {
     ///
     /// Retried for up to ten seconds. If the first try of a conditional put took effect but its answer was
     /// lost, the retry reports [`Error::Conflict`]: read the target, then decide.
+    ///
+    /// A policy with keys that not all nodes know is [`Error::Invalid`], which names the nodes to upgrade.
     pub async fn put_target(
         &self,
         target: &str,
         policy: wire::Policy,
         expected_version: Option<u64>,
     ) -> Result<wire::PutTargetResponse, Error> {
+        // What is wrong with an invalid policy is left for the cluster to say.
+        if let Ok(valid) = convert::policy::read(&policy) {
+            self.require_rules(valid.rules_needed()).await?;
+        }
         let request = wire::PutTargetRequest {
             target: target.to_owned(),
             policy: Some(policy),
@@ -67,8 +77,7 @@ impl Client {
                 .map(|shard| shared.node_for(Some(ShardId(*shard))))
                 .collect();
             for leader in leaders {
-                let request = wire::ListTargetsRequest::default();
-                match shared.send(None, &leader, request, timeout).await {
+                match self.list_at(&leader, timeout).await {
                     Ok(list) => {
                         missing.retain(|shard| !list.shards.contains(shard));
                         let named = list.targets.into_iter();
@@ -128,6 +137,19 @@ impl Client {
         }
     }
 
+    /// Ends a target's hold after a Retry-After. Returns what was left of it: zero if the target was not held, or if
+    /// an earlier try ended the hold and its answer was lost.
+    ///
+    /// Until all nodes know version 2 of the rules this is [`Error::Invalid`], which names those to upgrade.
+    pub async fn resume_target(&self, target: &str) -> Result<Duration, Error> {
+        self.require_rules(Rules::V2).await?;
+        let request = wire::ResumeTargetRequest {
+            target: target.to_owned(),
+        };
+        let answer = self.ask_leader(target, request).await?;
+        Ok(Duration::from_micros(answer.held_for_us))
+    }
+
     /// Nodes, groups, leaders, terms and applied positions, collected by the first node that answers.
     pub async fn status(&self) -> Result<wire::StatusResponse, Error> {
         self.ask_any_node(wire::StatusRequest { local: false })
@@ -151,6 +173,65 @@ impl Client {
         self.deliver(&destination, wire::TransferRequest { shard, to })
             .await
             .map(|_| ())
+    }
+
+    /// All pages of one node's list, as one. `timeout` is for each page.
+    async fn list_at(
+        &self,
+        node: &Address,
+        timeout: Duration,
+    ) -> Result<wire::ListTargetsResponse, Failure> {
+        let mut list = wire::ListTargetsResponse::default();
+        let mut page_token = String::new();
+        for _ in 0..LIST_PAGES_MAX {
+            let request = wire::ListTargetsRequest {
+                page_size: PAGE_TARGETS_MAX,
+                page_token,
+            };
+            let page = self.owner.shared.send(None, node, request, timeout).await?;
+            list.targets.extend(page.targets);
+            list.shards.extend(page.shards);
+            page_token = page.next_page_token;
+            if page_token.is_empty() {
+                break;
+            }
+        }
+        Ok(list)
+    }
+
+    /// Refuses if a node says that it does not know these rules. A leader that knows them checks this itself, but one
+    /// that does not would drop the new fields of a request and report success.
+    async fn require_rules(&self, needed: Rules) -> Result<(), Error> {
+        if needed == Rules::V1 {
+            return Ok(());
+        }
+        let mut older = Vec::new();
+        // Each node is asked itself: an older one would not pass on what the others know.
+        for node in self.routes().await?.nodes {
+            let (address, request) = (node.address.into(), wire::StatusRequest { local: true });
+            let answer = self
+                .owner
+                .shared
+                .send(None, &address, request, ADMIN_TIMEOUT);
+            let Some(status) = answer.await.ok().and_then(|mut all| all.nodes.pop()) else {
+                continue;
+            };
+            if status.groups.iter().any(|it| it.rules >= needed.number()) {
+                // A shard has switched, so all nodes know the rules.
+                return Ok(());
+            }
+            if status.newest_rules < needed.number() {
+                older.push(format!("node {}", node.node_id));
+            }
+        }
+        if older.is_empty() {
+            return Ok(());
+        }
+        let older = older.join(", ");
+        let message = format!(
+            "provider_counts, hold_max and resume need version {needed} of the rules on all nodes: upgrade {older}"
+        );
+        Err(Error::Invalid { message })
     }
 
     async fn ask_leader<R: Rpc>(&self, target: &str, request: R) -> Result<R::Answer, Error> {

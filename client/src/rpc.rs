@@ -99,6 +99,7 @@ rpc! {
     TargetsServiceClient.get_target(GetTargetRequest) -> GetTargetResponse, commits false;
     TargetsServiceClient.list_targets(ListTargetsRequest) -> ListTargetsResponse, commits false;
     TargetsServiceClient.delete_target(DeleteTargetRequest) -> DeleteTargetResponse, commits true;
+    TargetsServiceClient.resume_target(ResumeTargetRequest) -> ResumeTargetResponse, commits true;
     TargetsServiceClient.list_versions(ListVersionsRequest) -> ListVersionsResponse, commits false;
     TargetsServiceClient.explain(ExplainRequest) -> ExplainResponse, commits true;
     ClusterServiceClient.routes(RoutesRequest) -> RoutesResponse, commits false;

@@ -43,10 +43,12 @@ pub enum Kind {
     Explain,
     /// A resume of a target.
     Resume,
+    /// A page of the list of targets.
+    List,
 }
 
 /// Every kind, at the index that selects it.
-pub const KINDS: [Kind; 12] = [
+pub const KINDS: [Kind; 13] = [
     Kind::Session,
     Kind::Admit,
     Kind::Release,
@@ -59,6 +61,7 @@ pub const KINDS: [Kind; 12] = [
     Kind::Versions,
     Kind::Explain,
     Kind::Resume,
+    Kind::List,
 ];
 
 /// Memory for a message: an operation without fields takes two bytes, and lists grow by doubling.
@@ -111,6 +114,7 @@ fn read(kind: Kind, bytes: &[u8]) -> Vec<Answer> {
         Kind::Put => decoded(bytes, |it| vec![read_put(&it)]),
         Kind::Delete => decoded(bytes, |it| vec![read_delete(&it)]),
         Kind::Resume => decoded(bytes, |it| vec![read_resume(&it)]),
+        Kind::List => decoded(bytes, |it| only_refused(convert::page::Page::read(&it))),
         Kind::Get => decoded(bytes, |it: v1::GetTargetRequest| {
             only_refused(convert::target::read_get(&it))
         }),

@@ -19,7 +19,8 @@ mod parser;
 mod policy_keys;
 
 use crate::memory::{self, Memory};
-use parser::{FileTarget, parse};
+// The list of keys knows the parser by this name.
+use parser::{self as policy_file, FileTarget, parse};
 use prost::Message;
 use toml::{Table, Value};
 use weir_admission::{Operation, Principal, Stamp};
@@ -124,6 +125,7 @@ pub fn file(name: &str, policy: &v1::Policy) -> String {
         ("reply_window", policy.reply_window_us),
         ("send_spread", policy.send_spread_us),
         ("horizon", Some(policy.horizon_us)),
+        ("hold_max", policy.hold_max_us),
     ] {
         target.extend(us.map(|us| (key.into(), span(us))));
     }
@@ -152,6 +154,11 @@ fn limit(limit: &v1::Limit) -> Table {
     table.extend(limit.burst_us.map(|us| ("burst".into(), span(us))));
     for (key, prefix, choice) in [
         ("kind", "limit_kind", limit.kind().as_str_name()),
+        (
+            "provider_counts",
+            "provider_counts",
+            limit.provider_counts().as_str_name(),
+        ),
         (
             "enforced_by",
             "enforced_by",

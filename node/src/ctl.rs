@@ -102,6 +102,11 @@ enum Command {
     /// Show past use of a target: calls admitted and deferred and units used, per time step.
     #[command(after_long_help = columns::HISTORY)]
     History(HistoryArgs),
+    /// End a target's hold after a Retry-After, so that calls start again.
+    Resume {
+        /// The target.
+        target: String,
+    },
     /// Remove a target, after confirmation on a terminal. Its past use is kept while a limit could still need it.
     Delete {
         /// The target.
@@ -208,6 +213,10 @@ async fn answer(args: CtlArgs) -> Result<(String, Exit), CtlError> {
         Command::Delete { name, .. } => {
             client.delete_target(&name, None).await?;
             show::done(form, &format!("target {name:?} removed"))
+        }
+        Command::Resume { target } => {
+            let held_for = client.resume_target(&target).await?;
+            show::resumed(&target, direct::micros(held_for), form)
         }
         Command::Status => {
             let status = client.status().await?;

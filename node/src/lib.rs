@@ -30,6 +30,7 @@ mod road;
 pub mod server;
 pub mod service;
 pub mod shards;
+mod shell;
 pub mod signals;
 mod toml_text;
 pub mod trace;

@@ -21,6 +21,10 @@ pub const VIOLATIONS_MAX: usize = 16;
 pub const VIOLATION_TEXT_BYTES_MAX: usize = 192;
 /// Bytes of a label's value: a model or region name.
 pub const LABEL_VALUE_BYTES_MAX: usize = NAME_BYTES_MAX;
+/// Targets in one page of a list. Their shard stands still while they are read.
+pub const PAGE_TARGETS_MAX: u32 = 1000;
+/// Bytes of the targets in one page: half of what gRPC clients accept by default, and more than the largest policy.
+pub const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Steps in one history request: a day of minutes.
 pub const HISTORY_STEPS_MAX: u64 = 1440;
 /// Points in one history response, over all steps: a few megabytes.
@@ -45,3 +49,4 @@ const _: () = assert!(POLICY_BYTES_MAX + 256 * 1024 < STORED_BATCH_BYTES_MAX);
 const _: () = assert!(STORED_BATCH_BYTES_MAX < STORED_VALUE_BYTES_MAX);
 const _: () = assert!(REPORT_CALLS_MAX < BATCH_OPERATIONS_MAX);
 const _: () = assert!(FRAME_OPERATIONS_MAX <= BATCH_OPERATIONS_MAX);
+const _: () = assert!(POLICY_BYTES_MAX < PAGE_BYTES_MAX);

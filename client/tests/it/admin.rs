@@ -3,7 +3,7 @@
 use super::fake::{Fake, NODES, SHARDS, address};
 use super::net::Link;
 use std::time::Duration;
-use weir_client::wire::{ExplainRequest, Policy, ReadHistoryRequest};
+use weir_client::wire::{self, ExplainRequest, Policy, ReadHistoryRequest};
 use weir_client::{Client, Error, Options};
 
 /// One timed out try, and the search for the next leader.
@@ -194,4 +194,18 @@ async fn a_delete_whose_answer_is_lost_succeeds() {
     fake.world().lose_answers = 1;
     client.delete_target("a/x", None).await.unwrap();
     assert!(fake.world().targets.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_keys_are_not_sent_to_nodes_that_would_drop_them() {
+    let fake = Fake::start();
+    let client = Client::new(Options::new(NODES).connector(fake.net.connector())).unwrap();
+    let limit = wire::Limit { name: "rps".into(), dimension: "requests".into(), per_us: 1_000_000, kind: wire::LimitKind::Sliding.into(), enforced_by: wire::EnforcedBy::Provider.into(), ..wire::Limit::default() };
+    let mut policy = Policy { limits: vec![limit], priorities: vec![wire::Priority { name: "p1".into(), weight: 1 }], ..Policy::default() };
+    client.put_target("a/x", policy.clone(), None).await.unwrap();
+    policy.hold_max_us = Some(0);
+    let put = client.put_target("a/x", policy, None).await.unwrap_err();
+    assert!(put.to_string().ends_with("upgrade node 1, node 2, node 3"));
+    assert_eq!(client.resume_target("a/x").await, Err(put));
+    assert_eq!(client.get_target("a/x").await.unwrap().version, 1);
 }

@@ -680,8 +680,8 @@ impl ClusterService for Node {
         Ok(Response::new(StatusResponse {
             cluster_id,
             shards: SHARDS,
-            nodes: Vec::new(),
-        }))
+// As from a node that knows only the first rules.
+nodes: vec![NodeStatus { node_id: self.id, ..NodeStatus::default() }], }))
     }
 
     async fn transfer(

@@ -9,6 +9,7 @@ use crate::exit::Exit;
 use crate::plural::counted;
 use crate::toml_text;
 use clap::Args;
+use std::collections::BTreeSet;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use weir_client::{Client, Error};
@@ -64,7 +65,8 @@ pub(super) struct Planned {
 }
 
 impl Planned {
-    /// Plans to replace the version `in_force` of a policy, and warns if that closes the target for a while.
+    /// Plans to replace the version `in_force` of a policy, and warns if that closes the target for a while or opens it
+    /// wide.
     fn new(
         target: String,
         in_force: u64,
@@ -78,6 +80,12 @@ impl Planned {
                 limit.dimension,
                 limit.name,
                 write_span(limit.per_us)
+            );
+        }
+        for dimension in no_longer_limited(old, &policy) {
+            eprintln!(
+                "warning: {target}: no limit counts {dimension:?} any more, so calls may use any amount of it; under \
+                 version 1 of the rules (see `weir ctl status`) calls that name it are refused"
             );
         }
         let changes = changes(old, &policy);
@@ -135,8 +143,14 @@ pub(super) async fn apply(
                 Err(error) => return Err(error.into()),
             };
             let policy = target.spelt_out().unwrap_or(target.policy);
-            let (version, old) = in_force.map_or((0, None), |old| (old.version, old.policy));
-            planned.push(Planned::new(target.name, version, old.as_ref(), policy));
+            let old = in_force.unwrap_or_default();
+            let plan = Planned::new(target.name, old.version, old.policy.as_ref(), policy);
+            // Only a policy that changes ends a hold.
+            if old.held_for_us > 0 && plan.changes.is_empty() {
+                let hold = show::hold(&plan.target, old.held_for_us);
+                eprintln!("warning: {}: still {hold}", plan.target);
+            }
+            planned.push(plan);
         }
     }
     carry_out(client, planned, &args.change, form).await
@@ -170,7 +184,7 @@ pub(super) async fn rollback(
 }
 
 /// Limits of an existing target whose past use the cluster does not know: their dimension was not counted, or not for
-/// long enough. See `Target::put_limits` in `admission`.
+/// long enough. The rules for this are in `admission/src/meters/change.rs`.
 fn starting_full<'a>(
     old: Option<&'a wire::Policy>,
     new: &'a wire::Policy,
@@ -187,6 +201,15 @@ fn starting_full<'a>(
     new.limits.iter().filter(move |limit| {
         limit.initial_use() == wire::InitialUse::Full && old.is_some_and(|old| !counted(old, limit))
     })
+}
+
+/// Dimensions whose last limit is removed.
+fn no_longer_limited<'a>(old: Option<&'a wire::Policy>, new: &wire::Policy) -> BTreeSet<&'a str> {
+    let limits = old.into_iter().flat_map(|old| &old.limits);
+    limits
+        .map(|limit| limit.dimension.as_str())
+        .filter(|dimension| new.limits.iter().all(|kept| kept.dimension != *dimension))
+        .collect()
 }
 
 /// Shows the plan, asks for confirmation and applies the changes.
@@ -234,7 +257,7 @@ async fn put(client: &Client, planned: &Planned, expected: u64) -> Result<Versio
             // If the first answer was lost, the client's retry conflicts with its own success.
             let now = client.get_target(&planned.target).await?;
             let own = now.version == expected.saturating_add(1)
-                && now.policy.as_ref() == Some(&planned.policy);
+                && changes(now.policy.as_ref(), &planned.policy).is_empty();
             if own {
                 Ok(Version::New(now.version))
             } else {

@@ -33,6 +33,7 @@ Columns of limits:
     GUARD           how much longer than the period a start counts, because calls arrive later than they start
     KIND            sliding or bucket
     ENFORCED BY     provider, or us (Weir alone)
+    COUNTS          what the provider counts: a call's use, or its reservation
 
 Columns of priorities:
     WEIGHT, WAITING its weight, and the calls in its queue
@@ -41,6 +42,8 @@ Columns of priorities:
     429             released calls that the provider had refused
     SERVED          capacity used by admitted calls, as the time in which the cap allows that much, by the limit that a
                     call uses most of. Weights divide this.
+    HERE            waiting calls whose callers can be woken or are due back; the others sleep
+    LATE            grants that reached their callers too late to be used, and were replaced
 
 `weir ctl policy-keys` explains the settings below the tables.";
 
@@ -56,7 +59,10 @@ Columns of priorities:
     WAITING         calls in its queue
     AHEAD           those that go before this call
     SHARE AHEAD     capacity they need, as the time in which the cap allows that much, by the limit that a call uses
-                    most of";
+                    most of
+    HERE, HERE AHEAD
+                    waiting calls, and calls ahead, whose callers can be woken or are due back. The others sleep: they
+                    keep their places, but not the capacity that passes meanwhile";
 
 /// For `watch`.
 pub(super) const WATCH: &str = "\
@@ -66,7 +72,7 @@ Columns:
                     answers per second, and released calls that the provider had refused, since the last refresh
     WAITING         calls in the queue of each priority
     USED            for each limit: percentage of its cap in use; `closed` if the cap is 0; `held` after a
-                    Retry-After";
+                    Retry-After, which `weir ctl resume` ends";
 
 /// For `history`.
 pub(super) const HISTORY: &str = "\

@@ -1,7 +1,7 @@
 //! The differences between two policies, field by field.
 
 use super::policy_file::write_span;
-use super::show::word;
+use super::show::{provider_counts, word};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use weir_proto::convert;
@@ -123,6 +123,7 @@ fn defaults(policy: &wire::Policy) -> impl Iterator<Item = (String, Field)> {
                 kind: wire::LimitKind::Sliding.into(),
                 burst_us: None,
                 initial_use: wire::InitialUse::Unspecified.into(),
+                provider_counts: wire::ProviderCounts::Unspecified.into(),
                 ..limit.clone()
             })
             .collect(),
@@ -199,6 +200,10 @@ fn limit_lines(limit: &wire::Limit) -> impl Iterator<Item = Line> {
             "initial_use",
             Field::word(limit.initial_use().as_str_name(), "INITIAL_USE_"),
         ),
+        same(
+            "provider_counts",
+            Field::text(provider_counts(limit).into()),
+        ),
     ]
     .into_iter()
 }
@@ -235,6 +240,7 @@ fn knobs(policy: &wire::Policy) -> impl Iterator<Item = Line> {
         ),
         same("rejected_counts", rejected_counts),
         same("estimate_sigmas_milli", Field::number(sigmas)),
+        span("hold_max", Field::optional_us(policy.hold_max_us)),
     ]
     .into_iter()
 }
@@ -282,6 +288,14 @@ mod tests {
     }
 
     #[test]
+    fn a_key_that_an_older_node_does_not_send_is_no_change() {
+        let new = policy(600, &[("p1", 2)]);
+        let mut old = new.clone();
+        old.limits[0].provider_counts = wire::ProviderCounts::Unspecified.into();
+        assert_eq!(shown(Some(&old), &new), [""; 0]);
+    }
+
+    #[test]
     fn a_new_target_distinguishes_written_fields_from_defaults() {
         let shown = shown(None, &policy(600, &[("p1", 2)]));
         let (default, written): (Vec<_>, Vec<_>) = shown
@@ -304,6 +318,7 @@ mod tests {
                 "(default) limit[\"rpm\"].enforced_by: - -> provider",
                 "(default) limit[\"rpm\"].burst: - -> default",
                 "(default) limit[\"rpm\"].initial_use: - -> full",
+                "(default) limit[\"rpm\"].provider_counts: - -> use",
                 "(default) default_tenant_weight: - -> 100",
                 "(default) reply_window: - -> default",
                 "(default) send_spread: - -> default",
@@ -312,6 +327,7 @@ mod tests {
                 "(default) estimate: - -> learned",
                 "(default) rejected_counts: - -> true",
                 "(default) estimate_sigmas_milli: - -> 2500",
+                "(default) hold_max: - -> default",
             ]
         );
     }
@@ -385,6 +401,7 @@ mod tests {
             estimate = "reserve"
             rejected_counts = false
             estimate_sigmas_milli = 1000
+            hold_max = "10m"
             [[target.limit]]
             name = "rpm"
             dimension = "calls"
@@ -394,6 +411,7 @@ mod tests {
             enforced_by = "us"
             burst = "5s"
             initial_use = "empty"
+            provider_counts = "reservation"
             [[target.priority]]
             name = "p1"
             weight = 4
@@ -403,7 +421,7 @@ mod tests {
             .unwrap();
         assert_eq!(
             shown(Some(&old), &new).len(),
-            7 + 1 + 1 + 8,
+            8 + 1 + 1 + 9,
             "{:?}",
             shown(Some(&old), &new)
         );

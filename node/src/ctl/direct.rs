@@ -6,7 +6,7 @@ use super::connect::connect;
 use super::{CtlError, Form, show};
 use crate::exit::Exit;
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use weir_admission::{TargetName, shard_of};
@@ -15,6 +15,7 @@ use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_proto::v1::admission_service_client::AdmissionServiceClient;
 use weir_proto::v1::admit_response::Decision;
+use weir_proto::v1::cluster_service_client::ClusterServiceClient;
 
 /// Timeout of one request.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -22,6 +23,9 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// the client library tries.
 const TRIES: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(300);
+/// The reply window of an ask: this many round trips to the leader, and this much for the commit on a busy machine.
+const WINDOW_ROUND_TRIPS: u32 = 2;
+const WINDOW_MARGIN: Duration = Duration::from_millis(100);
 
 pub(super) async fn admit(
     client: &Client,
@@ -47,9 +51,8 @@ pub(super) async fn admit(
         wake: false,
         answer_within_us: 0,
     };
-    let answer = at_leader(client, &request.target, |mut leader| {
-        let request = request.clone();
-        async move { leader.admit(request).await }
+    let answer = at_leader(client, &request.target, |leader| {
+        ask(leader, request.clone())
     })
     .await;
     let answer = match answer {
@@ -73,6 +76,19 @@ pub(super) async fn admit(
         show::decision(&request, &answer, form)
     };
     Ok((text, exit))
+}
+
+/// Asks with a reply window that suits the distance to this leader.
+async fn ask(
+    leader: Channel,
+    mut request: wire::AdmitRequest,
+) -> Result<Response<wire::AdmitResponse>, Status> {
+    let mut probe = ClusterServiceClient::new(leader.clone());
+    let begun = Instant::now();
+    // Only the time matters. If the node fails, the ask reports it.
+    drop(probe.routes(wire::RoutesRequest {}).await);
+    request.answer_within_us = micros(WINDOW_ROUND_TRIPS * begun.elapsed() + WINDOW_MARGIN);
+    AdmissionServiceClient::new(leader).admit(request).await
 }
 
 /// Replaces the error of a call whose priority or dimension its target does not have by one that names those it has.
@@ -153,9 +169,9 @@ pub(super) async fn release(
         throttled_dimension: args.dimension,
         sent_late_us: 0,
     };
-    let answer = at_leader(client, &request.target, |mut leader| {
+    let answer = at_leader(client, &request.target, |leader| {
         let request = request.clone();
-        async move { leader.release(request).await }
+        async move { AdmissionServiceClient::new(leader).release(request).await }
     })
     .await?;
     let exit = match answer.status() {
@@ -183,9 +199,9 @@ pub(super) async fn cancel(
         attempt,
         ask,
     };
-    let answer = at_leader(client, &request.target, |mut leader| {
+    let answer = at_leader(client, &request.target, |leader| {
         let request = request.clone();
-        async move { leader.cancel(request).await }
+        async move { AdmissionServiceClient::new(leader).cancel(request).await }
     })
     .await?;
     let exit = match answer.status() {
@@ -251,7 +267,7 @@ async fn newest_ask(client: &Client, args: &CancelArgs) -> Result<(u64, u32), Ct
     })
 }
 
-fn micros(duration: Duration) -> u64 {
+pub(super) fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
@@ -272,7 +288,7 @@ async fn priority_of(client: &Client, call: &CallArgs) -> Result<String, CtlErro
 async fn at_leader<R, F>(
     client: &Client,
     target: &str,
-    call: impl Fn(AdmissionServiceClient<Channel>) -> F,
+    call: impl Fn(Channel) -> F,
 ) -> Result<R, CtlError>
 where
     F: Future<Output = Result<Response<R>, Status>>,
@@ -288,7 +304,7 @@ where
         };
         let error = match address {
             Some(address) => match connect(&address, "the leader", ANSWER_WITHIN).await {
-                Ok(leader) => match call(AdmissionServiceClient::new(leader)).await {
+                Ok(leader) => match call(leader).await {
                     Ok(response) => return Ok(response.into_inner()),
                     Err(status) => classify(status, &address),
                 },

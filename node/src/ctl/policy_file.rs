@@ -149,6 +149,7 @@ struct Target {
     estimate: Option<Estimate>,
     rejected_counts: Option<bool>,
     estimate_sigmas_milli: Option<u32>,
+    hold_max: Option<Span>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -162,6 +163,7 @@ struct Limit {
     enforced_by: Option<EnforcedBy>,
     burst: Option<Span>,
     initial_use: Option<InitialUse>,
+    provider_counts: Option<ProviderCounts>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -190,6 +192,7 @@ choice!(Estimate -> Estimate { Learned, Reserve });
 choice!(Kind -> LimitKind { Sliding, Bucket });
 choice!(EnforcedBy -> EnforcedBy { Provider, Us });
 choice!(InitialUse -> InitialUse { Full, Empty });
+choice!(ProviderCounts -> ProviderCounts { Use, Reservation });
 
 impl Target {
     /// Omitted keys stay "unspecified", which the cluster reads as the default. `kind` and `enforced_by` have no
@@ -236,7 +239,7 @@ impl Target {
             }
             .into(),
             estimate_sigmas_milli: self.estimate_sigmas_milli,
-            hold_max_us: None,
+            hold_max_us: self.hold_max.map(|span| span.0),
         }
     }
 }
@@ -257,7 +260,11 @@ impl Limit {
                 .map(wire::InitialUse::from)
                 .unwrap_or_default()
                 .into(),
-            provider_counts: wire::ProviderCounts::Use.into(),
+            provider_counts: self
+                .provider_counts
+                .map(wire::ProviderCounts::from)
+                .unwrap_or_default()
+                .into(),
         }
     }
 }

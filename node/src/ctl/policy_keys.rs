@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod tests;
 
+use super::policy_file::write_span;
 use weir_admission::Violation;
 
 /// One key.
@@ -63,10 +64,26 @@ pub(super) fn in_file_terms(violation: &Violation) -> String {
     let words = renamed.unwrap_or_else(|| path.to_owned());
     let words = words.strip_suffix("_us").unwrap_or(&words);
     match Key::of_path(path) {
+        // A lower bound that depends on other keys.
+        Some(key) if key.kind == TIME && violation.description.starts_with("must be at least") => {
+            format!("{words}: {}", with_units(&violation.description))
+        }
         // The original description gives the range in microseconds.
         Some(key) if key.kind == TIME => format!("{words}: must be {}", key.range),
         Some(_) | None => format!("{words}: {}", violation.description),
     }
+}
+
+/// A text with each `N microseconds` written as in a policy file.
+fn with_units(text: &str) -> String {
+    const UNIT: &str = " microseconds";
+    let rewritten = |part: &str| {
+        let (words, number) = part.strip_suffix(UNIT)?.rsplit_once(' ')?;
+        Some(format!("{words} {}", write_span(number.parse().ok()?)))
+    };
+    text.split_inclusive(UNIT)
+        .map(|part| rewritten(part).unwrap_or_else(|| part.to_owned()))
+        .collect()
 }
 
 /// The type of durations.
@@ -146,8 +163,8 @@ pub(super) const KEYS: &[Key] = &[
             TIME,
             "up to 10s",
             "per/600 of each limit, 12ms to 250ms",
-            "A grant whose answer takes longer than this is discarded, and the client asks again. Longer windows \
-             tolerate slower networks but cost capacity, because each start counts for that much longer.",
+            "Only for callers that name no reply window of their own: a grant whose answer takes longer than this is \
+             discarded, and the client asks again. Each of their starts counts for that much longer.",
         ],
     ),
     key(
@@ -214,6 +231,17 @@ pub(super) const KEYS: &[Key] = &[
         ],
     ),
     key(
+        TARGET,
+        [
+            "hold_max",
+            TIME,
+            "up to 31d",
+            "the longest per, at least 1h",
+            "The longest that one Retry-After holds the target; with 0s it holds nothing. `weir ctl resume` ends a hold \
+             early.",
+        ],
+    ),
+    key(
         LIMIT,
         [
             "name",
@@ -274,7 +302,7 @@ pub(super) const KEYS: &[Key] = &[
             "up to per",
             "sliding: per/10, or ten times the largest call; bucket, or over an hour: per",
             "How much may start at once after idle time, given as a part of the period: 10s of 60s is a sixth of the cap. \
-             The rest is paced evenly. For a bucket, its depth.",
+             The rest is paced evenly. For a bucket, its depth: at least per/cap, which is one unit.",
         ],
     ),
     key(
@@ -286,6 +314,17 @@ pub(super) const KEYS: &[Key] = &[
             "full if the provider enforces it, empty if we do",
             "Use assumed if the target has served calls within this limit's period, but their use is unknown: their \
              dimension was not counted, or only by limits of less than half that period. No effect on a new target.",
+        ],
+    ),
+    key(
+        LIMIT,
+        [
+            "provider_counts",
+            "choice",
+            "use, reservation",
+            "use",
+            "`use`: a call counts for what it really used. `reservation`: it counts for its upper bound (`cost_max`), \
+             and using less frees nothing, unless it was not sent or its 429 does not count.",
         ],
     ),
     key(

@@ -3,6 +3,7 @@
 mod decision;
 mod explain;
 mod history;
+mod hold;
 mod json;
 mod keys;
 mod plot;
@@ -16,11 +17,12 @@ mod watch;
 pub(super) use self::decision::{cancelled, decision, grant_only, released};
 pub(super) use self::explain::explained;
 pub(super) use self::history::history;
+pub(super) use self::hold::{hold, resumed};
 pub(super) use self::keys::keys;
 pub(super) use self::plot::{Paper, plot};
 pub(super) use self::policy::{applied, planned, versions};
 pub(super) use self::status::{status, status_exit};
-pub(super) use self::target::{list_exit, target, targets, word};
+pub(super) use self::target::{list_exit, provider_counts, target, targets, word};
 pub(super) use self::watch::watched;
 
 use super::Form;

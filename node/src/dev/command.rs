@@ -7,6 +7,7 @@ use crate::exit::Exit;
 use crate::listen::BindError;
 use crate::output;
 use crate::plural::counted;
+use crate::shell::quoted;
 use crate::signals;
 use anyhow::Context as _;
 use clap::builder::{PathBufValueParser, TypedValueParser as _};
@@ -208,16 +209,6 @@ Target {name} allows {limits}. Try in another terminal:
   {ctl} target {name}
 "#
     )
-}
-
-/// A word for the shell.
-fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,".contains(c);
-    if word.chars().all(plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
 }
 
 #[cfg(test)]

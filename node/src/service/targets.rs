@@ -8,7 +8,8 @@ use crate::batch::SubmitError;
 use crate::shards::Shards;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
-use weir_admission::{Operation, Outcome, Principal, TargetName};
+use weir_admission::{Operation, Outcome, Principal, Rules, ShardId, Stamp, State, TargetName};
+use weir_proto::convert::page::Page;
 use weir_proto::convert::{self, Caller};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
@@ -62,6 +63,23 @@ impl Targets {
     }
 }
 
+/// A target at `now`; `None` if it has no policy.
+fn read_target(
+    state: &State,
+    name: &TargetName,
+    shard: ShardId,
+    now: Stamp,
+) -> Option<wire::Target> {
+    let mut target = convert::target::write(&state.view(name, now)?, shard);
+    target.returns_percent = if_counted(target.returns_percent, state.rules());
+    Some(target)
+}
+
+/// The first rules do not count who returns, and 0 % would look like a dead fleet.
+fn if_counted(returns_percent: Option<u32>, rules: Rules) -> Option<u32> {
+    returns_percent.filter(|_| rules > Rules::V1)
+}
+
 #[tonic::async_trait]
 impl TargetsService for Targets {
     async fn put_target(
@@ -95,11 +113,11 @@ impl TargetsService for Targets {
         let now = self.shards.now(shard);
         let view = self
             .shards
-            .read(shard, |state| state.view(&target, now))
+            .read(shard, |state| read_target(state, &target, shard, now))
             .await
             .map_err(|error| wire_error(error, &self.shards))?
             .ok_or_else(|| WireError::target_unknown(target.as_str()))?;
-        let target = Some(convert::target::write(&view, shard));
+        let target = Some(view);
         Ok(Response::new(wire::GetTargetResponse { target }))
     }
 
@@ -108,32 +126,26 @@ impl TargetsService for Targets {
         request: Request<wire::ListTargetsRequest>,
     ) -> Result<Response<wire::ListTargetsResponse>, Status> {
         principal_of(&request)?;
-        let mut answer = wire::ListTargetsResponse::default();
+        let mut page = Page::read(request.get_ref()).map_err(WireError::from)?;
         for group in self.shards.groups().all() {
             let shard = group.shard();
-            if group.positions().role != Role::Leader {
+            if !page.wants(shard) || group.positions().role != Role::Leader {
                 continue;
             }
             let now = group.now();
             let read = self.shards.read(shard, |state| {
-                let views = state
-                    .target_names()
-                    .filter_map(|name| state.view(name, now));
-                views
-                    .map(|view| convert::target::write(&view, shard))
-                    .collect::<Vec<_>>()
+                page.fill(shard, state.target_names(), |name| {
+                    read_target(state, name, shard, now)
+                });
             });
             match read.await {
-                Ok(targets) => {
-                    answer.targets.extend(targets);
-                    answer.shards.push(shard.0);
-                }
+                Ok(()) => {}
                 // Leadership was lost: the caller sees that the shard is missing.
                 Err(SubmitError::NotLeader { .. } | SubmitError::NoQuorum) => {}
                 Err(error) => return Err(wire_error(error, &self.shards).into()),
             }
         }
-        Ok(Response::new(answer))
+        Ok(Response::new(page.answer()))
     }
 
     async fn delete_target(
@@ -206,16 +218,14 @@ impl TargetsService for Targets {
             &target,
             shard,
         )?;
-        let explanation = self
+        let (explanation, rules) = self
             .shards
-            .read(shard, |state| state.explain(&ask))
+            .read(shard, |state| Ok((state.explain(&ask)?, state.rules())))
             .await
             .map_err(|error| wire_error(error, &self.shards))?
             .map_err(|refusal| convert::explain::refused(refusal, &target))?;
-        Ok(Response::new(convert::explain::answer(
-            explanation,
-            &target,
-            shard,
-        )?))
+        let mut answer = convert::explain::answer(explanation, &target, shard)?;
+        answer.returns_percent = if_counted(answer.returns_percent, rules);
+        Ok(Response::new(answer))
     }
 }

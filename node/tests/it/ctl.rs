@@ -11,13 +11,13 @@ use weir_node::dev::Cluster;
 use weir_raft::NodeId;
 
 /// Runs `weir ctl` with the addresses of all nodes.
-async fn ctl(cluster: &Cluster, arguments: &[&str]) -> (i32, String, String) {
+pub(crate) async fn ctl(cluster: &Cluster, arguments: &[&str]) -> (i32, String, String) {
     let servers = cluster.client_addresses().join(",");
     run(&[&["ctl", "--server", &servers], arguments].concat()).await
 }
 
 /// The same with JSON output; the command must succeed.
-async fn ctl_json(cluster: &Cluster, arguments: &[&str]) -> Value {
+pub(crate) async fn ctl_json(cluster: &Cluster, arguments: &[&str]) -> Value {
     let (code, stdout, stderr) = ctl(cluster, &[arguments, &["--output", "json"]].concat()).await;
     assert_eq!(code, 0, "{arguments:?}: {stderr}");
     serde_json::from_str(&stdout).unwrap()

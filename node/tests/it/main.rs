@@ -25,3 +25,4 @@ mod spelling;
 mod start;
 mod stop;
 mod support;
+mod targets;

@@ -13,6 +13,7 @@ mod grant;
 pub mod history;
 mod labels;
 mod outcome;
+pub mod page;
 pub mod policy;
 pub mod release;
 pub mod report;

@@ -44,6 +44,24 @@ pub(super) fn read_into(fields: &mut Fields<'_>, policy: &v1::Policy) -> Policy 
     policy
 }
 
+/// Refuses buckets that hold less than one unit and so would reject every call; a cap of 0 does that on purpose.
+///
+/// Not among [`Policy::violations`], because stored policies may have such buckets and must stay readable.
+pub(super) fn check_depths(fields: &mut Fields<'_>, policy: &Policy) {
+    for (i, limit) in policy.limits.iter().enumerate() {
+        let (Kind::Bucket, Some(burst), 1..) = (limit.kind, limit.burst, limit.cap) else {
+            continue;
+        };
+        let least = limit.per.div_ceil(limit.cap);
+        if burst < least {
+            let rule = format!(
+                "must be at least {least} microseconds: with {burst} microseconds the bucket holds less than one unit"
+            );
+            fields.refuse(&format!("limits[{i}].burst_us"), &rule);
+        }
+    }
+}
+
 fn read_limits(fields: &mut Fields<'_>, list: &[v1::Limit]) -> Vec<Limit> {
     if list.len() > LIMITS_MAX {
         let rule = format!("must have 1 to {LIMITS_MAX} limits, has {}", list.len());

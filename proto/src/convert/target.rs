@@ -22,7 +22,9 @@ pub fn read_put(
     let policy = match &request.policy {
         Some(policy) => {
             fields.enter("policy.".into());
-            Some(policy::read_into(&mut fields, policy))
+            let policy = policy::read_into(&mut fields, policy);
+            policy::check_depths(&mut fields, &policy);
+            Some(policy)
         }
         None => {
             fields.refuse("policy", "must be set");

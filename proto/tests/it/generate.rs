@@ -244,7 +244,10 @@ fn limit() -> impl Strategy<Value = Limit> {
                 per,
                 kind,
                 enforced_by,
-                burst: burst.map(|burst| burst.min(per)),
+                burst: burst.map(|burst| match kind {
+                    Kind::Bucket if cap > 0 => burst.clamp(per.div_ceil(cap), per),
+                    Kind::Bucket | Kind::Sliding => burst.min(per),
+                }),
                 initial_use,
                 provider_counts: counts,
             },

@@ -11,6 +11,7 @@ mod errors;
 mod fixtures;
 mod generate;
 mod golden;
+mod page;
 mod refuse;
 mod session;
 mod stored;

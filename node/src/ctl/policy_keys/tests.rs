@@ -77,7 +77,7 @@ fn exactly_the_keys_of_the_parser_are_listed() {
 #[test]
 fn exactly_the_choices_of_the_parser_are_listed() {
     let choices: Vec<&Key> = KEYS.iter().filter(|key| key.kind == "choice").collect();
-    assert_eq!(choices.len(), 5);
+    assert_eq!(choices.len(), 6);
     for key in choices {
         let error = accepts(key, "\"no such choice\"").unwrap_err();
         assert_eq!(quoted(&error)[1..].join(", "), key.range, "{key:?}");
@@ -91,6 +91,7 @@ const EDGES: &[(&str, &str, &[&str], &[&str])] = &[
     ("[[target]]", "tenant_weights", &["{}", "{ a = 1, b = 10000 }"], &["{ a = 0 }", "{ a = 10001 }"]),
     ("[[target]]", "reply_window", &["\"0s\"", "\"10s\""], &["\"10001ms\""]),
     ("[[target]]", "send_spread", &["\"0s\"", "\"10s\""], &["\"10001ms\""]),
+    ("[[target]]", "hold_max", &["\"0s\"", "\"31d\""], &["\"2678401s\""]),
     ("[[target]]", "horizon", &["\"1ms\"", "\"1s\""], &["\"999us\"", "\"1001ms\""]),
     ("[[target]]", "estimate_sigmas_milli", &["0", "10000"], &["10001"]),
     ("[[target]]", "rejected_counts", &["true", "false"], &["\"yes\"", "1"]),
@@ -126,6 +127,24 @@ fn listed_ranges_are_enforced() {
 }
 
 #[test]
+fn a_bucket_must_hold_one_unit() {
+    for (cap, burst, least) in [
+        (10, "1s", Some("6s")),
+        (10, "6s", None),
+        (7, "8571428us", Some("8571429us")),
+        (7, "8571429us", None),
+        (0, "1s", None),
+    ] {
+        let keys = format!("{cap}\nkind = \"bucket\"\nburst = {burst:?}");
+        let targets = parse(&file_with(LIMIT, "cap", &keys)).unwrap();
+        let said = targets[0].violations().first().map(in_file_terms);
+        let why = format!("with {burst} the bucket holds less than one unit");
+        let rule = |least| format!("limit[0].burst: must be at least {least}: {why}");
+        assert_eq!(said, least.map(rule));
+    }
+}
+
+#[test]
 fn values_of_a_wrong_type_are_explained() {
     for key in KEYS.iter().filter(|key| key.kind != "tables") {
         // No key is a date.
@@ -152,7 +171,7 @@ fn writing_out_a_default_changes_nothing() {
         assert_eq!(accepts(key, &value).ok(), left_out, "{key:?}");
         written.push(key.name);
     }
-    assert_eq!(written.len(), 9, "{written:?}");
+    assert_eq!(written.len(), 10, "{written:?}");
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! Answers to `admit`, `release` and `cancel`.
 
+use super::hold::how_to_end;
 use super::{json_text, span, units};
 use crate::ctl::Form;
+use crate::shell::quoted;
 use serde_json::{Value, json};
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
@@ -62,7 +64,8 @@ fn text(request: &wire::AdmitRequest, answer: &wire::AdmitResponse) -> String {
             lines.push(format!("earliest in  {}", span(deferred.earliest_in_us)));
             lines.push(format!("place        {} ahead", deferred.place));
             if deferred.limit.is_empty() {
-                lines.push("held         after a Retry-After".into());
+                let advice = how_to_end(&request.target);
+                lines.push(format!("held         after a Retry-After; {advice}"));
             } else {
                 lines.push(format!("limit        {}", deferred.limit));
             }
@@ -89,7 +92,7 @@ fn kept(request: &wire::AdmitRequest, deferred: &wire::Deferred) -> Vec<String> 
         return vec!["place kept   none (dry run)".into()];
     }
     let next = request.ask.saturating_add(1);
-    let (id, attempt) = (&request.admission_id, request.attempt);
+    let (id, attempt) = (quoted(&request.admission_id), request.attempt);
     vec![
         format!("place kept   for {}", span(deferred.place_until_us)),
         format!("retry with   --id {id} --attempt {attempt} --ask {next}"),

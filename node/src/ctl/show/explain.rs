@@ -1,7 +1,8 @@
 //! The answer to `explain`.
 
 use super::decision::grant_text;
-use super::{json_text, lines, span, table, word};
+use super::target::if_counted;
+use super::{hold, json_text, lines, span, table, word};
 use crate::ctl::Form;
 use crate::plural::counted;
 use serde_json::{Value, json};
@@ -27,6 +28,9 @@ fn text(request: &wire::ExplainRequest, answer: &wire::ExplainResponse) -> Strin
     let ahead: u64 = answer.priorities.iter().map(|one| one.ahead).sum();
     let mut rows = vec![("answer", sentence(decision))];
     rows.push(("binds", binds(decision, answer)));
+    if answer.held_for_us > 0 {
+        rows.push(("hold", hold(&request.target, answer.held_for_us)));
+    }
     let who = if answer.waits {
         "waiting"
     } else {
@@ -38,6 +42,12 @@ fn text(request: &wire::ExplainRequest, answer: &wire::ExplainResponse) -> Strin
         "place",
         format!("behind {calls}, {who} of tenant {tenant} in {priority}"),
     ));
+    if let Some(share) = answer.returns_percent {
+        let here: u64 = answer.priorities.iter().map(|one| one.ahead_here).sum();
+        let callers =
+            format!("{ahead} before it, {here} of them here; {share} % of callers return");
+        rows.push(("callers", callers));
+    }
     match &answer.known {
         Some(known) => rows.push(("call", known_text(known))),
         None if !request.admission_id.is_empty() => {
@@ -92,9 +102,7 @@ fn binds(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> String 
     let limit = binding_limit(decision);
     match limit {
         Some(limit) => format!("limit {limit}"),
-        None if answer.held_for_us > 0 => {
-            format!("held for {} after a Retry-After", span(answer.held_for_us))
-        }
+        None if answer.held_for_us > 0 => "the hold".into(),
         None => "nothing".into(),
     }
 }
@@ -144,13 +152,22 @@ fn earliest_by(decision: Option<&Decision>, limit: &wire::LimitAhead) -> Option<
 }
 
 fn priorities_table(answer: &wire::ExplainResponse) -> String {
-    let mut table = table(&["PRIORITY", "WAITING", "AHEAD", "SHARE AHEAD"]);
+    let mut table = table(&[
+        "PRIORITY",
+        "WAITING",
+        "AHEAD",
+        "SHARE AHEAD",
+        "HERE",
+        "HERE AHEAD",
+    ]);
     for priority in &answer.priorities {
         table.add_row([
             priority.name.clone(),
             priority.waiting.to_string(),
             priority.ahead.to_string(),
             span(priority.share_ns / 1_000),
+            if_counted(priority.here, answer.returns_percent),
+            if_counted(priority.ahead_here, answer.returns_percent),
         ]);
     }
     lines(&table)
@@ -192,6 +209,8 @@ fn json_of(request: &wire::ExplainRequest, answer: &wire::ExplainResponse) -> Va
             "waiting": priority.waiting,
             "ahead": priority.ahead,
             "share_ns": priority.share_ns,
+            "here": priority.here,
+            "ahead_here": priority.ahead_here,
         })
     });
     json!({
@@ -205,6 +224,7 @@ fn json_of(request: &wire::ExplainRequest, answer: &wire::ExplainResponse) -> Va
         "waits": answer.waits,
         "known": known,
         "held_for_us": answer.held_for_us,
+        "returns_percent": answer.returns_percent,
         "policy_version": version,
         "limits": limits.collect::<Vec<_>>(),
         "priorities": priorities.collect::<Vec<_>>(),

@@ -1,7 +1,7 @@
 //! Answers as JSON, named as on the wire in lower case, with durations in microseconds.
 
 use super::status::ShardView;
-use super::target::word;
+use super::target::{provider_counts, word};
 use serde_json::{Value, json};
 use weir_proto::v1 as wire;
 
@@ -65,6 +65,9 @@ pub(super) fn target(target: &wire::Target) -> Value {
         "grants": target.grants,
         "tenants": target.tenants,
         "held_for_us": target.held_for_us,
+        "returns_percent": target.returns_percent,
+        "reply_window_us": target.reply_window_us,
+        "reply_window_max_us": target.reply_window_max_us,
         "policy": target.policy.as_ref().map(policy),
         "limits": target.limits.iter().map(limit_use).collect::<Vec<_>>(),
         "priorities": target.priorities.iter().map(priority_use).collect::<Vec<_>>(),
@@ -89,6 +92,9 @@ fn priority_use(priority: &wire::PriorityUse) -> Value {
         "rejected": priority.rejected,
         "throttled": priority.throttled,
         "served_ns": priority.served_ns,
+        "here": priority.here,
+        "late": priority.late,
+        "late_unnamed": priority.late_unnamed,
     })
 }
 
@@ -109,6 +115,7 @@ pub(super) fn policy(policy: &wire::Policy) -> Value {
         "estimate": word(policy.estimate().as_str_name(), "ESTIMATE_"),
         "rejected_counts": word(policy.rejected_counts().as_str_name(), "REJECTED_COUNTS_"),
         "estimate_sigmas_milli": policy.estimate_sigmas_milli,
+        "hold_max_us": policy.hold_max_us,
     })
 }
 
@@ -122,5 +129,6 @@ fn limit(limit: &wire::Limit) -> Value {
         "enforced_by": word(limit.enforced_by().as_str_name(), "ENFORCED_BY_"),
         "burst_us": limit.burst_us,
         "initial_use": word(limit.initial_use().as_str_name(), "INITIAL_USE_"),
+        "provider_counts": provider_counts(limit),
     })
 }

@@ -1,6 +1,6 @@
 //! The output of `target` and `targets`.
 
-use super::{incomplete, json, json_text, lines, span, table, units};
+use super::{hold, incomplete, json, json_text, lines, span, table, units};
 use crate::ctl::Form;
 use crate::ctl::diff::settings;
 use crate::exit::Exit;
@@ -64,28 +64,45 @@ pub(in crate::ctl) fn target(target: &wire::Target, form: Form) -> String {
 fn text(target: &wire::Target) -> String {
     let policy = target.policy.clone().unwrap_or_default();
     let mut text = format!(
-        "target {}, version {}, shard {}\n{} waiting, {}, {}{}\n\n",
+        "target {}, version {}, shard {}\n{} waiting, {}, {}{}\n",
         target.name,
         target.version,
         target.shard,
         target.waiting,
         counted(target.grants, "grant"),
         counted(target.tenants, "tenant"),
-        if target.held_for_us > 0 {
-            format!(
-                ", held for {} after a Retry-After",
-                span(target.held_for_us)
-            )
-        } else {
-            String::new()
-        }
+        target
+            .returns_percent
+            .map_or_else(String::new, |share| format!(
+                "; {share} % of callers return"
+            ))
     );
+    if target.held_for_us > 0 {
+        text += &format!("{}\n", hold(&target.name, target.held_for_us));
+    }
+    text += &late_line(target);
+    text.push('\n');
     text += &limits_table(target, &policy);
     text.push('\n');
     text += &priorities_table(target, &policy);
     text.push('\n');
     text += &knobs(&policy);
     text
+}
+
+/// Grants that came too late, and the reply windows that they missed. Empty if there were none.
+fn late_line(target: &wire::Target) -> String {
+    let late: u64 = target.priorities.iter().map(|one| one.late).sum();
+    if late == 0 {
+        return String::new();
+    }
+    let unnamed: u64 = target.priorities.iter().map(|one| one.late_unnamed).sum();
+    format!(
+        "{} came too late, {unnamed} for callers that name no reply window and get {}; others get up to {}\n",
+        counted(late, "grant"),
+        span(target.reply_window_us),
+        span(target.reply_window_max_us)
+    )
 }
 
 fn limits_table(target: &wire::Target, policy: &wire::Policy) -> String {
@@ -98,6 +115,7 @@ fn limits_table(target: &wire::Target, policy: &wire::Policy) -> String {
         "GUARD",
         "KIND",
         "ENFORCED BY",
+        "COUNTS",
     ]);
     for (limit, in_use) in policy.limits.iter().zip(&target.limits) {
         table.add_row([
@@ -109,6 +127,7 @@ fn limits_table(target: &wire::Target, policy: &wire::Policy) -> String {
             span(in_use.guard_us),
             word(limit.kind().as_str_name(), "LIMIT_KIND_"),
             word(limit.enforced_by().as_str_name(), "ENFORCED_BY_"),
+            provider_counts(limit).to_owned(),
         ]);
     }
     lines(&table)
@@ -117,6 +136,7 @@ fn limits_table(target: &wire::Target, policy: &wire::Policy) -> String {
 fn priorities_table(target: &wire::Target, policy: &wire::Policy) -> String {
     let mut table = table(&[
         "PRIORITY", "WEIGHT", "WAITING", "ADMITTED", "DEFERRED", "REJECTED", "429", "SERVED",
+        "HERE", "LATE",
     ]);
     for (priority, seen) in policy.priorities.iter().zip(&target.priorities) {
         table.add_row([
@@ -128,6 +148,8 @@ fn priorities_table(target: &wire::Target, policy: &wire::Policy) -> String {
             seen.rejected.to_string(),
             seen.throttled.to_string(),
             span(seen.served_ns / 1_000),
+            if_counted(seen.here, target.returns_percent),
+            if_counted(seen.late, target.returns_percent),
         ]);
     }
     lines(&table)
@@ -139,6 +161,19 @@ fn knobs(policy: &wire::Policy) -> String {
     let rows = settings(policy).chain([weights]);
     rows.map(|(key, value)| format!("{key:<22} {value}\n"))
         .collect()
+}
+
+/// A count that the first rules do not keep. Answers under them have no `returns_percent`.
+pub(super) fn if_counted(count: u64, returns_percent: Option<u32>) -> String {
+    returns_percent.map_or("-".into(), |_| count.to_string())
+}
+
+/// The key of that name, which older nodes leave unset.
+pub(in crate::ctl) fn provider_counts(limit: &wire::Limit) -> &'static str {
+    match limit.provider_counts() {
+        wire::ProviderCounts::Use | wire::ProviderCounts::Unspecified => "use",
+        wire::ProviderCounts::Reservation => "reservation",
+    }
 }
 
 /// An enum value as policy files write it.

@@ -138,9 +138,9 @@ fn a_target() -> wire::Target {
         rejected: 2,
         throttled: 1,
         served_ns: 61_500_000_000,
-        here: 0,
-        late: 0,
-        late_unnamed: 0,
+        here: waiting / 4,
+        late: 20,
+        late_unnamed: 18,
     };
     wire::Target {
         name: "openai/gpt-5".into(),
@@ -156,9 +156,9 @@ fn a_target() -> wire::Target {
         grants: 12,
         waiting: 17,
         held_for_us: 1_500_000,
-        returns_percent: None,
-        reply_window_us: 0,
-        reply_window_max_us: 0,
+        returns_percent: Some(31),
+        reply_window_us: 100_000,
+        reply_window_max_us: 10_000_000,
     }
 }
 
@@ -434,8 +434,8 @@ fn line(name: &str, waiting: u64, ahead: u64, share_ns: u64) -> wire::PriorityAh
         waiting,
         ahead,
         share_ns,
-        here: 0,
-        ahead_here: 0,
+        here: waiting / 4,
+        ahead_here: ahead / 7,
     }
 }
 
@@ -470,7 +470,7 @@ fn explanations_show_the_binding_limit_and_calls_ahead() {
                 line("interactive", 2, 2, 200_000_000),
                 line("batch", 20, 15, 1_500_000_000),
             ],
-            returns_percent: None,
+            returns_percent: waits.then_some(31),
         };
         check_both(name, |form| explained(&request, &answer, form));
     };
