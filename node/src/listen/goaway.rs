@@ -11,12 +11,10 @@ const HEADER: usize = 9;
 /// The type of the frame with which a call begins.
 const HEADERS: u8 = 1;
 
-/// Empty SETTINGS, then GOAWAY with last stream 0 and `ENHANCE_YOUR_CALM` (RFC 9113, 6.5, 6.8), which gRPC reports
-/// as RESOURCE_EXHAUSTED.
-pub(super) const NO_ROOM: [u8; 26] = [
-    0, 0, 0, 4, 0, 0, 0, 0, 0, //
-    0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 11,
-];
+/// Empty SETTINGS (RFC 9113, 6.5).
+pub(super) const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
+/// GOAWAY with last stream 0 and `ENHANCE_YOUR_CALM` (6.8).
+pub(super) const NO_ROOM: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 11];
 
 /// The shortest beginning of a call.
 #[cfg(test)]
@@ -32,10 +30,12 @@ pub(super) async fn tell_no_room(io: impl AsyncRead + AsyncWrite + Unpin) {
 /// client closes: closing with unread bytes resets the connection, and a client that is still writing would see the
 /// reset before it reads the GOAWAY (RFC 9112, 9.6).
 async fn tell(mut io: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
+    // grpcio and grpc-js make no request before they have these.
+    io.write_all(SETTINGS).await?;
     let mut heard = Vec::new();
     let mut call = (&mut io).take(GOAWAY_READ_BYTES_MAX);
     while !has_asked(&heard) && call.read_buf(&mut heard).await? > 0 {}
-    io.write_all(&NO_ROOM).await?;
+    io.write_all(NO_ROOM).await?;
     io.shutdown().await?;
     let mut rest = io.take(GOAWAY_READ_BYTES_MAX);
     tokio::io::copy(&mut rest, &mut tokio::io::sink()).await?;
@@ -83,6 +83,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_client_that_waits_for_settings_learns_the_reason_at_once() {
+        let (mut theirs, ours) = duplex(2 * 1024);
+        let begun = Instant::now();
+        tokio::spawn(tell_no_room(ours));
+        theirs.write_all(&greeting(&[(4, 18)])).await.unwrap();
+        let mut heard = Vec::new();
+        theirs.read_buf(&mut heard).await.unwrap();
+        assert_eq!(heard, SETTINGS);
+        let acknowledged_and_asked = &greeting(&[(4, 0), (1, 90)])[PREFACE..];
+        theirs.write_all(acknowledged_and_asked).await.unwrap();
+        theirs.read_to_end(&mut heard).await.unwrap();
+        assert_eq!(heard, [SETTINGS, NO_ROOM].concat());
+        assert!(begun.elapsed().is_zero());
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_client_that_waits_for_cpu_before_its_call_learns_the_reason() {
         let (mut theirs, ours) = duplex(2 * 1024);
         tokio::spawn(tell_no_room(ours));
@@ -92,7 +108,7 @@ mod tests {
         theirs.write_all(call).await.unwrap();
         let mut heard = Vec::new();
         theirs.read_to_end(&mut heard).await.unwrap();
-        assert_eq!(heard, NO_ROOM);
+        assert_eq!(heard, [SETTINGS, NO_ROOM].concat());
     }
 
     #[tokio::test(start_paused = true)]
@@ -109,7 +125,7 @@ mod tests {
             .unwrap();
         let mut heard = Vec::new();
         theirs.read_to_end(&mut heard).await.unwrap();
-        assert_eq!(heard, NO_ROOM);
+        assert_eq!(heard, [SETTINGS, NO_ROOM].concat());
         // The rest of its call does not break the connection before it has read that.
         theirs.write_all(&[0; 64]).await.unwrap();
         drop(theirs);

@@ -56,7 +56,7 @@ impl Scene {
         assert!(self.accepted().is_none());
         let mut told = Vec::new();
         theirs.read_to_end(&mut told).await.unwrap();
-        told == goaway::NO_ROOM && now.elapsed().is_zero()
+        told == [goaway::SETTINGS, goaway::NO_ROOM].concat() && now.elapsed().is_zero()
     }
 
     fn counts(&self, line: &str) -> bool {
@@ -308,7 +308,7 @@ async fn only_so_many_clients_are_sent_a_goaway_at_once() {
         if theirs.write_all(&goaway::A_CALL).await.is_ok() {
             let mut heard = Vec::new();
             theirs.read_to_end(&mut heard).await.unwrap();
-            told += usize::from(heard == goaway::NO_ROOM);
+            told += usize::from(heard == [goaway::SETTINGS, goaway::NO_ROOM].concat());
         }
     }
     assert_eq!(told, GOAWAYS_MAX);
