@@ -22,15 +22,20 @@ mod tests;
 use self::pump::Pump;
 pub(crate) use self::queue::frees_capacity;
 use self::queue::{Queue, Submission};
-use crate::limits::{QUEUE_WAIT_MAX, RETRY_HINT_MIN, SUBMISSION_OPERATIONS_MAX};
+use crate::limits::{
+    QUEUE_OVERFLOW_OPERATIONS_MAX, QUEUE_WAIT_MAX, RETRY_HINT_MIN, SUBMISSION_OPERATIONS_MAX,
+};
 use crate::metrics::BatchMetrics;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
+use tracing::Instrument;
 use weir_admission::{Operation, Outcome, ShardId};
 use weir_raft::{Committed, NodeId, ProposeError};
 
@@ -142,6 +147,8 @@ struct Shared {
     changed: Notify,
     /// Notified when operations leave the queue, and when the batcher is closed.
     room: Notify,
+    /// One permit for each operation that may wait for room without its caller.
+    overflow: Arc<Semaphore>,
 }
 
 impl Shared {
@@ -158,6 +165,7 @@ impl Batcher {
             queue: Mutex::new(Queue::default()),
             changed: Notify::new(),
             room: Notify::new(),
+            overflow: Arc::new(Semaphore::new(QUEUE_OVERFLOW_OPERATIONS_MAX)),
         });
         let (done, drained) = watch::channel(false);
         let pump = Pump::new(proposer, shared.clone(), metrics);
@@ -201,24 +209,48 @@ impl Batcher {
         Ok(Completion(completion))
     }
 
-    /// Submits operations and waits for the answer. If all of them free capacity, they are not refused when the queue
-    /// is full, but wait for room while entries keep committing.
-    pub async fn answer(
+    /// Submits operations at once, and resolves to the answer.
+    ///
+    /// If all of them free capacity, they are not refused when the queue is full, but wait for room while entries keep
+    /// committing. Up to [`QUEUE_OVERFLOW_OPERATIONS_MAX`] of them do so even if the future is dropped.
+    pub fn answer(
         &self,
+        operations: Vec<Operation>,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'static, Answer> {
+        let operations = match self.try_submit(operations, deadline) {
+            Ok(completion) => return completion.boxed(),
+            Err(Refused {
+                error: SubmitError::Overloaded { .. },
+                operations,
+            }) if operations.iter().all(frees_capacity) => operations,
+            Err(refused) => return std::future::ready(Err(refused.error)).boxed(),
+        };
+        let count = u32::try_from(operations.len()).unwrap_or(u32::MAX);
+        let queued = self.clone().submit_when_room(operations, deadline);
+        let Ok(permit) = self.shared.overflow.clone().try_acquire_many_owned(count) else {
+            return async { queued.await?.await }.boxed();
+        };
+        let task = tokio::spawn(queued.inspect(|_| drop(permit)).in_current_span());
+        // The task fails only if the runtime is ending.
+        async { task.await.unwrap_or(Err(SubmitError::Unknown))?.await }.boxed()
+    }
+
+    async fn submit_when_room(
+        self,
         mut operations: Vec<Operation>,
         deadline: Option<Instant>,
-    ) -> Answer {
-        let waits = operations.iter().all(frees_capacity);
+    ) -> Result<Completion, SubmitError> {
         loop {
             let mut room = pin!(self.shared.room.notified());
             // Registered before trying, so that no notification in between is missed.
             room.as_mut().enable();
             match self.try_submit(operations, deadline) {
-                Ok(completion) => return completion.await,
+                Ok(completion) => return Ok(completion),
                 Err(Refused {
                     error: SubmitError::Overloaded { .. },
                     operations: refused,
-                }) if waits => operations = refused,
+                }) => operations = refused,
                 Err(refused) => return Err(refused.error),
             }
             let stuck = Instant::now() + QUEUE_WAIT_MAX;

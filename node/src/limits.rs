@@ -28,6 +28,9 @@ pub const QUEUE_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const QUEUE_OPERATIONS_RESERVED: usize = QUEUE_OPERATIONS_MAX / 4;
 /// Part of the queue, in bytes, reserved for the same operations.
 pub const QUEUE_BYTES_RESERVED: usize = QUEUE_BYTES_MAX / 4;
+/// Such operations of one shard that go on waiting for room in its queue when their caller is gone: one more queue of
+/// them. Further ones wait only as long as their caller does.
+pub const QUEUE_OVERFLOW_OPERATIONS_MAX: usize = QUEUE_OPERATIONS_MAX;
 /// A queue that has held more than this (one full set of entries in flight) for [`QUEUE_CONGESTED_AFTER`] accepts asks
 /// only up to it, until less than one entry waits. That keeps the log busy; a longer queue would only add latency
 /// for all, releases included. Shorter bursts may fill the queue.

@@ -4,6 +4,7 @@ use crate::batch::{Batcher, Completion, Refused, SubmitError};
 use crate::config::Member;
 use crate::history::{Counted, Recorder};
 use crate::metrics::Metrics;
+use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::Arc;
@@ -82,18 +83,18 @@ impl Shards {
         limits.into_iter().map(|limit| limit.dimension).collect()
     }
 
-    /// Submits operations of one shard and waits for their outcomes. If all of them free capacity, they also wait for
-    /// room in the queue.
-    pub async fn submit(
+    /// Submits operations of one shard, and resolves to their outcomes. If all of them free capacity, they also wait
+    /// for room in the queue: see [`Batcher::answer`].
+    pub fn submit(
         &self,
         shard: ShardId,
         operations: Vec<Operation>,
         deadline: Option<Instant>,
-    ) -> Result<Vec<Outcome>, SubmitError> {
-        let Some(batcher) = self.batchers.get(&shard) else {
-            return Err(SubmitError::NotLeader { leader: None });
-        };
-        batcher.answer(operations, deadline).await
+    ) -> BoxFuture<'static, Result<Vec<Outcome>, SubmitError>> {
+        match self.batchers.get(&shard) {
+            Some(batcher) => batcher.answer(operations, deadline),
+            None => Box::pin(async { Err(SubmitError::NotLeader { leader: None }) }),
+        }
     }
 
     /// Submits operations of one shard without waiting. They enter the log in the order of the calls. Refused

@@ -306,6 +306,35 @@ async fn operations_that_free_capacity_wait_for_room_and_are_applied() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn operations_that_wait_for_room_outlive_their_callers_within_a_bound() {
+    let log = Log::with(&[Fate::Commit { after_ms: 10 }; ENTRIES_IN_FLIGHT_MAX]);
+    let batcher = start(&log);
+    let accepted = fill(&batcher).await;
+    let first = 1_000_000;
+    let beyond = first + QUEUE_OVERFLOW_OPERATIONS_MAX as u64;
+    for from in (first..=beyond).step_by(SUBMISSION_OPERATIONS_MAX) {
+        let frame = (from..).take(SUBMISSION_OPERATIONS_MAX).map(extend);
+        assert_eq!(batcher.answer(frame.collect(), None).now_or_never(), None);
+    }
+    // A caller that stays is served beyond the bound too.
+    assert_eq!(numbers(&batcher.answer(vec![extend(7)], None).await), [7]);
+    tokio::time::sleep(QUEUE_WAIT_MAX).await;
+    let mut performed = log.entries().concat();
+    performed.retain(|number| *number >= first);
+    performed.sort_unstable();
+    assert!(
+        performed.iter().copied().eq(first..beyond),
+        "{}",
+        performed.len()
+    );
+    assert_eq!(
+        batcher.shared.overflow.available_permits(),
+        QUEUE_OVERFLOW_OPERATIONS_MAX
+    );
+    drop(accepted);
+}
+
+#[tokio::test(start_paused = true)]
 async fn waiting_for_room_ends_at_the_deadline_or_when_the_log_is_stuck() {
     let log = Log::with(&[Fate::Hang; ENTRIES_IN_FLIGHT_MAX]);
     let batcher = start(&log);

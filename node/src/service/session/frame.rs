@@ -7,7 +7,6 @@ use crate::metrics::LastDecisions;
 use crate::service::respell::respell;
 use crate::service::wire_error;
 use crate::wakes::{Line, TicketRef, Waiters, Wakes, ask_name};
-use futures::FutureExt;
 use futures::future::{BoxFuture, Either};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -229,7 +228,7 @@ fn not_allowed_in_session() -> WireError {
 }
 
 /// Submits the operations of one shard. If its queue is full, asks are refused, while operations that free capacity
-/// wait for room.
+/// wait for room, even if the session ends meanwhile.
 fn submit(context: &Context, part: Part, arrived: Instant, processed: &mut Processed) {
     let Part {
         shard,
@@ -243,11 +242,7 @@ fn submit(context: &Context, part: Part, arrived: Instant, processed: &mut Proce
         Err(Refused {
             error: SubmitError::Overloaded { .. },
             operations,
-        }) if frees_capacity => {
-            let shards = context.shards.clone();
-            let answer = async move { shards.submit(shard, operations, deadline).await };
-            Either::Right(answer.boxed())
-        }
+        }) if frees_capacity => Either::Right(context.shards.submit(shard, operations, deadline)),
         Err(Refused { error, .. }) => {
             processed.overloaded |= matches!(error, SubmitError::Overloaded { .. });
             let error = wire_error(error, &context.shards);
