@@ -1,9 +1,12 @@
 //! `weir dev`, and `weir ctl` against any node.
 
+mod readme;
+
 use crate::command::{file, run, weir};
 use crate::support::*;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::atomic::{AtomicU16, Ordering};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
@@ -34,7 +37,10 @@ async fn dev(arguments: &[&str]) -> (Child, String) {
 /// other tests.
 fn base_port() -> String {
     const PORTS: u16 = 23;
-    let own = u16::try_from(std::process::id() % 800).unwrap();
+    // Tests of this process run side by side, and must not find the same ports free.
+    static TAKEN: AtomicU16 = AtomicU16::new(0);
+    let own =
+        u16::try_from(std::process::id() % 800).unwrap() + TAKEN.fetch_add(100, Ordering::Relaxed);
     let free = |base: &u16| {
         let all = *base..*base + PORTS;
         let bound = all.map(|port| std::net::TcpListener::bind(("127.0.0.1", port)));
