@@ -1,8 +1,9 @@
 //! The cluster of the demo: in-process nodes, the policy, and the killing of the leader.
 
+use super::gated::Waiting;
 use super::limits::{CLUSTER_START_MAX, POLICY_RETRY};
 use super::plan::Plan;
-use super::policy::{TARGET, policy};
+use super::policy::policy;
 use crate::dev::{self, ClusterOptions};
 use anyhow::Context as _;
 use tokio::time::{Instant, sleep};
@@ -27,9 +28,11 @@ impl Cluster {
         nodes.ready(CLUSTER_START_MAX).await?;
         let cluster = Cluster {
             nodes,
-            target: TargetName::new(TARGET)?,
+            target: TargetName::new(Waiting::Woken.target())?,
         };
-        cluster.put_policy(plan).await?;
+        for waiting in [Waiting::Woken, Waiting::Sleeping] {
+            cluster.put_policy(waiting.target(), plan).await?;
+        }
         Ok(cluster)
     }
 
@@ -51,12 +54,12 @@ impl Cluster {
     }
 
     /// Applies the policy. Retries, since the cluster may not answer right after its start.
-    async fn put_policy(&self, plan: &Plan) -> anyhow::Result<()> {
+    async fn put_policy(&self, target: &str, plan: &Plan) -> anyhow::Result<()> {
         let client = self.client()?;
         let policy = policy(&plan.workload, &plan.provider);
         let deadline = Instant::now() + CLUSTER_START_MAX;
         loop {
-            match client.put_target(TARGET, policy.clone(), None).await {
+            match client.put_target(target, policy.clone(), None).await {
                 Ok(_taken) => return Ok(()),
                 Err(error) if error.is_retryable() && Instant::now() < deadline => {
                     tracing::debug!(%error, "the cluster is not ready");

@@ -1,18 +1,47 @@
-//! The fleet behind the cluster: every call asks for admission first, and waits without a slot until its worker is
-//! notified that its turn is near.
+//! The fleet behind the cluster: every call asks for admission first, and waits without a slot until its turn is
+//! near.
 
 use super::chat::{Chat, Reply};
 use super::fleet::{Activity, Call, Step};
 use super::gap::GapWatch;
 use super::limits::RETRY_AFTER_FAILURE;
+use super::provider::ProviderCounts;
 use std::sync::Arc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use weir_client::{Answer, Client, Guard, Origin, Outcome, Settlement, Ticket, Turn};
+use weir_client::{Answer, Client, Error, Guard, Origin, Outcome, Settlement, Ticket, Turn};
+
+/// How deferred calls learn that their turn is near.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Waiting {
+    /// The cluster notifies their worker.
+    Woken,
+    /// They cannot be reached, and return by the engine's timer.
+    Sleeping,
+}
+
+impl Waiting {
+    /// The name of such a fleet.
+    pub fn name(self) -> &'static str {
+        match self {
+            Waiting::Woken => "woken",
+            Waiting::Sleeping => "sleeping",
+        }
+    }
+
+    /// The name of its provider in the cluster. Both are of one pool, so that they lose their leader together.
+    pub fn target(self) -> &'static str {
+        match self {
+            Waiting::Woken => "mock/woken",
+            Waiting::Sleeping => "mock/sleeping",
+        }
+    }
+}
 
 /// Asks for admission, waits without a slot, sends the call, releases the grant.
 pub struct Gated {
-    target: &'static str,
+    waiting: Waiting,
+    counts: ProviderCounts,
     chat: Chat,
     /// One client per worker process.
     clients: Vec<Client>,
@@ -29,13 +58,15 @@ pub struct Place {
 impl Gated {
     /// A fleet of `clients.len()` worker processes.
     pub fn new(
-        target: &'static str,
+        waiting: Waiting,
+        counts: ProviderCounts,
         chat: Chat,
         clients: Vec<Client>,
         gaps: Arc<GapWatch>,
     ) -> Gated {
         Gated {
-            target,
+            waiting,
+            counts,
             chat,
             clients,
             gaps,
@@ -62,10 +93,6 @@ impl Gated {
 
     /// Sends the call covered by the guard and settles it.
     async fn send(&self, guard: Guard, call: &Call<Place>) -> Step {
-        if !guard.is_current() {
-            self.settled(guard.not_sent().await);
-            return Step::Again(std::time::Duration::ZERO);
-        }
         let (step, outcome, tokens) = match self.chat.send(call).await {
             Reply::Served { total_tokens } => (Step::Done, Outcome::Ok, Some(total_tokens)),
             Reply::Throttled { retry_after } => (
@@ -83,7 +110,7 @@ impl Gated {
         step
     }
 
-    fn settled(&self, settlement: Result<Settlement, weir_client::Error>) {
+    fn settled(&self, settlement: Result<Settlement, Error>) {
         match settlement {
             Ok(
                 Settlement::Applied
@@ -104,20 +131,28 @@ impl Activity for Gated {
         let Some(client) = self.clients.get(worker % self.clients.len().max(1)) else {
             return Step::Again(RETRY_AFTER_FAILURE);
         };
-        let asked = weir_call(self.target, call);
-        let turn = client.turn(&asked, call.memory.ticket);
+        let (asked, ticket) = (self.weir_call(call), call.memory.ticket);
+        let (answer, turn) = match self.waiting {
+            Waiting::Sleeping => (client.try_admit(&asked, ticket).await, None),
+            Waiting::Woken => match client.turn(&asked, ticket) {
+                Ok(mut turn) => (turn.try_admit().await, Some(turn)),
+                Err(error) => (Err(error), None),
+            },
+        };
         call.memory.call = Some(asked);
-        match turn {
-            Ok(turn) => self.ask(turn, call).await,
-            Err(error) => again_after(&error),
-        }
+        self.follow(answer, turn, call).await
     }
 }
 
 impl Gated {
-    /// Asks for admission, and sends the call if it is admitted.
-    async fn ask(&self, mut turn: Turn, call: &mut Call<Place>) -> Step {
-        match turn.try_admit().await {
+    /// Sends the call if it is admitted. Otherwise it waits for `turn`, or without one for a timer.
+    async fn follow(
+        &self,
+        answer: Result<Answer, Error>,
+        turn: Option<Turn>,
+        call: &mut Call<Place>,
+    ) -> Step {
+        match answer {
             Ok(Answer::Admitted(guard)) => {
                 if !guard.is_ungated() {
                     self.gaps.answered(Instant::now());
@@ -133,31 +168,33 @@ impl Gated {
                     Origin::NoAnswer | Origin::LocalShare => {}
                 }
                 call.memory.ticket = Some(deferral.ticket);
-                Step::When(Box::pin(async move { turn.near().await }))
+                match turn {
+                    Some(turn) => Step::When(Box::pin(async move { turn.near().await })),
+                    None => Step::Again(deferral.retry_in),
+                }
             }
             Ok(Answer::Rejected(rejection)) => {
                 self.gaps.answered(Instant::now());
                 tracing::warn!(%rejection, "the cluster rejected a call");
                 Step::Again(RETRY_AFTER_FAILURE)
             }
-            Err(error) => again_after(&error),
+            Err(error) => {
+                tracing::warn!(%error, "an ask failed");
+                Step::Again(RETRY_AFTER_FAILURE)
+            }
         }
     }
-}
 
-fn again_after(error: &weir_client::Error) -> Step {
-    tracing::warn!(%error, "an ask failed");
-    Step::Again(RETRY_AFTER_FAILURE)
-}
-
-/// The call as described to the cluster: one request, and tokens between its prompt alone and prompt plus full
-/// completion.
-fn weir_call(target: &str, call: &mut Call<Place>) -> weir_client::Call {
-    call.memory.call.take().unwrap_or_else(|| {
-        weir_client::Call::new(target, call.tenant, call.priority)
-            .id(call.id.as_str())
-            .cost("requests", 1)
-            .cost("tokens", call.prompt_tokens)
-            .cost_max("tokens", call.prompt_tokens + call.max_tokens)
-    })
+    /// The call as described to the cluster: one request, and tokens between its prompt alone and what the provider
+    /// counts for a full completion.
+    fn weir_call(&self, call: &mut Call<Place>) -> weir_client::Call {
+        let (prompt, max_tokens) = (call.prompt_tokens, call.max_tokens);
+        call.memory.call.take().unwrap_or_else(|| {
+            weir_client::Call::new(self.waiting.target(), call.tenant, call.priority)
+                .id(call.id.as_str())
+                .cost("requests", 1)
+                .cost("tokens", prompt)
+                .cost_max("tokens", self.counts.tokens(prompt, max_tokens, max_tokens))
+        })
+    }
 }

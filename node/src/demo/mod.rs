@@ -2,8 +2,9 @@
 //!
 //! [`provider`] is a mock LLM API that enforces requests and tokens per window ([`window`]) and records all calls
 //! ([`ledger`]); [`fleet`] runs a [`workload`] on worker slots. First the fleet only retries ([`ungated`]); then the
-//! same fleet asks a three-node cluster before each call ([`gated`]), and the leader is killed half way. The report is
-//! based on what the provider counted.
+//! same fleet asks a three-node cluster before each call ([`gated`]), and the leader is killed half way. That run has
+//! two copies of fleet and provider: one fleet is woken, the other sleeps. The report is based on what the providers
+//! counted.
 
 pub mod chat;
 pub mod cluster;

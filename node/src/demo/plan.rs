@@ -1,7 +1,7 @@
 //! Arguments of the demo, and the settings shared by both runs.
 
 use super::limits::{SECONDS_MAX, SECONDS_MIN, WINDOW_MAX, WINDOW_MIN};
-use super::provider::ProviderConfig;
+use super::provider::{ProviderConfig, ProviderCounts};
 use super::window::WindowKind;
 use super::workload::Workload;
 use std::ops::Range;
@@ -23,6 +23,9 @@ pub struct DemoArgs {
     /// How the provider's window advances.
     #[arg(long, value_enum, default_value_t = WindowKind::Sliding)]
     pub kind: WindowKind,
+    /// Which tokens the provider counts; the policy says the same.
+    #[arg(long, value_enum, default_value_t = ProviderCounts::Use)]
+    pub provider_counts: ProviderCounts,
     /// Do not kill the leader half way.
     #[arg(long)]
     pub keep_leader: bool,
@@ -89,7 +92,7 @@ impl Plan {
         format!(
             "A mock provider allows {} calls and {} tokens in {} of {window_s} s. {} workflows of six \
              tenants in three priorities (5:3:2) call it from {} slots: {} s with retries only, then {} s \
-             through a cluster.",
+             through a cluster, as two fleets with a provider each: one is woken, the other sleeps on timers.",
             self.provider.cap_requests,
             self.provider.cap_tokens,
             match self.provider.kind {
@@ -114,6 +117,7 @@ impl Plan {
             cap_tokens: per_window(TOKENS_PER_S),
             window: args.window,
             kind: args.kind,
+            counts: args.provider_counts,
             rejected_counts: true,
             latency: (Duration::from_millis(50), Duration::from_millis(150)),
             completion_percent: (10, 70),

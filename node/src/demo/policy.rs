@@ -1,22 +1,14 @@
 //! The cluster's policy for the mock provider.
 
-use super::provider::ProviderConfig;
+use super::provider::{ProviderConfig, ProviderCounts};
 use super::window::Dimension;
 use super::workload::Workload;
 use std::time::Duration;
 use weir_client::wire;
 
-/// The provider's name in the cluster.
-pub const TARGET: &str = "mock/chat";
-
-/// Bounds of the reply window, which is a fortieth of the provider's window. The whole demo (provider, fleet and three
-/// nodes) shares one machine that may be busy; the default of 17 ms for a 10 s window suits workers with dedicated
-/// CPUs. Beyond the upper bound the client asks again anyway.
-const REPLY_WINDOW_MIN: Duration = Duration::from_millis(100);
-/// See [`REPLY_WINDOW_MIN`].
-const REPLY_WINDOW_MAX: Duration = Duration::from_millis(250);
-/// Spread of the time from a worker's send to the provider's count, large for the same reason. Together with the reply
-/// window it lengthens the period by 0.35 s: 3.4 % of the cap of a 10 s window.
+/// Spread of the time from a worker's send to the provider's count: 1 % of the cap of a 10 s window. The whole demo
+/// (providers, fleets and three nodes) shares one machine that may be busy; the default of 17 ms suits workers with
+/// dedicated CPUs.
 const SEND_SPREAD: Duration = Duration::from_millis(100);
 
 /// The provider's two limits and the workload's priorities.
@@ -40,12 +32,18 @@ pub fn policy(workload: &Workload, provider: &ProviderConfig) -> wire::Policy {
     } else {
         wire::RejectedCounts::No
     };
-    let reply_window = (provider.window / 40).clamp(REPLY_WINDOW_MIN, REPLY_WINDOW_MAX);
+    let provider_counts = match provider.counts {
+        ProviderCounts::Use => wire::ProviderCounts::Use,
+        ProviderCounts::Reservation => wire::ProviderCounts::Reservation,
+    };
     let classes = workload.classes.iter();
     wire::Policy {
         limits: vec![
             limit(Dimension::Requests, provider.cap_requests),
-            limit(Dimension::Tokens, provider.cap_tokens),
+            wire::Limit {
+                provider_counts: provider_counts.into(),
+                ..limit(Dimension::Tokens, provider.cap_tokens)
+            },
         ],
         priorities: classes
             .map(|class| wire::Priority {
@@ -53,7 +51,6 @@ pub fn policy(workload: &Workload, provider: &ProviderConfig) -> wire::Policy {
                 weight: class.weight,
             })
             .collect(),
-        reply_window_us: Some(micros(reply_window)),
         send_spread_us: Some(micros(SEND_SPREAD)),
         rejected_counts: rejected_counts.into(),
         ..Default::default()

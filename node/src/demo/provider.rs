@@ -26,6 +26,25 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+/// Which tokens of a call count against the provider's limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum ProviderCounts {
+    /// Those of prompt and completion.
+    Use,
+    /// The larger of max_tokens and the prompt's estimate, whatever the call uses.
+    Reservation,
+}
+
+impl ProviderCounts {
+    /// The tokens that a call counts for.
+    pub fn tokens(self, prompt: u64, completion: u64, max_tokens: u64) -> u64 {
+        match self {
+            ProviderCounts::Use => prompt + completion,
+            ProviderCounts::Reservation => prompt.max(max_tokens),
+        }
+    }
+}
+
 /// The provider's limits and speed.
 #[derive(Clone, Debug)]
 pub struct ProviderConfig {
@@ -37,6 +56,8 @@ pub struct ProviderConfig {
     pub window: Duration,
     /// How the window advances.
     pub kind: WindowKind,
+    /// Which tokens count.
+    pub counts: ProviderCounts,
     /// True if a call answered with 429 counts as a request.
     pub rejected_counts: bool,
     /// Shortest and longest service time; drawn uniformly for each call.
@@ -186,7 +207,8 @@ impl Shared {
         inner.calls += 1;
         // Read under the lock, so that arrivals are counted in order of time.
         let now = micros(self.epoch.elapsed());
-        let tokens = prompt_tokens + completion_tokens;
+        let counts = self.config.counts;
+        let tokens = counts.tokens(prompt_tokens, completion_tokens, request.max_tokens);
         let (tenant, priority) = (label(&request.user), label(&request.metadata.priority));
         let verdict = inner.ledger.arrive(now, tenant, priority, tokens);
         let headers = limit_headers(inner.ledger.limiter(), now);

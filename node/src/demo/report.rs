@@ -1,5 +1,6 @@
 //! The results: a JSON object, tables and a summary in words.
 
+use super::gated::Waiting;
 use super::ledger::{Counts, Second};
 use super::tally::Figures;
 use super::workload::{Workload, largest_error};
@@ -41,27 +42,35 @@ pub struct Report {
     pub workload: Workload,
     /// The provider's window.
     pub window: Duration,
-    /// The run through the cluster.
+    /// The fleet behind the cluster that is woken.
     pub weir: Measured,
-    /// The run without it.
+    /// The one that sleeps.
+    pub sleeping: Measured,
+    /// The run without the cluster.
     pub ungated: Measured,
     /// `None` if the leader was kept.
     pub failover: Option<Failover>,
-    /// Calls that the clients sent without a decision during the run through the cluster.
+    /// Calls that the woken fleet sent without a decision.
     pub ungated_calls: u64,
+    /// The same for the sleeping fleet.
+    pub sleeping_ungated_calls: u64,
 }
 
 /// The JSON object.
 #[derive(Clone, Debug, Serialize)]
 pub struct Summary {
-    /// The run through the cluster.
+    /// The fleet behind the cluster that is woken.
     pub weir: FleetSummary,
-    /// The run without it.
+    /// The one that sleeps.
+    pub sleeping: FleetSummary,
+    /// The run without the cluster.
     pub ungated: FleetSummary,
     /// Duration of the failover in milliseconds; null if the leader was kept.
     pub failover_ms: Option<f64>,
-    /// Calls that the clients sent without a decision during the run through the cluster.
+    /// Calls that the woken fleet sent without a decision.
     pub ungated_calls: u64,
+    /// The same for the sleeping fleet.
+    pub sleeping_ungated_calls: u64,
 }
 
 /// One fleet in eight numbers.
@@ -154,72 +163,84 @@ impl Measured {
 }
 
 impl Report {
+    /// All fleets with their names, in the order of the tables' columns.
+    pub fn fleets(&self) -> [(&'static str, &Measured); 3] {
+        [
+            ("ungated", &self.ungated),
+            (Waiting::Woken.name(), &self.weir),
+            (Waiting::Sleeping.name(), &self.sleeping),
+        ]
+    }
+
     /// The JSON object.
     pub fn summary(&self) -> Summary {
         Summary {
             weir: self.weir.summary(&self.workload, self.window),
+            sleeping: self.sleeping.summary(&self.workload, self.window),
             ungated: self.ungated.summary(&self.workload, self.window),
             failover_ms: self.failover.map(|failover| millis(failover.gap)),
             ungated_calls: self.ungated_calls,
+            sleeping_ungated_calls: self.sleeping_ungated_calls,
         }
     }
 
-    /// Two tables: rates by priority, and overall figures.
+    /// Three tables: rates and latencies by priority, and overall figures.
     pub fn tables(&self) -> String {
-        let mut text = self.class_table().to_string();
-        let _infallible = write!(text, "\n\n{}", self.figure_table());
-        text
+        let tables = [self.rate_table(), self.latency_table(), self.figure_table()];
+        tables.map(|table| right(table).to_string()).join("\n\n")
     }
 
-    fn class_table(&self) -> Table {
-        let mut table = table();
-        table.set_header([
-            "OK/s",
-            "entitled",
-            "ungated",
-            "weir",
-            "ungated p50/p95",
-            "weir p50/p95",
-        ]);
-        let entitlements = self.workload.entitlements();
+    /// A table with these columns, and then one for each fleet.
+    fn table(&self, first: &[&str]) -> Table {
+        let mut table = Table::new();
+        table.load_preset(presets::ASCII_MARKDOWN);
+        table.set_header([first, &self.fleets().map(|(name, _)| name)].concat());
+        table
+    }
+
+    fn row(&self, first: &[&str], cell: impl Fn(&Measured) -> String) -> Vec<String> {
+        let first = first.iter().map(ToString::to_string);
+        first
+            .chain(self.fleets().map(|(_, fleet)| cell(fleet)))
+            .collect()
+    }
+
+    fn rate_table(&self) -> Table {
+        let mut table = self.table(&["OK/s", "entitled"]);
         let rate = self.weir.counts.cap_requests as f64 / self.window.as_secs_f64();
-        let ungated = self.ungated.served_per_s(&self.workload);
-        let weir = self.weir.served_per_s(&self.workload);
-        let latency = |measured: &Measured, class: usize| {
-            let class = measured
-                .figures
-                .classes
-                .get(class)
-                .copied()
-                .unwrap_or_default();
-            format!("{:.0} / {:.0} ms", millis(class.p50), millis(class.p95))
-        };
-        let rows = entitlements
-            .iter()
-            .zip(ungated)
-            .zip(weir)
-            .zip(&self.workload.classes);
-        for (index, (((entitled, ungated), weir), class)) in rows.enumerate() {
-            table.add_row([
-                format!("{} (weight {})", class.name, class.weight),
-                format!("{:.1}", entitled * rate),
-                format!("{ungated:.1}"),
-                format!("{weir:.1}"),
-                latency(&self.ungated, index),
-                latency(&self.weir, index),
-            ]);
+        let classes = self.workload.classes.iter().enumerate();
+        for ((index, class), share) in classes.zip(self.workload.entitlements()) {
+            let name = format!("{} (weight {})", class.name, class.weight);
+            let entitled = format!("{:.1}", share * rate);
+            table.add_row(self.row(&[&name, &entitled], |fleet| {
+                let served = fleet.served_per_s(&self.workload).get(index).copied();
+                format!("{:.1}", served.unwrap_or_default())
+            }));
         }
-        right(table)
+        table
+    }
+
+    fn latency_table(&self) -> Table {
+        let mut table = self.table(&["p50 / p95"]);
+        for (index, class) in self.workload.classes.iter().enumerate() {
+            table.add_row(self.row(&[class.name], |fleet| {
+                let class = fleet
+                    .figures
+                    .classes
+                    .get(index)
+                    .copied()
+                    .unwrap_or_default();
+                format!("{:.0} / {:.0} ms", millis(class.p50), millis(class.p95))
+            }));
+        }
+        table
     }
 
     fn figure_table(&self) -> Table {
-        let Summary { weir, ungated, .. } = self.summary();
-        let (weir_used, ungated_used) =
-            (self.weir.used(self.window), self.ungated.used(self.window));
-        let mut table = table();
-        table.set_header(["", "ungated", "weir"]);
+        let mut table = self.table(&[""]);
         let mut row = |name: &str, figure: &dyn Fn(&FleetSummary) -> String| {
-            table.add_row([name.to_owned(), figure(&ungated), figure(&weir)]);
+            let cell = |fleet: &Measured| figure(&fleet.summary(&self.workload, self.window));
+            table.add_row(self.row(&[name], cell));
         };
         row("answered with 429", &|f| percent(f.share_429));
         row("worst window / cap (429s count)", &|f| {
@@ -231,11 +252,9 @@ impl Report {
         row("asks per OK", &|f| format!("{:.2}", f.asks_per_ok));
         row("longest wait", &|f| format!("{:.1} s", f.longest_wait_s));
         row("slot time per OK", &|f| format!("{:.0} ms", f.slot_ms));
-        let both = |used: (f64, f64)| (percent(used.0), percent(used.1));
-        let (ungated, weir) = (both(ungated_used), both(weir_used));
-        table.add_row(["requests cap used".to_owned(), ungated.0, weir.0]);
-        table.add_row(["tokens cap used".to_owned(), ungated.1, weir.1]);
-        right(table)
+        table.add_row(self.row(&["requests cap used"], |it| percent(it.used(self.window).0)));
+        table.add_row(self.row(&["tokens cap used"], |it| percent(it.used(self.window).1)));
+        table
     }
 
     /// Explains what was measured and when.
@@ -258,12 +277,17 @@ impl Report {
 
     /// Summarizes the tables in words.
     pub fn words(&self) -> String {
-        let Summary { weir, ungated, .. } = self.summary();
+        let Summary {
+            weir,
+            sleeping,
+            ungated,
+            ..
+        } = self.summary();
         let mut words = format!(
             "With retries only, {} of all calls were answered with 429, and a served call occupied a slot for {:.0} ms. \
              Through the cluster it was {} and {:.0} ms; the provider's fullest window was \
              at {:.1} % of its cap, {} of the cap was used, and the priorities were within {} of their \
-             shares.",
+             shares. A fleet that sleeps instead of being woken used {} of the cap, with {} of 429s.",
             percent(ungated.share_429),
             ungated.slot_ms,
             percent(weir.share_429),
@@ -271,6 +295,8 @@ impl Report {
             weir.worst_window * 100.0,
             percent(weir.cap_used),
             percent(weir.class_error_max),
+            percent(sleeping.cap_used),
+            percent(sleeping.share_429),
         );
         if let Some(failover) = self.failover {
             let _infallible = write!(
@@ -280,7 +306,7 @@ impl Report {
                 millis(failover.gap),
             );
         }
-        let _infallible = match self.ungated_calls {
+        let _infallible = match self.ungated_calls + self.sleeping_ungated_calls {
             0 => write!(words, " No call was sent without a decision."),
             1 => write!(words, " One call was sent without a decision."),
             calls => write!(words, " {calls} calls were sent without a decision."),
@@ -307,12 +333,6 @@ pub fn wrapped(paragraph: &str) -> String {
         column += width;
     }
     text
-}
-
-fn table() -> Table {
-    let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN);
-    table
 }
 
 /// Aligns all columns but the first to the right.

@@ -4,10 +4,9 @@ use super::chat::Chat;
 use super::cluster::Cluster;
 use super::fleet::{Activity, Fleet};
 use super::gap::GapWatch;
-use super::gated::Gated;
+use super::gated::{Gated, Waiting};
 use super::limits::DRAIN_MAX;
 use super::plan::{DemoArgs, Plan};
-use super::policy::TARGET;
 use super::progress::report_until_end;
 use super::provider::Provider;
 use super::report::{Failover, Measured, Report, wrapped};
@@ -20,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Runs both fleets and prints the report on stdout; progress goes to stderr.
+/// Runs the fleets and prints the report on stdout; progress goes to stderr.
 pub async fn run(args: DemoArgs) -> anyhow::Result<Exit> {
     let plan = Plan::new(&args);
     eprintln!("{}\n", wrapped(&plan.words()));
@@ -29,9 +28,9 @@ pub async fn run(args: DemoArgs) -> anyhow::Result<Exit> {
         () = signals::stop() => anyhow::bail!("interrupted"),
         report = run_both(&args, &plan) => report?,
     };
-    let overruns = report.weir.counts.overruns + report.ungated.counts.overruns;
+    let overruns = report.fleets().map(|(_, fleet)| fleet.counts.overruns);
     anyhow::ensure!(
-        overruns == 0,
+        overruns.iter().all(|count| *count == 0),
         "the provider's records overflowed, so the run is not valid"
     );
     if args.json {
@@ -80,52 +79,106 @@ fn start<A: Activity>(
     )?)
 }
 
-/// Runs the same fleet through a cluster and returns the report on both runs.
+/// Runs a woken and a sleeping copy of the fleet through a cluster, and returns the report on all three.
 pub async fn run_gated(
     plan: &Plan,
     mut cluster: Cluster,
     ungated: Measured,
 ) -> anyhow::Result<Report> {
-    let provider =
-        Provider::start(plan.provider.clone()).context("cannot start the mock provider")?;
-    let gaps = Arc::new(GapWatch::new(Instant::now()));
-    let clients = cluster.clients(plan.workload.workers)?;
-    let chat = Chat::new(provider.address())?;
-    let activity = Arc::new(Gated::new(TARGET, chat, clients, Arc::clone(&gaps)));
-    let fleet = start(plan, &provider, &activity)?;
+    let woken = GatedRun::start(plan, &cluster, Waiting::Woken)?;
+    let sleeping = GatedRun::start(plan, &cluster, Waiting::Sleeping)?;
+    let half_way = plan.half_way(woken.provider.epoch());
+    let watches = [Arc::clone(&woken.gaps), Arc::clone(&sleeping.gaps)];
     let kill = async {
         if plan.kill_leader {
-            tokio::time::sleep_until(plan.half_way(provider.epoch())).await;
-            gaps.killed(Instant::now());
+            tokio::time::sleep_until(half_way).await;
+            for gaps in watches {
+                gaps.killed(Instant::now());
+            }
             let leader = cluster.kill_leader().await?;
-            eprintln!("killed node {leader}, which led the target's shard");
+            eprintln!("killed node {leader}, which led the targets' shard");
         }
         anyhow::Ok(())
     };
-    let (killed, ()) = tokio::join!(kill, report_until_end("weir", plan, &provider));
+    let (killed, woken, sleeping) = tokio::join!(kill, woken.finish(plan), sleeping.finish(plan));
     killed.context("cannot kill the leader")?;
-    let gap = gaps.longest(Instant::now());
-    let (counts, asks) = (provider.counts(), activity.asks());
-    let figures = fleet.stop(DRAIN_MAX).await;
-    activity.log_stats();
-    let seconds =
-        |at: Instant| usize::try_from((at - provider.epoch()).as_secs()).unwrap_or(usize::MAX);
-    let failover = gaps
-        .killed_at()
-        .zip(gap)
-        .map(|(killed, gap)| seconds(killed)..seconds(gap.to).saturating_add(1));
     Ok(Report {
         workload: plan.workload.clone(),
         window: plan.provider.window,
-        weir: Measured {
-            counts,
-            figures,
-            asks,
-            span: plan.span(),
-            failover,
-        },
+        weir: woken.measured,
+        sleeping: sleeping.measured,
         ungated,
-        failover: gap.map(|gap| Failover { gap: gap.length() }),
-        ungated_calls: activity.ungated(),
+        failover: woken.failover,
+        ungated_calls: woken.ungated_calls,
+        sleeping_ungated_calls: sleeping.ungated_calls,
     })
+}
+
+/// A running fleet behind the cluster, with a provider of its own.
+pub(super) struct GatedRun {
+    waiting: Waiting,
+    provider: Provider,
+    gaps: Arc<GapWatch>,
+    activity: Arc<Gated>,
+    fleet: Fleet<Gated>,
+}
+
+/// The result of a [`GatedRun`].
+pub(super) struct GatedResult {
+    pub(super) measured: Measured,
+    failover: Option<Failover>,
+    ungated_calls: u64,
+}
+
+impl GatedRun {
+    pub(super) fn start(
+        plan: &Plan,
+        cluster: &Cluster,
+        waiting: Waiting,
+    ) -> anyhow::Result<GatedRun> {
+        let provider =
+            Provider::start(plan.provider.clone()).context("cannot start the mock provider")?;
+        let gaps = Arc::new(GapWatch::new(Instant::now()));
+        let clients = cluster.clients(plan.workload.workers)?;
+        let (chat, counts) = (Chat::new(provider.address())?, plan.provider.counts);
+        let activity = Arc::new(Gated::new(
+            waiting,
+            counts,
+            chat,
+            clients,
+            Arc::clone(&gaps),
+        ));
+        let fleet = start(plan, &provider, &activity)?;
+        Ok(GatedRun {
+            waiting,
+            provider,
+            gaps,
+            activity,
+            fleet,
+        })
+    }
+
+    /// Waits for the end of the run.
+    pub(super) async fn finish(self, plan: &Plan) -> GatedResult {
+        report_until_end(self.waiting.name(), plan, &self.provider).await;
+        let gap = self.gaps.longest(Instant::now());
+        let (counts, asks) = (self.provider.counts(), self.activity.asks());
+        let figures = self.fleet.stop(DRAIN_MAX).await;
+        self.activity.log_stats();
+        let epoch = self.provider.epoch();
+        let seconds = |at: Instant| usize::try_from((at - epoch).as_secs()).unwrap_or(usize::MAX);
+        let killed = self.gaps.killed_at().zip(gap);
+        let failover = killed.map(|(at, gap)| seconds(at)..seconds(gap.to).saturating_add(1));
+        GatedResult {
+            measured: Measured {
+                counts,
+                figures,
+                asks,
+                span: plan.span(),
+                failover,
+            },
+            failover: gap.map(|gap| Failover { gap: gap.length() }),
+            ungated_calls: self.activity.ungated(),
+        }
+    }
 }

@@ -1,12 +1,14 @@
 //! Tests the mock provider over real HTTP, and both kinds of fleet against it.
 
 use super::chat::{Chat, Reply};
+use super::cluster::Cluster;
 use super::fleet::{Activity, Call, Fleet, Step};
+use super::gated::Waiting;
 use super::limits::DRAIN_MAX;
 use super::plan::Plan;
-use super::provider::{Provider, ProviderConfig};
+use super::provider::{Provider, ProviderConfig, ProviderCounts};
 use super::report::{Failover, Measured, Report, wrapped};
-use super::run::run_ungated;
+use super::run::{GatedRun, run_ungated};
 use super::window::WindowKind;
 use super::workload::Workload;
 use serde_json::{Value, json};
@@ -22,6 +24,7 @@ fn provider_config(cap_requests: u64, cap_tokens: u64) -> ProviderConfig {
         // Longer than any test, so that no call leaves the window.
         window: Duration::from_secs(600),
         kind: WindowKind::Sliding,
+        counts: ProviderCounts::Use,
         rejected_counts: true,
         latency: (Duration::ZERO, Duration::from_millis(1)),
         completion_percent: (50, 50),
@@ -94,6 +97,21 @@ async fn the_provider_serves_counts_and_refuses_calls() {
     );
     assert_eq!((all.accepted, all.throttled, all.tokens), (2, 1, 103));
     assert_eq!(counts.worst_requests, 1.5, "refused calls count");
+}
+
+#[tokio::test]
+async fn a_reservation_is_the_larger_of_max_tokens_and_the_prompt() {
+    let config = ProviderConfig {
+        counts: ProviderCounts::Reservation,
+        ..provider_config(9, 1_000)
+    };
+    let provider = Provider::start(config).unwrap();
+    for (prompt, remaining, used) in [(2, "900", 52), (300, "600", 350)] {
+        let served = post(&provider, request(&"abcd".repeat(prompt), 100).to_string()).await;
+        assert_eq!(header(&served, "x-ratelimit-remaining-tokens"), remaining);
+        let body: Value = served.json().await.unwrap();
+        assert_eq!(body["usage"]["total_tokens"], used);
+    }
 }
 
 #[tokio::test]
@@ -223,6 +241,8 @@ async fn both_fleets_run_against_the_provider() {
     let report = Report {
         workload,
         window,
+        sleeping: paced.clone(),
+        sleeping_ungated_calls: 0,
         weir: paced,
         ungated,
         failover,
@@ -256,7 +276,14 @@ fn check_json_keys(report: &Report) {
     let json = serde_json::to_value(report.summary()).unwrap();
     assert_eq!(
         keys(&json),
-        ["failover_ms", "ungated", "ungated_calls", "weir"]
+        [
+            "failover_ms",
+            "sleeping",
+            "sleeping_ungated_calls",
+            "ungated",
+            "ungated_calls",
+            "weir"
+        ]
     );
     let figures = [
         "asks_per_ok",
@@ -268,7 +295,7 @@ fn check_json_keys(report: &Report) {
         "slot_ms",
         "worst_window",
     ];
-    for fleet in ["weir", "ungated"] {
+    for fleet in ["weir", "sleeping", "ungated"] {
         assert_eq!(keys(&json[fleet]), figures);
         assert!(
             json[fleet]
@@ -280,4 +307,43 @@ fn check_json_keys(report: &Report) {
         );
     }
     assert_eq!(json["failover_ms"], 1234.0);
+}
+
+/// Calls served and refused, of a woken and a sleeping fleet, at providers with room for 20 reservations. Their policy
+/// says that they count `told`.
+async fn against_reservations(told: ProviderCounts) -> [(u64, u64); 2] {
+    let mut plan = short_plan();
+    plan.provider = ProviderConfig {
+        // So long that nothing is paced and nothing leaves the window: no result depends on timing.
+        window: Duration::from_secs(86_400),
+        completion_percent: (10, 10),
+        counts: told,
+        ..provider_config(1_000, 20 * plan.workload.max_tokens)
+    };
+    let cluster = Cluster::start(1, &plan).await.unwrap();
+    plan.provider.counts = ProviderCounts::Reservation;
+    let run = async |waiting| {
+        let run = GatedRun::start(&plan, &cluster, waiting).unwrap();
+        let all = run
+            .finish(&plan)
+            .await
+            .measured
+            .counts
+            .total(|_| true, 0..99);
+        (all.accepted, all.throttled)
+    };
+    tokio::join!(run(Waiting::Woken), run(Waiting::Sleeping)).into()
+}
+
+#[tokio::test]
+async fn a_policy_that_counts_reservations_avoids_the_429s_of_the_default() {
+    let (default, told) = tokio::join!(
+        against_reservations(ProviderCounts::Use),
+        against_reservations(ProviderCounts::Reservation)
+    );
+    assert!(
+        default.iter().all(|(_, refused)| *refused > 0),
+        "{default:?}"
+    );
+    assert_eq!(told, [(20, 0); 2]);
 }
