@@ -14,6 +14,7 @@ mod connection_limit;
 mod ctl;
 mod data_dir;
 mod dev;
+mod distant;
 mod history;
 mod observe;
 mod otlp;
