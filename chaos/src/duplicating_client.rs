@@ -3,6 +3,8 @@
 //! It implements the wire protocol and the client rule independently of the client library: it sends every ask
 //! twice to different nodes, repeats unanswered asks with the next number, and repeats every release until it has
 //! two answers. Each call must still be charged once.
+//!
+//! Its calls take turns in how they use reply windows, and the cap must hold for their mix.
 
 use crate::history::{Costs, End, GrantName, Pass};
 use crate::recorder::{Entry, Recorder};
@@ -31,8 +33,30 @@ pub struct DuplicatingClient {
     tenant: String,
     priority: String,
     costs: Costs,
-    /// How late after its granted start a call may still be sent.
-    lateness: Duration,
+}
+
+/// How a call uses its reply window.
+struct Habit {
+    /// The window that it names at first; zero for none.
+    window: Duration,
+    /// How long it waits before it sends, if it got that window.
+    dawdles: Duration,
+}
+
+impl Habit {
+    fn of(attempt: u64) -> Habit {
+        let (window_ms, dawdles_ms) = match attempt % 3 {
+            0 => (0, 0),
+            // Mostly too short, so that grants are replaced.
+            1 => (2, 0),
+            // Later than the policy's reply window and send spread together allow for.
+            _ => (900, 500),
+        };
+        Habit {
+            window: Duration::from_millis(window_ms),
+            dawdles: Duration::from_millis(dawdles_ms),
+        }
+    }
 }
 
 /// The combined result of the two answers to an ask.
@@ -64,28 +88,29 @@ impl DuplicatingClient {
             tenant: tenant.to_owned(),
             priority: priority.to_owned(),
             costs: costs.clone(),
-            lateness: Duration::from_millis(50),
         })
     }
 
     /// Asks until the call is admitted, then sends and releases it. Each id is one call.
     pub async fn call(&self, admission: &str, attempt: u64) -> anyhow::Result<()> {
         let entry = self.recorder.asks(admission);
-        let grant = self
+        let (grant, sent_late_us) = self
             .ask_and_send(admission, attempt, entry)
             .await
             .with_context(|| format!("call {admission}"))?;
-        self.release(grant).await?;
+        self.release(grant, sent_late_us).await?;
         self.recorder.ends(entry, End::Served);
         Ok(())
     }
 
+    /// Returns the grant, and how late its call was sent in microseconds.
     async fn ask_and_send(
         &self,
         admission: &str,
         attempt: u64,
         entry: Entry,
-    ) -> anyhow::Result<Admitted> {
+    ) -> anyhow::Result<(Admitted, u64)> {
+        let habit = Habit::of(attempt);
         let mut request = AdmitRequest {
             target: self.target.clone(),
             tenant: self.tenant.clone(),
@@ -93,6 +118,7 @@ impl DuplicatingClient {
             admission_id: admission.to_owned(),
             attempt,
             cost: self.costs.clone(),
+            answer_within_us: u64::try_from(habit.window.as_micros())?,
             ..AdmitRequest::default()
         };
         loop {
@@ -102,27 +128,26 @@ impl DuplicatingClient {
                 Reply::Nothing => sleep(PAUSE).await,
                 Reply::Deferred { retry_in } => sleep(retry_in).await,
                 Reply::Admitted(admitted) => {
-                    if !self.is_in_time(&admitted, asked).await {
+                    let start_in = Duration::from_micros(admitted.start_in_us);
+                    sleep(start_in).await;
+                    if Duration::from_micros(admitted.reply_window_us) >= habit.window {
+                        sleep(habit.dawdles).await;
+                    }
+                    // The client rule.
+                    let late_us = u64::try_from((asked.elapsed() - start_in).as_micros())? + 1;
+                    if late_us > admitted.reply_window_us {
+                        if !habit.window.is_zero() {
+                            request.answer_within_us = 2 * late_us;
+                        }
                         continue;
                     }
                     let grant = name_of(&admitted)?;
                     self.recorder
                         .arrives(entry, attempt, Pass::Grant(grant), &self.costs);
-                    return Ok(admitted);
+                    return Ok((admitted, late_us));
                 }
             }
         }
-    }
-
-    /// The client rule: late answers and missed starts are not used.
-    async fn is_in_time(&self, admitted: &Admitted, asked: Instant) -> bool {
-        let answered = Instant::now();
-        if answered - asked > Duration::from_micros(admitted.reply_window_us) {
-            return false;
-        }
-        let start = answered + Duration::from_micros(admitted.start_in_us);
-        tokio::time::sleep_until(start).await;
-        Instant::now() - start <= self.lateness
     }
 
     /// Sends one ask as two messages.
@@ -206,7 +231,7 @@ impl DuplicatingClient {
     }
 
     /// Releases until there are two answers: the first one settles, the second one must change nothing.
-    async fn release(&self, admitted: Admitted) -> anyhow::Result<()> {
+    async fn release(&self, admitted: Admitted, sent_late_us: u64) -> anyhow::Result<()> {
         let request = ReleaseRequest {
             target: self.target.clone(),
             grant: admitted.grant,
@@ -214,7 +239,7 @@ impl DuplicatingClient {
             outcome: CallOutcome::Ok.into(),
             retry_after_us: 0,
             throttled_dimension: String::new(),
-            sent_late_us: 0,
+            sent_late_us,
         };
         let mut applied = 0_u32;
         let mut answers = 0_u32;

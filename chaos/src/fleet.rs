@@ -42,7 +42,8 @@ struct Work {
     call_time: Duration,
     entry: Entry,
     ticket: Option<Ticket>,
-    attempt: u64,
+    /// A guard that was no longer current when the call was to be sent.
+    late: Option<Guard>,
 }
 
 /// The result of one ask.
@@ -141,7 +142,7 @@ impl Worker {
             call_time: self.plan.call_time,
             entry,
             ticket: None,
-            attempt: 1,
+            late: None,
         }
     }
 
@@ -155,7 +156,10 @@ impl Worker {
     }
 
     async fn ask(&self, work: &mut Work) -> anyhow::Result<Step> {
-        let answer = self.client.try_admit(&work.call, work.ticket).await;
+        let answer = match work.late.take() {
+            Some(guard) => guard.try_renew().await,
+            None => self.client.try_admit(&work.call, work.ticket).await,
+        };
         if answer
             .as_ref()
             .is_ok_and(|answer| is_of_a_try(work, answer))
@@ -198,9 +202,7 @@ impl Worker {
             self.recorder.answered();
         }
         if !guard.is_current() {
-            guard.not_sent().await?;
-            work.ticket = None;
-            work.attempt += 1;
+            work.late = Some(guard);
             return Ok(Step::Again {
                 after: Duration::ZERO,
             });
@@ -210,8 +212,7 @@ impl Worker {
         } else {
             Pass::Granted
         };
-        self.recorder
-            .arrives(work.entry, work.attempt, pass, &work.costs);
+        self.recorder.arrives(work.entry, 1, pass, &work.costs);
         tokio::time::sleep(work.call_time).await;
         guard.settle(Outcome::Ok, work.costs.clone()).await?;
         Ok(Step::Ended(End::Served))
