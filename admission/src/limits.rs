@@ -145,6 +145,11 @@ pub const PRIORITY_CREDIT_NS: i128 = 200_000_000;
 /// How far a priority or tenant that waits can fall behind and still catch up, likewise. Others use what its callers
 /// sleep through: with the credit of an idle one, shares would be off by 5 to 13 %.
 pub const WAITING_CREDIT_NS: i128 = 2_000_000_000;
+/// A priority that is this far behind, likewise, keeps lower ones from being granted beyond the horizon: half of what
+/// it can still catch up.
+pub const UNDERSERVED_NS: i128 = WAITING_CREDIT_NS / 2;
+/// It does so for this long after its last ask: longer than a slow timer keeps its callers away.
+pub const UNDERSERVED_MEMORY: Micros = 2 * SECOND;
 /// Credit that an idle tenant can save, in nanoseconds of cap time.
 pub const TENANT_CREDIT_NS: i128 = 100_000_000;
 

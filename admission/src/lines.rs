@@ -15,7 +15,7 @@ use crate::codec::stored_fields;
 use crate::digest_map::DigestMap;
 use crate::estimate::{Uncertain, Usage};
 use crate::invariant::{Certain, Checked, ensure};
-use crate::limits::{IDLE_TENANTS_MAX, TENANT_MEMORY};
+use crate::limits::{IDLE_TENANTS_MAX, TENANT_MEMORY, UNDERSERVED_MEMORY, UNDERSERVED_NS};
 use crate::paged_queue::PagedQueue;
 use crate::ticket::{Place, Presence, Ticket};
 use crate::time::Time;
@@ -130,6 +130,16 @@ impl Lines {
     pub(crate) fn is_behind(&self, rank: Rank) -> bool {
         self.class(rank)
             .is_some_and(|class| class.tag < self.virtual_time)
+    }
+
+    /// True if a priority above `rank` has just asked, and is far behind its share.
+    pub(crate) fn is_underserved_above(&self, now: Time, rank: Rank) -> bool {
+        self.classes.iter().take(rank.0).any(|class| {
+            let asks = class
+                .last_ask
+                .is_some_and(|(asked, _)| now.since(asked) < UNDERSERVED_MEMORY);
+            asks && class.tag.within(UNDERSERVED_NS, self.virtual_time) != class.tag
+        })
     }
 
     /// Time and cost of the last ask of each priority above `rank` that does not wait, highest first.

@@ -12,7 +12,9 @@ use crate::invariant::{Checked, ensure};
 use crate::limits::{CONFIRM_PART, DIMENSIONS_MAX, UNITS_MAX, WINDOW_KNOB_MAX};
 use crate::time::Time;
 use crate::units::{Share, Units, at};
-use crate::{Amounts, DimensionName, EnforcedBy, Limit, LimitAhead, LimitUse, Micros, Rejected};
+use crate::{
+    Amounts, DimensionName, EnforcedBy, Limit, LimitAhead, LimitUse, Micros, Rejected, Rules,
+};
 use meter::{Meter, Need};
 
 pub(crate) use guard::Start;
@@ -317,11 +319,23 @@ impl Meters {
 /// Changes of the use.
 impl Meters {
     /// Charges a granted start. `busy` is the horizon if other calls wait.
-    pub(crate) fn charge(&mut self, start: Start, charge: &Charge, busy: Option<Micros>) {
+    pub(crate) fn charge(
+        &mut self,
+        start: Start,
+        charge: &Charge,
+        busy: Option<Micros>,
+        rules: Rules,
+    ) {
         self.last_start = self.last_start.max(start.at);
         let largest = self.note_served(&charge.units);
         for meter in self.counting() {
-            meter.charge(start, charge.at(meter.slot), at(&largest, meter.slot), busy);
+            meter.charge(
+                start,
+                charge.at(meter.slot),
+                at(&largest, meter.slot),
+                busy,
+                rules,
+            );
         }
     }
 
@@ -335,6 +349,7 @@ impl Meters {
         start: Time,
         units: &Units,
         busy: Option<Micros>,
+        rules: Rules,
     ) {
         let start = Start {
             at: start,
@@ -344,7 +359,7 @@ impl Meters {
         for meter in self.counting() {
             let debt_max = meter.pacer.spent_until().max(now.as_nanos());
             let cost = Cost::exact(at(units, meter.slot));
-            meter.charge(start, cost, at(&largest, meter.slot), busy);
+            meter.charge(start, cost, at(&largest, meter.slot), busy, rules);
             meter.pacer.cap_debt(debt_max);
             meter.expire(now);
         }

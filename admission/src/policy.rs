@@ -25,7 +25,7 @@ pub struct Policy {
     pub reply_window: Option<Micros>,
     /// Spread of the send-to-provider latency over all clients. `None`: a default per limit.
     pub send_spread: Option<Micros>,
-    /// An ask that can start within this time is granted at once. While callers oversleep by more, that time counts.
+    /// An ask that can start within this time is granted at once. While callers oversleep, that grows up to 1 s.
     pub horizon: Micros,
     /// Room kept for an intermittent higher priority.
     pub headroom: Headroom,

@@ -64,7 +64,7 @@ impl Target {
 
     /// When a caller with wakes should return if it gets none.
     pub(super) fn patience(&self, wait: &Wait) -> Micros {
-        if wait.longest <= self.reach().saturating_add(WAKE_MARGIN) {
+        if wait.longest <= wait.reach.saturating_add(WAKE_MARGIN) {
             return self.sleep(wait);
         }
         wait.longest

@@ -149,7 +149,8 @@ impl Target {
         start: Start,
     ) -> Admitted {
         self.hold(ask.id.key, AdmissionState::Granted(id));
-        self.meters.charge(start, &claim.charge, self.busy());
+        self.meters
+            .charge(start, &claim.charge, self.busy(), self.rules);
         self.lines.serve(ask.member, claim.place, claim.share);
         self.lines.count(ask.member.rank, Event::Admitted);
         let answer = self.admitted(now, start, Some(id), &claim.charge);

@@ -46,16 +46,18 @@ impl Target {
             if !skips.pass(&own.units) {
                 let charge = Charge::exact(own.units);
                 let earliest = self.earliest(now, rank, &charge, &ahead);
-                let in_reach = earliest.start.since(now) <= self.reach();
+                let wait = earliest.start.since(now);
                 let starts = if anyone_away {
                     self.may_start(&self.wait(now, rank, place, &charge), None)
                 } else {
-                    in_reach
+                    wait <= self.reach(now, rank)
                 };
                 match self.meters.binding(earliest) {
                     _ if starts => near.push(place.serial),
-                    // It leaves room for sleepers.
-                    _ if in_reach => skips.passed = skips.passed.saturating_add(1),
+                    // It leaves room for sleepers, or for a higher priority.
+                    _ if wait <= self.farthest_reach() => {
+                        skips.passed = skips.passed.saturating_add(1)
+                    }
                     Some((_, slot)) => skips.add(slot),
                     None => break,
                 }

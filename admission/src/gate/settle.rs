@@ -232,7 +232,7 @@ impl Target {
     fn charge_ungated(&mut self, now: Time, call: &Ungated<'_>) {
         let units = call.known.map(Option::unwrap_or_default);
         self.meters
-            .charge_ungated(now, now.before(call.age), &units, self.busy());
+            .charge_ungated(now, now.before(call.age), &units, self.busy(), self.rules);
         self.lines
             .serve_ungated(call.member, self.meters.share(&units));
     }

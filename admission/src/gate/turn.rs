@@ -4,7 +4,7 @@ use super::Target;
 use super::ask::{Ask, Claim};
 use crate::estimate::Charge;
 use crate::limits::{
-    HEADROOM_AUTO_PART, HEADROOM_MEMORY_MIN, LEARNING_SLEEP, LEARNING_SLEEP_PER_PLACE,
+    HEADROOM_AUTO_PART, HEADROOM_MEMORY_MIN, HORIZON_MAX, LEARNING_SLEEP, LEARNING_SLEEP_PER_PLACE,
 };
 use crate::lines::{Among, Rank};
 use crate::meters::{Demand, Earliest, Start};
@@ -34,6 +34,8 @@ pub(super) struct Wait {
     shortest: Micros,
     /// The time after which it is worth asking again.
     pub(super) expected: Micros,
+    /// The longest wait that would be granted.
+    pub(super) reach: Micros,
     /// Number of tickets ahead.
     pub(super) ahead: u64,
 }
@@ -71,14 +73,29 @@ impl Target {
     /// turns, it may also take what is free now and needed by nobody ahead who is here.
     pub(super) fn may_start(&self, wait: &Wait, deadline: Option<Micros>) -> bool {
         let allowed = deadline.map_or(Micros::MAX, |deadline| deadline.max(self.horizon()));
-        let in_turn = wait.longest <= self.reach().min(allowed);
+        let in_turn = wait.longest <= wait.reach.min(allowed);
         in_turn || (wait.shortest == 0 && !self.lines.returns().are_punctual())
     }
 
-    /// How far ahead starts are granted: the horizon, or as long as callers oversleep. Some engines take a second for
-    /// any timer, and a caller that is sent away for less would be sure to miss its turn.
-    pub(super) fn reach(&self) -> Micros {
-        self.horizon().max(self.lines.returns().overslept())
+    /// How far ahead a priority is granted starts. What is granted cannot be overtaken, so while a higher priority gets
+    /// much less than its share, that is only the horizon.
+    pub(super) fn reach(&self, now: Time, rank: Rank) -> Micros {
+        let farthest = self.farthest_reach();
+        if farthest > self.horizon() && self.lines.is_underserved_above(now, rank) {
+            self.horizon()
+        } else {
+            farthest
+        }
+    }
+
+    /// The horizon, or half more than callers oversleep. Some engines take a second for any timer, and a caller that is
+    /// sent away for less would be sure to miss its turn.
+    pub(super) fn farthest_reach(&self) -> Micros {
+        let overslept = self.lines.returns().overslept();
+        overslept
+            .saturating_add(overslept / 2)
+            .min(HORIZON_MAX)
+            .max(self.horizon())
     }
 
     /// The wait of a ticket, with the cost that it has in line.
@@ -106,6 +123,7 @@ impl Target {
             earliest,
             longest,
             shortest,
+            reach: self.reach(now, rank),
             expected,
             ahead: all.count,
         }

@@ -8,7 +8,7 @@ use crate::estimate::Cost;
 use crate::limits::{BUSY_BURST_HORIZONS, PACED_PERIOD_MAX, UNITS_MAX};
 use crate::time::{Time, nanos};
 use crate::units::Share;
-use crate::{Kind, Limit, Micros, Policy, ProviderCounts};
+use crate::{Kind, Limit, Micros, Policy, ProviderCounts, Rules};
 
 /// A limit and its use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -242,6 +242,7 @@ impl Meter {
         cost: Cost,
         largest_call: u64,
         busy: Option<Micros>,
+        rules: Rules,
     ) {
         if cost == Cost::NONE {
             return;
@@ -256,12 +257,11 @@ impl Meter {
             let floor = date.max(start.at).as_nanos().saturating_sub(credit);
             return self.pacer.spend_marked(start.at, floor, cap_time);
         };
-        if let (Some(_), Some(within)) = (busy, start.within) {
-            // Slow callers come for their turns a round trip late, which is about two thirds of their window. The pace
-            // may make up for that, but not beyond a burst that the policy names.
-            credit = credit
-                .max(nanos(within).saturating_mul(2) / 3)
-                .saturating_add(cap_time);
+        if busy.is_some() && rules >= Rules::V2 {
+            // Slow callers come for their turns a round trip late, which is about two thirds of their window. The pace may
+            // make up for that and for one missed turn, but not beyond a burst that the policy names.
+            let round_trip = nanos(start.within.unwrap_or(0)).saturating_mul(2) / 3;
+            credit = credit.max(round_trip).saturating_add(cap_time);
             credit = credit.min(self.limit.burst.map_or(credit, nanos));
         }
         self.pacer

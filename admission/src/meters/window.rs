@@ -21,8 +21,8 @@ struct Bucket {
 
 /// Units started within the last `period`, in buckets of `period / 256`.
 ///
-/// Invariants: buckets are sorted by number, none is empty, and there are at most a few more than
-/// [`RESOLUTION`]; `units` and `variance` are their sums. A bucket counts until the latest start that it can
+/// Invariants: buckets are sorted by number, none is empty, and there are [`RESOLUTION`] for each period
+/// that they span, which long reply windows can make a few; `units` and `variance` are their sums. A bucket counts until the latest start that it can
 /// contain is a full period old, so the sum is never too low.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Window {

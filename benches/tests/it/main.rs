@@ -92,8 +92,13 @@ fn a_high_upper_bound_does_not_put_a_fleet_to_sleep() {
 fn workflows_use_the_cap_although_their_timers_take_a_second() {
     assert_served(
         &row(loads::workflows(), "timer, steps of 20 ms"),
-        0.93,
-        0.05,
+        0.95,
+        0.03,
+    );
+    assert_served(
+        &row(loads::workflows(), "timer, steps of 80 ms"),
+        0.85,
+        0.03,
     );
     assert_served(
         &row(loads::workflows(), "woken, steps of 20 ms"),

@@ -219,7 +219,7 @@ impl Target {
     fn starts(&self, ask: &Ask<'_>, outlook: &Outlook) -> bool {
         let wait = outlook.longest;
         wait <= self.policy().horizon
-            || (wait <= self.overslept && ask.admit.deadline.is_none_or(|most| wait <= most))
+            || (wait <= outlook.reach && ask.admit.deadline.is_none_or(|most| wait <= most))
             || (outlook.shortest == 0 && self.punctual < 16)
     }
 
@@ -436,7 +436,7 @@ impl Target {
     /// its turn is too near for a wake.
     fn wake_patience(&self, ask: &Ask<'_>, outlook: &Outlook) -> Option<u64> {
         let wait = outlook.longest;
-        let told = ask.admit.wake && wait > self.policy().horizon.max(self.overslept) + 20_000;
+        let told = ask.admit.wake && wait > self.policy().horizon.max(outlook.reach) + 20_000;
         told.then(|| (2 * wait + super::SECOND).min(60 * super::SECOND))
     }
 

@@ -291,7 +291,7 @@ impl Meter {
         let date = self.date(start, window);
         self.last_date = self.last_date.max(date);
         let credit = self.credit(largest_call, waiting);
-        let floor = match (self.limit.kind, waiting.and(window)) {
+        let floor = match (self.limit.kind, waiting.map(|_| window.unwrap_or(0))) {
             (Kind::Bucket, _) => ns(start.max(date)) - credit,
             (Kind::Sliding, None) => ns(start) - credit,
             (Kind::Sliding, Some(window)) => {

@@ -48,6 +48,8 @@ pub(super) struct Outlook {
     pub(super) limit: Option<LimitName>,
     pub(super) shortest: u64,
     pub(super) ahead: u64,
+    /// The wait that is not worth a sleep.
+    pub(super) reach: u64,
     /// How many of 1024 usually do.
     pub(super) returning: u64,
 }
@@ -261,7 +263,20 @@ impl Target {
         let [all, here] = [Self::line, Self::here]
             .map(|line| self.ahead(class, (ticket.tag, ticket.serial), line));
         let slot = self.earliest(class, charge, &all);
+        let starves = |higher: &Class| {
+            let asks = higher
+                .last_ask
+                .as_ref()
+                .is_some_and(|(at, _)| self.now < at + 2 * super::SECOND);
+            asks && higher.tag < self.virtual_time - CLAIM / 2
+        };
+        let yields = self.classes[..class].iter().any(starves);
         Outlook {
+            reach: if yields {
+                0
+            } else {
+                (self.overslept * 3 / 2).min(super::SECOND)
+            },
             longest: slot.start - self.now,
             limit: slot.limit,
             shortest: self.earliest(class, charge, &here).start.min(slot.start) - self.now,
