@@ -118,12 +118,12 @@ impl Lines {
     pub(crate) fn is_anyone_away(&self) -> bool {
         self.classes
             .iter()
-            .any(|class| class.here.len() < class.line.len())
+            .any(|class| class.here().len() < class.line.len())
     }
 
     /// True if others have to leave room for any ticket.
     pub(crate) fn is_anyone_here(&self) -> bool {
-        self.classes.iter().any(|class| !class.here.is_empty())
+        self.classes.iter().any(|class| !class.here().is_empty())
     }
 
     /// True if a priority was served less than its share.
@@ -172,7 +172,6 @@ impl Lines {
     pub(crate) fn touch(&self, count: usize) {
         for class in &self.classes {
             class.line.touch(count);
-            class.here.touch(count);
         }
     }
 
@@ -216,7 +215,7 @@ impl Lines {
             lengths.sum::<u64>() == in_line,
             "lines hold the tickets in line",
         )?;
-        let lengths = self.classes.iter().map(|class| class.here.len());
+        let lengths = self.classes.iter().map(|class| class.here().len());
         ensure(lengths.sum::<u64>() == here, "lines know who is here")?;
         let counted = |key, queue: &Queue| {
             (queue.tickets, queue.grants) == held.remove(&key).unwrap_or_default()

@@ -24,10 +24,12 @@ pub(crate) struct Ticket {
     pub(crate) share: Share,
     /// When its caller is due back. Under rules 1, after it lapsed, when it is dropped.
     pub(crate) due: Time,
-    /// When its presence changes next, or it is dropped. While it is here that may be too early: an ask that only
-    /// postpones `due` leaves this as it is.
+    /// When its presence changes next, or it is dropped. That may be too early: an ask that only postpones it leaves
+    /// this as it is.
     pub(crate) check_at: Time,
     pub(crate) presence: Presence,
+    /// While it is away: when it is here.
+    pub(crate) here_from: Time,
 }
 
 /// Whether others have to leave room for a ticket.
@@ -47,7 +49,5 @@ canonical!(Ticket {
     units,
     share,
     due,
-    check_at,
-    presence
-});
+    check_at, presence; V2: here_from });
 canonical_tags!(Presence, "the presence of a caller" { Here = 0, Lapsed = 1, Away = 2 });

@@ -93,7 +93,9 @@ impl Target {
         self.lines.upgrade(rules);
         let lapse = self.lapse();
         for key in self.all_waiting() {
-            self.change_ticket(key, |ticket| ticket.check_at = ticket.due.after(lapse));
+            self.change_ticket(key, |ticket| {
+                (ticket.check_at, ticket.here_from) = (ticket.due.after(lapse), Time::ZERO)
+            });
         }
     }
 }

@@ -137,6 +137,7 @@ impl Target {
             share: grant.share,
             due: now,
             check_at: now,
+            here_from: now,
             presence: Presence::Lapsed,
         };
         self.add_ticket(grant.admission, grant.queue, ticket);

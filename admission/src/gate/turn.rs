@@ -107,7 +107,8 @@ impl Target {
         let all = self.lines.ahead(rank, place, Among::All);
         let earliest = self.earliest(now, rank, charge, &all);
         let longest = earliest.start.since(now);
-        let shortest = if self.lines.is_anyone_away() {
+        let reach = self.reach(now, rank);
+        let shortest = if longest > 0 && self.lines.is_anyone_away() {
             let here = self.lines.ahead(rank, place, Among::Here);
             // Without its sleepers, another priority would put later calls first. They must not delay who is in turn.
             longest.min(self.earliest(now, rank, charge, &here).start.since(now))
@@ -123,7 +124,7 @@ impl Target {
             earliest,
             longest,
             shortest,
-            reach: self.reach(now, rank),
+            reach,
             expected,
             ahead: all.count,
         }

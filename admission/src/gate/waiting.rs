@@ -24,6 +24,7 @@ struct Appointment {
     due: Time,
     presence: Presence,
     check_at: Time,
+    here_from: Time,
 }
 
 impl Target {
@@ -59,6 +60,7 @@ impl Target {
             due,
             presence,
             check_at,
+            here_from,
         } = appointment;
         let ticket = Ticket {
             place: claim.place,
@@ -67,6 +69,7 @@ impl Target {
             due,
             check_at,
             presence,
+            here_from,
         };
         self.add_ticket(key, ask.member.queue, ticket);
     }
@@ -81,6 +84,7 @@ impl Target {
             due,
             presence,
             check_at,
+            here_from,
         }
     }
 
@@ -101,9 +105,8 @@ impl Target {
     fn reschedule(&mut self, key: AdmissionKey, new: Appointment) {
         self.change_ticket(key, |ticket| {
             (ticket.due, ticket.presence) = (new.due, new.presence);
-            if new.presence == Presence::Away || new.check_at < ticket.check_at {
-                ticket.check_at = new.check_at;
-            }
+            ticket.here_from = new.here_from;
+            ticket.check_at = ticket.check_at.min(new.check_at);
         });
     }
 
@@ -117,6 +120,7 @@ impl Target {
         };
         let late_at = ticket.due.after(self.lapse());
         let next = match ticket.presence {
+            Presence::Away if now < ticket.here_from => (Presence::Away, ticket.here_from),
             Presence::Away | Presence::Here if now < late_at => (Presence::Here, late_at),
             Presence::Away | Presence::Here => {
                 self.lines.returns_mut().lapsed();

@@ -30,7 +30,7 @@ impl Lines {
             PriorityAhead {
                 name: class.name.clone(),
                 waiting: class.line.len(),
-                here: class.here.len(),
+                here: class.here().len(),
                 ahead: ahead.count,
                 ahead_here: here.count,
                 share_ns: u64::try_from(ahead.share).unwrap_or(u64::MAX),
@@ -69,8 +69,8 @@ impl Lines {
     /// The tickets whose callers are here, in order of turn, each with its own sums.
     pub(crate) fn in_turn(&self) -> impl Iterator<Item = (Rank, Place, Sums)> {
         let classes = self.classes.iter().enumerate();
-        let lines =
-            classes.map(|(index, class)| (Rank(index), class, class.here.iter().peekable(), 0i128));
+        let lines = classes
+            .map(|(index, class)| (Rank(index), class, class.here().iter().peekable(), 0i128));
         let mut lines: Vec<_> = lines.collect();
         std::iter::from_fn(move || {
             lines.retain_mut(|(_, _, tickets, _)| tickets.peek().is_some());

@@ -54,12 +54,15 @@ pub(super) struct Class {
     pub(super) virtual_time: Tag,
     /// Its tickets, except lapsed ones.
     pub(super) line: Line,
-    /// Those of them whose callers are here.
-    pub(super) here: Line,
+    here: Here,
     /// Time and cost of its last ask.
     pub(super) last_ask: Option<(Time, Units)>,
     counts: Counts,
 }
+
+/// The tickets whose callers are here. `None` until one is away, which saves fleets with wakes a second tree.
+#[derive(Debug, Default)]
+struct Here(Option<Line>);
 
 /// [`Event`]s since the policy first named a priority.
 #[derive(Debug, Default)]
@@ -90,6 +93,7 @@ canonical!(Counts {
     rejected,
     throttled, served_ns; V2: late_named, late_unnamed });
 transient!(Line);
+transient!(Here);
 
 impl From<Place> for Key {
     fn from(place: Place) -> Key {
@@ -108,7 +112,7 @@ impl Class {
             tag,
             virtual_time: Tag::default(),
             line: Line::default(),
-            here: Line::default(),
+            here: Here(None),
             last_ask: None,
             counts: Counts::default(),
         }
@@ -121,10 +125,14 @@ impl Class {
         }
     }
 
+    pub(super) fn here(&self) -> &Line {
+        self.here.0.as_ref().unwrap_or(&self.line)
+    }
+
     pub(super) fn line(&self, among: Among) -> &Line {
         match among {
             Among::All => &self.line,
-            Among::Here => &self.here,
+            Among::Here => self.here(),
         }
     }
 
@@ -149,7 +157,7 @@ impl Class {
 
     /// Drops all tickets, and prepares for costs in `width` slots.
     pub(super) fn empty(&mut self, width: usize) {
-        (self.line, self.here) = (Line::new(width), Line::new(width));
+        (self.line, self.here) = (Line::new(width), Here(None));
     }
 
     /// Moves a ticket from where one presence puts it to where the other does.
@@ -161,12 +169,21 @@ impl Class {
                 line.remove(ticket.place.into());
             }
         };
+        if to == Presence::Away {
+            self.here.0.get_or_insert_with(|| self.line.clone());
+        }
         shift(
             &mut self.line,
             from != Presence::Lapsed,
             to != Presence::Lapsed,
         );
-        shift(&mut self.here, from == Presence::Here, to == Presence::Here);
+        if let Some(here) = &mut self.here.0 {
+            shift(here, from == Presence::Here, to == Presence::Here);
+        }
+        // No sooner, so that no ticket is copied twice.
+        if self.line.is_empty() {
+            self.here.0 = None;
+        }
     }
 
     pub(super) fn count(&mut self, event: Event) {
@@ -185,7 +202,7 @@ impl Class {
         PriorityUse {
             name: self.name.clone(),
             waiting: self.line.len(),
-            here: self.here.len(),
+            here: self.here().len(),
             admitted: self.counts.admitted,
             deferred: self.counts.deferred,
             rejected: self.counts.rejected,
