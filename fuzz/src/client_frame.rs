@@ -114,7 +114,7 @@ fn read(kind: Kind, bytes: &[u8]) -> Vec<Answer> {
         Kind::Put => decoded(bytes, |it| vec![read_put(&it)]),
         Kind::Delete => decoded(bytes, |it| vec![read_delete(&it)]),
         Kind::Resume => decoded(bytes, |it| vec![read_resume(&it)]),
-        Kind::List => decoded(bytes, |it| only_refused(convert::page::Page::read(&it))),
+        Kind::List => decoded(bytes, |it| only_refused(convert::page::Page::read(&it, ""))),
         Kind::Get => decoded(bytes, |it: v1::GetTargetRequest| {
             only_refused(convert::target::read_get(&it))
         }),

@@ -25,6 +25,8 @@ pub const LABEL_VALUE_BYTES_MAX: usize = NAME_BYTES_MAX;
 pub const PAGE_TARGETS_MAX: u32 = 1000;
 /// Bytes of the targets in one page: half of what gRPC clients accept by default, and more than the largest policy.
 pub const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// The same for a request that names no page: all that those clients accept, less room for the shards and the token.
+pub const UNPAGED_BYTES_MAX: usize = 4 * 1024 * 1024 - 4096;
 /// Steps in one history request: a day of minutes.
 pub const HISTORY_STEPS_MAX: u64 = 1440;
 /// Points in one history response, over all steps: a few megabytes.

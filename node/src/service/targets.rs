@@ -126,7 +126,9 @@ impl TargetsService for Targets {
         request: Request<wire::ListTargetsRequest>,
     ) -> Result<Response<wire::ListTargetsResponse>, Status> {
         principal_of(&request)?;
-        let mut page = Page::read(request.get_ref()).map_err(WireError::from)?;
+        let agent = request.metadata().get("user-agent");
+        let agent = agent.and_then(|agent| agent.to_str().ok()).unwrap_or("");
+        let mut page = Page::read(request.get_ref(), agent).map_err(WireError::from)?;
         for group in self.shards.groups().all() {
             let shard = group.shard();
             if !page.wants(shard) || group.positions().role != Role::Leader {

@@ -141,6 +141,23 @@ async fn a_list_too_large_for_one_message_comes_in_pages() {
     };
     let first = plain.list_targets(first).await.unwrap().into_inner();
     assert!(first.targets.len() == 1 && !first.next_page_token.is_empty());
+
+    // A client in another language that knows no pages gets what it can take, and sees that the shard is incomplete.
+    let (_, config) = cluster
+        .nodes()
+        .find(|(id, _)| *id == leader(&cluster))
+        .unwrap();
+    let endpoint =
+        tonic::transport::Endpoint::from_shared(format!("http://{}", config.listen.client));
+    let channel = endpoint
+        .unwrap()
+        .user_agent("grpc-python")
+        .unwrap()
+        .connect_lazy();
+    let mut other = wire::targets_service_client::TargetsServiceClient::new(channel);
+    let most = other.list_targets(all.clone()).await.unwrap().into_inner();
+    assert_eq!((most.targets.len(), most.shards.len()), (3, 0));
+
     let mut roomy = plain.max_decoding_message_size(usize::MAX);
     let all = roomy.list_targets(all).await.unwrap().into_inner();
     assert_eq!((all.targets.len(), &*all.next_page_token), (4, ""));

@@ -5,7 +5,7 @@
 
 use super::Violations;
 use super::fields::Fields;
-use crate::limits::{PAGE_BYTES_MAX, PAGE_TARGETS_MAX};
+use crate::limits::{PAGE_BYTES_MAX, PAGE_TARGETS_MAX, UNPAGED_BYTES_MAX};
 use crate::v1;
 use prost::Message;
 use weir_admission::{ShardId, TargetName};
@@ -21,19 +21,23 @@ pub struct Page {
 }
 
 impl Page {
-    /// The empty page for a request. It has no bounds if the request sets neither size nor token.
+    /// The empty page for a request. If that sets neither size nor token, the page is as large as a client with this
+    /// `user_agent` can be expected to accept.
     ///
     /// # Errors
     /// The token is not one of a response.
-    pub fn read(request: &v1::ListTargetsRequest) -> Result<Page, Violations> {
+    pub fn read(request: &v1::ListTargetsRequest, user_agent: &str) -> Result<Page, Violations> {
         let mut fields = Fields::new();
         let from = position(&request.page_token);
         if from.is_none() {
             let rule = "must be empty or the next_page_token of a response";
             fields.refuse("page_token", rule);
         }
+        let unpaged = request.page_token.is_empty();
         let (targets_left, bytes_left) = match request.page_size {
-            0 if request.page_token.is_empty() => (usize::MAX, usize::MAX),
+            // The first Rust client and its `ctl` know no pages, but accept large messages.
+            0 if unpaged && user_agent.starts_with("tonic/") => (usize::MAX, usize::MAX),
+            0 if unpaged => (usize::MAX, UNPAGED_BYTES_MAX),
             size @ 1..=PAGE_TARGETS_MAX => (size as usize, PAGE_BYTES_MAX),
             _ => (PAGE_TARGETS_MAX as usize, PAGE_BYTES_MAX),
         };
@@ -60,7 +64,11 @@ impl Page {
         let from = (self.from.0, self.from.1.as_str());
         let rest = names.skip_while(|name| (shard, name.as_str()) < from);
         for target in rest.filter_map(read) {
-            let bytes = target.encoded_len();
+            let length = target.encoded_len();
+            // With its tag and its length.
+            let bytes = length
+                .saturating_add(1)
+                .saturating_add(prost::length_delimiter_len(length));
             let fits = self.targets_left > 0 && bytes <= self.bytes_left;
             if !fits && !self.response.targets.is_empty() {
                 self.response.next_page_token = format!("{shard}/{}", target.name);

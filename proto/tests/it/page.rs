@@ -12,7 +12,7 @@ fn page(
     shards: &[BTreeSet<TargetName>],
     request: &v1::ListTargetsRequest,
 ) -> v1::ListTargetsResponse {
-    let mut page = Page::read(request).unwrap();
+    let mut page = Page::read(request, "").unwrap();
     for (shard, names) in (0..).map(ShardId).zip(shards) {
         if page.wants(shard) {
             page.fill(shard, names.iter(), |name| {
@@ -54,7 +54,7 @@ fn a_made_up_token_is_refused() {
             page_size: 1,
             page_token: token.into(),
         };
-        let violations = Page::read(&request).unwrap_err();
+        let violations = Page::read(&request, "").unwrap_err();
         assert_eq!(violations.listed()[0].field, "page_token");
     }
 }
