@@ -1,5 +1,6 @@
 //! A target's limits and their use: when a cost fits. Knows nothing of who asks.
 
+mod bucket;
 mod change;
 mod guard;
 mod meter;

@@ -5,7 +5,7 @@ use crate::estimate::Cost;
 use crate::limits::LIMITS_MAX;
 use crate::time::Time;
 use crate::units::Slots;
-use crate::{EnforcedBy, InitialUse, Kind, Limit, Micros, Policy, Rules};
+use crate::{EnforcedBy, InitialUse, Kind, Limit, Micros, Policy, ProviderCounts, Rules};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -31,16 +31,15 @@ impl Meters {
             rules,
         };
         if rules >= Rules::V2 {
-            known
-                .iter_mut()
-                .for_each(|old| old.change_guard(change, policy));
+            for old in &mut known {
+                old.meter.take_aside(Time::MAX);
+                old.change_guard(change, policy);
+            }
         }
         let mut superseded = BTreeSet::new();
         let mut continued = BTreeSet::new();
         for limit in &policy.limits {
-            let related = known.iter().enumerate();
-            let related = related.filter(|(_, old)| old.meter.limit.dimension == limit.dimension);
-            let (indices, related): (Vec<usize>, Vec<&Retired>) = related.unzip();
+            let (indices, related) = related_to(limit, &known);
             let slot = self.slot_of(&limit.dimension).unwrap_or(NO_SLOT);
             let mut meter = Meter::new(limit.clone(), slot, policy);
             let mut candidates = indices.iter().zip(&related);
@@ -130,9 +129,13 @@ impl Meters {
         // A bucket has no log that a sliding limit could start with.
         let useful = |old: &&Meter| meter.is_bucket() || !old.is_bucket();
         let recorded = recorded.iter().map(|old| &old.meter).filter(useful);
-        let longest = recorded.max_by_key(|old| old.period());
-        let Some(old) = longest.filter(|old| old.period().saturating_mul(2) >= meter.period())
-        else {
+        // A guard that was just raised does not make a log remember more.
+        let span = |meter: &Meter| match rules {
+            Rules::V1 => meter.period(),
+            Rules::V2 => meter.limit.per,
+        };
+        let longest = recorded.max_by_key(|old| span(old));
+        let Some(old) = longest.filter(|old| span(old).saturating_mul(2) >= span(meter)) else {
             meter.fill(now, now);
             meter.pacer.spend_until(now.as_nanos());
             meter.unknown_until = (rules >= Rules::V2).then_some(now);
@@ -141,7 +144,7 @@ impl Meters {
         if rules >= Rules::V2
             && old.limit.per < meter.limit.per
             && let (Some(window), Some(forgotten)) =
-                (&mut meter.window, now.checked_before(old.period()))
+                (&mut meter.window, now.checked_before(span(old)))
         {
             // The old log lacks one of its periods at most, in which it let one cap through at most.
             window.add(forgotten, Cost::exact(old.limit.cap));
@@ -150,6 +153,20 @@ impl Meters {
             meter.fill(now, unknown_until);
         }
     }
+}
+
+/// The limits that know about a new one's use, with their indices: those of its dimension. A record of real use is
+/// too low for a limit that counts reservations, and serves it only if there is no other.
+fn related_to<'a>(limit: &Limit, known: &'a [Retired]) -> (Vec<usize>, Vec<&'a Retired>) {
+    let reserves = |limit: &Limit| limit.provider_counts == ProviderCounts::Reservation;
+    let related = known
+        .iter()
+        .enumerate()
+        .filter(|(_, old)| old.meter.limit.dimension == limit.dimension);
+    let choosy = reserves(limit) && related.clone().any(|(_, old)| reserves(&old.meter.limit));
+    related
+        .filter(|(_, old)| !choosy || reserves(&old.meter.limit))
+        .unzip()
 }
 
 /// Orders logs by how well they serve a new limit. The best is the shortest that covers its period, because a longer

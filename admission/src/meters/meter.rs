@@ -9,6 +9,7 @@ use crate::limits::{BUSY_BURST_HORIZONS, PACED_PERIOD_MAX, UNITS_MAX};
 use crate::time::{Time, nanos};
 use crate::units::Share;
 use crate::{Kind, Limit, Micros, Policy, ProviderCounts, Rules};
+use std::collections::BTreeMap;
 
 /// A limit and its use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub(super) struct Meter {
     pub(super) pacer: Pacer,
     /// Starts that still count; `None` for a bucket.
     pub(super) window: Option<Window>,
+    /// For a [bucket](super::bucket): units of slow callers, by their dates.
+    pub(super) aside: BTreeMap<Time, u64>,
     /// The latest date that a start got because of a longer reply window than the guard's.
     pub(super) last_late: Time,
     /// The use up to this time is unknown: the log holds a whole cap for it, and has to hold a raised one too.
@@ -33,7 +36,7 @@ canonical!(Meter {
     limit,
     slot,
     guard,
-    pacer, window; V2: last_late, unknown_until });
+    pacer, window; V2: aside, last_late, unknown_until });
 
 /// What a call needs of one limit, in units of its dimension.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,6 +70,7 @@ impl Meter {
             slot,
             guard,
             pacer: Pacer::new(),
+            aside: BTreeMap::new(),
             last_late: Time::ZERO,
             unknown_until: None,
             window,
@@ -221,20 +225,6 @@ impl Meter {
         now.max(paced).max(logged)
     }
 
-    /// A bucket must contain the whole cost at the start. What exceeds its guarded depth has to flow in
-    /// first.
-    fn earliest_bucket(&self, now: Time, need: Need) -> Time {
-        let cost = self.cap_time(need.cost);
-        let beyond = cost.saturating_sub(self.burst(0, None)).max(0);
-        let start = self
-            .pacer
-            .spent_until()
-            .saturating_add(self.cap_time(need.ahead))
-            .saturating_add(cost)
-            .saturating_add(beyond);
-        now.max(Time::from_nanos(start))
-    }
-
     /// Charges a start. `busy` is the horizon if other calls wait.
     pub(super) fn charge(
         &mut self,
@@ -253,9 +243,7 @@ impl Meter {
         }
         let mut credit = self.burst(largest_call, busy);
         let Some(window) = &mut self.window else {
-            // The provider's bucket may be full, and gain nothing, until the call arrives.
-            let floor = date.max(start.at).as_nanos().saturating_sub(credit);
-            return self.pacer.spend_marked(start.at, floor, cap_time);
+            return self.charge_bucket(start, cost.units);
         };
         if busy.is_some() && rules >= Rules::V2 {
             // Slow callers come for their turns a round trip late, which is about two thirds of their window. The pace may
@@ -269,7 +257,7 @@ impl Meter {
         window.add(date, cost);
     }
 
-    fn date(&self, start: Start) -> Time {
+    pub(super) fn date(&self, start: Start) -> Time {
         self.guard.date(start, self.limit.enforced_by)
     }
 
@@ -293,17 +281,20 @@ impl Meter {
                 window.correct(now, (date, old), (new_date, new));
                 self.pacer.correct(change);
             }
-            None => self.pacer.correct_marked(start.at, change),
+            None => self.correct_bucket(now, (start, old.units), (sent, new.units)),
         }
         // A call that used far more than estimated, or reported a wrong number, is owed for one period at most.
-        self.pacer
-            .cap_debt(spent.max(now.after(self.period()).as_nanos()));
+        if new.units > old.units {
+            self.pacer
+                .cap_debt(spent.max(now.after(self.period()).as_nanos()));
+        }
     }
 
     /// Drops what no longer counts.
     pub(super) fn expire(&mut self, now: Time) {
-        if let Some(window) = &mut self.window {
-            window.expire(now);
+        match &mut self.window {
+            Some(window) => window.expire(now),
+            None => self.take_aside(now),
         }
     }
 
@@ -311,16 +302,7 @@ impl Meter {
     pub(super) fn used(&self, now: Time) -> u64 {
         match &self.window {
             Some(window) => window.units_at(now),
-            None => {
-                let full = now.as_nanos().saturating_sub(self.burst(0, None));
-                let spent = self.pacer.spent_until().saturating_sub(full).max(0);
-                let units = u128::try_from(spent)
-                    .unwrap_or(0)
-                    .saturating_mul(u128::from(self.limit.cap))
-                    .checked_div(u128::from(self.period()).saturating_mul(1_000))
-                    .unwrap_or(0);
-                u64::try_from(units).unwrap_or(u64::MAX).min(self.limit.cap)
-            }
+            None => self.bucket_used(now),
         }
     }
 }

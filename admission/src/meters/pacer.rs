@@ -53,7 +53,7 @@ impl Pacer {
         self.spent_until
     }
 
-    /// Changes the cap time that a sliding limit has spent.
+    /// Changes the cap time that is spent, whatever the marks say.
     pub(super) fn correct(&mut self, change: i128) {
         self.spent_until = self.spent_until.saturating_add(change);
     }

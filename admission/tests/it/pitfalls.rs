@@ -7,7 +7,7 @@ use weir_admission::limits::{
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, Amounts, AskName, CallOutcome, CancelOutcome, DeletePolicy,
     EnforcedBy, Extend, ExtendOutcome, GrantId, InitialUse, Kind, Limit, LimitName, Operation,
-    Outcome, Policy, Rejected, Release, ReleaseOutcome, Stamp, State, TargetView,
+    Outcome, Policy, ProviderCounts, Rejected, Release, ReleaseOutcome, Stamp, State, TargetView,
 };
 
 const TARGET: &str = "api/x";
@@ -700,4 +700,26 @@ fn limits_of_our_own_do_not_shorten_the_reply_window() {
     };
     assert_eq!(window(vec![provider.clone()]), 100 * MILLISECOND);
     assert_eq!(window(vec![provider, ours]), 100 * MILLISECOND);
+}
+
+#[test]
+fn reservations_are_not_inherited_from_a_record_of_real_use() {
+    let with_period = |per| {
+        let reserving = Limit {
+            provider_counts: ProviderCounts::Reservation,
+            ..limit("units", 1_000, per)
+        };
+        let budget = Limit {
+            name: LimitName::new("budget").unwrap(),
+            ..limit("units", 1_000_000, 86_400 * SECOND)
+        };
+        policy(vec![reserving, budget], &[("p1", 1)])
+    };
+    let mut world = World::new(with_period(4 * SECOND));
+    let Answer::Start { grant, .. } = world.ask("t", "all", 1, 1_000) else {
+        panic!("an idle target admits its cap")
+    };
+    world.release(grant, 10);
+    world.put(with_period(8 * SECOND));
+    assert_eq!(world.used(), 1_000);
 }

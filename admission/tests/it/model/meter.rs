@@ -1,5 +1,6 @@
 //! One limit and its use.
 
+use std::collections::BTreeMap;
 use weir_admission::{DimensionName, EnforcedBy, Kind, Limit, Policy, ProviderCounts};
 
 /// Buckets per period. A start counts until its whole bucket is a period old.
@@ -105,6 +106,8 @@ pub(super) struct Meter {
     /// All starts in ascending order, each with the credit that it lacked to a full burst.
     deficits: Vec<(u64, i128)>,
     ledger: Option<Ledger>,
+    /// Units that may reach a bucket until these times.
+    on_their_way: BTreeMap<u64, u64>,
     /// When it was taken for used up.
     filled_at: Option<u64>,
 }
@@ -156,6 +159,7 @@ impl Meter {
             last_date: 0,
             retired_at: 0,
             filled_at: None,
+            on_their_way: BTreeMap::new(),
             spent: -ns(31 * 24 * 3_600 * super::SECOND),
             deficits: Vec::new(),
             ledger,
@@ -241,8 +245,14 @@ impl Meter {
             None => {
                 // What exceeds the bucket's depth has to flow in first.
                 let cost = self.cap_time(need.cost);
+                let coming: u64 = self.on_their_way.values().sum();
+                if let Some((&first, _)) = self.on_their_way.first_key_value()
+                    && self.cap_time(coming) + cost > self.depth()
+                {
+                    return self.swept(first).earliest(now.max(first), need);
+                }
                 let beyond = (cost - self.depth()).max(0);
-                let start = self.spent + self.cap_time(need.ahead) + cost + beyond;
+                let start = self.spent + self.cap_time(need.ahead + coming) + cost + beyond;
                 now.max(us(start))
             }
         }
@@ -276,6 +286,33 @@ impl Meter {
         (start + window.unwrap_or(self.reply_window)).saturating_sub(self.reply_window)
     }
 
+    /// When a slow caller's call has reached a bucket at the latest, in steps of 4 ms.
+    fn arrives_by(&self, start: u64, window: Option<u64>) -> Option<u64> {
+        let date = self.date(start, window);
+        (self.ledger.is_none() && date > start).then_some(date.next_multiple_of(4_000))
+    }
+
+    fn send(&mut self, until: u64, units: u64) {
+        *self.on_their_way.entry(until).or_default() += units;
+        self.on_their_way.retain(|_, units| *units > 0);
+    }
+
+    /// Charges the calls that have reached a bucket by `until`.
+    pub(super) fn arrive(&mut self, until: u64) {
+        let last_date = self.last_date;
+        for (at, units) in self.on_their_way.clone().range(..=until) {
+            self.on_their_way.remove(at);
+            self.charge(*at, None, *units, 0, 0, None);
+        }
+        self.last_date = last_date;
+    }
+
+    fn swept(&self, now: u64) -> Meter {
+        let mut later = self.clone();
+        later.sweep(now);
+        later
+    }
+
     pub(super) fn charge(
         &mut self,
         start: u64,
@@ -290,9 +327,12 @@ impl Meter {
         }
         let date = self.date(start, window);
         self.last_date = self.last_date.max(date);
+        if let Some(until) = self.arrives_by(start, window) {
+            return self.send(until, units);
+        }
         let credit = self.credit(largest_call, waiting);
         let floor = match (self.limit.kind, waiting.map(|_| window.unwrap_or(0))) {
-            (Kind::Bucket, _) => ns(start.max(date)) - credit,
+            (Kind::Bucket, _) => ns(start) - credit,
             (Kind::Sliding, None) => ns(start) - credit,
             (Kind::Sliding, Some(window)) => {
                 let slow = credit.max(ns(2 * window) / 3) + self.cap_time(units);
@@ -325,7 +365,16 @@ impl Meter {
         }
         let before = self.spent;
         let mut change = self.cap_time(new.0) - self.cap_time(old.0);
-        if change < 0 && self.ledger.is_none() {
+        let [due, known] = windows.map(|window| self.arrives_by(start, window));
+        if let Some(due) = due.filter(|due| *due > now) {
+            let there = self.on_their_way.remove(&due).unwrap_or(0);
+            let found = there.min(old.0);
+            let units = (new.0 + found).saturating_sub(old.0);
+            self.send(due, there - found);
+            self.send(known.unwrap_or(start), units.min(old.0));
+            change = self.cap_time(units.saturating_sub(old.0));
+        } else if change < 0 && self.ledger.is_none() {
+            let start = due.unwrap_or(start);
             let later = self.deficits.iter().filter(|mark| mark.0 > start);
             let room = later.map(|mark| mark.1).min();
             change = change.max(room.map_or(change, |room| -room));
@@ -334,7 +383,10 @@ impl Meter {
             }
         }
         self.spent += change;
-        self.forgive(before.max(ns(now + self.period())));
+        self.arrive(now);
+        if new.0 > old.0 {
+            self.forgive(before.max(ns(now + self.period())));
+        }
     }
 
     /// Nothing is owed beyond `most`.
@@ -347,6 +399,7 @@ impl Meter {
     }
 
     pub(super) fn sweep(&mut self, now: u64) {
+        self.arrive(now);
         if let Some(ledger) = &mut self.ledger {
             ledger.sweep(now);
         }
@@ -357,9 +410,11 @@ impl Meter {
         match &self.ledger {
             Some(ledger) => ledger.sum(now).0,
             None => {
-                let taken = (self.spent - (ns(now) - self.depth())).max(0);
+                let current = self.swept(now);
+                let taken = (current.spent - (ns(now) - self.depth())).max(0);
                 let units = taken * i128::from(self.limit.cap) / ns(self.period());
-                units.min(i128::from(self.limit.cap)) as u64
+                (units + i128::from(current.on_their_way.values().sum::<u64>()))
+                    .min(i128::from(self.limit.cap)) as u64
             }
         }
     }
@@ -459,9 +514,9 @@ impl Meter {
     pub(super) fn lengthen(&mut self, now: u64, old: &Meter) {
         if let Some(ledger) = &mut self.ledger
             && old.limit.per < self.limit.per
-            && now >= old.period()
+            && now >= old.limit.per
         {
-            ledger.add(now - old.period(), i128::from(old.limit.cap), 0);
+            ledger.add(now - old.limit.per, i128::from(old.limit.cap), 0);
         }
     }
 }

@@ -4,7 +4,7 @@ use super::meter::Meter;
 use super::{Call, CallName, Class, Holds, Record, Target, Ticket, Units, of};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use weir_admission::{DimensionName, InitialUse, Kind, Limit, Policy};
+use weir_admission::{DimensionName, InitialUse, Kind, Limit, Policy, ProviderCounts};
 
 /// Limits of earlier policies that keep counting.
 const FORMER_MAX: usize = 32;
@@ -122,6 +122,7 @@ impl Target {
         let mut known = self.retire();
         known.append(&mut self.former);
         for (meter, until) in &mut known {
+            meter.arrive(u64::MAX);
             let (guarded, longer) = meter.under(policy, latest);
             (*meter, *until) = (guarded, *until + longer);
         }
@@ -132,21 +133,20 @@ impl Target {
             let missed_a_start = |(old, _): &(Meter, u64)| {
                 !counted_before.contains(old.dimension()) && self.last_start > old.retired_at
             };
-            let records = known
-                .iter()
-                .filter(|it| it.0.dimension() == &limit.dimension);
+            let records = known.iter().filter(|it| informs(&it.0, limit, &known));
             let has_gap = records.clone().any(missed_a_start);
             if has_gap && limit.initial_use == InitialUse::Full {
-                filled_gaps.insert(limit.dimension.clone());
+                filled_gaps
+                    .extend((0..known.len()).filter(|old| informs(&known[*old].0, limit, &known)));
             }
             // A bucket has no log that a sliding limit could start with.
             let useful =
                 |it: &&(Meter, u64)| it.0.limit.kind == Kind::Sliding || limit.kind == Kind::Bucket;
-            let longest = records.filter(useful).max_by_key(|it| it.0.period());
+            let longest = records.filter(useful).max_by_key(|it| it.0.limit.per);
             let lately = self.served && self.last_start + meter.period() > now;
             match longest {
                 _ if !lately || limit.initial_use == InitialUse::Empty => {}
-                Some((old, _)) if !has_gap && old.period() * 2 >= meter.period() => {
+                Some((old, _)) if !has_gap && old.limit.per * 2 >= limit.per => {
                     meter.lengthen(now, old);
                     meter.refill(now);
                 }
@@ -156,7 +156,7 @@ impl Target {
             self.meters.push(meter);
         }
         for (index, (meter, until)) in known.into_iter().enumerate() {
-            let replaced = filled_gaps.contains(meter.dimension());
+            let replaced = filled_gaps.contains(&index);
             if !continued.contains(&index) && until > now && !replaced {
                 self.former.push((meter, until));
             }
@@ -178,7 +178,7 @@ impl Target {
             .iter()
             .map(|(other, _)| other)
             .enumerate()
-            .filter(|(_, other)| other.dimension() == &limit.dimension)
+            .filter(|(_, other)| informs(other, limit, known))
             .collect();
         let latest = self.now.max(self.last_start);
         for (index, other) in &related {
@@ -253,4 +253,11 @@ impl Target {
             self.hold(&name, Holds::Ticket(ticket));
         }
     }
+}
+
+/// A limit learns from those of its dimension; one that counts reservations only from its like, if there are any.
+fn informs(old: &Meter, limit: &Limit, known: &[(Meter, u64)]) -> bool {
+    let same = |old: &Meter| old.dimension() == &limit.dimension;
+    let none_reserves = !known.iter().any(|(it, _)| same(it) && it.reserves());
+    same(old) && (limit.provider_counts == ProviderCounts::Use || old.reserves() || none_reserves)
 }
