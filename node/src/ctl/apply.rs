@@ -82,6 +82,17 @@ impl Planned {
                 write_span(limit.per_us)
             );
         }
+        for (limit, known) in lengthened(old, &policy) {
+            eprintln!(
+                "warning: {target}: use of {:?} from more than {} ago is unknown, so limit {:?} counts {} more units \
+                 if the target is busy, for {}; initial_use = \"empty\" counts only what is known",
+                limit.dimension,
+                write_span(known.per_us),
+                limit.name,
+                known.cap,
+                write_span(limit.per_us - known.per_us)
+            );
+        }
         for dimension in no_longer_limited(old, &policy) {
             eprintln!(
                 "warning: {target}: no limit counts {dimension:?} any more, so calls may use any amount of it; under \
@@ -203,6 +214,22 @@ fn starting_full<'a>(
     })
 }
 
+/// Sliding limits whose period is up to twice the longest that counted their dimension, each with that old limit.
+fn lengthened<'a>(
+    old: Option<&'a wire::Policy>,
+    new: &'a wire::Policy,
+) -> impl Iterator<Item = (&'a wire::Limit, &'a wire::Limit)> {
+    let has_log = |limit: &&wire::Limit| limit.kind() == wire::LimitKind::Sliding;
+    new.limits.iter().filter(has_log).filter_map(move |limit| {
+        let logs = old?.limits.iter().filter(has_log);
+        let known = logs
+            .filter(|it| it.dimension == limit.dimension)
+            .max_by_key(|it| it.per_us)?;
+        let longer = known.per_us < limit.per_us && limit.per_us <= known.per_us.saturating_mul(2);
+        (longer && limit.initial_use() == wire::InitialUse::Full).then_some((limit, known))
+    })
+}
+
 /// Dimensions whose last limit is removed.
 fn no_longer_limited<'a>(old: Option<&'a wire::Policy>, new: &wire::Policy) -> BTreeSet<&'a str> {
     let limits = old.into_iter().flat_map(|old| &old.limits);
@@ -320,6 +347,14 @@ mod tests {
             limits: limits.iter().copied().cloned().collect(),
             ..wire::Policy::default()
         }
+    }
+
+    #[test]
+    fn limits_that_count_one_more_cap_are_found() {
+        let sliding = |per_s| policy(&[&limit("limit", per_s, wire::LimitKind::Sliding)]);
+        let found =
+            [60, 61, 120, 121].map(|per_s| lengthened(Some(&sliding(60)), &sliding(per_s)).count());
+        assert_eq!(found, [0, 1, 1, 0]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use toml::Spanned;
 use weir_admission::{Micros, Principal, Violation};
 use weir_proto::convert::{self, Caller};
+use weir_proto::spelling::Spellings;
 use weir_proto::v1 as wire;
 
 /// One target of a file in wire format, with the lines of its parts.
@@ -89,7 +90,8 @@ pub fn parse(text: &str) -> Result<Vec<FileTarget>, String> {
     let mut first_lines = BTreeMap::new();
     for target in &document.target {
         let (name, line) = (&target.as_ref().name, line(target.span().start));
-        if let Some(first) = first_lines.insert(name, line) {
+        let composed = Spellings::of(name).map_or_else(|| name.clone(), |all| all.composed);
+        if let Some(first) = first_lines.insert(composed, line) {
             return Err(format!(
                 "line {line}: target {name:?} is defined twice, first in line {first}"
             ));

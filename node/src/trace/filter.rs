@@ -90,11 +90,12 @@ fn quiet_libraries(overall: LevelFilter, given: &[&str]) -> Vec<String> {
 
 /// Checks a filter without an overall level, which logs nothing but the modules that it names.
 fn check_modules(given: &[&str]) -> Result<(), FilterError> {
-    // Modules match by prefix.
+    // Modules match by prefix. Unlike packages, none has a hyphen.
     let exists = |module: &str| {
-        CRATES
-            .iter()
-            .any(|name| module.starts_with(name) || name.starts_with(module))
+        !module.contains('-')
+            && CRATES
+                .iter()
+                .any(|name| module.starts_with(name) || name.starts_with(module))
     };
     let is_foreign = |module: &str| FOREIGN.iter().any(|it| it.eq_ignore_ascii_case(module));
     let silent = !given.iter().any(|it| exists(module_of(it)));
@@ -163,6 +164,7 @@ mod tests {
     fn a_mistaken_level_is_refused_with_the_list_of_levels() {
         for filter in [
             "warning",
+            "weir-raft=debug",
             "level=info",
             "level = info",
             "inof",

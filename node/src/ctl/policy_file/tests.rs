@@ -181,4 +181,10 @@ fn a_target_is_defined_once() {
         error,
         "line 3: target \"a/b\" is defined twice, first in line 1"
     );
+    let spelt = ["\u{e9}", "e\u{301}"].map(|pool| target.replace("a/", pool));
+    assert!(
+        parse(&spelt.concat())
+            .unwrap_err()
+            .contains("defined twice")
+    );
 }
