@@ -1,0 +1,122 @@
+//! The client's answers as Python objects.
+
+use crate::guard::Guard;
+use pyo3::IntoPyObjectExt;
+use pyo3::prelude::*;
+use pyo3::types::{PyString, PyType};
+use weir_client::{Cancellation, Deferral, Origin, Settlement, Stats};
+
+/// Keeps a deferred call's place in line. As text, or pickled, it serves in any process.
+#[pyclass(frozen, eq, hash, module = "weir_client")]
+#[derive(PartialEq, Hash)]
+pub(crate) struct Ticket(pub(crate) weir_client::Ticket);
+
+#[pymethods]
+impl Ticket {
+    fn __str__(&self) -> String {
+        self.0.to_string()
+    }
+
+    fn __repr__(&self) -> String {
+        format!("<Ticket {}>", self.0)
+    }
+
+    fn __reduce__<'py>(&self, py: Python<'py>) -> (Bound<'py, PyType>, (String,)) {
+        (py.get_type::<PyString>(), (self.0.to_string(),))
+    }
+}
+
+/// An instance of one of the package's classes, filled in field by field.
+///
+/// Its `__init__` is not called. Python code can give up the interpreter lock, and a daemon thread that does so at
+/// exit is ended on the spot, which aborts the process if Rust is on its stack.
+pub(crate) struct Instance<'py>(pub(crate) Bound<'py, PyAny>);
+
+impl<'py> Instance<'py> {
+    pub(crate) fn of(py: Python<'py>, class: &str) -> PyResult<Instance<'py>> {
+        let class = py.import("weir_client")?.getattr(class)?;
+        class.call_method1("__new__", (&class,)).map(Instance)
+    }
+
+    pub(crate) fn with(
+        self,
+        field: &str,
+        value: impl IntoPyObject<'py>,
+    ) -> PyResult<Instance<'py>> {
+        // As a frozen dataclass sets its own fields.
+        let object = self.0.py().get_type::<PyAny>();
+        object.call_method1("__setattr__", (&self.0, field, value))?;
+        Ok(self)
+    }
+}
+
+/// What an ask returns. A rejection is raised.
+pub(crate) enum Decision {
+    Admitted(Guard),
+    Deferred(Deferral),
+}
+
+impl<'py> IntoPyObject<'py> for Decision {
+    type Target = PyAny;
+    type Output = Bound<'py, PyAny>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        match self {
+            Decision::Admitted(guard) => guard.into_bound_py_any(py),
+            Decision::Deferred(it) => Ok(deferral(py, it)?.0),
+        }
+    }
+}
+
+fn deferral(py: Python<'_>, deferral: Deferral) -> PyResult<Instance<'_>> {
+    let origin = match deferral.origin {
+        Origin::Cluster => "cluster",
+        Origin::Overloaded => "overloaded",
+        Origin::LateAnswer => "late_answer",
+        Origin::NoAnswer => "no_answer",
+        Origin::LocalShare => "local_share",
+    };
+    Instance::of(py, "Deferral")?
+        .with("retry_in", deferral.retry_in.as_secs_f64())?
+        .with("ticket", Ticket(deferral.ticket))?
+        .with("origin", origin)?
+        .with("earliest_in", deferral.earliest_in.as_secs_f64())?
+        .with("place", deferral.place)?
+        .with("place_until", deferral.place_until.as_secs_f64())?
+        .with("limit", deferral.limit)
+}
+
+pub(crate) fn stats(py: Python<'_>, stats: Stats) -> PyResult<Bound<'_, PyAny>> {
+    // Does not compile if a counter is missing.
+    macro_rules! copy {
+        ($($field:ident)*) => {{
+            let Stats { $($field),* } = stats;
+            Ok(Instance::of(py, "Stats")?$(.with(stringify!($field), $field)?)*.0)
+        }};
+    }
+    copy! {
+        admitted deferred deferred_locally rejected woken asks retries retries_withheld late_answers stale_answers
+        ungated_open ungated_local refused outages shards_out reports_pending reports_done reports_lost
+        releases_pending releases_lost
+    }
+}
+
+pub(crate) fn cancellation(cancellation: Cancellation) -> &'static str {
+    match cancellation {
+        Cancellation::PlaceDropped => "place_dropped",
+        Cancellation::GrantRefunded => "grant_refunded",
+        Cancellation::Nothing => "nothing",
+        Cancellation::Stale => "stale",
+    }
+}
+
+/// The settlement of a detached grant, which is never pending or recorded.
+pub(crate) fn settlement(settlement: Settlement) -> &'static str {
+    match settlement {
+        Settlement::Applied => "applied",
+        Settlement::Already => "already",
+        Settlement::Expired => "expired",
+        Settlement::Unknown | Settlement::Pending | Settlement::Recorded => "unknown",
+    }
+}

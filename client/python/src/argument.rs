@@ -1,0 +1,142 @@
+//! Reads Python values, with errors that name the argument.
+
+use crate::error;
+use crate::limits::SECONDS_MAX;
+use pyo3::prelude::*;
+use pyo3::types::{PyBool, PyDelta, PyInt, PyMapping, PyString};
+use std::time::Duration;
+
+/// An argument, or an item of one.
+pub(crate) struct Argument<'py> {
+    field: &'static str,
+    /// Where in the argument the value is, as in `["tokens"]`; empty for the whole.
+    path: String,
+    pub(crate) value: Bound<'py, PyAny>,
+}
+
+impl<'py> Argument<'py> {
+    pub(crate) fn new(field: &'static str, value: Bound<'py, PyAny>) -> Argument<'py> {
+        Argument {
+            field,
+            path: String::new(),
+            value,
+        }
+    }
+
+    fn part(&self, path: String, value: Bound<'py, PyAny>) -> Argument<'py> {
+        Argument {
+            field: self.field,
+            path,
+            value,
+        }
+    }
+
+    /// An attribute, without which this is not the `expected` kind of object.
+    pub(crate) fn attribute(&self, field: &'static str, expected: &str) -> PyResult<Argument<'py>> {
+        let value = self
+            .value
+            .getattr(field)
+            .map_err(|_| self.wrong_type(expected))?;
+        Ok(Argument::new(field, value))
+    }
+
+    pub(crate) fn given(self) -> Option<Argument<'py>> {
+        (!self.value.is_none()).then_some(self)
+    }
+
+    pub(crate) fn text(&self) -> PyResult<String> {
+        if !self.value.is_instance_of::<PyString>() {
+            return Err(self.wrong_type("a str"));
+        }
+        self.value
+            .extract()
+            .map_err(|_| self.invalid("valid Unicode"))
+    }
+
+    pub(crate) fn texts(&self) -> PyResult<Vec<String>> {
+        let items: Vec<Bound<'py, PyAny>> = self
+            .value
+            .extract()
+            .map_err(|_| self.wrong_type("a list of str"))?;
+        let items = items.into_iter().enumerate();
+        items
+            .map(|(at, item)| self.part(format!("[{at}]"), item).text())
+            .collect()
+    }
+
+    pub(crate) fn choice<T: Clone>(&self, choices: &[(&str, T)]) -> PyResult<T> {
+        let text = self.text()?;
+        let chosen = choices.iter().find(|(name, _)| *name == text);
+        chosen.map(|(_, value)| value.clone()).ok_or_else(|| {
+            let names = Vec::from_iter(choices.iter().map(|(name, _)| name));
+            self.invalid(&format!("one of {names:?}, not {text:?}"))
+        })
+    }
+
+    pub(crate) fn units(&self) -> PyResult<u64> {
+        match self.value.extract() {
+            Ok(units) if !self.value.is_instance_of::<PyBool>() => Ok(units),
+            Err(_) if self.value.is_instance_of::<PyInt>() => {
+                Err(self.invalid("at least 0 and below 2**64"))
+            }
+            Ok(_) | Err(_) => Err(self.wrong_type("an int")),
+        }
+    }
+
+    pub(crate) fn number(&self) -> PyResult<f64> {
+        match self.value.extract() {
+            Ok(number) if !self.value.is_instance_of::<PyBool>() => Ok(number),
+            Ok(_) | Err(_) => Err(self.wrong_type("a number")),
+        }
+    }
+
+    pub(crate) fn duration(&self) -> PyResult<Duration> {
+        let seconds = match self.number() {
+            Ok(seconds) => seconds,
+            Err(_) if self.value.is_instance_of::<PyDelta>() => {
+                self.value.call_method0("total_seconds")?.extract()?
+            }
+            Err(_) => return Err(self.wrong_type("seconds or a timedelta")),
+        };
+        if !(0.0..=SECONDS_MAX).contains(&seconds) {
+            return Err(self.invalid(&format!("0 to {SECONDS_MAX} seconds, not {seconds}")));
+        }
+        Ok(Duration::from_secs_f64(seconds))
+    }
+
+    /// The items of a mapping with names as keys. `None` has no items.
+    pub(crate) fn items<T>(
+        &self,
+        read: fn(&Argument<'py>) -> PyResult<T>,
+    ) -> PyResult<Vec<(String, T)>> {
+        if self.value.is_none() {
+            return Ok(Vec::new());
+        }
+        let mapping = self
+            .value
+            .cast::<PyMapping>()
+            .map_err(|_| self.wrong_type("a mapping"))?;
+        let items = mapping.items()?.iter().map(|item| {
+            let name = self.part(" key".into(), item.get_item(0)?).text()?;
+            let value = read(&self.part(format!("[{name:?}]"), item.get_item(1)?))?;
+            Ok((name, value))
+        });
+        items.collect()
+    }
+
+    pub(crate) fn invalid(&self, expected: &str) -> PyErr {
+        self.error("Invalid", expected)
+    }
+
+    fn wrong_type(&self, expected: &str) -> PyErr {
+        match self.value.get_type().name() {
+            Ok(found) => self.error("WrongType", &format!("{expected}, not {found}")),
+            Err(failure) => failure,
+        }
+    }
+
+    fn error(&self, class: &str, expected: &str) -> PyErr {
+        let message = format!("{}{} must be {expected}", self.field, self.path);
+        error::about(self.value.py(), class, Some(self.field), message)
+    }
+}

@@ -1,0 +1,226 @@
+//! The client and its turns.
+
+use crate::answer::{self, Decision};
+use crate::argument::Argument;
+use crate::guard::Guard;
+use crate::operation::Operation;
+use crate::runtime::{ProcessLocal, Runtime, tracker};
+use crate::{error, request};
+use pyo3::prelude::*;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::TaskTracker;
+use weir_client::limits::DRAIN_MAX;
+use weir_client::{Answer, Error, OptionsError};
+
+/// What the operations and guards of one client share.
+#[derive(Clone)]
+pub(crate) struct Owner {
+    pub(crate) runtime: Runtime,
+    client: weir_client::Client,
+    /// As a list for people.
+    seeds: Arc<str>,
+    /// Releases on their way. After `answer_within` they move to the Rust client's bounded queue.
+    pub(crate) releases: TaskTracker,
+}
+
+impl Owner {
+    /// An operation that the mode can refuse. The error then names the seeds, since a wrong one looks like an outage.
+    pub(crate) fn ask<T, F>(self, ask: impl FnOnce(Owner) -> F) -> Operation
+    where
+        T: for<'py> IntoPyObject<'py> + 'static,
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+    {
+        let (runtime, seeds) = (self.runtime, self.seeds.clone());
+        let answer = Box::pin(ask(self));
+        Operation::new(runtime, async move {
+            let mut answer = answer.await;
+            if let Err(Error::Unavailable { message, .. }) = &mut answer {
+                *message += &format!(" (seeds: {seeds})");
+            }
+            answer
+        })
+    }
+
+    fn decision(self, answer: Answer) -> Result<Decision, Error> {
+        match answer {
+            Answer::Admitted(guard) => Ok(Decision::Admitted(Guard::new(self, guard))),
+            Answer::Deferred(deferral) => Ok(Decision::Deferred(deferral)),
+            Answer::Rejected(rejection) => Err(rejection.into()),
+        }
+    }
+
+    async fn flush(self) {
+        let delivered = async {
+            self.releases.wait().await;
+            // Other clones of the client continue to work.
+            self.client.shutdown().await
+        };
+        let _given_up = timeout(DRAIN_MAX, delivered).await;
+    }
+}
+
+/// Checks the arguments of `Client` without starting a thread, since the process may still fork.
+#[pyfunction]
+pub(crate) fn check_options(seeds: Bound<'_, PyAny>, options: &Bound<'_, PyAny>) -> PyResult<()> {
+    let seeds = Argument::new("seeds", seeds).texts()?;
+    match weir_client::Client::new(request::options(&seeds, options)?) {
+        Ok(_) | Err(OptionsError::NoRuntime) => Ok(()),
+        Err(wrong) => Err(error::of_options(options.py(), &wrong)),
+    }
+}
+
+/// The Rust client, behind `weir_client.Client` and `weir_client.sync.Client`.
+#[pyclass(frozen, module = "weir_client._native")]
+pub(crate) struct Client(ProcessLocal<Owner>);
+
+#[pymethods]
+impl Client {
+    #[new]
+    fn new(
+        runtime: &Runtime,
+        seeds: Bound<'_, PyAny>,
+        options: &Bound<'_, PyAny>,
+    ) -> PyResult<Client> {
+        let seeds = Argument::new("seeds", seeds).texts()?;
+        let (py, options) = (options.py(), request::options(&seeds, options)?);
+        let client = runtime.enter(|| weir_client::Client::new(options));
+        let owner = Owner {
+            runtime: *runtime,
+            client: client.map_err(|wrong| error::of_options(py, &wrong))?,
+            seeds: seeds.join(", ").into(),
+            releases: tracker(),
+        };
+        Ok(Client(ProcessLocal::new(*runtime, owner)))
+    }
+
+    fn admit(&self, call: Bound<'_, PyAny>) -> PyResult<Operation> {
+        let (call, _) = request::call(call)?;
+        let owner = self.0.get()?.clone();
+        Ok(owner.ask(|owner| async move {
+            let guard = owner.client.admit_wait(&call).await?;
+            Ok(Guard::new(owner, guard))
+        }))
+    }
+
+    /// Asks without wakes, because the `retry_in` of a call that can be woken is no time for an engine's timer.
+    fn try_admit(
+        &self,
+        call: Bound<'_, PyAny>,
+        ticket: Option<Bound<'_, PyAny>>,
+        wait: Bound<'_, PyAny>,
+    ) -> PyResult<Operation> {
+        let (mut call, deadline) = request::call(call)?;
+        let mut ticket = ticket.map(request::ticket).transpose()?;
+        let wait = Argument::new("wait", wait).duration()?;
+        let wait = deadline.map_or(wait, |deadline| deadline.min(wait));
+        let owner = self.0.get()?.clone();
+        Ok(owner.ask(|owner| async move {
+            let begun = Instant::now();
+            let mut answer = owner.client.try_admit(&call, ticket).await?;
+            while let Answer::Deferred(deferral) = &answer
+                && begun.elapsed() + deferral.retry_in < wait
+            {
+                sleep(deferral.retry_in).await;
+                ticket = Some(deferral.ticket);
+                if let Some(deadline) = deadline {
+                    call = call.deadline(deadline.saturating_sub(begun.elapsed()));
+                }
+                answer = owner.client.try_admit(&call, ticket).await?;
+            }
+            owner.decision(answer)
+        }))
+    }
+
+    fn turn(&self, call: Bound<'_, PyAny>, ticket: Option<Bound<'_, PyAny>>) -> PyResult<Turn> {
+        let (py, (call, _)) = (call.py(), request::call(call)?);
+        let ticket = ticket.map(request::ticket).transpose()?;
+        let owner = self.0.get()?.clone();
+        let turn = owner.client.turn(&call, ticket);
+        let turn = Arc::new(Mutex::new(turn.map_err(|it| error::of(py, it))?));
+        Ok(Turn(ProcessLocal::new(self.0.runtime, (owner, turn))))
+    }
+
+    fn cancel(&self, call: Bound<'_, PyAny>, ticket: Bound<'_, PyAny>) -> PyResult<Operation> {
+        let ((call, _), ticket) = (request::call(call)?, request::ticket(ticket)?);
+        let client = self.0.get()?.client.clone();
+        Ok(Operation::new(self.0.runtime, async move {
+            client.cancel(&call, ticket).await.map(answer::cancellation)
+        }))
+    }
+
+    fn release(
+        &self,
+        target: Bound<'_, PyAny>,
+        grant: Bound<'_, PyAny>,
+        outcome: Bound<'_, PyAny>,
+        actual: Bound<'_, PyAny>,
+    ) -> PyResult<Operation> {
+        let target = Argument::new("target", target).text()?;
+        let grant = request::grant(grant)?;
+        let (outcome, actual) = (request::outcome(outcome)?, request::actual(actual)?);
+        let client = self.0.get()?.client.clone();
+        Ok(Operation::new(self.0.runtime, async move {
+            let settled = client.settle(&target, grant, outcome, actual).await;
+            settled.map(answer::settlement)
+        }))
+    }
+
+    fn priorities(&self, target: Bound<'_, PyAny>) -> PyResult<Operation> {
+        let target = Argument::new("target", target).text()?;
+        let client = self.0.get()?.client.clone();
+        Ok(Operation::new(self.0.runtime, async move {
+            let policy = client.get_target(&target).await?.policy.unwrap_or_default();
+            Ok(Vec::from_iter(
+                policy.priorities.into_iter().map(|it| it.name),
+            ))
+        }))
+    }
+
+    fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let owner = self.0.get()?;
+        let mut stats = owner.client.stats();
+        stats.releases_pending += owner.releases.len() as u64;
+        answer::stats(py, stats)
+    }
+
+    fn flush(&self) -> PyResult<Operation> {
+        Ok(Operation::unit(
+            self.0.runtime,
+            self.0.get()?.clone().flush(),
+        ))
+    }
+
+    /// Starts a flush that `Runtime.drain` waits for.
+    fn flush_later(&self) {
+        if let Ok(owner) = self.0.get() {
+            owner.runtime.spawn(owner.clone().flush());
+        }
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.flush_later();
+    }
+}
+
+/// The Rust client's turn, behind `weir_client.Turn`.
+#[pyclass(frozen, module = "weir_client._native")]
+pub(crate) struct Turn(ProcessLocal<(Owner, Arc<Mutex<weir_client::Turn>>)>);
+
+#[pymethods]
+impl Turn {
+    fn try_admit(&self) -> PyResult<Operation> {
+        let (owner, turn) = self.0.get()?.clone();
+        Ok(owner.ask(|owner| async move { owner.decision(turn.lock().await.try_admit().await?) }))
+    }
+
+    fn near(&self) -> PyResult<Operation> {
+        let (_, turn) = self.0.get()?.clone();
+        Ok(Operation::unit(self.0.runtime, async move {
+            turn.lock().await.near().await;
+        }))
+    }
+}

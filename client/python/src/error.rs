@@ -1,0 +1,90 @@
+//! The client's errors as the classes of `weir_client.errors`.
+
+use crate::answer::Instance;
+use pyo3::prelude::*;
+use weir_client::{Error, OptionsError, RejectReason, Rejection};
+
+/// The fields with which the message of an invalid request can begin, and their names in Python.
+const FIELDS: [(&str, &str); 10] = [
+    ("grant", "grant"),
+    ("target", "target"),
+    ("tenant", "tenant"),
+    ("priority", "priority"),
+    ("admission_id", "id"),
+    ("cost", "cost"),
+    ("cost_max", "cost_max"),
+    ("labels", "labels"),
+    ("actual", "actual"),
+    ("dimension", "dimension"),
+];
+
+pub(crate) fn of(py: Python<'_>, error: Error) -> PyErr {
+    raised(exception(py, &error))
+}
+
+pub(crate) fn of_options(py: Python<'_>, error: &OptionsError) -> PyErr {
+    let (class, field) = match error {
+        OptionsError::Seeds { .. } | OptionsError::Seed { .. } => ("Invalid", Some("seeds")),
+        OptionsError::Range { option, .. } => ("Invalid", Some(*option)),
+        OptionsError::NoRuntime => ("Internal", None),
+    };
+    about(py, class, field, error.to_string())
+}
+
+/// An error about an argument.
+pub(crate) fn about(py: Python<'_>, class: &str, field: Option<&str>, message: String) -> PyErr {
+    raised(Instance::of(py, class).and_then(|it| it.with("args", (message,))?.with("field", field)))
+}
+
+fn raised(exception: PyResult<Instance<'_>>) -> PyErr {
+    exception.map_or_else(|failure| failure, |it| PyErr::from_value(it.0))
+}
+
+fn exception<'py>(py: Python<'py>, error: &Error) -> PyResult<Instance<'py>> {
+    let class = |name| {
+        Instance::of(py, name)?
+            .with("args", (error.to_string(),))?
+            .with("retryable", error.is_retryable())?
+            .with("may_have_happened", error.may_have_happened())
+    };
+    match error {
+        Error::Invalid { message } => class("Invalid")?.with("field", field_of(message)),
+        Error::TargetUnknown { target } => class("TargetUnknown")?.with("target", target),
+        Error::Denied { .. } => class("Denied"),
+        Error::Conflict { version, .. } => class("Conflict")?.with("version", version),
+        Error::Full { .. } => class("Full"),
+        Error::Rejected(rejection) => rejected(class("Rejected")?, rejection),
+        Error::DeadlinePassed => class("DeadlinePassed"),
+        Error::Unavailable { .. } => class("Unavailable"),
+        Error::Overloaded => class("Overloaded"),
+        Error::Internal { .. } => class("Internal"),
+    }
+}
+
+fn rejected<'py>(exception: Instance<'py>, rejection: &Rejection) -> PyResult<Instance<'py>> {
+    let (reason, field, retryable) = match rejection.reason {
+        RejectReason::NeverFits => ("never_fits", Some("cost"), false),
+        RejectReason::QueueFull => ("queue_full", None, true),
+        RejectReason::TenantQueueFull => ("tenant_queue_full", None, true),
+        RejectReason::Deadline => ("deadline", Some("deadline"), false),
+        RejectReason::IdConflict => ("id_conflict", Some("id"), false),
+        RejectReason::Stale => ("stale", None, false),
+        RejectReason::Other => ("other", None, false),
+    };
+    let retry_in = Some(rejection.earliest_in).filter(|it| !it.is_zero());
+    exception
+        .with("reason", reason)?
+        .with("field", field)?
+        .with("retryable", retryable)?
+        .with("retry_in", retry_in.map(|it| it.as_secs_f64()))?
+        .with("limit", &rejection.limit)?
+        .with("cap", rejection.cap)?
+        .with("cost", rejection.cost)
+}
+
+fn field_of(message: &str) -> Option<&'static str> {
+    let first = message.split([' ', '[']).next()?;
+    FIELDS
+        .iter()
+        .find_map(|(wire, python)| (*wire == first).then_some(*python))
+}

@@ -1,0 +1,129 @@
+//! A grant, and its release.
+
+use crate::client::Owner;
+use crate::operation::Operation;
+use crate::runtime::ProcessLocal;
+use crate::{error, request};
+use pyo3::exceptions::PyRuntimeError;
+use pyo3::prelude::*;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Waker};
+use tokio::sync::RwLock;
+use weir_client::{Error, Extension};
+
+/// The Rust client's guard, behind `weir_client.Grant`.
+#[pyclass(frozen, module = "weir_client._native")]
+pub(crate) struct Guard {
+    held: ProcessLocal<Arc<Held>>,
+    released: AtomicBool,
+    #[pyo3(get)]
+    charged: BTreeMap<String, u64>,
+    #[pyo3(get)]
+    ungated: bool,
+}
+
+struct Held {
+    owner: Owner,
+    /// Extensions borrow it; the release waits for them and takes it.
+    guard: RwLock<Option<weir_client::Guard>>,
+}
+
+impl Guard {
+    pub(crate) fn new(owner: Owner, guard: weir_client::Guard) -> Guard {
+        let (charged, ungated) = (guard.charged().clone(), guard.is_ungated());
+        let guard = RwLock::new(Some(guard));
+        Guard {
+            held: ProcessLocal::new(owner.runtime, Arc::new(Held { owner, guard })),
+            released: AtomicBool::new(false),
+            charged,
+            ungated,
+        }
+    }
+}
+
+#[pymethods]
+impl Guard {
+    /// True if nothing is left to release, as in a child that was forked under its parent's grant.
+    #[getter]
+    fn released(&self) -> bool {
+        self.released.load(Ordering::Relaxed) || self.held.get().is_err()
+    }
+
+    fn is_current(&self) -> PyResult<bool> {
+        let guard = self.held.get()?.guard.try_read();
+        Ok(guard.is_ok_and(|it| it.as_ref().is_some_and(weir_client::Guard::is_current)))
+    }
+
+    fn release(
+        &self,
+        py: Python<'_>,
+        outcome: Bound<'_, PyAny>,
+        actual: Bound<'_, PyAny>,
+    ) -> PyResult<()> {
+        let (outcome, actual) = (request::outcome(outcome)?, request::actual(actual)?);
+        let (runtime, held) = (self.held.runtime, self.held.get()?.clone());
+        self.released.store(true, Ordering::Relaxed);
+        let mut release = Box::pin(async move {
+            let _pending = held.owner.releases.token();
+            let Some(guard) = held.guard.write().await.take() else {
+                return Ok(());
+            };
+            guard.settle(outcome, actual).await.map(drop)
+        });
+        // The first poll checks the arguments and queues the release, ahead of the caller's next ask.
+        match runtime.enter(|| {
+            release
+                .as_mut()
+                .poll(&mut Context::from_waker(Waker::noop()))
+        }) {
+            Poll::Ready(result) => result.map_err(|it| error::of(py, it))?,
+            Poll::Pending => runtime.spawn(async {
+                if let Err(error) = release.await {
+                    tracing::warn!("a release was refused, so the estimate stays: {error}");
+                }
+            }),
+        }
+        Ok(())
+    }
+
+    /// The guard that succeeds this one, with a new grant unless its own is still current.
+    fn renew(&self) -> PyResult<Operation> {
+        let held = self.held.get()?.clone();
+        self.released.store(true, Ordering::Relaxed);
+        Ok(held.owner.clone().ask(|owner| async move {
+            let guard = held
+                .guard
+                .write()
+                .await
+                .take()
+                .ok_or_else(|| Error::Invalid {
+                    message: "grant has ended, and cannot be renewed".to_owned(),
+                })?;
+            Ok(Guard::new(owner, guard.renew().await?))
+        }))
+    }
+
+    fn detach(&self) -> PyResult<Option<String>> {
+        let Ok(mut guard) = self.held.get()?.guard.try_write() else {
+            return Err(PyRuntimeError::new_err("the grant is being extended"));
+        };
+        self.released.store(true, Ordering::Relaxed);
+        let grant = self.held.runtime.enter(|| guard.take()?.detach());
+        Ok(grant.map(|it| it.to_string()))
+    }
+
+    fn extend(&self) -> PyResult<Operation> {
+        let held = self.held.get()?.clone();
+        Ok(Operation::new(self.held.runtime, async move {
+            let Some(guard) = &*held.guard.read().await else {
+                return Ok(None);
+            };
+            Ok(match guard.extend().await? {
+                Extension::Extended { expires_in } => Some(expires_in.as_secs_f64()),
+                Extension::Ended | Extension::Unknown | Extension::Ungated => None,
+            })
+        }))
+    }
+}

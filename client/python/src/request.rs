@@ -1,0 +1,103 @@
+//! Python's options, calls, tickets and outcomes as those of the Rust client, which checks their ranges.
+
+use crate::answer;
+use crate::argument::Argument;
+use pyo3::prelude::*;
+use std::time::Duration;
+use weir_client::{Call, Grant, Mode, Options, Outcome, Ticket, Transport};
+
+pub(crate) fn options(seeds: &[String], given: &Bound<'_, PyAny>) -> PyResult<Options> {
+    let option = |name| given.get_item(name).map(|it| Argument::new(name, it));
+    let modes = [
+        ("open", Mode::Open),
+        ("local", Mode::Local),
+        ("closed", Mode::Closed),
+    ];
+    let transports = [("session", Transport::Session), ("unary", Transport::Unary)];
+    let mut options = Options::new(seeds)
+        .mode(option("mode")?.choice(&modes)?)
+        .transport(option("transport")?.choice(&transports)?);
+    if let Some(time) = option("ungated_after")?.given() {
+        options = options.ungated_after(time.duration()?);
+    }
+    if let Some(time) = option("try_timeout")?.given() {
+        options = options.try_timeout(time.duration()?);
+    }
+    if let Some(time) = option("answer_within")?.given() {
+        options = options.answer_within(time.duration()?);
+    }
+    if let Some(share) = option("local_share")?.given() {
+        let ppm = (share.number()? * 1e6).round();
+        if !(1.0..=1e6).contains(&ppm) {
+            return Err(share.invalid("0.000001 to 1"));
+        }
+        options = options.local_share_ppm(ppm as u32);
+    }
+    Ok(options)
+}
+
+/// The call, and the deadline in it.
+pub(crate) fn call(given: Bound<'_, PyAny>) -> PyResult<(Call, Option<Duration>)> {
+    let given = Argument::new("call", given);
+    let field = |name| given.attribute(name, "a Call");
+    let text = |name| field(name)?.text();
+    let mut call = Call::new(text("target")?, text("tenant")?, text("priority")?).id(text("id")?);
+    for (dimension, units) in field("cost")?.items(Argument::units)? {
+        call = call.cost(dimension, units);
+    }
+    for (dimension, units) in field("cost_max")?.items(Argument::units)? {
+        call = call.cost_max(dimension, units);
+    }
+    for (name, value) in field("labels")?.items(Argument::text)? {
+        call = call.label(name, value);
+    }
+    let deadline = field("deadline")?
+        .given()
+        .map(|it| it.duration())
+        .transpose()?;
+    if let Some(deadline) = deadline {
+        call = call.deadline(deadline);
+    }
+    Ok((call, deadline))
+}
+
+pub(crate) fn ticket(given: Bound<'_, PyAny>) -> PyResult<Ticket> {
+    if let Ok(ticket) = given.cast::<answer::Ticket>() {
+        return Ok(ticket.get().0);
+    }
+    let given = Argument::new("ticket", given);
+    given
+        .text()?
+        .parse()
+        .map_err(|_| given.invalid("that of a deferral"))
+}
+
+pub(crate) fn grant(given: Bound<'_, PyAny>) -> PyResult<Grant> {
+    let given = Argument::new("grant", given);
+    given
+        .text()?
+        .parse()
+        .map_err(|_| given.invalid("a name from Grant.detach"))
+}
+
+pub(crate) fn outcome(given: Bound<'_, PyAny>) -> PyResult<Outcome> {
+    let given = Argument::new("outcome", given);
+    let field = |name| given.attribute(name, "an Outcome");
+    let throttled = Outcome::Throttled {
+        retry_after: field("retry_after")?.duration()?,
+        dimension: field("dimension")?
+            .given()
+            .map(|it| it.text())
+            .transpose()?,
+    };
+    field("kind")?.choice(&[
+        ("ok", Outcome::Ok),
+        ("throttled", throttled),
+        ("failed", Outcome::Failed),
+        ("not_sent", Outcome::NotSent),
+    ])
+}
+
+pub(crate) fn actual(given: Bound<'_, PyAny>) -> PyResult<Vec<(String, u64)>> {
+    Argument::new("actual", given).items(Argument::units)
+}

@@ -1,0 +1,29 @@
+"""Clusters for tests. The program is WEIR_BIN, by default the workspace's debug build."""
+
+from collections.abc import Iterator
+
+import pytest
+from servers import Cluster, cluster
+
+from weir_client import Call
+
+
+@pytest.fixture(scope="session")
+def weir(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """One node for all tests, each of which makes its own target."""
+    with cluster(tmp_path_factory.mktemp("weir")) as running:
+        yield running
+
+
+@pytest.fixture
+def own_weir(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Three nodes that the test may kill and start."""
+    with cluster(tmp_path_factory.mktemp("weir"), nodes=3) as running:
+        yield running
+
+
+@pytest.fixture
+def call(weir: Cluster) -> Call:
+    """A call to a target of its own, which has room for one such call a minute."""
+    target = weir.target({"requests": 10, "tokens": 1000})
+    return Call(target, priority="batch", cost={"requests": 1, "tokens": 800})

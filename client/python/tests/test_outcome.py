@@ -1,0 +1,95 @@
+"""What the exceptions of real HTTP libraries say about a call."""
+
+import asyncio
+import threading
+import time
+import urllib.request
+from collections.abc import Callable, Iterator
+from email.message import Message
+from email.utils import formatdate
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from urllib.error import HTTPError
+
+import aiohttp
+import httpx
+import openai
+import pytest
+import requests
+from servers import free_port
+
+from weir_client import Outcome, outcome_of
+
+
+class Provider(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        status = self.path.split("/")[1]
+        if status != "hang-up":
+            self.send_response(int(status))
+            self.send_header("Retry-After", "7")
+            self.end_headers()
+
+
+@pytest.fixture(scope="module")
+def provider() -> Iterator[str]:
+    with HTTPServer(("127.0.0.1", 0), Provider) as server:
+        threading.Thread(target=server.serve_forever).start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
+async def with_aiohttp(url: str) -> None:
+    async with aiohttp.request("GET", url, raise_for_status=True):
+        pass
+
+
+LIBRARIES: dict[str, Callable[[str], object]] = {
+    "urllib": urllib.request.urlopen,
+    "requests": lambda url: requests.get(url).raise_for_status(),
+    "httpx": lambda url: httpx.get(url).raise_for_status(),
+    "aiohttp": lambda url: asyncio.run(with_aiohttp(url)),
+    "openai": lambda url: openai.OpenAI(base_url=url, api_key="none", max_retries=0).models.list(),
+}
+
+
+@pytest.mark.parametrize("library", LIBRARIES)
+def test_of_libraries(provider: str, library: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    expected = {
+        f"{provider}/429": Outcome("throttled", 7),
+        f"{provider}/529": Outcome("throttled", 7),
+        f"{provider}/500": Outcome("failed"),
+        f"{provider}/hang-up": Outcome("failed"),
+        f"http://127.0.0.1:{free_port()}": Outcome("not_sent"),
+    }
+    found = {}
+    for url in expected:
+        try:
+            LIBRARIES[library](url)
+        except Exception as error:
+            found[url] = outcome_of(error)
+    assert found == expected
+
+
+def retry_after(value: str, milliseconds: str = "") -> float:
+    headers = Message()
+    headers["Retry-After"], headers["Retry-After-Ms"] = value, milliseconds
+    return outcome_of(HTTPError("", 429, "", headers, None)).retry_after
+
+
+def test_of_retry_after() -> None:
+    assert retry_after("1", milliseconds="300") == 0.3
+    assert 90 < retry_after(formatdate(time.time() + 100, usegmt=True)) <= 100
+    assert retry_after("1e99") == 31 * 86_400
+    assert {retry_after(it) for it in ("", "soon", "-5", "nan", "inf", formatdate(0), "1 Jan 99999 00:00 GMT")} == {0}
+
+
+def test_an_earlier_failure_to_connect_refunds_nothing() -> None:
+    error = TimeoutError()
+    error.__context__ = ConnectionRefusedError()
+    assert outcome_of(error) == Outcome("failed")
+
+
+def test_a_circular_chain_ends() -> None:
+    error = TimeoutError()
+    error.__cause__ = error
+    assert outcome_of(error) == Outcome("failed")

@@ -1,0 +1,81 @@
+"""What the client answers, apart from grants."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+from ._native import Ticket
+
+Origin = Literal["cluster", "overloaded", "late_answer", "no_answer", "local_share"]
+"""What deferred a call: the cluster, which put it in line, or the client for one of the other reasons."""
+
+Cancellation = Literal["place_dropped", "grant_refunded", "nothing", "stale"]
+"""What a cancel did. `stale`: the cluster has seen a newer ask, and nothing changed."""
+
+Settlement = Literal["applied", "already", "expired", "unknown"]
+"""What a release did. Unless it is `applied`, the charge stays as it was."""
+
+
+@dataclass(frozen=True, slots=True)
+class Deferral:
+    """The call must wait; its place in line is kept and nothing was charged."""
+
+    retry_in: float
+    """Ask again after this many seconds."""
+    ticket: Ticket
+    """For the next ask of the same call, or to cancel it. `str(ticket)` serves in any process."""
+    origin: Origin
+    """Unless it is `cluster`, the following fields are zero or empty."""
+    earliest_in: float
+    """Estimated seconds until the earliest start."""
+    place: int
+    """Calls in line before this one."""
+    place_until: float
+    """Seconds for which the place is kept."""
+    limit: str
+    """The name of the limit that binds."""
+
+
+@dataclass(frozen=True, slots=True)
+class Stats:
+    """Counts of one client in this process. All are monotonic, except those marked as a level."""
+
+    admitted: int
+    """Calls that the cluster admitted."""
+    deferred: int
+    """Deferrals, including those by the client itself."""
+    deferred_locally: int
+    """Deferrals by the client itself."""
+    rejected: int
+    """Rejections."""
+    woken: int
+    """Waiting calls that were woken before their deferral had passed."""
+    asks: int
+    """Asks sent. Divided by `admitted`: asks per admission."""
+    retries: int
+    """Retries of any kind."""
+    retries_withheld: int
+    """Retries withheld to spare a slow shard."""
+    late_answers: int
+    """Grants discarded because their answer came after the reply window, or because this process stalled."""
+    stale_answers: int
+    """Answers made stale by a newer ask or attempt."""
+    ungated_open: int
+    """Calls let through without a decision in the mode `open`."""
+    ungated_local: int
+    """Calls let through without a decision in the mode `local`."""
+    refused: int
+    """Calls refused because the cluster did not answer."""
+    outages: int
+    """How often a shard did not answer for `ungated_after`."""
+    shards_out: int
+    """Level: shards that are not answering."""
+    reports_pending: int
+    """Level: ungated calls not yet reported."""
+    reports_done: int
+    """Ungated calls that were reported and answered."""
+    reports_lost: int
+    """Ungated calls that were never charged."""
+    releases_pending: int
+    """Level: releases and cancels still to be delivered."""
+    releases_lost: int
+    """Releases and cancels given up. Their charge expires by itself."""

@@ -1,0 +1,160 @@
+"""The parts of clients and grants that never wait, and so are the same for asyncio and for threads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from datetime import timedelta
+from typing import TYPE_CHECKING, Literal
+
+from . import _native, _process
+from ._answers import Deferral, Stats
+from ._outcome import Outcome, outcome_of
+from ._trace import AskSpan
+from .errors import WrongType
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+Mode = Literal["open", "local", "closed"]
+"""What happens to calls in an outage: they go out, they go out within a local share, or they raise `Unavailable`."""
+
+Transport = Literal["session", "unary"]
+"""One stream per node for all callers, or one gRPC call per operation, which costs more and gets no wakes."""
+
+OK = Outcome("ok")
+FAILED = Outcome("failed")
+
+
+class BaseClient:
+    def __init__(
+        self,
+        seeds: Sequence[str],
+        *,
+        mode: Mode = "open",
+        ungated_after: float | timedelta | None = None,
+        local_share: float | None = None,
+        try_timeout: float | timedelta | None = None,
+        answer_within: float | timedelta | None = None,
+        transport: Transport = "session",
+        classify: Callable[[BaseException], Outcome] = outcome_of,
+    ) -> None:
+        """Checks the options. Starts and sends nothing, so a client can be made at import time.
+
+        Args:
+            seeds: 1 to 64 addresses of nodes, as `host:port`. The client learns the others from them.
+            mode: What happens to calls once the cluster has not answered for `ungated_after`.
+            ungated_after: Until then calls are deferred. At most an hour; default 3 s, longer than an election.
+            local_share: Each process's share of every cap in the mode `local`, 0.000001 to 1; default 0.01.
+            try_timeout: Timeout of one send, 1 ms to 10 s; default 250 ms, or more where answers take longer.
+            answer_within: How long one decision may take while answers are missing, 1 ms to 10 s; default two tries.
+            transport: How operations are sent.
+            classify: Tells how a call ended from the exception that leaves its grant's `with` block.
+
+        Raises:
+            Invalid: An option is out of range.
+        """
+        self._options = {
+            "mode": mode,
+            "ungated_after": ungated_after,
+            "local_share": local_share,
+            "try_timeout": try_timeout,
+            "answer_within": answer_within,
+            "transport": transport,
+        }
+        _native.check_options(seeds, self._options)
+        if not callable(classify):
+            raise WrongType(f"classify must be a function, not {type(classify).__name__}", field="classify")
+        self._seeds = list(seeds)
+        self._classify = classify
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({self._seeds!r}, mode={self._options['mode']!r})"
+
+    @property
+    def _rust(self) -> _native.Client:
+        return _process.client_of(self, self._seeds, self._options)
+
+    def stats(self) -> Stats:
+        """The counters of this client in this process."""
+        return self._rust.stats()
+
+
+class BaseGrant:
+    outcome: Outcome | None = None
+    """How the call ended, once the grant is released."""
+
+    def __init__(self, client: BaseClient, guard: _native.Guard, span: AskSpan) -> None:
+        self._client = client
+        self._guard = guard
+        self._end_span = span.admitted(guard)
+
+    @classmethod
+    def _or_deferral(cls, client: BaseClient, answer: _native.Guard | Deferral, span: AskSpan) -> Self | Deferral:
+        return span.deferred(answer) if isinstance(answer, Deferral) else cls(client, answer, span)
+
+    def __repr__(self) -> str:
+        return f"<Grant charged={self.charged} ungated={self.ungated} outcome={self.outcome}>"
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        try:
+            if not self._guard.released:
+                self.release(OK if error is None else self._client._classify(error))
+        except BaseException:
+            self.release(FAILED)
+            raise
+        finally:
+            self._ended()
+
+    @property
+    def charged(self) -> dict[str, int]:
+        """Units charged per dimension: the cluster's estimate, or the upper bound for an ungated call."""
+        return self._guard.charged
+
+    @property
+    def ungated(self) -> bool:
+        """True if the call goes out in an outage, without a decision by the cluster."""
+        return self._guard.ungated
+
+    def is_current(self) -> bool:
+        """True if the call may still be sent, as it may when the grant is returned.
+
+        If anything slow happens in between, check just before sending, or call `renew`. The cluster counts the call
+        as sent at the last check.
+        """
+        return self._guard.is_current()
+
+    def settle(self, /, **actual: int) -> None:
+        """The call was served and used these units. Dimensions that are not given keep their estimate."""
+        self.release(OK, actual)
+
+    def not_sent(self) -> None:
+        """The call was certainly not sent: its whole charge is refunded."""
+        self.release(Outcome("not_sent"))
+
+    def release(self, outcome: Outcome, actual: Mapping[str, int] | None = None) -> None:
+        """Ends the grant. Only the first release counts. It does not wait: delivery is retried in the background.
+
+        Raises:
+            Invalid: An argument is malformed. The estimate stays.
+        """
+        if not self._guard.released:
+            self._guard.release(outcome, actual)
+            self.outcome = outcome
+            self._ended()
+
+    def detach(self) -> str | None:
+        """Gives up the grant for its name, which any process can pass to `Client.release`.
+
+        If none does, the estimate stays. `None` if the call is ungated or the grant has ended.
+        """
+        name = self._guard.detach()
+        self._ended()
+        return name
+
+    def _ended(self) -> None:
+        end_span, self._end_span = self._end_span, None
+        if end_span is not None:
+            end_span()

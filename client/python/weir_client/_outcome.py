@@ -1,0 +1,99 @@
+"""How a call ended, and what an exception says about that."""
+
+import math
+import socket
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from email.utils import mktime_tz, parsedate_tz
+from typing import Any, Literal
+
+# 529 is how some providers say that they are overloaded.
+_THROTTLED = (429, 529)
+# Of httpx, requests, urllib3 and aiohttp. By name, so that none of them has to be installed.
+_NOT_CONNECTED = {"ConnectError", "ConnectTimeout", "PoolTimeout", "NewConnectionError", "ClientConnectorError"}
+# Exceptions looked at in one chain, which may be circular. An SDK over an HTTP library makes about five.
+_CAUSES_MAX = 16
+# Seconds of a Retry-After that are believed: the longest period of a limit.
+_RETRY_AFTER_MAX = 31 * 86_400.0
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """How a call ended."""
+
+    kind: Literal["ok", "throttled", "failed", "not_sent"]
+    """Served; refused with 429; failed after it may have been sent; certainly not sent, and so refunded."""
+    retry_after: float = 0.0
+    """If throttled: the provider's Retry-After in seconds, zero if absent."""
+    dimension: str | None = None
+    """If throttled: the dimension that the provider named. For statistics only."""
+
+
+class Throttled(Exception):
+    """Raise this under a grant if the provider refused the call in a way that `outcome_of` does not recognise."""
+
+    def __init__(self, retry_after: float = 0.0, dimension: str | None = None) -> None:
+        super().__init__(retry_after, dimension)
+        self.retry_after = retry_after
+        self.dimension = dimension
+
+    def __str__(self) -> str:
+        return f"the provider refused the call; retry after {self.retry_after} s"
+
+
+def outcome_of(error: BaseException) -> Outcome:
+    """What an exception, or one of its causes, says about the call that raised it.
+
+    Understands `Throttled` and the errors of urllib, requests, httpx, aiohttp and the SDKs built on them: status 429
+    or 529 is `throttled`, a connection that was never made is `not_sent`. Everything else is `failed`.
+    """
+    for cause in _causes(error):
+        if isinstance(cause, Throttled):
+            return Outcome("throttled", cause.retry_after, cause.dimension)
+        for response in (getattr(cause, "response", None), cause):
+            status = getattr(response, "status_code", None) or getattr(response, "status", None)
+            if status in _THROTTLED:
+                return Outcome("throttled", _retry_after(getattr(response, "headers", None)))
+            if isinstance(status, int):
+                return Outcome("failed")
+        if isinstance(cause, ConnectionRefusedError | socket.gaierror) or any(
+            kind.__name__ in _NOT_CONNECTED for kind in type(cause).__mro__
+        ):
+            return Outcome("not_sent")
+    return Outcome("failed")
+
+
+def _causes(error: BaseException) -> Iterator[BaseException]:
+    # Not `__context__`: a call sent while a failed connection was being handled must not be refunded.
+    for _ in range(_CAUSES_MAX):
+        yield error
+        wrapped = [it for it in (error.__cause__, *error.args) if isinstance(it, BaseException)]
+        if not wrapped:
+            return
+        error = wrapped[0]
+
+
+def _retry_after(headers: Any) -> float:
+    if not hasattr(headers, "items"):
+        return 0.0
+    values = {str(name).lower(): str(value) for name, value in headers.items()}
+    for name, read in (("retry-after-ms", _milliseconds), ("retry-after", float), ("retry-after", _until_date)):
+        try:
+            seconds = read(values[name])
+        except (KeyError, ValueError, OverflowError):
+            continue
+        if math.isfinite(seconds):
+            return min(max(seconds, 0.0), _RETRY_AFTER_MAX)
+    return 0.0
+
+
+def _milliseconds(text: str) -> float:
+    return float(text) / 1000
+
+
+def _until_date(text: str) -> float:
+    date = parsedate_tz(text)
+    if date is None:
+        raise ValueError(text)
+    return mktime_tz(date) - time.time()

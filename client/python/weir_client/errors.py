@@ -1,0 +1,100 @@
+"""Why a request failed. All errors can be pickled, as engines do to carry them between processes."""
+
+from typing import Any
+
+
+class WeirError(Exception):
+    """The base of all errors of this package."""
+
+    reason: str
+    """The cause, for programs."""
+    field: str | None = None
+    """The argument at fault, if there is one; the first, if there are several."""
+    retryable: bool = False
+    """True if the same request may succeed later."""
+    retry_in: float | None = None
+    """Seconds until the call could start, if the cluster said so."""
+    may_have_happened: bool = False
+    """True if the request may have taken effect. It is still safe to repeat."""
+
+    def __init__(self, message: str, **details: Any) -> None:
+        super().__init__(message)
+        vars(self).update(details)
+
+
+class Invalid(WeirError, ValueError):
+    """An argument is malformed, or names a priority or dimension that the policy does not have."""
+
+    reason = "invalid"
+
+
+class WrongType(Invalid, TypeError):
+    """An argument has the wrong type."""
+
+
+class TargetUnknown(WeirError):
+    """No target has this name."""
+
+    reason = "target_unknown"
+    field = "target"
+    target: str
+
+
+class Rejected(WeirError):
+    """The call cannot be admitted as it is. `reason` is one of:
+
+    - `never_fits`: its `cost` is above the `cap` of `limit`.
+    - `queue_full`, `tenant_queue_full`: too many calls are waiting. Only these are `retryable`.
+    - `deadline`: its earliest start, `retry_in`, is after its deadline.
+    - `id_conflict`: its id was used for a different call.
+    - `stale`: a newer attempt with the same id took over.
+    - `other`: a reason that this client does not know.
+    """
+
+    limit: str = ""
+    cap: int = 0
+    cost: int = 0
+
+
+class DeadlinePassed(WeirError, TimeoutError):
+    """The deadline passed before the call was admitted."""
+
+    reason = "deadline_passed"
+    field = "deadline"
+
+
+class Unavailable(WeirError):
+    """The cluster does not answer, and the client's mode does not let the call through."""
+
+    reason = "unavailable"
+
+
+class Overloaded(WeirError):
+    """The cluster is too busy for this request."""
+
+    reason = "overloaded"
+
+
+class Denied(WeirError):
+    """The caller lacks permission."""
+
+    reason = "denied"
+
+
+class Conflict(WeirError):
+    """The policy has another `version` than expected."""
+
+    reason = "conflict"
+    version: int
+
+
+class Full(WeirError):
+    """The shard has the maximum number of targets."""
+
+    reason = "full"
+
+
+class Internal(WeirError):
+    """A bug in Weir. It never lets a call through."""
+
+    reason = "internal"

@@ -1,0 +1,129 @@
+"""The client for threads. It waits without the interpreter lock."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, overload
+
+from ._answers import Cancellation, Deferral, Settlement
+from ._base import OK, BaseClient, BaseGrant
+from ._call import Call, CallFields, call_of
+from ._native import Ticket
+from ._outcome import Outcome
+from ._trace import AskSpan
+from ._wait import in_thread
+
+if TYPE_CHECKING:
+    from typing_extensions import Self, Unpack
+
+__all__ = ["Client", "Grant", "Turn"]
+
+
+class Client(BaseClient):
+    """A client of one cluster. One serves all threads and forked children of a program.
+
+    It needs no closing. As a context manager it calls `flush` at the end.
+    """
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.flush()
+
+    @overload
+    def admit(self, call: Call, /) -> AbstractContextManager[Grant, None]: ...
+    @overload
+    def admit(self, target: str, /, **fields: Unpack[CallFields]) -> AbstractContextManager[Grant, None]: ...
+    def admit(self, call: Call | str, /, **fields: Any) -> AbstractContextManager[Grant, Any]:
+        """A block that is entered when the call may start, and releases the grant at its end.
+
+        Takes a `Call` or its arguments. An interruption, as by Ctrl-C, gives up the place in line.
+
+        Raises:
+            WeirError: The call is malformed or rejected, its deadline passed, or the mode refuses it in an outage.
+        """
+        return self._admit(call_of(call, fields))
+
+    @contextmanager
+    def _admit(self, call: Call) -> Iterator[Grant]:
+        with AskSpan(call) as span:
+            grant = Grant(self, in_thread(self._rust.admit(call)), span)
+        with grant:
+            yield grant
+
+    def try_admit(
+        self, call: Call, ticket: Ticket | str | None = None, *, wait: float | timedelta = 0
+    ) -> Grant | Deferral:
+        """Asks whether the call may start now, for workers that sleep on their engine's timer. Raises as `admit`.
+
+        Args:
+            call: With the same id, it returns to its place in line.
+            ticket: That of the call's last deferral, if there was one.
+            wait: Deferrals that end within this many seconds from now are waited for instead of returned.
+        """
+        with AskSpan(call) as span:
+            answer = in_thread(self._rust.try_admit(call, ticket, wait))
+            return Grant._or_deferral(self, answer, span)
+
+    def turn(self, call: Call, ticket: Ticket | str | None = None) -> Turn:
+        """Like `try_admit`, for workers that can be notified when the call's turn is near. That saves asks."""
+        return Turn(self, call, ticket)
+
+    def cancel(self, call: Call, ticket: Ticket | str) -> Cancellation:
+        """Gives up the place of a deferred call. Raises `Unavailable` after ten seconds without an answer."""
+        return in_thread(self._rust.cancel(call, ticket))
+
+    def release(
+        self, target: str, grant: str, outcome: Outcome = OK, actual: Mapping[str, int] | None = None
+    ) -> Settlement:
+        """Ends a grant from `Grant.detach`. Raises `Unavailable` after ten seconds without an answer."""
+        return in_thread(self._rust.release(target, grant, outcome, actual))
+
+    def priorities(self, target: str) -> list[str]:
+        """Reads the names of a target's priorities, highest first. Raises `TargetUnknown` or `Unavailable`."""
+        return in_thread(self._rust.priorities(target))
+
+    def flush(self) -> None:
+        """Waits up to two seconds for releases, cancels and reports to be delivered, as happens at exit."""
+        in_thread(self._rust.flush())
+
+
+class Grant(BaseGrant):
+    """The right to send one call, now.
+
+    As a context manager it is released at the end of the block unless it was before: as served, at its estimate, or
+    by what the exception says (`outcome_of`).
+    """
+
+    def renew(self) -> None:
+        """Returns when the call may be sent: at once if the grant is current, else with a new one in its place.
+
+        Only for a call that was certainly not sent. It keeps its place in line and is charged once. Raises as
+        `Client.admit`, and the grant has then ended.
+        """
+        self._guard = in_thread(self._guard.renew())
+
+    def extend(self) -> float | None:
+        """Keeps the grant of a long call. Returns the seconds until it expires; `None` if ended or ungated."""
+        return in_thread(self._guard.extend())
+
+
+class Turn:
+    """The asks of one call and the waits between them, one at a time. Dropping it keeps the place in line."""
+
+    def __init__(self, client: Client, call: Call, ticket: Ticket | str | None) -> None:
+        self._client = client
+        self._call = call
+        self._turn = client._rust.turn(call, ticket)
+
+    def try_admit(self) -> Grant | Deferral:
+        """Asks once. A deferral's `retry_in` is only a fallback for a lost wake, and longer than the wait."""
+        with AskSpan(self._call) as span:
+            return Grant._or_deferral(self._client, in_thread(self._turn.try_admit()), span)
+
+    def near(self) -> None:
+        """Returns when it is time to ask again. It may be interrupted and called again: no wake is lost."""
+        in_thread(self._turn.near())
