@@ -1,0 +1,1 @@
+"""The Temporal plugin, on a real server: `temporal` must be on PATH."""

@@ -1,0 +1,75 @@
+"""The plugin around activities: ask, run, settle."""
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from temporalio import activity
+from temporalio.exceptions import ApplicationError
+from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput
+
+from ..errors import Invalid, WeirError, WrongType
+from ._attempt import Attempt
+from ._gate import Gate
+from ._limits import PAUSE_S, THROTTLES_MAX
+from ._line import Line
+from ._messages import Header, failure_of
+from ._usage import Usage, holding, settle_by
+
+GateOf = Gate | Callable[..., Gate]
+"""A gate, or a function that makes it from the activity's arguments."""
+
+
+class ActivityInbound(ActivityInboundInterceptor):
+    def __init__(self, next: ActivityInboundInterceptor, line: Line, gates: Mapping[str, GateOf], usage: Usage) -> None:
+        super().__init__(next)
+        self._line, self._gates, self._usage = line, gates, usage
+
+    async def execute_activity(self, input: ExecuteActivityInput) -> Any:
+        try:
+            attempt = self._attempt(input)
+            grant = await self._line.admit(attempt) if attempt else None
+        except WeirError as error:
+            raise failure_of(error) from None
+        if attempt is None or grant is None:
+            return await self.next.execute_activity(input)
+        try:
+            with holding(grant):
+                result = await self.next.execute_activity(input)
+                settle_by(self._usage, result)
+                return result
+        except Exception as error:
+            if grant.outcome and grant.outcome.kind == "throttled":
+                pause = grant.outcome.retry_after or PAUSE_S
+                if pause < attempt.time_left() and _may_ask_again(attempt, error):
+                    raise attempt.sleep(pause, "the provider refused the call", throttled=True) from error
+            raise
+
+    def _attempt(self, input: ExecuteActivityInput) -> Attempt | None:
+        """`None` if the activity is not gated."""
+        header, name = Header.read(input.headers), activity.info().activity_type
+        gate = header.gate or self._gates.get(name)
+        if gate is None:
+            return None
+        if callable(gate):
+            try:
+                gate = gate(*input.args)
+            except WeirError:
+                raise
+            except Exception as error:
+                raise Invalid(f"the gate of {name} raised {error!r}", field="activities") from error
+        if not isinstance(gate, Gate):
+            raise WrongType(f"the gate of {name} must be Gate, not {type(gate).__name__}", field="activities")
+        return Attempt(gate, header)
+
+
+def _may_ask_again(attempt: Attempt, refusal: Exception) -> bool:
+    """False if the activity or its retry policy calls the refusal final, or there were too many."""
+    kind: str | None = type(refusal).__name__
+    if isinstance(refusal, ApplicationError):
+        if refusal.non_retryable:
+            return False
+        kind = refusal.type
+    policy = attempt.info.retry_policy
+    if policy is not None and kind in (policy.non_retryable_error_types or ()):
+        return False
+    return attempt.header.throttles < THROTTLES_MAX

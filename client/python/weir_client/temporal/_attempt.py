@@ -1,0 +1,96 @@
+"""One attempt of a gated activity, as Temporal sees it: its identity, its clocks, and how it gives its slot back."""
+
+import hashlib
+import json
+import math
+import time
+from dataclasses import asdict
+from datetime import timedelta
+from urllib.parse import quote
+
+from temporalio import activity
+from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
+
+from .._call import Call
+from ._gate import Gate
+from ._limits import ID_PART_CHARS, SLEEP_MIN_S
+from ._messages import DEFERRED, Header, Sleep
+
+# How Temporal ranks a task without a key, among 1 to 5.
+_PRIORITY_KEY_DEFAULT = 3
+
+
+class Attempt:
+    """Made in the activity's context, when it starts. Times are seconds."""
+
+    def __init__(self, gate: Gate, header: Header) -> None:
+        self.gate, self.header = gate, header
+        self.info = activity.info()
+        self._began = time.monotonic()
+
+    @property
+    def priority_key(self) -> int:
+        return self.info.priority.priority_key or self.header.priority_key or _PRIORITY_KEY_DEFAULT
+
+    @property
+    def sleeps_are_counted(self) -> bool:
+        """True if its attempts are limited, and no workflow sleeps for it."""
+        policy = self.info.retry_policy
+        return not self.header.workflow_sleeps and policy is not None and policy.maximum_attempts > 0
+
+    def call(self, priority: str) -> Call:
+        """The same in all attempts and workers, which is what keeps the place in line."""
+        gate, info = self.gate, self.info
+        fairness_key = info.priority.fairness_key or self.header.fairness_key or "default"
+        ids = [info.workflow_run_id or info.activity_run_id or "", info.activity_id]
+        # The digest tells long ids apart, and calls for which a workflow uses one activity id again.
+        digest = hashlib.sha256(json.dumps([ids, asdict(gate), priority], sort_keys=True).encode()).hexdigest()
+        return Call(
+            gate.target,
+            tenant=fairness_key if gate.tenant is None else gate.tenant,
+            priority=priority,
+            cost=gate.cost,
+            cost_max=gate.cost_max,
+            labels=gate.labels,
+            id="/".join([*(quote(part)[:ID_PART_CHARS] for part in ids), digest[:16]]),
+        )
+
+    def in_slot(self) -> float:
+        return time.monotonic() - self._began
+
+    def age(self) -> float:
+        """Since the workflow asked for the call."""
+        return self.header.waited_s + self._since_scheduled()
+
+    def time_left(self) -> float:
+        """For all attempts."""
+        return _seconds(self.info.schedule_to_close_timeout) - self._since_scheduled()
+
+    def timeout(self) -> float:
+        """Of this attempt."""
+        return min(_seconds(self.info.start_to_close_timeout), self.time_left() + self.in_slot())
+
+    def heartbeat(self) -> None:
+        """Repeats the details of the last attempt, so that the activity's progress is kept."""
+        if self.info.heartbeat_timeout:
+            activity.heartbeat(*self.info.heartbeat_details)
+
+    def sleep(self, seconds: float, why: str, *, throttled: bool = False) -> ApplicationError:
+        """The failure that frees the slot, and brings the activity back after this time."""
+        seconds = max(seconds, SLEEP_MIN_S)
+        return ApplicationError(
+            f"waits {seconds:.2f} s for {self.gate.target}: {why}",
+            Sleep(seconds, self.info.activity_id, self.info.attempt - 1, throttled).detail(),
+            type=DEFERRED,
+            non_retryable=self.header.workflow_sleeps,
+            next_retry_delay=None if self.header.workflow_sleeps else timedelta(seconds=seconds),
+            category=ApplicationErrorCategory.BENIGN,
+        )
+
+    def _since_scheduled(self) -> float:
+        # Not by this machine's wall clock, which may differ from the server's.
+        return (self.info.started_time - self.info.scheduled_time).total_seconds() + self.in_slot()
+
+
+def _seconds(timeout: timedelta | None) -> float:
+    return timeout.total_seconds() if timeout else math.inf

@@ -1,0 +1,109 @@
+"""The call that workflows make."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from datetime import timedelta
+from typing import Any, Required, TypedDict, TypeVar, Unpack, overload
+
+from temporalio import workflow
+from temporalio.api.common.v1 import RetryPolicy as RetryPolicyProto
+from temporalio.common import Priority, RetryPolicy
+
+from ..errors import Invalid, WeirError
+from ._gate import Gate, expect
+from ._messages import failure_of
+from ._workflow import IS_NAMED, next_gate
+
+T = TypeVar("T")
+
+_KINDS: dict[str, type] = {
+    "activity_id": str,
+    "cancellation_type": workflow.ActivityCancellationType,
+    "retry_policy": RetryPolicy,
+    "task_queue": str,
+    "versioning_intent": workflow.VersioningIntent,
+}
+
+
+class Options(TypedDict, total=False):
+    """The fields of `Gate`, and the options of Temporal's activities."""
+
+    target: Required[str]
+    cost: Required[Mapping[str, int]]
+    cost_max: Mapping[str, int] | None
+    tenant: str | None
+    priority: str | Priority | None
+    labels: Mapping[str, str] | None
+    local: bool
+
+    args: Sequence[object]
+    activity_id: str | None
+    cancellation_type: workflow.ActivityCancellationType
+    event_groups: Sequence[workflow.EventGroup] | None
+    heartbeat_timeout: timedelta | None
+    local_retry_threshold: timedelta | None
+    result_type: type | None
+    retry_policy: RetryPolicy | None
+    schedule_to_close_timeout: timedelta | None
+    schedule_to_start_timeout: timedelta | None
+    start_to_close_timeout: timedelta | None
+    summary: str | None
+    task_queue: str | None
+    versioning_intent: workflow.VersioningIntent | None
+
+
+@overload
+async def gated(activity: Callable[..., Awaitable[T]], /, *arguments: object, **options: Unpack[Options]) -> T: ...
+@overload
+async def gated(activity: Callable[..., T], /, *arguments: object, **options: Unpack[Options]) -> T: ...
+@overload
+async def gated(activity: str, /, *arguments: object, **options: Unpack[Options]) -> Any: ...
+async def gated(activity: Any, /, *arguments: object, **options: Any) -> Any:
+    """Like `workflow.execute_activity`, but the activity's code runs only when Weir admits its call.
+
+    Args:
+        activity: A function, a method or a name.
+        arguments: For the activity.
+        options: The fields of `Gate`, of which `target` and `cost` are required; `local=True` for a local activity;
+            and Temporal's own. `priority` is a name in the target's policy, or Temporal's `Priority`.
+
+    Raises:
+        ApplicationError: An option is wrong, or the worker has no `WeirPlugin`.
+        ActivityError: The activity failed. If Weir refused it, the type of its cause begins with `Weir`.
+    """
+    try:
+        started = _start(activity, arguments, options)
+    except WeirError as error:
+        raise failure_of(error) from None
+    except (TypeError, ValueError) as error:
+        raise failure_of(Invalid(f"gated: {error}")) from None
+    return await started
+
+
+def _start(activity: Any, arguments: Sequence[object], options: dict[str, Any]) -> Awaitable[Any]:
+    if IS_NAMED not in workflow.extern_functions():
+        raise Invalid("gated needs a WeirPlugin among the plugins of this worker")
+    own = ["target", "cost", "cost_max", "tenant", "labels"]
+    if not isinstance(options.get("priority"), Priority):
+        own.append("priority")
+    gate = Gate(**{name: options.pop(name, None) for name in own})
+    _check(options)
+    start: Callable[..., Awaitable[Any]] = workflow.start_activity
+    if options.pop("local", False):
+        start = workflow.start_local_activity
+    token = next_gate.set(gate)
+    try:
+        return start(activity, args=arguments or options.pop("args", ()), **options)
+    finally:
+        next_gate.reset(token)
+
+
+def _check(options: Mapping[str, object]) -> None:
+    """Finds what the SDK would fail on with half a command written, which blocks the workflow."""
+    for name, value in options.items():
+        kind = timedelta if name.endswith(("_timeout", "_threshold")) else _KINDS.get(name)
+        if kind is not None and value is not None:
+            expect(name, value, kind)
+        if isinstance(value, timedelta) and value < timedelta(0):
+            raise Invalid(f"{name} must not be negative", field=name)
+        if isinstance(value, RetryPolicy):
+            value.apply_to_proto(RetryPolicyProto())

@@ -1,0 +1,44 @@
+"""The bounds of the plugin, with their units and reasons."""
+
+WAIT_IN_PLACE_S = 1.0
+"""Default of the longest expected wait that stays in its slot. Temporal may stretch a shorter timer to a second."""
+BRIEF_WAIT_S = 0.25
+"""The same while half of the slots wait already: giving a slot back and taking it again costs about as much."""
+OVERRUN_FACTOR = 3
+"""How many times longer a wait in place may turn out, because higher priorities get ahead of it."""
+TIMEOUT_PART = 0.1
+"""The part of an attempt's timeout that a wait in place may take. The timeout was chosen for the call."""
+TIMEOUT_PART_COUNTED = 0.5
+"""The same if giving the slot back would spend one of a limited number of attempts."""
+RETURN_EARLY_S = 0.25
+"""A sleeper returns this long before its turn and waits in place: timers and dispatch are never on time."""
+SLEEP_MIN_S = 0.01
+"""Shortest sleep. To Temporal a delay of zero means none was given."""
+CHECK_EVERY_S = 0.1
+"""How often a wait in place heartbeats and looks for a cancel, of which threaded activities get no notice."""
+SLOTS_DEFAULT = 100
+"""Slots assumed if the worker names no number: the default of the SDK."""
+
+PAUSE_S = 1.0
+"""Sleep after a 429 without Retry-After, and between asks in an outage."""
+QUEUE_FULL_PAUSE_S = (5.0, 15.0)
+"""Range of the sleep of a call that found the line full: thousands wait, so there is no hurry."""
+OUTAGE_MAX_S = 60.0
+"""Default of how long calls outlast a cluster that decides nothing: enough to restart all of its nodes."""
+THROTTLES_MAX = 10
+"""429s of one call that spend no attempt. Some never end, as for an account without credit."""
+CANCEL_MAX_S = 1.0
+"""How long a slot is held to give up a place, which would lapse anyway."""
+EXTEND_EVERY_S = 180.0
+"""How often a running call extends its grant, which lasts ten minutes at least: two tries may fail."""
+OPTION_MAX_S = 31 * 86_400.0
+"""Longest time in an option: the longest period of a limit."""
+
+TARGETS_MAX = 10_000
+"""Targets that a worker remembers: those of a full shard."""
+PRIORITIES_FRESH_S = 30.0
+"""How long the order of a policy's priorities is used before it is read again."""
+PRIORITIES_WAIT_S = 1.0
+"""How long the first calls of a target wait for that order. After it, the cluster may well be down."""
+ID_PART_CHARS = 48
+"""Of the run's and the activity's id in an admission id, which has at most 128 bytes."""

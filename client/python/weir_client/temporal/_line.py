@@ -1,0 +1,170 @@
+"""Gets an attempt its grant, or sends it to sleep."""
+
+import asyncio
+import random
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import lru_cache, partial
+
+from temporalio import activity
+from temporalio.exceptions import ApplicationError
+
+from .._answers import Deferral
+from .._asyncio import Client, Grant, Turn
+from .._call import Call
+from .._native import Ticket
+from ..errors import DeadlinePassed, Invalid, Rejected, Unavailable, WeirError
+from . import _limits as limits
+from ._attempt import Attempt
+from ._target import Target
+
+# Origins of deferrals that are no decision, with their cause.
+_UNDECIDED = {
+    "no_answer": "the cluster does not answer",
+    "overloaded": "the cluster is overloaded",
+    "late_answer": "grants arrive later than the policy's reply_window allows",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Patience:
+    """The plugin's options of the same names, in seconds."""
+
+    wait_in_place: float
+    outage_max: float
+
+
+class Line:
+    """What the waiting calls of one worker share."""
+
+    def __init__(self, client: Client, patience: Patience, slots: int, local_slots: int) -> None:
+        self.client, self.patience = client, patience
+        # Slots that may still wait in place, by `is_local`. The other half is for calls and for other activities.
+        self.room = Counter({False: slots // 2, True: local_slots // 2})
+        self._target = lru_cache(limits.TARGETS_MAX)(partial(Target, client))
+
+    async def admit(self, attempt: Attempt) -> Grant:
+        """Returns when the call must be sent.
+
+        Raises:
+            ApplicationError: From `Attempt.sleep`.
+            WeirError: The call cannot be made.
+        """
+        target, priority = self._target(attempt.gate.target), attempt.gate.priority
+        try:
+            if priority is None:
+                priority = await target.priority(attempt.priority_key)
+            return await _Wait(self, target, attempt, attempt.call(priority)).run()
+        except asyncio.CancelledError:
+            if _is_handed_over():
+                raise attempt.sleep(0, "the worker shuts down") from None
+            raise
+
+
+class _Wait:
+    """The asks of one attempt."""
+
+    def __init__(self, line: Line, target: Target, attempt: Attempt, call: Call) -> None:
+        self._line, self._target, self._attempt, self._call = line, target, attempt, call
+        self._ticket: Ticket | None = None
+
+    async def run(self) -> Grant:
+        try:
+            return await self._grant_or_sleep()
+        except (asyncio.CancelledError, DeadlinePassed):
+            if self._ticket is not None and not _is_handed_over():
+                with suppress(WeirError, TimeoutError):
+                    await asyncio.wait_for(self._line.client.cancel(self._call, self._ticket), limits.CANCEL_MAX_S)
+            raise
+
+    async def _grant_or_sleep(self) -> Grant:
+        if self._attempt.time_left() <= 0:
+            raise self._too_late("no time is left")
+        answer = await self._ask()
+        expected_max, total_max = self._bounds()
+        if isinstance(answer, Deferral) and answer.retry_in <= expected_max:
+            # The last ask tells the cluster that this caller can no longer be woken.
+            answer = await self._in_place(total_max) or await self._ask()
+        if isinstance(answer, Grant):
+            return answer
+        if answer.origin in _UNDECIDED:
+            raise self._outage(answer.retry_in, _UNDECIDED[answer.origin])
+        early = min(limits.RETURN_EARLY_S, expected_max / 2)
+        limit = f" at the limit {answer.limit!r}" if answer.limit else ""
+        raise self._sleep(answer.retry_in - early, f"{answer.place} calls are ahead{limit}; id {self._call.id}")
+
+    def _bounds(self) -> tuple[float, float]:
+        """The longest expected wait that stays in place, and the longest time in the slot."""
+        attempt, expected = self._attempt, self._line.patience.wait_in_place
+        if attempt.sleeps_are_counted:
+            total = attempt.timeout() * limits.TIMEOUT_PART_COUNTED
+            return total, total
+        if self._line.room[attempt.info.is_local] <= 0:
+            expected = min(expected, limits.BRIEF_WAIT_S)
+        total = min(expected * limits.OVERRUN_FACTOR, attempt.timeout() * limits.TIMEOUT_PART)
+        return min(expected, total), total
+
+    async def _in_place(self, total_max: float) -> Grant | None:
+        turn = self._line.client.turn(self._call, self._ticket)
+        self._line.room[self._attempt.info.is_local] -= 1
+        try:
+            while isinstance(answer := await self._ask(turn), Deferral):
+                if not await self._is_woken(turn, total_max):
+                    return None
+            return answer
+        finally:
+            self._line.room[self._attempt.info.is_local] += 1
+
+    async def _is_woken(self, turn: Turn, total_max: float) -> bool:
+        while (left := total_max - self._attempt.in_slot()) > 0:
+            if activity.is_cancelled() or activity.is_worker_shutdown():
+                raise asyncio.CancelledError
+            self._attempt.heartbeat()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(min(left, limits.CHECK_EVERY_S)):
+                    await turn.near()
+                return True
+        return False
+
+    async def _ask(self, turn: Turn | None = None) -> Grant | Deferral:
+        try:
+            answer = await (turn.try_admit() if turn else self._line.client.try_admit(self._call, self._ticket))
+        except WeirError as error:
+            raise self._after(error) from None
+        if isinstance(answer, Deferral):
+            self._ticket = answer.ticket
+        if isinstance(answer, Grant) or answer.origin not in _UNDECIDED:
+            self._target.decided()
+        return answer
+
+    def _after(self, error: WeirError) -> Exception:
+        """A sleep if the error may pass, or else the error."""
+        if isinstance(error, Rejected) and error.reason == "stale":
+            return self._sleep(limits.PAUSE_S, "an attempt that has timed out still asks")
+        if isinstance(error, Rejected) and error.retryable:
+            return self._sleep(random.uniform(*limits.QUEUE_FULL_PAUSE_S), str(error))
+        if isinstance(error, Invalid) and error.field == "priority" and self._attempt.gate.priority is None:
+            self._target.refresh_priorities()
+            return self._outage(limits.PAUSE_S, "the priorities of its policy are not read yet")
+        return self._outage(limits.PAUSE_S, str(error)) if error.retryable else error
+
+    def _outage(self, pause: float, why: str) -> Exception:
+        # Either time alone misleads: a call may be old from waiting in line, and a worker idle between two outages.
+        lasted = min(self._target.undecided(), self._attempt.age())
+        if lasted >= self._line.patience.outage_max:
+            return Unavailable(f"{self._line.client!r} got no decision on {self._call.target} in {lasted:.0f} s: {why}")
+        return self._sleep(pause, why)
+
+    def _sleep(self, seconds: float, why: str) -> ApplicationError | DeadlinePassed:
+        return self._attempt.sleep(seconds, why) if seconds < self._attempt.time_left() else self._too_late(why)
+
+    def _too_late(self, why: str) -> DeadlinePassed:
+        field = "schedule_to_close_timeout"
+        return DeadlinePassed(f"the call to {self._call.target} cannot start within its {field}: {why}", field=field)
+
+
+def _is_handed_over() -> bool:
+    """True if the wait ends only because this worker does, so that another one will take it up."""
+    details = activity.cancellation_details()
+    return activity.is_worker_shutdown() if details is None else details.worker_shutdown

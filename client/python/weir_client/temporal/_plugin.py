@@ -1,0 +1,137 @@
+"""Checks the options, and installs the interceptors."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from typing import Any
+
+from temporalio import activity
+from temporalio.plugin import SimplePlugin
+from temporalio.worker import (
+    ActivityInboundInterceptor,
+    Interceptor,
+    ReplayerConfig,
+    Worker,
+    WorkerConfig,
+    WorkflowInterceptorClassInput,
+    WorkflowRunner,
+)
+from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
+
+from .._asyncio import Client
+from .._native import __version__
+from ..errors import Invalid, WrongType
+from ._activity import ActivityInbound, GateOf
+from ._gate import Gate
+from ._limits import OPTION_MAX_S, OUTAGE_MAX_S, SLOTS_DEFAULT, WAIT_IN_PLACE_S
+from ._line import Line, Patience
+from ._usage import Usage, usage_of
+from ._workflow import IS_NAMED, WorkflowInbound
+
+
+class WeirPlugin(SimplePlugin):
+    """For every worker that runs gated activities or their workflows, or for its client, and for a `Replayer`."""
+
+    client: Client
+    """The client of Weir, for its `stats`."""
+
+    def __init__(
+        self,
+        cluster: Sequence[str] | Client,
+        *,
+        activities: Mapping[Any, GateOf] | None = None,
+        usage: Usage = usage_of,
+        wait_in_place: float | timedelta = WAIT_IN_PLACE_S,
+        outage_max: float | timedelta = OUTAGE_MAX_S,
+    ) -> None:
+        """Checks the options. Sends nothing.
+
+        Args:
+            cluster: Addresses of nodes, or a client with options of its own.
+            activities: Those to gate without a change to their workflows, by function or name. Each has a `Gate`, or a
+                function that makes one from the activity's arguments.
+            usage: Reads the units that a call used from the activity's result.
+            wait_in_place: The longest expected wait, in seconds, for which an activity keeps its slot. 0 to 31 days.
+            outage_max: Seconds without a decision after which calls fail, unless the client's mode lets them through.
+                0 to 31 days.
+
+        Raises:
+            Invalid: An option is wrong.
+        """
+        super().__init__("weir", version=__version__, workflow_runner=_passing_through)
+        if not callable(usage):
+            raise WrongType(f"usage must be a function, not {type(usage).__name__}", field="usage")
+        self.client = cluster if isinstance(cluster, Client) else Client(cluster)
+        self._gates = {} if activities is None else _by_name(activities)
+        self._usage = usage
+        self._patience = Patience(_seconds("wait_in_place", wait_in_place), _seconds("outage_max", outage_max))
+
+    def configure_worker(self, config: WorkerConfig) -> WorkerConfig:
+        """Called by Temporal."""
+        config["interceptors"] = self._added_to(config)
+        return super().configure_worker(config)
+
+    def configure_replayer(self, config: ReplayerConfig) -> ReplayerConfig:
+        """Called by Temporal."""
+        config["interceptors"] = self._added_to(config)
+        return super().configure_replayer(config)
+
+    async def run_worker(self, worker: Worker, next: Callable[[Worker], Awaitable[None]]) -> None:
+        """Called by Temporal. Delivers the last releases when the worker ends."""
+        async with self.client:
+            await next(worker)
+
+    def _added_to(self, config: Mapping[str, Any]) -> list[Interceptor]:
+        others = config.get("interceptors") or []
+        if any(isinstance(other, _Interceptor) for other in others):
+            raise Invalid("a worker and its client take one WeirPlugin: two would charge twice", field="plugins")
+        slots = config.get("max_concurrent_activities") or SLOTS_DEFAULT
+        local_slots = config.get("max_concurrent_local_activities") or SLOTS_DEFAULT
+        # Last, so that nothing comes between the grant and the activity's code.
+        return [*others, _Interceptor(Line(self.client, self._patience, slots, local_slots), self._gates, self._usage)]
+
+
+@dataclass(frozen=True, eq=False)
+class _Interceptor(Interceptor):
+    line: Line
+    gates: Mapping[str, GateOf]
+    usage: Usage
+
+    def intercept_activity(self, next: ActivityInboundInterceptor) -> ActivityInboundInterceptor:
+        return ActivityInbound(next, self.line, self.gates, self.usage)
+
+    def workflow_interceptor_class(self, input: WorkflowInterceptorClassInput) -> type[WorkflowInbound]:
+        input.unsafe_extern_functions[IS_NAMED] = self.gates.__contains__
+        return WorkflowInbound
+
+
+def _passing_through(runner: WorkflowRunner | None) -> WorkflowRunner:
+    """`gated` must share its module with the interceptor, which a copy inside the sandbox would not."""
+    runner = runner or SandboxedWorkflowRunner()
+    if isinstance(runner, SandboxedWorkflowRunner):
+        return replace(runner, restrictions=runner.restrictions.with_passthrough_modules("weir_client"))
+    return runner
+
+
+def _by_name(activities: Mapping[Any, GateOf]) -> dict[str, GateOf]:
+    if not isinstance(activities, Mapping):
+        raise WrongType("activities must map each activity to its Gate", field="activities")
+    gates = {}
+    for key, gate in activities.items():
+        # The SDK has no public way from a function to the name that `activity.defn` gave it.
+        name = key if isinstance(key, str) else getattr(activity._Definition.from_callable(key), "name", None)
+        if not name:
+            raise Invalid(f"activities: {key!r} is neither an activity nor its name", field="activities")
+        if not (isinstance(gate, Gate) or callable(gate)):
+            raise WrongType(f"activities: {name} needs a Gate or a function, not {gate!r}", field="activities")
+        gates[name] = gate
+    return gates
+
+
+def _seconds(field: str, time: float | timedelta) -> float:
+    seconds = time.total_seconds() if isinstance(time, timedelta) else time
+    if not isinstance(seconds, int | float):
+        raise WrongType(f"{field} must be seconds or a timedelta, not {type(time).__name__}", field=field)
+    if not 0 <= seconds <= OPTION_MAX_S:
+        raise Invalid(f"{field} must be 0 to 31 days, not {time}", field=field)
+    return seconds

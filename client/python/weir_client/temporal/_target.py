@@ -1,0 +1,56 @@
+"""What a worker remembers about a target."""
+
+import asyncio
+import time
+from contextlib import suppress
+
+from .._asyncio import Client
+from ..errors import WeirError
+from ._limits import PRIORITIES_FRESH_S, PRIORITIES_WAIT_S
+
+
+class Target:
+    """The order of its priorities, and since when the cluster has decided nothing."""
+
+    def __init__(self, client: Client, name: str) -> None:
+        self._client, self._name = client, name
+        self._priorities: list[str] = []
+        self._reading: asyncio.Task[None] | None = None
+        self._fresh_until = 0.0
+        self._wait_until = time.monotonic() + PRIORITIES_WAIT_S
+        self._undecided_since: float | None = None
+
+    async def priority(self, key: int) -> str:
+        """The name for a priority key, from 1.
+
+        While the policy cannot be read it is a stand-in: the ask then finds the cause, or the client's mode decides.
+        """
+        now = time.monotonic()
+        if self._reading is None or (self._reading.done() and now >= self._fresh_until):
+            self._reading = asyncio.create_task(self._read())
+        if not self._priorities and now < self._wait_until:
+            await asyncio.wait([self._reading], timeout=self._wait_until - now)
+        if not self._priorities:
+            return f"priority key {key}"
+        return self._priorities[min(key, len(self._priorities)) - 1]
+
+    def refresh_priorities(self) -> None:
+        """Reads them again now: the cluster does not know one of them."""
+        self._fresh_until = 0.0
+        if self._reading is None or self._reading.done():
+            self._reading = asyncio.create_task(self._read())
+
+    def decided(self) -> None:
+        """Notes that a call was admitted or put in line."""
+        self._undecided_since = None
+
+    def undecided(self) -> float:
+        """Notes that a call got no usable answer. Returns for how many seconds none has."""
+        if self._undecided_since is None:
+            self._undecided_since = time.monotonic()
+        return time.monotonic() - self._undecided_since
+
+    async def _read(self) -> None:
+        with suppress(WeirError):
+            self._priorities = await self._client.priorities(self._name)
+            self._fresh_until = time.monotonic() + PRIORITIES_FRESH_S

@@ -1,0 +1,117 @@
+"""The plugin inside workflows. It never talks to Weir: all that it does follows from the history."""
+
+import asyncio
+import copy
+from collections.abc import Callable
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any, TypeVar, cast
+
+from temporalio import workflow
+from temporalio.exceptions import FailureError
+from temporalio.worker import (
+    StartActivityInput,
+    StartLocalActivityInput,
+    WorkflowInboundInterceptor,
+    WorkflowOutboundInterceptor,
+)
+
+from ._gate import Gate
+from ._messages import Header, Sleep
+
+Input = TypeVar("Input", StartActivityInput, StartLocalActivityInput)
+Handle = workflow.ActivityHandle[Any]
+
+IS_NAMED = "weir.is_named"
+"""The extern function that tells whether the plugin has a gate for an activity type."""
+
+next_gate: ContextVar[Gate | None] = ContextVar("weir_next_gate", default=None)
+"""Set while `gated` starts its activity."""
+
+
+class WorkflowInbound(WorkflowInboundInterceptor):
+    def init(self, outbound: WorkflowOutboundInterceptor) -> None:
+        super().init(_Outbound(outbound))
+
+
+class _Outbound(WorkflowOutboundInterceptor):
+    def __init__(self, next: WorkflowOutboundInterceptor) -> None:
+        super().__init__(next)
+        self._marked: set[str] = set()
+
+    def start_activity(self, input: StartActivityInput) -> Handle:
+        return self._start(self.next.start_activity, input)
+
+    def start_local_activity(self, input: StartLocalActivityInput) -> Handle:
+        return self._start(self.next.start_local_activity, input)
+
+    def _start(self, start: Callable[[Input], Handle], input: Input) -> Handle:
+        gate, named = next_gate.get(), workflow.extern_functions()[IS_NAMED](input.activity)
+        sleeps = _needs_timer(input) and (gate is not None or self._is_marked(input.activity, named))
+        if not (gate or named or sleeps):
+            return start(input)
+        keys = workflow.info().priority
+        header = Header(gate, keys.fairness_key, keys.priority_key, workflow_sleeps=sleeps)
+        first = start(replace(input, headers=header.added_to(input.headers)))
+        if not sleeps:
+            return first
+        # The workflow may change its objects while the call sleeps.
+        with suppress(TypeError, copy.Error):
+            input = replace(input, args=copy.deepcopy(input.args))
+        task = asyncio.create_task(_until_served(first, start, input, header))
+        # A task that is cancelled before its first step cannot pass that on.
+        task.add_done_callback(lambda _: first.done() or first.cancel())
+        # A handle is a task, with nothing added.
+        return cast(Handle, task)
+
+    def _is_marked(self, activity: str, named: bool) -> bool:
+        """True if this run sleeps for the activity type.
+
+        A marker in the history decides, so that a run replays whichever activities the plugin names by then.
+        """
+        if (named or workflow.unsafe.is_replaying()) and workflow.patched(f"weir:{activity}"):
+            self._marked.add(activity)
+        return activity in self._marked
+
+
+def _needs_timer(input: StartActivityInput | StartLocalActivityInput) -> bool:
+    """True unless a deferral can be a retry with a delay, which adds nothing to the history."""
+    return (
+        # A retry would spend an attempt,
+        (input.retry_policy is not None and input.retry_policy.maximum_attempts > 0)
+        # or keep the workflow task open,
+        or isinstance(input, StartLocalActivityInput)
+        # or, if it crosses a cancel, end the activity as failed.
+        or input.cancellation_type == workflow.ActivityCancellationType.WAIT_CANCELLATION_COMPLETED
+    )
+
+
+async def _until_served(running: Handle, start: Callable[[Input], Handle], input: Input, header: Header) -> Any:
+    """Schedules the activity again after each deferral, with the attempts and the time that it has left."""
+    began, timeout, policy = workflow.now(), input.schedule_to_close_timeout, input.retry_policy
+    while True:
+        try:
+            return await running
+        except FailureError as error:
+            sleep = Sleep.read(error)
+            if sleep is None:
+                raise
+        if (task := asyncio.current_task()) and task.cancelling():
+            raise asyncio.CancelledError
+        await workflow.sleep(sleep.seconds, summary="Waiting for Weir")
+
+        waited = workflow.now() - began
+        header = replace(header, waited_s=waited.total_seconds(), throttles=header.throttles + sleep.throttled)
+        if policy and policy.maximum_attempts:
+            policy = replace(policy, maximum_attempts=max(1, policy.maximum_attempts - sleep.failures))
+        again = replace(
+            input,
+            activity_id=sleep.activity_id,
+            headers=header.added_to(input.headers),
+            retry_policy=policy,
+            # Zero would mean no timeout.
+            schedule_to_close_timeout=timeout and max(timeout - waited, timedelta(milliseconds=1)),
+        )
+        running = start(again)
