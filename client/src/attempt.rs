@@ -20,6 +20,7 @@ use crate::guard::Guard;
 use crate::lateness::given_us;
 use crate::lock::lock;
 use crate::retry::{Next, Purpose, RetryState, TryFailure};
+use crate::rpc::Traced;
 use crate::shard_table::ShardKey;
 use crate::wake_registry::Waiting;
 use crate::{Answer, Error, Ticket};
@@ -376,7 +377,10 @@ impl AttemptDriver {
                 Err(failure) => Err(failure),
             },
             Some(_) => {
-                let request = self.next_ask(window)?;
+                let request = Traced {
+                    message: self.next_ask(window)?,
+                    traceparent: self.call.traceparent.clone(),
+                };
                 let node = shared.node_for(shard);
                 shared.counters.asks.add(1);
                 shared.send_timed(shard, &node, request, timeout).await

@@ -1,8 +1,10 @@
 //! What a caller asks for.
 
+use crate::limits::TRACEPARENT_BYTES_MAX;
 use crate::{Error, Ticket};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tonic::metadata::AsciiMetadataValue;
 use weir_admission::{Amounts, DimensionName, NameError, Principal, TargetName};
 use weir_proto::convert::{self, Caller};
 use weir_proto::v1::{AdmitRequest, CancelRequest};
@@ -21,6 +23,7 @@ pub struct Call {
     pub(crate) cost_max: BTreeMap<String, u64>,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) deadline: Option<Duration>,
+    pub(crate) traceparent: Option<AsciiMetadataValue>,
 }
 
 impl Call {
@@ -39,6 +42,7 @@ impl Call {
             cost_max: BTreeMap::new(),
             labels: BTreeMap::new(),
             deadline: None,
+            traceparent: None,
         }
     }
 
@@ -75,6 +79,14 @@ impl Call {
         self
     }
 
+    /// The caller's span, as the value of the W3C header: the node's spans of each ask become its children. Sent only
+    /// with [`crate::Transport::Unary`], since a session carries many callers' asks together. Ignored if malformed.
+    pub fn traceparent(mut self, traceparent: &str) -> Call {
+        let is_short = traceparent.len() <= TRACEPARENT_BYTES_MAX;
+        self.traceparent = traceparent.parse().ok().filter(|_| is_short);
+        self
+    }
+
     /// The id, to be stored with a [`crate::Ticket`].
     pub fn admission_id(&self) -> &str {
         &self.id
@@ -95,6 +107,7 @@ pub(crate) struct CheckedCall {
     pub(crate) ask: AdmitRequest,
     /// The upper bound in every dimension: the charge of an ungated call until it is settled.
     pub(crate) bound: BTreeMap<String, u64>,
+    pub(crate) traceparent: Option<AsciiMetadataValue>,
 }
 
 impl CheckedCall {
@@ -119,7 +132,12 @@ impl CheckedCall {
         );
         // Together they may name too many dimensions for the report of an ungated call.
         check_amounts("cost and cost_max together", &bound)?;
-        Ok(CheckedCall { target, ask, bound })
+        Ok(CheckedCall {
+            target,
+            ask,
+            bound,
+            traceparent: call.traceparent.clone(),
+        })
     }
 
     /// The request to cancel what the attempt got by asks up to the ticket's.

@@ -10,6 +10,8 @@ pub const NODES_MAX: usize = 1_024;
 /// Shards that a client accepts. Routes with more are refused, because each shard has a circuit breaker here.
 pub const SHARDS_MAX: u32 = 4_096;
 
+/// Length of a call's `traceparent`. Today's version has 55 bytes; nodes refuse requests with large headers.
+pub const TRACEPARENT_BYTES_MAX: usize = 256;
 /// Size of one answer in bytes. Cluster statuses and target lists are the largest.
 pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How long an attempt, release, cancel, extension or report is retried. The cluster remembers settled

@@ -2,6 +2,7 @@
 
 use crate::limits::ANSWER_BYTES_MAX;
 use std::future::Future;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use weir_proto::v1::session_answer::Answer;
@@ -40,6 +41,38 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
     /// The answer, taken from a session answer.
     fn read(_: Answer) -> Option<Self::Answer> {
         None
+    }
+}
+
+/// A request that names its caller's span if it is sent as a unary call.
+#[derive(Clone)]
+pub(crate) struct Traced<R> {
+    pub(crate) message: R,
+    pub(crate) traceparent: Option<AsciiMetadataValue>,
+}
+
+impl<R: Rpc> Rpc for Traced<R> {
+    type Answer = R::Answer;
+    const COMMITS: bool = R::COMMITS;
+    const MUST_ARRIVE: bool = R::MUST_ARRIVE;
+    const IN_SESSIONS: bool = R::IN_SESSIONS;
+
+    async fn send(
+        mut request: Request<Self>,
+        channel: Channel,
+    ) -> Result<Response<R::Answer>, Status> {
+        if let Some(traceparent) = request.get_mut().traceparent.take() {
+            request.metadata_mut().insert("traceparent", traceparent);
+        }
+        R::send(request.map(|it| it.message), channel).await
+    }
+
+    fn operation(self) -> Option<Operation> {
+        self.message.operation()
+    }
+
+    fn read(answer: Answer) -> Option<R::Answer> {
+        R::read(answer)
     }
 }
 

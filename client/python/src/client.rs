@@ -95,8 +95,8 @@ impl Client {
         Ok(Client(ProcessLocal::new(*runtime, owner)))
     }
 
-    fn admit(&self, call: Bound<'_, PyAny>) -> PyResult<Operation> {
-        let (call, _) = request::call(call)?;
+    fn admit(&self, call: Bound<'_, PyAny>, traceparent: Option<String>) -> PyResult<Operation> {
+        let (call, _) = request::call(call, traceparent)?;
         let owner = self.0.get()?.clone();
         Ok(owner.ask(|owner| async move {
             let guard = owner.client.admit_wait(&call).await?;
@@ -110,8 +110,9 @@ impl Client {
         call: Bound<'_, PyAny>,
         ticket: Option<Bound<'_, PyAny>>,
         wait: Bound<'_, PyAny>,
+        traceparent: Option<String>,
     ) -> PyResult<Operation> {
-        let (mut call, deadline) = request::call(call)?;
+        let (mut call, deadline) = request::call(call, traceparent)?;
         let mut ticket = ticket.map(request::ticket).transpose()?;
         let wait = Argument::new("wait", wait).duration()?;
         let wait = deadline.map_or(wait, |deadline| deadline.min(wait));
@@ -133,8 +134,13 @@ impl Client {
         }))
     }
 
-    fn turn(&self, call: Bound<'_, PyAny>, ticket: Option<Bound<'_, PyAny>>) -> PyResult<Turn> {
-        let (py, (call, _)) = (call.py(), request::call(call)?);
+    fn turn(
+        &self,
+        call: Bound<'_, PyAny>,
+        ticket: Option<Bound<'_, PyAny>>,
+        traceparent: Option<String>,
+    ) -> PyResult<Turn> {
+        let (py, (call, _)) = (call.py(), request::call(call, traceparent)?);
         let ticket = ticket.map(request::ticket).transpose()?;
         let owner = self.0.get()?.clone();
         let turn = owner.client.turn(&call, ticket);
@@ -143,7 +149,7 @@ impl Client {
     }
 
     fn cancel(&self, call: Bound<'_, PyAny>, ticket: Bound<'_, PyAny>) -> PyResult<Operation> {
-        let ((call, _), ticket) = (request::call(call)?, request::ticket(ticket)?);
+        let ((call, _), ticket) = (request::call(call, None)?, request::ticket(ticket)?);
         let client = self.0.get()?.client.clone();
         Ok(Operation::new(self.0.runtime, async move {
             client.cancel(&call, ticket).await.map(answer::cancellation)

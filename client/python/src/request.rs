@@ -37,7 +37,10 @@ pub(crate) fn options(seeds: &[String], given: &Bound<'_, PyAny>) -> PyResult<Op
 }
 
 /// The call, and the deadline in it.
-pub(crate) fn call(given: Bound<'_, PyAny>) -> PyResult<(Call, Option<Duration>)> {
+pub(crate) fn call(
+    given: Bound<'_, PyAny>,
+    traceparent: Option<String>,
+) -> PyResult<(Call, Option<Duration>)> {
     let given = Argument::new("call", given);
     let field = |name| given.attribute(name, "a Call");
     let text = |name| field(name)?.text();
@@ -57,6 +60,9 @@ pub(crate) fn call(given: Bound<'_, PyAny>) -> PyResult<(Call, Option<Duration>)
         .transpose()?;
     if let Some(deadline) = deadline {
         call = call.deadline(deadline);
+    }
+    if let Some(traceparent) = traceparent {
+        call = call.traceparent(&traceparent);
     }
     Ok((call, deadline))
 }

@@ -25,6 +25,14 @@ def current_span() -> Span | None:
     return span if span is not None and span.get_span_context().trace_flags.sampled else None
 
 
+def traceparent(span: Span | None) -> str | None:
+    """A span as the value of the W3C header."""
+    if span is None:
+        return None
+    context = span.get_span_context()
+    return f"00-{context.trace_id:032x}-{context.span_id:016x}-{context.trace_flags:02x}"
+
+
 class AskSpan:
     """The time from an ask to its answer."""
 
@@ -36,6 +44,7 @@ class AskSpan:
             attributes = {f"weir.{name}": getattr(call, name) for name in ("target", "tenant", "priority", "id")}
             tracer = get_tracer("weir_client", __version__)
             self._span = tracer.start_span("weir.admit", kind=SpanKind.CLIENT, attributes=attributes)
+        self.traceparent = traceparent(self._span)
 
     def __enter__(self) -> Self:
         return self

@@ -12,7 +12,7 @@ from ._base import OK, BaseClient, BaseGrant
 from ._call import Call, CallFields, call_of
 from ._native import Ticket
 from ._outcome import Outcome
-from ._trace import AskSpan
+from ._trace import AskSpan, current_span, traceparent
 from ._wait import in_thread
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ class Client(BaseClient):
     @contextmanager
     def _admit(self, call: Call) -> Iterator[Grant]:
         with AskSpan(call) as span:
-            grant = Grant(self, in_thread(self._rust.admit(call)), span)
+            grant = Grant(self, in_thread(self._rust.admit(call, span.traceparent)), span)
         with grant:
             yield grant
 
@@ -65,7 +65,7 @@ class Client(BaseClient):
             wait: Deferrals that end within this many seconds from now are waited for instead of returned.
         """
         with AskSpan(call) as span:
-            answer = in_thread(self._rust.try_admit(call, ticket, wait))
+            answer = in_thread(self._rust.try_admit(call, ticket, wait, span.traceparent))
             return Grant._or_deferral(self, answer, span)
 
     def turn(self, call: Call, ticket: Ticket | str | None = None) -> Turn:
@@ -117,7 +117,7 @@ class Turn:
     def __init__(self, client: Client, call: Call, ticket: Ticket | str | None) -> None:
         self._client = client
         self._call = call
-        self._turn = client._rust.turn(call, ticket)
+        self._turn = client._rust.turn(call, ticket, traceparent(current_span()))
 
     def try_admit(self) -> Grant | Deferral:
         """Asks once. A deferral's `retry_in` is only a fallback for a lost wake, and longer than the wait."""
