@@ -1,6 +1,7 @@
 """Workflows, which run in Temporal's sandbox."""
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
@@ -8,7 +9,7 @@ from typing import Any
 from temporalio import workflow
 from temporalio.common import Priority, RetryPolicy
 
-from weir_client.temporal import gated
+from weir_client.temporal import Gate, gated
 
 
 @dataclass
@@ -60,3 +61,18 @@ class SecondThoughts:
         handle = job.start(messages)
         messages.clear()
         await handle
+
+
+@workflow.defn
+class Builds:
+    """Builds an option of `gated` that JSON cannot carry."""
+
+    @workflow.run
+    async def run(self, job: Job, option: str, fields: dict[str, Any]) -> Any:
+        kinds: dict[str, Callable[..., object]] = {
+            "retry_policy": RetryPolicy,
+            "priority": Priority,
+            "cost": lambda **cost: Gate("a/target", cost=cost).cost,
+        }
+        job.gate = {**(job.gate or {}), option: kinds[option](**fields)}
+        return await job.start("hello")

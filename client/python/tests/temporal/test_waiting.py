@@ -1,6 +1,7 @@
 """Where a call waits, and what the wait leaves of its attempts, timeouts and history."""
 
 import asyncio
+import shlex
 from datetime import timedelta
 from typing import Any
 
@@ -32,12 +33,27 @@ async def test_a_long_wait_sleeps_keeps_its_place_and_replays(rig: Rig, way: Way
     rig.holds = [1.5]
     async with rig.worker(activities={rig.chat: rig.gate} if named else {}):
         handle = await rig.run(Job(None, **way) if named else rig.job(**way))
-    assert f"id {handle.result_run_id}/1/" in rig.sleeps[-1]
+    assert f"--id={handle.result_run_id}/1/" in rig.sleeps[-1]
     assert await timers(handle) == (0 if way == WAYS["retry"] else len(rig.sleeps))
     assert rig.calls == ["hello"]
     # Under another id it would have left its first place behind.
     await rig.shows(waiting=0, grants=0, tokens=123)
     await rig.replay(handle, wait_in_place=60)
+
+
+@pytest.mark.parametrize("prefix", ["", "-it's $a "])
+async def test_the_command_in_a_sleep_finds_the_call(rig: Rig, prefix: str) -> None:
+    target = rig.weir.target({"tokens": 1000}, "10m", name=prefix + rig.queue, reply_window="10s")
+    who = {"target": target, "tenant": prefix + "acme", "priority": "interactive", "labels": {"model": "small"}}
+    job = rig.job({**who, "cost": {"tokens": 900}, "cost_max": {"tokens": 950}})
+    async with rig.worker():
+        await rig.run(job)
+        await rig.start(job)
+        await until(lambda: rig.sleeps)
+    program, command, *arguments = shlex.split(rig.sleeps[-1].partition("; see: ")[2])
+    assert (program, command) == ("weir", "ctl")
+    answer = rig.weir.ctl(*arguments)
+    assert (answer["known"]["holds"], answer["tenant"], answer["priority"]) == ("place", who["tenant"], who["priority"])
 
 
 async def test_a_history_from_before_the_plugin_replays_with_it(rig: Rig) -> None:

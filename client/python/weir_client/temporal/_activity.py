@@ -9,10 +9,11 @@ from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput
 
 from ..errors import Invalid, WeirError, WrongType
 from ._attempt import Attempt
+from ._failure import failure_of
 from ._gate import Gate
 from ._limits import PAUSE_S, THROTTLES_MAX
 from ._line import Line
-from ._messages import Header, failure_of
+from ._messages import Header
 from ._usage import Usage, holding, settle_by
 
 GateOf = Gate | Callable[..., Gate]

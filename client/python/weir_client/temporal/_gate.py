@@ -3,7 +3,10 @@
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass
 
+from temporalio import workflow
+
 from ..errors import WrongType
+from ._failure import failure_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -12,6 +15,7 @@ class Gate:
 
     Raises:
         WrongType: A field has the wrong type. Its value is checked when the call is asked for.
+        ApplicationError: The same in workflow code, which any other exception would block.
     """
 
     target: str
@@ -21,10 +25,18 @@ class Gate:
     tenant: str | None = None
     """By default the task's fairness key, or else `default`."""
     priority: str | None = None
-    """By default the task's priority key n chooses the target's n-th priority, or its last."""
+    """By default the task's priority key n chooses the target's n-th highest priority, or its lowest."""
     labels: Mapping[str, str] | None = None
 
     def __post_init__(self) -> None:
+        try:
+            self._check_and_copy()
+        except WrongType as error:
+            if workflow.in_workflow():
+                raise failure_of(error) from None
+            raise
+
+    def _check_and_copy(self) -> None:
         expect("target", self.target, str)
         for field in ("tenant", "priority"):
             if (name := getattr(self, field)) is not None:

@@ -5,12 +5,14 @@ from datetime import timedelta
 from typing import Any, Required, TypedDict, TypeVar, Unpack, overload
 
 from temporalio import workflow
+from temporalio.api.common.v1 import Priority as PriorityProto
 from temporalio.api.common.v1 import RetryPolicy as RetryPolicyProto
 from temporalio.common import Priority, RetryPolicy
 
 from ..errors import Invalid, WeirError
+from ._failure import failure_of
 from ._gate import Gate, expect
-from ._messages import failure_of
+from ._limits import FAIRNESS_KEY_BYTES_MAX
 from ._workflow import IS_NAMED, next_gate
 
 T = TypeVar("T")
@@ -67,7 +69,7 @@ async def gated(activity: Any, /, *arguments: object, **options: Any) -> Any:
             and Temporal's own. `priority` is a name in the target's policy, or Temporal's `Priority`.
 
     Raises:
-        ApplicationError: An option is wrong, or the worker has no `WeirPlugin`.
+        ApplicationError: An option is wrong, or the workflow's worker has no `WeirPlugin`.
         ActivityError: The activity failed. If Weir refused it, the type of its cause begins with `Weir`.
     """
     try:
@@ -98,7 +100,7 @@ def _start(activity: Any, arguments: Sequence[object], options: dict[str, Any]) 
 
 
 def _check(options: Mapping[str, object]) -> None:
-    """Finds what the SDK would fail on with half a command written, which blocks the workflow."""
+    """Finds what the server would refuse, or the SDK fail on with half a command written. Both block the workflow."""
     for name, value in options.items():
         kind = timedelta if name.endswith(("_timeout", "_threshold")) else _KINDS.get(name)
         if kind is not None and value is not None:
@@ -106,4 +108,32 @@ def _check(options: Mapping[str, object]) -> None:
         if isinstance(value, timedelta) and value < timedelta(0):
             raise Invalid(f"{name} must not be negative", field=name)
         if isinstance(value, RetryPolicy):
-            value.apply_to_proto(RetryPolicyProto())
+            _check_retry_policy(value)
+        if isinstance(value, Priority):
+            _check_priority(value)
+
+
+def _check_retry_policy(policy: RetryPolicy) -> None:
+    field = "retry_policy"
+    expect(field, policy.initial_interval, timedelta, "retry_policy.initial_interval")
+    if policy.maximum_interval is not None:
+        expect(field, policy.maximum_interval, timedelta, "retry_policy.maximum_interval")
+    try:
+        policy.apply_to_proto(RetryPolicyProto())
+    except (TypeError, ValueError, OverflowError) as error:
+        raise Invalid(f"retry_policy: {error}", field=field) from None
+
+
+def _check_priority(priority: Priority) -> None:
+    field, key, weight = "priority", priority.fairness_key, priority.fairness_weight
+    if key is not None:
+        expect(field, key, str, "priority.fairness_key")
+        if (size := len(key.encode(errors="replace"))) > FAIRNESS_KEY_BYTES_MAX:
+            message = f"priority.fairness_key must be at most {FAIRNESS_KEY_BYTES_MAX} bytes, not {size}"
+            raise Invalid(message, field=field)
+    if weight is not None and not (isinstance(weight, int | float) and weight >= 0):
+        raise Invalid(f"priority.fairness_weight must be a number from 0, not {weight!r}", field=field)
+    try:
+        PriorityProto(priority_key=priority.priority_key or 0, fairness_key=key or "", fairness_weight=weight or 0)
+    except (TypeError, ValueError, OverflowError) as error:
+        raise Invalid(f"priority: {error}", field=field) from None

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import shlex
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
@@ -87,12 +88,15 @@ class _Wait:
             # The last ask tells the cluster that this caller can no longer be woken.
             answer = await self._in_place(total_max) or await self._ask()
         if isinstance(answer, Grant):
+            if answer.ungated:
+                self._target.sent_ungated(self._call.priority)
             return answer
         if answer.origin in _UNDECIDED:
             raise self._outage(answer.retry_in, _UNDECIDED[answer.origin])
         early = min(limits.RETURN_EARLY_S, expected_max / 2)
         limit = f" at the limit {answer.limit!r}" if answer.limit else ""
-        raise self._sleep(answer.retry_in - early, f"{answer.place} calls are ahead{limit}; id {self._call.id}")
+        why = f"{answer.place} calls are ahead{limit}; see: {_explain_command(self._call)}"
+        raise self._sleep(answer.retry_in - early, why)
 
     def _bounds(self) -> tuple[float, float]:
         """The longest expected wait that stays in place, and the longest time in the slot."""
@@ -162,6 +166,16 @@ class _Wait:
     def _too_late(self, why: str) -> DeadlinePassed:
         field = "schedule_to_close_timeout"
         return DeadlinePassed(f"the call to {self._call.target} cannot start within its {field}: {why}", field=field)
+
+
+def _explain_command(call: Call) -> str:
+    """For a POSIX shell. With the cost, because the command's default has a dimension that the target may lack."""
+    options = [f"--tenant={call.tenant}", f"--priority={call.priority}", f"--id={call.id}"]
+    for flag, cost in (("--cost", call.cost), ("--cost-max", call.cost_max)):
+        if cost:
+            options.append(f"{flag}=" + ",".join(f"{dimension}={units}" for dimension, units in cost.items()))
+    words = [*options, "--", call.target] if call.target.startswith("-") else [call.target, *options]
+    return shlex.join(["weir", "ctl", "explain", *words])
 
 
 def _is_handed_over() -> bool:

@@ -12,7 +12,7 @@ from typing import Any, Self
 from temporalio.api.common.v1 import Payload
 from temporalio.exceptions import ActivityError, ApplicationError
 
-from ..errors import Invalid, WeirError
+from ..errors import Invalid
 from ._gate import Gate
 
 HEADER = "weir"
@@ -71,12 +71,6 @@ class Sleep:
         if isinstance(cause, ApplicationError) and cause.type == DEFERRED and cause.details:
             return cls(**_known(cls, json.loads(cause.details[0])))
         return None
-
-
-def failure_of(error: WeirError) -> ApplicationError:
-    """Ends an activity or a workflow. Temporal would retry any other exception for ever."""
-    detail = {"reason": error.reason, "field": error.field}
-    return ApplicationError(str(error), detail, type=f"Weir{type(error).__name__}", non_retryable=True)
 
 
 def _known(message: Any, values: Mapping[str, Any]) -> dict[str, Any]:

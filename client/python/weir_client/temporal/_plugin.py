@@ -1,5 +1,6 @@
 """Checks the options, and installs the interceptors."""
 
+import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -18,6 +19,7 @@ from temporalio.worker import (
 )
 from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
 
+from .. import sync
 from .._asyncio import Client
 from .._native import __version__
 from ..errors import Invalid, WrongType
@@ -27,6 +29,8 @@ from ._limits import OPTION_MAX_S, OUTAGE_MAX_S, SLOTS_DEFAULT, WAIT_IN_PLACE_S
 from ._line import Line, Patience
 from ._usage import Usage, usage_of
 from ._workflow import IS_NAMED, WorkflowInbound
+
+_log = logging.getLogger("weir_client.temporal")
 
 
 class WeirPlugin(SimplePlugin):
@@ -61,6 +65,9 @@ class WeirPlugin(SimplePlugin):
         super().__init__("weir", version=__version__, workflow_runner=_passing_through)
         if not callable(usage):
             raise WrongType(f"usage must be a function, not {type(usage).__name__}", field="usage")
+        if isinstance(cluster, sync.Client):
+            message = "cluster must be a weir_client.Client, not a sync.Client, even for threaded activities"
+            raise WrongType(message, field="cluster")
         self.client = cluster if isinstance(cluster, Client) else Client(cluster)
         self._gates = {} if activities is None else _by_name(activities)
         self._usage = usage
@@ -78,8 +85,22 @@ class WeirPlugin(SimplePlugin):
 
     async def run_worker(self, worker: Worker, next: Callable[[Worker], Awaitable[None]]) -> None:
         """Called by Temporal. Delivers the last releases when the worker ends."""
+        self._warn_of_unknown_names(worker)
         async with self.client:
             await next(worker)
+
+    def _warn_of_unknown_names(self, worker: Worker) -> None:
+        """It is no error, because one plugin may serve workers with different activities."""
+        names = [_name_of(function) for function in worker.config(active_config=True)["activities"]]
+        # A worker of workflows alone gates nothing, and a dynamic activity answers to every name.
+        if names and None not in names and (unknown := sorted(self._gates.keys() - names)):
+            _log.warning(
+                "WeirPlugin names the activities %s, but the worker of %r has only %s. "
+                "If a name is misspelt, its activity runs ungated",
+                unknown,
+                worker.task_queue,
+                names,
+            )
 
     def _added_to(self, config: Mapping[str, Any]) -> list[Interceptor]:
         others = config.get("interceptors") or []
@@ -118,14 +139,18 @@ def _by_name(activities: Mapping[Any, GateOf]) -> dict[str, GateOf]:
         raise WrongType("activities must map each activity to its Gate", field="activities")
     gates = {}
     for key, gate in activities.items():
-        # The SDK has no public way from a function to the name that `activity.defn` gave it.
-        name = key if isinstance(key, str) else getattr(activity._Definition.from_callable(key), "name", None)
+        name = key if isinstance(key, str) else _name_of(key)
         if not name:
             raise Invalid(f"activities: {key!r} is neither an activity nor its name", field="activities")
         if not (isinstance(gate, Gate) or callable(gate)):
             raise WrongType(f"activities: {name} needs a Gate or a function, not {gate!r}", field="activities")
         gates[name] = gate
     return gates
+
+
+def _name_of(function: Callable[..., Any]) -> str | None:
+    # The SDK has no public way from a function to the name that `activity.defn` gave it.
+    return getattr(activity._Definition.from_callable(function), "name", None)
 
 
 def _seconds(field: str, time: float | timedelta) -> float:

@@ -1,12 +1,19 @@
 """What a worker remembers about a target."""
 
 import asyncio
+import logging
 import time
 from contextlib import suppress
 
 from .._asyncio import Client
 from ..errors import WeirError
 from ._limits import PRIORITIES_FRESH_S, PRIORITIES_WAIT_S
+
+_log = logging.getLogger("weir_client.temporal")
+
+
+class _StandIn(str):
+    """In place of a priority whose name is not known."""
 
 
 class Target:
@@ -19,6 +26,7 @@ class Target:
         self._fresh_until = 0.0
         self._wait_until = time.monotonic() + PRIORITIES_WAIT_S
         self._undecided_since: float | None = None
+        self._warned = False
 
     async def priority(self, key: int) -> str:
         """The name for a priority key, from 1.
@@ -31,7 +39,7 @@ class Target:
         if not self._priorities and now < self._wait_until:
             await asyncio.wait([self._reading], timeout=self._wait_until - now)
         if not self._priorities:
-            return f"priority key {key}"
+            return _StandIn(f"priority key {key}")
         return self._priorities[min(key, len(self._priorities)) - 1]
 
     def refresh_priorities(self) -> None:
@@ -39,6 +47,16 @@ class Target:
         self._fresh_until = 0.0
         if self._reading is None or self._reading.done():
             self._reading = asyncio.create_task(self._read())
+
+    def sent_ungated(self, priority: str) -> None:
+        """Warns, once, of a call under a stand-in: the cluster drops reports with a priority that it does not know."""
+        if isinstance(priority, _StandIn) and not self._warned:
+            self._warned = True
+            _log.warning(
+                "calls to %r go out ungated and will never be charged, because this worker has not yet been able to "
+                'read the names of its priorities. Name a priority in the gate, or use mode="closed"',
+                self._name,
+            )
 
     def decided(self) -> None:
         """Notes that a call was admitted or put in line."""
