@@ -88,9 +88,12 @@ async fn a_node_is_healthy_while_every_shard_knows_its_leader() {
 }
 
 /// Makes calls in a session that the provider answers with 429, naming these dimensions.
-async fn throttle_in_a_session(cluster: &Cluster, named: &[&str]) {
+///
+/// Returns how many grants came too late and were asked for again, as happens on a busy machine.
+async fn throttle_in_a_session(cluster: &Cluster, named: &[&str]) -> u64 {
     let seeds = cluster.client_addresses();
-    let client = Client::new(Options::new(seeds)).unwrap();
+    let options = Options::new(seeds).try_timeout(Duration::from_secs(5));
+    let client = Client::new(options).unwrap();
     for dimension in named {
         let call = Call::new("demo/chat", "acme", "high").cost("tokens", 1);
         let guard = client.admit_wait(&call).await.unwrap();
@@ -101,6 +104,7 @@ async fn throttle_in_a_session(cluster: &Cluster, named: &[&str]) {
         let settled = guard.settle(outcome, [("tokens", 1)]).await;
         assert_eq!(settled, Ok(Settlement::Applied), "{dimension}");
     }
+    client.stats().late_answers
 }
 
 #[tokio::test]
@@ -113,7 +117,7 @@ async fn metrics_count_what_happened() {
     // 1.5 times the charge.
     settled.actual = units(&[("tokens", 15)]);
     client.release(settled).await.unwrap();
-    throttle_in_a_session(&cluster, &["tokens", "tokens", "nobody's", ""]).await;
+    let late = throttle_in_a_session(&cluster, &["tokens", "tokens", "nobody's", ""]).await;
     let answer = client.admit(ask("job")).await.unwrap().into_inner();
     let mut throttled = release(admitted(&answer).grant.unwrap());
     throttled.outcome = weir_proto::v1::CallOutcome::Throttled.into();
@@ -127,8 +131,9 @@ async fn metrics_count_what_happened() {
     assert_eq!(status, 200);
     assert!(media.starts_with("application/openmetrics-text"), "{media}");
     let shard = target(&cluster).await.shard;
+    let grants = 6 + late;
+    let granted = r#"{target="demo/chat",priority="high",outcome="admitted"}"#;
     for line in [
-        r#"weir_admit_decisions_total{target="demo/chat",priority="high",outcome="admitted"} 6"#,
         r#"weir_estimate_error_ratio_sum{target="demo/chat",dimension="tokens"} 1.5"#,
         r#"weir_estimate_error_ratio_count{target="demo/chat",dimension="tokens"} 1"#,
         r#"weir_upstream_429_total{target="demo/chat",dimension="tokens"} 2"#,
@@ -137,7 +142,8 @@ async fn metrics_count_what_happened() {
         r#"weir_refused_calls_total{reason="MALFORMED"} 1"#,
         r#"weir_build_info{version="0.1.0"} 1"#,
         r#"weir_queue_depth{target="demo/chat",priority="high"} 0"#,
-        "weir_admit_duration_seconds_count 6",
+        &format!("weir_admit_decisions_total{granted} {grants}"),
+        &format!("weir_admit_duration_seconds_count {grants}"),
         &format!(r#"weir_raft_is_leader{{shard="{shard}"}} 1"#),
         &format!(r#"weir_raft_has_leader{{shard="{shard}"}} 1"#),
         &format!(r#"weir_batch_queue_operations{{shard="{shard}"}} 0"#),

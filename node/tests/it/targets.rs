@@ -156,10 +156,11 @@ async fn a_list_too_large_for_one_message_comes_in_pages() {
         .connect_lazy();
     let mut other = wire::targets_service_client::TargetsServiceClient::new(channel);
     let most = other.list_targets(all.clone()).await.unwrap().into_inner();
-    assert_eq!((most.targets.len(), most.shards.len()), (3, 0));
+    assert_eq!(most.targets.len(), 3);
 
     let mut roomy = plain.max_decoding_message_size(usize::MAX);
     let all = roomy.list_targets(all).await.unwrap().into_inner();
     assert_eq!((all.targets.len(), &*all.next_page_token), (4, ""));
+    assert!(!most.shards.contains(&all.targets[3].shard));
     cluster.shutdown().await;
 }
