@@ -1,10 +1,10 @@
 //! Compares the rules with the model: all answers, all operator views, and the invariants.
 
 use crate::history::{Driver, Entry, History, Scope, cases, describe, history};
-use crate::model::Model;
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
 use weir_admission::{Stamp, State, TargetName};
+use weir_model::Model;
 
 /// Log entries between two round trips through the encoding.
 const READ_BACK_EVERY: u64 = 7;

@@ -15,7 +15,6 @@ mod frozen;
 mod history;
 mod laws;
 mod make;
-mod model;
 mod near;
 mod pitfalls;
 mod scripts;

@@ -5,6 +5,11 @@
 //! answer depends on an open choice, such as the width of a log bucket or the number of records that a sweep
 //! checks, the choice is repeated here. The bounds on tickets and ids are not modelled: histories stay far
 //! below them.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "only tests use the model, and it should stop where it meets the unexpected"
+)]
 
 mod admit;
 mod ends;
@@ -33,7 +38,7 @@ const SECOND: u64 = 1_000_000;
 
 /// One shard.
 #[derive(Default)]
-pub(crate) struct Model {
+pub struct Model {
     now: u64,
     targets: BTreeMap<TargetName, Target>,
     /// The target that was swept last in turn.
@@ -196,7 +201,7 @@ fn of(units: &Units, dimension: &DimensionName) -> u64 {
 
 impl Model {
     /// Like [`weir_admission::State::apply`].
-    pub(crate) fn apply(&mut self, index: u64, stamp: Stamp, batch: &[Operation]) -> Vec<Outcome> {
+    pub fn apply(&mut self, index: u64, stamp: Stamp, batch: &[Operation]) -> Vec<Outcome> {
         self.now = self.now.max(stamp.as_micros());
         for target in self.targets.values_mut() {
             target.now = self.now;
@@ -337,7 +342,7 @@ impl Model {
     }
 
     /// Like [`weir_admission::State::view`].
-    pub(crate) fn view(&self, name: &TargetName) -> Option<TargetView> {
+    pub fn view(&self, name: &TargetName) -> Option<TargetView> {
         self.targets.get(name)?.view(name)
     }
 }
