@@ -3,27 +3,11 @@
 //! Parsing never panics; errors name the line, and violations the field. An accepted policy equals its written-out
 //! form after a put, and that form can be written as a file again.
 
-// Only the parser: the rest of its crate takes longer to build than everything else.
-#[allow(
-    dead_code,
-    unreachable_pub,
-    missing_docs,
-    reason = "of the module only the parser is used"
-)]
-#[rustfmt::skip]
-#[path = "../../node/src/ctl/policy_file.rs"]
-mod parser;
-#[allow(dead_code, reason = "only the parser's errors use it")]
-#[rustfmt::skip]
-#[path = "../../node/src/ctl/policy_keys.rs"]
-mod policy_keys;
-
 use crate::memory::{self, Memory};
-// The list of keys knows the parser by this name.
-use parser::{self as policy_file, FileTarget, parse};
 use prost::Message;
 use toml::{Table, Value};
 use weir_admission::{Operation, Principal, Stamp};
+use weir_policy::{FileTarget, parse};
 use weir_proto::convert::{self, Caller};
 use weir_proto::stored::{decode_batch, encode_batch};
 use weir_proto::v1;

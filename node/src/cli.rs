@@ -1,57 +1,24 @@
-//! The command line of `weir`: parses arguments and runs commands.
+//! `weir server`: a node as a process, with its flags, log, sockets and exit code.
+//!
+//! The other commands are in `bin/weir`. This one is in the library so that `chaos` can build it without them.
 
-use crate::config::{
-    Config, ConfigError, DEFAULT_CONFIG, LogConfig, LogFormat, Overlay, env_overlay, file_overlay,
-};
-use crate::exit::{EXIT_CODES, Exit};
+use crate::config::{Config, ConfigError, LogFormat, Overlay, env_overlay, file_overlay};
+use crate::exit::Exit;
 use crate::files::{TooFewFiles, connections_max, raise_limit};
 use crate::history::wall;
 use crate::listen::{BindError, bind, tcp};
 use crate::metrics::SpanMetrics;
 use crate::otlp::Exporter;
 use crate::server::{Ended, Parts, Server};
-use crate::{ctl, demo, dev, manual, signals, trace};
-use clap::{Parser, Subcommand};
+use crate::{signals, trace};
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::sync::Arc;
 use weir_raft::log::OpenError;
 use weir_raft::{IdentityError, MonotonicClock, StartError};
 
-/// Distributed admission for fleets of workers that call rate-limited APIs.
-#[derive(Debug, Parser)]
-#[command(name = "weir", version, after_help = EXIT_CODES)]
-pub struct Cli {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Debug, Subcommand)]
-enum Command {
-    /// Run a whole cluster in this process, on loopback, to try Weir out.
-    Dev(dev::DevArgs),
-    /// Run a fleet of workers against a rate-limited mock API: first with retries only, then through a cluster
-    /// whose leader is killed half way, as a fleet that is woken beside one that sleeps.
-    Demo(demo::DemoArgs),
-    /// Run one node.
-    Server(ServerArgs),
-    /// Inspect and operate a cluster.
-    Ctl(ctl::CtlArgs),
-    /// Print the completion script of a shell.
-    Completions {
-        /// The shell.
-        shell: manual::Shell,
-    },
-    /// Print the manual page, or write the pages of all commands.
-    Man {
-        /// Directory to write one page per command to. Without it, weir(1) is printed.
-        #[arg(long, value_name = "DIR")]
-        dir: Option<PathBuf>,
-    },
-}
-
+/// Arguments of `weir server`.
 #[derive(Clone, Debug, clap::Args)]
-struct ServerArgs {
+pub struct ServerArgs {
     /// Configuration file. Environment variables WEIR__SECTION__KEY override it, and flags override both.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -70,14 +37,25 @@ struct ServerArgs {
     /// Listen beyond loopback without encryption or authentication. The network must be trusted.
     #[arg(long)]
     insecure: bool,
-    /// Print a documented configuration with every default, and exit.
-    #[arg(long)]
-    print_default_config: bool,
 }
 
-/// Entry point: parses the arguments and runs the command.
-pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+/// Runs a node until it is stopped or fails. Errors are printed to stderr.
+// Not async: every crate that awaits a future compiles it again, here with the whole server.
+pub fn serve(args: ServerArgs) -> Exit {
+    block_on(async {
+        match try_serve(args).await {
+            Ok(Ended::Stopped) => Exit::Success,
+            Ok(Ended::Failed(_)) => Exit::NodeFailed,
+            Err(error) => {
+                eprintln!("error: {error}");
+                error.exit()
+            }
+        }
+    })
+}
+
+/// Runs a command on a new runtime, and abandons the tasks that it leaves.
+pub fn block_on(command: impl Future<Output = Exit>) -> Exit {
     // One thread for raft, peers and clients measured faster than several on two cores; the log has its own
     // writer thread.
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -85,64 +63,17 @@ pub fn main() -> ExitCode {
         .build();
     match runtime {
         Ok(runtime) => {
-            let exit = runtime.block_on(cli.run());
+            let exit = runtime.block_on(command);
             // Dropping the runtime would wait for blocking work, such as a snapshot on a disk that hangs. The log is
             // closed, and an unfinished snapshot is removed at the next start.
             runtime.shutdown_background();
-            exit.into()
+            exit
         }
         Err(error) => {
             eprintln!("error: cannot start the async runtime: {error}");
-            Exit::Failed.into()
+            Exit::Failed
         }
     }
-}
-
-impl Cli {
-    /// Runs the command.
-    pub async fn run(self) -> Exit {
-        match self.command {
-            Command::Dev(args) => {
-                // All nodes start and stop together, so replication's messages about lost peers are noise.
-                init_trace("warn,weir_raft=error");
-                report(dev::run(args).await)
-            }
-            Command::Demo(args) => {
-                // The demo kills a leader on purpose: its peers' warnings are noise.
-                init_trace("error");
-                report(demo::run(args).await)
-            }
-            Command::Server(args) if args.print_default_config => {
-                report(manual::print(DEFAULT_CONFIG.as_bytes()))
-            }
-            Command::Server(args) => serve(args).await,
-            Command::Ctl(args) => ctl::run(args).await,
-            Command::Completions { shell } => report(manual::completions(shell)),
-            Command::Man { dir } => report(manual::pages(dir.as_deref())),
-        }
-    }
-}
-
-/// Initializes logging for commands without a configuration, with the filter from RUST_LOG or this default.
-fn init_trace(default: &str) {
-    let mut filter = std::env::var("RUST_LOG").unwrap_or_else(|_| default.to_owned());
-    // No error, since the variable may be meant for another program.
-    if let Err(error) = trace::filter::parse(&filter) {
-        eprintln!("warning: RUST_LOG is ignored; it {error}");
-        default.clone_into(&mut filter);
-    }
-    let log = LogConfig {
-        format: LogFormat::Text,
-        filter,
-    };
-    trace::init(&log, None);
-}
-
-fn report(result: anyhow::Result<Exit>) -> Exit {
-    result.unwrap_or_else(|error| {
-        eprintln!("error: {error:#}");
-        Exit::Failed
-    })
 }
 
 /// Why a node failed to start.
@@ -199,17 +130,6 @@ fn log_exit(error: &OpenError) -> Exit {
         | OpenError::MarkUnreadable { .. }
         | OpenError::MarkFormat { .. } => Exit::Usage,
         OpenError::Io { .. } | OpenError::Engine { .. } => Exit::Failed,
-    }
-}
-
-async fn serve(args: ServerArgs) -> Exit {
-    match try_serve(args).await {
-        Ok(Ended::Stopped) => Exit::Success,
-        Ok(Ended::Failed(_)) => Exit::NodeFailed,
-        Err(error) => {
-            eprintln!("error: {error}");
-            error.exit()
-        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! A node's configuration: defaults, overridden by a file, then the environment, then flags.
 
 mod file;
-pub(crate) mod home;
+pub mod home;
 mod otel;
 mod provenance;
 #[cfg(test)]

@@ -1,9 +1,6 @@
 //! A whole cluster in one process, on loopback, for trying things out, demos and tests. Each node has its own thread.
 
-mod command;
 mod node;
-
-pub use self::command::{DevArgs, run};
 
 use self::node::{NodeError, Running, Sockets};
 use crate::config::{Config, HistoryConfig, LogConfig, LogFormat, Member, TraceConfig};

@@ -60,7 +60,7 @@ impl std::fmt::Display for Readiness {
 
 /// True if the peers that accept this node are too few for a quorum. A single refusal means less: the peer itself may
 /// be misconfigured.
-pub(crate) fn is_shut_out(refused_by: usize, members: usize) -> bool {
+pub fn is_shut_out(refused_by: usize, members: usize) -> bool {
     let quorum = members / 2 + 1;
     members.saturating_sub(refused_by) < quorum
 }

@@ -1,11 +1,11 @@
 //! Warns of targets whose grants often reach their callers too late to be used, and says why.
 
-use crate::ctl::policy_file::write_span;
 use crate::limits::{LATE_CHECK_EVERY, LATE_GRANTS_MIN, LATE_PERCENT_MAX, LATE_WARNINGS_MAX};
 use crate::shards::Shards;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use weir_admission::{Micros, PriorityUse, TargetName, TargetView};
+use weir_policy::write_span;
 use weir_raft::{Group, NodeId};
 
 /// Watches the shards that this node leads, until their groups end.

@@ -1,4 +1,4 @@
-//! A node of Weir: services, batching, configuration and the command line around the replicated groups.
+//! A node of Weir: services, batching and configuration around the replicated groups.
 //!
 //! The path of an ask: [`service::session`] (or [`service::admission`] for unary calls) decodes it,
 //! [`batch::Batcher`] batches it with others into a log entry, `weir_raft::Group` replicates the entry,
@@ -10,8 +10,6 @@ pub mod batch;
 pub mod cli;
 mod collect;
 pub mod config;
-pub mod ctl;
-pub mod demo;
 pub mod dev;
 pub mod exit;
 pub mod files;
@@ -21,18 +19,15 @@ mod http;
 mod late_grants;
 pub mod limits;
 pub mod listen;
-mod manual;
 pub mod metrics;
 pub mod otlp;
-mod output;
-mod plural;
+pub mod plural;
 mod road;
 pub mod server;
 pub mod service;
 pub mod shards;
-mod shell;
 pub mod signals;
-mod toml_text;
+pub mod toml_text;
 pub mod trace;
 pub mod traceparent;
 pub mod wakes;

@@ -3,13 +3,13 @@
 use std::fmt::Display;
 
 /// "1 shard", "2 shards".
-pub(crate) fn counted(count: impl Display, thing: &str) -> String {
+pub fn counted(count: impl Display, thing: &str) -> String {
     let count = count.to_string();
     format!("{count} {}", numbered(count == "1", thing))
 }
 
 /// "shard 3", "shards 3, 5".
-pub(crate) fn named(thing: &str, names: &[impl Display]) -> String {
+pub fn named(thing: &str, names: &[impl Display]) -> String {
     let names: Vec<String> = names.iter().map(ToString::to_string).collect();
     let thing = numbered(names.len() == 1, thing);
     format!("{thing} {}", names.join(", "))

@@ -7,7 +7,7 @@ use toml::de::DeTable;
 ///
 /// # Errors
 /// It is not UTF-8, or has a syntax error with a known cause. Other errors are left to whoever parses the text.
-pub(crate) fn decode(bytes: &[u8]) -> Result<&str, String> {
+pub fn decode(bytes: &[u8]) -> Result<&str, String> {
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes {
         return Err("the file is UTF-16; save it as UTF-8".into());
     }

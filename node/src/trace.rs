@@ -39,6 +39,21 @@ pub fn init(log: &LogConfig, spans: Option<&Exporter>) {
     };
 }
 
+/// Initializes logging for commands without a configuration, with the filter from RUST_LOG or this default.
+pub fn init_from_env(default: &str) {
+    let mut filter = std::env::var("RUST_LOG").unwrap_or_else(|_| default.to_owned());
+    // No error, since the variable may be meant for another program.
+    if let Err(error) = filter::parse(&filter) {
+        eprintln!("warning: RUST_LOG is ignored; it {error}");
+        default.clone_into(&mut filter);
+    }
+    let log = LogConfig {
+        format: LogFormat::Text,
+        filter,
+    };
+    init(&log, None);
+}
+
 /// Formats log lines and writes them to stderr.
 fn lines<S>(log: &LogConfig, repeats: &Repeats) -> Box<dyn Layer<S> + Send + Sync>
 where

@@ -56,7 +56,7 @@ fn the_local_sample_nodes_form_one_cluster() {
 #[test]
 fn the_sample_policies_are_valid() {
     let text = std::fs::read_to_string(sample("policy.toml")).unwrap();
-    let targets = weir_node::ctl::policy_file::parse(&text).unwrap();
+    let targets = weir_policy::parse(&text).unwrap();
     let names: Vec<_> = targets.iter().map(|target| target.name.as_str()).collect();
     assert_eq!(names, ["openai/gpt-5", "payments/charge"]);
     for target in targets {

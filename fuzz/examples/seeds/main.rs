@@ -51,7 +51,10 @@ fn main() -> Result<(), Failure> {
     for (name, text) in files(&root.join("admission/tests/scripts"))? {
         seeds.script(&name, &String::from_utf8(text)?)?;
     }
-    for file in ["deploy/config/policy.toml", "node/src/dev/sample.toml"] {
+    for file in [
+        "deploy/config/policy.toml",
+        "node/src/bin/weir/dev/sample.toml",
+    ] {
         let name = file.replace('/', "-");
         seeds.put("policy_file", &name, None, &std::fs::read(root.join(file))?)?;
     }

@@ -104,7 +104,7 @@ impl Running {
         sockets: Sockets<TcpListener>,
     ) -> Result<Running, NodeError> {
         let sockets = sockets.detached()?;
-        // The same runtime as a node process has, see `cli::main`.
+        // The same runtime as a node process has, see `cli::block_on`.
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
@@ -114,9 +114,7 @@ impl Running {
         let thread = std::thread::Builder::new()
             .name(format!("node-{node}"))
             .spawn(move || {
-                let end = runtime.block_on(run_node(config, sockets, serves, ordered));
-                // Cancels all remaining tasks, as the end of a process would.
-                runtime.shutdown_timeout(STOP_WITHIN);
+                let end = node_thread(runtime, config, sockets, serves, ordered);
                 // The receiver may be gone.
                 let _sent = ended_sender.send(end);
             })?;
@@ -165,6 +163,21 @@ impl Drop for Running {
             tracing::error!("a node's thread panicked");
         }
     }
+}
+
+/// The life of a node's thread. Inside [`Running::start`] it would be compiled again, with the whole server, by every
+/// crate that awaits the start of a cluster.
+fn node_thread(
+    runtime: tokio::runtime::Runtime,
+    config: Config,
+    sockets: Sockets<std::net::TcpListener>,
+    serves: oneshot::Sender<Result<Shards, NodeError>>,
+    ordered: oneshot::Receiver<Order>,
+) -> Ended {
+    let ended = runtime.block_on(run_node(config, sockets, serves, ordered));
+    // Cancels all remaining tasks, as the end of a process would.
+    runtime.shutdown_timeout(STOP_WITHIN);
+    ended
 }
 
 /// Runs a node: reports once it serves, and returns when it has ended.

@@ -1,0 +1,235 @@
+//! `weir ctl`: the operator's commands.
+//!
+//! Answers go to stdout, as tables or JSON; everything else goes to stderr. For exit codes see [`Exit`].
+
+mod apply;
+mod args;
+mod columns;
+mod confirm;
+mod connect;
+mod diff;
+mod direct;
+mod error;
+mod history;
+mod leadership;
+mod outage;
+mod progress;
+mod show;
+mod watch;
+mod when;
+
+use self::apply::{ApplyArgs, RollbackArgs};
+use self::args::{AdmitArgs, CancelArgs, ExplainArgs, ReleaseArgs};
+use self::error::CtlError;
+use self::history::HistoryArgs;
+use self::leadership::DrainArgs;
+use self::progress::Progress;
+use self::watch::WatchArgs;
+use crate::output;
+use clap::{Args, Subcommand, ValueEnum};
+use std::convert::Infallible;
+use weir_client::{Client, Options, OptionsError};
+use weir_node::exit::{EXIT_CODES, Exit};
+
+/// Place of the flags that all commands share in their help: after those of the command.
+const LAST: usize = 100;
+
+/// Arguments of `weir ctl`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(crate) struct CtlArgs {
+    /// Client address of any node, as host:port; separate several with commas.
+    #[arg(
+        long,
+        env = "WEIR_SERVER",
+        default_value = "127.0.0.1:7400",
+        value_delimiter = ',',
+        value_parser = trimmed,
+        global = true,
+        display_order = LAST
+    )]
+    server: Vec<String>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t = Form::Table, global = true, display_order = LAST)]
+    output: Form,
+    #[command(subcommand)]
+    command: Command,
+}
+
+/// One address of a list, which may have spaces after its commas.
+fn trimmed(address: &str) -> Result<String, Infallible> {
+    Ok(address.trim().to_owned())
+}
+
+/// Output format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Form {
+    /// Human-readable.
+    Table,
+    /// Machine-readable.
+    Json,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Command {
+    /// Create or replace the targets in a policy file, after showing the changes.
+    Apply(ApplyArgs),
+    /// List the keys of policy files with range, default and meaning. Needs no cluster.
+    PolicyKeys,
+    /// List a target's policy versions: the current one and up to 15 earlier ones.
+    #[command(after_long_help = columns::VERSIONS)]
+    Versions {
+        /// The target.
+        target: String,
+    },
+    /// Restore an earlier version of a policy, as a new version.
+    Rollback(RollbackArgs),
+    /// List the targets of all shards.
+    #[command(after_long_help = columns::TARGETS)]
+    Targets,
+    /// Show one target: policy, use, queues.
+    #[command(after_long_help = columns::TARGET)]
+    Target {
+        /// The target.
+        name: String,
+    },
+    /// Show live rates, queue lengths and use of every cap.
+    #[command(visible_alias = "top", after_long_help = columns::WATCH)]
+    Watch(WatchArgs),
+    /// Show past use of a target: calls admitted and deferred and units used, per time step.
+    #[command(after_long_help = columns::HISTORY)]
+    History(HistoryArgs),
+    /// End a target's hold after a Retry-After, so that calls start again.
+    Resume {
+        /// The target.
+        target: String,
+    },
+    /// Remove a target, after confirmation on a terminal. Its past use is kept while a limit could still need it.
+    Delete {
+        /// The target.
+        name: String,
+        /// Do not ask for confirmation.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Show nodes, shards, leaders, terms and log positions.
+    #[command(after_long_help = columns::STATUS)]
+    Status,
+    /// Ask once for admission of a call, as a worker does.
+    Admit(AdmitArgs),
+    /// Show how a call would be answered, which limit binds and what is ahead. Changes nothing.
+    #[command(after_long_help = columns::EXPLAIN)]
+    Explain(ExplainArgs),
+    /// Release a grant and report actual use.
+    Release(ReleaseArgs),
+    /// Cancel a waiting call, or return an unused grant.
+    Cancel(CancelArgs),
+    /// Hand a shard's leadership to another node. After ten minutes the shard's preferred node gets it back.
+    Transfer {
+        /// The shard.
+        shard: u32,
+        /// The new leader.
+        node: u64,
+    },
+    /// Move all leaderships off a node and keep them off, for maintenance.
+    Drain(DrainArgs),
+    /// Allow a drained node to lead again.
+    Undrain {
+        /// The node.
+        node: u64,
+    },
+}
+
+/// Runs a command and prints its answer.
+pub(crate) async fn run(args: CtlArgs) -> Exit {
+    let servers = args.server.clone();
+    match answer(args).await {
+        Ok((text, exit)) => match output::print(text) {
+            Ok(()) => exit,
+            Err(error) => {
+                eprintln!("error: stdout: {error}");
+                Exit::Failed
+            }
+        },
+        Err(error) if error.exit() == Exit::Unavailable => {
+            eprint!("{}", outage::explain(&error, &servers).await);
+            Exit::Unavailable
+        }
+        Err(error) => {
+            eprintln!("error: {error}");
+            error.exit()
+        }
+    }
+}
+
+/// What is wrong with `--server`, under that name.
+fn wrong_server(error: OptionsError) -> CtlError {
+    match error {
+        OptionsError::Seed { seed, reason } => {
+            CtlError::Usage(format!("--server {seed:?} is not host:port: {reason}"))
+        }
+        OptionsError::Seeds { .. } | OptionsError::Range { .. } | OptionsError::NoRuntime => {
+            CtlError::usage(error)
+        }
+    }
+}
+
+/// The output and the exit code: a rejected call is an answer, but not a success.
+async fn answer(args: CtlArgs) -> Result<(String, Exit), CtlError> {
+    let form = args.output;
+    let client = Client::new(Options::new(args.server)).map_err(wrong_server)?;
+    if let Command::Delete { name, yes: false } = &args.command
+        && !confirm::on_terminal(&format!("remove target {name:?}?"))
+    {
+        return Err(CtlError::Refused("nothing removed".to_owned()));
+    }
+    let progress = Progress::start("the cluster");
+    let text = match args.command {
+        Command::Apply(args) => {
+            drop(progress);
+            return apply::apply(&client, args, form).await;
+        }
+        Command::Rollback(args) => {
+            drop(progress);
+            return apply::rollback(&client, args, form).await;
+        }
+        Command::Watch(args) => {
+            drop(progress);
+            return watch::run(&client, args, form).await;
+        }
+        Command::PolicyKeys => show::keys(form),
+        Command::Versions { target } => {
+            show::versions(&target, &client.list_versions(&target).await?, form)
+        }
+        Command::Targets => {
+            let list = client.list_targets().await?;
+            let exit = show::list_exit(&list);
+            return Ok((show::targets(&list, form), exit));
+        }
+        Command::Target { name } => show::target(&client.get_target(&name).await?, form),
+        Command::Delete { name, .. } => {
+            client.delete_target(&name, None).await?;
+            show::done(form, &format!("target {name:?} removed"))
+        }
+        Command::Resume { target } => {
+            let held_for = client.resume_target(&target).await?;
+            show::resumed(&target, direct::micros(held_for), form)
+        }
+        Command::Status => {
+            let status = client.status().await?;
+            let exit = show::status_exit(&status);
+            return Ok((show::status(&status, form), exit));
+        }
+        Command::History(args) => return history::history(&client, args, form).await,
+        Command::Admit(args) => return direct::admit(&client, args, form).await,
+        Command::Explain(args) => direct::explain(&client, args, form).await?,
+        Command::Release(args) => return direct::release(&client, args, form).await,
+        Command::Cancel(args) => return direct::cancel(&client, args, form).await,
+        Command::Transfer { shard, node } => {
+            leadership::transfer(&client, shard, node, form).await?
+        }
+        Command::Drain(args) => leadership::drain(&client, args, form).await?,
+        Command::Undrain { node } => leadership::undrain(&client, node, form).await?,
+    };
+    Ok((text, Exit::Success))
+}

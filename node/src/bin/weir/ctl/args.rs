@@ -1,0 +1,187 @@
+//! Flags shared by several commands, and their parsers.
+
+use clap::{Args, ValueEnum};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use weir_proto::v1 as wire;
+
+/// A call, as described by the flags of `admit` and `explain`.
+#[derive(Clone, Debug, Args)]
+pub(super) struct CallArgs {
+    /// The target of the call.
+    pub(super) target: String,
+    /// Tenant that the use is counted against.
+    #[arg(long, default_value = "ctl")]
+    pub(super) tenant: String,
+    /// A priority of the target's policy. Default: the lowest one.
+    #[arg(long)]
+    pub(super) priority: Option<String>,
+    /// Units per dimension, for example requests=1,tokens=500.
+    #[arg(long, value_parser = parse_units, default_value = "requests=1")]
+    pub(super) cost: Units,
+    /// Upper bounds per dimension, for example tokens=4000.
+    #[arg(long, value_parser = parse_units, default_value = "", hide_default_value = true)]
+    pub(super) cost_max: Units,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct AdmitArgs {
+    #[command(flatten)]
+    pub(super) call: CallArgs,
+    /// Id of this logical call; random by default. Asking again with the same id keeps its place.
+    #[arg(long)]
+    pub(super) id: Option<String>,
+    /// The attempt number from an earlier answer; random by default.
+    #[arg(long)]
+    pub(super) attempt: Option<u64>,
+    /// Number of this ask within its attempt.
+    #[arg(long, default_value_t = 1)]
+    pub(super) ask: u32,
+    /// Reject the call instead of deferring it for longer than this, for example 30s.
+    #[arg(long, value_parser = parse_duration)]
+    pub(super) deadline: Option<Duration>,
+    /// Show the answer without charging or queueing anything.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Print only the grant.
+    #[arg(short, long)]
+    pub(super) quiet: bool,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct ReleaseArgs {
+    /// The target of the call.
+    pub(super) target: String,
+    /// The grant, SHARD:INDEX:OFFSET, as `admit` printed it.
+    #[arg(value_parser = parse_grant)]
+    pub(super) grant: wire::Grant,
+    /// Units actually used per dimension. Dimensions left out keep their estimate.
+    #[arg(long, value_parser = parse_units, default_value = "", hide_default_value = true)]
+    pub(super) actual: Units,
+    /// How the call ended.
+    #[arg(long, value_enum, default_value_t = Outcome::Ok)]
+    pub(super) outcome: Outcome,
+    /// The provider's Retry-After, for the outcome `throttled`, for example 2s.
+    #[arg(long, value_parser = parse_duration, default_value = "0s")]
+    pub(super) retry_after: Duration,
+    /// The dimension that the provider named, for the outcome `throttled`. Used for metrics only.
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "",
+        hide_default_value = true
+    )]
+    pub(super) dimension: String,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct CancelArgs {
+    /// The target of the call.
+    pub(super) target: String,
+    /// The call's tenant.
+    #[arg(long, default_value = "ctl")]
+    pub(super) tenant: String,
+    /// Id of the logical call.
+    #[arg(long)]
+    pub(super) id: String,
+    /// Its attempt number, as shown by `admit` or `explain --id`. Default: the latest one. If the caller asks again in
+    /// the meantime, nothing is cancelled.
+    #[arg(long)]
+    pub(super) attempt: Option<u64>,
+    /// Number of its latest ask.
+    #[arg(long, default_value_t = 1, requires = "attempt")]
+    pub(super) ask: u32,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct ExplainArgs {
+    #[command(flatten)]
+    pub(super) call: CallArgs,
+    /// Id of a logical call: shows its place and what is known of it. Give its tenant and priority too. Without an id, a
+    /// new call is assumed.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub(super) id: String,
+}
+
+/// How a call ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Outcome {
+    /// The provider served it.
+    Ok,
+    /// The provider answered 429.
+    Throttled,
+    /// It was sent and failed in another way.
+    Failed,
+    /// It was definitely not sent.
+    NotSent,
+}
+
+impl From<Outcome> for wire::CallOutcome {
+    fn from(outcome: Outcome) -> wire::CallOutcome {
+        match outcome {
+            Outcome::Ok => wire::CallOutcome::Ok,
+            Outcome::Throttled => wire::CallOutcome::Throttled,
+            Outcome::Failed => wire::CallOutcome::Failed,
+            Outcome::NotSent => wire::CallOutcome::NotSent,
+        }
+    }
+}
+
+/// Units per dimension, parsed from a flag.
+pub(super) type Units = Arc<BTreeMap<String, u64>>;
+
+fn parse_units(text: &str) -> Result<Units, String> {
+    let mut units = BTreeMap::new();
+    for part in text
+        .split(',')
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
+    {
+        let wrong = || format!("{part:?} is not dimension=units");
+        let (dimension, number) = part.split_once('=').ok_or_else(wrong)?;
+        let (dimension, number) = (dimension.trim(), number.trim());
+        let number = number.parse().map_err(|_| wrong())?;
+        if units.insert(dimension.to_owned(), number).is_some() {
+            return Err(format!("dimension {dimension:?} is given twice"));
+        }
+    }
+    Ok(units.into())
+}
+
+pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
+    weir_policy::parse_span(text).map(Duration::from_micros)
+}
+
+fn parse_grant(text: &str) -> Result<wire::Grant, String> {
+    let parts: Vec<&str> = text.split(':').collect();
+    let read = || {
+        let [shard, index, offset] = parts[..] else {
+            return None;
+        };
+        Some(wire::Grant {
+            shard: shard.parse().ok()?,
+            index: index.parse().ok()?,
+            offset: offset.parse().ok()?,
+        })
+    };
+    read().ok_or_else(|| format!("{text:?} is not SHARD:INDEX:OFFSET"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spaces_around_dimensions_and_units_do_not_count() {
+        let plain = parse_units("requests=1,input tokens=900").unwrap();
+        assert_eq!(plain["input tokens"], 900);
+        for text in [
+            "requests=1, input tokens=900",
+            " requests = 1 ,input tokens= 900, ",
+        ] {
+            assert_eq!(parse_units(text).unwrap(), plain, "{text}");
+        }
+        assert!(parse_units("a=1, a=2").unwrap_err().contains("twice"));
+    }
+}

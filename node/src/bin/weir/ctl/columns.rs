@@ -1,0 +1,135 @@
+//! Explanations of table columns, for `--help` and the manual.
+
+/// For `status`.
+pub(super) const STATUS: &str = "\
+The rules version says how calls are decided. Shards switch to a newer one when all nodes answer and know it.
+
+Columns of nodes:
+    CLIENTS, PEERS  addresses for clients and for the other nodes
+    STATE           up, drained, no answer, or `refused by` nodes that reject it because it lost its data directory
+    VERSION, UP     release, and time since start
+    LEADS           number of shards that it leads with a quorum
+
+Columns of shards:
+    LEADER, TERM    the leading node, and its Raft term
+    APPLIED         last log entry that each node has applied, as NODE:INDEX
+    TARGETS         number of targets
+    STATE           ok, degraded (a replica does not answer), no leader, or REPLICAS DIFFER (replicas that applied the
+                    same entries have different states: a bug)";
+
+/// For `targets`.
+pub(super) const TARGETS: &str = "\
+Columns:
+    VERSION         current version of the policy
+    SHARD           shard that the target belongs to
+    USED            for each limit: units currently counted against its cap, and the cap
+    WAITING         calls in the queue
+    GRANTS          admitted calls that are not released yet";
+
+/// For `target`.
+pub(super) const TARGET: &str = "\
+Columns of limits:
+    USED, CAP, PER  units currently counted against the cap; the cap; its period
+    GUARD           how much longer than the period a start counts, because calls arrive later than they start
+    KIND            sliding or bucket
+    ENFORCED BY     provider, or us (Weir alone)
+    COUNTS          what the provider counts: a call's use, or its reservation
+
+Columns of priorities:
+    WEIGHT, WAITING its weight, and the calls in its queue
+    ADMITTED, DEFERRED, REJECTED
+                    answers since the target was created
+    429             released calls that the provider had refused
+    SERVED          capacity used by admitted calls, as the time in which the cap allows that much, by the limit that a
+                    call uses most of. Weights divide this.
+    HERE            waiting calls whose callers can be woken or are due back; the others sleep
+    LATE            grants that reached their callers too late to be used, and were replaced
+
+`weir ctl policy-keys` explains the settings below the tables.";
+
+/// For `explain`.
+pub(super) const EXPLAIN: &str = "\
+Columns of limits:
+    COST            units that the call would be charged
+    AHEAD           units of the calls that go first
+    USED, CAP       units currently counted against the cap, and the cap
+    EARLIEST IN     earliest start after those calls if this were the only limit; never if the cost is above the cap
+
+Columns of priorities:
+    WAITING         calls in its queue
+    AHEAD           those that go before this call
+    SHARE AHEAD     capacity they need, as the time in which the cap allows that much, by the limit that a call uses
+                    most of
+    HERE, HERE AHEAD
+                    waiting calls, and calls ahead, whose callers can be woken or are due back. The others sleep: they
+                    keep their places, but not the capacity that passes meanwhile";
+
+/// For `watch`.
+pub(super) const WATCH: &str = "\
+Columns:
+    LEADER          node that leads the target's shard
+    ADMITTED/s, DEFERRED/s, 429/s
+                    answers per second, and released calls that the provider had refused, since the last refresh
+    WAITING         calls in the queue of each priority
+    USED            for each limit: percentage of its cap in use; `closed` if the cap is 0; `held` after a
+                    Retry-After, which `weir ctl resume` ends";
+
+/// For `history`.
+pub(super) const HISTORY: &str = "\
+Columns:
+    TIME (UTC)      start of the time step
+    TENANT, PRIORITY
+                    with --by
+    ADMITTED, DEFERRED, REJECTED
+                    answers; a waiting call is counted as deferred each time it asks
+    429             released calls that the provider had refused
+    UNGATED         calls that clients let through without a decision and reported later
+    USED            units charged, adjusted by the releases of the step: negative if they refunded more";
+
+/// For `versions`.
+pub(super) const VERSIONS: &str = "\
+Columns:
+    VERSION         version number; restoring a policy creates a new version
+    AGE             time since it was applied, in cluster time
+    APPLIED BY      who applied it: `anonymous` until clients are authenticated
+    CHANGES         changes since the previous version, named as in a policy file";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::path::Path;
+
+    /// The headings of all tables in a golden file: the lines in capitals.
+    fn heads(file: &str) -> Vec<String> {
+        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/bin/weir/ctl/show/golden");
+        let text = std::fs::read_to_string(golden.join(file)).unwrap();
+        let is_heading = |line: &&str| line.starts_with(|first: char| first.is_ascii_uppercase());
+        let lines = text.lines().filter(is_heading);
+        let columns = lines.flat_map(|line| line.split("  ").map(str::trim));
+        columns
+            .filter(|column| !column.is_empty())
+            .map(str::to_owned)
+            .collect()
+    }
+
+    #[test]
+    fn every_column_is_explained_unless_obvious() {
+        // The first column names the rows.
+        let plain = ["NODE", "SHARD", "TARGET", "LIMIT", "PRIORITY", "DIMENSION"];
+        for (file, help) in [
+            ("status.txt", STATUS),
+            ("targets.txt", TARGETS),
+            ("target.txt", TARGET),
+            ("explain-deferred.txt", EXPLAIN),
+            ("watch.txt", WATCH),
+            ("versions.txt", VERSIONS),
+            ("history.txt", HISTORY),
+        ] {
+            let heads = heads(file);
+            assert!(heads.len() > 2, "{file}: {heads:?}");
+            let unknown = |head: &String| !plain.contains(&head.as_str()) && !help.contains(head);
+            let unknown: Vec<_> = heads.into_iter().filter(unknown).collect();
+            assert_eq!(unknown, [""; 0], "{file}");
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! The output of `target` and `targets`.
+
+use super::{hold, incomplete, json, json_text, lines, span, table, units};
+use crate::ctl::Form;
+use crate::ctl::diff::settings;
+use weir_client::TargetList;
+use weir_node::exit::Exit;
+use weir_node::plural::counted;
+use weir_proto::v1 as wire;
+
+/// A list that lacks a shard is not a success.
+pub(in crate::ctl) fn list_exit(list: &TargetList) -> Exit {
+    if list.missing_shards.is_empty() {
+        Exit::Success
+    } else {
+        Exit::Unavailable
+    }
+}
+
+/// One line per target.
+pub(in crate::ctl) fn targets(list: &TargetList, form: Form) -> String {
+    match form {
+        Form::Json => json_text(&json!({
+            "targets": list.targets.iter().map(json::target).collect::<Vec<_>>(),
+            "missing_shards": list.missing_shards,
+        })),
+        Form::Table if list.targets.is_empty() && list.missing_shards.is_empty() => {
+            "no targets\n".into()
+        }
+        Form::Table => {
+            let mut table = table(&["TARGET", "VERSION", "SHARD", "USED", "WAITING", "GRANTS"]);
+            for target in &list.targets {
+                let used: Vec<String> = target
+                    .limits
+                    .iter()
+                    .map(|limit| format!("{}: {}/{}", limit.name, limit.used, limit.cap))
+                    .collect();
+                table.add_row([
+                    target.name.clone(),
+                    target.version.to_string(),
+                    target.shard.to_string(),
+                    used.join(", "),
+                    target.waiting.to_string(),
+                    target.grants.to_string(),
+                ]);
+            }
+            let mut text = lines(&table);
+            if !list.missing_shards.is_empty() {
+                text += &format!("\n{}", incomplete(&list.missing_shards));
+            }
+            text
+        }
+    }
+}
+
+/// One target with its policy, use and queues.
+pub(in crate::ctl) fn target(target: &wire::Target, form: Form) -> String {
+    match form {
+        Form::Json => json_text(&json::target(target)),
+        Form::Table => text(target),
+    }
+}
+
+fn text(target: &wire::Target) -> String {
+    let policy = target.policy.clone().unwrap_or_default();
+    let mut text = format!(
+        "target {}, version {}, shard {}\n{} waiting, {}, {}{}\n",
+        target.name,
+        target.version,
+        target.shard,
+        target.waiting,
+        counted(target.grants, "grant"),
+        counted(target.tenants, "tenant"),
+        target
+            .returns_percent
+            .map_or_else(String::new, |share| format!(
+                "; {share} % of callers return"
+            ))
+    );
+    if target.held_for_us > 0 {
+        text += &format!("{}\n", hold(&target.name, target.held_for_us));
+    }
+    text += &late_line(target);
+    text.push('\n');
+    text += &limits_table(target, &policy);
+    text.push('\n');
+    text += &priorities_table(target, &policy);
+    text.push('\n');
+    text += &knobs(&policy);
+    text
+}
+
+/// Grants that came too late, and the reply windows that they missed. Empty if there were none.
+fn late_line(target: &wire::Target) -> String {
+    let late: u64 = target.priorities.iter().map(|one| one.late).sum();
+    if late == 0 {
+        return String::new();
+    }
+    let unnamed: u64 = target.priorities.iter().map(|one| one.late_unnamed).sum();
+    format!(
+        "{} came too late, {unnamed} for callers that name no reply window and get {}; others get up to {}\n",
+        counted(late, "grant"),
+        span(target.reply_window_us),
+        span(target.reply_window_max_us)
+    )
+}
+
+fn limits_table(target: &wire::Target, policy: &wire::Policy) -> String {
+    let mut table = table(&[
+        "LIMIT",
+        "DIMENSION",
+        "USED",
+        "CAP",
+        "PER",
+        "GUARD",
+        "KIND",
+        "ENFORCED BY",
+        "COUNTS",
+    ]);
+    for (limit, in_use) in policy.limits.iter().zip(&target.limits) {
+        table.add_row([
+            limit.name.clone(),
+            limit.dimension.clone(),
+            in_use.used.to_string(),
+            limit.cap.to_string(),
+            span(limit.per_us),
+            span(in_use.guard_us),
+            word(limit.kind().as_str_name(), "LIMIT_KIND_"),
+            word(limit.enforced_by().as_str_name(), "ENFORCED_BY_"),
+            provider_counts(limit).to_owned(),
+        ]);
+    }
+    lines(&table)
+}
+
+fn priorities_table(target: &wire::Target, policy: &wire::Policy) -> String {
+    let mut table = table(&[
+        "PRIORITY", "WEIGHT", "WAITING", "ADMITTED", "DEFERRED", "REJECTED", "429", "SERVED",
+        "HERE", "LATE",
+    ]);
+    for (priority, seen) in policy.priorities.iter().zip(&target.priorities) {
+        table.add_row([
+            priority.name.clone(),
+            priority.weight.to_string(),
+            seen.waiting.to_string(),
+            seen.admitted.to_string(),
+            seen.deferred.to_string(),
+            seen.rejected.to_string(),
+            seen.throttled.to_string(),
+            span(seen.served_ns / 1_000),
+            if_counted(seen.here, target.returns_percent),
+            if_counted(seen.late, target.returns_percent),
+        ]);
+    }
+    lines(&table)
+}
+
+/// The policy's settings besides limits and priorities, as in a policy file.
+fn knobs(policy: &wire::Policy) -> String {
+    let weights = ("tenant_weights".to_owned(), units(&policy.tenant_weights));
+    let rows = settings(policy).chain([weights]);
+    rows.map(|(key, value)| format!("{key:<22} {value}\n"))
+        .collect()
+}
+
+/// A count that the first rules do not keep. Answers under them have no `returns_percent`.
+pub(super) fn if_counted(count: u64, returns_percent: Option<u32>) -> String {
+    returns_percent.map_or("-".into(), |_| count.to_string())
+}
+
+/// The key of that name, which older nodes leave unset.
+pub(in crate::ctl) fn provider_counts(limit: &wire::Limit) -> &'static str {
+    match limit.provider_counts() {
+        wire::ProviderCounts::Use | wire::ProviderCounts::Unspecified => "use",
+        wire::ProviderCounts::Reservation => "reservation",
+    }
+}
+
+/// An enum value as policy files write it.
+pub(in crate::ctl) fn word(name: &str, prefix: &str) -> String {
+    name.strip_prefix(prefix).unwrap_or(name).to_lowercase()
+}

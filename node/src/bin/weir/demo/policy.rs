@@ -1,0 +1,62 @@
+//! The cluster's policy for the mock provider.
+
+use super::provider::{ProviderConfig, ProviderCounts};
+use super::window::Dimension;
+use super::workload::Workload;
+use std::time::Duration;
+use weir_client::wire;
+
+/// Spread of the time from a worker's send to the provider's count: 1 % of the cap of a 10 s window. The whole demo
+/// (providers, fleets and three nodes) shares one machine that may be busy; the default of 17 ms suits workers with
+/// dedicated CPUs.
+const SEND_SPREAD: Duration = Duration::from_millis(100);
+
+/// The provider's two limits and the workload's priorities.
+///
+/// A sliding limit keeps the cap in every window of any alignment, so it also fits a provider with fixed windows of
+/// unknown phase. This provider is new, so its counters are known to be empty; for one that is already in use, leave
+/// `initial_use` unset.
+pub(crate) fn policy(workload: &Workload, provider: &ProviderConfig) -> wire::Policy {
+    let limit = |dimension: Dimension, cap| wire::Limit {
+        name: dimension.name().into(),
+        dimension: dimension.name().into(),
+        cap,
+        per_us: micros(provider.window),
+        kind: wire::LimitKind::Sliding.into(),
+        enforced_by: wire::EnforcedBy::Provider.into(),
+        initial_use: wire::InitialUse::Empty.into(),
+        ..Default::default()
+    };
+    let rejected_counts = if provider.rejected_counts {
+        wire::RejectedCounts::Yes
+    } else {
+        wire::RejectedCounts::No
+    };
+    let provider_counts = match provider.counts {
+        ProviderCounts::Use => wire::ProviderCounts::Use,
+        ProviderCounts::Reservation => wire::ProviderCounts::Reservation,
+    };
+    let classes = workload.classes.iter();
+    wire::Policy {
+        limits: vec![
+            limit(Dimension::Requests, provider.cap_requests),
+            wire::Limit {
+                provider_counts: provider_counts.into(),
+                ..limit(Dimension::Tokens, provider.cap_tokens)
+            },
+        ],
+        priorities: classes
+            .map(|class| wire::Priority {
+                name: class.name.into(),
+                weight: class.weight,
+            })
+            .collect(),
+        send_spread_us: Some(micros(SEND_SPREAD)),
+        rejected_counts: rejected_counts.into(),
+        ..Default::default()
+    }
+}
+
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}

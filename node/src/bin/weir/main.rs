@@ -1,0 +1,90 @@
+//! `weir`: a node, a local test cluster, and the operator's command line.
+
+mod ctl;
+mod demo;
+mod dev;
+mod manual;
+mod output;
+mod shell;
+
+use clap::{CommandFactory as _, Parser, Subcommand};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use weir_node::cli::{ServerArgs, block_on, serve};
+use weir_node::config::DEFAULT_CONFIG;
+use weir_node::exit::{EXIT_CODES, Exit};
+use weir_node::trace;
+
+/// A busy target creates and frees thousands of records per second in random order. This allocator places records of
+/// equal size side by side, which saves cache and TLB misses.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Distributed admission for fleets of workers that call rate-limited APIs.
+#[derive(Debug, Parser)]
+#[command(name = "weir", version, after_help = EXIT_CODES)]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run a whole cluster in this process, on loopback, to try Weir out.
+    Dev(dev::DevArgs),
+    /// Run a fleet of workers against a rate-limited mock API: first with retries only, then through a cluster
+    /// whose leader is killed half way, as a fleet that is woken beside one that sleeps.
+    Demo(demo::DemoArgs),
+    /// Run one node.
+    Server {
+        #[command(flatten)]
+        args: ServerArgs,
+        /// Print a documented configuration with every default, and exit.
+        #[arg(long)]
+        print_default_config: bool,
+    },
+    /// Inspect and operate a cluster.
+    Ctl(ctl::CtlArgs),
+    /// Print the completion script of a shell.
+    Completions {
+        /// The shell.
+        shell: manual::Shell,
+    },
+    /// Print the manual page, or write the pages of all commands.
+    Man {
+        /// Directory to write one page per command to. Without it, weir(1) is printed.
+        #[arg(long, value_name = "DIR")]
+        dir: Option<PathBuf>,
+    },
+}
+
+fn main() -> ExitCode {
+    let exit = match Cli::parse().command {
+        Command::Dev(args) => block_on(async {
+            // All nodes start and stop together, so replication's messages about lost peers are noise.
+            trace::init_from_env("warn,weir_raft=error");
+            report(dev::run(args).await)
+        }),
+        Command::Demo(args) => block_on(async {
+            // The demo kills a leader on purpose: its peers' warnings are noise.
+            trace::init_from_env("error");
+            report(demo::run(args).await)
+        }),
+        Command::Server {
+            print_default_config: true,
+            ..
+        } => report(manual::print(DEFAULT_CONFIG.as_bytes())),
+        Command::Server { args, .. } => serve(args),
+        Command::Ctl(args) => block_on(ctl::run(args)),
+        Command::Completions { shell } => report(manual::completions(Cli::command(), shell)),
+        Command::Man { dir } => report(manual::pages(Cli::command(), dir.as_deref())),
+    };
+    exit.into()
+}
+
+fn report(result: anyhow::Result<Exit>) -> Exit {
+    result.unwrap_or_else(|error| {
+        eprintln!("error: {error:#}");
+        Exit::Failed
+    })
+}
