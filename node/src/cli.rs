@@ -5,16 +5,14 @@
 use crate::config::{Config, ConfigError, LogFormat, Overlay, env_overlay, file_overlay};
 use crate::exit::Exit;
 use crate::files::{TooFewFiles, connections_max, raise_limit};
-use crate::history::wall;
 use crate::listen::{BindError, bind, tcp};
 use crate::metrics::SpanMetrics;
 use crate::otlp::Exporter;
 use crate::server::{Ended, Parts, Server};
 use crate::{signals, trace};
 use std::path::PathBuf;
-use std::sync::Arc;
 use weir_raft::log::OpenError;
-use weir_raft::{IdentityError, MonotonicClock, StartError};
+use weir_raft::{Host, IdentityError, Retention, StartError};
 
 /// Arguments of `weir server`.
 #[derive(Clone, Debug, clap::Args)]
@@ -170,9 +168,8 @@ async fn try_serve(args: ServerArgs) -> Result<Ended, ServeError> {
         connections_max,
         peer: tcp(peer),
         admin: Some(admin),
-        connector: Arc::new(|endpoint| endpoint.connect_lazy()),
-        clock: Arc::new(MonotonicClock::new()),
-        wall: wall(),
+        host: Host::real(),
+        retention: Retention::default(),
         spans,
     })
     .await?;

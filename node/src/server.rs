@@ -5,7 +5,7 @@
 use crate::collect::ShardCollector;
 use crate::config::Config;
 use crate::health::Health;
-use crate::history::{History, Wall};
+use crate::history::History;
 use crate::http::{self, AdminConnections};
 use crate::late_grants;
 use crate::limits::{
@@ -27,7 +27,6 @@ use crate::wakes::Wakes;
 use futures::Stream;
 use std::future::Future;
 use std::io;
-use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -42,7 +41,7 @@ use weir_proto::v1::cluster_service_server::ClusterServiceServer;
 use weir_proto::v1::history_service_server::HistoryServiceServer;
 use weir_proto::v1::session_service_server::SessionServiceServer;
 use weir_proto::v1::targets_service_server::TargetsServiceServer;
-use weir_raft::{Clock, Connector, Failure, Groups, StartError, peer_server};
+use weir_raft::{Connector, Failure, Groups, Host, Retention, StartError, peer_server};
 
 /// The dependencies of a node.
 pub struct Parts<C, P> {
@@ -56,12 +55,10 @@ pub struct Parts<C, P> {
     pub peer: P,
     /// Listener for metrics and probes; `None` disables them.
     pub admin: Option<TcpListener>,
-    /// Opens connections to other nodes.
-    pub connector: Connector,
-    /// The monotonic clock from which cluster time is derived.
-    pub clock: Arc<dyn Clock>,
-    /// The wall clock, for the usage history.
-    pub wall: Wall,
+    /// Disk, clocks, randomness, threads, and the way to other nodes.
+    pub host: Host,
+    /// How much log is kept. Only tests depart from the default.
+    pub retention: Retention,
     /// Counts of exported spans, to be included in the node's metrics.
     pub spans: SpanMetrics,
 }
@@ -114,13 +111,16 @@ impl Server {
     pub async fn start<C: Connections, P: Connections>(
         parts: Parts<C, P>,
     ) -> Result<Server, StartError> {
-        let groups =
-            Groups::start(parts.config.raft(), parts.connector.clone(), parts.clock).await?;
+        let replication = weir_raft::Config {
+            retention: parts.retention,
+            ..parts.config.raft()
+        };
+        let groups = Groups::start(replication, parts.host.clone()).await?;
         let metrics = Metrics::new(parts.spans);
         let history = History::start(
             parts.config.data_dir.join(HISTORY_DIR),
             parts.config.history,
-            parts.wall,
+            &parts.host,
             metrics.history(),
         );
         let members = parts.config.members.clone();
@@ -138,7 +138,7 @@ impl Server {
             &shards,
             (&metrics, &wakes),
             &closing,
-            parts.connector,
+            parts.host.connector,
             history.clone(),
         );
         let counters = metrics.port_metrics("client");

@@ -1,6 +1,7 @@
 //! Measures the log: groups append batches of 16 x 256 bytes and wait until each is durable.
 //!
 //! `cargo run --release -p weir-raft --example append -- [DIR] [SECONDS]`; DIR selects the disk to measure.
+#![expect(clippy::disallowed_methods, reason = "it measures this machine")]
 
 use bytes::Bytes;
 use openraft::EntryPayload;

@@ -2,16 +2,16 @@
 //! shard is unavailable when its leader dies.
 //!
 //! `cargo run --release -p weir-raft --example measure`
+#![expect(clippy::disallowed_methods, reason = "it measures this machine")]
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tonic::transport::server::TcpIncoming;
 use weir_admission::{DeletePolicy, Operation, ShardId, TargetName};
-use weir_raft::{Config, Group, Groups, MonotonicClock, NodeId, Retention, Timing, peer_server};
+use weir_raft::{Config, Group, Groups, Host, NodeId, Retention, Timing, peer_server};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -132,8 +132,7 @@ fn run(
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let connector = Arc::new(|endpoint: tonic::transport::Endpoint| endpoint.connect_lazy());
-        let groups = Groups::start(config, connector, Arc::new(MonotonicClock::new())).await?;
+        let groups = Groups::start(config, Host::real()).await?;
         let incoming = TcpIncoming::bind(address)?.with_nodelay(Some(true));
         let serving = peer_server()
             .add_routes(groups.peer_service())

@@ -67,6 +67,10 @@ pub struct Retention {
     /// Entries kept although a snapshot covers them, for peers that were briefly away. At least
     /// [`limits::TAIL_ENTRIES_MIN`], so that purging stays far behind applying.
     pub tail_entries: u64,
+    /// Bytes of one log file; see [`limits::LOG_FILE_BYTES`].
+    pub file_bytes: u64,
+    /// Bytes of log tails kept in memory; see [`limits::LOG_CACHE_BYTES`].
+    pub cache_bytes: usize,
 }
 
 impl Default for Retention {
@@ -75,6 +79,8 @@ impl Default for Retention {
             snapshot_entries: limits::SNAPSHOT_ENTRIES,
             snapshot_bytes: limits::SNAPSHOT_ALL_BYTES,
             tail_entries: limits::TAIL_ENTRIES,
+            file_bytes: limits::LOG_FILE_BYTES,
+            cache_bytes: limits::LOG_CACHE_BYTES,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! One shard's Raft group on this node.
 
+pub(crate) mod seam;
 mod upgrade;
 
 pub use upgrade::UpgradeError;
@@ -162,7 +163,7 @@ impl Group {
         let term = self.inner.raft.as_leader().ok()?.term();
         let anchor = *self.inner.replica.anchors().borrow();
         let anchor = anchor.filter(|anchor| anchor.term == term)?;
-        Some(anchor.stamp(self.inner.replica.clock().now()))
+        Some(anchor.stamp(self.inner.replica.now()))
     }
 
     /// Positions, term and role. Reads the whole state for its digest, unless it is large.
@@ -394,7 +395,7 @@ impl Group {
         leader_term: &LeaderTerm,
         batch: &[Operation],
     ) -> Result<Pending, ProposeError> {
-        let stamp = leader_term.anchor.stamp(self.inner.replica.clock().now());
+        let stamp = leader_term.anchor.stamp(self.inner.replica.now());
         let encoded = encode_batch(stamp, batch)
             .map_err(|error| ProposeError::NotABatch(error.to_string()))?;
         let permit = self.permit(&encoded)?;

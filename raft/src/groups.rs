@@ -1,23 +1,19 @@
 //! All groups of a node: start, stop, and what they share.
 
-use crate::disk::{Disk, RealDisk};
 use crate::group::Group;
 use crate::identity::DataDir;
 use crate::leadership_gate::LeadershipGate;
-use crate::log::{LogStore, Worker};
+use crate::log::LogStore;
 use crate::peer::{Links, PeerHandler};
 use crate::start::{self, StartError};
-use crate::{Clock, Config, Failure, Identity, NodeId};
+use crate::{Config, Failure, Host, Identity, NodeId};
+use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use weir_admission::ShardId;
-
-/// Creates the channel to a peer from its endpoint: `connect_lazy` in production, a simulated network in tests.
-pub type Connector =
-    Arc<dyn Fn(tonic::transport::Endpoint) -> tonic::transport::Channel + Send + Sync>;
 
 /// Every group of this node. Cheap to clone.
 #[derive(Clone)]
@@ -26,6 +22,7 @@ pub struct Groups {
 }
 
 pub(crate) struct Inner {
+    pub(crate) host: Host,
     pub(crate) identity: Identity,
     pub(crate) groups: Vec<Group>,
     pub(crate) peers: PeerHandler,
@@ -46,26 +43,14 @@ impl Groups {
     ///
     /// # Errors
     /// See [`StartError`]; then nothing keeps running.
-    pub async fn start(
-        config: Config,
-        connector: Connector,
-        clock: Arc<dyn Clock>,
-    ) -> Result<Groups, StartError> {
-        Self::start_on(config, connector, clock, Arc::new(RealDisk), Worker::Thread).await
+    pub fn start(config: Config, host: Host) -> BoxFuture<'static, Result<Groups, StartError>> {
+        // An `async fn` is compiled in each crate that awaits it, and this one holds all of openraft.
+        Box::pin(start::start(config, host))
     }
 
-    /// Like [`Groups::start`], with another disk and log worker: for simulation.
-    ///
-    /// # Errors
-    /// See [`StartError`]; then nothing keeps running.
-    pub async fn start_on(
-        config: Config,
-        connector: Connector,
-        clock: Arc<dyn Clock>,
-        disk: Arc<dyn Disk>,
-        worker: Worker,
-    ) -> Result<Groups, StartError> {
-        start::start(config, &connector, clock, disk, worker).await
+    /// What this node runs on.
+    pub fn host(&self) -> &Host {
+        &self.inner.host
     }
 
     /// Which node of which cluster this is.

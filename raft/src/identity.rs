@@ -17,6 +17,7 @@
 
 use crate::NodeId;
 use crate::disk::{Disk, DiskLock, read_all, wait_for_lock, write_whole};
+use crate::host::Random;
 use crate::known_peers::KnownPeers;
 use crate::limits::IDENTITY_BYTES;
 use crate::log::{self, Trace};
@@ -58,8 +59,8 @@ impl DirectoryId {
     }
 
     /// A random number.
-    pub fn draw() -> DirectoryId {
-        let drawn = std::iter::repeat_with(rand::random).find_map(DirectoryId::new);
+    pub fn draw(random: &Random) -> DirectoryId {
+        let drawn = std::iter::repeat_with(|| random.draw()).find_map(DirectoryId::new);
         drawn.unwrap_or(DirectoryId::FIRST)
     }
 

@@ -3,16 +3,21 @@
 //!
 //! [`Groups`] is everything a node replicates, [`Group`] is one shard of it. openraft's types stay inside this
 //! crate.
+#![warn(clippy::iter_over_hash_type)]
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests run on this machine")
+)]
 
 mod balance;
 mod bootstrap;
-mod clock;
 mod cluster_time;
 mod config;
 pub mod disk;
 mod failure;
 mod group;
 mod groups;
+pub mod host;
 mod identity;
 mod known_peers;
 mod leader_contact;
@@ -20,7 +25,6 @@ mod leadership_gate;
 pub mod limits;
 pub mod log;
 mod machine;
-mod offload;
 mod peer;
 mod propose;
 mod replica;
@@ -32,9 +36,10 @@ mod stored;
 mod supervisor;
 pub mod types;
 
-/// Entry points for the fuzz targets: bytes from peers and from disk. Not part of the API.
+/// Entry points for the fuzz targets and the simulation. Not part of the API.
 #[doc(hidden)]
 pub mod seam {
+    pub use crate::group::seam::{current_vote, durable_vote, purge_log, take_snapshot};
     pub use crate::log::seam::{hard_state, record_of, rewrite_hard_state, rewrite_record};
     pub use crate::peer::seam::{
         PeerBody, VERSION, appended, check_envelope, receive_snapshot, samples,
@@ -42,11 +47,11 @@ pub mod seam {
     pub use crate::snapshot::seam::{file_of, meta_of, read_file};
 }
 
-pub use clock::{Clock, MonotonicClock};
 pub use config::{Config, NodeId, Retention, Timing};
 pub use failure::Failure;
 pub use group::{Group, UpgradeError};
-pub use groups::{Connector, Groups};
+pub use groups::Groups;
+pub use host::{Clock, Connector, Host, MonotonicClock};
 pub use identity::{DataDir, DirectoryId, Identity, IdentityError};
 pub use peer::peer_server;
 pub use propose::{Committed, Pending, ProposeError};

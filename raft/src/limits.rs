@@ -26,9 +26,9 @@ pub const LOG_CACHE_BYTES: usize = 64 * MIB;
 /// two fsyncs.
 pub const LOG_FILE_BYTES: u64 = 16 * MIB as u64;
 
-/// Bytes of log files above which old ones are reused. Groups limit their own live bytes (`LogStore::bytes`); this
+/// Log files above which old ones are reused. Groups limit their own live bytes (`LogStore::bytes`); this
 /// limits what is kept beyond them.
-pub const LOG_FILES_BYTES: u64 = 64 * MIB as u64;
+pub const LOG_FILES: u64 = 4;
 
 /// Milliseconds between two checks for unneeded log files.
 pub const LOG_PURGE_EVERY_MS: u64 = 1000;
@@ -165,7 +165,7 @@ pub const MEMBERS_MAX: usize = 7;
 pub const CLUSTER_NAME_BYTES: usize = 128;
 
 const _: () = assert!(LOG_WRITE_BYTES <= LOG_QUEUE_BYTES);
-const _: () = assert!(LOG_FILE_BYTES * 2 <= LOG_FILES_BYTES);
+const _: () = assert!(LOG_FILES >= 2);
 const _: () = assert!(LOG_READ_BYTES <= LOG_WRITE_BYTES);
 // Permits of the queue's semaphore are counted in u32.
 const _: () = assert!(LOG_QUEUE_BYTES <= u32::MAX as usize);

@@ -1,7 +1,6 @@
 //! The state machine that openraft drives: applies entries, takes and installs snapshots.
 
 use crate::log::GroupLog;
-use crate::offload::offload;
 use crate::replica::{Replica, StateReplaced};
 use crate::snapshot::{Loaded, SnapshotStore};
 use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
@@ -86,27 +85,33 @@ impl RaftStateMachine<TypeConfig> for Machine {
         } = self.clone();
         let (saved, bytes) = (meta.clone(), snapshot.len());
         // Saved before it is installed, because the log that it replaces is purged next.
-        let state = offload(move || {
-            let state = replica.decode_state(&snapshot)?;
-            snapshots.save(&saved, &snapshot)?;
-            Ok(state)
-        })
-        .await?;
+        let threads = &self.replica.host().threads;
+        let state = threads
+            .offload(move || {
+                let state = replica.decode_state(&snapshot)?;
+                snapshots.save(&saved, &snapshot)?;
+                Ok(state)
+            })
+            .await?;
         let apply_lock = self.replica.apply_lock();
         let apply_lock = apply_lock.lock().await;
         let replaced = self.replica.install(meta, state, bytes);
         drop(apply_lock);
-        offload(move || {
+        let free = move || {
             drop(replaced);
             Ok(())
-        })
-        .await
+        };
+        threads.offload(free).await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let snapshots = Arc::clone(&self.snapshots);
         let log_start = self.log.range().start;
-        match offload(move || Ok(snapshots.newest(log_start)?)).await {
+        let threads = &self.replica.host().threads;
+        match threads
+            .offload(move || Ok(snapshots.newest(log_start)?))
+            .await
+        {
             Ok(newest) => Ok(newest.map(|Loaded { meta, state }| Snapshot {
                 meta,
                 snapshot: state,
@@ -169,13 +174,13 @@ impl SnapshotBuilder {
             }
         };
         let (replica, snapshots) = (Arc::clone(&self.replica), Arc::clone(&self.snapshots));
-        offload(move || {
+        let save = move || {
             let snapshot = Bytes::from(checkpoint.encode());
             snapshots.save(&meta, &snapshot)?;
             replica.snapshot_taken(snapshot.len());
             Ok(Ok(Snapshot { meta, snapshot }))
-        })
-        .await
+        };
+        self.replica.host().threads.offload(save).await
     }
 }
 
@@ -185,18 +190,19 @@ async fn while_paused<R: Send + 'static>(
     work: impl FnOnce(&Replica) -> R + Send + 'static,
 ) -> io::Result<R> {
     let apply_lock = replica.apply_lock().lock_owned().await;
-    let replica = Arc::clone(replica);
-    offload(move || {
-        let _guard = apply_lock;
-        Ok(work(&replica))
-    })
-    .await
+    let (threads, replica) = (&replica.host().threads, Arc::clone(replica));
+    threads
+        .offload(move || {
+            let _guard = apply_lock;
+            Ok(work(&replica))
+        })
+        .await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::MonotonicClock;
+    use crate::Host;
     use crate::disk::RealDisk;
     use crate::replica::SnapshotInterval;
     use futures::{FutureExt, join, pin_mut};
@@ -205,12 +211,11 @@ mod tests {
 
     fn builder(required: bool) -> (TempDir, SnapshotBuilder) {
         let dir = tempfile::tempdir().unwrap();
-        let clock = Arc::new(MonotonicClock::new());
         let interval = SnapshotInterval {
             entries: 1,
             bytes: 1,
         };
-        let replica = Replica::new(ShardId(3), clock, interval, None).unwrap();
+        let replica = Replica::new(ShardId(3), Host::real(), interval, None).unwrap();
         let snapshots = SnapshotStore::open(Arc::new(RealDisk), dir.path(), ShardId(3)).unwrap();
         let builder = SnapshotBuilder {
             replica: Arc::new(replica),

@@ -1,7 +1,7 @@
 //! This node's replica of one shard: its state, log position and view of cluster time.
 
-use crate::Clock;
 use crate::cluster_time::{Anchor, ClusterTime};
+use crate::host::{AppliedEntry, Host};
 use crate::limits::{SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_RETRY_AFTER};
 use crate::types::{Applied, Entry, LogId, Payload, SnapshotMeta, StoredMembership};
 use openraft::EntryPayload;
@@ -34,7 +34,7 @@ pub(crate) struct StateReplaced;
 /// One shard's replica. Written by the state machine, read by all.
 pub(crate) struct Replica {
     shard: ShardId,
-    clock: Arc<dyn Clock>,
+    host: Host,
     inner: Mutex<Inner>,
     /// Held while entries are applied and while a part of a snapshot is copied. Being async, it makes applying
     /// yield instead of blocking all other groups on the thread.
@@ -80,7 +80,7 @@ impl Replica {
     /// A replica loaded from a snapshot, or of a new shard.
     pub(crate) fn new(
         shard: ShardId,
-        clock: Arc<dyn Clock>,
+        host: Host,
         interval: SnapshotInterval,
         snapshot: Option<(&SnapshotMeta, &[u8])>,
     ) -> io::Result<Self> {
@@ -97,10 +97,10 @@ impl Replica {
                 StoredMembership::default(),
             ),
         };
-        let time = ClusterTime::loaded(term_of(applied), state.now(), clock.now());
+        let time = ClusterTime::loaded(term_of(applied), state.now(), host.clock.now());
         Ok(Self {
             shard,
-            clock,
+            host,
             inner: Mutex::new(Inner {
                 state,
                 applied,
@@ -122,8 +122,13 @@ impl Replica {
         self.shard
     }
 
-    pub(crate) fn clock(&self) -> &dyn Clock {
-        &*self.clock
+    pub(crate) fn host(&self) -> &Host {
+        &self.host
+    }
+
+    /// The local time from which cluster time is derived.
+    pub(crate) fn now(&self) -> Duration {
+        self.host.clock.now()
     }
 
     /// The lock for applying entries or copying a part of a snapshot.
@@ -149,7 +154,7 @@ impl Replica {
         let size = inner.snapshot_bytes.max(SNAPSHOT_GROUP_BYTES_MAX);
         let entries_max = self.interval.entries.saturating_mul(size) / SNAPSHOT_GROUP_BYTES_MAX;
         let grown = inner.unsaved.entries >= entries_max || inner.unsaved.bytes >= bytes_max;
-        grown && inner.retry_at.is_none_or(|at| self.clock.now() >= at)
+        grown && inner.retry_at.is_none_or(|at| self.now() >= at)
     }
 
     /// Bytes of batches after which a snapshot is due.
@@ -161,7 +166,7 @@ impl Replica {
     pub(crate) fn snapshot_failed(&self) {
         let inner = &mut *self.lock();
         inner.unsaved.take(&mut inner.saving);
-        inner.retry_at = Some(self.clock.now() + SNAPSHOT_RETRY_AFTER);
+        inner.retry_at = Some(self.now() + SNAPSHOT_RETRY_AFTER);
     }
 
     /// Records that a snapshot was saved, and its size.
@@ -199,11 +204,23 @@ impl Replica {
             inner.membership = StoredMembership::new(Some(id), membership);
         }
         let mut applied = Applied::default();
-        if let Some((bytes, (stamp, operations))) = batch {
+        let (bytes, (stamp, operations)) = batch.unwrap_or_default();
+        if bytes > 0 {
             applied.outcomes = inner.state.apply(id.index, stamp, &operations);
             applied.stamp = inner.state.now();
-            inner.time.stamped(applied.stamp, self.clock.now());
+            inner.time.stamped(applied.stamp, self.now());
             inner.unsaved.bytes += bytes as u64;
+        }
+        if let Some(observer) = &self.host.observer {
+            observer.applied(&AppliedEntry {
+                shard: self.shard,
+                term: term_of(Some(id)),
+                index: id.index,
+                stamp,
+                operations: &operations,
+                outcomes: &applied.outcomes,
+                state: &inner.state,
+            });
         }
         let anchor = inner.time.anchor();
         drop(inner);
@@ -250,7 +267,7 @@ impl Replica {
     /// [apply lock](Self::apply_lock) held.
     pub(crate) fn install(&self, meta: &SnapshotMeta, state: State, bytes: usize) -> State {
         let mut inner = self.lock();
-        let now = self.clock.now();
+        let now = self.now();
         inner.time = ClusterTime::loaded(term_of(meta.last_log_id), state.now(), now);
         let replaced = std::mem::replace(&mut inner.state, state);
         inner.applied = meta.last_log_id;
@@ -294,189 +311,4 @@ fn term_of(id: Option<LogId>) -> u64 {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::MonotonicClock;
-    use crate::types::Batch;
-    use bytes::Bytes;
-    use std::sync::atomic::{AtomicU64, Ordering};
-    use weir_admission::{DeletePolicy, TargetName};
-    use weir_proto::stored::encode_batch;
-
-    fn replica(bytes: u64) -> Replica {
-        let clock = Arc::new(MonotonicClock::new());
-        let interval = SnapshotInterval {
-            entries: u64::MAX,
-            bytes,
-        };
-        Replica::new(ShardId(3), clock, interval, None).unwrap()
-    }
-
-    fn entry(index: u64, batch: Bytes) -> Entry {
-        let term = openraft::impls::leader_id_std::LeaderId {
-            term: 1,
-            voted_for: 1,
-        };
-        let id = LogId::new(openraft::vote::RaftLeaderId::to_committed(&term), index);
-        Entry {
-            log_id: id,
-            payload: EntryPayload::Normal(Batch(batch)),
-        }
-    }
-
-    fn batch(stamp_us: u64) -> Bytes {
-        let target = TargetName::new("a").unwrap();
-        let delete = DeletePolicy {
-            target,
-            expected_version: None,
-        };
-        let operations = [Operation::DeletePolicy(delete)];
-        encode_batch(Stamp::from_micros(stamp_us), &operations).unwrap()
-    }
-
-    #[test]
-    fn an_undecodable_entry_is_an_error_and_changes_nothing() {
-        let replica = replica(u64::MAX);
-        replica.apply(entry(1, batch(5))).unwrap();
-        let before = (replica.position(), replica.peek(State::digest));
-        let whole = batch(9);
-        let wrong = [
-            Bytes::new(),
-            whole.slice(..whole.len() - 1),
-            Bytes::from([&whole[..], &[0]].concat()),
-            Bytes::from_static(b"\x63what a later version wrote"),
-        ];
-        for bytes in wrong {
-            let error = replica.apply(entry(2, bytes)).unwrap_err().to_string();
-            assert!(error.contains("entry 2 of shard 3"), "{error}");
-            assert_eq!((replica.position(), replica.peek(State::digest)), before);
-        }
-        let applied = replica.apply(entry(2, whole)).unwrap();
-        assert_eq!(
-            (applied.stamp, applied.outcomes.len()),
-            (Stamp::from_micros(9), 1)
-        );
-    }
-
-    #[test]
-    fn an_undecodable_snapshot_is_refused() {
-        let error = replica(1)
-            .decode_state(b"nonsense")
-            .err()
-            .unwrap()
-            .to_string();
-        assert!(error.contains("snapshot of shard 3"), "{error}");
-        let clock: Arc<dyn Clock> = Arc::new(MonotonicClock::new());
-        let meta = SnapshotMeta {
-            last_log_id: None,
-            last_membership: StoredMembership::default(),
-        };
-        let interval = replica(1).interval;
-        assert!(Replica::new(ShardId(3), clock, interval, Some((&meta, b"nonsense"))).is_err());
-    }
-
-    /// Completes a snapshot; returns its position and bytes.
-    fn rest(replica: &Replica) -> (Option<LogId>, Vec<u8>) {
-        loop {
-            if let Some((meta, checkpoint)) = replica.continue_checkpoint().unwrap() {
-                return (meta.last_log_id, checkpoint.encode());
-            }
-        }
-    }
-
-    #[test]
-    fn a_snapshot_excludes_entries_applied_after_it_began() {
-        let replica = replica(u64::MAX);
-        replica.apply(entry(1, batch(5))).unwrap();
-        let begun = (replica.position().0, replica.peek(State::encode));
-        replica.begin_checkpoint();
-        replica.apply(entry(2, batch(9))).unwrap();
-        assert_eq!(rest(&replica), begun);
-        assert!(replica.continue_checkpoint().is_err(), "it ended");
-        replica.begin_checkpoint();
-        let meta = SnapshotMeta {
-            last_log_id: replica.position().0,
-            last_membership: StoredMembership::default(),
-        };
-        let replaced = replica.install(&meta, State::default(), 0);
-        assert_eq!(replaced.now(), Stamp::from_micros(9));
-        let error = replica.continue_checkpoint().unwrap_err().to_string();
-        assert!(error.contains("another state was installed"), "{error}");
-    }
-
-    #[test]
-    fn a_snapshot_is_due_until_one_begins() {
-        let by_bytes = replica(2 * batch(0).len() as u64);
-        let mut by_entries = replica(u64::MAX);
-        by_entries.interval.entries = 2;
-        for replica in [by_bytes, by_entries] {
-            for round in 0..3 {
-                for (index, due) in [(1, false), (2, true), (3, true)] {
-                    replica.apply(entry(10 * round + index, batch(0))).unwrap();
-                    assert_eq!(replica.snapshot_is_due(), due);
-                }
-                replica.begin_checkpoint();
-                assert!(!replica.snapshot_is_due());
-            }
-        }
-    }
-
-    #[test]
-    fn a_snapshot_that_falls_due_while_another_is_taken_is_taken_afterwards() {
-        let replica = replica(batch(0).len() as u64);
-        replica.begin_checkpoint();
-        replica.apply(entry(1, batch(0))).unwrap();
-        rest(&replica);
-        assert!(replica.snapshot_is_due());
-    }
-
-    #[test]
-    fn the_snapshot_interval_grows_with_the_state() {
-        let size = batch(0).len();
-        let replica = replica(1);
-        replica.snapshot_taken(3 * size);
-        assert_eq!(replica.snapshot_due_after(), 3 * size as u64);
-        for (index, due) in [(1, false), (2, false), (3, true)] {
-            replica.apply(entry(index, batch(0))).unwrap();
-            assert_eq!(replica.snapshot_is_due(), due);
-        }
-    }
-
-    #[test]
-    fn after_a_large_snapshot_more_entries_are_applied_before_the_next() {
-        let mut replica = replica(u64::MAX);
-        replica.interval.entries = 2;
-        replica.snapshot_taken(3 * SNAPSHOT_GROUP_BYTES_MAX as usize / 2);
-        for (index, due) in [(1, false), (2, false), (3, true)] {
-            replica.apply(entry(index, batch(0))).unwrap();
-            assert_eq!(replica.snapshot_is_due(), due);
-        }
-    }
-
-    /// A clock that only the test advances, in seconds.
-    struct Manual(AtomicU64);
-
-    impl Clock for Manual {
-        fn now(&self) -> Duration {
-            Duration::from_secs(self.0.load(Ordering::Relaxed))
-        }
-    }
-
-    #[test]
-    fn a_failed_snapshot_is_tried_again_after_a_pause() {
-        let clock = Arc::new(Manual(AtomicU64::new(5)));
-        let mut replica = replica(1);
-        replica.clock = clock.clone();
-        replica.apply(entry(1, batch(0))).unwrap();
-        replica.begin_checkpoint();
-        replica.snapshot_failed();
-        let pause = SNAPSHOT_RETRY_AFTER.as_secs();
-        for (now, due) in [(5, false), (4 + pause, false), (5 + pause, true)] {
-            clock.0.store(now, Ordering::Relaxed);
-            assert_eq!(replica.snapshot_is_due(), due);
-        }
-        replica.begin_checkpoint();
-        replica.snapshot_taken(0);
-        assert!(!replica.snapshot_is_due());
-    }
-}
+mod tests;

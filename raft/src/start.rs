@@ -1,24 +1,24 @@
 //! Starts a node's groups.
 
 use crate::bootstrap::{self, bootstrap_rank, preferred_leader};
-use crate::disk::Disk;
 use crate::group::Group;
-use crate::groups::{Connector, Groups, Inner};
+use crate::groups::{Groups, Inner};
+use crate::host::HostRuntime;
 use crate::identity::{DataDir, DirectoryId, Identity, IdentityError};
 use crate::known_peers::{self, KnownPeers};
 use crate::leadership_gate::LeadershipGate;
 use crate::limits::{
-    ANSWER_LEASES, APPEND_ENTRIES, PEER_SNAPSHOT_WITHIN, PURGE_ENTRIES, SILENCE_LEASES,
+    ANSWER_LEASES, APPEND_ENTRIES, LOG_FILES, PEER_SNAPSHOT_WITHIN, PURGE_ENTRIES, SILENCE_LEASES,
     SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_GROUP_BYTES_MIN,
 };
-use crate::log::{GroupLog, LogOptions, LogStore, OpenError, Worker};
+use crate::log::{GroupLog, LogOptions, LogStore, OpenError};
 use crate::machine::Machine;
 use crate::peer::{ForcedPurge, Links, PeerAsk, PeerFactory, PeerGroup, PeerHandler, PeerIdentity};
 use crate::replica::{Replica, SnapshotInterval};
 use crate::snapshot::{Loaded, SnapshotError, SnapshotStore};
 use crate::supervisor::GroupSupervisor;
 use crate::types::Raft;
-use crate::{Clock, Config, Failure, Leadership, NodeId};
+use crate::{Config, Failure, Host, Leadership, NodeId};
 use openraft::{BasicNode, SnapshotPolicy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
@@ -61,20 +61,14 @@ pub enum StartError {
 }
 
 /// Starts every group, or none.
-pub(crate) async fn start(
-    config: Config,
-    connector: &Connector,
-    clock: Arc<dyn Clock>,
-    disk: Arc<dyn Disk>,
-    worker: Worker,
-) -> Result<Groups, StartError> {
+pub(crate) async fn start(config: Config, host: Host) -> Result<Groups, StartError> {
     bootstrap::check(&config).map_err(StartError::Config)?;
     let identity = Identity {
         cluster_id: bootstrap::cluster_id(&config),
         node: config.node,
         shards: config.shards,
     };
-    let starter = Starter::new(config, identity, connector, clock, disk, worker)?;
+    let starter = Starter::new(config, identity, host)?;
     let mut groups = Vec::new();
     let mut reachable = BTreeMap::new();
     for shard in (0..starter.identity.shards).map(ShardId) {
@@ -104,8 +98,7 @@ struct Starter {
     identity: Identity,
     me: PeerIdentity,
     links: Links,
-    clock: Arc<dyn Clock>,
-    disk: Arc<dyn Disk>,
+    host: Host,
     data_dir: DataDir,
     log: LogStore,
     gate: LeadershipGate,
@@ -114,14 +107,7 @@ struct Starter {
 }
 
 impl Starter {
-    fn new(
-        config: Config,
-        identity: Identity,
-        connector: &Connector,
-        clock: Arc<dyn Clock>,
-        disk: Arc<dyn Disk>,
-        worker: Worker,
-    ) -> Result<Self, StartError> {
+    fn new(config: Config, identity: Identity, host: Host) -> Result<Self, StartError> {
         let mut peers = config.members.clone();
         peers.remove(&config.node);
         // Before anything is written, so that an invalid address leaves no directory behind.
@@ -133,17 +119,20 @@ impl Starter {
             .snapshot_bytes
             .checked_div(shards)
             .unwrap_or(0);
-        let new = DirectoryId::draw();
-        let data_dir = DataDir::open(&*disk, &config.data_dir, &identity, new)?;
+        let new = DirectoryId::draw(&host.random);
+        let data_dir = DataDir::open(&*host.disk, &config.data_dir, &identity, new)?;
         let me = PeerIdentity {
             cluster_id: identity.cluster_id.as_str().into(),
             node: config.node,
-            known: Arc::new(KnownPeers::open(Arc::clone(&disk), data_dir.path())?),
+            known: Arc::new(KnownPeers::open(Arc::clone(&host.disk), data_dir.path())?),
         };
-        let links = Links::new(&me, &peers, connector)?;
+        let links = Links::new(&me, &peers, &host.connector)?;
         let log = LogStore::open(&LogOptions {
-            disk: Arc::clone(&disk),
-            worker,
+            disk: Arc::clone(&host.disk),
+            threads: host.threads.clone(),
+            file_bytes: config.retention.file_bytes,
+            files_bytes: config.retention.file_bytes.saturating_mul(LOG_FILES),
+            cache_bytes: config.retention.cache_bytes,
             ..LogOptions::new(data_dir.path(), identity.shards)
         })?;
         Ok(Self {
@@ -156,8 +145,7 @@ impl Starter {
             identity,
             me,
             links,
-            clock,
-            disk,
+            host,
             data_dir,
             log,
             gate: LeadershipGate::default(),
@@ -170,7 +158,7 @@ impl Starter {
             shard: shard.0,
             why: "it has no log".to_owned(),
         })?;
-        let disk = Arc::clone(&self.disk);
+        let disk = Arc::clone(&self.host.disk);
         let snapshots = Arc::new(SnapshotStore::open(disk, self.data_dir.path(), shard)?);
         let replica = Arc::new(self.load(shard, &snapshots, &log)?);
         let machine = Machine::new(Arc::clone(&replica), snapshots, log.clone());
@@ -194,7 +182,7 @@ impl Starter {
             forced_purge,
             silence_max: SILENCE_LEASES * Duration::from_millis(self.config.timing.election_max_ms),
         };
-        tokio::spawn(supervisor.run());
+        tokio::spawn(self.host.threads.scheduled(supervisor.run()));
         self.bootstrap(shard, &raft).await?;
         let peer = PeerGroup {
             raft,
@@ -217,7 +205,7 @@ impl Starter {
             .map(|Loaded { meta, state }| (meta, &state[..]));
         Ok(Replica::new(
             shard,
-            Arc::clone(&self.clock),
+            self.host.clone(),
             self.snapshot_interval,
             newest,
         )?)
@@ -239,7 +227,8 @@ impl Starter {
             forced_purge,
         );
         let config = Arc::clone(&self.raft_config);
-        let raft = Raft::new(self.config.node.0, config, network, log, machine).await;
+        let raft = Raft::new(self.config.node.0, config, network, log, machine);
+        let raft = HostRuntime::enter(self.host.clone(), raft).await;
         raft.map_err(|error| not_started(shard, &error))
     }
 
@@ -279,6 +268,7 @@ impl Starter {
 
     fn finish(self, groups: Vec<Group>, reachable: BTreeMap<u32, PeerGroup>) -> Groups {
         let Self {
+            host,
             config,
             identity,
             me,
@@ -304,6 +294,7 @@ impl Starter {
         ));
         let peers = PeerHandler::new(me, peers, reachable, gate.clone());
         let inner = Inner {
+            host,
             identity,
             groups,
             peers,

@@ -1,12 +1,12 @@
 //! openraft's types with our parameters; the rest of the crate uses these aliases.
 
+use crate::host::HostRuntime;
 use crate::machine::Machine;
 use crate::reply::Reply;
 use bytes::Bytes;
 use openraft::type_config::alias;
 use openraft::vote::RaftLeaderId;
 use openraft::{OptionalSend, RaftTypeConfig};
-use openraft_rt_tokio::TokioRuntime;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use weir_admission::{Outcome, Stamp};
@@ -27,7 +27,7 @@ impl RaftTypeConfig for TypeConfig {
     type Vote = openraft::impls::Vote<Self::LeaderId>;
     type Payload = openraft::EntryPayload<Batch, u64, openraft::BasicNode>;
     type Entry = openraft::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
-    type AsyncRuntime = TokioRuntime;
+    type AsyncRuntime = HostRuntime;
     type Responder<T>
         = Reply<T>
     where

@@ -4,7 +4,6 @@
 //! they were separate processes.
 
 use crate::config::{Config, Member};
-use crate::history::wall;
 use crate::limits::{CONNECTIONS_MAX, STOP_WITHIN};
 use crate::listen::{BindError, bind, tcp};
 use crate::metrics::SpanMetrics;
@@ -12,11 +11,10 @@ use crate::server::{Ended, Parts, Server};
 use crate::shards::Shards;
 use std::future::pending;
 use std::io;
-use std::sync::Arc;
 use std::thread::JoinHandle;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
-use weir_raft::{Connector, MonotonicClock, NodeId, StartError};
+use weir_raft::{Host, NodeId, Retention, StartError};
 
 /// Why a node did not start.
 pub(super) enum NodeError {
@@ -234,16 +232,14 @@ async fn open(
     sockets: Sockets<std::net::TcpListener>,
 ) -> Result<Server, NodeError> {
     let sockets = sockets.attached()?;
-    let connector: Connector = Arc::new(|endpoint| endpoint.connect_lazy());
     Server::start(Parts {
         config,
         client: tcp(sockets.client),
         connections_max: CONNECTIONS_MAX,
         peer: tcp(sockets.peer),
         admin: Some(sockets.admin),
-        connector,
-        clock: Arc::new(MonotonicClock::new()),
-        wall: wall(),
+        host: Host::real(),
+        retention: Retention::default(),
         spans: SpanMetrics::default(),
     })
     .await

@@ -178,6 +178,10 @@ impl Minutes {
                 }
             }
         }
+        // Hashing is faster for counting, but its order must not reach the store.
+        taken
+            .rows
+            .sort_unstable_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
         self.by_minute.retain(|minute, _| *minute >= now);
         taken
     }

@@ -29,21 +29,10 @@ use crate::metrics::HistoryMetrics;
 use std::path::PathBuf;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::sync::oneshot;
 use weir_proto::convert::history::ReadHistory;
-
-/// Seconds since 1970 in UTC.
-pub type Wall = Arc<dyn Fn() -> u64 + Send + Sync>;
-
-/// The wall clock of this machine.
-pub fn wall() -> Wall {
-    Arc::new(|| {
-        // A clock before 1970 is treated as 1970.
-        let since = SystemTime::now().duration_since(UNIX_EPOCH);
-        since.map_or(0, |since| since.as_secs())
-    })
-}
+use weir_raft::host::{Host, WallClock};
 
 /// The history of one node. Cheap to clone. When all clones are dropped, the thread ends without writing.
 #[derive(Clone)]
@@ -67,7 +56,7 @@ enum Command {
 /// State shared by the recorders and the thread.
 struct Shared {
     minutes: Mutex<Minutes>,
-    wall: Wall,
+    wall: WallClock,
 }
 
 impl Shared {
@@ -77,7 +66,7 @@ impl Shared {
     }
 
     fn now_s(&self) -> u64 {
-        (self.wall)()
+        (self.wall)().as_secs()
     }
 
     /// The current minute, counted from 1970.
@@ -91,11 +80,12 @@ impl Shared {
 }
 
 impl History {
-    /// Starts counting, and storing the counts in `dir`.
+    /// Starts counting, and storing the counts in `dir`. sled opens its files and starts its threads by itself, so a
+    /// simulated host keeps no history.
     pub fn start(
         dir: PathBuf,
         config: HistoryConfig,
-        wall: Wall,
+        host: &Host,
         metrics: HistoryMetrics,
     ) -> History {
         let (commands, received) = sync_channel(HISTORY_COMMANDS_MAX);
@@ -107,14 +97,12 @@ impl History {
         }
         let shared = Arc::new(Shared {
             minutes: Mutex::default(),
-            wall,
+            wall: Arc::clone(&host.wall),
         });
         let retention = config.retention_hours.saturating_mul(60);
         let bytes_max = u64::from(config.max_mib) * 1024 * 1024;
         let worker = StoreWorker::new(dir, retention, bytes_max, shared.clone(), metrics);
-        let thread = std::thread::Builder::new()
-            .name("history".into())
-            .spawn(move || worker.run(&received));
+        let thread = host.threads.spawn("history", move || worker.run(&received));
         match thread {
             Ok(_runs) => History {
                 shared: Some(shared),

@@ -34,8 +34,12 @@ impl Fixture {
         let minute = Arc::new(AtomicU64::new(minute));
         let metrics = HistoryMetrics::default();
         let clock = minute.clone();
-        let wall: Wall = Arc::new(move || clock.load(Ordering::Relaxed) * 60 + 59);
-        let history = History::start(dir.to_owned(), config, wall, metrics.clone());
+        let wall = Arc::new(move || Duration::from_secs(clock.load(Ordering::Relaxed) * 60 + 59));
+        let host = Host {
+            wall,
+            ..Host::real()
+        };
+        let history = History::start(dir.to_owned(), config, &host, metrics.clone());
         Fixture {
             history,
             minute,
@@ -670,7 +674,7 @@ async fn a_disabled_history_counts_nothing_and_reports_it() {
     let history = History::start(
         parent.path().join("history"),
         config,
-        wall(),
+        &Host::real(),
         HistoryMetrics::default(),
     );
     assert!(history.recorder().0.is_none());

@@ -1,7 +1,7 @@
 //! Rate limit for repeated log messages.
 
 use crate::limits::LOG_EVERY;
-use std::time::Instant;
+use tokio::time::Instant;
 
 /// Counts suppressed lines.
 #[derive(Debug, Default)]

@@ -209,7 +209,8 @@ impl TargetsService for Targets {
         let principal = principal_of(&request)?;
         respell(&self.shards, request.get_mut())?;
         let deadline = deadline_of(request.metadata());
-        let new_id = || format!("explain-{:032x}", rand::random::<u128>());
+        let random = &self.shards.groups().host().random;
+        let new_id = || format!("explain-{:032x}", random.draw::<u128>());
         let ask = convert::explain::read(request.into_inner(), new_id, self.caller(&principal))
             .map_err(WireError::from)?;
         let (target, shard) = (ask.target.clone(), self.shards.shard_of(&ask.target));

@@ -1,13 +1,12 @@
 //! A node refuses data directories that belong to another node, cluster or format.
 
 use crate::support::*;
-use std::sync::Arc;
 use weir_node::config::Config;
 use weir_node::dev::{Cluster, ClusterOptions};
 use weir_node::listen::{bind, tcp};
 use weir_node::metrics::SpanMetrics;
 use weir_node::server::{Parts, Server};
-use weir_raft::{MonotonicClock, NodeId};
+use weir_raft::{Host, NodeId, Retention};
 
 async fn start_error(config: Config) -> String {
     let listener = async || tcp(bind("port", "127.0.0.1:0", false).await.unwrap());
@@ -17,9 +16,8 @@ async fn start_error(config: Config) -> String {
         connections_max: 64,
         peer: listener().await,
         admin: None,
-        connector: Arc::new(|endpoint| endpoint.connect_lazy()),
-        clock: Arc::new(MonotonicClock::new()),
-        wall: weir_node::history::wall(),
+        host: Host::real(),
+        retention: Retention::default(),
         spans: SpanMetrics::default(),
     })
     .await;

@@ -19,7 +19,7 @@ use weir_node::server::{Parts, Server};
 use weir_proto::v1 as wire;
 use weir_proto::v1::admission_service_client::AdmissionServiceClient;
 use weir_proto::v1::targets_service_client::TargetsServiceClient;
-use weir_raft::{MonotonicClock, NodeId};
+use weir_raft::{Host, NodeId, Retention};
 
 /// A span: its parent, its fields as text, and whether it ended.
 #[derive(Clone, Debug, Default)]
@@ -154,9 +154,8 @@ async fn node(dir: &std::path::Path) -> (Server, String) {
         connections_max: CONNECTIONS_MAX,
         peer: tcp(peer),
         admin: None,
-        connector: Arc::new(|endpoint| endpoint.connect_lazy()),
-        clock: Arc::new(MonotonicClock::new()),
-        wall: weir_node::history::wall(),
+        host: Host::real(),
+        retention: Retention::default(),
         spans: SpanMetrics::default(),
     })
     .await

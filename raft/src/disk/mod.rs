@@ -9,7 +9,7 @@ use crate::limits::{LOCK_RETRY_EVERY, LOCK_WITHIN};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::Duration;
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,13 +73,14 @@ pub trait DiskFile: Send + Sync {
     reason = "nothing tells when another process releases a lock"
 )]
 pub(crate) fn wait_for_lock<T>(mut attempt: impl FnMut() -> T, held: impl Fn(&T) -> bool) -> T {
-    let begun = Instant::now();
+    let mut waited = Duration::ZERO;
     loop {
         let result = attempt();
-        if !held(&result) || begun.elapsed() >= LOCK_WITHIN {
+        if !held(&result) || waited >= LOCK_WITHIN {
             return result;
         }
         std::thread::sleep(LOCK_RETRY_EVERY);
+        waited += LOCK_RETRY_EVERY;
     }
 }
 

@@ -1,4 +1,5 @@
 //! The operating system's files.
+#![expect(clippy::disallowed_methods, reason = "this is the real host")]
 
 use super::{Disk, DiskFile, DiskLock, Open};
 use std::fs::{File, OpenOptions, TryLockError};

@@ -5,6 +5,7 @@
 //!
 //! raft-engine finds its files and takes its lock with direct system calls, so file names are mirrored as empty
 //! files in a real directory. File contents stay in memory.
+#![expect(clippy::disallowed_methods, reason = "the names are mirrored")]
 
 use super::{Disk, DiskFile, DiskLock, Open};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,8 @@ pub enum Fault {
     /// Nothing.
     #[default]
     None,
+    /// Every read.
+    Reads,
     /// Every write.
     Writes,
     /// Every sync.
@@ -28,6 +31,19 @@ pub enum Fault {
     FalseSyncs,
     /// Everything that needs space.
     Full,
+    /// Everything: the process or the machine has died, and changes nothing any more.
+    Dead,
+}
+
+/// What a power cut did with the writes that were not synced.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Unsynced {
+    /// Stored whole.
+    pub kept: u64,
+    /// Stored in part.
+    pub torn: u64,
+    /// Not stored.
+    pub lost: u64,
 }
 
 /// A simulated disk. Clones share it.
@@ -46,6 +62,9 @@ struct State {
     power: u64,
     writes: u64,
     syncs: u64,
+    refusals: u64,
+    /// Operations that succeed before the disk is dead.
+    dies_after: Option<u32>,
 }
 
 type FileRef = Arc<Mutex<Content>>;
@@ -73,9 +92,25 @@ impl SimDisk {
         Self::default()
     }
 
-    /// Injects a fault until the next call.
-    pub fn set_fault(&self, fault: Fault) {
-        lock(&self.state).fault = fault;
+    /// Injects a fault until the next call, and returns the one before.
+    pub fn set_fault(&self, fault: Fault) -> Fault {
+        std::mem::replace(&mut lock(&self.state).fault, fault)
+    }
+
+    /// The fault in force.
+    pub fn fault(&self) -> Fault {
+        lock(&self.state).fault
+    }
+
+    /// Lets this many more operations through and is then [`Fault::Dead`], so that the next power cut falls between
+    /// two of them, such as a write and its sync.
+    pub fn die_after(&self, operations: u32) {
+        lock(&self.state).dies_after = Some(operations);
+    }
+
+    /// Operations that failed so far because of a fault.
+    pub fn refusals(&self) -> u64 {
+        lock(&self.state).refusals
     }
 
     /// Writes and syncs so far.
@@ -90,10 +125,15 @@ impl SimDisk {
     /// # Errors
     ///
     /// The real directory that mirrors the names could not be changed.
-    pub fn cut_power(&self, seed: u64) -> io::Result<()> {
+    pub fn cut_power(&self, seed: u64) -> io::Result<Unsynced> {
         let mut state = lock(&self.state);
         let mut dice = SplitMix64(seed);
+        let mut unsynced = Unsynced::default();
         state.power += 1;
+        state.dies_after = None;
+        if state.fault == Fault::Dead {
+            state.fault = Fault::None;
+        }
         state.locks.clear();
         for name in state.names.keys() {
             if !state.durable_names.contains_key(name) && name.exists() {
@@ -104,10 +144,10 @@ impl SimDisk {
             if !state.names.contains_key(name) {
                 std::fs::File::create(name)?;
             }
-            lock(file).lose(&mut dice);
+            lock(file).lose(&mut dice, &mut unsynced);
         }
         state.names = state.durable_names.clone();
-        Ok(())
+        Ok(unsynced)
     }
 
     /// Every file with its current bytes, for comparing two runs.
@@ -140,22 +180,28 @@ fn not_found() -> io::Error {
 }
 
 impl State {
-    fn refuse(&self, faults: &[Fault]) -> io::Result<()> {
-        if !faults.contains(&self.fault) {
+    /// Begins an operation, which fails under these faults and on a dead disk.
+    fn refuse(&mut self, faults: &[Fault]) -> io::Result<()> {
+        match &mut self.dies_after {
+            Some(0) => self.fault = Fault::Dead,
+            Some(left) => *left -= 1,
+            None => {}
+        }
+        if self.fault != Fault::Dead && !faults.contains(&self.fault) {
             return Ok(());
         }
-        Err(match self.fault {
-            Fault::Full => io::Error::from(io::ErrorKind::StorageFull),
-            Fault::None | Fault::Writes | Fault::Syncs | Fault::LostSyncs | Fault::FalseSyncs => {
-                io::Error::other("input/output error (simulated)")
-            }
-        })
+        self.refusals += 1;
+        if self.fault == Fault::Full {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        Err(io::Error::other("input/output error (simulated)"))
     }
 }
 
 impl Disk for SimDisk {
     fn open(&self, path: &Path, mode: Open) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = lock(&self.state);
+        state.refuse(&[])?;
         let found = state.names.get(path).cloned();
         let file = match (found, mode) {
             (Some(file), _) => file,
@@ -177,12 +223,14 @@ impl Disk for SimDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let mut state = lock(&self.state);
+        state.refuse(&[])?;
         state.names.remove(path).ok_or_else(not_found)?;
         std::fs::remove_file(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = lock(&self.state);
+        state.refuse(&[])?;
         let file = state.names.remove(from).ok_or_else(not_found)?;
         state.names.insert(to.to_path_buf(), file);
         std::fs::rename(from, to)
@@ -267,7 +315,7 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let _state = self.powered()?;
+        self.powered()?.refuse(&[Fault::Reads])?;
         let content = lock(&self.file);
         let from = usize::try_from(offset).map_err(io::Error::other)?;
         let bytes = content.bytes.get(from..).unwrap_or_default();
@@ -283,9 +331,10 @@ impl DiskFile for SimFile {
         let mut state = self.powered()?;
         state.writes += 1;
         let mut content = lock(&self.file);
-        state.refuse(&[Fault::Writes])?;
         if offset + bytes.len() as u64 > content.bytes.len() as u64 {
-            state.refuse(&[Fault::Full])?;
+            state.refuse(&[Fault::Writes, Fault::Full])?;
+        } else {
+            state.refuse(&[Fault::Writes])?;
         }
         content.change(Change::Write(offset, bytes.to_vec()))
     }
@@ -329,16 +378,21 @@ impl Content {
     }
 
     /// Keeps part of the unsynced changes.
-    fn lose(&mut self, dice: &mut SplitMix64) {
-        let kept = dice.up_to(self.unsynced.len());
-        let mut changes = std::mem::take(&mut self.unsynced).into_iter();
-        for change in changes.by_ref().take(kept) {
+    fn lose(&mut self, dice: &mut SplitMix64, unsynced: &mut Unsynced) {
+        let mut changes = std::mem::take(&mut self.unsynced);
+        let mut rest = changes.split_off(dice.up_to(changes.len()));
+        unsynced.kept += changes.len() as u64;
+        if let Some(Change::Write(_, bytes)) = rest.first_mut()
+            && dice.up_to(1) == 1
+        {
+            bytes.truncate(dice.up_to(bytes.len().saturating_sub(1)));
+            changes.push(rest.remove(0));
+            unsynced.torn += 1;
+        }
+        unsynced.lost += rest.len() as u64;
+        for change in changes {
             // It succeeded once, so it succeeds again.
             let _ = change.apply(&mut self.durable);
-        }
-        if let Some(Change::Write(offset, mut bytes)) = changes.next() {
-            bytes.truncate(dice.up_to(bytes.len()));
-            let _ = Change::Write(offset, bytes).apply(&mut self.durable);
         }
         self.bytes = self.durable.clone();
     }

@@ -115,7 +115,7 @@ impl Group {
     /// with the order lock held.
     async fn set_up(&self, leader_term: &LeaderTerm, rules: Rules) -> Result<(), ProposeError> {
         let (seeded, in_force) = self.peek(|state| (state.is_seeded(), state.rules()));
-        let seed = (!seeded).then(|| Operation::Seed(rand::random()));
+        let seed = (!seeded).then(|| Operation::Seed(self.inner.replica.host().random.draw()));
         let upgrade = (in_force < rules).then_some(Operation::Upgrade(rules));
         let batch: Vec<Operation> = seed.into_iter().chain(upgrade).collect();
         if batch.is_empty() {

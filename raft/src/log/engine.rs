@@ -195,6 +195,10 @@ pub(super) fn locate_error(dir: &Path, guard: &Guard, why: String) -> OpenError 
 /// Runs a read of entries on a new thread and waits for it. The engine caches the last block per thread and
 /// identifies it by file number and offset only: with two logs in one process, or after reopening one, it would
 /// return entries of the wrong log. Reads that miss our own cache are rare and large, so a thread each is cheap.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the caller waits, so nothing runs beside it"
+)]
 fn on_fresh_thread<T: Send>(run: impl FnOnce() -> T + Send) -> Result<T, String> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().spawn_scoped(scope, || catch_panic(run));

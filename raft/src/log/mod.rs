@@ -25,7 +25,7 @@ pub(crate) mod seam;
 mod storage;
 mod writer;
 
-pub use open::{LogOptions, OpenError, Worker};
+pub use open::{LogOptions, OpenError};
 pub use storage::GroupLog;
 
 use crate::Failure;
@@ -154,7 +154,6 @@ impl LogStore {
     ///
     /// # Errors
     ///
-    /// The log has failed.
     /// The log had failed, or fails now.
     pub async fn close(self) -> Result<(), Failure> {
         // If the writer is gone already, that is fine.

@@ -8,6 +8,7 @@ use super::record::{self, HardState};
 use super::writer::{Command, Counters, SharedGroup, Writer};
 use super::{EngineCell, LogStore, Shared};
 use crate::disk::{Disk, Open, RealDisk};
+use crate::host::Threads;
 use crate::limits;
 use std::collections::BTreeMap;
 use std::io;
@@ -27,7 +28,7 @@ pub struct LogOptions {
     /// The disk that holds the directory.
     pub disk: Arc<dyn Disk>,
     /// What runs the writer.
-    pub worker: Worker,
+    pub threads: Threads,
     /// Bytes of one log file; see [`limits::LOG_FILE_BYTES`].
     pub file_bytes: u64,
     /// Bytes of all log files above which old ones are reused; at least two files.
@@ -45,22 +46,13 @@ impl LogOptions {
             dir: dir.into(),
             shards,
             disk: Arc::new(RealDisk),
-            worker: Worker::Thread,
+            threads: Threads::Real,
             file_bytes: limits::LOG_FILE_BYTES,
-            files_bytes: limits::LOG_FILES_BYTES,
+            files_bytes: limits::LOG_FILE_BYTES * limits::LOG_FILES,
             purge_every: Duration::from_millis(limits::LOG_PURGE_EVERY_MS),
             cache_bytes: limits::LOG_CACHE_BYTES,
         }
     }
-}
-
-/// What runs the log writer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Worker {
-    /// A dedicated thread, and a second one that purges old files.
-    Thread,
-    /// A task on the runtime that opens the log, for simulation.
-    Task,
 }
 
 /// Why a log was not opened. Durable data was not changed.
@@ -148,7 +140,7 @@ pub enum OpenError {
 impl LogStore {
     /// Opens the log of a data directory, or creates it.
     ///
-    /// With [`Worker::Task`] it must be called inside a runtime. Blocks for up to [`limits::LOCK_WITHIN`] while another
+    /// With simulated threads it must be called inside a runtime. Blocks for up to [`limits::LOCK_WITHIN`] while another
     /// process has the log open.
     ///
     /// # Errors
@@ -182,15 +174,14 @@ impl LogStore {
         );
         let (sender, queue) = mpsc::channel(limits::LOG_QUEUE_COMMANDS);
         let cell = Arc::new(EngineCell(RwLock::new(Some(engine))));
-        let every = options.purge_every;
-        let ended = match options.worker {
-            Worker::Thread => start_threads(writer, queue, cell.clone(), guard.clone(), every),
-            Worker::Task => Ok(start_task(
+        let ended = match options.threads {
+            Threads::Real => start_threads(writer, queue, cell.clone(), guard.clone(), options),
+            Threads::Simulated(_) => Ok(start_task(
                 writer,
                 queue,
                 cell.clone(),
                 guard.clone(),
-                every,
+                options,
             )),
         };
         Ok(LogStore {
@@ -292,37 +283,34 @@ fn start_threads(
     queue: mpsc::Receiver<Command>,
     cell: Arc<EngineCell>,
     guard: Arc<Guard>,
-    purge_every: Duration,
+    options: &LogOptions,
 ) -> io::Result<oneshot::Receiver<()>> {
     let (stop, stopped) = std::sync::mpsc::channel::<()>();
     let (done, ended) = oneshot::channel();
     let (purge_cell, purge_guard) = (cell.clone(), guard.clone());
-    let purger = std::thread::Builder::new()
-        .name("weir-log-purge".to_owned())
-        .spawn(move || {
-            while stopped.recv_timeout(purge_every) == Err(RecvTimeoutError::Timeout) {
-                let Ok(engine) = purge_cell.get() else { break };
-                engine.purge_files();
-                purge_guard.sync_mark();
-            }
-        })?;
-    std::thread::Builder::new()
-        .name("weir-log-write".to_owned())
-        .spawn(move || {
-            // Report a panic of the writer too, so that nothing waits for it forever.
-            let run = std::panic::AssertUnwindSafe(|| writer.run(queue));
-            if std::panic::catch_unwind(run).is_err() {
-                guard.fail("log writer", &"panicked");
-            }
-            drop(stop);
-            if purger.join().is_err() {
-                guard.fail("log purge", &"panicked");
-            }
-            guard.sync_mark();
-            cell.empty();
-            // Nothing waits if the log was dropped without closing it.
-            let _ = done.send(());
-        })?;
+    let purge_every = options.purge_every;
+    let purger = options.threads.spawn("weir-log-purge", move || {
+        while stopped.recv_timeout(purge_every) == Err(RecvTimeoutError::Timeout) {
+            let Ok(engine) = purge_cell.get() else { break };
+            engine.purge_files();
+            purge_guard.sync_mark();
+        }
+    })?;
+    options.threads.spawn("weir-log-write", move || {
+        // Report a panic of the writer too, so that nothing waits for it forever.
+        let run = std::panic::AssertUnwindSafe(|| writer.run(queue));
+        if std::panic::catch_unwind(run).is_err() {
+            guard.fail("log writer", &"panicked");
+        }
+        drop(stop);
+        if purger.join().is_err() {
+            guard.fail("log purge", &"panicked");
+        }
+        guard.sync_mark();
+        cell.empty();
+        // Nothing waits if the log was dropped without closing it.
+        let _ = done.send(());
+    })?;
     Ok(ended)
 }
 
@@ -331,15 +319,16 @@ fn start_task(
     queue: mpsc::Receiver<Command>,
     cell: Arc<EngineCell>,
     guard: Arc<Guard>,
-    purge_every: Duration,
+    options: &LogOptions,
 ) -> oneshot::Receiver<()> {
     let (done, ended) = oneshot::channel();
-    tokio::spawn(async move {
-        writer.run_task(queue, purge_every).await;
+    let (threads, purge_every) = (options.threads.clone(), options.purge_every);
+    tokio::spawn(options.threads.scheduled(async move {
+        writer.run_task(queue, &threads, purge_every).await;
         guard.sync_mark();
         cell.empty();
         // Nothing waits if the log was dropped without closing it.
         let _ = done.send(());
-    });
+    }));
     ended
 }

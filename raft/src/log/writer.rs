@@ -7,6 +7,7 @@ use super::engine::{Engine, Round};
 use super::group::GroupState;
 use super::guard::{Guard, lock};
 use super::record::{self, HardState};
+use crate::host::{Threads, Work};
 use crate::limits;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 use openraft::storage::IOFlushed;
@@ -169,11 +170,17 @@ impl Writer {
 
     /// Processes a queue as a task, and blocks the runtime during disk I/O: for simulation, where threads would not
     /// be deterministic.
-    pub(super) async fn run_task(mut self, mut queue: mpsc::Receiver<Command>, every: Duration) {
+    pub(super) async fn run_task(
+        mut self,
+        mut queue: mpsc::Receiver<Command>,
+        threads: &Threads,
+        every: Duration,
+    ) {
         let mut purge_at = tokio::time::Instant::now() + every;
         loop {
             match tokio::time::timeout_at(purge_at, queue.recv()).await {
                 Ok(Some(first)) => {
+                    threads.wait(Work::Sync).await;
                     if self.serve(first, &mut queue) == Next::End {
                         break;
                     }

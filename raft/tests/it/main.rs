@@ -1,5 +1,5 @@
 //! Tests of the public interface: groups, log, snapshots and data directories.
-
+#![expect(clippy::disallowed_methods, reason = "tests run on this machine")]
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -179,6 +179,7 @@ async fn a_slow_peer_gets_snapshots_and_does_not_hold_up_purging() {
         snapshot_entries: 10_000,
         snapshot_bytes: 1024 * 1024,
         tail_entries: 10_000,
+        ..Retention::default()
     };
     world.start_all().await;
     eventually("contact between all nodes", async || {

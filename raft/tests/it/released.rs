@@ -16,7 +16,7 @@ use weir_admission::{
 use weir_proto::stored::decode_batch;
 use weir_raft::disk::RealDisk;
 use weir_raft::snapshot::SnapshotStore;
-use weir_raft::{Config, Connector, Groups, MonotonicClock, NodeId, Retention, Timing};
+use weir_raft::{Config, Groups, Host, NodeId, Retention, Timing};
 
 const DIGEST: u128 = 0xd562_75e2_a663_41ae_1955_caf3_efdc_1be3;
 /// Entries of the grants that were not released: one in the snapshot, one after it.
@@ -69,10 +69,7 @@ async fn policies_use_places_and_grants_outlive_the_switch() {
         timing: Timing::default(),
         retention: Retention::default(),
     };
-    let connector: Connector = Arc::new(|endpoint| endpoint.connect_lazy());
-    let groups = Groups::start(config, connector, Arc::new(MonotonicClock::new()))
-        .await
-        .unwrap();
+    let groups = Groups::start(config, Host::real()).await.unwrap();
     let group = groups.group(ShardId(0)).unwrap();
     let chat = target("demo/chat");
     let releases = GRANTS.map(|index| {

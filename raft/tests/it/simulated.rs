@@ -12,7 +12,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 use weir_raft::disk::Disk;
 use weir_raft::disk::sim::{Fault, SimDisk};
-use weir_raft::log::{LogOptions, LogStore, Worker};
+use weir_raft::host::{Scheduler, Threads, Work};
+use weir_raft::log::{LogOptions, LogStore};
 use weir_raft::types::Entry;
 use weir_raft::{DataDir, DirectoryId, Identity, NodeId};
 
@@ -23,10 +24,19 @@ fn names() -> TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| tempfile::tempdir().unwrap())
 }
 
+/// A machine on which nothing takes time.
+struct Prompt;
+
+impl Scheduler for Prompt {
+    fn delay(&self, _: Work) -> Duration {
+        Duration::ZERO
+    }
+}
+
 fn options(dir: &Path, disk: &SimDisk) -> LogOptions {
     LogOptions {
         disk: Arc::new(disk.clone()),
-        worker: Worker::Task,
+        threads: Threads::Simulated(Arc::new(Prompt)),
         file_bytes: 8 * 1024,
         files_bytes: 32 * 1024,
         cache_bytes: 4 * 1024,

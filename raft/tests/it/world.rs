@@ -17,7 +17,7 @@ use weir_admission::{
     LimitName, Operation, Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy,
     Rules, ShardId, TargetName, TenantName, limits,
 };
-use weir_raft::log::Worker;
+use weir_raft::Host;
 use weir_raft::{
     Clock, Committed, Config, Group, Groups, MonotonicClock, NodeId, ProposeError, Retention,
     StartError, Timing, peer_server,
@@ -144,7 +144,13 @@ impl World {
                 .build()
                 .unwrap();
             runtime.block_on(async {
-                match Groups::start_on(config, connector, clock, disk, Worker::Thread).await {
+                let host = Host {
+                    disk,
+                    clock,
+                    connector,
+                    ..Host::real()
+                };
+                match Groups::start(config, host).await {
                     Ok(groups) => {
                         let serving = serve(groups.clone(), address, older);
                         drop(started.send(Ok(groups)));

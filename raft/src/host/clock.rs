@@ -1,6 +1,18 @@
-//! The monotonic clock, replaceable in tests.
+//! A host's clocks.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// Tells the time since 1970 in UTC. It may jump either way.
+pub type WallClock = Arc<dyn Fn() -> Duration + Send + Sync>;
+
+/// This machine's wall clock; one that is before 1970 says 1970.
+#[expect(clippy::disallowed_methods, reason = "this is the real host")]
+pub(super) fn system_time() -> Duration {
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+}
 
 /// A clock that never goes back. Its origin is arbitrary and differs between processes.
 pub trait Clock: Send + Sync {
@@ -45,6 +57,7 @@ fn raw() -> Duration {
 
 /// On macOS `Instant` is raw already: `CLOCK_UPTIME_RAW`.
 #[cfg(not(target_os = "linux"))]
+#[expect(clippy::disallowed_methods, reason = "this is the real host")]
 fn raw() -> Duration {
     use std::{sync::LazyLock, time::Instant};
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);

@@ -1,0 +1,33 @@
+//! Entry points for the simulation: what a group otherwise does or keeps to itself.
+
+use super::Group;
+use crate::NodeId;
+use crate::types::Vote;
+
+/// Begins a snapshot, due or not, unless the group has ended.
+pub async fn take_snapshot(group: &Group) {
+    drop(group.raft().trigger().snapshot().await);
+}
+
+/// Purges the log up to its newest snapshot without keeping a tail, unless the group has ended.
+pub async fn purge_log(group: &Group) {
+    let upto = group.metrics().snapshot.map_or(0, |id| id.index);
+    drop(group.raft().trigger().purge_log(upto).await);
+}
+
+/// Term and candidate of the last vote that the log called durable.
+pub fn durable_vote(group: &Group) -> (u64, NodeId) {
+    term_and_candidate(&group.metrics().vote)
+}
+
+/// Term and candidate of the vote that the group acts on; `None` if it has ended.
+pub async fn current_vote(group: &Group) -> Option<(u64, NodeId)> {
+    let vote = group
+        .raft()
+        .with_raft_state(|state| term_and_candidate(state.vote_ref()));
+    vote.await.ok()
+}
+
+fn term_and_candidate(vote: &Vote) -> (u64, NodeId) {
+    (vote.leader_id.term, NodeId(vote.leader_id.voted_for))
+}

@@ -1,0 +1,123 @@
+//! Where blocking work runs, and when a simulated node gets to run at all.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::thread::JoinHandle;
+use std::time::Duration;
+use tokio::time::{Sleep, sleep};
+
+/// A host's threads.
+#[derive(Clone)]
+pub enum Threads {
+    /// Those of the operating system.
+    Real,
+    /// None, since their order cannot be replayed. Everything runs on the node's runtime, and takes as long as the
+    /// scheduler says.
+    Simulated(Arc<dyn Scheduler>),
+}
+
+/// Decides how slow a simulated node is.
+pub trait Scheduler: Send + Sync {
+    /// How long work that could begin now has to wait.
+    fn delay(&self, work: Work) -> Duration;
+}
+
+/// What a [`Scheduler`] can delay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    /// One step of a task, up to its next wait.
+    Step,
+    /// One write and sync of the log.
+    Sync,
+    /// A part of taking, reading or installing a snapshot.
+    Blocking,
+}
+
+impl Threads {
+    /// Starts a named thread.
+    ///
+    /// # Errors
+    /// The system has none left, or the host is simulated.
+    #[expect(clippy::disallowed_methods, reason = "this is the real host")]
+    pub fn spawn(
+        &self,
+        name: &str,
+        run: impl FnOnce() + Send + 'static,
+    ) -> io::Result<JoinHandle<()>> {
+        match self {
+            Threads::Real => std::thread::Builder::new().name(name.to_owned()).spawn(run),
+            Threads::Simulated(_) => Err(io::Error::new(
+                io::ErrorKind::Unsupported,
+                "a simulated host has no threads",
+            )),
+        }
+    }
+
+    /// Runs blocking work without holding up the runtime.
+    #[expect(clippy::disallowed_methods, reason = "this is the real host")]
+    pub(crate) async fn offload<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        match self {
+            Threads::Real => tokio::task::spawn_blocking(work)
+                .await
+                .map_err(io::Error::other)?,
+            Threads::Simulated(_) => {
+                self.wait(Work::Blocking).await;
+                work()
+            }
+        }
+    }
+
+    /// Waits until the scheduler lets this work begin.
+    pub(crate) async fn wait(&self, work: Work) {
+        let mut turn = self.turn();
+        poll_fn(|cx| turn.poll(work, cx)).await;
+    }
+
+    /// The same task, with each step up to the scheduler.
+    pub(crate) fn scheduled<F: Future>(&self, task: F) -> impl Future<Output = F::Output> + use<F> {
+        let mut turn = self.turn();
+        async move {
+            let mut task = pin!(task);
+            poll_fn(|cx| {
+                ready!(turn.poll(Work::Step, cx));
+                task.as_mut().poll(cx)
+            })
+            .await
+        }
+    }
+
+    /// For something that is polled by hand, such as a socket.
+    pub fn turn(&self) -> Turn {
+        Turn {
+            threads: self.clone(),
+            delay: None,
+        }
+    }
+}
+
+/// Waits for the scheduler, any number of times. On real threads it is always ready.
+pub struct Turn {
+    threads: Threads,
+    delay: Option<Pin<Box<Sleep>>>,
+}
+
+impl Turn {
+    /// Ready when this work may begin.
+    pub fn poll(&mut self, work: Work, cx: &mut Context<'_>) -> Poll<()> {
+        if let (None, Threads::Simulated(scheduler)) = (&self.delay, &self.threads) {
+            let delay = scheduler.delay(work);
+            self.delay = (!delay.is_zero()).then(|| Box::pin(sleep(delay)));
+        }
+        if let Some(delay) = &mut self.delay {
+            ready!(delay.as_mut().poll(cx));
+            self.delay = None;
+        }
+        Poll::Ready(())
+    }
+}
