@@ -34,6 +34,8 @@ mod name;
 mod operation;
 mod order;
 mod paged_queue;
+#[doc(hidden)]
+pub mod planted;
 mod policies;
 mod policy;
 mod rules;

@@ -15,3 +15,6 @@ pub mod judge;
 pub mod overload;
 pub mod process;
 pub mod recorder;
+pub mod sim;
+
+pub use sim::Cluster;

@@ -1,0 +1,92 @@
+//! Bugs that can be planted in Weir, to show that its simulation finds them (chaos/README.md).
+//!
+//! Only weir-chaos enables the feature `planted-bugs`. Without it [`Bug::is_planted`] is constantly false, and the
+//! compiler removes the faulty branches. No flag, variable or file of `weir` plants a bug.
+
+/// A mistake that a system like this one could have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Bug {
+    /// The log acknowledges writes without `fdatasync`.
+    SyncSkipped,
+    /// A vote reaches the disk only with the next entry.
+    VoteNotSynced,
+    /// Cluster time follows the wall clock.
+    WallTimeUsed,
+    /// Cluster time is anchored again at each entry, and so loses the time that each took to commit.
+    ClockReanchored,
+    /// The leader answers from its own state before the entry is committed.
+    AnswerBeforeCommit,
+    /// A leader serves reads without confirming that it still leads.
+    DeposedLeaderAnswers,
+    /// A node says that nothing happened when it does not know.
+    UnknownCalledRefused,
+    /// A snapshot lacks the admission ids.
+    SnapshotWithoutIds,
+    /// A snapshot lacks the places in line.
+    SnapshotWithoutPlaces,
+    /// A refund is not bounded by the charge.
+    UnboundedRefund,
+    /// A refund goes to the current window, not to that of the charge.
+    RefundInWrongWindow,
+    /// Only the first limit decides.
+    SecondDimensionIgnored,
+    /// An order of iteration differs between replicas.
+    UnorderedIteration,
+    /// A late cancel refunds the grant of a later ask.
+    CancelHitsLaterGrant,
+    /// The guard does not cover the time from a grant to its arrival.
+    GuardTooSmall,
+    /// The client sends when it is woken, without asking again.
+    WakeTakenForGrant,
+    /// The client uses a grant that came after its reply window.
+    LateGrantUsed,
+}
+
+#[cfg(not(feature = "planted-bugs"))]
+impl Bug {
+    /// Always false.
+    #[inline(always)]
+    pub fn is_planted(self) -> bool {
+        false
+    }
+}
+
+#[cfg(feature = "planted-bugs")]
+thread_local! {
+    static PLANTED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
+}
+
+#[cfg(feature = "planted-bugs")]
+impl Bug {
+    /// Every bug.
+    pub const ALL: [Bug; 17] = [
+        Bug::SyncSkipped,
+        Bug::VoteNotSynced,
+        Bug::WallTimeUsed,
+        Bug::ClockReanchored,
+        Bug::AnswerBeforeCommit,
+        Bug::DeposedLeaderAnswers,
+        Bug::UnknownCalledRefused,
+        Bug::SnapshotWithoutIds,
+        Bug::SnapshotWithoutPlaces,
+        Bug::UnboundedRefund,
+        Bug::RefundInWrongWindow,
+        Bug::SecondDimensionIgnored,
+        Bug::UnorderedIteration,
+        Bug::CancelHitsLaterGrant,
+        Bug::GuardTooSmall,
+        Bug::WakeTakenForGrant,
+        Bug::LateGrantUsed,
+    ];
+
+    /// Plants this bug, and no other, in all that runs on this thread from now on. A simulation has one thread.
+    pub fn plant(self) {
+        PLANTED.set(Some(self));
+    }
+
+    /// True if this bug was planted on this thread.
+    #[inline]
+    pub fn is_planted(self) -> bool {
+        PLANTED.get() == Some(self)
+    }
+}

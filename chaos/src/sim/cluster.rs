@@ -1,0 +1,265 @@
+//! A cluster among the hosts of a turmoil simulation.
+#![expect(
+    clippy::expect_used,
+    reason = "a test has no use for a cluster that is not there"
+)]
+
+use super::process::{CLIENT_PORT, Machine, PEER_PORT, Volume};
+use super::{Exit, Hardware, connector};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+use turmoil::Sim;
+use weir_admission::{ShardId, TargetName, shard_of};
+use weir_node::config::{Config, Member};
+use weir_raft::disk::sim::{Fault, SimDisk, Unsynced};
+use weir_raft::host::{Observer, Random};
+use weir_raft::{Group, Groups, NodeId, Retention, Role};
+
+/// Gives each node its observer.
+pub type Observers = Rc<dyn Fn(NodeId) -> Arc<dyn Observer>>;
+
+/// The shape of a [`Cluster`]. Timeouts are the product's defaults.
+#[derive(Clone)]
+pub struct ClusterOptions {
+    /// Number of nodes, 1 to 7; 3 by default.
+    pub nodes: u64,
+    /// Number of shards, 1 to 256; 2 by default.
+    pub shards: u32,
+    /// Decides election timeouts, secrets, and what a crash loses.
+    pub seed: u64,
+    /// How much log is kept.
+    pub retention: Retention,
+    /// Sees what the nodes apply.
+    pub observer: Option<Observers>,
+}
+
+impl Default for ClusterOptions {
+    fn default() -> ClusterOptions {
+        ClusterOptions {
+            nodes: 3,
+            shards: 2,
+            seed: 0,
+            retention: Retention::default(),
+            observer: None,
+        }
+    }
+}
+
+/// Nodes of Weir as the hosts `weir-1`, `weir-2`, ... of a turmoil simulation. Cheap to clone.
+///
+/// Break its network with turmoil's own functions and [`Cluster::host`], and its machines with the functions here.
+/// `examples/lost_quorum.rs` is a whole test. Functions that take a node panic if the cluster has no such node.
+#[derive(Clone)]
+pub struct Cluster {
+    machines: BTreeMap<NodeId, Rc<Machine>>,
+    shards: u32,
+    random: Random,
+}
+
+impl Cluster {
+    /// Adds this many nodes to a simulation. They elect leaders within its first two seconds.
+    ///
+    /// # Panics
+    /// See [`Cluster::with_options`].
+    pub fn in_turmoil(sim: &mut Sim<'_>, nodes: u64) -> Cluster {
+        Cluster::with_options(
+            sim,
+            ClusterOptions {
+                nodes,
+                ..ClusterOptions::default()
+            },
+        )
+    }
+
+    /// Adds a cluster to a simulation.
+    ///
+    /// # Panics
+    /// An option is out of range, the simulation has a cluster already, or no temporary directory can be made.
+    pub fn with_options(sim: &mut Sim<'_>, options: ClusterOptions) -> Cluster {
+        use weir_raft::limits::{MEMBERS_MAX, SHARDS_MAX};
+        let ClusterOptions { nodes, shards, .. } = options;
+        assert!(
+            (1..=MEMBERS_MAX as u64).contains(&nodes),
+            "nodes must be 1 to {MEMBERS_MAX}, not {nodes}"
+        );
+        assert!(
+            (1..=SHARDS_MAX).contains(&shards),
+            "shards must be 1 to {SHARDS_MAX}, not {shards}"
+        );
+        let nodes = (1..=nodes).map(NodeId);
+        let mut config = Config::from_overlays([]).expect("the defaults are valid");
+        config.shards = shards;
+        config.members = nodes.clone().map(|node| (node, addresses(node))).collect();
+        config.history.retention_hours = 0;
+        let random = Random::seeded(options.seed);
+        let mut machines = BTreeMap::new();
+        for node in nodes {
+            let machine = Rc::new(Machine {
+                config: Config {
+                    node,
+                    listen: addresses(node),
+                    ..config.clone()
+                },
+                retention: options.retention,
+                volume: RefCell::new(Volume::empty().expect("a temporary directory")),
+                hardware: Arc::new(Hardware::new(random.draw())),
+                random: Random::seeded(random.draw()),
+                observer: options.observer.as_ref().map(|observer| observer(node)),
+                boots_idle: Cell::new(false),
+                process: RefCell::default(),
+                exit: RefCell::default(),
+            });
+            machines.insert(node, Rc::clone(&machine));
+            sim.host(Cluster::host(node), move || Rc::clone(&machine).boot());
+        }
+        Cluster {
+            machines,
+            shards,
+            random,
+        }
+    }
+
+    /// A node's name in the simulation.
+    pub fn host(node: NodeId) -> String {
+        format!("weir-{node}")
+    }
+
+    /// All nodes, running or not.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.machines.keys().copied()
+    }
+
+    /// All shards.
+    pub fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+        (0..self.shards).map(ShardId)
+    }
+
+    /// The addresses for clients, as `host:port`.
+    pub fn endpoints(&self) -> Vec<String> {
+        self.nodes().map(|node| addresses(node).client).collect()
+    }
+
+    /// Options for one client on any host of the simulation: addresses, connector, and a seed of its own.
+    pub fn client_options(&self) -> weir_client::Options {
+        weir_client::Options::new(self.endpoints())
+            .connector(connector())
+            .random_seed(self.random.draw())
+    }
+
+    /// The running node that leads a shard in the latest term. It may have lost its quorum.
+    pub fn leader(&self, shard: ShardId) -> Option<NodeId> {
+        let claims = self.nodes().filter_map(|node| {
+            let positions = self.inspect(node, shard, Group::positions)?;
+            (positions.role == Role::Leader).then_some((positions.term, node))
+        });
+        claims.max().map(|(_, node)| node)
+    }
+
+    /// The [leader](Cluster::leader) of a target's shard; `None` also for an invalid name.
+    pub fn leader_of(&self, target: &str) -> Option<NodeId> {
+        self.leader(shard_of(&TargetName::new(target).ok()?, self.shards))
+    }
+
+    /// Ends a node as SIGKILL does: its connections close, new ones are refused, and its disk keeps all writes.
+    pub fn kill(&self, sim: &mut Sim<'_>, node: NodeId) {
+        // turmoil drops what it ends, and destructors must not get to write.
+        let fault = self.disk(node).set_fault(Fault::Dead);
+        self.machine(node).boots_idle.set(true);
+        sim.bounce(Cluster::host(node));
+        self.disk(node).set_fault(fault);
+    }
+
+    /// Cuts a node's power: new connections get no answer, and writes that were not synced are lost, torn or kept.
+    pub fn crash(&self, sim: &mut Sim<'_>, node: NodeId) -> Unsynced {
+        self.kill(sim, node);
+        sim.crash(Cluster::host(node));
+        self.disk(node)
+            .cut_power(self.random.draw())
+            .expect("the temporary directory")
+    }
+
+    /// Asks a node to stop as SIGTERM does. It has when [`Cluster::exit`] says so.
+    pub fn stop(&self, node: NodeId) {
+        if let Some(process) = &*self.machine(node).process.borrow() {
+            process.sigterm.notify_one();
+        }
+    }
+
+    /// Starts a node on its disk; one that still runs is killed first.
+    pub fn restart(&self, sim: &mut Sim<'_>, node: NodeId) {
+        self.kill(sim, node);
+        sim.bounce(Cluster::host(node));
+    }
+
+    /// True from when a node has opened its data directory until it ends.
+    pub fn is_running(&self, node: NodeId) -> bool {
+        self.machine(node).process.borrow().is_some()
+    }
+
+    /// How a node has ended by itself since it was last started. Nothing restarts it.
+    pub fn exit(&self, node: NodeId) -> Option<Exit> {
+        self.machine(node).exit.borrow().clone()
+    }
+
+    /// A node's disk, to make it fail.
+    pub fn disk(&self, node: NodeId) -> SimDisk {
+        self.machine(node).volume.borrow().disk.clone()
+    }
+
+    /// A node's clocks and speed, to pause it, starve it or make it drift.
+    pub fn hardware(&self, node: NodeId) -> &Hardware {
+        &self.machine(node).hardware
+    }
+
+    /// Looks at a node's replica of a shard; `None` unless the node runs. Keep no clone of the group: it holds the log
+    /// open.
+    pub fn inspect<R>(
+        &self,
+        node: NodeId,
+        shard: ShardId,
+        look: impl FnOnce(&Group) -> R,
+    ) -> Option<R> {
+        let process = self.machine(node).process.borrow();
+        process.as_ref()?.groups.group(shard).map(look)
+    }
+
+    /// Runs a task inside a node, from the next step on; `None` unless the node runs.
+    pub fn spawn_on<F>(
+        &self,
+        node: NodeId,
+        task: impl FnOnce(Groups) -> F,
+    ) -> Option<tokio::task::JoinHandle<F::Output>>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let process = self.machine(node).process.borrow();
+        let process = process.as_ref()?;
+        Some(process.runtime.spawn(task(process.groups.clone())))
+    }
+
+    /// The bytes of a node's files, by their paths within its data directory.
+    pub fn files(&self, node: NodeId) -> BTreeMap<PathBuf, Vec<u8>> {
+        let Volume { disk, dir } = &*self.machine(node).volume.borrow();
+        let relative = |path: PathBuf| path.strip_prefix(dir).unwrap_or(&path).to_owned();
+        disk.contents()
+            .into_iter()
+            .map(|(path, bytes)| (relative(path), bytes))
+            .collect()
+    }
+
+    fn machine(&self, node: NodeId) -> &Machine {
+        self.machines.get(&node).expect("a node of this cluster")
+    }
+}
+
+fn addresses(node: NodeId) -> Member {
+    let host = Cluster::host(node);
+    Member {
+        client: format!("{host}:{CLIENT_PORT}"),
+        peer: format!("{host}:{PEER_PORT}"),
+        admin: String::new(),
+    }
+}

@@ -1,0 +1,151 @@
+//! Clocks and speed of a simulated machine.
+
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use weir_raft::host::{Clock, Scheduler, Work};
+
+/// What a correct wall clock shows when a simulation begins, in seconds since 1970.
+const EPOCH_S: u64 = 1_800_000_000;
+/// The part of a starved machine's steps that have to wait. The others overtake them.
+const STARVED_STEPS: f64 = 0.2;
+/// The longest that a part of a snapshot takes on a healthy machine, so that entries arrive between two parts.
+const BLOCKING_MAX: Duration = Duration::from_millis(10);
+
+/// What is wrong with a machine; by default nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Conditions {
+    /// Until this simulated time, replication, log and sockets stand still while the clocks go on, as after SIGSTOP.
+    pub paused_until: Duration,
+    /// The longest that a step of these waits for a processor.
+    pub step_delay_max: Duration,
+    /// The longest that a sync of the log takes.
+    pub sync_delay_max: Duration,
+    /// How much too fast the monotonic clock runs, in parts per million; negative for too slow. Timeouts do not drift.
+    pub drift_ppm: i32,
+    /// How far the wall clock is ahead, in seconds; negative for behind.
+    pub wall_offset_s: i64,
+}
+
+/// How often [`Conditions`] made a difference.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Effects {
+    /// Steps that waited for the end of a pause.
+    pub paused_steps: u64,
+    /// Steps that waited for a processor.
+    pub starved_steps: u64,
+    /// Syncs that took time.
+    pub slow_syncs: u64,
+    /// Readings of a drifting clock.
+    pub drifted_readings: u64,
+}
+
+/// The part of a machine that outlives its processes, beside the disk.
+pub struct Hardware(Mutex<State>);
+
+struct State {
+    conditions: Conditions,
+    effects: Effects,
+    rng: StdRng,
+    /// The last reading of the monotonic clock ...
+    reading: Duration,
+    /// ... and the simulated time at which it was taken.
+    read_at: Duration,
+    /// Writes to sockets and attempts to connect, by the other end.
+    sent: BTreeMap<IpAddr, u64>,
+}
+
+impl Hardware {
+    pub(super) fn new(seed: u64) -> Hardware {
+        let mut rng = StdRng::seed_from_u64(seed);
+        Hardware(Mutex::new(State {
+            conditions: Conditions::default(),
+            effects: Effects::default(),
+            // Machines share no origin.
+            reading: Duration::from_millis(rng.random::<u32>().into()),
+            read_at: Duration::ZERO,
+            rng,
+            sent: BTreeMap::new(),
+        }))
+    }
+
+    /// Changes the conditions. Work that waits already is not hurried.
+    pub fn change(&self, change: impl FnOnce(&mut Conditions)) {
+        change(&mut self.lock().conditions);
+    }
+
+    /// The effects so far.
+    pub fn effects(&self) -> Effects {
+        self.lock().effects
+    }
+
+    /// Messages that the node has sent to an address so far, whether or not they arrived.
+    pub fn sent_to(&self, peer: IpAddr) -> u64 {
+        self.lock().sent.get(&peer).copied().unwrap_or(0)
+    }
+
+    pub(super) fn note_sent(&self, peer: IpAddr) {
+        *self.lock().sent.entry(peer).or_default() += 1;
+    }
+
+    /// Time since 1970 by the wall clock.
+    pub(super) fn wall(&self) -> Duration {
+        let offset_s = self.lock().conditions.wall_offset_s;
+        Duration::from_secs(EPOCH_S.saturating_add_signed(offset_s)) + simulated_time()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Zero between two steps of the simulation.
+fn simulated_time() -> Duration {
+    turmoil::sim_elapsed().unwrap_or_default()
+}
+
+impl Clock for Hardware {
+    fn now(&self) -> Duration {
+        const MILLION: u32 = 1_000_000;
+        let state = &mut *self.lock();
+        let drift_ppm = state.conditions.drift_ppm;
+        let passed = simulated_time().saturating_sub(state.read_at);
+        state.read_at += passed;
+        state.reading += passed * MILLION.saturating_add_signed(drift_ppm) / MILLION;
+        state.effects.drifted_readings += u64::from(drift_ppm != 0);
+        state.reading
+    }
+}
+
+impl Scheduler for Hardware {
+    fn delay(&self, work: Work) -> Duration {
+        let State {
+            conditions,
+            effects,
+            rng,
+            ..
+        } = &mut *self.lock();
+        if !conditions.paused_until.is_zero() && simulated_time() < conditions.paused_until {
+            effects.paused_steps += 1;
+            return conditions.paused_until - simulated_time();
+        }
+        let longest = match work {
+            Work::Step
+                if !conditions.step_delay_max.is_zero() && rng.random_bool(STARVED_STEPS) =>
+            {
+                effects.starved_steps += 1;
+                conditions.step_delay_max
+            }
+            Work::Sync if !conditions.sync_delay_max.is_zero() => {
+                effects.slow_syncs += 1;
+                conditions.sync_delay_max
+            }
+            Work::Blocking => BLOCKING_MAX + conditions.sync_delay_max,
+            Work::Step | Work::Sync => return Duration::ZERO,
+        };
+        rng.random_range(Duration::ZERO..=longest)
+    }
+}

@@ -1,0 +1,116 @@
+//! gRPC over turmoil's TCP.
+
+use super::Hardware;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use hyper_util::rt::TokioIo;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tonic::transport::Uri;
+use tonic::transport::server::Connected;
+use turmoil::net::{TcpListener, TcpStream};
+use weir_raft::Connector;
+use weir_raft::host::{Threads, Turn, Work};
+
+/// Connects from any host of a turmoil simulation: for [`weir_client::Options::connector`].
+pub fn connector() -> Connector {
+    connector_on(Arc::new(Hardware::new(0)))
+}
+
+/// Connects from a node.
+pub(super) fn connector_on(hardware: Arc<Hardware>) -> Connector {
+    Arc::new(move |endpoint| {
+        let hardware = Arc::clone(&hardware);
+        let dial = tower::service_fn(move |uri| dial(uri, Arc::clone(&hardware)));
+        endpoint.connect_with_connector_lazy(dial)
+    })
+}
+
+async fn dial(uri: Uri, hardware: Arc<Hardware>) -> io::Result<TokioIo<Socket>> {
+    let address = uri.host().zip(uri.port_u16());
+    let (host, port) =
+        address.ok_or_else(|| io::Error::other(format!("{uri} is not host:port")))?;
+    let peer = turmoil::lookup(host);
+    hardware.note_sent(peer);
+    let stream = TcpStream::connect((peer, port)).await?;
+    Ok(TokioIo::new(Socket::new(stream, peer, hardware)))
+}
+
+/// The connections that arrive at a port of the current host.
+pub(super) async fn listen(
+    port: u16,
+    hardware: Arc<Hardware>,
+) -> io::Result<BoxStream<'static, io::Result<Socket>>> {
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?;
+    let accepted = futures::stream::unfold(listener, |listener| async {
+        Some((listener.accept().await, listener))
+    });
+    let sockets = accepted.map(move |accepted| {
+        let (stream, peer) = accepted?;
+        Ok(Socket::new(stream, peer.ip(), Arc::clone(&hardware)))
+    });
+    Ok(sockets.boxed())
+}
+
+/// A connection that is as slow as its machine.
+pub(super) struct Socket {
+    stream: TcpStream,
+    peer: IpAddr,
+    hardware: Arc<Hardware>,
+    reading: Turn,
+    writing: Turn,
+}
+
+impl Socket {
+    fn new(stream: TcpStream, peer: IpAddr, hardware: Arc<Hardware>) -> Socket {
+        let threads = Threads::Simulated(hardware.clone());
+        Socket {
+            stream,
+            peer,
+            hardware,
+            reading: threads.turn(),
+            writing: threads.turn(),
+        }
+    }
+}
+
+impl Connected for Socket {
+    type ConnectInfo = ();
+
+    fn connect_info(&self) {}
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        ready!(self.reading.poll(Work::Step, cx));
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.writing.poll(Work::Step, cx));
+        self.hardware.note_sent(self.peer);
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
