@@ -1,10 +1,12 @@
 //! Errors as gRPC statuses with `google.rpc` details.
 
 use super::Reason;
-use std::collections::HashMap;
+use prost::Message;
+use prost_types::Any;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 use tonic::Status;
-use tonic_types::{ErrorDetails, FieldViolation, ResourceInfo, StatusExt};
+use tonic_types::{BadRequest, ErrorInfo, FieldViolation, ResourceInfo, RetryInfo, StatusExt, pb};
 use weir_admission::Violation;
 
 /// Domain of the reasons in `google.rpc.ErrorInfo`.
@@ -100,19 +102,30 @@ impl WireError {
     }
 
     /// Converts to a gRPC status: the reason's code, the message, and `google.rpc` details.
+    /// Equal errors give equal bytes.
     pub fn to_status(&self) -> Status {
-        let mut details = ErrorDetails::new();
-        details.set_error_info(self.reason.as_str(), DOMAIN, self.metadata());
-        for violation in &self.violations {
-            details.add_bad_request_violation(&violation.field, &violation.description);
+        let mut details = Vec::new();
+        if self.retry_after.is_some() {
+            let retry = pb::RetryInfo::from(RetryInfo::new(self.retry_after));
+            details.push(pack(RetryInfo::TYPE_URL, &retry));
         }
-        if let Some(pause) = self.retry_after {
-            details.set_retry_info(Some(pause));
+        details.push(pack(ErrorInfo::TYPE_URL, &self.info()));
+        if !self.violations.is_empty() {
+            let violations: Vec<_> = self.violations.iter().map(write_violation).collect();
+            let bad = pb::BadRequest::from(BadRequest::new(violations));
+            details.push(pack(BadRequest::TYPE_URL, &bad));
         }
-        if let Some(resource) = &self.resource {
-            details.set_resource_info(&resource.kind, &resource.name, "", "");
+        if let Some(Resource { kind, name }) = self.resource.as_deref() {
+            let resource = pb::ResourceInfo::from(ResourceInfo::new(kind, name, "", ""));
+            details.push(pack(ResourceInfo::TYPE_URL, &resource));
         }
-        Status::with_error_details(self.reason.code(), &self.message, details)
+        let code = self.reason.code();
+        let status = pb::Status {
+            code: code.into(),
+            message: self.message.clone(),
+            details,
+        };
+        Status::with_details(code, &self.message, status.encode_to_vec().into())
     }
 
     /// Reverses [`WireError::to_status`]. `None` if the status is not from Weir or this version does not know the
@@ -142,8 +155,8 @@ impl WireError {
         })
     }
 
-    fn metadata(&self) -> HashMap<String, String> {
-        let mut metadata = HashMap::new();
+    fn info(&self) -> SortedErrorInfo {
+        let mut metadata = BTreeMap::new();
         if let Some(leader) = &self.leader {
             metadata.insert(LEADER_ID.into(), leader.node_id.to_string());
             metadata.insert(LEADER_ADDRESS.into(), leader.address.clone());
@@ -151,7 +164,11 @@ impl WireError {
         if let Some(version) = self.version {
             metadata.insert(VERSION.into(), version.to_string());
         }
-        metadata
+        SortedErrorInfo {
+            reason: self.reason.as_str().into(),
+            domain: DOMAIN.into(),
+            metadata,
+        }
     }
 }
 
@@ -159,6 +176,28 @@ impl From<WireError> for Status {
     fn from(error: WireError) -> Status {
         error.to_status()
     }
+}
+
+/// `google.rpc.ErrorInfo`. The type in `tonic_types` encodes its metadata in hash order.
+#[derive(Message)]
+struct SortedErrorInfo {
+    #[prost(string, tag = "1")]
+    reason: String,
+    #[prost(string, tag = "2")]
+    domain: String,
+    #[prost(btree_map = "string, string", tag = "3")]
+    metadata: BTreeMap<String, String>,
+}
+
+fn pack(type_url: &str, detail: &impl Message) -> Any {
+    Any {
+        type_url: type_url.into(),
+        value: detail.encode_to_vec(),
+    }
+}
+
+fn write_violation(violation: &Violation) -> FieldViolation {
+    FieldViolation::new(&violation.field, &violation.description)
 }
 
 fn read_violation(violation: &FieldViolation) -> Violation {

@@ -73,6 +73,12 @@ proptest! {
     }
 
     #[test]
+    fn the_same_error_gives_the_same_bytes(error in wire_error()) {
+        let (first, second) = (error.to_status(), error.to_status());
+        prop_assert_eq!(first.details(), second.details());
+    }
+
+    #[test]
     fn random_details_are_not_read_as_a_weir_error(details in vec(any::<u8>(), 0..200)) {
         let status = tonic::Status::with_details(tonic::Code::Unavailable, "", details.into());
         prop_assert_eq!(WireError::from_status(&status), None);
