@@ -340,6 +340,7 @@ impl AttemptDriver {
             return true;
         };
         tokio::select! {
+            biased;
             () = recovered => {}
             () = tokio::time::sleep_until(next_at.min(decision.until)) => {}
         }

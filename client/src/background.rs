@@ -209,6 +209,7 @@ impl Background {
             // There is no time for the probes that end an outage.
             self.start_reports(Instant::now(), true);
             tokio::select! {
+                biased;
                 Some(ended) = self.work.join_next() => self.ended(ended.ok()),
                 () = tokio::time::sleep(TICK) => {}
             }

@@ -1,8 +1,10 @@
 //! What a caller asks for.
 
 use crate::limits::TRACEPARENT_BYTES_MAX;
+use crate::rng::ClientRng;
 use crate::{Error, Ticket};
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;
 use weir_admission::{Amounts, DimensionName, NameError, Principal, TargetName};
@@ -18,7 +20,7 @@ pub struct Call {
     pub(crate) target: String,
     pub(crate) tenant: String,
     pub(crate) priority: String,
-    pub(crate) id: String,
+    id: AdmissionId,
     pub(crate) cost: BTreeMap<String, u64>,
     pub(crate) cost_max: BTreeMap<String, u64>,
     pub(crate) labels: BTreeMap<String, String>,
@@ -37,7 +39,7 @@ impl Call {
             target: target.into(),
             tenant: tenant.into(),
             priority: priority.into(),
-            id: format!("{:032x}", rand::random::<u128>()),
+            id: AdmissionId::default(),
             cost: BTreeMap::new(),
             cost_max: BTreeMap::new(),
             labels: BTreeMap::new(),
@@ -48,7 +50,7 @@ impl Call {
 
     /// Sets the call's id, 1-128 bytes: for work that another process may run again.
     pub fn id(mut self, id: impl Into<String>) -> Call {
-        self.id = id.into();
+        self.id = AdmissionId(Arc::new(OnceLock::from(id.into())));
         self
     }
 
@@ -89,12 +91,30 @@ impl Call {
 
     /// The id, to be stored with a [`crate::Ticket`].
     pub fn admission_id(&self) -> &str {
-        &self.id
+        self.id.get_or_draw(rand::random)
     }
 
     /// The name of the target.
     pub fn target(&self) -> &str {
         &self.target
+    }
+}
+
+/// A call's id. A random one is drawn on first use, so that a simulated client can draw it from its seed. Clones share
+/// it, also those made before that.
+#[derive(Clone, Debug, Default, Eq)]
+struct AdmissionId(Arc<OnceLock<String>>);
+
+impl AdmissionId {
+    fn get_or_draw(&self, draw: impl FnOnce() -> u128) -> &str {
+        self.0.get_or_init(|| format!("{:032x}", draw()))
+    }
+}
+
+impl PartialEq for AdmissionId {
+    /// Draws nothing: an id that is yet to be drawn will equal only its clones.
+    fn eq(&self, other: &AdmissionId) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || (self.0.get().is_some() && self.0 == other.0)
     }
 }
 
@@ -112,12 +132,12 @@ pub(crate) struct CheckedCall {
 
 impl CheckedCall {
     /// Checks every rule of the protocol that does not depend on a policy, as a node would.
-    pub(crate) fn new(call: &Call) -> Result<CheckedCall, Error> {
+    pub(crate) fn new(call: &Call, rng: &ClientRng) -> Result<CheckedCall, Error> {
         let ask = AdmitRequest {
             target: call.target.clone(),
             tenant: call.tenant.clone(),
             priority: call.priority.clone(),
-            admission_id: call.id.clone(),
+            admission_id: call.id.get_or_draw(|| rng.admission_id()).to_owned(),
             cost: call.cost.clone(),
             cost_max: call.cost_max.clone(),
             labels: call.labels.clone(),
@@ -214,6 +234,14 @@ mod tests {
         Call::new("openai/gpt-5", "acme", "p1").cost("tokens", 10)
     }
 
+    fn checked(call: &Call) -> Result<CheckedCall, Error> {
+        CheckedCall::new(call, &ClientRng::new(Some(1)))
+    }
+
+    fn id_on_the_wire(call: &Call) -> String {
+        checked(call).unwrap().ask.admission_id
+    }
+
     #[test]
     fn malformed_calls_are_rejected() {
         let long = "x".repeat(129);
@@ -248,14 +276,14 @@ mod tests {
             ),
         ];
         for (call, field) in bad {
-            match CheckedCall::new(&call) {
+            match checked(&call) {
                 Err(Error::Invalid { message }) => {
                     assert!(message.starts_with(field), "{message:?} is about {field:?}");
                 }
                 other => panic!("{field}: {other:?}"),
             }
         }
-        assert!(CheckedCall::new(&many(8)).is_ok());
+        assert!(checked(&many(8)).is_ok());
     }
 
     #[test]
@@ -264,7 +292,7 @@ mod tests {
             .cost("requests", 1)
             .cost_max("tokens", 50)
             .cost_max("images", 2);
-        let bound: Vec<_> = CheckedCall::new(&call).unwrap().bound.into_iter().collect();
+        let bound: Vec<_> = checked(&call).unwrap().bound.into_iter().collect();
         let expected = [("images", 2), ("requests", 1), ("tokens", 50)];
         assert_eq!(
             bound,
@@ -276,5 +304,23 @@ mod tests {
     fn ids_are_random_unless_set() {
         assert_ne!(call().admission_id(), call().admission_id());
         assert_eq!(call().id("mine").admission_id(), "mine");
+    }
+
+    #[test]
+    fn a_clone_keeps_the_id_unless_it_sets_its_own() {
+        let original = call();
+        let (clone, renamed) = (original.clone(), original.clone().id("mine"));
+        assert_eq!(clone, original);
+        assert_ne!(call(), original);
+        assert_eq!(id_on_the_wire(&clone), original.admission_id());
+        assert_eq!(call().id(original.admission_id()), original);
+        assert_ne!(renamed, original);
+    }
+
+    #[tokio::test]
+    async fn ids_follow_the_seed_only_in_simulated_time() {
+        assert_ne!(id_on_the_wire(&call()), id_on_the_wire(&call()));
+        tokio::time::pause();
+        assert_eq!(id_on_the_wire(&call()), id_on_the_wire(&call()));
     }
 }

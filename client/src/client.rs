@@ -91,7 +91,8 @@ impl Client {
     }
 
     fn attempt(&self, call: &Call, ticket: Option<Ticket>) -> Result<AttemptDriver, Error> {
-        let (owner, checked) = (self.owner.clone(), Arc::new(CheckedCall::new(call)?));
+        let owner = self.owner.clone();
+        let checked = Arc::new(CheckedCall::new(call, &owner.shared.rng)?);
         Ok(AttemptDriver::new(
             owner,
             checked,
@@ -145,8 +146,8 @@ impl Client {
     /// Gives up a place in line or an unused grant. Anything newer than the ticket is left alone. Retried for
     /// up to ten seconds.
     pub async fn cancel(&self, call: &Call, ticket: Ticket) -> Result<Cancellation, Error> {
-        let call = CheckedCall::new(call)?;
         let shared = &self.owner.shared;
+        let call = CheckedCall::new(call, &shared.rng)?;
         let destination = Destination::Target(call.target.clone());
         let until = Instant::now() + RETRY_MAX;
         let try_timeout = shared.options.try_timeout;

@@ -3,8 +3,20 @@
 //! Timers run on `CLOCK_MONOTONIC`, which stands still while the machine is suspended, and which NTP may run 8 %
 //! fast or slow. That is good enough for a timeout, but the cap depends on how old a grant really is.
 
+use crate::limits::CLOCK_READINGS_MAX;
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// True if the runtime's time is paused, as in a simulation.
+pub(crate) fn is_simulated() -> bool {
+    !moves_on_from(Instant::now())
+}
+
+/// True if the timer's clock runs by itself. tokio does not say whether it is paused, but a paused clock moves only
+/// between polls. A comparison with another clock would not tell: a simulation may replace that one too.
+fn moves_on_from(reading: Instant) -> bool {
+    (0..CLOCK_READINGS_MAX).any(|_| Instant::now() != reading)
+}
 
 /// A point in time, read from all clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,11 +37,8 @@ struct MachineClocks {
 
 impl Moment {
     pub(crate) fn now() -> Moment {
-        // tokio does not say whether its time is paused. If it is not, it lies between two readings of the real one.
-        let before = std::time::Instant::now();
         let timer = Instant::now();
-        let is_real = (before..=std::time::Instant::now()).contains(&timer.into_std());
-        let machine = is_real.then(MachineClocks::read).flatten();
+        let machine = moves_on_from(timer).then(MachineClocks::read).flatten();
         Moment { timer, machine }
     }
 
@@ -149,5 +158,16 @@ mod tests {
         assert_eq!(Moment::now().at_most_since(then), Duration::ZERO);
         then.sleep_for(MS * 60_000).await;
         assert_eq!(Moment::now().at_most_since(then), MS * 60_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn paused_time_is_not_taken_for_real_when_the_real_clock_passes_it() {
+        for _ in 0..100 {
+            let soon = Instant::from_std(std::time::Instant::now() + MS / 4);
+            tokio::time::advance(soon - Instant::now()).await;
+            while std::time::Instant::now() <= soon.into_std() {
+                assert_eq!(Moment::now().machine, None);
+            }
+        }
     }
 }

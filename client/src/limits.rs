@@ -3,6 +3,10 @@
 use std::time::Duration;
 use weir_admission::limits::{CLIENT_RETRY_MAX, EXPIRE_MIN, RELEASED_MEMORY, WINDOW_KNOB_MAX};
 
+/// Equal readings in a row after which a clock counts as paused. They take two microseconds or more; hardware clocks
+/// tick at least once in one.
+pub(crate) const CLOCK_READINGS_MAX: u32 = 128;
+
 /// Seed addresses of one client. They only serve to find the cluster; three to five are usual.
 pub const SEEDS_MAX: usize = 64;
 /// Nodes that a client knows at once. Longer lists are cut: no cluster comes close.

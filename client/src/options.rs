@@ -144,6 +144,9 @@ impl Options {
 
     /// Seeds the generator of jitter and attempt numbers, to make simulations reproducible. Never use it in
     /// production: attempts of different clients must differ. Default: seeded by the operating system.
+    ///
+    /// While tokio's time is paused, it also gives calls their ids, unless [`crate::Call::admission_id`] read one before
+    /// the client saw the call. So each client of a simulation needs its own seed, and a new one after a restart.
     pub fn random_seed(mut self, random_seed: u64) -> Options {
         self.random_seed = Some(random_seed);
         self

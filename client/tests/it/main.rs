@@ -33,6 +33,7 @@ mod session {
         net;
         outage;
         property;
+        replay;
         replies;
         retries;
         routing;
@@ -56,6 +57,7 @@ mod unary {
         net;
         outage;
         property;
+        replay;
         replies;
         retries;
         routing;
