@@ -16,5 +16,6 @@ pub mod overload;
 pub mod process;
 pub mod recorder;
 pub mod sim;
+pub mod workload;
 
 pub use sim::Cluster;

@@ -1,0 +1,287 @@
+//! Matches the recorded requests with the operations in the log.
+//!
+//! Retries and duplicates are equal requests, so those are matched as a group: each that was answered needs an
+//! operation of its own with that answer, each of unknown outcome may have one, and each that was refused has none.
+
+use super::ledger::Ledgers;
+use super::logs::Position;
+use super::{Check, Findings, Run};
+use crate::workload::record::{Exchange, Expect, Moment, Progress, Reply, Request};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use weir_admission::{Operation, Outcome, Principal, ShardId};
+use weir_proto::convert::{self, Caller};
+use weir_proto::v1::admit_response::Decision;
+
+/// A request that has taken effect.
+pub(super) struct Placed {
+    pub(super) shard: u32,
+    pub(super) sent: Moment,
+    /// `None` if its caller did not learn of it.
+    pub(super) answered: Option<Moment>,
+    /// Where it is in the log; for a read, the last operation that it saw. A range if several places fit.
+    pub(super) at: RangeInclusive<Position>,
+    pub(super) is_read: bool,
+}
+
+/// Equal requests, and the operations that are equal to them, each with the reply that it warrants.
+#[derive(Default)]
+struct Group<'a> {
+    exchanges: Vec<&'a Exchange>,
+    logged: Vec<(Position, Reply)>,
+}
+
+pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) -> Vec<Placed> {
+    let mut placed = Vec::new();
+    for ((shard, operation), group) in groups(run) {
+        group.place(shard, &mut placed);
+        if let Some((check, what)) = group.mismatch() {
+            found.add(check, format!("shard {shard}: {what}: {operation}"));
+        }
+    }
+    for exchange @ Exchange {
+        sent,
+        request,
+        expect,
+        ..
+    } in &run.record.exchanges
+    {
+        let Some((answered, reply)) = exchange.answer() else {
+            continue;
+        };
+        if !meets(reply, *expect) {
+            found.add(
+                Check::Expected,
+                format!("request {} must {expect:?}, but got {reply:?}", sent.order),
+            );
+        }
+        let Request::GetTarget(get) = request else {
+            continue;
+        };
+        let shard = run.targets.shard_of(&get.target);
+        match ledgers
+            .get(get.target.as_str())
+            .and_then(|it| seen(&it.progress, reply))
+        {
+            Some(at) => placed.push(Placed {
+                shard,
+                sent: *sent,
+                answered: Some(*answered),
+                at,
+                is_read: true,
+            }),
+            None => found.add(
+                Check::AcknowledgedSurvives,
+                format!(
+                    "request {} read {reply:?}, which the log never had",
+                    sent.order
+                ),
+            ),
+        }
+    }
+    library_phantoms(run, ledgers, found);
+    placed
+}
+
+/// By shard and the text of the operation, which has no order of its own.
+fn groups<'a>(run: &Run<'a>) -> BTreeMap<(u32, String), Group<'a>> {
+    let mut groups = BTreeMap::<_, Group<'_>>::new();
+    for exchange in &run.record.exchanges {
+        if let Some(operation) = operation_of(&exchange.request, run.setting.shards) {
+            let shard = run.targets.shard_of(exchange.request.target());
+            groups
+                .entry((shard, format!("{operation:?}")))
+                .or_default()
+                .exchanges
+                .push(exchange);
+        }
+    }
+    for (shard, log) in run.shards {
+        for (position, operation, outcome) in log
+            .batches()
+            .flat_map(|(index, entry)| entry.decided(index))
+        {
+            let of_library = operation
+                .target()
+                .is_some_and(|it| run.targets.of_library().contains(&it.as_str()));
+            if (!of_library || matches!(operation, Operation::PutPolicy(_)))
+                && let Some(reply) = reply_to(operation, outcome.clone(), *shard)
+            {
+                groups
+                    .entry((*shard, format!("{operation:?}")))
+                    .or_default()
+                    .logged
+                    .push((position, reply));
+            }
+        }
+    }
+    groups
+}
+
+impl Group<'_> {
+    fn mismatch(&self) -> Option<(Check, String)> {
+        let mut unclaimed: Vec<_> = self.logged.iter().map(|(_, reply)| reply).collect();
+        for exchange in &self.exchanges {
+            let Some((_, answer)) = exchange.answer() else {
+                continue;
+            };
+            let Some(claimed) = unclaimed.iter().position(|reply| *reply == answer) else {
+                let what = format!(
+                    "request {} got {answer:?}, but the log has {unclaimed:?}",
+                    exchange.sent.order
+                );
+                return Some((Check::AcknowledgedSurvives, what));
+            };
+            unclaimed.swap_remove(claimed);
+        }
+        let (sent, logged) = (self.exchanges.len(), self.logged.len());
+        let refused = self.exchanges.iter().filter(|it| it.is_refused()).count();
+        let check = if logged > sent {
+            Check::NoPhantom
+        } else {
+            Check::RefusedNeverHappens
+        };
+        (logged + refused > sent).then(|| {
+            (
+                check,
+                format!("{sent} sent, {refused} refused, {logged} in the log"),
+            )
+        })
+    }
+
+    fn place(&self, shard: u32, placed: &mut Vec<Placed>) {
+        let mut add = |sent, answered, at| {
+            placed.push(Placed {
+                shard,
+                sent,
+                answered,
+                at,
+                is_read: false,
+            })
+        };
+        // Whichever request an operation came from, that was not sent before the first.
+        if let Some(first) = self.exchanges.first() {
+            self.logged
+                .iter()
+                .for_each(|(at, _)| add(first.sent, None, *at..=*at));
+        }
+        for exchange in &self.exchanges {
+            let Some((answered, answer)) = exchange.answer() else {
+                continue;
+            };
+            let mut fitting = self
+                .logged
+                .iter()
+                .filter(|(_, reply)| reply == answer)
+                .map(|(at, _)| *at);
+            if let Some(first) = fitting.next() {
+                add(
+                    exchange.sent,
+                    Some(*answered),
+                    first..=fitting.next_back().unwrap_or(first),
+                );
+            }
+        }
+    }
+}
+
+/// The part of the log in which a target was as a read saw it. Reads see whole entries.
+fn seen(
+    progress: &BTreeMap<Progress, Position>,
+    reply: &Reply,
+) -> Option<RangeInclusive<Position>> {
+    let Reply::GetTarget(read) = reply else {
+        return None;
+    };
+    let next = progress.range(read..).nth(1);
+    let index = next.map_or(u64::MAX, |(_, at)| at.index.saturating_sub(1));
+    Some(
+        *progress.get(read)?..=Position {
+            index,
+            offset: u32::MAX,
+        },
+    )
+    .filter(|it| !it.is_empty())
+}
+
+fn meets(reply: &Reply, expect: Expect) -> bool {
+    match expect {
+        Expect::Pass => matches!(reply.decision(), Some(Decision::Admitted(_))),
+        Expect::Fail(reason) => {
+            matches!(reply.decision(), Some(Decision::Rejected(it)) if it.reason() == reason)
+        }
+        Expect::Either => true,
+    }
+}
+
+/// The library's requests are not recorded, but its calls are.
+fn library_phantoms(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
+    let made: BTreeSet<_> = run
+        .record
+        .calls
+        .iter()
+        .map(|it| it.admission.as_bytes())
+        .collect();
+    let ledgers = run
+        .targets
+        .of_library()
+        .into_iter()
+        .filter_map(|it| ledgers.get(it));
+    for id in ledgers
+        .flat_map(|it| it.admissions.keys())
+        .filter(|id| !made.contains(**id))
+    {
+        found.add(
+            Check::NoPhantom,
+            format!("nobody made the call {}", id.escape_ascii()),
+        );
+    }
+}
+
+/// `None` for a read.
+fn operation_of(request: &Request, shards: u32) -> Option<Operation> {
+    let principal = Principal::new("anonymous").ok()?;
+    let caller = Caller {
+        principal: &principal,
+        shards,
+        wakes: false,
+    };
+    Some(match request.clone() {
+        Request::Admit(it) => Operation::Admit(convert::admit::read(it, caller).ok()?.into()),
+        Request::Release(it) => Operation::Release(convert::release::read(it, caller).ok()?.into()),
+        Request::Cancel(it) => Operation::Cancel(convert::cancel::read(it, caller).ok()?.into()),
+        Request::Extend(it) => Operation::Extend(convert::extend::read(&it, caller).ok()?),
+        Request::Report(it) => {
+            Operation::Report(convert::report::read_one(it, caller).ok()?.into())
+        }
+        Request::PutTarget(it) => {
+            Operation::PutPolicy(convert::target::read_put(&it, caller).ok()?.into())
+        }
+        Request::GetTarget(_) => return None,
+    })
+}
+
+/// `None` for an operation that the workload has no request for.
+fn reply_to(operation: &Operation, outcome: Outcome, shard: u32) -> Option<Reply> {
+    let target = operation.target()?;
+    let reply = match operation {
+        Operation::Admit(_) => {
+            convert::admit::answer(outcome, target, ShardId(shard)).map(Reply::Admit)
+        }
+        Operation::Release(_) => convert::release::answer(outcome, target).map(Reply::Release),
+        Operation::Cancel(_) => convert::cancel::answer(outcome, target).map(Reply::Cancel),
+        Operation::Extend(_) => convert::extend::answer(outcome, target).map(Reply::Extend),
+        Operation::Report(_) => {
+            convert::report::answer(outcome, target).map(|it| Reply::Report(vec![it]))
+        }
+        Operation::PutPolicy(_) => {
+            convert::target::answer_put(outcome, target).map(Reply::PutTarget)
+        }
+        Operation::Unwake(_)
+        | Operation::DeletePolicy(_)
+        | Operation::Seed(_)
+        | Operation::Resume(_)
+        | Operation::Upgrade(_) => return None,
+    };
+    Some(reply.unwrap_or_else(|error| Reply::Error(error.reason)))
+}

@@ -1,0 +1,130 @@
+//! The checks of a simulated run, and what they find.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// Findings kept of one check. Later ones mostly follow from the first.
+const FINDINGS_PER_CHECK_MAX: usize = 3;
+
+macro_rules! checks {
+    ($($(#[$doc:meta])+ $check:ident, $name:literal, $kind:ident;)+) => {
+        /// A promise of Weir.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Check {
+            $($(#[$doc])+ $check,)+
+        }
+
+        impl Check {
+            /// Every check.
+            pub const ALL: &'static [Check] = &[$(Check::$check),+];
+
+            /// Its name in reports, such as `one-effect`.
+            pub const fn name(self) -> &'static str {
+                match self { $(Check::$check => $name),+ }
+            }
+
+            /// True if it promises progress, false if it promises that something never happens.
+            pub const fn is_liveness(self) -> bool {
+                matches!(match self { $(Check::$check => Kind::$kind),+ }, Kind::Liveness)
+            }
+        }
+    };
+}
+
+enum Kind {
+    Safety,
+    Liveness,
+}
+
+checks! {
+    /// By the provider's clock, granted calls exceed no cap in any window.
+    CapByArrivals, "cap-by-arrivals", Safety;
+    /// Nor would they, at whichever times their grants allow.
+    CapByCharges, "cap-by-charges", Safety;
+    /// An attempt is charged and sent once, and an ask that was overtaken changes nothing.
+    OneEffect, "one-effect", Safety;
+    /// A waiting call keeps its one place.
+    OnePlace, "one-place", Safety;
+    /// A grant ends once, and only by a message that is meant for it.
+    GrantEndsOnce, "grant-ends-once", Safety;
+    /// A grant charges its cost in every dimension.
+    AllOrNothing, "all-or-nothing", Safety;
+    /// After each entry, a sliding limit counts the charges in its window less their own refunds, and nothing else.
+    UseAddsUp, "use-adds-up", Safety;
+    /// A call is sent within the reply window of a grant that stays charged.
+    SentInTime, "sent-in-time", Safety;
+    /// The library sends without a grant only in an outage, and only as its mode allows.
+    OutageMode, "outage-mode", Safety;
+    /// Asks that must pass do, those that must fail do, and no other call is rejected.
+    Expected, "expected", Safety;
+    /// Each answer is that of an operation in the log.
+    AcknowledgedSurvives, "acknowledged-survives", Safety;
+    /// A request of which a node said that nothing happened is not in the log.
+    RefusedNeverHappens, "refused-never-happens", Safety;
+    /// The log has no operation more often than it was sent.
+    NoPhantom, "no-phantom", Safety;
+    /// What was answered before a request was sent precedes it in the log, and a read sees it.
+    RealTimeOrder, "real-time-order", Safety;
+    /// Cluster time runs no faster than real time, beyond the drift that the guard covers.
+    TimeNotFast, "time-not-fast", Safety;
+    /// Replicas apply the same entry at each index, and none is skipped by all.
+    LogsAgree, "logs-agree", Safety;
+    /// They arrive at the same outcomes and digests.
+    ReplicasAgree, "replicas-agree", Safety;
+    /// The naive model arrives at the same outcomes.
+    ModelAgrees, "model-agrees", Safety;
+    /// A node votes once in a term. The world checks this.
+    OneVotePerTerm, "one-vote-per-term", Safety;
+    /// A node starts from whatever a crash left on its disk. The world checks this.
+    Recovers, "recovers", Safety;
+    /// Under one leader, cluster time runs no slower than real time, beyond the same drift.
+    TimeNotSlow, "time-not-slow", Liveness;
+    /// Each shard admits a new call within 5 s of the end of the faults.
+    FreshAdmission, "fresh-admission", Liveness;
+    /// Each call that keeps asking is served.
+    AllServed, "all-served", Liveness;
+    /// After the faults the library asks again, and reports what it sent without a grant.
+    GatedAgain, "gated-again", Liveness;
+    /// After the faults each tenant gets its share of the cap.
+    Shares, "shares", Liveness;
+    /// A shard forgets the calls that have ended.
+    StateBounded, "state-bounded", Liveness;
+    /// In the end each shard has one leader. The world checks this.
+    OneLeader, "one-leader", Liveness;
+    /// In the end all replicas have caught up. The world checks this.
+    Converged, "converged", Liveness;
+    /// Logs are purged. The world checks this.
+    LogBounded, "log-bounded", Liveness;
+}
+
+/// A broken promise.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Finding {
+    /// The promise.
+    pub check: Check,
+    /// Where and how it was broken, for people.
+    pub detail: String,
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.check.name(), self.detail)
+    }
+}
+
+/// The first findings of each check.
+#[derive(Default)]
+pub(super) struct Findings(BTreeMap<Check, Vec<Finding>>);
+
+impl Findings {
+    pub(super) fn add(&mut self, check: Check, detail: String) {
+        let findings = self.0.entry(check).or_default();
+        if findings.len() < FINDINGS_PER_CHECK_MAX {
+            findings.push(Finding { check, detail });
+        }
+    }
+
+    pub(super) fn into_vec(self) -> Vec<Finding> {
+        self.0.into_values().flatten().collect()
+    }
+}

@@ -1,0 +1,93 @@
+//! One line of a ledger: a grant, or a call that was sent without one.
+
+use super::At;
+use weir_admission::{Admitted, Amounts, Limit, Policy, Report};
+
+/// What has become of a charge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// A grant that has not ended.
+    Held,
+    /// A grant whose call was sent.
+    Settled,
+    /// A grant that was returned or taken back.
+    Refunded,
+    /// No grant: no cap holds for it.
+    Reported,
+}
+
+/// Times are cluster time, unless they say otherwise.
+pub(crate) struct Charge<'a> {
+    pub(crate) standing: Standing,
+    /// The policy that was in force.
+    pub(crate) policy: &'a Policy,
+    pub(crate) start_us: u64,
+    /// The simulated time by which that start had come.
+    pub(crate) started_by_us: u64,
+    /// How much later it may be sent: its reply window, or what its caller has confirmed.
+    pub(crate) within_us: u64,
+    /// `None` while it is held.
+    pub(crate) ended_us: Option<u64>,
+    charged: &'a Amounts,
+    actual: Option<&'a Amounts>,
+}
+
+impl<'a> Charge<'a> {
+    pub(super) fn granted(at: At, admitted: &'a Admitted, policy: &'a Policy) -> Charge<'a> {
+        Charge {
+            standing: Standing::Held,
+            policy,
+            start_us: at.now_us + admitted.start_in,
+            started_by_us: at.applied_us + admitted.start_in,
+            within_us: admitted.reply_window,
+            ended_us: None,
+            charged: &admitted.charged,
+            actual: None,
+        }
+    }
+
+    pub(super) fn reported(at: At, report: &'a Report, policy: &'a Policy) -> Charge<'a> {
+        Charge {
+            standing: Standing::Reported,
+            policy,
+            start_us: at.now_us.saturating_sub(report.age),
+            started_by_us: at.applied_us,
+            within_us: policy.reply_window.unwrap_or(0),
+            ended_us: Some(at.now_us),
+            charged: &report.actual,
+            actual: None,
+        }
+    }
+
+    pub(super) fn confirm(&mut self, sent_late_us: Option<u64>) {
+        self.within_us = self.within_us.min(sent_late_us.unwrap_or(u64::MAX));
+    }
+
+    pub(super) fn settle(&mut self, actual: &'a Amounts, now_us: u64) {
+        self.actual = Some(actual);
+        self.end(Standing::Settled, now_us);
+    }
+
+    pub(super) fn end(&mut self, standing: Standing, now_us: u64) {
+        (self.standing, self.ended_us) = (standing, Some(now_us));
+    }
+
+    /// True for a grant whose call may have been sent.
+    pub(crate) fn permits_a_call(&self) -> bool {
+        matches!(self.standing, Standing::Held | Standing::Settled)
+    }
+
+    /// The latest time at which its call reaches the provider.
+    pub(crate) fn arrived_by_us(&self) -> u64 {
+        self.start_us + self.within_us + self.policy.send_spread.unwrap_or(0)
+    }
+
+    /// What it counts under a limit.
+    pub(crate) fn units(&self, limit: &Limit) -> u64 {
+        if self.standing == Standing::Refunded {
+            return 0;
+        }
+        let actual = self.actual.and_then(|it| it.get(&limit.dimension));
+        actual.or(self.charged.get(&limit.dimension)).unwrap_or(0)
+    }
+}

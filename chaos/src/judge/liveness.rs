@@ -1,0 +1,168 @@
+//! What must be true again once the faults have ended.
+
+use super::ledger::{Ledger, Ledgers};
+use super::sends::grant_of;
+use super::{Check, Findings, Run};
+use crate::history::Pass;
+use crate::workload::record::{Exchange, Expect, micros};
+use crate::workload::targets::TENANTS;
+use weir_admission::limits::RELEASED_MEMORY;
+
+/// Time for a healed shard to admit a call, in microseconds.
+const ADMITS_WITHIN_US: u64 = 5_000_000;
+/// Time from then until the library has noticed.
+const GATED_WITHIN_US: u64 = 5_000_000;
+/// Shares are measured from this long after all workers are back: the claim of a tenant that was passed over.
+const CLAIMS_SETTLED_US: u64 = 2_000_000;
+/// By how many calls a tenant may fall short of its share: one at each end of the time measured, and one for each of
+/// the two levels of fair queueing.
+const SHORTFALL_CALLS_MAX: u64 = 4;
+/// How long a record may outlast its memory: entries sweep, and for the last seconds only probes make any.
+const SWEPT_WITHIN_US: u64 = 5_000_000;
+
+pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
+    fresh_admissions(run, found);
+    gated_again(run, ledgers, found);
+    if let Some(what) = ledgers
+        .get(run.targets.fair.as_str())
+        .and_then(|it| shortfall(run, it))
+    {
+        found.add(Check::Shares, what);
+    }
+    for (shard, log) in run.shards {
+        let Some((_, last)) = log.batches().next_back() else {
+            continue;
+        };
+        let ledgers = ledgers
+            .iter()
+            .filter(|(target, _)| run.targets.shard_of(target) == *shard);
+        let most: usize = ledgers
+            .map(|(_, ledger)| records_max(ledger, last.stamp_us))
+            .sum();
+        if last.records > most {
+            found.add(
+                Check::StateBounded,
+                format!(
+                    "shard {shard} ends with {} records, but needs at most {most}",
+                    last.records
+                ),
+            );
+        }
+    }
+}
+
+fn fresh_admissions(run: &Run<'_>, found: &mut Findings) {
+    let healed_us = micros(run.setting.faults.end);
+    for (shard, target) in run.targets.roomy.iter().enumerate() {
+        let is_fresh = |it: &&Exchange| {
+            it.expect == Expect::Pass && it.sent.at_us >= healed_us && it.request.target() == target
+        };
+        let answers = run
+            .record
+            .exchanges
+            .iter()
+            .filter(is_fresh)
+            .filter_map(Exchange::answer);
+        let first_us = answers.map(|(answered, _)| answered.at_us).min();
+        let took_us = first_us
+            .unwrap_or(micros(run.setting.end))
+            .saturating_sub(healed_us);
+        if took_us > ADMITS_WITHIN_US {
+            found.add(
+                Check::FreshAdmission,
+                format!("shard {shard} admits nothing for {took_us} us after the faults"),
+            );
+        }
+    }
+}
+
+fn gated_again(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
+    let gated_us = micros(run.setting.faults.end) + ADMITS_WITHIN_US + GATED_WITHIN_US;
+    let mut unreported = 0;
+    for call in run.record.calls.iter().filter(|call| call.mode.is_some()) {
+        let has = |pass| call.sends.iter().any(|sent| sent.arrival.pass == pass);
+        if call.asked_us > gated_us && !has(Pass::Granted) {
+            found.add(
+                Check::GatedAgain,
+                format!(
+                    "{} began at {} us and got no grant",
+                    call.admission, call.asked_us
+                ),
+            );
+        }
+        let admission = ledgers
+            .get(call.target.as_str())
+            .and_then(|it| it.admissions.get(call.admission.as_bytes()));
+        unreported += u64::from(has(Pass::Ungated) && !admission.is_some_and(|it| it.is_reported));
+    }
+    let lost = run.record.reports_lost;
+    if unreported > lost {
+        found.add(Check::GatedAgain, format!("{unreported} ungated calls were not reported, but the library counts {lost} as lost"));
+    }
+}
+
+/// The first tenant that gets less than its share of the fair target's cap, while all have calls waiting.
+fn shortfall(run: &Run<'_>, ledger: &Ledger<'_>) -> Option<String> {
+    let healed_us = micros(run.setting.faults.end);
+    let calls = run
+        .record
+        .calls
+        .iter()
+        .filter(|call| call.target == run.targets.fair);
+    // A worker is back when it has ended the call that it began during the faults, and is no longer refused.
+    let back_us = calls.map(|call| match call.sends.first() {
+        Some(sent) if call.asked_us < healed_us => sent.at_us,
+        Some(_) => 0,
+        None => call.asked_us,
+    });
+    let during_us =
+        back_us.fold(healed_us, u64::max) + CLAIMS_SETTLED_US..micros(run.setting.last_call());
+    let sends = run
+        .record
+        .sends()
+        .filter(|(call, sent)| call.target == run.targets.fair && during_us.contains(&sent.at_us));
+    let sends: Vec<_> = sends.collect();
+    // The guard of the slowest of these calls is the part of the cap that nobody is entitled to.
+    let grants = sends
+        .iter()
+        .filter_map(|(call, sent)| grant_of(ledger, call, sent));
+    let guard_us = grants
+        .map(|(_, it)| it.arrived_by_us() - it.start_us)
+        .max()
+        .unwrap_or(0);
+    let limit = ledger.policy.limits.first()?;
+    let capacity =
+        limit.cap * during_us.end.saturating_sub(during_us.start) / (limit.per + guard_us);
+    TENANTS.iter().find_map(|tenant| {
+        let got = sends
+            .iter()
+            .filter(|(call, _)| call.tenant == tenant.name)
+            .count() as u64;
+        let entitled = capacity * tenant.percent / 100;
+        (got + SHORTFALL_CALLS_MAX < entitled).then(|| {
+            format!(
+                "{} got {got} calls instead of {entitled} during {during_us:?} us",
+                tenant.name
+            )
+        })
+    })
+}
+
+/// The records that a target may have at this cluster time: itself, its tenants, and recent or unreleased calls.
+fn records_max(ledger: &Ledger<'_>, now_us: u64) -> usize {
+    let is_recent = |at_us: u64| at_us + RELEASED_MEMORY + SWEPT_WITHIN_US > now_us;
+    let calls = ledger.admissions.values().map(|admission| {
+        let grants = admission
+            .grants
+            .iter()
+            .filter_map(|(grant, _)| ledger.charges.get(grant));
+        let grants = grants
+            .filter(|it| it.ended_us.is_none_or(is_recent))
+            .count();
+        grants
+            + usize::from(
+                grants > 0 || admission.was_left_waiting() || is_recent(admission.active_us),
+            )
+    });
+    1 + TENANTS.len() + calls.sum::<usize>()
+}

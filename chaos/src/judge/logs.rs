@@ -1,0 +1,183 @@
+//! What the replicas of a simulated cluster applied.
+
+use crate::workload::record::now_us;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use weir_admission::{GrantId, Operation, Outcome, TargetName};
+use weir_raft::NodeId;
+use weir_raft::host::{AppliedEntry, Observer};
+
+/// Entries between two digests, each of which reads a whole state. Calls are remembered for hundreds of entries, so
+/// a difference lasts until the next.
+const DIGEST_EVERY: u64 = 32;
+
+/// The log of each shard.
+pub type Shards = BTreeMap<u32, Log>;
+
+/// The index of an entry and an offset in it. A grant is named by that of its ask.
+pub(super) type Position = GrantId;
+
+/// The logs of a cluster. Clones share them; `Display` prints them in order of time.
+#[derive(Clone, Debug, Default)]
+pub struct Logs(Arc<Mutex<Shards>>);
+
+/// The entries of one shard, by index.
+#[derive(Clone, Debug, Default)]
+pub struct Log {
+    /// Each as it was first applied, which is usually by the leader.
+    pub entries: BTreeMap<u64, Entry>,
+    /// The first time that it was applied differently, if ever.
+    pub dissent: BTreeMap<u64, Entry>,
+}
+
+/// An entry as one replica applied it.
+#[derive(Clone, Debug)]
+pub struct Entry {
+    /// The replica.
+    pub node: NodeId,
+    /// When, in microseconds of simulated time.
+    pub at_us: u64,
+    /// The term of the leader that wrote it.
+    pub term: u64,
+    /// Its cluster time in microseconds; zero without operations.
+    pub stamp_us: u64,
+    /// Empty for Raft's own entries.
+    pub operations: Vec<Operation>,
+    /// One for each operation.
+    pub outcomes: Vec<Outcome>,
+    /// Targets, tenants, calls and grants in the state afterwards.
+    pub records: usize,
+    /// The digest of that state, at some indexes.
+    pub digest: Option<u128>,
+    /// The units that each limit then counts, for the targets of the operations.
+    pub used: Vec<(TargetName, Vec<u64>)>,
+}
+
+impl Entry {
+    /// Each operation with its position and outcome, given the entry's index.
+    pub(super) fn decided(
+        &self,
+        index: u64,
+    ) -> impl Iterator<Item = (Position, &Operation, &Outcome)> {
+        let pairs = (0..).zip(self.operations.iter().zip(&self.outcomes));
+        pairs.map(move |(offset, (operation, outcome))| {
+            (Position { index, offset }, operation, outcome)
+        })
+    }
+}
+
+impl Log {
+    /// The entries that have operations, and so a stamp.
+    pub(super) fn batches(&self) -> impl DoubleEndedIterator<Item = (u64, &Entry)> {
+        let entries = self.entries.iter().map(|(index, entry)| (*index, entry));
+        entries.filter(|(_, entry)| !entry.operations.is_empty())
+    }
+}
+
+impl Logs {
+    /// The observer that records for one node.
+    pub fn observer(&self, node: NodeId) -> Arc<dyn Observer> {
+        Arc::new(Replicas {
+            node,
+            logs: self.clone(),
+        })
+    }
+
+    /// All that was applied so far. Do not step the simulation while holding this.
+    pub fn shards(&self) -> MutexGuard<'_, Shards> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A hash of every entry, with where and when it was first applied. Comparable within one build.
+    pub fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        format!("{:?}", self.shards()).hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// One line for each entry and operation, with its time in microseconds, in that order.
+    pub fn lines(&self) -> Vec<(u64, String)> {
+        let mut lines = Vec::new();
+        for (shard, log) in self.shards().iter() {
+            for (index, entry) in log.entries.iter().chain(&log.dissent) {
+                let Entry {
+                    node,
+                    at_us,
+                    term,
+                    stamp_us,
+                    ..
+                } = entry;
+                lines.push((*at_us, format!("shard {shard} entry {index} of term {term}, stamp {stamp_us}, applied by node {node}")));
+                for (Position { offset, .. }, operation, outcome) in entry.decided(*index) {
+                    lines.push((
+                        *at_us,
+                        format!("  {shard}.{index}.{offset} {operation:?} -> {outcome:?}"),
+                    ));
+                }
+            }
+        }
+        lines.sort_by_key(|(at_us, _)| *at_us);
+        lines
+    }
+}
+
+impl fmt::Display for Logs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.lines()
+            .iter()
+            .try_for_each(|(at_us, line)| writeln!(f, "{at_us:>9} {line}"))
+    }
+}
+
+/// The replicas of one node.
+struct Replicas {
+    node: NodeId,
+    logs: Logs,
+}
+
+impl Observer for Replicas {
+    fn applied(&self, applied: &AppliedEntry<'_>) {
+        let AppliedEntry {
+            shard,
+            term,
+            index,
+            stamp,
+            operations,
+            outcomes,
+            state,
+        } = *applied;
+        let (stamp_us, records) = (stamp.as_micros(), state.record_count());
+        let digest = index.is_multiple_of(DIGEST_EVERY).then(|| state.digest());
+        let agrees = |first: &Entry| {
+            (first.term, first.stamp_us, first.records, first.digest)
+                == (term, stamp_us, records, digest)
+                && first.operations == operations
+                && first.outcomes == outcomes
+        };
+        let mut shards = self.logs.shards();
+        let log = shards.entry(shard.0).or_default();
+        let entries = match log.entries.get(&index) {
+            None => &mut log.entries,
+            Some(first) if agrees(first) => return,
+            Some(_) => &mut log.dissent,
+        };
+        let targets: BTreeSet<_> = operations.iter().filter_map(Operation::target).collect();
+        let views = targets
+            .into_iter()
+            .filter_map(|target| state.view(target, stamp));
+        let used = views.map(|view| (view.name, view.limits.iter().map(|it| it.used).collect()));
+        entries.entry(index).or_insert_with(|| Entry {
+            node: self.node,
+            at_us: now_us(),
+            term,
+            stamp_us,
+            operations: operations.to_vec(),
+            outcomes: outcomes.to_vec(),
+            records,
+            digest,
+            used: used.collect(),
+        });
+    }
+}

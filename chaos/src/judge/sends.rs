@@ -1,0 +1,131 @@
+//! What callers sent, against what they were allowed to.
+
+use super::ledger::{Charge, Ledger, Ledgers};
+use super::logs::Position;
+use super::{Check, Findings, Promises, Run, Violation, judge};
+use crate::history::{End, Pass};
+use crate::workload::record::{Call, Sent, micros};
+use crate::workload::targets::LOCAL_SHARE_PPM;
+use weir_admission::limits::RELEASED_MEMORY;
+use weir_client::Mode;
+
+pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
+    let promises = Promises {
+        all_served: true,
+        ..Promises::default()
+    };
+    for violation in judge(&run.record.history(), &promises) {
+        let is_unserved = matches!(violation, Violation::NeverServed { .. });
+        found.add(
+            if is_unserved {
+                Check::AllServed
+            } else {
+                Check::OneEffect
+            },
+            violation.to_string(),
+        );
+    }
+    for call in run
+        .record
+        .calls
+        .iter()
+        .filter(|call| call.end == End::Rejected)
+    {
+        found.add(
+            Check::Expected,
+            format!("{} fits, but was rejected", call.admission),
+        );
+    }
+    for (call, sent) in run.record.sends() {
+        if let Some((check, what)) = objection(run, ledgers, call, sent) {
+            found.add(
+                check,
+                format!("{} was sent at {} us {what}", call.admission, sent.at_us),
+            );
+        }
+    }
+    if let Some(at_us) = ledgers
+        .get(run.targets.lenient.as_str())
+        .and_then(|it| over_local_share(run, it))
+    {
+        found.add(
+            Check::OutageMode,
+            format!("more than the local share was sent in the period from {at_us} us"),
+        );
+    }
+}
+
+/// The grant under which a call was sent. The library does not name it, but uses the last that it got.
+pub(super) fn grant_of<'a>(
+    ledger: &'a Ledger<'_>,
+    call: &Call,
+    sent: &Sent,
+) -> Option<(Position, &'a Charge<'a>)> {
+    let grant = match sent.arrival.pass {
+        Pass::Grant((_, index, offset)) => Position { index, offset },
+        Pass::Granted => {
+            let grants = ledger
+                .admissions
+                .get(call.admission.as_bytes())?
+                .grants
+                .iter();
+            // A straggling ask may get one more when the call is long forgotten.
+            grants
+                .rev()
+                .find(|(_, applied_us)| *applied_us < sent.at_us + RELEASED_MEMORY)?
+                .0
+        }
+        Pass::Ungated => return None,
+    };
+    Some((grant, ledger.charges.get(&grant)?))
+}
+
+fn objection(
+    run: &Run<'_>,
+    ledgers: &Ledgers<'_>,
+    call: &Call,
+    sent: &Sent,
+) -> Option<(Check, String)> {
+    if sent.arrival.pass == Pass::Ungated {
+        let mode = call.mode?;
+        let is_allowed = mode != Mode::Closed && sent.at_us > micros(run.setting.faults.start);
+        return (!is_allowed).then(|| {
+            (
+                Check::OutageMode,
+                format!("without a grant, in mode {mode:?}"),
+            )
+        });
+    }
+    let grant = ledgers
+        .get(call.target.as_str())
+        .and_then(|it| grant_of(it, call, sent));
+    let Some((grant, charge)) = grant.filter(|(_, it)| it.permits_a_call()) else {
+        return Some((Check::SentInTime, "under no grant that is charged".into()));
+    };
+    // A tick between caller and leader, and one between that and the replica that applied first.
+    let last_us = charge.started_by_us + charge.within_us + 2 * micros(run.setting.tick);
+    (sent.at_us > last_us).then(|| {
+        (
+            Check::SentInTime,
+            format!(
+                "under a grant of entry {} that was good until {last_us} us",
+                grant.index
+            ),
+        )
+    })
+}
+
+/// In any period the local mode starts at most three quarters of its share, and a quarter or one call.
+fn over_local_share(run: &Run<'_>, ledger: &Ledger<'_>) -> Option<u64> {
+    let limit = ledger.policy.limits.first()?;
+    let quarter_ppm = limit.cap * u64::from(LOCAL_SHARE_PPM) / 4;
+    let allowed =
+        usize::try_from((3 * quarter_ppm + quarter_ppm.max(1_000_000)) / 1_000_000).ok()?;
+    let local = run.record.sends().filter(|(call, sent)| {
+        call.mode == Some(Mode::Local) && sent.arrival.pass == Pass::Ungated
+    });
+    let mut times_us: Vec<_> = local.map(|(_, sent)| sent.at_us).collect();
+    times_us.sort_unstable();
+    let mut spans = times_us.iter().zip(times_us.iter().skip(allowed));
+    spans.find_map(|(first, last)| (last - first < limit.per).then_some(*first))
+}

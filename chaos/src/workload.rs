@@ -1,0 +1,114 @@
+//! The callers of a simulated cluster, and the record of all that they saw.
+//!
+//! | who | does what |
+//! |---|---|
+//! | raw callers | use gRPC directly, misbehave in every way that Weir tolerates, and record each request and reply |
+//! | library callers | use [`weir_client::Client`] on sessions, woken or sleeping, in each outage mode |
+//! | probes | ask each shard for admissions that must pass, and flood one during overloads |
+//! | the operator | puts and changes policies, and reads targets from every node |
+//! | the provider | counts arrivals by a clock of its own |
+//!
+//! Caps are a few calls a second and always used up: the cost of a run is that of its log entries.
+
+mod library;
+mod nodes;
+mod operator;
+mod probe;
+mod provider;
+mod raw;
+pub mod record;
+mod scene;
+pub(crate) mod targets;
+
+use nodes::Nodes;
+pub use record::Record;
+use scene::Scene;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::task::spawn_local;
+use weir_client::Mode;
+
+/// The hosts, and the outage mode of each at the lenient target. Few, because each costs time at every tick.
+const HOSTS: [(&str, Mode); 2] = [("workers-1", Mode::Open), ("workers-2", Mode::Local)];
+/// Raw callers of one host: enough that some always wait.
+const RAW_CALLERS: usize = 2;
+/// No call begins this long before the end: twice what the longest line takes to empty.
+const DRAIN: Duration = Duration::from_secs(5);
+
+/// What workload and judge know of a run. Times count from its start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Setting {
+    /// The source of all that callers choose.
+    pub seed: u64,
+    /// `host:port` of each node's client API.
+    pub endpoints: Vec<String>,
+    /// Number of shards.
+    pub shards: u32,
+    /// The simulation's step, 1 to 5 ms. Times of different hosts are comparable only up to it.
+    pub tick: Duration,
+    /// The longest one-way delay of a healthy network.
+    pub latency_max: Duration,
+    /// When there may be faults. At its end, all is healed and restarted.
+    pub faults: Range<Duration>,
+    /// When the run ends: at least 10 s after the faults, and 20 s for shares to be judged.
+    pub end: Duration,
+    /// When to change caps.
+    pub policy_changes: Vec<Duration>,
+    /// When to send a leader more than it accepts. One that finds no leader is made up for later.
+    pub overloads: Vec<Range<Duration>>,
+}
+
+impl Setting {
+    /// When the last call may begin.
+    pub(crate) fn last_call(&self) -> Duration {
+        self.end.saturating_sub(DRAIN)
+    }
+}
+
+/// Callers that run as long as their simulation is stepped.
+pub struct Workload {
+    scene: Rc<Scene>,
+}
+
+impl Workload {
+    /// Adds the callers' hosts to a simulation that has not begun. They may be cut off, but not crashed.
+    pub fn in_turmoil(sim: &mut turmoil::Sim<'_>, setting: &Setting) -> Workload {
+        let scene = Rc::new(Scene::new(setting));
+        for (number, (name, mode)) in HOSTS.into_iter().enumerate() {
+            let scene = scene.clone();
+            sim.host(name, move || host(scene.clone(), mode, number == 0));
+        }
+        Workload { scene }
+    }
+
+    /// The names of its hosts.
+    pub fn hosts(&self) -> Vec<String> {
+        HOSTS.map(|(name, _)| name.to_owned()).into()
+    }
+
+    /// All that has happened so far.
+    pub fn finish(self) -> Record {
+        self.scene.finish()
+    }
+}
+
+async fn host(scene: Rc<Scene>, mode: Mode, is_first: bool) -> turmoil::Result {
+    let nodes = Nodes::new(scene.clone())?;
+    if is_first {
+        operator::create_targets(&nodes).await;
+        scene.open();
+        spawn_local(operator::change_policies(nodes.clone()));
+        for target in &scene.targets.roomy {
+            spawn_local(probe::keep_probing(nodes.clone(), target.clone()));
+        }
+    } else {
+        scene.opened().await;
+        spawn_local(operator::keep_reading(nodes.clone()));
+        spawn_local(probe::overload(nodes.clone()));
+    }
+    for _ in 0..RAW_CALLERS {
+        spawn_local(raw::keep_calling(nodes.clone()));
+    }
+    library::run(&scene, mode).await
+}

@@ -1,0 +1,275 @@
+//! What the callers of a simulated run saw. Times are microseconds of simulated time, unless they say otherwise.
+
+use crate::history::{self, Arrival, End, History};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use weir_client::Mode;
+use weir_proto::error::Reason;
+use weir_proto::v1::{self, admit_response::Decision};
+
+/// The callers' side of a run. `Display` prints it in order of time.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Record {
+    /// Every request that was sent without the library, in that order.
+    pub exchanges: Vec<Exchange>,
+    /// Every logical call, in order of its first ask.
+    pub calls: Vec<Call>,
+    /// Ungated calls that the library gave up reporting.
+    pub reports_lost: u64,
+    pub(super) counts: BTreeMap<&'static str, u64>,
+}
+
+/// When a caller did or saw something.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Moment {
+    /// Its rank among all moments. A simulation has one thread, so this is exact even within a tick.
+    pub order: u64,
+    /// Its time.
+    pub at_us: u64,
+}
+
+/// One request to one node.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Exchange {
+    /// Index of the node among the endpoints.
+    pub node: usize,
+    /// Just before it was sent.
+    pub sent: Moment,
+    /// What was sent.
+    pub request: Request,
+    /// What its caller knows of the answer beforehand.
+    pub expect: Expect,
+    /// `None` if none came.
+    pub reply: Option<(Moment, Reply)>,
+}
+
+/// A request of the gRPC API.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "named after the methods")]
+pub enum Request {
+    Admit(v1::AdmitRequest),
+    Release(v1::ReleaseRequest),
+    Cancel(v1::CancelRequest),
+    Extend(v1::ExtendRequest),
+    Report(v1::UngatedCall),
+    PutTarget(v1::PutTargetRequest),
+    GetTarget(v1::GetTargetRequest),
+}
+
+/// What a node replied.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "named after the methods")]
+pub enum Reply {
+    Admit(v1::AdmitResponse),
+    Release(v1::ReleaseResponse),
+    Cancel(v1::CancelResponse),
+    Extend(v1::ExtendResponse),
+    Report(Vec<v1::ReportStatus>),
+    PutTarget(v1::PutTargetResponse),
+    GetTarget(Progress),
+    Error(Reason),
+}
+
+/// The numbers of a target that only grow. They tell which part of the log a read has seen.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Progress {
+    /// The version of its policy.
+    pub version: u64,
+    /// Grants so far.
+    pub admitted: u64,
+}
+
+/// What must become of an ask, if it is decided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expect {
+    /// It must be admitted.
+    Pass,
+    /// It must be rejected for this reason.
+    Fail(v1::RejectReason),
+    /// That depends on others, or the request is no ask.
+    Either,
+}
+
+/// One logical call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Call {
+    /// Its admission id, unique within the run.
+    pub admission: String,
+    /// What it calls.
+    pub target: String,
+    /// Who is charged.
+    pub tenant: &'static str,
+    /// The outage mode of its client; `None` for a raw caller.
+    pub mode: Option<Mode>,
+    /// Time of the first ask.
+    pub asked_us: u64,
+    /// Each time that it was sent.
+    pub sends: Vec<Sent>,
+    /// How it ended.
+    pub end: End,
+}
+
+/// A call on its way to the provider.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sent {
+    /// When it left.
+    pub at_us: u64,
+    /// What the provider saw, by its own clock.
+    pub arrival: Arrival,
+}
+
+impl Request {
+    /// The target that it names.
+    pub fn target(&self) -> &str {
+        match self {
+            Request::Admit(it) => &it.target,
+            Request::Release(it) => &it.target,
+            Request::Cancel(it) => &it.target,
+            Request::Extend(it) => &it.target,
+            Request::Report(it) => &it.target,
+            Request::PutTarget(it) => &it.target,
+            Request::GetTarget(it) => &it.target,
+        }
+    }
+}
+
+impl Reply {
+    /// True if it comes from the replicated state: an answer, or an error that only the state can find.
+    pub fn is_decided(&self) -> bool {
+        let Reply::Error(reason) = self else {
+            return true;
+        };
+        matches!(
+            reason,
+            Reason::TargetUnknown
+                | Reason::PriorityUnknown
+                | Reason::DimensionUnknown
+                | Reason::NotOwner
+                | Reason::VersionConflict
+        )
+    }
+
+    /// The decision, if it answers an ask.
+    pub fn decision(&self) -> Option<&Decision> {
+        let Reply::Admit(response) = self else {
+            return None;
+        };
+        response.decision.as_ref()
+    }
+}
+
+impl Exchange {
+    /// The reply, if it is [decided](Reply::is_decided).
+    pub fn answer(&self) -> Option<&(Moment, Reply)> {
+        self.reply.as_ref().filter(|(_, reply)| reply.is_decided())
+    }
+
+    /// True if the node said that the request has not reached the log, and never will.
+    pub fn is_refused(&self) -> bool {
+        self.answer().is_none()
+            && matches!(self.reply, Some((_, Reply::Error(reason))) if !reason.may_have_happened())
+    }
+}
+
+impl Record {
+    /// How often each event really happened: `policy-change`, `overload`, each misbehaviour of a caller, and what
+    /// the library did in outages. Events that never happened are missing.
+    pub fn counts(&self) -> BTreeMap<&'static str, u64> {
+        self.counts.clone()
+    }
+
+    /// Every send, with its call.
+    pub fn sends(&self) -> impl Iterator<Item = (&Call, &Sent)> {
+        self.calls
+            .iter()
+            .flat_map(|call| call.sends.iter().map(move |sent| (call, sent)))
+    }
+
+    /// The calls, as a run with real processes would record them.
+    pub(crate) fn history(&self) -> History {
+        let calls = self.calls.iter().map(|call| history::Call {
+            admission: call.admission.clone(),
+            asked_us: call.asked_us,
+            arrivals: call.sends.iter().map(|sent| sent.arrival.clone()).collect(),
+            end: call.end,
+        });
+        History {
+            calls: calls.collect(),
+            ..History::default()
+        }
+    }
+
+    /// One line for each event, with its time, in that order.
+    pub fn lines(&self) -> Vec<(u64, String)> {
+        let mut lines = Vec::new();
+        for Exchange {
+            node,
+            sent,
+            request,
+            reply,
+            ..
+        } in &self.exchanges
+        {
+            let (number, node) = (sent.order, node + 1);
+            lines.push((
+                sent.at_us,
+                format!("request {number} to node {node}: {request:?}"),
+            ));
+            if let Some((received, reply)) = reply {
+                lines.push((
+                    received.at_us,
+                    format!("reply {number} of node {node}: {reply:?}"),
+                ));
+            }
+        }
+        for Call {
+            admission,
+            target,
+            tenant,
+            asked_us,
+            sends,
+            end,
+            ..
+        } in &self.calls
+        {
+            lines.push((
+                *asked_us,
+                format!("{admission} of {tenant} at {target} begins, and will end {end:?}"),
+            ));
+            lines.extend(sends.iter().map(|sent| {
+                (
+                    sent.at_us,
+                    format!("{admission} is sent: {:?}", sent.arrival),
+                )
+            }));
+        }
+        lines.sort_by_key(|(at_us, _)| *at_us);
+        lines
+    }
+}
+
+impl Hash for Record {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        // Wire types have no hash of their own.
+        format!("{self:?}").hash(state);
+    }
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.lines()
+            .iter()
+            .try_for_each(|(at_us, line)| writeln!(f, "{at_us:>9} {line}"))
+    }
+}
+
+/// A duration in microseconds.
+pub(crate) fn micros(duration: std::time::Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// The simulated time of the current host.
+pub(crate) fn now_us() -> u64 {
+    turmoil::sim_elapsed().map_or(0, micros)
+}

@@ -1,0 +1,151 @@
+//! The targets of the workload and their policies.
+
+use super::Setting;
+use super::provider::Provider;
+use weir_admission::{TargetName, shard_of};
+use weir_proto::v1::{self, LimitKind};
+
+/// The dimension of which each call uses one unit.
+pub(crate) const REQUESTS: &str = "requests";
+/// The dimension in which calls differ, and use less than they reserve.
+pub(super) const TOKENS: &str = "tokens";
+/// The part of the lenient target's cap that the client in local mode may use in an outage.
+pub(crate) const LOCAL_SHARE_PPM: u32 = 500_000;
+
+/// A tenant, and the priority at which it calls.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tenant {
+    pub(crate) name: &'static str,
+    pub(super) priority: &'static str,
+    /// What the weights entitle it to while all tenants wait.
+    pub(crate) percent: u64,
+}
+
+pub(super) const LARGE: Tenant = Tenant {
+    name: "large",
+    priority: "high",
+    percent: 60,
+};
+pub(super) const SMALL: Tenant = Tenant {
+    name: "small",
+    priority: "high",
+    percent: 20,
+};
+pub(super) const BATCH: Tenant = Tenant {
+    name: "batch",
+    priority: "low",
+    percent: 20,
+};
+pub(crate) const TENANTS: [Tenant; 3] = [LARGE, SMALL, BATCH];
+
+/// The names of the targets, which are spread over the shards.
+pub(crate) struct Targets {
+    /// For raw callers: two sliding limits, whose caps change.
+    pub(crate) raw: String,
+    /// For the library in closed mode: all tenants always wait.
+    pub(crate) fair: String,
+    /// For the library in the modes that send without a gate: a bucket.
+    pub(crate) lenient: String,
+    /// For probes, one on each shard: a budget that is never used up.
+    pub(crate) roomy: Vec<String>,
+    shards: u32,
+    spread_us: u64,
+}
+
+impl Targets {
+    pub(crate) fn new(setting: &Setting) -> Targets {
+        let shards = setting.shards.max(1);
+        let name = |kind: &str, shard: u32| {
+            let mut names = (0_u32..).map(|pool| format!("p{pool}/{kind}"));
+            names
+                .find(|name| shard_among(name, shards) == shard % shards)
+                .unwrap_or_default()
+        };
+        Targets {
+            raw: name("raw", 0),
+            fair: name("fair", 1),
+            lenient: name("lenient", 2),
+            roomy: (0..shards).map(|shard| name("roomy", shard)).collect(),
+            shards,
+            spread_us: Provider::spread_us(setting.tick),
+        }
+    }
+
+    pub(crate) fn shard_of(&self, target: &str) -> u32 {
+        shard_among(target, self.shards)
+    }
+
+    /// The targets that only the library calls.
+    pub(crate) fn of_library(&self) -> [&str; 2] {
+        [&self.fair, &self.lenient]
+    }
+
+    /// The roomy target on the shard of the raw one.
+    pub(super) fn beside_raw(&self) -> &str {
+        self.roomy.first().map_or("", String::as_str)
+    }
+
+    /// Each target with its first policy.
+    pub(super) fn policies(&self) -> Vec<(&str, v1::Policy)> {
+        let only = |kind, cap, seconds| self.policy(vec![limit(REQUESTS, kind, cap, seconds)]);
+        let mut policies = vec![
+            (self.raw.as_str(), self.raw_policy(1)),
+            (&self.fair, only(LimitKind::Sliding, 4, 1)),
+            (&self.lenient, only(LimitKind::Bucket, 3, 2)),
+        ];
+        policies.extend(
+            self.roomy
+                .iter()
+                .map(|name| (name.as_str(), only(LimitKind::Sliding, 1_000_000, 86_400))),
+        );
+        policies
+    }
+
+    /// A version of the raw target's policy. Caps rise and fall, and either limit binds at times.
+    pub(super) fn raw_policy(&self, version: u64) -> v1::Policy {
+        let (requests, tokens) = match version % 3 {
+            1 => (4, 500),
+            2 => (2, 600),
+            _ => (5, 400),
+        };
+        self.policy(vec![
+            limit(REQUESTS, LimitKind::Sliding, requests, 1),
+            limit(TOKENS, LimitKind::Sliding, tokens, 2),
+        ])
+    }
+
+    fn policy(&self, limits: Vec<v1::Limit>) -> v1::Policy {
+        let priority = |tenant: Tenant, weight| v1::Priority {
+            name: tenant.priority.into(),
+            weight,
+        };
+        v1::Policy {
+            limits,
+            priorities: vec![priority(LARGE, 4), priority(BATCH, 1)],
+            tenant_weights: [(LARGE.name.into(), 300), (SMALL.name.into(), 100)].into(),
+            reply_window_us: Some(20_000),
+            send_spread_us: Some(self.spread_us),
+            // The cap is promised only if no call uses more than it was charged.
+            estimate: v1::Estimate::Reserve.into(),
+            // This key makes a shard switch to the newest rules first: the model knows no others.
+            hold_max_us: Some(500_000),
+            ..v1::Policy::default()
+        }
+    }
+}
+
+fn shard_among(target: &str, shards: u32) -> u32 {
+    TargetName::new(target).map_or(0, |name| shard_of(&name, shards).0)
+}
+
+fn limit(dimension: &str, kind: LimitKind, cap: u64, seconds: u64) -> v1::Limit {
+    v1::Limit {
+        name: dimension.into(),
+        dimension: dimension.into(),
+        cap,
+        per_us: seconds * 1_000_000,
+        kind: kind.into(),
+        enforced_by: v1::EnforcedBy::Provider.into(),
+        ..v1::Limit::default()
+    }
+}
