@@ -24,8 +24,11 @@ impl Target {
     }
 
     pub(super) fn waiting(&self) -> Vec<CallName> {
-        let waits = |call: &&CallName| self.calls[call].ticket().is_some();
-        self.calls.keys().filter(waits).cloned().collect()
+        let waiting = self
+            .calls
+            .iter()
+            .filter(|(_, call)| call.ticket().is_some());
+        waiting.map(|(name, _)| name.clone()).collect()
     }
 
     pub(super) fn distrust_sleepers(&mut self) {
