@@ -11,6 +11,7 @@ use crate::invariant::{Certain, Checked, ensure};
 use crate::limits::{IDS_PER_TARGET_MAX, RELEASED_MEMORY};
 use crate::lines::QueueKey;
 use crate::paged_queue::PagedQueue;
+use crate::planted::Bug;
 use crate::ticket::Ticket;
 use crate::time::Time;
 use crate::units::Slots;
@@ -171,6 +172,15 @@ impl Calls {
 
     /// Rebuilds what is not stored.
     pub(crate) fn restore(&mut self) {
+        if Bug::SnapshotWithoutIds.is_planted() {
+            let ids = self
+                .admissions
+                .sorted()
+                .filter(|(_, it)| it.ticket().is_none());
+            for key in ids.map(|(key, _)| key).collect::<Vec<_>>() {
+                self.admissions.remove(key);
+            }
+        }
         for (key, admission) in self.admissions.sorted() {
             if let Some(ticket) = admission.ticket() {
                 self.due.insert(ticket, key);

@@ -14,6 +14,7 @@
 use crate::Rules;
 use crate::checkpoint::{Copied, EncodedRecords, Incremental};
 use crate::codec::{Canonical, DecodeError, Reader, Writer, transient};
+use crate::planted::Bug;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fmt;
@@ -115,7 +116,9 @@ impl<V> DigestMap<V> {
     pub(crate) fn sorted(&self) -> impl Iterator<Item = (u128, &V)> {
         let records = self.records.iter();
         let mut records: Vec<_> = records.map(|(digest, v)| (*digest, &**v)).collect();
-        records.sort_unstable_by_key(|(digest, _)| *digest);
+        if !Bug::UnorderedIteration.is_planted() {
+            records.sort_unstable_by_key(|(digest, _)| *digest);
+        }
         records.into_iter()
     }
 

@@ -11,6 +11,7 @@ use crate::codec::{canonical, stored_fields};
 use crate::estimate::{Bounds, Charge, Cost};
 use crate::invariant::{Checked, ensure};
 use crate::limits::{CONFIRM_PART, DIMENSIONS_MAX, UNITS_MAX, WINDOW_KNOB_MAX};
+use crate::planted::Bug;
 use crate::time::Time;
 use crate::units::{Share, Units, at};
 use crate::{
@@ -251,6 +252,9 @@ impl Meters {
             if start > earliest.start {
                 let limit = Some(index);
                 earliest = Earliest { start, limit };
+            }
+            if Bug::SecondDimensionIgnored.is_planted() {
+                break;
             }
         }
         earliest

@@ -29,6 +29,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::limits::CALLER_DURATION_MAX;
+use weir_admission::planted::Bug;
 use weir_proto::v1::{self, AdmitRequest, AdmitResponse, admit_response::Decision};
 
 /// Drives one attempt; see the module.
@@ -198,6 +199,13 @@ impl AttemptDriver {
             self.cancel_on_drop = true;
             let pause = pause_before(&deferral, self.deadline_at).ok_or(Error::DeadlinePassed)?;
             self.sleep(pause).await;
+            if Bug::WakeTakenForGrant.is_planted()
+                && lock(&self.woken_until).is_some()
+                && let Answer::Admitted(guard) =
+                    self.go_ungated(self.owner.shared.shard_of(&self.call.target))
+            {
+                return Ok(guard);
+            }
         }
     }
 

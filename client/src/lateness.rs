@@ -11,6 +11,7 @@ use crate::clock::Moment;
 use crate::limits::REPLY_WINDOW_MAX;
 use std::time::Duration;
 use tokio::time::Instant;
+use weir_admission::planted::Bug;
 use weir_proto::v1;
 
 /// See the module.
@@ -56,7 +57,7 @@ impl Lateness {
         if self.was_in_time() {
             self.late_by = self.late_by.max(self.at(now));
         }
-        self.was_in_time() && !self.closed
+        (self.was_in_time() && !self.closed) || Bug::LateGrantUsed.is_planted()
     }
 
     /// True if no check has found the call late.

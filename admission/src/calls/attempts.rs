@@ -5,6 +5,7 @@
 
 use super::{Admission, AdmissionState, AskId, Calls};
 use crate::lines::QueueKey;
+use crate::planted::Bug;
 use crate::{GrantId, Refusal};
 
 /// What an ask is to its call.
@@ -106,7 +107,8 @@ impl Calls {
             return Ok(Cancelled::Unknown);
         };
         let newest = admission.attempt == id.attempt;
-        if admission.closed_attempt(id.attempt).is_some() || (newest && id.ask < admission.ask) {
+        let is_overtaken = id.ask < admission.ask && !Bug::CancelHitsLaterGrant.is_planted();
+        if admission.closed_attempt(id.attempt).is_some() || (newest && is_overtaken) {
             return Ok(Cancelled::Stale);
         }
         if newest {

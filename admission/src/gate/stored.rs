@@ -2,7 +2,9 @@
 
 use super::Target;
 use crate::codec::{Canonical, DecodeError, Field, Reader, Writer};
+use crate::planted::Bug;
 use crate::ticket::Presence;
+use crate::time::Time;
 use crate::{Rules, calls, grants, lines, meters};
 
 /// The fields of a target's parts, in the order of their bytes.
@@ -81,6 +83,11 @@ impl Canonical for Target {
             .reset(target.policies.in_force(), target.meters.width());
         for (queue, ticket) in target.calls.tickets() {
             target.lines.update(queue, ticket, Presence::Lapsed);
+        }
+        while Bug::SnapshotWithoutPlaces.is_planted()
+            && let Some((key, ticket)) = target.calls.next_due(Time::MAX)
+        {
+            target.drop_ticket(ticket.due, key);
         }
         Ok(target)
     }

@@ -5,6 +5,7 @@
 //! start with another window is therefore dated w - R later.
 
 use crate::codec::canonical;
+use crate::planted::Bug;
 use crate::time::Time;
 use crate::{EnforcedBy, Limit, Micros, Policy};
 
@@ -88,6 +89,7 @@ impl Guard {
     pub(super) fn total(self, enforced_by: EnforcedBy) -> Micros {
         match enforced_by {
             EnforcedBy::Us => 0,
+            EnforcedBy::Provider if Bug::GuardTooSmall.is_planted() => self.drift,
             EnforcedBy::Provider => self
                 .reply_window
                 .saturating_add(self.spread)

@@ -3,6 +3,7 @@
 use crate::Micros;
 use crate::codec::{Canonical, DecodeError, Reader, Writer, canonical};
 use crate::estimate::Cost;
+use crate::planted::Bug;
 use crate::time::Time;
 use std::collections::VecDeque;
 
@@ -145,7 +146,15 @@ impl Window {
     ) {
         let number = self.number(at);
         if self.expires_at(number) <= now {
+            if Bug::RefundInWrongWindow.is_planted()
+                && let Some(youngest) = self.buckets.back()
+            {
+                self.subtract(youngest.number, old.minus(new));
+            }
             return;
+        }
+        if Bug::UnboundedRefund.is_planted() && new == Cost::NONE {
+            self.expire(self.expires_at(number));
         }
         let missing = old.minus(self.subtract(number, old));
         if self.expires_at(self.number(new_at)) > now {

@@ -168,7 +168,7 @@ impl AttemptDriver {
         }
     }
 
-    fn go_ungated(&mut self, shard: ShardKey) -> Answer {
+    pub(super) fn go_ungated(&mut self, shard: ShardKey) -> Answer {
         self.admitted = true;
         self.keep_if_dropped();
         let shared = &self.owner.shared;
