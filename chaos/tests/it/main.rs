@@ -13,6 +13,7 @@ mod failover;
 mod hostile;
 mod idle_connections;
 mod judge;
+mod judge_simulated;
 mod overload;
 mod pause;
 mod reconnect;

@@ -1,0 +1,365 @@
+//! The judge of simulations finds nothing in a healthy run, and each violation that is planted in its record.
+
+use std::rc::Rc;
+use std::sync::LazyLock;
+use std::time::Duration;
+use weir_admission::{
+    AdmitOutcome, Amounts, CancelOutcome, GrantId, Operation, Outcome, Rejected, ReleaseOutcome,
+    ReportOutcome,
+};
+use weir_chaos::Cluster;
+use weir_chaos::history::{End, Pass};
+use weir_chaos::judge::logs::{Entry, Log, Shards};
+use weir_chaos::judge::{Check, Finding, Logs, simulated};
+use weir_chaos::sim::ClusterOptions;
+use weir_chaos::workload::record::{Call, Exchange, Expect, Reply, Request, Sent};
+use weir_chaos::workload::{Record, Setting, Workload};
+use weir_client::Mode;
+use weir_proto::error::Reason;
+
+const SECOND: Duration = Duration::from_secs(1);
+const HEALED_US: u64 = 40_000_000;
+
+#[derive(Clone)]
+struct Run {
+    setting: Setting,
+    record: Record,
+    shards: Shards,
+}
+
+/// Its only fault is that all callers are cut off for a while. The logs of one node are enough to plant in.
+static HEALTHY: LazyLock<Run> = LazyLock::new(|| {
+    let tick = Duration::from_millis(5);
+    let mut sim = turmoil::Builder::new()
+        .rng_seed(1)
+        .tick_duration(tick)
+        .max_message_latency(tick)
+        .simulation_duration(100 * SECOND)
+        .tcp_capacity(65_536)
+        .build();
+    let logs = Logs::default();
+    let observed = logs.clone();
+    let options = ClusterOptions {
+        nodes: 1,
+        shards: 2,
+        observer: Some(Rc::new(move |node| observed.observer(node))),
+        ..ClusterOptions::default()
+    };
+    let setting = Setting {
+        seed: 1,
+        endpoints: Cluster::with_options(&mut sim, options).endpoints(),
+        shards: 2,
+        tick,
+        latency_max: tick,
+        faults: 3 * SECOND..Duration::from_micros(HEALED_US),
+        end: 60 * SECOND,
+        policy_changes: vec![20 * SECOND, 24 * SECOND],
+        overloads: Vec::new(),
+    };
+    let workload = Workload::in_turmoil(&mut sim, &setting);
+    while sim.elapsed() < setting.end {
+        for host in workload.hosts() {
+            match sim.elapsed().as_millis() {
+                10_000 => sim.hold(host, "weir-1"),
+                19_000 => sim.release(host, "weir-1"),
+                _ => {}
+            }
+        }
+        sim.step().unwrap();
+    }
+    let shards = logs.shards().clone();
+    Run {
+        setting,
+        record: workload.finish(),
+        shards,
+    }
+});
+
+impl Run {
+    fn findings(self) -> Vec<Finding> {
+        let logs = Logs::default();
+        *logs.shards() = self.shards;
+        simulated(&self.setting, &self.record, &logs)
+    }
+
+    /// That of the raw callers' target.
+    fn log(&mut self) -> &mut Log {
+        self.shards.get_mut(&0).unwrap()
+    }
+
+    fn entries_from(&mut self, index: u64) -> impl Iterator<Item = &mut Entry> {
+        self.log()
+            .entries
+            .range_mut(index..)
+            .map(|(_, entry)| entry)
+    }
+
+    fn change_outcomes(&mut self, change: impl Fn(GrantId, &mut Outcome)) {
+        for (&index, entry) in &mut self.log().entries {
+            for (offset, outcome) in (0..).zip(&mut entry.outcomes) {
+                change(GrantId { index, offset }, outcome);
+            }
+        }
+    }
+
+    fn replace_outcomes(&mut self, old: &Outcome, new: &Outcome) {
+        self.change_outcomes(|_, outcome| {
+            if outcome == old {
+                *outcome = new.clone()
+            }
+        });
+    }
+
+    fn dissent(&mut self, change: impl FnOnce(&mut Entry)) {
+        let mut entry = self.log().entries[&64].clone();
+        change(&mut entry);
+        self.log().dissent.insert(64, entry);
+    }
+
+    fn answered_probes(&mut self) -> impl Iterator<Item = &mut Exchange> {
+        self.record
+            .exchanges
+            .iter_mut()
+            .filter(|it| it.expect == Expect::Pass && it.answer().is_some())
+    }
+
+    fn calls(&mut self, mode: Option<Mode>) -> impl Iterator<Item = &mut Call> {
+        self.record
+            .calls
+            .iter_mut()
+            .filter(move |it| it.mode == mode && !it.sends.is_empty())
+    }
+
+    fn sends(&mut self, mode: Option<Mode>) -> impl Iterator<Item = &mut Sent> {
+        self.calls(mode).flat_map(|call| &mut call.sends)
+    }
+}
+
+#[track_caller]
+fn finds(check: Check, plant: impl FnOnce(&mut Run)) {
+    let mut run = HEALTHY.clone();
+    plant(&mut run);
+    let findings = run.findings();
+    assert!(
+        findings.iter().any(|it| it.check == check),
+        "no {check:?} among {findings:#?}"
+    );
+}
+
+#[test]
+fn a_healthy_run_breaks_no_promise() {
+    assert_eq!(HEALTHY.clone().findings(), []);
+    let counts = HEALTHY.record.counts();
+    for event in [
+        "policy-change",
+        "wake",
+        "late-grant",
+        "ungated-open",
+        "ungated-local",
+        "refused-closed",
+    ] {
+        assert!(counts.contains_key(event), "no {event} in {counts:?}");
+    }
+}
+
+#[test]
+fn windows_and_buckets_that_are_too_full() {
+    for mode in [None, Some(Mode::Closed), Some(Mode::Open)] {
+        finds(Check::CapByArrivals, |run| {
+            run.sends(mode).for_each(|it| it.arrival.at_us /= 3)
+        });
+    }
+    finds(Check::CapByArrivals, |run| {
+        *run.sends(None)
+            .last()
+            .unwrap()
+            .arrival
+            .costs
+            .get_mut("tokens")
+            .unwrap() = 400
+    });
+    finds(Check::CapByCharges, |run| {
+        run.entries_from(0)
+            .for_each(|it| it.stamp_us -= it.stamp_us / 20)
+    });
+}
+
+#[test]
+fn second_effects_and_places() {
+    finds(Check::OneEffect, |run| {
+        run.calls(None).next().unwrap().sends.extend_from_within(..)
+    });
+    finds(Check::OneEffect, |run| {
+        run.replace_outcomes(
+            &Outcome::Report(ReportOutcome::Already),
+            &Outcome::Report(ReportOutcome::Charged),
+        )
+    });
+    finds(Check::OneEffect, |run| {
+        run.change_outcomes(|position, outcome| {
+            if let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = outcome {
+                admitted.grant = Some(position);
+            }
+        })
+    });
+    finds(Check::OnePlace, |run| {
+        run.change_outcomes(|position, outcome| {
+            if let Outcome::Admit(AdmitOutcome::Deferred(deferred)) = outcome {
+                deferred.ticket = Some(position.index);
+            }
+        })
+    });
+}
+
+#[test]
+fn grants_that_end_wrongly() {
+    let applied = Outcome::Release(ReleaseOutcome::Applied);
+    for (old, new) in [
+        (&Outcome::Release(ReleaseOutcome::Already), &applied),
+        (&Outcome::Release(ReleaseOutcome::Unknown), &applied),
+        (&applied, &Outcome::Release(ReleaseOutcome::Unknown)),
+        (
+            &Outcome::Cancel(CancelOutcome::Stale),
+            &Outcome::Cancel(CancelOutcome::GrantRefunded),
+        ),
+    ] {
+        finds(Check::GrantEndsOnce, |run| run.replace_outcomes(old, new));
+    }
+}
+
+#[test]
+fn charges_that_do_not_add_up() {
+    finds(Check::AllOrNothing, |run| {
+        run.change_outcomes(|_, outcome| {
+            if let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = outcome {
+                let (dimension, units) = admitted.charged.iter().next().unwrap();
+                admitted.charged = Amounts::new(vec![(dimension.clone(), units)]).unwrap();
+            }
+        })
+    });
+    for error in [-1, 1] {
+        finds(Check::UseAddsUp, |run| {
+            let mut used = run.entries_from(100).flat_map(|it| &mut it.used);
+            let tokens = used.find_map(|(_, limits)| limits.get_mut(1)).unwrap();
+            *tokens = tokens.strict_add_signed(error);
+        });
+    }
+}
+
+#[test]
+fn sends_that_nothing_allowed() {
+    let closed = Some(Mode::Closed);
+    finds(Check::SentInTime, |run| {
+        run.sends(closed).last().unwrap().at_us += 50_000
+    });
+    finds(Check::SentInTime, |run| {
+        run.sends(Some(Mode::Open))
+            .for_each(|it| it.arrival.pass = Pass::Granted)
+    });
+    finds(Check::OutageMode, |run| {
+        run.sends(closed).last().unwrap().arrival.pass = Pass::Ungated
+    });
+    finds(Check::OutageMode, |run| {
+        run.calls(Some(Mode::Open))
+            .for_each(|it| it.mode = Some(Mode::Local))
+    });
+}
+
+#[test]
+fn replies_that_the_log_does_not_bear_out() {
+    let reply = |reason| {
+        move |run: &mut Run| {
+            run.answered_probes()
+                .last()
+                .unwrap()
+                .reply
+                .as_mut()
+                .unwrap()
+                .1 = Reply::Error(reason)
+        }
+    };
+    finds(Check::Expected, reply(Reason::TargetUnknown));
+    finds(Check::RefusedNeverHappens, reply(Reason::NoQuorum));
+    finds(Check::AcknowledgedSurvives, |run| {
+        run.log().entries.retain(|_, it| it.at_us < 57_000_000)
+    });
+    finds(Check::NoPhantom, |run| {
+        run.record
+            .exchanges
+            .retain(|it| !matches!(it.request, Request::Cancel(_)))
+    });
+    finds(Check::NoPhantom, |run| {
+        run.record.calls.retain(|it| it.mode != Some(Mode::Local))
+    });
+
+    let mut run = HEALTHY.clone();
+    reply(Reason::OutcomeUnknown)(&mut run);
+    assert_eq!(run.findings(), [], "what is unknown may have happened");
+}
+
+#[test]
+fn writes_and_reads_out_of_order() {
+    finds(Check::RealTimeOrder, |run| {
+        run.answered_probes().next().unwrap().sent.order = u64::MAX
+    });
+    finds(Check::RealTimeOrder, |run| {
+        for exchange in &mut run.record.exchanges {
+            if let Some((_, Reply::GetTarget(read))) = &mut exchange.reply {
+                read.admitted = read.admitted.saturating_sub(1);
+            }
+        }
+    });
+}
+
+#[test]
+fn cluster_time_that_jumps() {
+    finds(Check::TimeNotFast, |run| {
+        run.entries_from(300).for_each(|it| it.stamp_us += 50_000)
+    });
+    finds(Check::TimeNotSlow, |run| {
+        run.entries_from(300).for_each(|it| it.stamp_us -= 50_000)
+    });
+}
+
+#[test]
+fn replicas_and_a_model_that_disagree() {
+    finds(Check::LogsAgree, |run| {
+        run.dissent(|it| it.operations.push(Operation::Seed([0; 16])))
+    });
+    finds(Check::LogsAgree, |run| drop(run.log().entries.remove(&64)));
+    finds(Check::ReplicasAgree, |run| {
+        run.dissent(|it| it.digest = Some(0))
+    });
+    let rejected = |why| Outcome::Admit(AdmitOutcome::Rejected(why));
+    finds(Check::ModelAgrees, |run| {
+        run.replace_outcomes(&rejected(Rejected::Stale), &rejected(Rejected::IdConflict))
+    });
+}
+
+#[test]
+fn a_cluster_that_does_not_recover() {
+    finds(Check::FreshAdmission, |run| {
+        run.answered_probes()
+            .filter(|it| it.sent.at_us < HEALED_US + 5_000_000)
+            .for_each(|it| it.reply = None)
+    });
+    finds(Check::AllServed, |run| {
+        run.record.calls[0].end = End::Waiting { for_us: 1 }
+    });
+    finds(Check::GatedAgain, |run| {
+        run.calls(Some(Mode::Closed)).last().unwrap().sends.clear()
+    });
+    finds(Check::GatedAgain, |run| {
+        run.sends(Some(Mode::Open)).next().unwrap().arrival.pass = Pass::Ungated
+    });
+    finds(Check::Shares, |run| {
+        let in_turn = ["large", "small", "batch"].into_iter().cycle();
+        run.calls(Some(Mode::Closed))
+            .zip(in_turn)
+            .for_each(|(call, tenant)| call.tenant = tenant);
+    });
+    finds(Check::StateBounded, |run| {
+        run.entries_from(0)
+            .for_each(|it| it.records += it.records / 2)
+    });
+}
