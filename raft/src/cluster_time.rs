@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 use weir_admission::Stamp;
+use weir_admission::planted::Bug;
 
 /// The reference point for a term's stamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +64,11 @@ impl ClusterTime {
     /// An entry with a stamp was applied; the state's last stamp is now `stamp`.
     pub(crate) fn stamped(&mut self, stamp: Stamp, now: Duration) {
         self.last = (stamp, now);
+        if Bug::ClockReanchored.is_planted()
+            && let Some(anchor) = &mut self.anchor
+        {
+            (anchor.stamp, anchor.at) = self.last;
+        }
     }
 
     /// The anchor of the newest term, if the term's first entry was applied here.

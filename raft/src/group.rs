@@ -1,5 +1,6 @@
 //! One shard's Raft group on this node.
 
+mod planted;
 pub(crate) mod seam;
 mod upgrade;
 
@@ -24,6 +25,7 @@ use openraft::{Instant, ReadPolicy, ServerState};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore, watch};
+use weir_admission::planted::Bug;
 use weir_admission::{Operation, ShardId, Stamp, State, TargetName};
 use weir_proto::stored::encode_batch;
 
@@ -99,6 +101,11 @@ impl Group {
         let leader_term = self.leader_term().await?;
         let rules = self.prepare(&leader_term).await?;
         upgrade::restrict_to(rules, &mut batch)?;
+        if Bug::AnswerBeforeCommit.is_planted()
+            && let Some(early) = self.predict(&leader_term, &batch)
+        {
+            return self.write(&leader_term, &batch).await.and(Ok(early));
+        }
         self.write(&leader_term, &batch).await
     }
 
@@ -109,6 +116,9 @@ impl Group {
     /// # Errors
     /// `NotLeader`, `NoQuorum` or `Stopped`.
     pub async fn read<R>(&self, f: impl FnOnce(&State) -> R) -> Result<R, ProposeError> {
+        if Bug::DeposedLeaderAnswers.is_planted() && self.leads() {
+            return Ok(self.peek(f));
+        }
         let confirm = self.inner.raft.ensure_linearizable(ReadPolicy::ReadIndex);
         match tokio::time::timeout(self.lease(), confirm).await {
             Ok(Ok(_)) => Ok(self.peek(f)),

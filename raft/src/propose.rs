@@ -9,6 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Sleep;
+use weir_admission::planted::Bug;
 use weir_admission::{Outcome, Stamp};
 
 /// A committed and applied batch.
@@ -89,6 +90,9 @@ impl Future for Pending {
             return Poll::Ready(result.map_or(Err(ProposeError::Unknown), committed));
         }
         ready!(self.deadline.as_mut().poll(cx));
+        if Bug::UnknownCalledRefused.is_planted() {
+            return Poll::Ready(Err(ProposeError::NoQuorum));
+        }
         Poll::Ready(Err(ProposeError::Unknown))
     }
 }

@@ -10,6 +10,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
+use weir_admission::planted::Bug;
 use weir_admission::{Checkpoint, CheckpointStep, Operation, Rules, ShardId, Stamp, State};
 use weir_proto::stored::{StoredError, decode_batch};
 
@@ -97,7 +98,7 @@ impl Replica {
                 StoredMembership::default(),
             ),
         };
-        let time = ClusterTime::loaded(term_of(applied), state.now(), host.clock.now());
+        let time = ClusterTime::loaded(term_of(applied), state.now(), local_time(&host));
         Ok(Self {
             shard,
             host,
@@ -128,7 +129,7 @@ impl Replica {
 
     /// The local time from which cluster time is derived.
     pub(crate) fn now(&self) -> Duration {
-        self.host.clock.now()
+        local_time(&self.host)
     }
 
     /// The lock for applying entries or copying a part of a snapshot.
@@ -304,6 +305,13 @@ fn decode_state(shard: ShardId, state: &[u8]) -> io::Result<State> {
             shard.0
         ))
     })
+}
+
+fn local_time(host: &Host) -> Duration {
+    if Bug::WallTimeUsed.is_planted() {
+        return (host.wall)();
+    }
+    host.clock.now()
 }
 
 fn term_of(id: Option<LogId>) -> u64 {

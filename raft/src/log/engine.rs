@@ -28,6 +28,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use weir_admission::planted::Bug;
 
 /// Key of a group's hard state.
 const HARD: &[u8] = b"hard";
@@ -106,7 +107,8 @@ impl Engine {
     /// Writes a round with one write and one sync. An error is permanent.
     pub(super) fn write(&self, round: &mut Round) -> io::Result<()> {
         self.guard.check()?;
-        let written = catch_panic(|| self.inner.write(&mut round.0, true));
+        let sync = !Bug::SyncSkipped.is_planted();
+        let written = catch_panic(|| self.inner.write(&mut round.0, sync));
         match written {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => self.guard.fail("log write", &error),

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use weir_admission::planted::Bug;
 
 /// A group's state, shared with its readers.
 pub(super) type SharedGroup = Arc<Mutex<GroupState>>;
@@ -284,7 +285,9 @@ impl Writer {
                 self.append(group, &entries, round)
             }
             Command::Vote { group, vote, done } => {
-                touched.insert(group);
+                if !Bug::VoteNotSynced.is_planted() {
+                    touched.insert(group);
+                }
                 waiters.votes.push(Voted { group, vote, done });
                 self.written_mut(group)?.hard.vote = Some(vote);
                 Ok(())
