@@ -17,5 +17,6 @@ pub mod process;
 pub mod recorder;
 pub mod sim;
 pub mod workload;
+pub mod world;
 
 pub use sim::Cluster;

@@ -105,10 +105,12 @@ impl Cluster {
                 },
                 retention: options.retention,
                 volume: RefCell::new(Volume::empty().expect("a temporary directory")),
+                set_aside: RefCell::default(),
                 hardware: Arc::new(Hardware::new(random.draw())),
                 random: Random::seeded(random.draw()),
                 observer: options.observer.as_ref().map(|observer| observer(node)),
                 boots_idle: Cell::new(false),
+                is_up: Cell::new(false),
                 process: RefCell::default(),
                 exit: RefCell::default(),
             });
@@ -199,6 +201,11 @@ impl Cluster {
         self.machine(node).process.borrow().is_some()
     }
 
+    /// True while a node is neither starting nor running.
+    pub fn is_down(&self, node: NodeId) -> bool {
+        !self.machine(node).is_up.get()
+    }
+
     /// How a node has ended by itself since it was last started. Nothing restarts it.
     pub fn exit(&self, node: NodeId) -> Option<Exit> {
         self.machine(node).exit.borrow().clone()
@@ -207,6 +214,29 @@ impl Cluster {
     /// A node's disk, to make it fail.
     pub fn disk(&self, node: NodeId) -> SimDisk {
         self.machine(node).volume.borrow().disk.clone()
+    }
+
+    /// Kills a node and gives it an empty disk for its next start.
+    pub fn mount_empty_disk(&self, sim: &mut Sim<'_>, node: NodeId) {
+        self.kill(sim, node);
+        let machine = self.machine(node);
+        let former = machine
+            .volume
+            .replace(Volume::empty().expect("a temporary directory"));
+        machine.set_aside.borrow_mut().get_or_insert(former);
+    }
+
+    /// Kills a node and gives it back the disk that it began with.
+    pub fn mount_own_disk(&self, sim: &mut Sim<'_>, node: NodeId) {
+        self.kill(sim, node);
+        if let Some(own) = self.machine(node).set_aside.take() {
+            self.machine(node).volume.replace(own);
+        }
+    }
+
+    /// True unless [`Cluster::mount_empty_disk`] has set it aside.
+    pub fn has_own_disk(&self, node: NodeId) -> bool {
+        self.machine(node).set_aside.borrow().is_none()
     }
 
     /// A node's clocks and speed, to pause it, starve it or make it drift.

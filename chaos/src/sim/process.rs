@@ -31,13 +31,13 @@ pub enum Exit {
 }
 
 /// A disk, and the real directory in which it mirrors the names of its files.
-pub(crate) struct Volume {
+pub(super) struct Volume {
     pub(super) disk: SimDisk,
     pub(super) dir: TempDir,
 }
 
 impl Volume {
-    pub(crate) fn empty() -> io::Result<Volume> {
+    pub(super) fn empty() -> io::Result<Volume> {
         Ok(Volume {
             disk: SimDisk::new(),
             dir: tempfile::tempdir()?,
@@ -50,11 +50,15 @@ pub(super) struct Machine {
     pub(super) config: Config,
     pub(super) retention: Retention,
     pub(super) volume: RefCell<Volume>,
+    /// Its own disk, while another is in its place.
+    pub(super) set_aside: RefCell<Option<Volume>>,
     pub(super) hardware: Arc<Hardware>,
     pub(super) random: Random,
     pub(super) observer: Option<Arc<dyn Observer>>,
     /// The next boot starts no node: the machine is up, and refuses connections.
     pub(super) boots_idle: Cell<bool>,
+    /// A node is starting or running.
+    pub(super) is_up: Cell<bool>,
     pub(super) process: RefCell<Option<Process>>,
     pub(super) exit: RefCell<Option<Exit>>,
 }
@@ -67,11 +71,12 @@ pub(super) struct Process {
 }
 
 /// Forgets the process however it ends, so that its data directory is unlocked.
-struct Reaper<'a>(&'a Machine);
+struct Reaper(Rc<Machine>);
 
-impl Drop for Reaper<'_> {
+impl Drop for Reaper {
     fn drop(&mut self) {
         self.0.process.take();
+        self.0.is_up.set(false);
     }
 }
 
@@ -80,7 +85,10 @@ impl Machine {
     pub(super) fn boot(self: Rc<Self>) -> impl Future<Output = turmoil::Result> {
         let idle = self.boots_idle.take();
         self.exit.take();
+        self.is_up.set(!idle);
+        let reaper = Reaper(Rc::clone(&self));
         async move {
+            let _reaper = reaper;
             if idle {
                 return std::future::pending().await;
             }
@@ -112,7 +120,6 @@ impl Machine {
             Err(error) => return Ok(Exit::NotStarted(portable(error.to_string()))),
         };
         let sigterm = Rc::new(Notify::new());
-        let _reaper = Reaper(self);
         self.process.replace(Some(Process {
             groups: server.shards().groups().clone(),
             runtime: Handle::current(),

@@ -5,9 +5,9 @@
 
 use super::{Host, Random, Threads};
 use openraft::AsyncRuntime;
-use openraft_rand::SeedableRng;
-use openraft_rand::rngs::SmallRng;
 use openraft_rt_tokio::TokioRuntime;
+use rand_next::SeedableRng;
+use rand_next::rngs::SmallRng;
 use std::time::Duration;
 
 tokio::task_local! {

@@ -1,0 +1,119 @@
+//! Shows that the simulation finds bugs, by planting them.
+
+use crate::case::{Case, bug_name};
+use crate::pool::{Pool, simulate};
+use crate::seeds::Seeds;
+use crate::summary::Summary;
+use std::collections::BTreeSet;
+use weir_admission::planted::Bug;
+use weir_chaos::world::{Fault, Report, Verdict, Violation};
+
+/// The faults under which a bug is looked for. Drawn faults would do, with more seeds.
+fn faults_for(bug: Bug) -> &'static [Fault] {
+    match bug {
+        Bug::SyncSkipped => &[Fault::Blackout],
+        Bug::VoteNotSynced => &[Fault::CrashAfterVote],
+        Bug::WallTimeUsed => &[Fault::WallJump],
+        Bug::AnswerBeforeCommit | Bug::DeposedLeaderAnswers => {
+            &[Fault::Partition, Fault::PolicyChange]
+        }
+        Bug::UnknownCalledRefused => &[Fault::SlowSync, Fault::Hold],
+        Bug::SnapshotWithoutIds | Bug::SnapshotWithoutPlaces => &[Fault::LongOutage],
+        Bug::ClockReanchored
+        | Bug::UnboundedRefund
+        | Bug::RefundInWrongWindow
+        | Bug::SecondDimensionIgnored
+        | Bug::UnorderedIteration
+        | Bug::CancelHitsLaterGrant
+        | Bug::GuardTooSmall
+        | Bug::WakeTakenForGrant
+        | Bug::LateGrantUsed => &[Fault::Delay],
+    }
+}
+
+/// The last run of a search.
+struct Search {
+    case: Case,
+    report: Report,
+    runs: u64,
+}
+
+/// Looks for every bug. One that survives all seeds is a violation.
+pub(crate) fn hunt(pool: &Pool, seeds: &Seeds) -> anyhow::Result<Summary> {
+    let mut summary = Summary::default();
+    pool.each(
+        Bug::ALL.into_iter(),
+        |bug| search(*bug, seeds),
+        |bug, Search { case, report, runs }| {
+            let checks = Vec::from_iter(failed_checks(&report)).join(", ");
+            let outcome = if checks.is_empty() {
+                "SURVIVED"
+            } else {
+                "caught"
+            };
+            eprintln!(
+                "[{}/{}] seed {case}: {outcome}",
+                summary.mutants.len() + 1,
+                Bug::ALL.len()
+            );
+            if checks.is_empty() {
+                let detail = format!("no check found the bug in {runs} runs");
+                summary.fail(
+                    &case,
+                    Violation {
+                        verdict: Verdict::Safety,
+                        check: "mutant-caught".into(),
+                        detail,
+                    },
+                );
+            }
+            summary.seeds += runs;
+            summary.count(&report);
+            summary.mutants.insert(
+                bug_name(bug),
+                Some(checks).filter(|checks| !checks.is_empty()),
+            );
+        },
+    )?;
+    Ok(summary)
+}
+
+fn search(bug: Bug, seeds: &Seeds) -> anyhow::Result<Search> {
+    let case = Case {
+        faults: faults_for(bug).to_vec(),
+        bug: Some(bug),
+        ..Case::of(0)
+    };
+    let mut search = Search {
+        case,
+        report: Report::default(),
+        runs: 0,
+    };
+    for seed in seeds.iter() {
+        search.case.seed = seed;
+        search.report = simulate(&search.case)?;
+        search.runs += 1;
+        if failed_checks(&search.report).is_empty() {
+            continue;
+        }
+        // A seed that fails without the bug has not caught it.
+        if failed_checks(&simulate(&Case {
+            bug: None,
+            ..search.case.clone()
+        })?)
+        .is_empty()
+        {
+            break;
+        }
+        search.report.violations.clear();
+    }
+    Ok(search)
+}
+
+fn failed_checks(report: &Report) -> BTreeSet<&str> {
+    let failed = report
+        .violations
+        .iter()
+        .filter(|it| it.verdict != Verdict::FaultMissed);
+    failed.map(|it| it.check.as_str()).collect()
+}

@@ -1,0 +1,169 @@
+//! The faults. A new one is a variant here and a function in the file of its kind, which returns whether it *took
+//! hold*: whether it is known to have met the cluster, as a full disk has once a write was refused.
+
+pub(super) mod machine;
+pub(super) mod network;
+pub(super) mod replication;
+pub(super) mod storage;
+
+use super::stage::Stage;
+use crate::sim::DiskFault;
+use clap::ValueEnum;
+use std::fmt;
+use std::time::Duration;
+use weir_admission::ShardId;
+use weir_raft::NodeId;
+
+/// A kind of fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Fault {
+    /// A minority of the nodes is cut off from the others, but not from callers.
+    Partition,
+    /// A node is heard but hears nothing, or the reverse.
+    OneWayPartition,
+    /// A partition comes and goes within a second, again and again.
+    Flapping,
+    /// Two sides reach each other only through one node.
+    Bridge,
+    /// A host of callers is cut off from one node, or from all.
+    CallersCutOff,
+    /// Some messages of a node are dropped.
+    Loss,
+    /// Messages of a node take up to half a second.
+    Delay,
+    /// Messages of a node are held back, and then arrive all at once.
+    Hold,
+    /// SIGKILL, and a start some seconds later.
+    Kill,
+    /// SIGKILL, and a start at once.
+    Bounce,
+    /// SIGTERM, and a start.
+    Restart,
+    /// SIGSTOP, and SIGCONT some seconds later.
+    Pause,
+    /// A node's tasks wait for a processor and overtake each other.
+    Starve,
+    /// A wall clock jumps by hours, and back.
+    WallJump,
+    /// A monotonic clock drifts as far as the guard allows.
+    Drift,
+    /// A node loses power between two operations of its disk.
+    Crash,
+    /// All nodes lose power at once.
+    Blackout,
+    /// A node loses power just after it has voted.
+    CrashAfterVote,
+    /// A node starts on an empty disk, and later on its own again.
+    EmptyDisk,
+    /// Syncs take up to two seconds.
+    SlowSync,
+    /// Reads fail.
+    ReadError,
+    /// Writes fail.
+    WriteError,
+    /// Syncs fail and lose what they should have stored.
+    SyncError,
+    /// The disk is full.
+    DiskFull,
+    /// A node is down until it needs a snapshot to catch up.
+    LongOutage,
+    /// A leader is moved.
+    Transfer,
+    /// A node takes a snapshot out of turn, and may lose power or restart just then.
+    Snapshot,
+    /// A node purges its log without keeping a tail.
+    Purge,
+    /// An operator changes a policy under load.
+    PolicyChange,
+    /// Callers ask for far more than the lines hold.
+    Overload,
+}
+
+/// Where a fault strikes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Aim {
+    /// A running node.
+    pub(super) node: NodeId,
+    /// For faults that concern one shard.
+    pub(super) shard: ShardId,
+    /// For faults that last.
+    pub(super) lasts: Duration,
+}
+
+impl Fault {
+    /// Injects the fault once, waits until it has ended, and returns whether it took hold.
+    pub(super) async fn strike(self, stage: &Stage, aim: Aim) -> bool {
+        let Aim { node, shard, lasts } = aim;
+        stage.note(format!(
+            "{self} at node {node} begins (shard {}, {lasts:?})",
+            shard.0
+        ));
+        let took_hold = self.inject(stage, aim).await;
+        let effect = if took_hold {
+            "took hold"
+        } else {
+            "had no effect"
+        };
+        stage.note(format!("{self} at node {node} ends: it {effect}"));
+        *stage
+            .report
+            .borrow_mut()
+            .faults
+            .entry(self.to_string())
+            .or_default() += u64::from(took_hold);
+        took_hold
+    }
+
+    async fn inject(self, stage: &Stage, aim: Aim) -> bool {
+        match self {
+            Fault::Partition => network::partition(stage, aim).await,
+            Fault::OneWayPartition => network::one_way(stage, aim).await,
+            Fault::Flapping => network::flap(stage, aim).await,
+            Fault::Bridge => network::bridge(stage, aim).await,
+            Fault::CallersCutOff => network::cut_callers_off(stage, aim).await,
+            Fault::Loss => network::lose(stage, aim).await,
+            Fault::Delay => network::delay(stage, aim).await,
+            Fault::Hold => network::hold(stage, aim).await,
+            Fault::Kill => machine::kill(stage, aim.node, aim.lasts).await,
+            Fault::Bounce => machine::kill(stage, aim.node, Duration::ZERO).await,
+            Fault::Restart => machine::restart(stage, aim).await,
+            Fault::Pause => machine::pause(stage, aim).await,
+            Fault::Starve => machine::starve(stage, aim).await,
+            Fault::WallJump => machine::jump(stage, aim).await,
+            Fault::Drift => machine::drift_within_guard(stage, aim).await,
+            Fault::Crash => storage::crash(stage, aim).await,
+            Fault::Blackout => storage::blackout(stage, aim).await,
+            Fault::CrashAfterVote => replication::crash_after_vote(stage, aim).await,
+            Fault::EmptyDisk => storage::empty_disk(stage, aim).await,
+            Fault::SlowSync => storage::slow_sync(stage, aim).await,
+            Fault::ReadError => storage::fail_reads(stage, aim).await,
+            Fault::WriteError => storage::fail(stage, aim, DiskFault::Writes).await,
+            Fault::SyncError => storage::fail(stage, aim, DiskFault::LostSyncs).await,
+            Fault::DiskFull => storage::fail(stage, aim, DiskFault::Full).await,
+            Fault::LongOutage => replication::long_outage(stage, aim).await,
+            Fault::Transfer => replication::transfer(stage, aim.shard).await,
+            Fault::Snapshot => replication::ill_timed_snapshot(stage, aim).await,
+            Fault::Purge => replication::purge(stage, aim.node, aim.shard).await,
+            Fault::PolicyChange | Fault::Overload => false,
+        }
+    }
+
+    /// True if callers bring it about, at times that are drawn before the run.
+    pub(super) fn is_of_workload(self) -> bool {
+        matches!(self, Fault::PolicyChange | Fault::Overload)
+    }
+
+    /// True if a node may lose a snapshot to it and yet keep running.
+    pub(super) fn can_fail_a_snapshot(self) -> bool {
+        matches!(
+            self,
+            Fault::ReadError | Fault::WriteError | Fault::SyncError | Fault::DiskFull
+        )
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}

@@ -1,0 +1,126 @@
+//! Keeps the nodes running, as systemd would, and checks what only a look inside them shows.
+
+use super::plan::{END, FAULTS};
+use super::stage::Stage;
+use super::{Plan, Violation};
+use crate::judge::Check;
+use crate::sim::Exit;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use weir_admission::ShardId;
+use weir_raft::limits::PURGE_ENTRIES;
+use weir_raft::{Group, NodeId, Role};
+
+/// Pause before a node that has failed is started again.
+const RESTART_AFTER: Duration = Duration::from_millis(300);
+/// How often leaders are looked for.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Time from the end of the faults until all nodes agree on a leader.
+const LEADER_WITHIN: Duration = Duration::from_secs(5);
+/// Time for a healthy replica to apply what is committed, and to take a snapshot that is due.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(3);
+
+/// Starts a node whenever it is down and no fault keeps it so. Only its disk is an excuse to fail. Never returns.
+pub(super) async fn supervise(stage: &Stage, node: NodeId) {
+    let cluster = &stage.cluster;
+    loop {
+        let disk = cluster.disk(node);
+        let refusals = disk.refusals();
+        stage.within(END, || cluster.is_down(node)).await;
+        if let Some(exit) = cluster.exit(node) {
+            stage.note(format!("node {node} exits: {exit:?}"));
+            match exit {
+                Exit::Stopped => {}
+                Exit::NotStarted(_) | Exit::Failed(_) if disk.refusals() > refusals => {
+                    stage.count("exit-for-disk", 1)
+                }
+                Exit::NotStarted(why) => stage.fail(
+                    Check::Recovers,
+                    format!("node {node} does not start: {why}"),
+                ),
+                Exit::Failed(why) => {
+                    stage.violate(Violation::crash(format!("node {node} failed: {why}")))
+                }
+            }
+            stage.kill(node);
+            stage.sleep(RESTART_AFTER).await;
+        }
+        stage.within(END, || !stage.is_kept_down(node)).await;
+
+        stage.note(format!("node {node} starts"));
+        cluster.restart(&mut stage.sim.borrow_mut(), node);
+    }
+}
+
+/// Notes each new leader of a shard, and checks that a term has only one. Never returns.
+pub(super) async fn follow_leaders(stage: &Stage, shard: ShardId) {
+    let mut leaders = BTreeMap::new();
+    loop {
+        stage.sleep(LOOK_EVERY).await;
+        for node in stage.cluster.nodes() {
+            let Some(leads) = stage
+                .positions(node, shard)
+                .filter(|it| it.role == Role::Leader)
+            else {
+                continue;
+            };
+            let claim = || format!("node {node} leads shard {} in term {}", shard.0, leads.term);
+            match leaders.insert(leads.term, node) {
+                None => {
+                    stage.note(claim());
+                    stage.count("leader-elected", 1);
+                }
+                Some(other) if other != node => stage.fail(
+                    Check::OneVotePerTerm,
+                    format!("{}, as node {other} did", claim()),
+                ),
+                Some(_) => {}
+            }
+        }
+    }
+}
+
+/// Checks that a shard is whole again after the faults: one leader, no replica left behind, no log that only grows.
+pub(super) async fn check_recovery(stage: &Stage, plan: &Plan, shard: ShardId) {
+    let all = || {
+        stage
+            .cluster
+            .nodes()
+            .map(|node| stage.positions(node, shard))
+    };
+    let shown = || format!("shard {}: {:?}", shard.0, all().collect::<Vec<_>>());
+    let agreed = || {
+        let leader = stage.cluster.leader(shard);
+        leader.is_some() && all().all(|it| it.is_some_and(|it| it.leader == leader))
+    };
+    stage.sleep_until(FAULTS.end).await;
+    if !stage.within(LEADER_WITHIN, agreed).await {
+        stage.fail(Check::OneLeader, shown());
+    }
+
+    stage.sleep_until(END - 2 * CATCH_UP_WITHIN).await;
+    let committed = all().flatten().map(|it| it.commit_index).max().unwrap_or(0);
+    stage.sleep(CATCH_UP_WITHIN).await;
+    if !all().all(|it| it.is_some_and(|it| it.applied_index >= committed)) {
+        stage.fail(
+            Check::Converged,
+            format!("not all have applied {committed} of {}", shown()),
+        );
+    }
+    let kept_max = plan.retention.snapshot_entries + plan.retention.tail_entries + PURGE_ENTRIES;
+    for node in stage.cluster.nodes() {
+        let purged = stage
+            .cluster
+            .inspect(node, shard, Group::status)
+            .map(|it| it.purged_index);
+        // After a failed snapshot, the next is tried only a minute later.
+        let excused = plan.faults.iter().any(|fault| fault.can_fail_a_snapshot());
+        if let Some(purged) = purged.filter(|purged| purged + kept_max < committed && !excused) {
+            let detail = format!(
+                "node {node} keeps entries {purged} to {committed} of shard {}",
+                shard.0
+            );
+            stage.fail(Check::LogBounded, detail);
+        }
+    }
+}

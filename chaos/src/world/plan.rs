@@ -1,0 +1,106 @@
+//! What is fixed before a run begins.
+
+use super::{Fault, Scenario};
+use clap::ValueEnum;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::{Range, RangeInclusive};
+use std::time::Duration;
+use weir_raft::Retention;
+use weir_raft::limits::TAIL_ENTRIES_MIN;
+
+/// When faults happen. Before, the cluster is founded; at the end, all is mended.
+pub(super) const FAULTS: Range<Duration> = Duration::from_secs(3)..Duration::from_secs(40);
+/// When a run ends.
+pub(super) const END: Duration = Duration::from_secs(60);
+/// Kinds of fault in one run. With few, each meets the others often; with all, a cluster would never get anywhere.
+const KINDS: RangeInclusive<usize> = 3..=8;
+
+/// The shape of a run.
+#[derive(Clone)]
+pub struct Plan {
+    /// Decides all that is left open here.
+    pub seed: u64,
+    /// Number of nodes.
+    pub nodes: u64,
+    /// Number of shards.
+    pub shards: u32,
+    /// Simulated time between two deliveries of messages.
+    pub tick: Duration,
+    /// The longest way of a message over a healthy link.
+    pub latency_max: Duration,
+    /// Far smaller than in production, so that a minute sees snapshots, new log files and reads from disk.
+    pub retention: Retention,
+    /// Each has to take hold at least once.
+    pub faults: BTreeSet<Fault>,
+    /// How many faults may be in force at once.
+    pub overlap: usize,
+    /// Played beside the faults.
+    pub scenario: Option<&'static Scenario>,
+}
+
+impl Plan {
+    /// The plan of a seed.
+    pub fn draw(seed: u64) -> Plan {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let kinds = rng.random_range(KINDS);
+        Plan {
+            seed,
+            nodes: if rng.random_bool(0.7) { 3 } else { 5 },
+            shards: rng.random_range(2..=3),
+            tick: Duration::from_millis(rng.random_range(4..=5)),
+            latency_max: Duration::from_millis(rng.random_range(5..=15)),
+            retention: Retention {
+                snapshot_entries: rng.random_range(50..=300),
+                tail_entries: TAIL_ENTRIES_MIN,
+                file_bytes: rng.random_range(16..=256) * 1024,
+                cache_bytes: rng.random_range(8..=128) * 1024,
+                ..Retention::default()
+            },
+            faults: Fault::value_variants()
+                .choose_multiple(&mut rng, kinds)
+                .copied()
+                .collect(),
+            overlap: rng.random_range(2..=3),
+            scenario: None,
+        }
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Plan {
+            seed,
+            nodes,
+            shards,
+            tick,
+            latency_max,
+            retention,
+            ..
+        } = self;
+        writeln!(
+            f,
+            "seed {seed}: {nodes} nodes, {shards} shards, tick {tick:?}, latency up to {latency_max:?}"
+        )?;
+        let Retention {
+            snapshot_entries,
+            file_bytes,
+            cache_bytes,
+            ..
+        } = retention;
+        writeln!(
+            f,
+            "log: a snapshot each {snapshot_entries} entries, files of {file_bytes} bytes, {cache_bytes} cached"
+        )?;
+        if let Some(scenario) = self.scenario {
+            return write!(f, "scenario {}: {}", scenario.name, scenario.about);
+        }
+        write!(f, "faults, up to {} at once:", self.overlap)?;
+        self.faults
+            .iter()
+            .try_for_each(|fault| write!(f, " {fault}"))
+    }
+}

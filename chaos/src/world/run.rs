@@ -1,0 +1,194 @@
+//! Plays a plan, tick by tick, and has it judged.
+
+use super::links::LATENCY_MIN;
+use super::plan::{END, FAULTS};
+use super::stage::Stage;
+use super::{Fault, Plan, Report, Violation, health, nemesis};
+use crate::judge::{self, Logs};
+use crate::sim::{Cluster, ClusterOptions};
+use crate::workload::{Record, Setting, Workload};
+use futures::future::{join, join_all, join4, select};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use std::cell::Cell;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Waker};
+use std::time::{Duration, UNIX_EPOCH};
+
+/// Unread writes per connection: more than a run makes, so that only HTTP/2 pushes back.
+const TCP_CAPACITY: usize = 65_536;
+/// Changes of policy in a run that has any.
+const POLICY_CHANGES: u32 = 4;
+/// How long an overload lasts.
+const OVERLOAD: Duration = Duration::from_secs(1);
+
+/// All that is known of a run.
+pub struct Run {
+    /// The verdict and the counts.
+    pub report: Report,
+    /// What callers and the provider saw.
+    pub record: Record,
+    /// What the replicas applied.
+    pub logs: Logs,
+}
+
+/// Simulates a minute on this thread. Faults, starts, exits and leaders are logged as they happen.
+///
+/// `set_clocks` is told the simulated time before each tick. Two runs of one plan are equal to the byte if it sets
+/// `std`'s clocks, and each has a process of its own: tokio drops a killed node's tasks in an order that depends on
+/// their process-wide numbers.
+pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
+    set_clocks(Duration::ZERO);
+    // Not the sequence that drew the plan.
+    let mut rng = StdRng::seed_from_u64(!plan.seed);
+    let mut sim = turmoil::Builder::new()
+        .rng_seed(rng.random())
+        .epoch(UNIX_EPOCH)
+        .simulation_duration(2 * END)
+        .tick_duration(plan.tick)
+        .min_message_latency(LATENCY_MIN)
+        .max_message_latency(plan.latency_max)
+        .tcp_capacity(TCP_CAPACITY)
+        .build();
+    let logs = Logs::default();
+    let observed = logs.clone();
+    let options = ClusterOptions {
+        nodes: plan.nodes,
+        shards: plan.shards,
+        seed: rng.random(),
+        retention: plan.retention,
+        observer: Some(Rc::new(move |node| observed.observer(node))),
+    };
+    let cluster = Cluster::with_options(&mut sim, options);
+    let setting = setting(plan, &cluster, &mut rng);
+    let workload = Workload::in_turmoil(&mut sim, &setting);
+    let stage = Stage::new(sim, cluster, &workload.hosts(), plan, rng);
+    stage.report.borrow_mut().faults = plan
+        .faults
+        .iter()
+        .map(|fault| (fault.to_string(), 0))
+        .collect();
+    play(&stage, plan, set_clocks);
+
+    let (record, timeline, mut report) = (
+        workload.finish(),
+        stage.timeline.take(),
+        stage.report.take(),
+    );
+    let findings = judge::simulated(&setting, &record, &logs);
+    report
+        .violations
+        .extend(findings.into_iter().map(Violation::from));
+    for (name, count) in record.counts() {
+        match report.faults.get_mut(name) {
+            Some(held) => *held += count,
+            None => *report.events.entry(name.into()).or_default() += count,
+        }
+    }
+    require_faults(plan, &mut report);
+    let mut hasher = DefaultHasher::new();
+    (&record, &timeline, logs.fingerprint()).hash(&mut hasher);
+    stage
+        .cluster
+        .nodes()
+        .for_each(|node| stage.cluster.files(node).hash(&mut hasher));
+    report.fingerprint = hasher.finish();
+    Run {
+        report,
+        record,
+        logs,
+    }
+}
+
+fn setting(plan: &Plan, cluster: &Cluster, rng: &mut StdRng) -> Setting {
+    let seed = rng.random();
+    let mut times = |fault, count: u32| -> Vec<Duration> {
+        let part = (FAULTS.end - FAULTS.start) / count;
+        let parts = (0..count).filter(|_| plan.faults.contains(&fault));
+        parts
+            .map(|n| FAULTS.start + n * part + rng.random_range(Duration::ZERO..part - OVERLOAD))
+            .collect()
+    };
+    Setting {
+        seed,
+        endpoints: cluster.endpoints(),
+        shards: plan.shards,
+        tick: plan.tick,
+        latency_max: plan.latency_max,
+        faults: FAULTS,
+        end: END,
+        policy_changes: times(Fault::PolicyChange, POLICY_CHANGES),
+        overloads: times(Fault::Overload, 1)
+            .into_iter()
+            .map(|at| at..at + OVERLOAD)
+            .collect(),
+    }
+}
+
+fn play(stage: &Stage, plan: &Plan, set_clocks: fn(Duration)) {
+    let cluster = &stage.cluster;
+    // Faults go first in each tick: they may wait for an exit, which the supervisor clears.
+    let mut all = pin!(join4(
+        inject_faults(stage, plan),
+        join_all(cluster.nodes().map(|node| health::supervise(stage, node))),
+        join_all(
+            cluster
+                .shards()
+                .map(|shard| health::follow_leaders(stage, shard))
+        ),
+        join_all(
+            cluster
+                .shards()
+                .map(|shard| health::check_recovery(stage, plan, shard))
+        ),
+    ));
+    while stage.now() < END {
+        set_clocks(stage.now());
+        let _never_ready = all.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        let stepped = stage.sim.borrow_mut().step();
+        if let Err(error) = stepped {
+            return stage.violate(Violation::crash(error.to_string()));
+        }
+    }
+}
+
+async fn inject_faults(stage: &Stage, plan: &Plan) {
+    stage.sleep_until(FAULTS.start).await;
+    let unplayed = Cell::new(plan.scenario);
+    let script = async {
+        if let Some(scenario) = plan.scenario
+            && (scenario.script)(stage).await.is_some()
+        {
+            unplayed.take();
+        }
+    };
+    let faults = Box::pin(join(script, nemesis::run(stage, plan)));
+    // Dropping the faults that are still in force mends them.
+    drop(select(pin!(stage.sleep_until(FAULTS.end)), faults).await);
+    stage.note("all is mended".into());
+    if let Some(scenario) = unplayed.get() {
+        stage.violate(Violation::missed(scenario.name));
+    }
+}
+
+/// Fails a run for each fault that never took hold, and for each check that its scenario failed to break.
+fn require_faults(plan: &Plan, report: &mut Report) {
+    for fault in &plan.faults {
+        if report.faults.get(&fault.to_string()) == Some(&0) {
+            report.violations.push(Violation::missed(fault));
+        }
+    }
+    for check in plan.scenario.iter().flat_map(|scenario| scenario.breaks) {
+        let broken = report
+            .violations
+            .extract_if(.., |it| it.check == check.name());
+        match broken.collect::<Vec<_>>().into_iter().next() {
+            Some(first) => report.expected.push(first),
+            None => report
+                .violations
+                .push(Violation::missed(format_args!("breaking {}", check.name()))),
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Bad days that are written down, not drawn: hard cases, and each bug that a seed has found.
+//!
+//! A seed means another run after almost any change of the code; a scenario keeps its meaning.
+
+use super::fault::{Aim, machine, network, replication};
+use super::links::Impairment;
+use super::plan::FAULTS;
+use super::stage::{Stage, Undo};
+use super::{Fault, Plan};
+use crate::judge::Check;
+use futures::future::{LocalBoxFuture, join};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use weir_admission::ShardId;
+use weir_raft::{NodeId, Retention};
+
+/// The shard that scenarios aim at.
+const SHARD: ShardId = ShardId(0);
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A script for three nodes under the usual workload, judged like any other run.
+pub struct Scenario {
+    /// Its name on the command line.
+    pub name: &'static str,
+    /// What it shows.
+    pub about: &'static str,
+    /// The checks that it must fail, because it takes Weir beyond what it promises.
+    pub(super) breaks: &'static [Check],
+    /// `None` if it did not get the cluster where it wanted it.
+    pub(super) script: for<'a> fn(&'a Stage) -> LocalBoxFuture<'a, Option<()>>,
+}
+
+/// Every scenario.
+pub static SCENARIOS: &[Scenario] = &[
+    Scenario {
+        name: "leader-killed",
+        about: "a leader is killed, and returns ten seconds later",
+        breaks: &[],
+        script: |stage| Box::pin(strike_leader(stage, Fault::Kill, 10 * SECOND)),
+    },
+    Scenario {
+        name: "drift-beyond-guard",
+        about: "a leader's clock runs 50 % fast: windows exceed the cap, and nothing else breaks",
+        breaks: &[Check::CapByArrivals, Check::TimeNotFast],
+        script: |stage| Box::pin(drift_beyond_guard(stage)),
+    },
+    Scenario {
+        name: "purge-before-apply",
+        about: "a deposed, starved leader gets a snapshot while it still has entries to apply; no shard dies",
+        breaks: &[],
+        script: |stage| Box::pin(purge_before_apply(stage)),
+    },
+    Scenario {
+        name: "transfer-to-dying-node",
+        about: "the next leader dies in a transfer, and the third node is drained; the old leader leads again",
+        breaks: &[],
+        script: |stage| Box::pin(transfer_to_dying_node(stage)),
+    },
+];
+
+impl Scenario {
+    /// Its plan. The seed decides all that the script leaves open.
+    pub fn plan(&'static self, seed: u64) -> Plan {
+        let drawn = Plan::draw(seed);
+        Plan {
+            nodes: 3,
+            retention: Retention {
+                snapshot_entries: 50,
+                ..drawn.retention
+            },
+            faults: BTreeSet::new(),
+            scenario: Some(self),
+            ..drawn
+        }
+    }
+}
+
+/// Lets the cluster work for a second, and aims at its leader.
+async fn at_leader(stage: &Stage, lasts: Duration) -> Option<Aim> {
+    stage.sleep(SECOND).await;
+    stage
+        .within(5 * SECOND, || stage.cluster.leader(SHARD).is_some())
+        .await;
+    Some(Aim {
+        node: stage.cluster.leader(SHARD)?,
+        shard: SHARD,
+        lasts,
+    })
+}
+
+/// Fails the run unless a node applies new entries within five seconds.
+async fn expect_progress(stage: &Stage, node: NodeId) {
+    let applied = || {
+        stage
+            .positions(node, SHARD)
+            .map_or(0, |it| it.applied_index)
+    };
+    let written = stage
+        .positions(node, SHARD)
+        .map_or(0, |it| it.last_log_index);
+    if !stage.within(5 * SECOND, || applied() > written).await {
+        let detail = format!(
+            "node {node} stands still beside a quorum: {:?}",
+            stage.positions(node, SHARD)
+        );
+        stage.fail(Check::OneLeader, detail);
+    }
+}
+
+async fn strike_leader(stage: &Stage, fault: Fault, lasts: Duration) -> Option<()> {
+    fault
+        .strike(stage, at_leader(stage, lasts).await?)
+        .await
+        .then_some(())
+}
+
+async fn drift_beyond_guard(stage: &Stage) -> Option<()> {
+    machine::drift(stage, at_leader(stage, 20 * SECOND).await?, 500_000)
+        .await
+        .then_some(())
+}
+
+/// openraft panics if entries that callers wait for are purged between their commit and the command to apply them.
+/// Only a snapshot from another leader purges that far.
+async fn purge_before_apply(stage: &Stage) -> Option<()> {
+    let mut installs = 0;
+    while stage.now() + 12 * SECOND < FAULTS.end {
+        let aim = at_leader(stage, 6 * SECOND).await?;
+        let depose = async {
+            stage.sleep(SECOND).await;
+            let _cut = stage.impair(&network::to_peers(stage, aim.node), Impairment::Hold);
+            stage.sleep(SECOND).await;
+            let had = stage.positions(aim.node, SHARD)?.last_log_index;
+            Some(replication::leave_behind(stage, aim.node, SHARD, had).await)
+        };
+        let slow = join(
+            Fault::Starve.strike(stage, aim),
+            Fault::SlowSync.strike(stage, aim),
+        );
+        installs += u64::from(join(depose, slow).await.0?);
+    }
+    stage.count("snapshot-for-deposed-leader", installs);
+    (installs > 0).then_some(())
+}
+
+async fn transfer_to_dying_node(stage: &Stage) -> Option<()> {
+    let cluster = &stage.cluster;
+    let leader = at_leader(stage, SECOND).await?.node;
+    let [next, drained] = stage.others(leader).try_into().ok()?;
+    cluster
+        .spawn_on(drained, |groups| async move { groups.drain(SECOND).await })?
+        .await
+        .ok()?
+        .ok()?;
+    let _undrained =
+        Undo::new(|| drop(cluster.spawn_on(drained, |groups| async move { groups.undrain() })));
+    // With a slow link, the order to take over is on its way from 100 to 150 ms.
+    let slow = stage.impair(
+        &network::to_peers(stage, next),
+        Impairment::Delay(SECOND / 20),
+    );
+    let _down = stage.keep_down(next);
+    let transfer = stage.ask(
+        leader,
+        SHARD,
+        |group| async move { group.transfer(next).await },
+    );
+    let die = async {
+        stage.sleep(SECOND / 8).await;
+        stage.kill(next);
+        drop(slow);
+    };
+    let (moved, ()) = join(transfer, die).await;
+    expect_progress(stage, leader).await;
+    (moved? == Err(weir_raft::TransferError::Timeout(next))).then_some(())
+}

@@ -1,0 +1,232 @@
+//! What faults act on and with: the simulation, its cluster, time, dice and the timeline.
+
+use super::links::{Impairment, Link, Links};
+use super::{Plan, Report, Violation};
+use crate::Cluster;
+use crate::judge::{Check, Finding};
+use rand::Rng;
+use rand::distr::uniform::{SampleRange, SampleUniform};
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::net::IpAddr;
+use std::ops::Range;
+use std::task::Poll;
+use std::time::Duration;
+use turmoil::Sim;
+use weir_admission::ShardId;
+use weir_raft::{Group, NodeId, Positions};
+
+/// See the module. Nothing here is borrowed across an await.
+pub(super) struct Stage {
+    pub(super) sim: RefCell<Sim<'static>>,
+    pub(super) cluster: Cluster,
+    /// The hosts of the workload.
+    pub(super) callers: Vec<IpAddr>,
+    pub(super) report: RefCell<Report>,
+    pub(super) timeline: RefCell<Vec<(Duration, String)>>,
+    links: RefCell<Links>,
+    /// A node is listed once for each fault that keeps it down.
+    kept_down: RefCell<Vec<NodeId>>,
+    rng: RefCell<StdRng>,
+}
+
+/// Ends a fault when it is dropped, so that dropping a fault's future mends what it broke.
+#[must_use = "the fault ends when this is dropped"]
+pub(super) struct Undo<'a>(Option<Box<dyn FnOnce() + 'a>>);
+
+impl<'a> Undo<'a> {
+    pub(super) fn new(undo: impl FnOnce() + 'a) -> Undo<'a> {
+        Undo(Some(Box::new(undo)))
+    }
+}
+
+impl Drop for Undo<'_> {
+    fn drop(&mut self) {
+        if let Some(undo) = self.0.take().filter(|_| !std::thread::panicking()) {
+            undo();
+        }
+    }
+}
+
+impl Stage {
+    pub(super) fn new(
+        sim: Sim<'static>,
+        cluster: Cluster,
+        callers: &[String],
+        plan: &Plan,
+        rng: StdRng,
+    ) -> Stage {
+        Stage {
+            callers: callers
+                .iter()
+                .map(|host| sim.lookup(host.as_str()))
+                .collect(),
+            sim: RefCell::new(sim),
+            cluster,
+            report: RefCell::default(),
+            timeline: RefCell::default(),
+            links: RefCell::new(Links::new(plan.latency_max)),
+            kept_down: RefCell::default(),
+            rng: RefCell::new(rng),
+        }
+    }
+
+    pub(super) fn now(&self) -> Duration {
+        self.sim.borrow().elapsed()
+    }
+
+    pub(super) async fn sleep(&self, time: Duration) {
+        self.within(time, || false).await;
+    }
+
+    pub(super) async fn sleep_until(&self, time: Duration) {
+        self.sleep(time.saturating_sub(self.now())).await;
+    }
+
+    /// Waits until something is true, for at most this time, and says whether it is.
+    pub(super) async fn within(&self, time: Duration, mut happened: impl FnMut() -> bool) -> bool {
+        let end = self.now().saturating_add(time);
+        // No waker is needed: the run polls after every tick.
+        poll_fn(|_| match happened() {
+            false if self.now() < end => Poll::Pending,
+            happened => Poll::Ready(happened),
+        })
+        .await
+    }
+
+    /// Runs a task on a node's replica and waits for it; `None` if the node is down or ends meanwhile.
+    pub(super) async fn ask<F>(
+        &self,
+        node: NodeId,
+        shard: ShardId,
+        task: impl FnOnce(Group) -> F,
+    ) -> Option<F::Output>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let group = self.cluster.inspect(node, shard, Group::clone)?;
+        self.cluster.spawn_on(node, |_| task(group))?.await.ok()
+    }
+
+    pub(super) fn positions(&self, node: NodeId, shard: ShardId) -> Option<Positions> {
+        self.cluster.inspect(node, shard, Group::positions)
+    }
+
+    /// Adds a line to the timeline, and logs it.
+    pub(super) fn note(&self, line: String) {
+        tracing::info!("{:6.3} {line}", self.now().as_secs_f64());
+        self.timeline.borrow_mut().push((self.now(), line));
+    }
+
+    /// Adds to [`Report::events`].
+    pub(super) fn count(&self, event: &str, times: u64) {
+        *self
+            .report
+            .borrow_mut()
+            .events
+            .entry(event.into())
+            .or_default() += times;
+    }
+
+    /// Fails the run. Only the first violation of each check is kept, since most repeat every tick.
+    pub(super) fn violate(&self, violation: Violation) {
+        let violations = &mut self.report.borrow_mut().violations;
+        if violations
+            .iter()
+            .all(|known| known.check != violation.check)
+        {
+            self.note(format!(
+                "VIOLATION of {}: {}",
+                violation.check, violation.detail
+            ));
+            violations.push(violation);
+        }
+    }
+
+    /// Fails the run by one of the judge's checks.
+    pub(super) fn fail(&self, check: Check, detail: String) {
+        self.violate(Finding { check, detail }.into());
+    }
+
+    pub(super) fn draw<T: SampleUniform>(&self, range: impl SampleRange<T>) -> T {
+        self.rng.borrow_mut().random_range(range)
+    }
+
+    pub(super) fn draw_ms(&self, range: Range<u64>) -> Duration {
+        Duration::from_millis(self.draw(range))
+    }
+
+    pub(super) fn chance(&self, probability: f64) -> bool {
+        self.rng.borrow_mut().random_bool(probability)
+    }
+
+    pub(super) fn shuffled<T>(&self, items: impl IntoIterator<Item = T>) -> Vec<T> {
+        let mut items: Vec<T> = items.into_iter().collect();
+        items.shuffle(&mut *self.rng.borrow_mut());
+        items
+    }
+
+    /// The other nodes, in random order.
+    pub(super) fn others(&self, node: NodeId) -> Vec<NodeId> {
+        self.shuffled(self.cluster.nodes().filter(|other| *other != node))
+    }
+
+    pub(super) fn address(&self, node: NodeId) -> IpAddr {
+        self.sim.borrow().lookup(Cluster::host(node))
+    }
+
+    pub(super) fn impair(&self, links: &[Link], how: Impairment) -> Undo<'_> {
+        let links = links.to_vec();
+        for link in &links {
+            self.links
+                .borrow_mut()
+                .impair(&self.sim.borrow(), *link, how);
+        }
+        Undo::new(move || {
+            for link in links {
+                self.links.borrow_mut().mend(&self.sim.borrow(), link, how);
+            }
+        })
+    }
+
+    /// [`Cluster::kill`]. Unless it is kept down, the node's supervisor starts it again.
+    pub(super) fn kill(&self, node: NodeId) {
+        self.cluster.kill(&mut self.sim.borrow_mut(), node);
+    }
+
+    /// [`Cluster::crash`], in silence: a machine without power closes no connection.
+    pub(super) fn crash(&self, node: NodeId) {
+        let from = self.address(node);
+        let others = self
+            .others(node)
+            .into_iter()
+            .map(|other| self.address(other));
+        let links: Vec<Link> = others
+            .chain(self.callers.clone())
+            .map(|to| Link { from, to })
+            .collect();
+        let _silent = self.impair(&links, Impairment::Drop);
+        let unsynced = self.cluster.crash(&mut self.sim.borrow_mut(), node);
+        self.note(format!("node {node} loses power: {unsynced:?}"));
+        self.count("unsynced-write-kept", unsynced.kept);
+        self.count("unsynced-write-torn", unsynced.torn);
+        self.count("unsynced-write-lost", unsynced.lost);
+    }
+
+    /// Keeps a node from being started.
+    pub(super) fn keep_down(&self, node: NodeId) -> Undo<'_> {
+        self.kept_down.borrow_mut().push(node);
+        Undo::new(move || {
+            let mut kept = self.kept_down.borrow_mut();
+            if let Some(at) = kept.iter().position(|kept| *kept == node) {
+                kept.remove(at);
+            }
+        })
+    }
+
+    pub(super) fn is_kept_down(&self, node: NodeId) -> bool {
+        self.kept_down.borrow().contains(&node)
+    }
+}
