@@ -10,6 +10,7 @@ use crate::metrics::SpanMetrics;
 use crate::otlp::Exporter;
 use crate::server::{Ended, Parts, Server};
 use crate::{signals, trace};
+use clap::ValueEnum as _;
 use std::path::PathBuf;
 use weir_raft::log::OpenError;
 use weir_raft::{Host, IdentityError, Retention, StartError};
@@ -137,7 +138,7 @@ async fn try_serve(args: ServerArgs) -> Result<Ended, ServeError> {
         overlays.push(file_overlay(file)?);
     }
     overlays.push(env_overlay(std::env::vars_os())?);
-    overlays.extend(flags(&args));
+    overlays.push(flags(&args)?);
     let (config, provenance) = Config::with_provenance(overlays)?;
     let spans = SpanMetrics::default();
     let exporter = start_tracing(&config, &spans).await;
@@ -180,19 +181,28 @@ async fn try_serve(args: ServerArgs) -> Result<Ended, ServeError> {
     Ok(ended)
 }
 
-/// One overlay for each flag, empty unless the flag was given.
-fn flags(args: &ServerArgs) -> [Overlay; 4] {
-    let [mut id, mut dir, mut format, mut otlp]: [Overlay; 4] = Default::default();
-    id.node.id = args.node_id;
-    dir.node.data_dir.clone_from(&args.data_dir);
-    format.log.format = args.log_format;
-    otlp.trace.otlp_endpoint.clone_from(&args.otlp_endpoint);
-    [
-        id.set_by("--node-id"),
-        dir.set_by("--data-dir"),
-        format.set_by("--log-format"),
-        otlp.set_by("--otlp-endpoint"),
-    ]
+/// The keys that flags set.
+fn flags(args: &ServerArgs) -> Result<Overlay, ConfigError> {
+    let text = |value: &str| toml::Value::from(value);
+    let mut flags = Overlay::default();
+    if let Some(id) = args.node_id {
+        flags.set("--node-id", "node.id", id)?;
+    }
+    if let Some(dir) = &args.data_dir {
+        let dir = dir.to_str().ok_or_else(|| ConfigError::Rule {
+            key: "node.data_dir".into(),
+            rule: format!("must be UTF-8, is {dir:?}"),
+            sources: "--data-dir".into(),
+        })?;
+        flags.set("--data-dir", "node.data_dir", text(dir))?;
+    }
+    if let Some(format) = args.log_format.and_then(|it| it.to_possible_value()) {
+        flags.set("--log-format", "log.format", text(format.get_name()))?;
+    }
+    if let Some(url) = &args.otlp_endpoint {
+        flags.set("--otlp-endpoint", "trace.otlp_endpoint", text(url))?;
+    }
+    Ok(flags)
 }
 
 /// Starts the log, and the export of spans if it is configured and possible: a node is of use without it.

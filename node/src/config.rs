@@ -1,16 +1,18 @@
 //! A node's configuration: defaults, overridden by a file, then the environment, then flags.
 
-mod file;
 pub mod home;
 mod otel;
+mod overlay;
 mod provenance;
+mod settings;
 #[cfg(test)]
 mod tests;
 
-pub use self::file::{ConfigError, Overlay, env_overlay, file_overlay};
+pub use self::overlay::{ConfigError, Overlay, env_overlay, file_overlay};
 pub use self::provenance::Provenance;
 
 use crate::trace::filter;
+use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use weir_admission::limits::NAME_BYTES_MAX;
@@ -65,7 +67,8 @@ pub struct Config {
 }
 
 /// The three addresses of a node, each `host:port`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default, expecting = "a table")]
 pub struct Member {
     /// For clients.
     pub client: String,
@@ -76,7 +79,8 @@ pub struct Member {
 }
 
 /// Retention of the usage history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default, expecting = "a table")]
 pub struct HistoryConfig {
     /// Retention time in hours; 0 keeps no history.
     pub retention_hours: u32,
@@ -95,7 +99,8 @@ impl Default for HistoryConfig {
 }
 
 /// Log settings.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default, expecting = "a table")]
 pub struct LogConfig {
     /// Output format.
     pub format: LogFormat,
@@ -104,14 +109,15 @@ pub struct LogConfig {
 }
 
 /// Where the spans of requests are exported.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default, expecting = "a table")]
 pub struct TraceConfig {
     /// The OTLP collector, reached over gRPC at `http://host:port`; `None` exports nothing.
     pub otlp_endpoint: Option<String>,
 }
 
 /// Output format of the log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum LogFormat {
     /// Text on a terminal, otherwise JSON.
@@ -135,7 +141,7 @@ impl Config {
     pub fn with_provenance(
         overlays: impl IntoIterator<Item = Overlay>,
     ) -> Result<(Config, Provenance), ConfigError> {
-        let mut all = Overlay::defaults()?;
+        let mut all = Overlay::default();
         for overlay in overlays {
             all.merge(overlay);
         }

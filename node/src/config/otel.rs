@@ -1,7 +1,7 @@
 //! OpenTelemetry's environment variables. They are often set for a whole machine, with other programs in mind, so what a
 //! node cannot use is a warning and never an error.
 
-use super::{COLLECTOR_RULE, Overlay, is_collector};
+use super::{COLLECTOR_RULE, is_collector};
 use std::ffi::OsString;
 
 /// Variables for the collector's address; the first that is set counts.
@@ -12,34 +12,35 @@ const ENDPOINTS: [&str; 2] = [
 /// If this is `true`, nothing is exported, wherever the collector was configured.
 pub(super) const DISABLED: &str = "OTEL_SDK_DISABLED";
 
-/// Adds what the variables say to `own`, the overlay of Weir's own variables, whose collector takes precedence.
-pub(super) fn read(variables: &[(OsString, OsString)], own: &mut Overlay) {
-    // OpenTelemetry specifies that an empty variable counts as unset.
-    let get = |wanted: &str| {
-        let (_, value) = variables.iter().find(|(name, _)| name == wanted)?;
-        (!value.is_empty()).then(|| value.to_string_lossy())
-    };
-    match get(DISABLED).map(|value| value.to_lowercase()).as_deref() {
-        Some("true") => own.trace.disabled = true,
-        Some("false") | None => {}
-        Some(other) => {
-            let warning = format!("{DISABLED} is ignored: must be true or false, is {other:?}");
-            own.warnings.push(warning);
-        }
-    }
-    if own.trace.disabled || own.trace.otlp_endpoint.is_some() {
-        return;
-    }
-    let Some((variable, endpoint)) = ENDPOINTS.iter().find_map(|it| Some((it, get(it)?))) else {
-        return;
-    };
-    if is_collector(&endpoint) {
-        let mut overlay = Overlay::default();
-        overlay.trace.otlp_endpoint = Some(endpoint.into_owned());
-        own.merge(overlay.set_by(variable));
-    } else {
+/// True if the variables forbid the export of spans.
+pub(super) fn is_disabled(variables: &[(OsString, OsString)], warnings: &mut Vec<String>) -> bool {
+    let value = get(variables, DISABLED).map_or("false".into(), |value| value.to_lowercase());
+    value.parse().unwrap_or_else(|_| {
+        warnings.push(format!(
+            "{DISABLED} is ignored: must be true or false, is {value:?}"
+        ));
+        false
+    })
+}
+
+/// The variable that names a usable collector, and its URL.
+pub(super) fn collector(
+    variables: &[(OsString, OsString)],
+    warnings: &mut Vec<String>,
+) -> Option<(&'static str, String)> {
+    let (variable, url) = ENDPOINTS
+        .into_iter()
+        .find_map(|it| Some((it, get(variables, it)?)))?;
+    if !is_collector(&url) {
         // Without the value: a URL may hold a password.
-        own.warnings
-            .push(format!("{variable} is ignored: {COLLECTOR_RULE}"));
+        warnings.push(format!("{variable} is ignored: {COLLECTOR_RULE}"));
+        return None;
     }
+    Some((variable, url))
+}
+
+/// OpenTelemetry specifies that an empty variable counts as unset.
+fn get(variables: &[(OsString, OsString)], wanted: &str) -> Option<String> {
+    let (_, value) = variables.iter().find(|(name, _)| name == wanted)?;
+    (!value.is_empty()).then(|| value.to_string_lossy().into_owned())
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub struct Provenance {
     /// The file, variable or flag that decided each key, or `defaults`.
-    pub(super) origins: BTreeMap<&'static str, String>,
+    pub(super) origins: BTreeMap<String, String>,
     pub(super) warnings: Vec<String>,
 }
 

@@ -45,7 +45,40 @@ fn the_printed_example_is_the_default() {
 
 #[test]
 fn the_printed_example_shows_every_key() {
-    // A key missing from the example would have no default, and `into_config` would fail.
+    let sections: BTreeMap<String, toml::Table> = toml::from_str(DEFAULT_CONFIG).unwrap();
+    // The error for an unknown key lists those that are known.
+    let known = |file: &str| -> BTreeSet<String> {
+        let error = config(file, &[]).unwrap_err();
+        error
+            .split('`')
+            .skip(3)
+            .step_by(2)
+            .map(Into::into)
+            .collect()
+    };
+    assert_eq!(known("[x]"), sections.keys().cloned().collect());
+    for (section, table) in sections {
+        let shown = table.keys().cloned().collect();
+        assert_eq!(known(&format!("{section}.x = 1")), shown);
+    }
+}
+
+#[test]
+fn values_pass_through_toml_unchanged() {
+    let (id, dir) = (u64::MAX, "a\"'\\\n[log] # b");
+    let member = format!("[{{ id = {id}, client = 'a:1', peer = 'a:2', admin = 'a:3' }}]");
+    let mut flags = Overlay::default();
+    flags.set("a", "cluster.member", member).unwrap();
+    flags.set("b", "node.id", id).unwrap();
+    flags
+        .set("c", "node.data_dir", toml::Value::from(dir))
+        .unwrap();
+    let config = Config::from_overlays([flags]).unwrap();
+    assert_eq!((config.node, config.data_dir), (NodeId(id), dir.into()));
+}
+
+#[test]
+fn the_defaults_are_those_of_the_parts() {
     let defaults = Config::from_overlays([]).unwrap();
     let timing = Timing::default();
     assert_eq!(defaults.heartbeat_ms, timing.heartbeat_ms);

@@ -1,0 +1,245 @@
+//! The sources of a configuration. Each file, variable and flag becomes a TOML document; their tables are merged key by key.
+
+use super::settings::Settings;
+use super::{Config, DEFAULT_CONFIG, Provenance, otel};
+use crate::toml_text;
+use serde::Deserialize as _;
+use serde::de::{IgnoredAny, IntoDeserializer as _};
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use toml::Value;
+use toml::de::{DeTable, DeValue, Error};
+
+/// Prefix of environment variables that configure a node.
+const ENV_PREFIX: &str = "WEIR__";
+/// The source of what nobody has set.
+const DEFAULTS: &str = "defaults";
+/// The key that OpenTelemetry's variables have a say in.
+const COLLECTOR: &str = "trace.otlp_endpoint";
+
+/// Why the configuration is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    /// The file cannot be read.
+    #[error("{}: {error}", file.display())]
+    Read {
+        /// The file.
+        file: PathBuf,
+        /// Why.
+        error: std::io::Error,
+    },
+    /// The file is malformed.
+    #[error("{}: {message}", file.display())]
+    File {
+        /// The file.
+        file: PathBuf,
+        /// What is wrong, with line and column.
+        message: String,
+    },
+    /// An environment variable is malformed.
+    #[error("environment variable {variable}: {message}")]
+    Env {
+        /// The variable.
+        variable: String,
+        /// What is wrong.
+        message: String,
+    },
+    /// A value violates a rule, or values contradict each other.
+    #[error("{key}: {rule} (configured by {sources})")]
+    Rule {
+        /// The key, as `section.key`.
+        key: String,
+        /// What is required, and the actual value.
+        rule: String,
+        /// The files, variables and flags that were read.
+        sources: String,
+    },
+}
+
+/// The values set by a file, the environment or flags.
+#[derive(Clone, Debug, Default)]
+pub struct Overlay {
+    /// Later ones take precedence.
+    sources: Vec<Source>,
+    /// True if the environment forbids the export of spans.
+    export_disabled: bool,
+    /// What an operator may not have intended.
+    warnings: Vec<String>,
+}
+
+/// One file, variable or flag. Its keys are known, and their values have the right types.
+#[derive(Clone, Debug)]
+struct Source {
+    name: String,
+    /// In TOML. A `toml::Table` could not hold the node ids from 2^63.
+    document: String,
+    /// What it sets, as `section.key`.
+    keys: Vec<String>,
+}
+
+impl Source {
+    fn read(name: &str, document: &str) -> Result<Source, Error> {
+        toml::from_str::<Settings>(document)?;
+        let sections: BTreeMap<String, BTreeMap<String, IgnoredAny>> = toml::from_str(document)?;
+        let mut keys = Vec::new();
+        for (section, table) in sections {
+            keys.extend(table.keys().map(|key| format!("{section}.{key}")));
+        }
+        Ok(Source {
+            name: name.to_owned(),
+            document: document.to_owned(),
+            keys,
+        })
+    }
+}
+
+/// Reads a file.
+pub fn file_overlay(file: &Path) -> Result<Overlay, ConfigError> {
+    let bytes = std::fs::read(file).map_err(|error| ConfigError::Read {
+        file: file.to_owned(),
+        error,
+    })?;
+    let wrong = |message: String| ConfigError::File {
+        file: file.to_owned(),
+        message: message.trim_end().to_owned(),
+    };
+    let text = toml_text::decode(&bytes).map_err(wrong)?;
+    let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+    let source =
+        Source::read(&file.to_string_lossy(), text).map_err(|error| wrong(error.to_string()))?;
+    let mut overlay = Overlay::default();
+    // No error: variables and flags may say all there is to say.
+    if source.keys.is_empty() {
+        let warning = format!("the configuration file {file:?} is empty: it sets nothing");
+        overlay.warnings.push(warning);
+    } else {
+        overlay.sources.push(source);
+    }
+    Ok(overlay)
+}
+
+/// Reads the variables that start with `WEIR__`, and OpenTelemetry's. Others are ignored.
+pub fn env_overlay(
+    variables: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<Overlay, ConfigError> {
+    let variables: Vec<_> = variables.into_iter().collect();
+    let mut all = Overlay::default();
+    for (variable, value) in &variables {
+        // Lossy, so that an error can name it.
+        let variable = variable.to_string_lossy();
+        let Some(path) = variable.strip_prefix(ENV_PREFIX) else {
+            continue;
+        };
+        let wrong = |message| ConfigError::Env {
+            variable: variable.to_string(),
+            message,
+        };
+        let value = value
+            .to_str()
+            .ok_or_else(|| wrong("must be UTF-8".into()))?;
+        let source = read_variable(&variable, path, value).map_err(wrong)?;
+        all.sources.push(source);
+    }
+    all.export_disabled = otel::is_disabled(&variables, &mut all.warnings);
+    let mut keys = all.sources.iter().flat_map(|source| &source.keys);
+    if !all.export_disabled
+        && !keys.any(|key| key == COLLECTOR)
+        && let Some((variable, url)) = otel::collector(&variables, &mut all.warnings)
+    {
+        all.set(variable, COLLECTOR, Value::from(url))?;
+    }
+    Ok(all)
+}
+
+/// Reads a variable as if its value were in a file: as TOML, or as plain text if that fails.
+fn read_variable(name: &str, path: &str, value: &str) -> Result<Source, String> {
+    let (section, key) = path
+        .split_once("__")
+        .ok_or("must be named WEIR__SECTION__KEY, with two underscores")?;
+    let (section, key) = (section.to_lowercase(), key.to_lowercase());
+    let word = |text: &str| {
+        !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
+    };
+    if !word(&section) || !word(&key) {
+        return Err("must be named WEIR__SECTION__KEY, with two underscores".into());
+    }
+    let document = |value: &str| format!("{section} = {{ {key} = {value} }}");
+    let as_toml = document(value);
+    let as_text = document(&Value::from(value).to_string());
+    let well_formed = toml::from_str::<toml::Table>(&as_toml).is_ok();
+    match (Source::read(name, &as_toml), Source::read(name, &as_text)) {
+        (Ok(source), _) | (Err(_), Ok(source)) => Ok(source),
+        (Err(error), Err(_)) if well_formed => Err(error.message().to_owned()),
+        (Err(_), Err(error)) => Err(error.message().to_owned()),
+    }
+}
+
+impl Overlay {
+    /// Sets `section.key` to a value written in TOML, on behalf of `source`, such as a flag.
+    ///
+    /// # Errors
+    /// The key is unknown, or the value is not of its type.
+    pub fn set(&mut self, source: &str, key: &str, value: impl Display) -> Result<(), ConfigError> {
+        let read = Source::read(source, &format!("{key} = {value}"));
+        self.sources.push(read.map_err(|error| ConfigError::Rule {
+            key: key.to_owned(),
+            rule: error.message().to_owned(),
+            sources: source.to_owned(),
+        })?);
+        Ok(())
+    }
+
+    /// Merges another overlay into this one; its values take precedence.
+    pub(super) fn merge(&mut self, over: Overlay) {
+        self.sources.extend(over.sources);
+        self.export_disabled |= over.export_disabled;
+        self.warnings.extend(over.warnings);
+    }
+
+    /// The value of every key, and the source that decided it.
+    fn over_defaults(&self) -> Result<(Settings, BTreeMap<String, String>), Error> {
+        let mut merged = DeTable::parse(DEFAULT_CONFIG)?;
+        for source in &self.sources {
+            for (section, over) in DeTable::parse(&source.document)?.into_inner() {
+                let under = merged.get_mut().get_mut(&section).map(|it| it.get_mut());
+                if let (Some(DeValue::Table(under)), DeValue::Table(over)) =
+                    (under, over.into_inner())
+                {
+                    under.extend(over);
+                }
+            }
+        }
+        let defaults = Source::read(DEFAULTS, DEFAULT_CONFIG)?;
+        let mut origins = BTreeMap::new();
+        for Source { name, keys, .. } in [&defaults].into_iter().chain(&self.sources) {
+            origins.extend(keys.iter().map(|key| (key.clone(), name.clone())));
+        }
+        Ok((Settings::deserialize(merged.into_deserializer())?, origins))
+    }
+
+    /// The configuration, if every rule holds.
+    pub(super) fn into_config(self) -> Result<(Config, Provenance), ConfigError> {
+        // The other sources were checked when they were read.
+        let (mut settings, mut origins) =
+            self.over_defaults().map_err(|error| ConfigError::File {
+                file: "default.toml".into(),
+                message: error.to_string(),
+            })?;
+        let mut warnings = self.warnings;
+        if self.export_disabled {
+            let variable = otel::DISABLED;
+            origins.insert(COLLECTOR.into(), variable.into());
+            let configured = settings.trace.otlp_endpoint.take();
+            if configured.is_some_and(|url| !url.is_empty()) {
+                warnings.push(format!("{COLLECTOR} is ignored: {variable} is true"));
+            }
+        }
+        let sources = Vec::from_iter(self.sources.into_iter().map(|it| it.name)).join(", ");
+        let config = settings
+            .into_config(|warning| warnings.push(warning))
+            .map_err(|(key, rule)| ConfigError::Rule { key, rule, sources })?;
+        Ok((config, Provenance { origins, warnings }))
+    }
+}
