@@ -2,14 +2,12 @@
 
 #[cfg(test)]
 mod tests;
-mod types;
 
-use crate::span::parse_span;
-use serde::Deserialize;
-use serde::de::{Deserializer, Error as _};
+use crate::keys::Target;
+use crate::read::{Item, Reader};
 use std::collections::BTreeMap;
-use toml::Spanned;
-use weir_admission::{Micros, Principal, Violation};
+use toml::de::DeTable;
+use weir_admission::{Principal, Violation};
 use weir_proto::convert::{self, Caller};
 use weir_proto::spelling::Spellings;
 use weir_proto::v1 as wire;
@@ -74,209 +72,45 @@ impl FileTarget {
     }
 }
 
-/// The line of a byte, from 1.
-fn line_at(text: &str, offset: usize) -> usize {
-    let before = text.bytes().take(offset);
-    1 + before.filter(|byte| *byte == b'\n').count()
-}
-
 /// Parses a policy file. Errors name the line.
 pub fn parse(text: &str) -> Result<Vec<FileTarget>, String> {
-    let document: Document = toml::from_str(text).map_err(|error| {
-        types::first_mistake(text).unwrap_or_else(|| error.to_string().trim_end().to_owned())
-    })?;
-    let line = |offset| line_at(text, offset);
-    let mut first_lines = BTreeMap::new();
-    for target in &document.target {
-        let (name, line) = (&target.as_ref().name, line(target.span().start));
-        let composed = Spellings::of(name).map_or_else(|| name.clone(), |all| all.composed);
-        if let Some(first) = first_lines.insert(composed, line) {
-            return Err(format!(
-                "line {line}: target {name:?} is defined twice, first in line {first}"
-            ));
-        }
+    let reader = Reader(text);
+    let document = DeTable::parse(text).map_err(|error| error.to_string().trim_end().to_owned())?;
+    let document = document.get_ref();
+    let unknown = document.keys().filter(|key| key.get_ref() != "target");
+    if let Some(key) = unknown.min_by_key(|key| key.span().start) {
+        let message = format!("unknown field `{}`, expected [[target]]", key.get_ref());
+        return Err(reader.error(key, message));
     }
-    document
-        .target
-        .into_iter()
-        .map(|target| {
-            let lines = Lines {
-                target: line(target.span().start),
-                limits: target
-                    .as_ref()
-                    .limit
-                    .iter()
-                    .map(|l| line(l.span().start))
-                    .collect(),
-                priorities: target
-                    .as_ref()
-                    .priority
-                    .iter()
-                    .map(|p| line(p.span().start))
-                    .collect(),
-            };
-            let target = target.into_inner();
-            Ok(FileTarget {
-                name: target.name.clone(),
-                policy: target.into_wire(),
-                lines,
-            })
-        })
-        .collect()
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Document {
-    #[serde(default)]
-    target: Vec<Spanned<Target>>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Target {
-    name: String,
-    #[serde(default)]
-    limit: Vec<Spanned<Limit>>,
-    #[serde(default)]
-    priority: Vec<Spanned<Priority>>,
-    #[serde(default)]
-    tenant_weights: BTreeMap<String, u32>,
-    default_tenant_weight: Option<u32>,
-    reply_window: Option<Span>,
-    send_spread: Option<Span>,
-    horizon: Option<Span>,
-    headroom: Option<Headroom>,
-    estimate: Option<Estimate>,
-    rejected_counts: Option<bool>,
-    estimate_sigmas_milli: Option<u32>,
-    hold_max: Option<Span>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Limit {
-    name: Option<String>,
-    dimension: String,
-    cap: u64,
-    per: Span,
-    kind: Option<Kind>,
-    enforced_by: Option<EnforcedBy>,
-    burst: Option<Span>,
-    initial_use: Option<InitialUse>,
-    provider_counts: Option<ProviderCounts>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Priority {
-    name: String,
-    weight: u32,
-}
-
-macro_rules! choice {
-    ($name:ident -> $wire:ident { $($variant:ident),+ }) => {
-        #[derive(Clone, Copy, Debug, Deserialize)]
-        #[serde(rename_all = "snake_case")]
-        enum $name { $($variant),+ }
-
-        impl From<$name> for wire::$wire {
-            fn from(choice: $name) -> wire::$wire {
-                match choice { $($name::$variant => wire::$wire::$variant),+ }
-            }
-        }
+    let Some(list) = document.get("target") else {
+        return Ok(Vec::new());
     };
-}
-
-choice!(Headroom -> Headroom { Auto, On, Off });
-choice!(Estimate -> Estimate { Learned, Reserve });
-choice!(Kind -> LimitKind { Sliding, Bucket });
-choice!(EnforcedBy -> EnforcedBy { Provider, Us });
-choice!(InitialUse -> InitialUse { Full, Empty });
-choice!(ProviderCounts -> ProviderCounts { Use, Reservation });
-
-impl Target {
-    /// Omitted keys stay "unspecified", which the cluster reads as the default. `kind` and `enforced_by` have no
-    /// default on the wire; here they get the conservative one.
-    fn into_wire(self) -> wire::Policy {
-        // On the wire 0 is the default. A file that says 0 gets the error of another value out of range.
-        let weight = self.default_tenant_weight;
-        let weight = weight.map(|weight| if weight == 0 { u32::MAX } else { weight });
-        let horizon = self.horizon.map(|span| span.0.max(1));
-        wire::Policy {
-            limits: self
-                .limit
-                .into_iter()
-                .map(|limit| limit.into_inner().into_wire())
-                .collect(),
-            priorities: self
-                .priority
-                .into_iter()
-                .map(Spanned::into_inner)
-                .map(|priority| wire::Priority {
-                    name: priority.name,
-                    weight: priority.weight,
-                })
-                .collect(),
-            tenant_weights: self.tenant_weights.into_iter().collect(),
-            default_tenant_weight: weight.unwrap_or_default(),
-            reply_window_us: self.reply_window.map(|span| span.0),
-            send_spread_us: self.send_spread.map(|span| span.0),
-            horizon_us: horizon.unwrap_or_default(),
-            headroom: self
-                .headroom
-                .map(wire::Headroom::from)
-                .unwrap_or_default()
-                .into(),
-            estimate: self
-                .estimate
-                .map(wire::Estimate::from)
-                .unwrap_or_default()
-                .into(),
-            rejected_counts: match self.rejected_counts {
-                None => wire::RejectedCounts::Unspecified,
-                Some(true) => wire::RejectedCounts::Yes,
-                Some(false) => wire::RejectedCounts::No,
-            }
-            .into(),
-            estimate_sigmas_milli: self.estimate_sigmas_milli,
-            hold_max_us: self.hold_max.map(|span| span.0),
+    let mut first_lines = BTreeMap::new();
+    let mut targets = Vec::new();
+    for (item, Target { name, policy }) in items(list).zip(reader.tables("target", list)?) {
+        let lines_of = |key: &str| {
+            let tables = item.get_ref().get(key).into_iter().flat_map(items);
+            tables.map(|table| reader.line(table)).collect()
+        };
+        let lines = Lines {
+            target: reader.line(item),
+            limits: lines_of("limit"),
+            priorities: lines_of("priority"),
+        };
+        let composed = Spellings::of(&name).map_or_else(|| name.clone(), |all| all.composed);
+        if let Some(first) = first_lines.insert(composed, lines.target) {
+            let message = format!("target {name:?} is defined twice, first in line {first}");
+            return Err(reader.error(item, message));
         }
+        targets.push(FileTarget {
+            name,
+            policy,
+            lines,
+        });
     }
+    Ok(targets)
 }
 
-impl Limit {
-    fn into_wire(self) -> wire::Limit {
-        wire::Limit {
-            name: self.name.unwrap_or_else(|| self.dimension.clone()),
-            dimension: self.dimension,
-            cap: self.cap,
-            per_us: self.per.0,
-            kind: wire::LimitKind::from(self.kind.unwrap_or(Kind::Sliding)).into(),
-            enforced_by: wire::EnforcedBy::from(self.enforced_by.unwrap_or(EnforcedBy::Provider))
-                .into(),
-            burst_us: self.burst.map(|span| span.0),
-            initial_use: self
-                .initial_use
-                .map(wire::InitialUse::from)
-                .unwrap_or_default()
-                .into(),
-            provider_counts: self
-                .provider_counts
-                .map(wire::ProviderCounts::from)
-                .unwrap_or_default()
-                .into(),
-        }
-    }
-}
-
-/// A duration in a policy file: a whole number and a unit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Span(Micros);
-
-impl<'de> Deserialize<'de> for Span {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Span, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        parse_span(&text).map(Span).map_err(D::Error::custom)
-    }
+fn items<'a, 'i>(list: &'a Item<'i>) -> impl Iterator<Item = &'a Item<'i>> {
+    list.get_ref().as_array().into_iter().flatten()
 }

@@ -1,11 +1,18 @@
 //! Policy files: TOML with several targets and human-readable units. `deploy/policy.md` is their reference.
 //!
-//! [`parse`] reads a file into the policies of the wire; [`KEYS`] describes every key.
+//! [`parse`] reads a file into the policies of the wire; [`settings`] lists their values. A new key goes into `keys.rs`.
 
 mod file;
+mod key;
 mod keys;
+mod read;
+mod setting;
 mod span;
+mod violation;
 
 pub use self::file::{FileTarget, parse};
-pub use self::keys::{KEYS, Key, in_file_terms};
+pub use self::key::Description;
+pub use self::keys::reference;
+pub use self::setting::{Setting, limit_settings, settings};
 pub use self::span::{parse_span, write_span};
+pub use self::violation::in_file_terms;

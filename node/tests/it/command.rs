@@ -106,7 +106,7 @@ async fn wrong_usage_exits_with_2() {
                 "-f".into(),
                 file(dir.path(), "c.toml", "x = 1"),
             ],
-            "c.toml: TOML parse error at line 1, column 1",
+            "c.toml: line 1: unknown field `x`, expected [[target]]",
         ),
         (
             ["ctl", "release", "demo/chat", "1:2"]

@@ -1,4 +1,5 @@
 use super::*;
+use crate::parse_span;
 
 const EXAMPLE: &str = r#"
 [[target]]
@@ -121,6 +122,19 @@ fn errors_name_the_line() {
         error.contains("line 1") && error.contains("unknown field `targets`"),
         "{error}"
     );
+}
+
+#[test]
+fn tables_may_be_written_inline() {
+    let policy = |rest| {
+        parse(&format!("[[target]]\nname = 'a'\n{rest}"))
+            .unwrap()
+            .remove(0)
+            .policy
+    };
+    let usual = policy("[[target.priority]]\nname = 'p'\nweight = 16");
+    assert_eq!(policy("priority = [{ weight = 0x10, name = 'p' }]"), usual);
+    assert_eq!(policy("priority = [['p', 16]]"), usual);
 }
 
 #[test]

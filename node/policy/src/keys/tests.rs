@@ -1,7 +1,8 @@
-//! Checks the list of keys against the parser.
+//! Checks the list of keys against the schema and the rules.
 
 use super::*;
-use crate::parse;
+use crate::key::TIME;
+use crate::{in_file_terms, parse};
 use weir_proto::v1 as wire;
 
 /// A policy file in which one value replaces the usual one or is added.
@@ -37,7 +38,7 @@ fn file_with(table: &str, name: &str, value: &str) -> String {
 }
 
 /// The policy if `apply` accepts a file with this value.
-fn accepts(key: &Key, value: &str) -> Result<wire::Policy, String> {
+fn accepts(key: &Description, value: &str) -> Result<wire::Policy, String> {
     let targets = parse(&file_with(key.table, key.name, value))?;
     let [target] = targets.try_into().unwrap();
     target.spelt_out().ok_or_else(|| {
@@ -47,40 +48,21 @@ fn accepts(key: &Key, value: &str) -> Result<wire::Policy, String> {
     })
 }
 
-/// The names quoted in a serde error: first the unknown one, then the expected ones.
-fn quoted(error: &str) -> Vec<&str> {
-    error
-        .lines()
-        .last()
-        .unwrap()
-        .split('`')
-        .skip(1)
-        .step_by(2)
-        .collect()
-}
-
 #[test]
-fn exactly_the_keys_of_the_parser_are_listed() {
-    for table in ["[[target]]", "[[target.limit]]", "[[target.priority]]"] {
-        let error = parse(&file_with(table, "no_such_key", "1"))
-            .map(|_| ())
-            .unwrap_err();
-        let mut read = quoted(&error).split_off(1);
-        let of_table = KEYS.iter().filter(|key| key.table == table);
-        let mut listed: Vec<&str> = of_table.map(|key| key.name).collect();
-        read.sort_unstable();
-        listed.sort_unstable();
-        assert_eq!(listed, read, "{table}");
-    }
-}
-
-#[test]
-fn exactly_the_choices_of_the_parser_are_listed() {
-    let choices: Vec<&Key> = KEYS.iter().filter(|key| key.kind == "choice").collect();
-    assert_eq!(choices.len(), 6);
-    for key in choices {
-        let error = accepts(key, "\"no such choice\"").unwrap_err();
-        assert_eq!(quoted(&error)[1..].join(", "), key.range, "{key:?}");
+fn choices_are_numbered_as_in_the_schema() {
+    let schema = include_str!("../../../../proto/schema/weir/v1/targets.proto").to_lowercase();
+    for key in reference().iter().filter(|key| key.kind == "choice") {
+        let words = Vec::from_iter(key.range.split(", "));
+        for (word, number) in words.iter().zip(1..) {
+            let value = format!("{}_{word} = {number};", key.name);
+            assert!(schema.contains(&value), "{value}");
+        }
+        let (_, values) = schema
+            .split_once(&format!("{}_unspecified = 0;", key.name))
+            .unwrap();
+        let values = values.lines().take_while(|line| *line != "}");
+        let values = values.filter(|line| line.contains(" = "));
+        assert_eq!(values.count(), words.len(), "{key:?}");
     }
 }
 
@@ -103,7 +85,7 @@ const EDGES: &[(&str, &str, &[&str], &[&str])] = &[
 
 #[test]
 fn listed_ranges_are_enforced() {
-    for key in KEYS {
+    for key in &reference() {
         let edges = EDGES
             .iter()
             .find(|(table, name, ..)| (*table, *name) == (key.table, key.name));
@@ -136,7 +118,7 @@ fn a_bucket_must_hold_one_unit() {
         (0, "1s", None),
     ] {
         let keys = format!("{cap}\nkind = \"bucket\"\nburst = {burst:?}");
-        let targets = parse(&file_with(LIMIT, "cap", &keys)).unwrap();
+        let targets = parse(&file_with("[[target.limit]]", "cap", &keys)).unwrap();
         let said = targets[0].violations().first().map(in_file_terms);
         let why = format!("with {burst} the bucket holds less than one unit");
         let rule = |least| format!("limit[0].burst: must be at least {least}: {why}");
@@ -146,7 +128,7 @@ fn a_bucket_must_hold_one_unit() {
 
 #[test]
 fn values_of_a_wrong_type_are_explained() {
-    for key in KEYS.iter().filter(|key| key.kind != "tables") {
+    for key in reference().iter().filter(|key| key.kind != "tables") {
         // No key is a date.
         let error = accepts(key, "1979-05-27").unwrap_err();
         let must = format!(": {} must be ", key.name);
@@ -161,12 +143,14 @@ fn values_of_a_wrong_type_are_explained() {
 fn writing_out_a_default_changes_nothing() {
     let left_out = parse(&file_with("", "", "")).unwrap()[0].spelt_out();
     let mut written = Vec::new();
-    for key in KEYS {
+    for key in &reference() {
         // Required keys have no default, and some defaults are described in words.
+        let Some(default) = key.default.filter(|it| !it.contains(' ')) else {
+            continue;
+        };
         let value = match key.kind {
-            _ if key.default.is_empty() || key.default.contains(' ') => continue,
-            "choice" | TIME => format!("{:?}", key.default),
-            _ => key.default.to_owned(),
+            "choice" | TIME => format!("{default:?}"),
+            _ => default.to_owned(),
         };
         assert_eq!(accepts(key, &value).ok(), left_out, "{key:?}");
         written.push(key.name);
@@ -176,7 +160,7 @@ fn writing_out_a_default_changes_nothing() {
 
 #[test]
 fn required_keys_are_reported_if_missing() {
-    for key in KEYS.iter().filter(|key| key.default.is_empty()) {
+    for key in reference().iter().filter(|key| key.default.is_none()) {
         if key.kind == "tables" {
             continue;
         }
@@ -191,10 +175,10 @@ fn required_keys_are_reported_if_missing() {
 }
 
 /// A table of the reference as Markdown.
-fn as_markdown(keys: &[Key]) -> String {
+fn as_markdown(keys: &[Description]) -> String {
     let mut text =
         "| key | kind | range | default | what it does |\n|---|---|---|---|---|\n".to_owned();
-    for Key {
+    for Description {
         name,
         kind,
         range,
@@ -203,22 +187,18 @@ fn as_markdown(keys: &[Key]) -> String {
         ..
     } in keys
     {
-        let default = if default.is_empty() {
-            "required"
-        } else {
-            default
-        };
+        let default = default.unwrap_or("required");
         text += &format!("| `{name}` | {kind} | {range} | {default} | {what} |\n");
     }
     text
 }
 
-/// `WEIR_GOLDEN=write cargo test` rewrites the tables.
+/// `WEIR_GOLDEN=write cargo test --package weir-policy` rewrites the tables.
 #[test]
 fn the_reference_is_up_to_date() {
     let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/policy.md");
     let mut page = std::fs::read_to_string(&file).unwrap();
-    for keys in KEYS.chunk_by(|one, next| one.table == next.table) {
+    for keys in reference().chunk_by(|one, next| one.table == next.table) {
         let table = as_markdown(keys);
         let heading = format!("## `{}`\n\n", keys[0].table);
         let (before, rest) = page.split_once(&heading).unwrap();

@@ -17,6 +17,7 @@ use weir_proto::v1 as wire;
 #[derive(Clone, Debug, Args)]
 pub(super) struct ApplyArgs {
     /// The policy file: TOML with one or more [[target]]; `-` reads standard input.
+    #[allow(rustdoc::broken_intra_doc_links, reason = "this is the text of --help")]
     #[arg(short, long, value_name = "FILE")]
     file: PathBuf,
     /// Only validate the file. Needs no cluster.

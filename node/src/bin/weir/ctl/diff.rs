@@ -1,9 +1,8 @@
 //! The differences between two policies, field by field.
 
-use super::show::{provider_counts, word};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use weir_policy::write_span;
+use weir_policy::{Setting, limit_settings, settings};
 use weir_proto::convert;
 use weir_proto::v1 as wire;
 
@@ -35,35 +34,6 @@ impl Field {
             text: value.to_string(),
             json: value.into(),
         }
-    }
-
-    fn text(text: String) -> Field {
-        Field {
-            json: text.as_str().into(),
-            text,
-        }
-    }
-
-    fn span_us(us: u64) -> Field {
-        Field {
-            text: write_span(us),
-            json: us.into(),
-        }
-    }
-
-    /// A time that has a default if unset.
-    fn optional_us(us: Option<u64>) -> Field {
-        us.map_or_else(
-            || Field {
-                text: "default".into(),
-                json: Value::Null,
-            },
-            Field::span_us,
-        )
-    }
-
-    fn word(name: &str, prefix: &str) -> Field {
-        Field::text(word(name, prefix))
     }
 }
 
@@ -152,7 +122,8 @@ fn lines(policy: &wire::Policy) -> Vec<Line> {
     let mut lines = Vec::new();
     for limit in &policy.limits {
         let name = &limit.name;
-        lines.extend(limit_lines(limit).map(|part| Line {
+        let parts = limit_settings(limit).into_iter().map(Line::from);
+        lines.extend(parts.map(|part| Line {
             key: format!("limit[{name:?}].{}", part.key),
             field: format!("limits[{name:?}].{}", part.field),
             ..part
@@ -177,77 +148,21 @@ fn lines(policy: &wire::Policy) -> Vec<Line> {
         let path = format!("tenant_weights[{tenant:?}]");
         lines.push(line(path.clone(), path, Field::number((*weight).into())));
     }
-    lines.extend(knobs(policy));
+    lines.extend(settings(policy).into_iter().map(Line::from));
     lines
 }
 
-fn limit_lines(limit: &wire::Limit) -> impl Iterator<Item = Line> {
-    let same = |name: &str, value| line(name, name, value);
-    [
-        same("dimension", Field::text(limit.dimension.clone())),
-        same("cap", Field::number(limit.cap)),
-        line("per", "per_us", Field::span_us(limit.per_us)),
-        same(
-            "kind",
-            Field::word(limit.kind().as_str_name(), "LIMIT_KIND_"),
-        ),
-        same(
-            "enforced_by",
-            Field::word(limit.enforced_by().as_str_name(), "ENFORCED_BY_"),
-        ),
-        line("burst", "burst_us", Field::optional_us(limit.burst_us)),
-        same(
-            "initial_use",
-            Field::word(limit.initial_use().as_str_name(), "INITIAL_USE_"),
-        ),
-        same(
-            "provider_counts",
-            Field::text(provider_counts(limit).into()),
-        ),
-    ]
-    .into_iter()
-}
-
-/// The settings of a policy besides limits, priorities and tenants, as in a policy file.
-pub(super) fn settings(policy: &wire::Policy) -> impl Iterator<Item = (String, String)> {
-    knobs(policy).map(|line| (line.key, line.value.text))
-}
-
-fn knobs(policy: &wire::Policy) -> impl Iterator<Item = Line> {
-    let same = |name: &str, value| line(name, name, value);
-    let span = |name: &str, value| line(name, format!("{name}_us"), value);
-    let sigmas = u64::from(policy.estimate_sigmas_milli.unwrap_or_default());
-    let counts = policy.rejected_counts();
-    let rejected_counts = Field {
-        text: (counts != wire::RejectedCounts::No).to_string(),
-        json: word(counts.as_str_name(), "REJECTED_COUNTS_").into(),
-    };
-    [
-        same(
-            "default_tenant_weight",
-            Field::number(policy.default_tenant_weight.into()),
-        ),
-        span("reply_window", Field::optional_us(policy.reply_window_us)),
-        span("send_spread", Field::optional_us(policy.send_spread_us)),
-        span("horizon", Field::span_us(policy.horizon_us)),
-        same(
-            "headroom",
-            Field::word(policy.headroom().as_str_name(), "HEADROOM_"),
-        ),
-        same(
-            "estimate",
-            Field::word(policy.estimate().as_str_name(), "ESTIMATE_"),
-        ),
-        same("rejected_counts", rejected_counts),
-        same("estimate_sigmas_milli", Field::number(sigmas)),
-        span("hold_max", Field::optional_us(policy.hold_max_us)),
-    ]
-    .into_iter()
+impl From<Setting> for Line {
+    fn from(setting: Setting) -> Line {
+        let (text, json) = (setting.text, setting.json);
+        line(setting.key, setting.field, Field { text, json })
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use weir_policy::write_span;
 
     fn policy(cap: u64, order: &[(&str, u32)]) -> wire::Policy {
         let text = format!(

@@ -22,7 +22,7 @@ pub(super) use self::keys::keys;
 pub(super) use self::plot::{Paper, plot};
 pub(super) use self::policy::{applied, planned, versions};
 pub(super) use self::status::{status, status_exit};
-pub(super) use self::target::{list_exit, provider_counts, target, targets, word};
+pub(super) use self::target::{list_exit, target, targets, word};
 pub(super) use self::watch::watched;
 
 use super::Form;

@@ -1,8 +1,9 @@
 //! Answers as JSON, named as on the wire in lower case, with durations in microseconds.
 
 use super::status::ShardView;
-use super::target::{provider_counts, word};
+use super::target::word;
 use serde_json::{Value, json};
+use weir_policy::{Setting, limit_settings, settings};
 use weir_proto::v1 as wire;
 
 pub(super) fn status(status: &wire::StatusResponse) -> Value {
@@ -103,32 +104,21 @@ pub(super) fn policy(policy: &wire::Policy) -> Value {
         .priorities
         .iter()
         .map(|p| json!({ "name": p.name, "weight": p.weight }));
-    json!({
-        "limits": policy.limits.iter().map(limit).collect::<Vec<_>>(),
-        "priorities": priorities.collect::<Vec<_>>(),
-        "tenant_weights": policy.tenant_weights,
-        "default_tenant_weight": policy.default_tenant_weight,
-        "reply_window_us": policy.reply_window_us,
-        "send_spread_us": policy.send_spread_us,
-        "horizon_us": policy.horizon_us,
-        "headroom": word(policy.headroom().as_str_name(), "HEADROOM_"),
-        "estimate": word(policy.estimate().as_str_name(), "ESTIMATE_"),
-        "rejected_counts": word(policy.rejected_counts().as_str_name(), "REJECTED_COUNTS_"),
-        "estimate_sigmas_milli": policy.estimate_sigmas_milli,
-        "hold_max_us": policy.hold_max_us,
-    })
+    let limits = policy.limits.iter().map(limit);
+    let lists = [
+        ("limits", limits.collect()),
+        ("priorities", priorities.collect()),
+        ("tenant_weights", json!(policy.tenant_weights)),
+    ];
+    object(lists, settings(policy))
 }
 
 fn limit(limit: &wire::Limit) -> Value {
-    json!({
-        "name": limit.name,
-        "dimension": limit.dimension,
-        "cap": limit.cap,
-        "per_us": limit.per_us,
-        "kind": word(limit.kind().as_str_name(), "LIMIT_KIND_"),
-        "enforced_by": word(limit.enforced_by().as_str_name(), "ENFORCED_BY_"),
-        "burst_us": limit.burst_us,
-        "initial_use": word(limit.initial_use().as_str_name(), "INITIAL_USE_"),
-        "provider_counts": provider_counts(limit),
-    })
+    object([("name", json!(limit.name))], limit_settings(limit))
+}
+
+fn object<const N: usize>(fields: [(&str, Value); N], settings: Vec<Setting>) -> Value {
+    let fields = fields.map(|(field, value)| (field.to_owned(), value));
+    let settings = settings.into_iter().map(|it| (it.field, it.json));
+    settings.chain(fields).collect()
 }

@@ -3,7 +3,7 @@
 use super::json_text;
 use crate::ctl::Form;
 use serde_json::{Value, json};
-use weir_policy::{KEYS, Key};
+use weir_policy::{Description, reference};
 
 /// Line width, and the indentation of descriptions.
 const WIDTH: usize = 100;
@@ -14,7 +14,7 @@ pub(in crate::ctl) fn keys(form: Form) -> String {
     match form {
         Form::Table => text(),
         Form::Json => {
-            let keys: Vec<Value> = KEYS.iter().map(json_of).collect();
+            let keys: Vec<Value> = reference().iter().map(json_of).collect();
             json_text(&json!({ "keys": keys }))
         }
     }
@@ -22,15 +22,13 @@ pub(in crate::ctl) fn keys(form: Form) -> String {
 
 fn text() -> String {
     let mut text = String::new();
-    for of_table in KEYS.chunk_by(|one, next| one.table == next.table) {
+    for of_table in reference().chunk_by(|one, next| one.table == next.table) {
         let table = of_table.first().map_or("", |key| key.table);
         text += &format!("{table}\n");
         for key in of_table {
-            let default = if key.default.is_empty() {
-                "required".to_owned()
-            } else {
-                format!("default {}", key.default)
-            };
+            let default = key
+                .default
+                .map_or("required".into(), |it| format!("default {it}"));
             text += &format!("  {}: {}, {}; {default}\n", key.name, key.kind, key.range);
             text += &wrapped(key.what);
         }
@@ -56,13 +54,13 @@ fn wrapped(sentence: &str) -> String {
     lines.iter().map(|line| format!("{line}\n")).collect()
 }
 
-fn json_of(key: &Key) -> Value {
+fn json_of(key: &Description) -> Value {
     json!({
         "table": key.table,
         "key": key.name,
         "kind": key.kind,
         "range": key.range,
-        "default": (!key.default.is_empty()).then_some(key.default),
+        "default": key.default,
         "what": key.what,
     })
 }

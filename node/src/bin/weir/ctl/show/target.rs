@@ -2,10 +2,10 @@
 
 use super::{hold, incomplete, json, json_text, lines, span, table, units};
 use crate::ctl::Form;
-use crate::ctl::diff::settings;
 use weir_client::TargetList;
 use weir_node::exit::Exit;
 use weir_node::plural::counted;
+use weir_policy::settings;
 use weir_proto::v1 as wire;
 
 /// A list that lacks a shard is not a success.
@@ -157,9 +157,10 @@ fn priorities_table(target: &wire::Target, policy: &wire::Policy) -> String {
 
 /// The policy's settings besides limits and priorities, as in a policy file.
 fn knobs(policy: &wire::Policy) -> String {
-    let weights = ("tenant_weights".to_owned(), units(&policy.tenant_weights));
-    let rows = settings(policy).chain([weights]);
-    rows.map(|(key, value)| format!("{key:<22} {value}\n"))
+    let weights = ("tenant_weights", units(&policy.tenant_weights));
+    let rows = settings(policy).into_iter().map(|it| (it.key, it.text));
+    rows.chain([weights])
+        .map(|(key, value)| format!("{key:<22} {value}\n"))
         .collect()
 }
 
@@ -169,7 +170,7 @@ pub(super) fn if_counted(count: u64, returns_percent: Option<u32>) -> String {
 }
 
 /// The key of that name, which older nodes leave unset.
-pub(in crate::ctl) fn provider_counts(limit: &wire::Limit) -> &'static str {
+fn provider_counts(limit: &wire::Limit) -> &'static str {
     match limit.provider_counts() {
         wire::ProviderCounts::Use | wire::ProviderCounts::Unspecified => "use",
         wire::ProviderCounts::Reservation => "reservation",

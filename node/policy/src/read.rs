@@ -1,0 +1,154 @@
+//! Reads TOML tables by their list of keys. Mistakes are explained in the words of the reference.
+
+use crate::key::{Field, Key, Table};
+use crate::span::parse_span;
+use serde::de::{DeserializeOwned, IntoDeserializer as _};
+use std::fmt::Display;
+use std::iter::successors;
+use toml::Spanned;
+use toml::de::DeValue;
+
+/// A value with its place in the file.
+pub(crate) type Item<'a> = Spanned<DeValue<'a>>;
+
+/// The text of a file.
+#[derive(Clone, Copy)]
+pub(crate) struct Reader<'a>(pub(crate) &'a str);
+
+impl Reader<'_> {
+    /// The line in which something begins, from 1.
+    pub(crate) fn line<T>(self, at: &Spanned<T>) -> usize {
+        let before = self.0.bytes().take(at.span().start);
+        1 + before.filter(|byte| *byte == b'\n').count()
+    }
+
+    pub(crate) fn error<T>(self, at: &Spanned<T>, message: impl Display) -> String {
+        format!("line {}: {message}", self.line(at))
+    }
+
+    fn wrong_type(self, name: &str, expected: &str, item: &Item<'_>) -> String {
+        let found = self.0.get(item.span()).and_then(|it| it.lines().next());
+        let found = found.unwrap_or_default();
+        self.error(item, format!("{name} must be {expected}, not {found}"))
+    }
+
+    /// Reads the tables that are the value of the key `name`.
+    pub(crate) fn tables<T: Table>(self, name: &str, item: &Item<'_>) -> Result<Vec<T>, String> {
+        let expected = format!("written as {} with two brackets", T::HEADER);
+        let wrong = || self.wrong_type(name, &expected, item);
+        let mut tables = Vec::new();
+        for table in item.get_ref().as_array().ok_or_else(wrong)? {
+            let entries = if let Some(entries) = table.get_ref().as_table() {
+                entries
+                    .iter()
+                    .map(|(name, item)| (&**name.get_ref(), item))
+                    .collect()
+            } else {
+                // All values in order, without their keys: `priority = [["batch", 100]]`.
+                let values = table.get_ref().as_array();
+                let values = values.filter(|all| all.len() == T::KEYS.len());
+                let names = T::KEYS.iter().map(|key| key.name);
+                names.zip(values.ok_or_else(wrong)?).collect()
+            };
+            tables.push(self.table(table, entries)?);
+        }
+        Ok(tables)
+    }
+
+    fn table<T: Table>(
+        self,
+        at: &Item<'_>,
+        mut entries: Vec<(&str, &Item<'_>)>,
+    ) -> Result<T, String> {
+        let (mut table, header) = (T::default(), T::HEADER);
+        entries.sort_by_key(|(_, item)| item.span().start);
+        for &(name, item) in &entries {
+            let Some(key) = T::KEYS.iter().find(|key| key.name == name) else {
+                let known = Vec::from_iter(T::KEYS.iter().map(|key| key.name)).join("`, `");
+                let message =
+                    format!("unknown field `{name}` in {header}, expected one of `{known}`");
+                return Err(self.error(item, message));
+            };
+            self.value(key, item, &mut table)?;
+        }
+        let is_omitted = |key: &&Key<T>| entries.iter().all(|(name, _)| *name != key.name);
+        for key in T::KEYS.iter().filter(is_omitted) {
+            // How many tables there must be is a rule of the policy, and reported with the others.
+            let is_list = matches!(key.field, Field::Limits(_) | Field::Priorities(_));
+            if key.default.is_none() && !is_list {
+                return Err(self.error(at, format!("missing field `{}` in {header}", key.name)));
+            }
+            table.omit(key.name);
+        }
+        Ok(table)
+    }
+
+    fn value<T>(self, key: &Key<T>, item: &Item<'_>, table: &mut T) -> Result<(), String> {
+        let (name, range) = (key.name, key.range);
+        let wrong = |expected: &str| self.wrong_type(name, expected, item);
+        let no_text = || wrong(&format!("text in quotes ({range})"));
+        let no_number = || wrong(&format!("a {} ({range}) without quotes", key.kind()));
+        let text = item.get_ref().as_str();
+        let time = || {
+            let text = text.ok_or_else(|| wrong("a time in quotes, such as \"60s\""))?;
+            parse_span(text).map_err(|rule| self.error(item, format!("{name} {rule}")))
+        };
+        let choice = |word: &str| match key.choices().find(|(known, _)| *known == word) {
+            Some((_, number)) => Ok(number),
+            None => Err(self.error(
+                item,
+                format!("{name}: unknown variant `{word}`, expected one of {range}"),
+            )),
+        };
+        match key.field {
+            Field::Text(at) => *at(table) = text.ok_or_else(no_text)?.to_owned(),
+            Field::Units(at) => *at(table) = typed(item).ok_or_else(no_number)?,
+            // The wire takes 0 for the default. A file that says 0 gets the error of another value out of range.
+            Field::Number(at) if key.default.is_some() && typed(item) == Some(0_u32) => {
+                *at(table) = u32::MAX
+            }
+            Field::Time(at) if key.default.is_some() => *at(table) = time()?.max(1),
+            Field::Number(at) => *at(table) = typed(item).ok_or_else(no_number)?,
+            Field::OptionalNumber(at) => *at(table) = Some(typed(item).ok_or_else(no_number)?),
+            Field::Time(at) => *at(table) = time()?,
+            Field::OptionalTime(at) => *at(table) = Some(time()?),
+            Field::Choice(at) => *at(table) = choice(text.ok_or_else(no_text)?)?,
+            Field::Flag(at) => {
+                let flag: bool =
+                    typed(item).ok_or_else(|| wrong("true or false without quotes"))?;
+                *at(table) = choice(&flag.to_string())?;
+            }
+            Field::Weights(at) => {
+                for (tenant, weight) in item.get_ref().as_table().ok_or_else(no_number)? {
+                    let weight = self.weight(key, tenant.get_ref(), weight)?;
+                    at(table).insert(tenant.get_ref().to_string(), weight);
+                }
+            }
+            Field::Limits(at) => *at(table) = self.tables(name, item)?,
+            Field::Priorities(at) => *at(table) = self.tables(name, item)?,
+        }
+        Ok(())
+    }
+
+    fn weight<T>(self, key: &Key<T>, tenant: &str, item: &Item<'_>) -> Result<u32, String> {
+        // TOML reads `acme.eu` as a table `acme` with the key `eu`.
+        let nested = successors(Some((tenant, item)), |(_, item)| {
+            let (name, item) = item.get_ref().as_table()?.iter().next()?;
+            Some((&**name.get_ref(), item))
+        });
+        let dotted = Vec::from_iter(nested.map(|(name, _)| name)).join(".");
+        if dotted != tenant {
+            let (name, quoted) = (key.name, toml::Value::from(dotted));
+            let message = format!("{name}: a name with a dot needs quotes, as in {quoted}");
+            return Err(self.error(item, message));
+        }
+        typed(item).ok_or_else(|| {
+            let expected = format!("a {} ({}) without quotes", key.kind(), key.range);
+            self.wrong_type(key.name, &expected, item) + &format!(" for {tenant:?}")
+        })
+    }
+}
+
+fn typed<T: DeserializeOwned>(item: &Item<'_>) -> Option<T> {
+    T::deserialize(item.clone().into_deserializer()).ok()
+}
