@@ -1,8 +1,9 @@
 //! `apply` and `rollback`: show the changes of a policy, then replace only the version they were shown against.
 
-use super::diff::{Change, changes};
+use super::diff::changes;
 use super::progress::Progress;
-use super::{CtlError, Form, confirm, show};
+use super::show::{self, Applied, Planned, Version};
+use super::{CtlError, Form, confirm};
 use clap::Args;
 use std::collections::BTreeSet;
 use std::io::Read as _;
@@ -55,15 +56,6 @@ struct ChangeArgs {
     yes: bool,
 }
 
-/// The planned change of one target.
-pub(super) struct Planned {
-    pub(super) target: String,
-    /// The current version, 0 if there is none.
-    pub(super) in_force: u64,
-    pub(super) changes: Vec<Change>,
-    pub(super) policy: wire::Policy,
-}
-
 impl Planned {
     /// Plans to replace the version `in_force` of a policy, and warns if that closes the target for a while or opens it
     /// wide.
@@ -109,20 +101,6 @@ impl Planned {
             policy: same.unwrap_or(policy),
         }
     }
-}
-
-/// A planned change and its result.
-pub(super) struct Applied {
-    pub(super) planned: Planned,
-    pub(super) result: Result<Version, String>,
-}
-
-/// The version after applying a policy.
-pub(super) enum Version {
-    /// A new version.
-    New(u64),
-    /// Unchanged: the same policy was already in force.
-    Same(u64),
 }
 
 pub(super) async fn apply(

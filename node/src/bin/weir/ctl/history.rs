@@ -1,9 +1,10 @@
 //! `history`: past use of a target.
 
 use super::args::parse_duration;
+use super::show::{self, By, Range};
 use super::when::{self, When};
-use super::{CtlError, Form, show};
-use clap::{Args, ValueEnum};
+use super::{CtlError, Form};
+use clap::Args;
 use std::io::{IsTerminal, stdout};
 use std::time::Duration;
 use weir_client::{Client, Error, History};
@@ -48,40 +49,6 @@ pub(super) struct HistoryArgs {
     /// Draw the use of this dimension instead of calls.
     #[arg(long, requires = "plot")]
     dimension: Option<String>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum By {
-    /// One row per tenant.
-    Tenant,
-    /// One row per priority.
-    Priority,
-}
-
-/// The requested range, in seconds.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Range {
-    pub(super) target: String,
-    /// The only tenant and priority included; empty for all.
-    pub(super) tenant: String,
-    pub(super) priority: String,
-    pub(super) from_s: u64,
-    pub(super) to_s: u64,
-    pub(super) step_s: u64,
-    pub(super) by: Option<By>,
-}
-
-impl Range {
-    /// What the history is about: the target, and the tenant and priority if there are others.
-    pub(super) fn subject(&self) -> String {
-        let mut subject = self.target.clone();
-        for (kind, name) in [("tenant", &self.tenant), ("priority", &self.priority)] {
-            if !name.is_empty() {
-                subject += &format!(", {kind} {name}");
-            }
-        }
-        subject
-    }
 }
 
 pub(super) async fn history(
@@ -174,19 +141,6 @@ fn range(args: &HistoryArgs, now_s: u64) -> Result<Range, CtlError> {
         step_s,
         by: args.by,
     })
-}
-
-/// Why the history is incomplete.
-pub(super) fn complaints(history: &History) -> Vec<String> {
-    let missing = history.missing_nodes.iter();
-    let missing = missing.map(|node| {
-        format!("incomplete: node {node} does not answer; its decisions as leader are missing")
-    });
-    let troubled = history.troubled_nodes.iter();
-    let troubled = troubled.map(|(node, trouble)| {
-        format!("incomplete: the history store of node {node} is unavailable, only its last minutes are shown: {trouble}")
-    });
-    missing.chain(troubled).collect()
 }
 
 #[cfg(test)]

@@ -16,14 +16,14 @@ mod watch;
 
 pub(super) use self::decision::{cancelled, decision, grant_only, released};
 pub(super) use self::explain::explained;
-pub(super) use self::history::history;
+pub(super) use self::history::{By, Range, history};
 pub(super) use self::hold::{hold, resumed};
 pub(super) use self::keys::keys;
 pub(super) use self::plot::{Paper, plot};
-pub(super) use self::policy::{applied, planned, versions};
+pub(super) use self::policy::{Applied, Planned, Version, applied, planned, versions};
 pub(super) use self::status::{status, status_exit};
-pub(super) use self::target::{list_exit, target, targets, word};
-pub(super) use self::watch::watched;
+pub(super) use self::target::{list_exit, target, targets};
+pub(super) use self::watch::{Row, Seen, watched};
 
 use super::Form;
 use comfy_table::{ContentArrangement, Table, presets};
@@ -40,6 +40,11 @@ fn table(head: &[&str]) -> Table {
         .set_content_arrangement(ContentArrangement::Disabled);
     table.set_header(head.to_vec());
     table
+}
+
+/// An enum value as policy files write it.
+fn word(name: &str, prefix: &str) -> String {
+    name.strip_prefix(prefix).unwrap_or(name).to_lowercase()
 }
 
 /// The table's text, without trailing spaces.

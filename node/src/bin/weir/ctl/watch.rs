@@ -2,7 +2,8 @@
 
 use super::args::parse_duration;
 use super::progress::Progress;
-use super::{CtlError, Form, show};
+use super::show::{self, Row, Seen};
+use super::{CtlError, Form};
 use clap::Args;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write as _, stdout};
@@ -47,27 +48,6 @@ pub(super) struct Sample {
     /// Leader of each shard that has one.
     leaders: BTreeMap<u32, u64>,
     missing_shards: Vec<u32>,
-}
-
-/// The difference between two samples.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Seen {
-    pub(super) elapsed: Duration,
-    pub(super) rows: Vec<Row>,
-    pub(super) missing_shards: Vec<u32>,
-}
-
-/// One target in an interval.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Row {
-    pub(super) target: wire::Target,
-    /// The shard's leader, if there is one.
-    pub(super) leader: Option<u64>,
-    /// Decisions and 429s since the last sample.
-    pub(super) admitted: u64,
-    pub(super) deferred: u64,
-    pub(super) rejected: u64,
-    pub(super) throttled: u64,
 }
 
 pub(super) async fn run(

@@ -2,12 +2,46 @@
 
 use super::{json_text, lines, table, units};
 use crate::ctl::Form;
-use crate::ctl::history::{By, Range, complaints};
 use crate::ctl::when;
+use clap::ValueEnum;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use weir_client::History;
 use weir_proto::v1 as wire;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(in crate::ctl) enum By {
+    /// One row per tenant.
+    Tenant,
+    /// One row per priority.
+    Priority,
+}
+
+/// The requested range, in seconds.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::ctl) struct Range {
+    pub(in crate::ctl) target: String,
+    /// The only tenant and priority included; empty for all.
+    pub(in crate::ctl) tenant: String,
+    pub(in crate::ctl) priority: String,
+    pub(in crate::ctl) from_s: u64,
+    pub(in crate::ctl) to_s: u64,
+    pub(in crate::ctl) step_s: u64,
+    pub(in crate::ctl) by: Option<By>,
+}
+
+impl Range {
+    /// What the history is about: the target, and the tenant and priority if there are others.
+    pub(in crate::ctl) fn subject(&self) -> String {
+        let mut subject = self.target.clone();
+        for (kind, name) in [("tenant", &self.tenant), ("priority", &self.priority)] {
+            if !name.is_empty() {
+                subject += &format!(", {kind} {name}");
+            }
+        }
+        subject
+    }
+}
 
 pub(in crate::ctl) fn history(range: &Range, history: &History, form: Form) -> String {
     match form {
@@ -107,4 +141,17 @@ fn json_of(range: &Range, history: &History) -> Value {
         "missing_nodes": history.missing_nodes,
         "troubled_nodes": troubled.collect::<Vec<_>>(),
     })
+}
+
+/// Why the history is incomplete.
+fn complaints(history: &History) -> Vec<String> {
+    let missing = history.missing_nodes.iter();
+    let missing = missing.map(|node| {
+        format!("incomplete: node {node} does not answer; its decisions as leader are missing")
+    });
+    let troubled = history.troubled_nodes.iter();
+    let troubled = troubled.map(|(node, trouble)| {
+        format!("incomplete: the history store of node {node} is unavailable, only its last minutes are shown: {trouble}")
+    });
+    missing.chain(troubled).collect()
 }

@@ -1,31 +1,11 @@
 //! Answers as JSON, named as on the wire in lower case, with durations in microseconds.
 
-use super::status::ShardView;
-use super::target::word;
+use super::word;
 use serde_json::{Value, json};
 use weir_policy::{Setting, limit_settings, settings};
 use weir_proto::v1 as wire;
 
-pub(super) fn status(status: &wire::StatusResponse) -> Value {
-    let shards = (0..status.shards).map(|shard| {
-        let view = ShardView::of(status, shard);
-        json!({
-            "shard": shard,
-            "leader": view.leader,
-            "term": view.term,
-            "targets": view.targets,
-            "rules": view.rules,
-            "state": view.state(),
-        })
-    });
-    json!({
-        "cluster_id": status.cluster_id,
-        "nodes": status.nodes.iter().map(node).collect::<Vec<_>>(),
-        "shards": shards.collect::<Vec<_>>(),
-    })
-}
-
-fn node(node: &wire::NodeStatus) -> Value {
+pub(super) fn node(node: &wire::NodeStatus) -> Value {
     json!({
         "node": node.node_id,
         "address": node.address,

@@ -1,8 +1,7 @@
 //! The usage history as a bar chart, one line per time step.
 
-use super::history::{notes, used};
+use super::history::{Range, notes, used};
 use super::span;
-use crate::ctl::history::Range;
 use crate::ctl::when;
 use comfy_table::Table;
 use std::collections::BTreeMap;

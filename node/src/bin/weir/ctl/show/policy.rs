@@ -2,7 +2,6 @@
 
 use super::{json, json_text, lines, span, table};
 use crate::ctl::Form;
-use crate::ctl::apply::{Applied, Planned, Version};
 use crate::ctl::diff::{Change, Field, changes};
 use serde_json::Value;
 use weir_node::plural::counted;
@@ -10,6 +9,29 @@ use weir_proto::v1 as wire;
 
 /// Maximum number of changes shown per version.
 const CHANGES_SHOWN: usize = 3;
+
+/// The planned change of one target.
+pub(in crate::ctl) struct Planned {
+    pub(in crate::ctl) target: String,
+    /// The current version, 0 if there is none.
+    pub(in crate::ctl) in_force: u64,
+    pub(in crate::ctl) changes: Vec<Change>,
+    pub(in crate::ctl) policy: wire::Policy,
+}
+
+/// A planned change and its result.
+pub(in crate::ctl) struct Applied {
+    pub(in crate::ctl) planned: Planned,
+    pub(in crate::ctl) result: Result<Version, String>,
+}
+
+/// The version after applying a policy.
+pub(in crate::ctl) enum Version {
+    /// A new version.
+    New(u64),
+    /// Unchanged: the same policy was already in force.
+    Same(u64),
+}
 
 /// The planned changes. Tables include unchanged defaults only on request.
 pub(in crate::ctl) fn planned(planned: &[Planned], defaults: bool, form: Form) -> String {

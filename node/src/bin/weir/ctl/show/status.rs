@@ -23,7 +23,7 @@ pub(in crate::ctl) fn status_exit(status: &wire::StatusResponse) -> Exit {
 /// Nodes and shards.
 pub(in crate::ctl) fn status(status: &wire::StatusResponse, form: Form) -> String {
     match form {
-        Form::Json => json_text(&json::status(status)),
+        Form::Json => json_text(&as_json(status)),
         Form::Table => {
             let nodes = counted(status.nodes.len(), "node");
             let shards = counted(status.shards, "shard");
@@ -36,6 +36,25 @@ pub(in crate::ctl) fn status(status: &wire::StatusResponse, form: Form) -> Strin
             )
         }
     }
+}
+
+fn as_json(status: &wire::StatusResponse) -> serde_json::Value {
+    let shards = (0..status.shards).map(|shard| {
+        let view = ShardView::of(status, shard);
+        serde_json::json!({
+            "shard": shard,
+            "leader": view.leader,
+            "term": view.term,
+            "targets": view.targets,
+            "rules": view.rules,
+            "state": view.state(),
+        })
+    });
+    serde_json::json!({
+        "cluster_id": status.cluster_id,
+        "nodes": status.nodes.iter().map(json::node).collect::<Vec<_>>(),
+        "shards": shards.collect::<Vec<_>>(),
+    })
 }
 
 /// The oldest rules in force in any shard, and the nodes that newer ones wait for.

@@ -1,6 +1,6 @@
 //! The output of `target` and `targets`.
 
-use super::{hold, incomplete, json, json_text, lines, span, table, units};
+use super::{hold, incomplete, json, json_text, lines, span, table, units, word};
 use crate::ctl::Form;
 use weir_client::TargetList;
 use weir_node::exit::Exit;
@@ -175,9 +175,4 @@ fn provider_counts(limit: &wire::Limit) -> &'static str {
         wire::ProviderCounts::Use | wire::ProviderCounts::Unspecified => "use",
         wire::ProviderCounts::Reservation => "reservation",
     }
-}
-
-/// An enum value as policy files write it.
-pub(in crate::ctl) fn word(name: &str, prefix: &str) -> String {
-    name.strip_prefix(prefix).unwrap_or(name).to_lowercase()
 }

@@ -1,10 +1,7 @@
 //! Compares all output with golden files. `WEIR_GOLDEN=write cargo test` rewrites them.
 
 use super::*;
-use crate::ctl::apply::{Applied, Planned, Version};
 use crate::ctl::diff::changes;
-use crate::ctl::history::{By, Range};
-use crate::ctl::watch::{Row, Seen};
 use std::path::PathBuf;
 use weir_client::TargetList;
 use weir_proto::v1 as wire;
@@ -325,10 +322,7 @@ fn releases_show_the_resulting_status() {
         wire::ReleaseStatus::Expired,
         wire::ReleaseStatus::Unknown,
     ] {
-        let name = format!(
-            "release-{}",
-            super::target::word(status.as_str_name(), "RELEASE_STATUS_")
-        );
+        let name = format!("release-{}", word(status.as_str_name(), "RELEASE_STATUS_"));
         let answer = wire::ReleaseResponse {
             status: status.into(),
         };
@@ -511,7 +505,7 @@ fn cancels_show_the_resulting_status() {
         wire::CancelStatus::Nothing,
         wire::CancelStatus::Stale,
     ] {
-        let word = super::target::word(status.as_str_name(), "CANCEL_STATUS_");
+        let word = word(status.as_str_name(), "CANCEL_STATUS_");
         let answer = wire::CancelResponse {
             status: status.into(),
         };

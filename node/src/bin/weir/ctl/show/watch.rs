@@ -2,9 +2,30 @@
 
 use super::{incomplete, lines, table};
 use crate::ctl::Form;
-use crate::ctl::watch::{Row, Seen};
 use serde_json::{Value, json};
 use std::time::Duration;
+use weir_proto::v1 as wire;
+
+/// The difference between two samples.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::ctl) struct Seen {
+    pub(in crate::ctl) elapsed: Duration,
+    pub(in crate::ctl) rows: Vec<Row>,
+    pub(in crate::ctl) missing_shards: Vec<u32>,
+}
+
+/// One target in an interval.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::ctl) struct Row {
+    pub(in crate::ctl) target: wire::Target,
+    /// The shard's leader, if there is one.
+    pub(in crate::ctl) leader: Option<u64>,
+    /// Decisions and 429s since the last sample.
+    pub(in crate::ctl) admitted: u64,
+    pub(in crate::ctl) deferred: u64,
+    pub(in crate::ctl) rejected: u64,
+    pub(in crate::ctl) throttled: u64,
+}
 
 /// One interval; as JSON on a single line.
 pub(in crate::ctl) fn watched(seen: &Seen, form: Form) -> String {
