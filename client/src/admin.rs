@@ -5,7 +5,7 @@ use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX, PROBE_M
 use crate::options::Timeout;
 use crate::route::Address;
 use crate::rpc::Rpc;
-use crate::shared::{Destination, Undelivered};
+use crate::shared::Destination;
 use crate::{Client, Error, wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -83,7 +83,7 @@ impl Client {
                         let named = list.targets.into_iter();
                         targets.extend(named.map(|target| (target.name.clone(), target)));
                     }
-                    Err(Failure::Fault(error)) => return Err(error),
+                    Err(failure) if failure.is_fault() => return Err(failure.into_error()),
                     Err(failure) => tracing::debug!(node = %leader, ?failure, "no target list"),
                 }
             }
@@ -128,12 +128,10 @@ impl Client {
         match self.try_deliver(&destination, request).await {
             Ok(_) => Ok(()),
             // An earlier try deleted it, and its answer was lost.
-            Err(Undelivered {
-                error: Error::TargetUnknown { .. },
-                may_have_happened: true,
-                ..
-            }) => Ok(()),
-            Err(undelivered) => Err(undelivered.error),
+            Err(failure) => match (failure.may_have_happened, failure.into_error()) {
+                (true, Error::TargetUnknown { .. }) => Ok(()),
+                (_, error) => Err(error),
+            },
         }
     }
 
@@ -260,14 +258,14 @@ impl Client {
         request: R,
     ) -> Result<R::Answer, Error> {
         let delivered = self.try_deliver(destination, request).await;
-        delivered.map_err(|undelivered| undelivered.error)
+        delivered.map_err(Failure::into_error)
     }
 
     async fn try_deliver<R: Rpc>(
         &self,
         destination: &Destination,
         request: R,
-    ) -> Result<R::Answer, Undelivered> {
+    ) -> Result<R::Answer, Failure> {
         let shared = &self.owner.shared;
         let started = Instant::now();
         let until = started + RETRY_MAX;
@@ -281,10 +279,10 @@ impl Client {
             match delivered {
                 Ok(answer) => return Ok(answer),
                 // No node has answered for the shard: try again with a longer timeout.
-                Err(undelivered) if undelivered.unanswered => {
-                    again |= undelivered.may_have_happened;
+                Err(failure) if !failure.is_fault() => {
+                    again |= failure.may_have_happened;
                 }
-                Err(undelivered) => return Err(undelivered),
+                Err(failure) => return Err(failure),
             }
         }
         let delivered = shared.deliver_on(
@@ -294,13 +292,11 @@ impl Client {
             until,
             again,
         );
-        delivered.await.map_err(|mut undelivered| {
-            if let Error::Unavailable { message, .. } = &mut undelivered.error {
-                // The message is about the last try only; add how long all of them took.
-                let tried_for = started.elapsed().as_secs_f64();
-                *message += &format!("; tried for {tried_for:.1} s");
-            }
-            undelivered
+        delivered.await.map_err(|mut failure| {
+            // The message is about the last try only; add how long all of them took.
+            let tried_for = started.elapsed().as_secs_f64();
+            failure.message = format!("{}; tried for {tried_for:.1} s", failure.message).into();
+            failure
         })
     }
 }

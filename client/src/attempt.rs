@@ -1,36 +1,23 @@
-//! One attempt of one call: its asks, and how their answers are handled.
-//!
-//! **Numbering.** Every send takes the next ask number. Answers to older numbers are never read: their futures
-//! are dropped before the next ask is sent.
+//! One attempt of one call. It makes decisions ([`decision`]) of one or more asks ([`ask`]), and sleeps between them.
 
+mod ask;
+mod decision;
 mod granted;
 mod sleep;
 mod unanswered;
 
-use self::granted::Exchange;
 pub(crate) use self::granted::Resumption;
-use crate::answer::{Deferral, Origin, RejectReason, Rejection};
-use crate::breaker::Verdict;
 use crate::call::CheckedCall;
 use crate::client::{Owner, pause_before};
-use crate::clock::Moment;
-use crate::connections::Timed;
-use crate::failure::Failure;
 use crate::guard::Guard;
-use crate::lateness::given_us;
 use crate::lock::lock;
-use crate::retry::{Next, Purpose, RetryState, TryFailure};
-use crate::rpc::Traced;
 use crate::shard_table::ShardKey;
 use crate::wake_registry::Waiting;
 use crate::{Answer, Error, Ticket};
-use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_admission::limits::CALLER_DURATION_MAX;
 use weir_admission::planted::Bug;
-use weir_proto::v1::{self, AdmitRequest, AdmitResponse, admit_response::Decision};
 
 /// Drives one attempt; see the module.
 pub(crate) struct AttemptDriver {
@@ -71,49 +58,6 @@ struct LocalPause {
     shard: ShardKey,
     /// The node asked the client not to return before this.
     not_before: Instant,
-}
-
-/// The result of one pass of the ask loop.
-enum Step {
-    Done(Answer),
-    /// The try failed, with a message for people. `silent` if it counts as a missing answer.
-    TryFailure {
-        failure: TryFailure,
-        message: String,
-        silent: bool,
-    },
-    /// The routes were fetched; nothing was asked yet.
-    Routed,
-}
-
-/// The state of one decision.
-struct DecisionState {
-    started_at: Instant,
-    /// No asks after this.
-    until: Instant,
-    retries: RetryState,
-    /// Since when no answer has come, if the last try got none.
-    silent_since: Option<Instant>,
-    /// The last failure, with a message for people. A try that was cut short does not replace another.
-    failure: Option<(TryFailure, String)>,
-    may_have_happened: bool,
-    /// Whether the last try that had its full time was wasted (see `shard_backoff`).
-    wasted: bool,
-    /// The shard whose retry budget has counted this decision as a try.
-    counted_for: Option<ShardKey>,
-}
-
-impl DecisionState {
-    /// Records a failed try, see [`Step::TryFailure`].
-    fn failed(&mut self, failure: TryFailure, message: String, silent: bool) {
-        let cut_short = matches!(failure, TryFailure::NoAnswer { .. }) && !silent;
-        if !cut_short {
-            self.wasted = failure.is_wasted();
-        }
-        if !cut_short || self.failure.is_none() {
-            self.failure = Some((failure, message));
-        }
-    }
 }
 
 impl AttemptDriver {
@@ -170,16 +114,6 @@ impl AttemptDriver {
         self.deadline_at
     }
 
-    /// `at`, or the deadline if that comes first.
-    fn or_deadline(&self, at: Instant) -> Instant {
-        self.deadline_at.map_or(at, |deadline| deadline.min(at))
-    }
-
-    /// When the time of a decision is used up.
-    fn decide_by(&self, started_at: Instant) -> Instant {
-        self.or_deadline(started_at + self.owner.shared.answer_within(&self.call.target))
-    }
-
     /// The result belongs to the caller: dropping this cancels nothing.
     fn keep_if_dropped(&mut self) {
         self.cancel_on_drop = false;
@@ -207,316 +141,6 @@ impl AttemptDriver {
                 return Ok(guard);
             }
         }
-    }
-
-    /// Asks until there is an answer, the mode decides, or the time for one decision is used up.
-    pub(crate) async fn decide(&mut self) -> Result<Answer, Error> {
-        if let Some(pause) = self.first_pause.take() {
-            tokio::time::sleep_until(self.or_deadline(Instant::now() + pause)).await;
-        }
-        let started = Instant::now();
-        if self.deadline_at.is_some_and(|deadline| deadline <= started) {
-            return Err(Error::DeadlinePassed);
-        }
-        let mut decision = DecisionState {
-            started_at: started,
-            until: self.decide_by(started),
-            retries: RetryState::new(Purpose::Decision),
-            silent_since: None,
-            failure: None,
-            may_have_happened: false,
-            wasted: false,
-            counted_for: None,
-        };
-        self.local_pause = None;
-        *lock(&self.woken_until) = None;
-        if self.admitted {
-            self.start_new_attempt();
-        }
-        let answer = self.ask_until(&mut decision).await?;
-        if answer.is_usable() {
-            let shared = &self.owner.shared;
-            shared
-                .shard_table
-                .usable_answer(shared.shard_of(&self.call.target));
-        }
-        let counters = &self.owner.shared.counters;
-        match &answer {
-            Answer::Admitted(guard) if guard.is_ungated() => {}
-            Answer::Admitted(_) => counters.admitted.add(1),
-            Answer::Deferred(deferral) => {
-                counters.deferred.add(1);
-                counters
-                    .deferred_locally
-                    .add(u64::from(deferral.is_local()));
-                self.is_new = match deferral.origin {
-                    Origin::Cluster | Origin::Overloaded => true,
-                    Origin::LateAnswer | Origin::NoAnswer | Origin::LocalShare => false,
-                };
-            }
-            Answer::Rejected(_) => counters.rejected.add(1),
-        }
-        Ok(answer)
-    }
-
-    async fn ask_until(&mut self, decision: &mut DecisionState) -> Result<Answer, Error> {
-        // Set when the next ask follows without a pause, after a hint for example: it need not wait for its
-        // turn again.
-        let mut ask_at_once = false;
-        loop {
-            let shared = self.owner.shared.clone();
-            let shard = shared.shard_of(&self.call.target);
-            let asked_at = Instant::now();
-            if let Verdict::UseMode { since } = shared.shard_table.verdict(shard, asked_at) {
-                return self.decide_by_mode(shard, since, decision);
-            }
-            if !ask_at_once && !self.may_ask(shard, decision).await {
-                if Instant::now() < decision.until {
-                    continue;
-                }
-                return self.give_up(shard, decision);
-            }
-            let (failure, message, silent) = match self.ask(shard, decision).await? {
-                Step::Done(answer) => return Ok(answer),
-                Step::Routed => continue,
-                Step::TryFailure {
-                    failure,
-                    message,
-                    silent,
-                } => (failure, message, silent),
-            };
-            let now = Instant::now();
-            decision.silent_since = match failure {
-                TryFailure::NotLeader { .. } => Some(decision.silent_since.unwrap_or(asked_at)),
-                TryFailure::NoAnswer { .. } if silent => {
-                    let since = decision.silent_since.unwrap_or(asked_at);
-                    if self.missed(shard, since, now) {
-                        continue;
-                    }
-                    Some(since)
-                }
-                TryFailure::NoAnswer { .. } => decision.silent_since,
-                TryFailure::Full => {
-                    // A full node says nothing about the shard: this neither begins nor ends a silence.
-                    if shared.shard_table.is_silent(shard) && self.missed(shard, asked_at, now) {
-                        continue;
-                    }
-                    decision.silent_since
-                }
-                TryFailure::WindowTooShort
-                | TryFailure::Late
-                | TryFailure::Stale
-                | TryFailure::Overloaded { .. } => None,
-            };
-            decision.failed(failure, message, silent);
-            // An ask whose answer cannot come in time would only be held against the node.
-            let answered_at = now + shared.shard_table.latency(shard, |it| it.shortest());
-            let remaining = decision.until.saturating_duration_since(answered_at);
-            let jitter = shared.rng.jitter();
-            match decision.retries.after(failure, remaining, jitter) {
-                Next::Send(pause) => {
-                    ask_at_once = pause.is_zero();
-                    if !ask_at_once && decision.silent_since.is_some() {
-                        shared.shard_table.limit_asks(shard, now + pause);
-                    }
-                    if decision.retries.costs(failure) && !self.may_retry(shard, now) {
-                        shared.counters.retries_withheld.add(1);
-                        return self.give_up(shard, decision);
-                    }
-                    shared.counters.retries.add(1);
-                    tokio::time::sleep(pause).await;
-                }
-                Next::Stop => return self.give_up(shard, decision),
-            }
-        }
-    }
-
-    /// True if a try that may have left work at the node may be retried in this decision.
-    fn may_retry(&self, shard: ShardKey, now: Instant) -> bool {
-        let shard_table = &self.owner.shared.shard_table;
-        !shard_table.is_backing_off(shard, now) && shard_table.spend_retry(shard)
-    }
-
-    /// True if this call may ask now. Otherwise another call asks on behalf of all: waits for its result, or
-    /// until it is time to check again.
-    async fn may_ask(&self, shard: ShardKey, decision: &DecisionState) -> bool {
-        let shard_table = &self.owner.shared.shard_table;
-        let mut recovered = pin!(shard_table.recovered());
-        // Subscribe before checking, so that no notification is missed.
-        recovered.as_mut().enable();
-        let Err(next_at) = shard_table.may_ask(shard, Instant::now()) else {
-            return true;
-        };
-        tokio::select! {
-            biased;
-            () = recovered => {}
-            () = tokio::time::sleep_until(next_at.min(decision.until)) => {}
-        }
-        false
-    }
-
-    /// Sends the next ask, or first fetches the routes.
-    async fn ask(&mut self, shard: ShardKey, decision: &mut DecisionState) -> Result<Step, Error> {
-        let shared = self.owner.shared.clone();
-        let remaining = decision.until.saturating_duration_since(Instant::now());
-        if remaining.is_zero() {
-            return self.handle_failure(Failure::cut_short(remaining));
-        }
-        let forecast = shared.shard_table.forecast(shard);
-        let window = forecast.window.max(self.window_min);
-        let mut timeout = shared
-            .options
-            .try_timeout
-            .given(forecast.per_try.max(window));
-        if shared.shard_table.is_backing_off(shard, Instant::now()) {
-            // This decision has only one try: give a slow node time to answer.
-            timeout = timeout.saturating_mul(2);
-        }
-        let timeout = timeout.min(remaining);
-        if decision.counted_for.replace(shard) != Some(shard) && self.is_new {
-            shared.shard_table.count_try(shard);
-        }
-        let sent = match shard {
-            None => match shared.learn_routes(timeout).await {
-                Ok(()) => {
-                    // Now the distance is known.
-                    decision.until = self.decide_by(decision.started_at);
-                    return Ok(Step::Routed);
-                }
-                Err(failure) => Err(failure),
-            },
-            Some(_) => {
-                let request = Traced {
-                    message: self.next_ask(window)?,
-                    traceparent: self.call.traceparent.clone(),
-                };
-                let node = shared.node_for(shard);
-                shared.counters.asks.add(1);
-                shared.send_timed(shard, &node, request, timeout).await
-            }
-        };
-        match sent {
-            Ok(timed) => self.handle_answer(shard, window, timed).await,
-            Err(failure) => {
-                if shard.is_some() && failure.is_timeout() {
-                    shared
-                        .shard_table
-                        .latency(shard, |it| it.timed_out(timeout));
-                }
-                decision.may_have_happened |= shard.is_some() && failure.may_have_happened();
-                self.handle_failure(failure)
-            }
-        }
-    }
-
-    fn handle_failure(&mut self, failure: Failure) -> Result<Step, Error> {
-        let silent = failure.is_missing_answer();
-        match failure.into_try_failure() {
-            Ok((failure, message)) => Ok(Step::TryFailure {
-                failure,
-                message,
-                silent,
-            }),
-            Err(error) => {
-                if !error.may_have_happened() && self.ticket.ask <= 1 {
-                    // The first ask was refused: the attempt holds nothing that could be cancelled.
-                    self.cancel_on_drop = false;
-                }
-                Err(error)
-            }
-        }
-    }
-
-    fn next_ask(&mut self, window: Duration) -> Result<AdmitRequest, Error> {
-        let ask = self
-            .ticket
-            .ask
-            .checked_add(1)
-            .ok_or_else(|| Error::Invalid {
-                message: "the ticket has no ask numbers left: start again without it".to_owned(),
-            })?;
-        self.ticket.ask = ask;
-        let left = self
-            .deadline_at
-            .map(|at| at.saturating_duration_since(Instant::now()).as_micros());
-        Ok(AdmitRequest {
-            attempt: self.ticket.attempt,
-            ask,
-            // Zero would mean no deadline.
-            deadline_us: left.map_or(0, |us| {
-                let us = u64::try_from(us).unwrap_or(u64::MAX);
-                us.clamp(1, CALLER_DURATION_MAX)
-            }),
-            wake: self.waiting.is_some(),
-            answer_within_us: given_us(window),
-            ..self.call.ask.clone()
-        })
-    }
-
-    async fn handle_answer(
-        &mut self,
-        shard: ShardKey,
-        wanted: Duration,
-        timed: Timed<AdmitResponse>,
-    ) -> Result<Step, Error> {
-        let (asked_at, answer) = (timed.handed_at, timed.answer);
-        let received_at = Moment::now();
-        let took = received_at.at_most_since(asked_at);
-        let shard_table = &self.owner.shared.shard_table;
-        let sample = shard_table.latency(shard, |it| it.answered(took));
-        self.owner
-            .note_policy(&self.call.target, answer.policy_version);
-        match answer.decision {
-            Some(Decision::Admitted(admitted)) => {
-                self.unconfirmed = false;
-                let exchange = Exchange {
-                    shard,
-                    wanted,
-                    asked_at,
-                    received_at,
-                    sample,
-                };
-                self.use_grant(exchange, admitted).await
-            }
-            Some(Decision::Deferred(deferred)) => {
-                self.unconfirmed = false;
-                self.keep_if_dropped();
-                Ok(Step::Done(Answer::Deferred(Deferral::decided(
-                    deferred,
-                    self.ticket,
-                ))))
-            }
-            Some(Decision::Rejected(rejected)) => Ok(self.handle_rejection(rejected)),
-            None => Err(Error::Internal {
-                message: "answer without a decision".to_owned(),
-            }),
-        }
-    }
-
-    fn handle_rejection(&mut self, rejected: v1::Rejected) -> Step {
-        let reason = match rejected.reason() {
-            v1::RejectReason::NeverFits => RejectReason::NeverFits,
-            v1::RejectReason::QueueFull => RejectReason::QueueFull,
-            v1::RejectReason::TenantQueueFull => RejectReason::TenantQueueFull,
-            v1::RejectReason::Deadline => RejectReason::Deadline,
-            v1::RejectReason::IdConflict => RejectReason::IdConflict,
-            v1::RejectReason::Unspecified => RejectReason::Other,
-            v1::RejectReason::Stale => {
-                self.owner.shared.counters.stale_answers.add(1);
-                if self.unconfirmed {
-                    // The ticket was used since: by an earlier run of the work, which may have sent the call.
-                    self.start_new_attempt();
-                }
-                let message = rejected.message;
-                return Step::TryFailure {
-                    failure: TryFailure::Stale,
-                    message,
-                    silent: false,
-                };
-            }
-        };
-        self.keep_if_dropped();
-        Step::Done(Answer::Rejected(Rejection::decided(reason, rejected)))
     }
 }
 

@@ -4,14 +4,14 @@
 //! Its subtasks end with it. It sleeps unless a job is queued, a shard is out, a report is pending or routes
 //! are needed.
 
-use crate::failure::Failure;
+use crate::failure::{Cause, Failure};
 use crate::limits::{
     DRAIN_MAX, HINTS_IN_A_ROW_MAX, JOBS_IN_FLIGHT_MAX, JOBS_QUEUED_MAX, PROBE_MAX, PROBE_MIN,
     REFRESH_MIN, TICK,
 };
 use crate::lock::lock;
 use crate::shard_table::{Probe, ProbeResult, ShardKey};
-use crate::shared::{Destination, Shared, Undelivered};
+use crate::shared::{Destination, Shared};
 use crate::ungated::Batch;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -248,7 +248,8 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, job: BackgroundJob) -> Su
             None
         }
     };
-    if let Some(Undelivered { error, .. }) = &undelivered {
+    let undelivered = undelivered.map(Failure::into_error);
+    if let Some(error) = &undelivered {
         tracing::debug!(%error, "a release or cancel was not delivered");
     }
     shared.job_done(undelivered.is_none());
@@ -259,7 +260,7 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, job: BackgroundJob) -> Su
 async fn send_probe(shared: Arc<Shared>, probe: Probe) -> Subtask {
     let timeout = shared.try_timeout(probe.shard);
     let of = |failure: &Failure| {
-        if failure.is_full() {
+        if failure.cause == Cause::Full {
             ProbeResult::Full
         } else if failure.is_answer() {
             ProbeResult::Answered
@@ -270,7 +271,7 @@ async fn send_probe(shared: Arc<Shared>, probe: Probe) -> Subtask {
     let result = match probe.ask {
         None => match shared.learn_routes(timeout).await {
             Ok(()) => ProbeResult::Answered,
-            Err(failure) if failure.is_full() => ProbeResult::Full,
+            Err(failure) if failure.cause == Cause::Full => ProbeResult::Full,
             Err(_) => ProbeResult::Missed,
         },
         Some(ask) => {
@@ -290,7 +291,7 @@ async fn send_probe(shared: Arc<Shared>, probe: Probe) -> Subtask {
                     .await
                 {
                     Ok(_) => result = ProbeResult::Answered,
-                    Err(Failure::NotLeader { hint: Some(_) }) => continue,
+                    Err(failure) if matches!(failure.cause, Cause::NotLeader(Some(_))) => continue,
                     Err(failure) => result = of(&failure),
                 }
                 break;
@@ -315,16 +316,13 @@ async fn read_policy(shared: Arc<Shared>, target: TargetName) -> Subtask {
     };
     let until = Instant::now() + shared.answer_within(&target);
     let destination = Destination::Target(target.clone());
-    match shared
-        .deliver(&destination, request, shared.options.try_timeout, until)
-        .await
-    {
+    match shared.deliver(&destination, request, until).await {
         Ok(answer) => {
             if let Some(read) = answer.target {
                 lock(&shared.shares).learn(&target, &read);
             }
         }
-        Err(Undelivered { error, .. }) => {
+        Err(error) => {
             tracing::debug!(target_name = %target, %error, "policy for the local mode not read");
         }
     }
@@ -337,9 +335,7 @@ async fn send_report(shared: Arc<Shared>, batch: Batch) -> Subtask {
     let until = batch.until.map_or(answer_by, |until| until.min(answer_by));
     let request = ReportRequest { calls: batch.calls };
     let destination = Destination::Target(batch.target.clone());
-    let delivered = shared
-        .deliver(&destination, request, shared.options.try_timeout, until)
-        .await;
+    let delivered = shared.deliver(&destination, request, until).await;
     let now = Instant::now();
     let mut ungated = lock(&shared.ungated);
     let reported = match delivered {
@@ -347,13 +343,13 @@ async fn send_report(shared: Arc<Shared>, batch: Batch) -> Subtask {
             let statuses: Vec<ReportStatus> = answer.statuses().collect();
             ungated.answered(&batch.keys, &statuses)
         }
-        Err(Undelivered { error, .. }) if error.is_retryable() => {
+        Err(error) if error.is_retryable() => {
             shared
                 .shard_table
                 .delay_reports(shared.shard_of(&batch.target), now);
             ungated.unanswered(&batch.keys, error.may_have_happened(), sent_at, now)
         }
-        Err(Undelivered { error, .. }) => {
+        Err(error) => {
             let reported = ungated.refused(&batch.keys);
             if reported.lost > 0 {
                 tracing::warn!(%error, "an ungated call cannot be reported");

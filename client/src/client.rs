@@ -150,11 +150,8 @@ impl Client {
         let call = CheckedCall::new(call, &shared.rng)?;
         let destination = Destination::Target(call.target.clone());
         let until = Instant::now() + RETRY_MAX;
-        let try_timeout = shared.options.try_timeout;
-        let delivered = shared
-            .deliver(&destination, call.cancel(ticket), try_timeout, until)
-            .await;
-        let answer = delivered.map_err(|undelivered| undelivered.error)?;
+        let request = call.cancel(ticket);
+        let answer = shared.deliver(&destination, request, until).await?;
         Ok(match answer.status() {
             CancelStatus::PlaceDropped => Cancellation::PlaceDropped,
             CancelStatus::GrantRefunded => Cancellation::GrantRefunded,

@@ -191,10 +191,7 @@ impl Client {
         let shared = &self.owner.shared;
         let until = Instant::now() + RETRY_MAX;
         let destination = Destination::Target(target);
-        let delivered = shared
-            .deliver(&destination, request, shared.options.try_timeout, until)
-            .await;
-        let answer = delivered.map_err(|undelivered| undelivered.error)?;
+        let answer = shared.deliver(&destination, request, until).await?;
         Ok(settlement_of(answer.status()))
     }
 }
@@ -404,10 +401,7 @@ impl Guard {
         let shared = &self.owner.shared;
         let destination = Destination::Target(self.target.clone());
         let until = Instant::now() + RETRY_MAX;
-        let delivered = shared
-            .deliver(&destination, request, shared.options.try_timeout, until)
-            .await;
-        let answer = delivered.map_err(|undelivered| undelivered.error)?;
+        let answer = shared.deliver(&destination, request, until).await?;
         Ok(match answer.status() {
             ExtendStatus::Extended => Extension::Extended {
                 expires_in: Duration::from_micros(answer.expires_in_us),
@@ -430,7 +424,13 @@ impl Guard {
         let until = Instant::now() + shared.answer_within(&self.target);
         self.released = true;
         match shared
-            .deliver(&destination, request, shared.options.try_timeout, until)
+            .deliver_on(
+                &destination,
+                request,
+                shared.options.try_timeout,
+                until,
+                false,
+            )
             .await
         {
             Ok(answer) => {
@@ -438,10 +438,10 @@ impl Guard {
                 Ok(settlement_of(answer.status()))
             }
             // Dropping the guard queues the release.
-            Err(undelivered) if undelivered.unanswered => Ok(Settlement::Pending),
-            Err(undelivered) => {
+            Err(failure) if !failure.is_fault() => Ok(Settlement::Pending),
+            Err(failure) => {
                 self.end = None;
-                Err(undelivered.error)
+                Err(failure.into_error())
             }
         }
     }

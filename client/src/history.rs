@@ -71,7 +71,7 @@ fn merged(answers: Vec<Answered>) -> Result<History, Error> {
     for (node, answer) in answers {
         let answer = match answer {
             Ok(answer) => answer,
-            Err(Failure::Fault(error)) => return Err(error),
+            Err(failure) if failure.is_fault() => return Err(failure.into_error()),
             Err(failure) => {
                 tracing::debug!(node, ?failure, "no history");
                 history.missing_nodes.push(node);
@@ -135,7 +135,6 @@ fn add(sum: &mut wire::HistoryPoint, more: wire::HistoryPoint) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::failure::Cause;
 
     fn point(start_unix_s: u64, tenant: &str, admitted: u64, corrected: i64) -> wire::HistoryPoint {
         wire::HistoryPoint {
@@ -157,12 +156,7 @@ mod tests {
     }
 
     fn silent() -> Failure {
-        Failure::NoAnswer {
-            message: "timed out".into(),
-            may_have_happened: false,
-            retry_in: None,
-            cause: Cause::Node,
-        }
+        Failure::unsendable("timed out".into())
     }
 
     #[test]

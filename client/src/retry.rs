@@ -1,70 +1,11 @@
 //! What to do after a failed try: retry, after a pause, or stop. No socket, no clock, no randomness.
 
+use crate::failure::{Cause, Failure, Silence};
 use crate::limits::{
     BACKOFF_MAX, BACKOFF_MIN, HINTS_IN_A_ROW_MAX, SENDS_PER_DECISION_MAX, SENDS_PER_DELIVERY_MAX,
     STALE_IN_A_ROW_MAX,
 };
 use std::time::Duration;
-
-/// Why a try failed that may be retried.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TryFailure {
-    /// The node does not lead the shard. Nothing happened.
-    NotLeader {
-        /// Whether it named a node to ask instead.
-        hinted: bool,
-    },
-    /// No answer came, or the node has no quorum.
-    NoAnswer {
-        /// How long the node asks the client to wait.
-        retry_in: Option<Duration>,
-        /// What the try may have left at the node.
-        leftover: Leftover,
-    },
-    /// A grant came after the reply window that was asked for. The next ask undoes it, keeps the place in line, and
-    /// asks for a longer window.
-    WindowTooShort,
-    /// The same, but the cluster gives no longer window.
-    Late,
-    /// The cluster has seen a newer ask or attempt.
-    Stale,
-    /// The node is overloaded. Nothing happened.
-    Overloaded {
-        /// How long the node asks the client to wait.
-        retry_in: Option<Duration>,
-    },
-    /// The node has no room for the connection. Connecting is what costs it most, so it must not be repeated
-    /// soon.
-    Full,
-}
-
-impl TryFailure {
-    /// True if a decision that ends with this was wasted: it cost the node something, and gave no usable
-    /// answer.
-    pub(crate) fn is_wasted(self) -> bool {
-        match self {
-            TryFailure::Late | TryFailure::Full => true,
-            // A node that names a pause knows its own capacity.
-            TryFailure::Overloaded { retry_in } => retry_in.is_none(),
-            TryFailure::NoAnswer { retry_in, leftover } => {
-                retry_in.is_none() && leftover == Leftover::Work
-            }
-            TryFailure::NotLeader { .. } | TryFailure::WindowTooShort | TryFailure::Stale => false,
-        }
-    }
-}
-
-/// What a try without an answer may have left at the node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Leftover {
-    /// Nothing: it did not reach a node.
-    Nothing,
-    /// Nothing that counts: its session ended, and nodes drop the asks of ended sessions. The first call to
-    /// learn of that counts as [`Leftover::Work`], on behalf of all.
-    Session,
-    /// Perhaps work: it reached a node, or timed out.
-    Work,
-}
 
 /// What to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,20 +54,18 @@ impl RetryState {
     /// What to do after `failure`, with `remaining` time left and a `jitter` below [`JITTER_STEPS`].
     ///
     /// Stops if the pause would use up the remaining time.
-    pub(crate) fn after(&mut self, failure: TryFailure, remaining: Duration, jitter: u32) -> Next {
+    pub(crate) fn after(&mut self, failure: &Failure, remaining: Duration, jitter: u32) -> Next {
         let hints_in_a_row = std::mem::take(&mut self.hints_in_a_row);
-        let pause = match failure {
-            TryFailure::NotLeader { hinted: true } if hints_in_a_row < HINTS_IN_A_ROW_MAX => {
+        let pause = match failure.cause {
+            Cause::NotLeader(Some(_)) if hints_in_a_row < HINTS_IN_A_ROW_MAX => {
                 self.hints_in_a_row = hints_in_a_row + 1;
                 Duration::ZERO
             }
-            TryFailure::NotLeader { hinted: _ } => self.pause(None, jitter),
-            TryFailure::NoAnswer {
-                retry_in,
-                leftover: _,
-            } => self.pause(retry_in, jitter),
-            TryFailure::WindowTooShort => Duration::ZERO,
-            TryFailure::Late => {
+            Cause::NotLeader(_) | Cause::Silent(_) | Cause::CutShort => {
+                self.pause(failure.retry_in, jitter)
+            }
+            Cause::WindowTooShort => Duration::ZERO,
+            Cause::Late => {
                 self.late += 1;
                 if self.late == 1 {
                     Duration::ZERO
@@ -134,21 +73,18 @@ impl RetryState {
                     self.pause(None, jitter)
                 }
             }
-            TryFailure::Stale => {
+            Cause::Stale => {
                 self.stale += 1;
                 if self.stale > STALE_IN_A_ROW_MAX {
                     return Next::Stop;
                 }
                 Duration::ZERO
             }
-            TryFailure::Overloaded { retry_in } => match self.purpose {
+            Cause::Overloaded | Cause::Full => match self.purpose {
                 Purpose::Decision => return Next::Stop,
-                Purpose::Delivery => self.pause(retry_in, jitter),
+                Purpose::Delivery => self.pause(failure.retry_in, jitter),
             },
-            TryFailure::Full => match self.purpose {
-                Purpose::Decision => return Next::Stop,
-                Purpose::Delivery => self.pause(None, jitter),
-            },
+            Cause::Fault(_) => return Next::Stop,
         };
         let sends_max = match self.purpose {
             Purpose::Decision => SENDS_PER_DECISION_MAX,
@@ -169,23 +105,11 @@ impl RetryState {
     /// followed by a backoff; stale answers are retried twice; a reply window can double only a dozen times. The
     /// calls of a session that ended move to the next one together: the first of them pays, and so does every call
     /// that has to move again.
-    pub(crate) fn costs(&mut self, failure: TryFailure) -> bool {
-        match failure {
-            TryFailure::NotLeader { .. } | TryFailure::WindowTooShort | TryFailure::Stale => false,
-            TryFailure::NoAnswer {
-                retry_in: Some(_), ..
-            } => false,
-            TryFailure::NoAnswer {
-                retry_in: None,
-                leftover,
-            } => match leftover {
-                Leftover::Nothing => false,
-                Leftover::Session => std::mem::replace(&mut self.moved, true),
-                Leftover::Work => true,
-            },
-            TryFailure::Late | TryFailure::Full => true,
-            TryFailure::Overloaded { retry_in } => retry_in.is_none(),
-        }
+    pub(crate) fn costs(&mut self, failure: &Failure) -> bool {
+        let moves = failure.cause == Cause::Silent(Silence::Session)
+            && failure.may_have_happened
+            && failure.retry_in.is_none();
+        failure.is_wasted() || (moves && std::mem::replace(&mut self.moved, true))
     }
 
     /// See [`backoff`]; at least as long as the node asked for.
@@ -215,18 +139,33 @@ pub(crate) fn jittered(low: Duration, high: Duration, jitter: u32) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::route::Hint;
+    use std::borrow::Cow;
 
     const NOW: Next = Next::Send(Duration::ZERO);
     const LONG: Duration = Duration::from_secs(60);
-    const HINT: TryFailure = TryFailure::NotLeader { hinted: true };
-    const NO_HINT: TryFailure = TryFailure::NotLeader { hinted: false };
-    const SILENT: TryFailure = no_answer(None, Leftover::Work);
-    const FULL: TryFailure = TryFailure::Overloaded {
-        retry_in: Some(Duration::from_millis(70)),
-    };
+    const NO_HINT: Failure = failure(Cause::NotLeader(None), None);
+    const SILENT: Failure = failure(Cause::Silent(Silence::Timeout), None);
+    const LATE: Failure = failure(Cause::Late, None);
+    const STALE: Failure = failure(Cause::Stale, None);
+    const FULL: Failure = failure(Cause::Overloaded, Some(Duration::from_millis(70)));
 
-    const fn no_answer(retry_in: Option<Duration>, leftover: Leftover) -> TryFailure {
-        TryFailure::NoAnswer { retry_in, leftover }
+    const fn failure(cause: Cause, retry_in: Option<Duration>) -> Failure {
+        Failure {
+            cause,
+            message: Cow::Borrowed(""),
+            may_have_happened: true,
+            retry_in,
+        }
+    }
+
+    fn hint() -> Failure {
+        let address = "b:1".into();
+        Failure::not_leader(Some(Hint { address }))
+    }
+
+    fn no_answer(retry_in: Option<Duration>, silence: Silence) -> Failure {
+        failure(Cause::Silent(silence), retry_in)
     }
 
     fn ms(n: u64) -> Next {
@@ -235,11 +174,11 @@ mod tests {
 
     /// Applies failures one after the other and checks what follows each, with zero jitter (the shortest
     /// pauses).
-    fn check(claim: &str, purpose: Purpose, steps: &[(TryFailure, Next)]) {
+    fn check(claim: &str, purpose: Purpose, steps: &[(Failure, Next)]) {
         let mut retries = RetryState::new(purpose);
         for (step, (failure, expected)) in steps.iter().enumerate() {
             assert_eq!(
-                retries.after(*failure, LONG, 0),
+                retries.after(failure, LONG, 0),
                 *expected,
                 "{claim}: step {step}"
             );
@@ -252,11 +191,11 @@ mod tests {
             "hints are followed at once, but not forever",
             Purpose::Decision,
             &[
-                (HINT, NOW),
-                (HINT, NOW),
-                (HINT, NOW),
-                (HINT, ms(5)),
-                (HINT, NOW),
+                (hint(), NOW),
+                (hint(), NOW),
+                (hint(), NOW),
+                (hint(), ms(5)),
+                (hint(), NOW),
             ],
         );
         check(
@@ -276,27 +215,19 @@ mod tests {
             "a node may ask for a longer pause",
             Purpose::Decision,
             &[(
-                no_answer(Some(Duration::from_millis(300)), Leftover::Work),
+                no_answer(Some(Duration::from_millis(300)), Silence::Shard),
                 ms(300),
             )],
         );
         check(
             "the first late grant is retried at once",
             Purpose::Decision,
-            &[
-                (TryFailure::Late, NOW),
-                (TryFailure::Late, ms(5)),
-                (TryFailure::Late, ms(10)),
-            ],
+            &[(LATE, NOW), (LATE, ms(5)), (LATE, ms(10))],
         );
         check(
             "stale answers are retried twice",
             Purpose::Decision,
-            &[
-                (TryFailure::Stale, NOW),
-                (TryFailure::Stale, NOW),
-                (TryFailure::Stale, Next::Stop),
-            ],
+            &[(STALE, NOW), (STALE, NOW), (STALE, Next::Stop)],
         );
         check(
             "overload ends a decision",
@@ -314,28 +245,32 @@ mod tests {
     fn only_failures_that_may_leave_work_cost_a_retry() {
         let requested = Some(Duration::from_millis(70));
         let rows = [
-            ("a hint", HINT, false),
+            ("a hint", hint(), false),
             ("no hint", NO_HINT, false),
             ("a timeout", SILENT, true),
-            ("no connection", no_answer(None, Leftover::Nothing), false),
-            ("no quorum", no_answer(requested, Leftover::Nothing), false),
+            ("no connection", Failure::unsendable(String::new()), false),
             (
-                "a requested pause",
-                no_answer(requested, Leftover::Work),
+                "no quorum",
+                no_answer(requested, Silence::Shard).unsent(),
                 false,
             ),
-            ("a late grant", TryFailure::Late, true),
-            ("a stale answer", TryFailure::Stale, false),
+            (
+                "a requested pause",
+                no_answer(requested, Silence::Shard),
+                false,
+            ),
+            ("a late grant", LATE, true),
+            ("a stale answer", STALE, false),
             ("overload with a pause", FULL, false),
-            ("overload", TryFailure::Overloaded { retry_in: None }, true),
+            ("overload", Failure::overloaded(None), true),
         ];
         let mut retries = RetryState::new(Purpose::Delivery);
         for (claim, failure, costs) in rows {
-            assert_eq!(retries.costs(failure), costs, "{claim}");
+            assert_eq!(retries.costs(&failure), costs, "{claim}");
         }
-        let ended = no_answer(None, Leftover::Session);
-        assert!(!retries.costs(ended), "the first move is free");
-        assert!(retries.costs(ended), "the second one is not");
+        let ended = no_answer(None, Silence::Session);
+        assert!(!retries.costs(&ended), "the first move is free");
+        assert!(retries.costs(&ended), "the second one is not");
     }
 
     #[test]
@@ -345,7 +280,7 @@ mod tests {
                 let remaining = Duration::from_millis(remaining_ms);
                 let mut retries = RetryState::new(Purpose::Delivery);
                 for _ in 0..10 {
-                    match retries.after(SILENT, remaining, jitter) {
+                    match retries.after(&SILENT, remaining, jitter) {
                         Next::Send(pause) => assert!(pause < remaining && pause < BACKOFF_MAX),
                         Next::Stop => assert!(remaining <= BACKOFF_MAX),
                     }
@@ -361,9 +296,9 @@ mod tests {
             (Purpose::Delivery, SENDS_PER_DELIVERY_MAX),
         ];
         for (purpose, most) in bounds {
-            for failure in [HINT, NO_HINT, SILENT, TryFailure::Late] {
+            for failure in [hint(), NO_HINT, SILENT, LATE] {
                 let mut retries = RetryState::new(purpose);
-                let goes_on = |_: &u32| retries.after(failure, LONG, 512) != Next::Stop;
+                let goes_on = |_: &u32| retries.after(&failure, LONG, 512) != Next::Stop;
                 let repeats = (0..2 * most).take_while(goes_on).count();
                 assert_eq!(repeats + 1, most as usize, "{failure:?}");
             }

@@ -11,7 +11,7 @@ mod run;
 
 pub(crate) use self::queue::{CallFailure, TimedAnswer};
 use self::queue::{OperationQueue, Stage};
-use crate::failure::{Cause, Failure};
+use crate::failure::{Cause, Failure, Silence};
 use crate::limits::FAIR_TRY_MIN;
 use crate::lock::lock;
 use crate::wake_registry::WakeRegistry;
@@ -172,20 +172,16 @@ impl Caller {
     }
 
     fn unanswered(stage: Stage, timeout: Duration) -> Failure {
-        let silent = |cause| Failure::NoAnswer {
-            message: format!("not sent within {} ms", timeout.as_millis()),
-            may_have_happened: false,
-            retry_in: None,
-            cause,
-        };
+        let unsent =
+            |cause| Failure::new(cause, format!("not sent within {} ms", timeout.as_millis()));
         match stage {
             Stage::Sent(at) if !is_fair(at.elapsed(), timeout) => {
                 // It was queued behind others for most of its time.
                 Failure::cut_short(at.elapsed().max(Duration::from_micros(1)))
             }
             Stage::Sent(_) => Failure::timed_out(timeout),
-            Stage::Unsent => silent(Cause::Timeout),
-            Stage::Backlogged => silent(Cause::CutShort),
+            Stage::Unsent => unsent(Cause::Silent(Silence::Timeout)),
+            Stage::Backlogged => unsent(Cause::CutShort),
         }
     }
 }

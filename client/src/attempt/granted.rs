@@ -3,15 +3,17 @@
 //! The client rule ([`crate::lateness`]) is checked when the answer arrives, to avoid a useless sleep, and again just
 //! before the guard is returned, which also catches a process that stalled while sleeping.
 
-use super::{AttemptDriver, Step};
+use super::AttemptDriver;
+use super::ask::Step;
 use crate::call::CheckedCall;
 use crate::client::Owner;
 use crate::clock::Moment;
+use crate::failure::{Cause, Failure};
 use crate::guard::{Guard, HeldGrant};
 use crate::latency::SampleId;
 use crate::lateness::Lateness;
 use crate::limits::RETRY_IN_MAX;
-use crate::retry::{TryFailure, backoff};
+use crate::retry::backoff;
 use crate::shard_table::ShardKey;
 use crate::{Answer, Error, Ticket};
 use std::sync::{Arc, Mutex};
@@ -94,15 +96,13 @@ impl AttemptDriver {
         let shard_table = &self.owner.shared.shard_table;
         let sample = shard_table.latency(shard, |it| it.used(sample, lateness.late_by()));
         if !in_time {
-            return Ok(Step::TryFailure {
-                failure: if lateness.can_grow() {
-                    TryFailure::WindowTooShort
-                } else {
-                    TryFailure::Late
-                },
-                message: self.note_late(&lateness),
-                silent: false,
-            });
+            let cause = if lateness.can_grow() {
+                Cause::WindowTooShort
+            } else {
+                Cause::Late
+            };
+            let message = self.note_late(&lateness);
+            return Ok(Step::Failed(Failure::sent(cause, message)));
         }
         self.admitted = true;
         self.keep_if_dropped();

@@ -1,13 +1,14 @@
 //! Calls that the cluster did not answer: the client defers them itself, or the mode decides.
 
-use super::{AttemptDriver, DecisionState, LocalPause};
+use super::decision::DecisionState;
+use super::{AttemptDriver, LocalPause};
 use crate::answer::{Deferral, Origin, Rejection};
 use crate::breaker::Verdict;
+use crate::failure::Cause;
 use crate::guard::Guard;
 use crate::limits::{BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN};
 use crate::local::Take;
 use crate::lock::lock;
-use crate::retry::TryFailure;
 use crate::shard_table::ShardKey;
 use crate::ungated::{Kept, UngatedKey, UngatedUse};
 use crate::{Answer, Error, Mode};
@@ -15,7 +16,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 impl AttemptDriver {
-    /// The decision's time or retries are used up without a usable answer.
+    /// Ends a decision without a usable answer: its time or retries are used up, or retrying will not help.
     pub(super) fn give_up(
         &mut self,
         shard: ShardKey,
@@ -23,26 +24,34 @@ impl AttemptDriver {
     ) -> Result<Answer, Error> {
         let shared = self.owner.shared.clone();
         let now = Instant::now();
-        let Some((failure, message)) = &decision.failure else {
+        let Some(failure) = &decision.failure else {
             return Ok(self.back_off(shard, Origin::NoAnswer, Duration::ZERO));
         };
-        if decision.wasted {
+        if failure.cause != Cause::CutShort && failure.is_wasted() {
             shared.shard_table.wasted(shard, decision.started_at, now);
         }
-        match *failure {
-            TryFailure::Overloaded { retry_in } => {
-                Ok(self.back_off(shard, Origin::Overloaded, retry_in.unwrap_or_default()))
+        match &failure.cause {
+            Cause::Fault(error) => {
+                if !failure.may_have_happened && self.ticket.ask <= 1 {
+                    // The first ask was refused: the attempt holds nothing that could be cancelled.
+                    self.cancel_on_drop = false;
+                }
+                Err(Error::clone(error))
             }
-            TryFailure::Full => {
+            Cause::Overloaded => {
+                let at_least = failure.retry_in.unwrap_or_default();
+                Ok(self.back_off(shard, Origin::Overloaded, at_least))
+            }
+            Cause::Full => {
                 let rng = &shared.rng;
                 let longest = rng.between(FULL_PAUSE_MAX / 4, FULL_PAUSE_MAX);
                 Ok(self.back_off_within(shard, Origin::Overloaded, Duration::ZERO, longest))
             }
-            TryFailure::Stale => {
+            Cause::Stale => {
                 self.keep_if_dropped();
                 Ok(Answer::Rejected(Rejection::taken_over()))
             }
-            TryFailure::WindowTooShort => {
+            Cause::WindowTooShort => {
                 // The next ask would undo the grant and keep the place, but only if it comes.
                 if !self.is_punctual || self.deadline_at == Some(decision.until) {
                     let cancel = self.call.cancel(self.ticket);
@@ -50,15 +59,15 @@ impl AttemptDriver {
                 }
                 Ok(self.defer_locally(Origin::LateAnswer, BACKOFF_MIN))
             }
-            TryFailure::Late => {
+            Cause::Late => {
                 if shared.shard_table.should_warn_late(shard, now) {
-                    tracing::warn!(target_name = %self.call.target, "{message}: discarded");
+                    tracing::warn!(target_name = %self.call.target, "{}: discarded", failure.message);
                 }
                 let answer = self.back_off(shard, Origin::LateAnswer, Duration::ZERO);
                 self.return_grant_before(&answer);
                 Ok(answer)
             }
-            TryFailure::NotLeader { .. } | TryFailure::NoAnswer { .. } => {
+            Cause::NotLeader(_) | Cause::Silent(_) | Cause::CutShort => {
                 if let Some(since) = decision.silent_since {
                     self.missed(shard, since, now);
                 }

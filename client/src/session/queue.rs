@@ -2,7 +2,7 @@
 //! task.
 
 use crate::clock::Moment;
-use crate::failure::{Cause, Failure};
+use crate::failure::{Cause, Failure, Silence};
 use crate::limits::SESSION_QUEUE_MAX;
 use std::collections::{BTreeMap, VecDeque};
 use std::task::Waker;
@@ -273,18 +273,11 @@ impl OperationQueue {
     pub(super) fn end(&mut self, unsent: CallFailure, message: &str) {
         let sent = match &unsent {
             // A refusal is not an outage, and must not look like one.
-            CallFailure::Failed(failure @ Failure::Fault(_)) => {
-                CallFailure::Failed(failure.clone())
+            CallFailure::Failed(failure) if failure.is_fault() => unsent.clone(),
+            CallFailure::Failed(_) | CallFailure::Unimplemented => {
+                let cause = Cause::Silent(Silence::Node);
+                CallFailure::Failed(Failure::sent(cause, message.to_owned()))
             }
-            CallFailure::Failed(
-                Failure::NoAnswer { .. } | Failure::NotLeader { .. } | Failure::Overloaded { .. },
-            )
-            | CallFailure::Unimplemented => CallFailure::Failed(Failure::NoAnswer {
-                message: message.to_owned(),
-                may_have_happened: true,
-                retry_in: None,
-                cause: Cause::Node,
-            }),
         };
         let in_flight = std::mem::take(&mut self.in_flight).into_values();
         let queued = std::mem::take(&mut self.queue).into_iter();
@@ -308,10 +301,10 @@ impl CallFailure {
     /// The same failure for further calls: it counts against the node only once.
     fn counted_once(&self) -> CallFailure {
         let mut repeated = self.clone();
-        if let CallFailure::Failed(Failure::NoAnswer { cause, .. }) = &mut repeated
-            && *cause == Cause::Node
+        if let CallFailure::Failed(Failure { cause, .. }) = &mut repeated
+            && *cause == Cause::Silent(Silence::Node)
         {
-            *cause = Cause::Session;
+            *cause = Cause::Silent(Silence::Session);
         }
         repeated
     }

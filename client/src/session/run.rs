@@ -81,7 +81,7 @@ fn describe(status: &Status) -> String {
 /// The failure of an operation that the node did not accept.
 fn failure_of(reason: GoodbyeReason) -> Failure {
     match reason {
-        GoodbyeReason::Stopping => Failure::NotLeader { hint: None },
+        GoodbyeReason::Stopping => Failure::not_leader(None),
         GoodbyeReason::Idle | GoodbyeReason::Unspecified => Failure::not_accepted(),
     }
 }

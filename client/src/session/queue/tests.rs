@@ -167,7 +167,7 @@ fn a_broken_session_tells_sent_operations_from_queued_ones() {
     queue.end(CallFailure::Failed(unsent.clone()), "broken");
     let sent = failure(&mut waiting[0].1);
     assert!(
-        sent.may_have_happened() && sent.is_missing_answer(),
+        sent.may_have_happened && sent.cause == Cause::Silent(Silence::Node),
         "{sent:?}"
     );
     // The failure counts against the node only once.
@@ -181,9 +181,9 @@ fn overload_that_ends_a_session_leaves_sent_operations_unknown() {
     let mut queue = open(1);
     let mut waiting = push(&mut queue, 1);
     frame(&mut queue);
-    let overloaded = Failure::Overloaded { retry_in: None };
+    let overloaded = Failure::overloaded(None);
     queue.end(CallFailure::Failed(overloaded), "cut off");
-    assert!(failure(&mut waiting[0].1).may_have_happened());
+    assert!(failure(&mut waiting[0].1).may_have_happened);
 }
 
 #[test]
@@ -204,11 +204,11 @@ fn a_goodbye_fails_the_operations_after_its_last_sequence() {
     let mut waiting = push(&mut queue, 3);
     frame(&mut queue);
     let mut queued = push(&mut queue, 1);
-    let stopping = Failure::NotLeader { hint: None };
+    let stopping = Failure::not_leader(None);
     queue.answered(vec![answer(1)], Instant::now());
     queue.goodbye(2, &stopping);
     assert!(waiting[0].1.try_recv().unwrap().is_ok());
-    assert!(failure(&mut waiting[1].1).may_have_happened());
+    assert!(failure(&mut waiting[1].1).may_have_happened);
     assert_eq!(failure(&mut waiting[2].1), stopping);
     assert_eq!(failure(&mut queued[0].1), stopping);
 }

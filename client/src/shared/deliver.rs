@@ -1,0 +1,131 @@
+//! Requests other than asks: sent to whichever node is in charge, until they are answered.
+
+use super::Shared;
+use crate::Error;
+use crate::failure::{Cause, Failure};
+use crate::options::Timeout;
+use crate::retry::{Next, Purpose, RetryState};
+use crate::rpc::Rpc;
+use crate::shard_table::ShardKey;
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_admission::{ShardId, TargetName};
+
+/// Where a request goes.
+#[derive(Clone, Debug)]
+pub(crate) enum Destination {
+    /// The leader of a target's shard.
+    Target(TargetName),
+    /// The leader of a shard.
+    Shard(ShardId),
+    /// Any node.
+    Any,
+}
+
+impl Shared {
+    /// Sends a request until it is answered, `until` passes, the retry budget is used up or the request turns
+    /// out to be wrong. Only for requests that may be repeated.
+    ///
+    /// Requests that must arrive ([`Rpc::MUST_ARRIVE`]) are retried without budget too, but with twice the
+    /// timeout each time: a node that is merely slow has time to answer, and there are at most a dozen such
+    /// sends.
+    pub(crate) async fn deliver<R: Rpc>(
+        &self,
+        destination: &Destination,
+        message: R,
+        until: Instant,
+    ) -> Result<R::Answer, Error> {
+        let sent = self.deliver_on(destination, message, self.options.try_timeout, until, false);
+        sent.await.map_err(Failure::into_error)
+    }
+
+    /// Like [`Shared::deliver`]; `again` if the request was sent before. The failure is that of the last try, and
+    /// may have happened if any try may have.
+    pub(crate) async fn deliver_on<R: Rpc>(
+        &self,
+        destination: &Destination,
+        message: R,
+        try_timeout: Timeout,
+        until: Instant,
+        again: bool,
+    ) -> Result<R::Answer, Failure> {
+        let mut retries = RetryState::new(Purpose::Delivery);
+        let mut may_have_happened = again;
+        let mut counted_for = None;
+        let mut reason = None;
+        let mut patience = 1_u32;
+        if again && !self.shard_table.spend_retry(self.shard_at(destination)) {
+            patience = patience.saturating_mul(2);
+        }
+        loop {
+            let shard = self.shard_at(destination);
+            if counted_for.replace(shard) != Some(shard) && !again {
+                self.shard_table.count_try(shard);
+            }
+            let remaining = until.saturating_duration_since(Instant::now());
+            let timeout = self.stretched(try_timeout, shard).saturating_mul(patience);
+            let timeout = timeout.min(remaining);
+            let mut failure = match self.send_to(destination, message.clone(), timeout).await {
+                Ok(answer) => return Ok(answer),
+                Err(failure) => failure,
+            };
+            may_have_happened |= failure.may_have_happened;
+            if failure.cause == Cause::CutShort {
+                // It says less than the try before it.
+                failure.message = reason.take().unwrap_or(failure.message);
+            }
+            let remaining = until.saturating_duration_since(Instant::now());
+            let mut next = retries.after(&failure, remaining, self.rng.jitter());
+            if next != Next::Stop && retries.costs(&failure) && !self.shard_table.spend_retry(shard)
+            {
+                if R::MUST_ARRIVE {
+                    patience = patience.saturating_mul(2);
+                } else {
+                    self.counters.retries_withheld.add(1);
+                    failure.message += "; not sent again, the retry budget is used up";
+                    next = Next::Stop;
+                }
+            }
+            match next {
+                Next::Send(pause) => tokio::time::sleep(pause).await,
+                Next::Stop => {
+                    return Err(Failure {
+                        may_have_happened,
+                        ..failure
+                    });
+                }
+            }
+            self.counters.retries.add(1);
+            reason = Some(failure.message);
+        }
+    }
+
+    /// The shard of a destination, if known.
+    fn shard_at(&self, destination: &Destination) -> ShardKey {
+        match destination {
+            Destination::Any => None,
+            Destination::Shard(shard) => Some(*shard),
+            Destination::Target(target) => self.shard_of(target),
+        }
+    }
+
+    /// Sends a request to its destination once.
+    pub(crate) async fn send_to<R: Rpc>(
+        &self,
+        destination: &Destination,
+        message: R,
+        timeout: Duration,
+    ) -> Result<R::Answer, Failure> {
+        match destination {
+            Destination::Any | Destination::Shard(_) => {}
+            Destination::Target(_) => {
+                if self.shards().is_none() {
+                    self.learn_routes(timeout).await?;
+                }
+            }
+        }
+        let shard = self.shard_at(destination);
+        let address = self.node_for(shard);
+        self.send(shard, &address, message, timeout).await
+    }
+}

@@ -1,0 +1,218 @@
+//! One try at one node, and what it teaches about routes, connections and outages.
+
+use super::Shared;
+use crate::connections::Timed;
+use crate::failure::{Cause, Failure, Silence};
+use crate::limits::{
+    FAIR_TRY_MIN, FULL_TRIES_OTHER_NODE, PENALTY_BROKEN, PENALTY_TIMEOUT, TRY_STRETCH_MAX,
+};
+use crate::lock::lock;
+use crate::options::Timeout;
+use crate::route::{Address, RoutesError};
+use crate::rpc::Rpc;
+use crate::shard_table::ShardKey;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_admission::ShardId;
+use weir_proto::v1::{RoutesRequest, RoutesResponse};
+
+impl Shared {
+    /// Measures the round trip to a node, see [`crate::distance`]. A failure adds nothing to the timeout before it.
+    pub(crate) async fn measure(&self, node: &Address, shard: ShardKey) {
+        let sent_at = Instant::now();
+        let sent = self
+            .connections
+            .send(node, RoutesRequest {}, sent_at, TRY_STRETCH_MAX);
+        let Ok(routes) = sent.await else { return };
+        self.shard_table
+            .latency(shard, |it| it.measured(sent_at.elapsed()));
+        if shard.is_none()
+            && let Err(error) = self.learn(&routes.answer)
+        {
+            tracing::debug!(%node, %error, "routes refused");
+        }
+    }
+
+    /// Sends one request to one node and waits at most `timeout` for its answer. Updates routes and circuit
+    /// breakers by the result.
+    pub(crate) async fn send<R: Rpc>(
+        &self,
+        shard: Option<ShardId>,
+        address: &Address,
+        message: R,
+        timeout: Duration,
+    ) -> Result<R::Answer, Failure> {
+        let timed = self.send_timed(shard, address, message, timeout).await;
+        timed.map(|timed| timed.answer)
+    }
+
+    /// Like [`Shared::send`], but also returns when the request was handed to the transport.
+    pub(crate) async fn send_timed<R: Rpc>(
+        &self,
+        shard: Option<ShardId>,
+        address: &Address,
+        message: R,
+        timeout: Duration,
+    ) -> Result<Timed<R::Answer>, Failure> {
+        let sent = self
+            .send_past_breaker(shard, address, message, timeout)
+            .await;
+        let answered = match &sent {
+            Ok(_) => R::COMMITS,
+            Err(failure) => failure.is_answer(),
+        };
+        if answered && shard.is_some() {
+            self.shard_table.answered(shard, Instant::now());
+        }
+        sent
+    }
+
+    /// Like [`Shared::send`], but an answer does not end an outage.
+    pub(crate) async fn send_past_breaker<R: Rpc>(
+        &self,
+        shard: Option<ShardId>,
+        address: &Address,
+        message: R,
+        timeout: Duration,
+    ) -> Result<Timed<R::Answer>, Failure> {
+        let sent_at = Instant::now();
+        let sent = self.connections.send(address, message, sent_at, timeout);
+        let failure = match sent.await {
+            Ok(timed) => {
+                self.node_answered(address);
+                return Ok(timed);
+            }
+            Err(failure) => failure,
+        };
+        // The connection has its own timer, which may fire first.
+        let timed_out = failure.is_from_transport() && sent_at.elapsed() >= timeout;
+        if !timed_out {
+            return Err(self.learn_from(shard, address, failure));
+        }
+        // The time left of a decision is always a little less than all of it.
+        let whole = self
+            .options
+            .try_timeout
+            .shortest()
+            .min(self.options.answer_within.shortest());
+        if timeout < whole.min(FAIR_TRY_MIN).mul_f64(0.9) {
+            return Err(Failure::cut_short(timeout));
+        }
+        self.connections.unanswered(address, sent_at);
+        let adapts = matches!(self.options.try_timeout, Timeout::AtLeast(_));
+        if adapts && lock(&self.measurements).timed_out(address, shard, Instant::now()) {
+            self.wake_background.notify_one();
+        }
+        Err(self.learn_from(shard, address, Failure::timed_out(timeout)))
+    }
+
+    fn node_answered(&self, address: &Address) {
+        lock(&self.routes).answered(address);
+        self.connections.answered(address);
+    }
+
+    /// Updates the routes after a failure.
+    fn learn_from(
+        &self,
+        shard: Option<ShardId>,
+        address: &Address,
+        mut failure: Failure,
+    ) -> Failure {
+        let now = Instant::now();
+        let routes_stale = match &mut failure.cause {
+            Cause::NotLeader(hint) => {
+                self.node_answered(address);
+                if let Some(shard) = shard
+                    && !lock(&self.routes).not_leader(shard, address, hint.as_ref(), now)
+                {
+                    // There is no node to ask at once. Followers name a dead leader for a while, and it would
+                    // not help if a whole fleet searched without a pause.
+                    *hint = None;
+                }
+                true
+            }
+            Cause::Silent(Silence::Shard) => {
+                self.node_answered(address);
+                if let Some(shard) = shard {
+                    // Cut off from its peers, it may not know about a new leader.
+                    lock(&self.routes).not_leader(shard, address, None, now);
+                }
+                true
+            }
+            Cause::Silent(Silence::Node) => {
+                lock(&self.routes).unanswered(shard, address, PENALTY_BROKEN, now);
+                true
+            }
+            Cause::Silent(Silence::Session) => {
+                lock(&self.routes).unanswered(shard, address, 0, now);
+                true
+            }
+            Cause::Silent(Silence::Timeout) => {
+                lock(&self.routes).unanswered(shard, address, PENALTY_TIMEOUT, now);
+                true
+            }
+            Cause::Full => {
+                // It may be the only node that can answer, so most clients return to it; but it may no longer
+                // lead.
+                let try_another = shard.is_none() || self.rng.jitter() < FULL_TRIES_OTHER_NODE;
+                if try_another {
+                    lock(&self.routes).unanswered(shard, address, 0, now);
+                }
+                try_another
+            }
+            Cause::CutShort => false,
+            Cause::Overloaded
+            | Cause::WindowTooShort
+            | Cause::Late
+            | Cause::Stale
+            | Cause::Fault(_) => {
+                self.node_answered(address);
+                false
+            }
+        };
+        if routes_stale && shard.is_some() {
+            self.want_routes();
+        }
+        failure.at(address)
+    }
+
+    fn want_routes(&self) {
+        self.routes_wanted.store(true, Ordering::Relaxed);
+        self.wake_background.notify_one();
+    }
+
+    /// Fetches the routes from one node. Concurrent callers share one request.
+    pub(crate) async fn learn_routes(&self, timeout: Duration) -> Result<(), Failure> {
+        let until = Instant::now() + timeout;
+        let known = self.shards().is_some();
+        let turn = match tokio::time::timeout_at(until, self.fetching_routes.lock()).await {
+            Ok(turn) => turn,
+            Err(_) => return Err(Failure::timed_out(timeout)),
+        };
+        if !known && self.shards().is_some() {
+            return Ok(());
+        }
+        let address = self.node_for(None);
+        let sent_at = Instant::now();
+        let left = until.saturating_duration_since(sent_at);
+        let routes = self.send(None, &address, RoutesRequest {}, left).await?;
+        self.shard_table
+            .latency(None, |it| it.measured(sent_at.elapsed()));
+        let learned = self.learn(&routes);
+        // Not earlier: the next caller would not see these routes, and fetch them again.
+        drop(turn);
+        learned.map_err(|error| {
+            tracing::warn!(node = %address, %error, "routes refused");
+            lock(&self.routes).unanswered(None, &address, PENALTY_BROKEN, Instant::now());
+            Failure::unsendable(format!("{address}: {error}"))
+        })
+    }
+
+    /// Applies routes, if they can be from this cluster.
+    pub(crate) fn learn(&self, routes: &RoutesResponse) -> Result<(), RoutesError> {
+        lock(&self.routes).learn(routes)?;
+        self.shard_table.answered(None, Instant::now());
+        Ok(())
+    }
+}
