@@ -2,22 +2,21 @@
 
 mod planted;
 pub(crate) mod seam;
+mod transfer;
 mod upgrade;
 
 pub use upgrade::UpgradeError;
 
 use crate::cluster_time::Anchor;
 use crate::leader_contact::LeaderContact;
-use crate::limits::{DIGEST_RECORDS_MAX, IN_FLIGHT_BYTES, IN_FLIGHT_ENTRIES, READY_LAG_ENTRIES};
+use crate::limits::{DIGEST_RECORDS_MAX, IN_FLIGHT_BYTES, IN_FLIGHT_ENTRIES};
 use crate::peer::PeerAsk;
 use crate::replica::Replica;
 use crate::reply::{InFlightPermit, Reply};
 use crate::types::{
     Batch, CommittedLeaderId, ForwardToLeader, Metrics, Raft, RaftError, ReadError,
 };
-use crate::{
-    GroupStatus, Leadership, NodeId, Pending, Positions, ProposeError, Role, Timing, TransferError,
-};
+use crate::{GroupStatus, Leadership, NodeId, Pending, Positions, ProposeError, Role, Timing};
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ForwardReason;
@@ -227,80 +226,6 @@ impl Group {
         Leadership { leader, term }
     }
 
-    /// Transfers leadership to another voter and waits until it leads. Does nothing if it already leads.
-    ///
-    /// # Errors
-    /// [`TransferError::Timeout`] means that the transfer was started but did not complete in time, or that a third
-    /// node won the election.
-    pub async fn transfer(&self, to: NodeId) -> Result<(), TransferError> {
-        let metrics = self.metrics();
-        if metrics.state != ServerState::Leader {
-            return Err(TransferError::NotLeader {
-                leader: self.route().leader,
-            });
-        }
-        if metrics.id == to.0 {
-            // Without a quorum this node may have been replaced without knowing it.
-            let leader = self.inner.leadership.borrow().leader;
-            return match leader {
-                Some(leader) if leader == to => Ok(()),
-                Some(_) | None => Err(TransferError::NotLeader { leader }),
-            };
-        }
-        if !voters(&metrics).contains(&to) {
-            return Err(TransferError::NotVoter(to));
-        }
-        if !self.is_ready(&metrics, to) {
-            return Err(TransferError::NotReady(to));
-        }
-        // If the peer refused the transfer, the shard would have no leader.
-        let asked_within = Duration::from_millis(self.inner.timing.election_min_ms);
-        match self.inner.peers.takes_lead(to, asked_within).await {
-            Some(true) => {}
-            Some(false) => return Err(TransferError::Declined(to)),
-            None => return Err(TransferError::NotReady(to)),
-        }
-        let ordered = self.inner.raft.trigger().transfer_leader(to.0).await;
-        ordered.map_err(|_| TransferError::Stopped)?;
-        // Any other leader ends the wait: a third node may have won.
-        let own = NodeId(metrics.id);
-        let mut leadership = self.leadership();
-        let taken = leadership.wait_for(|now| now.leader.is_some_and(|leader| leader != own));
-        let taken = tokio::time::timeout(2 * self.lease(), taken).await;
-        match taken.map(|now| now.map(|now| now.leader)) {
-            Ok(Ok(leader)) if leader == Some(to) => Ok(()),
-            Ok(Ok(_)) | Err(_) => Err(TransferError::Timeout(to)),
-            Ok(Err(_)) => Err(TransferError::Stopped),
-        }
-    }
-
-    /// Transfers leadership to the first peer that accepts it. The first peer tried depends on the shard, so that
-    /// leadership of all shards does not go to one node.
-    pub(crate) async fn hand_over(&self) {
-        let mut ready = self.ready_peers();
-        let first = (self.shard().0 as usize)
-            .checked_rem(ready.len())
-            .unwrap_or(0);
-        ready.rotate_left(first);
-        for to in ready {
-            match self.transfer(to).await {
-                Ok(()) => return,
-                Err(error) => {
-                    tracing::info!(shard = self.shard().0, %error, "leadership not transferred");
-                }
-            }
-        }
-    }
-
-    /// The voters that are ready to lead now.
-    pub(crate) fn ready_peers(&self) -> Vec<NodeId> {
-        let metrics = self.metrics();
-        let own = NodeId(metrics.id);
-        let mut ready = voters(&metrics);
-        ready.retain(|node| *node != own && self.is_ready(&metrics, *node));
-        ready
-    }
-
     /// True while this node leads.
     pub(crate) fn leads(&self) -> bool {
         self.metrics().state == ServerState::Leader
@@ -338,24 +263,6 @@ impl Group {
             RaftError::APIError(_) => ProposeError::NoQuorum,
             RaftError::Fatal(_) => ProposeError::Stopped,
         }
-    }
-
-    /// Whether a peer answered recently and has nearly all of the log.
-    fn is_ready(&self, metrics: &Metrics, peer: NodeId) -> bool {
-        let heard_within = Duration::from_millis(self.inner.timing.election_min_ms);
-        let heard = metrics
-            .heartbeat
-            .as_ref()
-            .and_then(|by_node| by_node.get(&peer.0));
-        let heard = heard
-            .and_then(Option::as_ref)
-            .is_some_and(|at| at.elapsed() < heard_within);
-        let stored = metrics
-            .replication
-            .as_ref()
-            .and_then(|by_node| by_node.get(&peer.0));
-        let stored = stored.and_then(Option::as_ref).map_or(0, |id| id.index);
-        heard && metrics.last_log_index.unwrap_or(0) <= stored.saturating_add(READY_LAG_ENTRIES)
     }
 
     fn metrics(&self) -> Metrics {

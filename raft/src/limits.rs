@@ -125,6 +125,8 @@ pub const PEER_SNAPSHOTS_AT_ONCE: usize = 2;
 pub const ANSWER_LEASES: u32 = 4;
 /// Leases of silence after which a leader is no longer reported: it is down or unreachable.
 pub const SILENCE_LEASES: u32 = 2;
+/// Leases that a transfer of leadership may take: enough for a third node to win an election if the chosen one dies.
+pub const TRANSFER_LEASES: u32 = 2;
 /// Time to connect to a peer.
 pub const PEER_CONNECT_WITHIN: Duration = Duration::from_millis(500);
 /// Interval of keep-alive pings on a connection ...

@@ -1,0 +1,133 @@
+//! Moves the lead of a shard to another voter.
+
+use super::{Group, voters};
+use crate::limits::{READY_LAG_ENTRIES, TRANSFER_LEASES};
+use crate::types::{Metrics, Vote, VoteRequest};
+use crate::{NodeId, TransferError};
+use openraft::async_runtime::WatchReceiver;
+use openraft::{Instant, ServerState};
+use std::time::Duration;
+
+impl Group {
+    /// Transfers leadership to another voter and waits until it leads. Does nothing if it already leads.
+    ///
+    /// # Errors
+    /// [`TransferError::Timeout`] means that the transfer was started but did not complete in time, or that a third
+    /// node won the election.
+    pub async fn transfer(&self, to: NodeId) -> Result<(), TransferError> {
+        let metrics = self.metrics();
+        if metrics.state != ServerState::Leader {
+            return Err(TransferError::NotLeader {
+                leader: self.route().leader,
+            });
+        }
+        if metrics.id == to.0 {
+            // Without a quorum this node may have been replaced without knowing it.
+            let leader = self.inner.leadership.borrow().leader;
+            return match leader {
+                Some(leader) if leader == to => Ok(()),
+                Some(_) | None => Err(TransferError::NotLeader { leader }),
+            };
+        }
+        if !voters(&metrics).contains(&to) {
+            return Err(TransferError::NotVoter(to));
+        }
+        if !self.is_ready(&metrics, to) {
+            return Err(TransferError::NotReady(to));
+        }
+        // If the peer refused the transfer, the shard would have no leader.
+        let asked_within = Duration::from_millis(self.inner.timing.election_min_ms);
+        match self.inner.peers.takes_lead(to, asked_within).await {
+            Some(true) => {}
+            Some(false) => return Err(TransferError::Declined(to)),
+            None => return Err(TransferError::NotReady(to)),
+        }
+        let term = self.metrics().current_term;
+        let ordered = self.inner.raft.trigger().transfer_leader(to.0).await;
+        ordered.map_err(|_| TransferError::Stopped)?;
+        // A task of its own, since the caller may give up.
+        tokio::spawn(self.clone().step_down_at_deadline(term, to));
+        // Any other leader ends the wait: a third node may have won.
+        let own = NodeId(metrics.id);
+        let mut leadership = self.leadership();
+        let taken = leadership.wait_for(|now| now.leader.is_some_and(|leader| leader != own));
+        let taken = tokio::time::timeout(TRANSFER_LEASES * self.lease(), taken).await;
+        match taken.map(|now| now.map(|now| now.leader)) {
+            Ok(Ok(leader)) if leader == Some(to) => Ok(()),
+            Ok(Ok(_)) | Err(_) => Err(TransferError::Timeout(to)),
+            Ok(Err(_)) => Err(TransferError::Stopped),
+        }
+    }
+
+    /// Ends a transfer that has not ended by itself. openraft's leader would wait for ever, without serving or
+    /// campaigning, and no other node may be able to win.
+    ///
+    /// It has no call to step down, so it gets the vote request that the chosen node did not send. That is safe: the
+    /// vote counts for nobody until that node does ask, and its log is checked then.
+    async fn step_down_at_deadline(self, term: u64, to: NodeId) {
+        let mut leadership = self.leadership();
+        let ended = leadership.wait_for(|now| now.term > term);
+        if tokio::time::timeout(TRANSFER_LEASES * self.lease(), ended)
+            .await
+            .is_ok()
+        {
+            return;
+        }
+        let last_log_id = self.raft().data_metrics().borrow_watched().last_log;
+        if self.leads() {
+            tracing::warn!(shard = self.shard().0, %to, "a transfer of leadership timed out; stepping down");
+            let request = VoteRequest {
+                vote: Vote::new(term + 1, to.0),
+                last_log_id,
+                leadership_transfer: true,
+            };
+            // A refusal means that the term has moved on, an error that the group has ended.
+            drop(self.raft().vote(request).await);
+        }
+    }
+
+    /// Transfers leadership to the first peer that accepts it. The first peer tried depends on the shard, so that
+    /// leadership of all shards does not go to one node.
+    pub(crate) async fn hand_over(&self) {
+        let mut ready = self.ready_peers();
+        let first = (self.shard().0 as usize)
+            .checked_rem(ready.len())
+            .unwrap_or(0);
+        ready.rotate_left(first);
+        for to in ready {
+            match self.transfer(to).await {
+                Ok(()) => return,
+                Err(error) => {
+                    tracing::info!(shard = self.shard().0, %error, "leadership not transferred");
+                }
+            }
+        }
+    }
+
+    /// The voters that are ready to lead now.
+    pub(crate) fn ready_peers(&self) -> Vec<NodeId> {
+        let metrics = self.metrics();
+        let own = NodeId(metrics.id);
+        let mut ready = voters(&metrics);
+        ready.retain(|node| *node != own && self.is_ready(&metrics, *node));
+        ready
+    }
+
+    /// Whether a peer answered recently and has nearly all of the log.
+    fn is_ready(&self, metrics: &Metrics, peer: NodeId) -> bool {
+        let heard_within = Duration::from_millis(self.inner.timing.election_min_ms);
+        let heard = metrics
+            .heartbeat
+            .as_ref()
+            .and_then(|by_node| by_node.get(&peer.0));
+        let heard = heard
+            .and_then(Option::as_ref)
+            .is_some_and(|at| at.elapsed() < heard_within);
+        let stored = metrics
+            .replication
+            .as_ref()
+            .and_then(|by_node| by_node.get(&peer.0));
+        let stored = stored.and_then(Option::as_ref).map_or(0, |id| id.index);
+        heard && metrics.last_log_index.unwrap_or(0) <= stored.saturating_add(READY_LAG_ENTRIES)
+    }
+}
