@@ -20,15 +20,20 @@ use crate::identity::{IdentityError, with_checksum, without_checksum};
 use crate::limits::{CONTACT_EVERY, CONTACT_WITHIN, KNOWN_PEERS_BYTES};
 use crate::peer::PeerAsk;
 use crate::{DirectoryId, NodeId};
+use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::Duration;
 
 const TITLE: &str = "weir met";
 /// Name of the file in the data directory.
 pub(crate) const NAME: &str = "met";
+
+/// The words by which a node knows that it is refused for its directory, also by an older version.
+pub(crate) const LOST: &str = "it has lost its votes and acknowledged entries";
 
 /// Contents of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,10 +45,7 @@ struct Record {
 /// Why a peer was refused; sent to the peer and logged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PeerRefused {
-    #[error(
-        "node {peer} has data directory {now} instead of {known}: it has lost its votes and acknowledged entries, and \
-         is refused"
-    )]
+    #[error("node {peer} has data directory {now} instead of {known}: {LOST}, and is refused")]
     Replaced {
         peer: NodeId,
         known: DirectoryId,
@@ -187,6 +189,22 @@ pub(crate) async fn contact_all(known: Arc<KnownPeers>, peers: Vec<NodeId>, ask:
             // Any answer will do: checking it records the peer.
             ask.takes_lead(*peer, CONTACT_WITHIN).await;
         }
+        tokio::time::sleep(CONTACT_EVERY).await;
+    }
+}
+
+/// Waits until no peer that answers `within` this time knew this node with another directory. Until then it must not
+/// found a group: a majority of such nodes would accept each other and begin again, empty, beside the one that has the
+/// data.
+pub(crate) async fn until_not_replaced(peers: &[NodeId], ask: &PeerAsk, within: Duration) {
+    let all = || {
+        join_all(
+            peers
+                .iter()
+                .map(|peer| ask.knew_other_directory(*peer, within)),
+        )
+    };
+    while all().await.contains(&true) {
         tokio::time::sleep(CONTACT_EVERY).await;
     }
 }

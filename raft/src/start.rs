@@ -18,7 +18,7 @@ use crate::replica::{Replica, SnapshotInterval};
 use crate::snapshot::{Loaded, SnapshotError, SnapshotStore};
 use crate::supervisor::GroupSupervisor;
 use crate::types::Raft;
-use crate::{Config, Failure, Host, Leadership, NodeId};
+use crate::{Config, Failure, Host, Leadership};
 use openraft::{BasicNode, SnapshotPolicy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
@@ -246,8 +246,14 @@ impl Starter {
         let rank = bootstrap_rank(shard, self.config.node, &self.config.members);
         let wait = Duration::from_millis(2 * self.config.timing.election_max_ms) * rank;
         let raft = raft.clone();
+        let (peers, ask) = (
+            self.links.peers(),
+            PeerAsk::new(self.links.clone(), group_of(shard)),
+        );
+        let within = Duration::from_millis(self.config.timing.election_min_ms);
         tokio::spawn(async move {
             tokio::time::sleep(wait).await;
+            known_peers::until_not_replaced(&peers, &ask, within).await;
             // By then another node may have bootstrapped the group.
             if let Err(error) = raft.initialize(members).await {
                 tracing::debug!(shard = shard.0, %error, "group was bootstrapped by another node");
@@ -269,7 +275,6 @@ impl Starter {
     fn finish(self, groups: Vec<Group>, reachable: BTreeMap<u32, PeerGroup>) -> Groups {
         let Self {
             host,
-            config,
             identity,
             me,
             links,
@@ -280,19 +285,19 @@ impl Starter {
             ..
         } = self;
         tokio::spawn(forward(log.failure(), failure.clone()));
-        let peers: BTreeSet<NodeId> = config
-            .members
-            .into_keys()
-            .filter(|node| *node != config.node)
-            .collect();
         let ask = PeerAsk::new(links.clone(), group_of(ShardId(0)));
         let mut contacting = JoinSet::new();
         contacting.spawn(known_peers::contact_all(
             Arc::clone(&me.known),
-            peers.iter().copied().collect(),
+            links.peers(),
             ask,
         ));
-        let peers = PeerHandler::new(me, peers, reachable, gate.clone());
+        let peers = PeerHandler::new(
+            me,
+            BTreeSet::from_iter(links.peers()),
+            reachable,
+            gate.clone(),
+        );
         let inner = Inner {
             host,
             identity,

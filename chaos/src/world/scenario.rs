@@ -56,6 +56,12 @@ pub static SCENARIOS: &[Scenario] = &[
         breaks: &[],
         script: |stage| Box::pin(transfer_to_dying_node(stage)),
     },
+    Scenario {
+        name: "empty-majority",
+        about: "two nodes start on empty disks; they found no new cluster beside the third",
+        breaks: &[],
+        script: |stage| Box::pin(empty_majority(stage)),
+    },
 ];
 
 impl Scenario {
@@ -173,4 +179,17 @@ async fn transfer_to_dying_node(stage: &Stage) -> Option<()> {
     let (moved, ()) = join(transfer, die).await;
     expect_progress(stage, leader).await;
     (moved? == Err(weir_raft::TransferError::Timeout(next))).then_some(())
+}
+
+async fn empty_majority(stage: &Stage) -> Option<()> {
+    let emptied = stage.others(at_leader(stage, SECOND).await?.node);
+    let _empty: Vec<Undo<'_>> = emptied
+        .iter()
+        .map(|node| stage.mount_empty_disk(*node))
+        .collect();
+    stage.sleep(10 * SECOND).await;
+    emptied
+        .iter()
+        .all(|node| stage.cluster.is_running(*node))
+        .then_some(())
 }

@@ -215,6 +215,16 @@ impl Stage {
         self.count("unsynced-write-lost", unsynced.lost);
     }
 
+    /// Restarts a node on an empty disk, and in the end on its own.
+    pub(super) fn mount_empty_disk(&self, node: NodeId) -> Undo<'_> {
+        self.cluster
+            .mount_empty_disk(&mut self.sim.borrow_mut(), node);
+        Undo::new(move || {
+            self.cluster
+                .mount_own_disk(&mut self.sim.borrow_mut(), node)
+        })
+    }
+
     /// Keeps a node from being started.
     pub(super) fn keep_down(&self, node: NodeId) -> Undo<'_> {
         self.kept_down.borrow_mut().push(node);

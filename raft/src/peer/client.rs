@@ -5,6 +5,7 @@ use super::body;
 use super::link::{Link, Links};
 use super::snapshot;
 use crate::NodeId;
+use crate::known_peers::LOST;
 use crate::limits::{CONTACT_WITHIN, PEER_RETRY_AFTER, PEER_SNAPSHOT_WITHIN};
 use crate::types::{
     AppendAnswer, AppendRequest, RpcError, Snapshot, SnapshotResponse, StreamingError,
@@ -127,10 +128,23 @@ impl PeerAsk {
 
     /// Whether a peer would accept leadership of the group; `None` if it does not answer in time.
     pub(crate) async fn takes_lead(&self, peer: NodeId, timeout: Duration) -> Option<bool> {
+        self.greet(peer, timeout).await.ok()
+    }
+
+    /// Whether a peer says in time that it knew this node with another data directory.
+    pub(crate) async fn knew_other_directory(&self, peer: NodeId, timeout: Duration) -> bool {
+        let answer = self.greet(peer, timeout).await;
+        answer.is_err_and(|refusal| {
+            refusal.code() == Code::FailedPrecondition && refusal.message().contains(LOST)
+        })
+    }
+
+    /// The cheapest call that every version answers.
+    async fn greet(&self, peer: NodeId, timeout: Duration) -> Result<bool, Status> {
         let purge = ForcedPurge::default();
         let client = PeerClient::new(&self.links, self.group, peer, timeout, purge);
         let send = |link: Link, envelope| async move { link.client().takes_lead(envelope).await };
-        client.call(&(), timeout, send).await.ok()
+        client.call(&(), timeout, send).await
     }
 
     /// The number of the newest rules that a peer knows; `None` if it does not answer in time.

@@ -123,6 +123,11 @@ impl Links {
         self.refusing.subscribe()
     }
 
+    /// All peers.
+    pub(crate) fn peers(&self) -> Vec<NodeId> {
+        self.by_node.keys().copied().collect()
+    }
+
     /// True if this node has no peers.
     pub(crate) fn is_empty(&self) -> bool {
         self.by_node.is_empty()

@@ -47,8 +47,7 @@ pub(super) async fn empty_disk(stage: &Stage, Aim { node, shard, lasts }: Aim) -
     if stage.is_kept_down(node) || !is_only {
         return false;
     }
-    cluster.mount_empty_disk(&mut stage.sim.borrow_mut(), node);
-    let _back = Undo::new(|| cluster.mount_own_disk(&mut stage.sim.borrow_mut(), node));
+    let _empty = stage.mount_empty_disk(node);
     stage.sleep(lasts).await;
     if stage
         .positions(node, shard)
