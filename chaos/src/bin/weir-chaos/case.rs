@@ -20,7 +20,7 @@ pub(crate) struct Case {
     /// Decides all that the options leave open.
     pub(crate) seed: u64,
     /// These faults, separated by commas, instead of those that the seed draws.
-    #[arg(long, value_delimiter = ',', num_args = 1..)]
+    #[arg(long, value_delimiter = ',')]
     pub(crate) faults: Vec<Fault>,
     /// This script instead of drawn faults.
     #[arg(long, conflicts_with = "faults", value_parser = scenario_parser())]

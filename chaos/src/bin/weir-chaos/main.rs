@@ -55,7 +55,7 @@ enum Command {
         #[arg(long, value_name = "N..M", default_value = "0..40")]
         seeds: Seeds,
         /// Faults for every seed, separated by commas, instead of those that it draws. A minute has room for about ten.
-        #[arg(long, value_delimiter = ',', num_args = 1..)]
+        #[arg(long, value_delimiter = ',')]
         faults: Vec<Fault>,
         /// Where failing seeds are added.
         #[arg(long, value_name = "FILE", default_value = FAILED_SEEDS)]
