@@ -57,8 +57,10 @@ pub(super) fn check_cost(fields: &mut Fields<'_>, cost: &Amounts, cost_max: &Amo
 
 /// Converts amounts to a map.
 pub(super) fn write(amounts: &Amounts) -> BTreeMap<String, u64> {
-    amounts
-        .iter()
-        .map(|(name, units)| (name.as_str().to_owned(), units))
-        .collect()
+    // Collecting would first build and sort a list.
+    let mut map = BTreeMap::new();
+    for (name, units) in amounts.iter() {
+        map.insert(name.as_str().to_owned(), units);
+    }
+    map
 }

@@ -18,8 +18,9 @@ impl Writer {
         self.bytes.len()
     }
 
+    /// A copy without the spare capacity, which the log's cache would hold but not count.
     pub(super) fn into_bytes(self) -> bytes::Bytes {
-        self.bytes.into()
+        bytes::Bytes::copy_from_slice(&self.bytes)
     }
 
     pub(super) fn array(&mut self, bytes: &[u8]) {
