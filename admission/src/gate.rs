@@ -27,10 +27,11 @@ use crate::meters::Meters;
 use crate::policies::Policies;
 use checkpoint::Stage;
 
+pub(crate) use account::Account;
 pub(crate) use ask::Ask;
 pub(crate) use checkpoint::TargetCopy;
 pub(crate) use prefetch::Prefetch;
-pub(crate) use settle::Ungated;
+pub(crate) use settle::{CallEnd, Ungated};
 
 /// A target.
 #[derive(Debug)]

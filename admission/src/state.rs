@@ -12,8 +12,8 @@ use crate::hash::sip128;
 use crate::limits::{PREFETCH_MAX, TARGETS_MAX};
 use crate::time::Time;
 use crate::{
-    DeletePolicy, GrantId, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal, Rules, Stamp,
-    TargetName,
+    DeletePolicy, GrantId, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal, Rules,
+    Settlement, Stamp, TargetName,
 };
 pub use checkpoint::{Checkpoint, CheckpointStep};
 use dispatch::Dispatch;
@@ -65,6 +65,32 @@ impl State {
     /// Applies one log entry and returns one outcome per operation. `index` is its position in the log,
     /// `stamp` its cluster time, clamped so that it never goes back. Total: no input causes a panic.
     pub fn apply(&mut self, index: u64, stamp: Stamp, batch: &[Operation]) -> Vec<Outcome> {
+        self.apply_into(index, stamp, batch, &mut [])
+    }
+
+    /// Like [`State::apply`], with the same effect, and returns with each outcome its settlement: `Some` if the operation
+    /// ended a grant. Releases, cancels and reports can, and so can an ask whose earlier grant came too late.
+    ///
+    /// Settlements allocate, so replicas that record no use do without them.
+    pub fn apply_settling(
+        &mut self,
+        index: u64,
+        stamp: Stamp,
+        batch: &[Operation],
+    ) -> (Vec<Outcome>, Vec<Option<Settlement>>) {
+        let mut settlements = vec![None; batch.len()];
+        let outcomes = self.apply_into(index, stamp, batch, &mut settlements);
+        (outcomes, settlements)
+    }
+
+    /// `settlements` has a place for each operation, or is empty.
+    fn apply_into(
+        &mut self,
+        index: u64,
+        stamp: Stamp,
+        batch: &[Operation],
+        settlements: &mut [Option<Settlement>],
+    ) -> Vec<Outcome> {
         self.now = self.now.max(stamp);
         self.forget_deleted();
         self.sweep_next();
@@ -86,7 +112,8 @@ impl State {
                 for (operation, digests) in group.iter().zip(digests.by_ref()) {
                     let offset = u32::try_from(outcomes.len()).unwrap_or(u32::MAX);
                     let id = GrantId { index, offset };
-                    outcomes.extend(dispatch.apply(id, operation, digests));
+                    let account = settlements.get_mut(outcomes.len());
+                    outcomes.extend(dispatch.apply(id, operation, digests, account));
                 }
             }
         }

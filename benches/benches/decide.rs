@@ -5,7 +5,6 @@
 //! - `grant_release`: the next call in line is woken, granted and released at once.
 //! - `lasting`: the same, but calls take a second before they are released.
 //! - `late`: callers are not woken and return long after their turn, when their places have lapsed.
-//! - `settlement`: what the leader looks up for an ask before it is proposed, for the history of use.
 //!
 //! Operations come in batches of up to 64, which are built outside the measured time. A caller's records have not
 //! been used since its last call, so they are not in the CPU cache. Batches that took more than four times the
@@ -204,20 +203,6 @@ impl Bench {
         capped_sum(spent)
     }
 
-    /// Times looking up what asks of random waiting calls settle, which is nothing.
-    fn settlements(&mut self, count: u64) -> Duration {
-        let (mut spent, mut left) = (Vec::new(), count);
-        while left > 0 {
-            let size = left.min(BATCH);
-            let (batch, _) = self.random_asks(size);
-            let begun = Instant::now();
-            black_box(self.state.settlements(black_box(&batch)));
-            spent.push(begun.elapsed());
-            left -= size;
-        }
-        capped_sum(spent)
-    }
-
     /// If a call was granted after all, releases it and queues the tenant's next call.
     fn refill(&mut self, tenants: &[usize], outcomes: &[Outcome]) {
         for (tenant, outcome) in tenants.iter().zip(outcomes) {
@@ -323,12 +308,11 @@ fn decide(criterion: &mut Criterion) {
         call_us: 1_000_000,
         ..woken
     };
-    let groups: [(&str, Callers, Cost); 5] = [
+    let groups: [(&str, Callers, Cost); 4] = [
         ("ask", late, Bench::asks),
         ("grant_release", woken, Bench::grants),
         ("lasting", lasting, Bench::grants),
         ("late", late, Bench::grants),
-        ("settlement", late, Bench::settlements),
     ];
     for (name, callers, cost) in groups {
         let mut group = criterion.benchmark_group(name);

@@ -27,7 +27,7 @@ use crate::limits::{
 };
 use crate::metrics::BatchMetrics;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either};
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -112,8 +112,14 @@ pub struct Refused {
     pub operations: Vec<Operation>,
 }
 
-/// The answer to one submission: one outcome per operation, in order.
-pub type Answer = Result<Vec<Outcome>, SubmitError>;
+/// The operations of a submission in their order, each with its outcome.
+pub type Decided = Vec<(Operation, Outcome)>;
+
+/// The answer to one submission.
+pub type Answer = Result<Decided, SubmitError>;
+
+/// Resolves to the answer to a submission that is queued, or waits for room in the queue.
+pub type Accepted = Either<Completion, BoxFuture<'static, Answer>>;
 
 /// A future that resolves to the answer to one submission.
 ///
@@ -209,31 +215,32 @@ impl Batcher {
         Ok(Completion(completion))
     }
 
-    /// Submits operations at once, and resolves to the answer.
+    /// Like [`Batcher::submit`], but operations that free capacity are not lost to overload.
     ///
     /// If all of them free capacity, they are not refused when the queue is full, but wait for room while entries keep
     /// committing. Up to [`QUEUE_OVERFLOW_OPERATIONS_MAX`] of them do so even if the future is dropped.
-    pub fn answer(
+    pub fn accept(
         &self,
         operations: Vec<Operation>,
         deadline: Option<Instant>,
-    ) -> BoxFuture<'static, Answer> {
+    ) -> Result<Accepted, SubmitError> {
         let operations = match self.try_submit(operations, deadline) {
-            Ok(completion) => return completion.boxed(),
+            Ok(completion) => return Ok(Either::Left(completion)),
             Err(Refused {
                 error: SubmitError::Overloaded { .. },
                 operations,
             }) if operations.iter().all(frees_capacity) => operations,
-            Err(refused) => return std::future::ready(Err(refused.error)).boxed(),
+            Err(refused) => return Err(refused.error),
         };
         let count = u32::try_from(operations.len()).unwrap_or(u32::MAX);
         let queued = self.clone().submit_when_room(operations, deadline);
         let Ok(permit) = self.shared.overflow.clone().try_acquire_many_owned(count) else {
-            return async { queued.await?.await }.boxed();
+            return Ok(Either::Right(async { queued.await?.await }.boxed()));
         };
         let task = tokio::spawn(queued.inspect(|_| drop(permit)).in_current_span());
         // The task fails only if the runtime is ending.
-        async { task.await.unwrap_or(Err(SubmitError::Unknown))?.await }.boxed()
+        let answer = async { task.await.unwrap_or(Err(SubmitError::Unknown))?.await };
+        Ok(Either::Right(answer.boxed()))
     }
 
     async fn submit_when_room(

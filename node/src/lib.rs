@@ -1,6 +1,6 @@
 //! A node of Weir: services, batching and configuration around the replicated groups.
 //!
-//! The path of an ask: [`service::session`] (or [`service::admission`] for unary calls) decodes it,
+//! The path of an ask: one of the `doors` decodes it, the `desk` checks it,
 //! [`batch::Batcher`] batches it with others into a log entry, `weir_raft::Group` replicates the entry,
 //! `weir_admission::State` decides, and the outcome returns the same way.
 //!
@@ -10,7 +10,9 @@ pub mod batch;
 pub mod cli;
 mod collect;
 pub mod config;
+mod desk;
 pub mod dev;
+mod doors;
 pub mod exit;
 pub mod files;
 pub mod health;
@@ -19,6 +21,7 @@ mod http;
 mod late_grants;
 pub mod limits;
 pub mod listen;
+mod metadata;
 pub mod metrics;
 pub mod otlp;
 pub mod plural;

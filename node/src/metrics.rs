@@ -15,8 +15,8 @@ mod spans;
 
 pub use self::batch::BatchMetrics;
 pub use self::connections::{ClosedConnection, PortMetrics};
-pub use self::decisions::LastDecisions;
 pub use self::estimates::EstimateMetrics;
+pub(crate) use self::estimates::Measured;
 pub use self::history::HistoryMetrics;
 pub(crate) use self::series::label_value;
 pub use self::sessions::OpenSession;
@@ -114,29 +114,13 @@ impl Metrics {
         self.batch.clone()
     }
 
-    /// Counts a decision, made this long after the ask arrived.
-    pub fn decided(
+    /// Counts decisions, made this long after their asks arrived.
+    pub fn decided<'a>(
         &self,
-        target: &TargetName,
-        priority: &PriorityName,
-        outcome: &AdmitOutcome,
+        decisions: impl IntoIterator<Item = (&'a TargetName, &'a PriorityName, &'a AdmitOutcome)>,
         after: Duration,
     ) {
-        let mut last = LastDecisions::default();
-        self.decided_after(&mut last, target, priority, outcome, after);
-    }
-
-    /// Like [`Metrics::decided`], but faster if the last decision was for the same target and priority.
-    pub fn decided_after(
-        &self,
-        last: &mut LastDecisions,
-        target: &TargetName,
-        priority: &PriorityName,
-        outcome: &AdmitOutcome,
-        after: Duration,
-    ) {
-        self.decisions
-            .decided(last, target, priority, outcome, after);
+        self.decisions.decided(decisions, after);
     }
 
     /// Counts a 429 for a granted call, by the dimension that the provider named. `dimensions` returns those of the

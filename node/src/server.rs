@@ -4,6 +4,9 @@
 
 use crate::collect::ShardCollector;
 use crate::config::Config;
+use crate::desk::Desk;
+use crate::doors::session::Sessions;
+use crate::doors::unary::Unary;
 use crate::health::Health;
 use crate::history::History;
 use crate::http::{self, AdminConnections};
@@ -16,17 +19,16 @@ use crate::limits::{
 };
 use crate::listen::{Incoming, TrackCallsLayer};
 use crate::metrics::{Metrics, PortMetrics, SpanMetrics};
-use crate::service::admission::Admission;
 use crate::service::cluster::ClusterApi;
 use crate::service::history::HistoryApi;
 use crate::service::large_responses::LargeResponses;
-use crate::service::session::Sessions;
 use crate::service::targets::Targets;
 use crate::shards::Shards;
 use crate::wakes::Wakes;
 use futures::Stream;
 use std::future::Future;
 use std::io;
+use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -307,15 +309,11 @@ fn client_routes(
     connector: Connector,
     history: History,
 ) -> Routes {
-    let admission = Admission::new(shards.clone(), metrics.clone(), wakes.clone());
-    let sessions = Sessions::new(
-        shards.clone(),
-        metrics.clone(),
-        wakes.clone(),
-        closing.clone(),
-    );
-    let admission =
-        AdmissionServiceServer::new(admission).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
+    let desk = Arc::new(Desk::new(shards.clone(), metrics.clone(), wakes.clone()));
+    let identity = shards.identity().clone();
+    let sessions = Sessions::new(desk.clone(), identity, metrics.clone(), closing.clone());
+    let admission = AdmissionServiceServer::new(Unary(desk))
+        .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let sessions = SessionServiceServer::new(sessions).max_decoding_message_size(FRAME_BYTES_MAX);
     let targets = TargetsServiceServer::new(Targets::new(shards.clone()))
         .max_decoding_message_size(POLICY_MESSAGE_BYTES_MAX)

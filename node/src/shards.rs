@@ -1,6 +1,6 @@
 //! The shards of this node: submits operations to them and reads their state.
 
-use crate::batch::{Batcher, Completion, Refused, SubmitError};
+use crate::batch::{Accepted, Batcher, Completion, Refused, SubmitError};
 use crate::config::Member;
 use crate::history::{Counted, Recorder};
 use crate::metrics::Metrics;
@@ -84,16 +84,30 @@ impl Shards {
     }
 
     /// Submits operations of one shard, and resolves to their outcomes. If all of them free capacity, they also wait
-    /// for room in the queue: see [`Batcher::answer`].
+    /// for room in the queue: see [`Batcher::accept`].
     pub fn submit(
         &self,
         shard: ShardId,
         operations: Vec<Operation>,
         deadline: Option<Instant>,
     ) -> BoxFuture<'static, Result<Vec<Outcome>, SubmitError>> {
+        let accepted = self.accept(shard, operations, deadline);
+        Box::pin(async {
+            let decided = accepted?.await?.into_iter();
+            Ok(decided.map(|(_, outcome)| outcome).collect())
+        })
+    }
+
+    /// Like [`Shards::submit`], but tells at once if the operations are refused, and returns them with their outcomes.
+    pub(crate) fn accept(
+        &self,
+        shard: ShardId,
+        operations: Vec<Operation>,
+        deadline: Option<Instant>,
+    ) -> Result<Accepted, SubmitError> {
         match self.batchers.get(&shard) {
-            Some(batcher) => batcher.answer(operations, deadline),
-            None => Box::pin(async { Err(SubmitError::NotLeader { leader: None }) }),
+            Some(batcher) => batcher.accept(operations, deadline),
+            None => Err(SubmitError::NotLeader { leader: None }),
         }
     }
 

@@ -11,13 +11,13 @@ use crate::cluster_time::Anchor;
 use crate::leader_contact::LeaderContact;
 use crate::limits::{DIGEST_RECORDS_MAX, IN_FLIGHT_BYTES, IN_FLIGHT_ENTRIES};
 use crate::peer::PeerAsk;
+use crate::proposals::Proposal;
 use crate::replica::Replica;
 use crate::reply::{InFlightPermit, Reply};
 use crate::types::{
     Batch, CommittedLeaderId, ForwardToLeader, Metrics, Raft, RaftError, ReadError,
 };
 use crate::{GroupStatus, Leadership, NodeId, Pending, Positions, ProposeError, Role, Timing};
-use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ForwardReason;
 use openraft::{Instant, ReadPolicy, ServerState};
@@ -26,7 +26,6 @@ use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore, watch};
 use weir_admission::planted::Bug;
 use weir_admission::{Operation, ShardId, Stamp, State, TargetName};
-use weir_proto::stored::encode_batch;
 
 /// A handle to one shard's group. Cheap to clone.
 #[derive(Clone)]
@@ -103,9 +102,9 @@ impl Group {
         if Bug::AnswerBeforeCommit.is_planted()
             && let Some(early) = self.predict(&leader_term, &batch)
         {
-            return self.write(&leader_term, &batch).await.and(Ok(early));
+            return self.write(&leader_term, batch).await.and(Ok(early));
         }
-        self.write(&leader_term, &batch).await
+        self.write(&leader_term, batch).await
     }
 
     /// A linearizable read: sees every write that was answered before the call. Leader only.
@@ -310,12 +309,13 @@ impl Group {
     async fn write(
         &self,
         leader_term: &LeaderTerm,
-        batch: &[Operation],
+        batch: Vec<Operation>,
     ) -> Result<Pending, ProposeError> {
         let stamp = leader_term.anchor.stamp(self.inner.replica.now());
-        let encoded = encode_batch(stamp, batch)
+        let proposal = Proposal::new(stamp, batch)
             .map_err(|error| ProposeError::NotABatch(error.to_string()))?;
-        let permit = self.permit(&encoded)?;
+        let encoded = proposal.encoded().clone();
+        let permit = self.permit(proposal)?;
         let (reply, result) = Reply::new(Some(permit));
         // Bound to the leader that stamped it: it must not enter the log in a later term.
         let write = self.inner.raft.write(Batch(encoded));
@@ -324,14 +324,16 @@ impl Group {
         Ok(Pending::new(result, 2 * self.lease()))
     }
 
-    fn permit(&self, encoded: &Bytes) -> Result<InFlightPermit, ProposeError> {
-        let bytes = u32::try_from(encoded.len()).map_err(|_| ProposeError::Overloaded)?;
+    fn permit(&self, proposal: Proposal) -> Result<InFlightPermit, ProposeError> {
+        let bytes =
+            u32::try_from(proposal.encoded().len()).map_err(|_| ProposeError::Overloaded)?;
         let entry = Arc::clone(&self.inner.entries).try_acquire_owned();
         let bytes = Arc::clone(&self.inner.bytes).try_acquire_many_owned(bytes);
         match (entry, bytes) {
             (Ok(entry), Ok(bytes)) => Ok(InFlightPermit {
                 _entry: entry,
                 _bytes: bytes,
+                _proposal: self.inner.replica.proposals().keep(proposal),
             }),
             (Err(_), _) | (_, Err(_)) => Err(self.limit_error()),
         }

@@ -26,6 +26,7 @@ pub mod limits;
 pub mod log;
 mod machine;
 mod peer;
+mod proposals;
 mod propose;
 mod replica;
 mod reply;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Sleep;
 use weir_admission::planted::Bug;
-use weir_admission::{Outcome, Stamp};
+use weir_admission::{Operation, Outcome, Settlement, Stamp};
 
 /// A committed and applied batch.
 #[derive(Debug)]
@@ -19,8 +19,12 @@ pub struct Committed {
     pub index: u64,
     /// The entry's stamp.
     pub stamp: Stamp,
+    /// The operations, as they were applied.
+    pub operations: Vec<Operation>,
     /// One outcome per operation.
     pub outcomes: Vec<Outcome>,
+    /// With each outcome its settlement, if the operation ended a grant.
+    pub settlements: Vec<Option<Settlement>>,
 }
 
 /// Why a batch or a read failed.
@@ -102,7 +106,9 @@ fn committed(result: WriteResult) -> Result<Committed, ProposeError> {
         Ok(response) => Ok(Committed {
             index: response.log_id.index,
             stamp: response.data.stamp,
+            operations: response.data.operations,
             outcomes: response.data.outcomes,
+            settlements: response.data.settlements,
         }),
         Err(WriteError::ForwardToLeader(forward)) => Err(forward.into()),
         // Another leader's log replaced ours, but may contain the entry as well.

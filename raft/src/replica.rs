@@ -3,7 +3,8 @@
 use crate::cluster_time::{Anchor, ClusterTime};
 use crate::host::{AppliedEntry, Host};
 use crate::limits::{SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_RETRY_AFTER};
-use crate::types::{Applied, Entry, LogId, Payload, SnapshotMeta, StoredMembership};
+use crate::proposals::Proposals;
+use crate::types::{Applied, Batch, Entry, LogId, Payload, SnapshotMeta, StoredMembership};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use std::io;
@@ -37,6 +38,7 @@ pub(crate) struct Replica {
     shard: ShardId,
     host: Host,
     inner: Mutex<Inner>,
+    proposals: Proposals,
     /// Held while entries are applied and while a part of a snapshot is copied. Being async, it makes applying
     /// yield instead of blocking all other groups on the thread.
     apply_lock: Arc<tokio::sync::Mutex<()>>,
@@ -113,6 +115,7 @@ impl Replica {
                 checkpoint: None,
                 retry_at: None,
             }),
+            proposals: Proposals::default(),
             apply_lock: Arc::new(tokio::sync::Mutex::new(())),
             anchor: watch::Sender::new(None),
             interval,
@@ -125,6 +128,10 @@ impl Replica {
 
     pub(crate) fn host(&self) -> &Host {
         &self.host
+    }
+
+    pub(crate) fn proposals(&self) -> &Proposals {
+        &self.proposals
     }
 
     /// The local time from which cluster time is derived.
@@ -192,9 +199,12 @@ impl Replica {
     /// this replica diverge.
     pub(crate) fn apply(&self, entry: Entry) -> io::Result<Applied> {
         let id = entry.log_id();
-        let batch = match &entry.payload {
-            EntryPayload::Normal(batch) => Some((batch.0.len(), self.decode(id.index, &batch.0)?)),
-            EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        let (bytes, is_own, (stamp, operations)) = match &entry.payload {
+            EntryPayload::Normal(Batch(encoded)) => match self.proposals.take(encoded) {
+                Some(own) => (encoded.len(), true, own),
+                None => (encoded.len(), false, self.decode(id.index, encoded)?),
+            },
+            EntryPayload::Blank | EntryPayload::Membership(_) => Default::default(),
         };
         let mut inner = self.lock();
         let anchor_before = inner.time.anchor();
@@ -205,9 +215,13 @@ impl Replica {
             inner.membership = StoredMembership::new(Some(id), membership);
         }
         let mut applied = Applied::default();
-        let (bytes, (stamp, operations)) = batch.unwrap_or_default();
         if bytes > 0 {
-            applied.outcomes = inner.state.apply(id.index, stamp, &operations);
+            // Only the node that proposed an entry records its use.
+            (applied.outcomes, applied.settlements) = if is_own {
+                inner.state.apply_settling(id.index, stamp, &operations)
+            } else {
+                (inner.state.apply(id.index, stamp, &operations), Vec::new())
+            };
             applied.stamp = inner.state.now();
             inner.time.stamped(applied.stamp, self.now());
             inner.unsaved.bytes += bytes as u64;
@@ -228,6 +242,7 @@ impl Replica {
         if anchor != anchor_before {
             self.anchor.send_replace(anchor);
         }
+        applied.operations = operations;
         Ok(applied)
     }
 

@@ -4,6 +4,7 @@ use openraft::OptionalSend;
 use openraft::raft::responder::Responder;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use crate::proposals::Kept;
 use crate::types::TypeConfig;
 
 /// An entry's share of the in-flight limits, held until its result is known.
@@ -11,6 +12,7 @@ use crate::types::TypeConfig;
 pub(crate) struct InFlightPermit {
     pub(crate) _entry: OwnedSemaphorePermit,
     pub(crate) _bytes: OwnedSemaphorePermit,
+    pub(crate) _proposal: Kept,
 }
 
 /// Sends a result to the proposer, if it still waits, and releases the entry's in-flight permits.

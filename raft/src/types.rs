@@ -9,7 +9,7 @@ use openraft::vote::RaftLeaderId;
 use openraft::{OptionalSend, RaftTypeConfig};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
-use weir_admission::{Outcome, Stamp};
+use weir_admission::{Operation, Outcome, Settlement, Stamp};
 
 /// The type parameters of Weir's Raft groups.
 ///
@@ -95,8 +95,12 @@ impl fmt::Display for Batch {
 pub struct Applied {
     /// The entry's stamp.
     pub stamp: Stamp,
+    /// The operations, as they were applied.
+    pub operations: Vec<Operation>,
     /// One outcome per operation.
     pub outcomes: Vec<Outcome>,
+    /// With each outcome its settlement, if this node proposed the entry; otherwise empty.
+    pub settlements: Vec<Option<Settlement>>,
 }
 
 // openraft requires results to be serialisable. Ours never leave the node, so both directions fail.

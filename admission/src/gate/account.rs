@@ -1,20 +1,23 @@
-//! Reports how an operation would change earlier charges, for those who record use.
+//! Reports how operations change earlier charges, for those who record use.
 
 use super::Target;
-use crate::units::{Known, at};
-use crate::{CallOutcome, GrantId, Settlement};
+use crate::Settlement;
+use crate::grants::Grant;
+use crate::units::{Units, at};
+
+/// Where one operation leaves its settlement; `None` if nobody reads it. No decision depends on it.
+pub(crate) type Account<'a> = Option<&'a mut Option<Settlement>>;
 
 impl Target {
-    /// The change that a release would make; `None` unless the grant is live.
-    pub(crate) fn settlement(
-        &self,
-        id: GrantId,
-        known: &Known,
-        outcome: CallOutcome,
-    ) -> Option<Settlement> {
-        let grant = self.grants.live(id)?;
+    /// Records that the charge of a grant becomes `used`. Call it while the grant still counts in its tenant's queue.
+    pub(super) fn record(&self, account: Account<'_>, grant: &Grant, used: &Units) {
+        if let Some(settlement) = account {
+            *settlement = self.settlement(grant, used);
+        }
+    }
+
+    fn settlement(&self, grant: &Grant, used: &Units) -> Option<Settlement> {
         let queue = self.lines.queue(grant.queue)?;
-        let used = self.used(grant, known, outcome).unwrap_or_default();
         let mut settlement = Settlement {
             tenant: queue.tenant().clone(),
             priority: queue.priority().clone(),
@@ -27,7 +30,7 @@ impl Target {
             if charged > 0 {
                 settlement.charged.push((dimension.clone(), charged));
             }
-            let change = signed(at(&used, slot)).saturating_sub(signed(charged));
+            let change = signed(at(used, slot)).saturating_sub(signed(charged));
             if change != 0 {
                 settlement.change.push((dimension.clone(), change));
             }

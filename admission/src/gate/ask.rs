@@ -1,8 +1,8 @@
 //! How an ask is answered.
 
-use super::Target;
 use super::recognise::Recognised;
 use super::turn::{Turn, Wait};
+use super::{Account, Target};
 use crate::calls::{AdmissionState, AskId};
 use crate::estimate::{Bounds, Charge};
 use crate::grants::Grant;
@@ -44,8 +44,14 @@ pub(super) struct Claim {
 
 impl Target {
     /// Answers an ask. A grant gets the id `id`.
-    pub(crate) fn ask(&mut self, now: Time, id: GrantId, ask: &Ask<'_>) -> AdmitOutcome {
-        let answer = match self.recognise(now, ask) {
+    pub(crate) fn ask(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        ask: &Ask<'_>,
+        account: Account<'_>,
+    ) -> AdmitOutcome {
+        let answer = match self.recognise(now, ask, account) {
             Recognised::Answered(answer) => Ok(answer),
             Recognised::Open => self.decide(now, id, ask),
             Recognised::Late { window } => self.decide(now, id, &Ask { window, ..*ask }),

@@ -1,6 +1,6 @@
 //! Asks of calls that are known: duplicates and retries are charged once.
 
-use super::{Ask, Target};
+use super::{Account, Ask, Target};
 use crate::calls::Asked;
 use crate::limits::RETRY_IN_MIN;
 use crate::lines::Event;
@@ -21,17 +21,22 @@ pub(super) enum Recognised {
 }
 
 impl Target {
-    pub(super) fn recognise(&mut self, now: Time, ask: &Ask<'_>) -> Recognised {
+    pub(super) fn recognise(
+        &mut self,
+        now: Time,
+        ask: &Ask<'_>,
+        account: Account<'_>,
+    ) -> Recognised {
         match self.calls.ask(ask.id, ask.member.queue, ask.body) {
             Asked::Next => Recognised::Open,
             Asked::Rerun => {
                 self.deactivate(now, ask.id.key);
                 Recognised::Open
             }
-            Asked::Retry(grant) => self.retry(now, ask, grant),
+            Asked::Retry(grant) => self.retry(now, ask, grant, account),
             Asked::Duplicate => Recognised::Answered(self.repeat(now, ask).unwrap_or(STALE)),
             Asked::Stale => Recognised::Answered(STALE),
-            Asked::Conflict if self.change_priority(ask) => self.recognise(now, ask),
+            Asked::Conflict if self.change_priority(ask) => self.recognise(now, ask, account),
             Asked::Conflict => Recognised::Answered(AdmitOutcome::Rejected(Rejected::IdConflict)),
         }
     }
@@ -67,7 +72,7 @@ impl Target {
     }
 
     /// Gives an unused grant again if its start is still ahead and its window long enough. Otherwise it is undone.
-    fn retry(&mut self, now: Time, ask: &Ask<'_>, id: GrantId) -> Recognised {
+    fn retry(&mut self, now: Time, ask: &Ask<'_>, id: GrantId, account: Account<'_>) -> Recognised {
         let Some(grant) = self.grants.live(id) else {
             return Recognised::Answered(STALE);
         };
@@ -80,7 +85,7 @@ impl Target {
             let again = self.admitted(now, start, Some(id), &grant.charge);
             return Recognised::Answered(AdmitOutcome::Admitted(again));
         }
-        self.undo(now, id);
+        self.undo(now, id, account);
         if self.rules >= Rules::V2 {
             let named = ask.window.is_some();
             self.lines.count(ask.member.rank, Event::Late { named });

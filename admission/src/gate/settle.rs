@@ -1,6 +1,6 @@
 //! Ends grants and places in line: release, cancel, extend, report, and undoing a start.
 
-use super::Target;
+use super::{Account, Target};
 use crate::calls::{AdmissionState, AskId, Cancelled, Reported};
 use crate::grants::{Grant, NotHeld};
 use crate::invariant::Certain;
@@ -24,6 +24,14 @@ pub(crate) struct Ungated<'a> {
     pub(crate) age: Micros,
 }
 
+/// How a granted call ended, with its names resolved.
+pub(crate) struct CallEnd<'a> {
+    pub(crate) known: &'a Known,
+    pub(crate) outcome: CallOutcome,
+    /// See [`crate::Release::sent_late`].
+    pub(crate) sent_late: Option<Micros>,
+}
+
 impl Target {
     /// When a grant that is given or extended now ends, unless it is released.
     pub(super) fn grant_expiry(&self, now: Time) -> Time {
@@ -36,10 +44,14 @@ impl Target {
         now: Time,
         id: GrantId,
         owner: u64,
-        known: &Known,
-        outcome: CallOutcome,
-        sent_late: Option<Micros>,
+        end: CallEnd<'_>,
+        account: Account<'_>,
     ) -> Result<ReleaseOutcome, Refusal> {
+        let CallEnd {
+            known,
+            outcome,
+            sent_late,
+        } = end;
         let grant = match self.grants.release(now, id, owner) {
             Ok(grant) => grant,
             Err(NotHeld::Released) => return Ok(ReleaseOutcome::Already),
@@ -54,8 +66,8 @@ impl Target {
             self.lines.learn(grant.queue, uncertain, known);
         }
         match self.used(&grant, known, outcome) {
-            Some(used) => self.settle(now, &grant, &used, sent_late),
-            None => self.refund(now, &grant, Ending::Over),
+            Some(used) => self.settle(now, &grant, &used, sent_late, account),
+            None => self.refund(now, &grant, Ending::Over, account),
         }
         Ok(ReleaseOutcome::Applied)
     }
@@ -77,7 +89,7 @@ impl Target {
     }
 
     /// What a call has used; `None` if the provider has not counted it.
-    pub(super) fn used(&self, grant: &Grant, known: &Known, outcome: CallOutcome) -> Option<Units> {
+    fn used(&self, grant: &Grant, known: &Known, outcome: CallOutcome) -> Option<Units> {
         let mut used = grant.charge.units;
         match outcome {
             CallOutcome::Ok | CallOutcome::Failed => {
@@ -94,7 +106,15 @@ impl Target {
     }
 
     /// Replaces the charge of an ended grant by what was used, in the meters and in the tags.
-    fn settle(&mut self, now: Time, grant: &Grant, used: &Units, sent_late: Option<Micros>) {
+    fn settle(
+        &mut self,
+        now: Time,
+        grant: &Grant,
+        used: &Units,
+        sent_late: Option<Micros>,
+        account: Account<'_>,
+    ) {
+        self.record(account, grant, used);
         self.meters
             .settle(now, grant.start, &grant.charge, used, sent_late);
         let counted = self.meters.with_reservations(used, &grant.charge.units);
@@ -113,7 +133,8 @@ impl Target {
     }
 
     /// Takes back the whole charge of an ended grant.
-    fn refund(&mut self, now: Time, grant: &Grant, ending: Ending) {
+    fn refund(&mut self, now: Time, grant: &Grant, ending: Ending, account: Account<'_>) {
+        self.record(account, grant, &Units::default());
         self.meters.refund(now, grant.start, &grant.charge);
         self.lines.returns_mut().turns_changed();
         self.lines
@@ -121,7 +142,7 @@ impl Target {
     }
 
     /// Undoes a start that was not used. The call waits again at its old place.
-    pub(super) fn undo(&mut self, now: Time, id: GrantId) {
+    pub(super) fn undo(&mut self, now: Time, id: GrantId, account: Account<'_>) {
         let Some(grant) = self
             .grants
             .revoke(id)
@@ -129,7 +150,7 @@ impl Target {
         else {
             return;
         };
-        self.refund(now, &grant, Ending::Undone);
+        self.refund(now, &grant, Ending::Undone, account);
         // The ask that undid the start decides about this ticket in the same operation.
         let ticket = Ticket {
             place: grant.place,
@@ -144,7 +165,12 @@ impl Target {
     }
 
     /// Gives up what an attempt holds, unless a newer ask was seen.
-    pub(crate) fn cancel(&mut self, now: Time, id: AskId) -> Result<CancelOutcome, Refusal> {
+    pub(crate) fn cancel(
+        &mut self,
+        now: Time,
+        id: AskId,
+        account: Account<'_>,
+    ) -> Result<CancelOutcome, Refusal> {
         match self.calls.cancel(id)? {
             Cancelled::Stale => return Ok(CancelOutcome::Stale),
             Cancelled::Place => {
@@ -153,7 +179,7 @@ impl Target {
             }
             Cancelled::Grant(grant) => {
                 if let Ok(grant) = self.grants.release(now, grant, id.owner) {
-                    self.refund(now, &grant, Ending::Over);
+                    self.refund(now, &grant, Ending::Over, account);
                     self.deactivate(now, id.key);
                     return Ok(CancelOutcome::GrantRefunded);
                 }
@@ -196,14 +222,19 @@ impl Target {
         &mut self,
         now: Time,
         call: &Ungated<'_>,
+        account: Account<'_>,
     ) -> Result<ReportOutcome, Refusal> {
         let key = call.id.key;
         match self.calls.report(call.id)? {
             Reported::Settled => return Ok(ReportOutcome::Settled),
             Reported::Already => return Ok(ReportOutcome::Already),
             Reported::Granted(id) => {
-                let released =
-                    self.release(now, id, call.id.owner, &call.known, CallOutcome::Ok, None);
+                let end = CallEnd {
+                    known: &call.known,
+                    outcome: CallOutcome::Ok,
+                    sent_late: None,
+                };
+                let released = self.release(now, id, call.id.owner, end, account);
                 let settled = released == Ok(ReleaseOutcome::Applied);
                 return Ok(if settled {
                     ReportOutcome::Settled

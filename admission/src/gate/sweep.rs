@@ -148,7 +148,7 @@ mod tests {
             offset: 0,
         };
         assert!(matches!(
-            target.ask(Time::ZERO, id, &ask),
+            target.ask(Time::ZERO, id, &ask, None),
             AdmitOutcome::Admitted(_)
         ));
         assert!(!target.lines.sweep_idle(Time::MAX));

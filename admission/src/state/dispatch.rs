@@ -1,7 +1,7 @@
 //! Hands operations on calls to their target.
 
 use super::resolve::{Digests, ask_of, check_admit, check_id, rank_of, settled};
-use crate::gate::{Target, Ungated};
+use crate::gate::{Account, CallEnd, Target, Ungated};
 use crate::lines::Member;
 use crate::time::Time;
 use crate::{
@@ -30,14 +30,15 @@ impl<'a> Dispatch<'a> {
         id: GrantId,
         operation: &Operation,
         digests: Digests,
+        account: Account<'_>,
     ) -> Option<Outcome> {
         let outcome = match operation {
-            Operation::Admit(admit) => self.admit(id, admit, digests).map(Outcome::Admit),
-            Operation::Release(release) => self.release(release, digests),
-            Operation::Cancel(name) => self.cancel(name, digests),
+            Operation::Admit(admit) => self.admit(id, admit, digests, account).map(Outcome::Admit),
+            Operation::Release(release) => self.release(release, digests, account),
+            Operation::Cancel(name) => self.cancel(name, digests, account),
             Operation::Extend(extend) => self.extend(extend, digests),
             Operation::Unwake(name) => self.unwake(name, digests),
-            Operation::Report(report) => self.report(report, digests),
+            Operation::Report(report) => self.report(report, digests, account),
             Operation::PutPolicy(_)
             | Operation::DeletePolicy(_)
             | Operation::Resume(_)
@@ -68,6 +69,7 @@ impl<'a> Dispatch<'a> {
         id: GrantId,
         admit: &Admit,
         digests: Digests,
+        account: Account<'_>,
     ) -> Result<AdmitOutcome, Refusal> {
         check_admit(admit)?;
         let (now, secret) = (self.now, self.secret);
@@ -76,31 +78,38 @@ impl<'a> Dispatch<'a> {
         if admit.dry_run {
             return Ok(target.ask_dry(now, &ask));
         }
-        Ok(target.ask(now, id, &ask))
+        Ok(target.ask(now, id, &ask, account))
     }
 
-    fn release(&mut self, release: &Release, digests: Digests) -> Result<Outcome, Refusal> {
+    fn release(
+        &mut self,
+        release: &Release,
+        digests: Digests,
+        account: Account<'_>,
+    ) -> Result<Outcome, Refusal> {
         let now = self.now;
         let target = self.any_target()?;
-        let known = settled(target, &release.actual);
+        let end = CallEnd {
+            known: &settled(target, &release.actual),
+            outcome: release.outcome,
+            sent_late: release.sent_late,
+        };
         target
-            .release(
-                now,
-                release.grant,
-                digests.owner,
-                &known,
-                release.outcome,
-                release.sent_late,
-            )
+            .release(now, release.grant, digests.owner, end, account)
             .map(Outcome::Release)
     }
 
-    fn cancel(&mut self, name: &AskName, digests: Digests) -> Result<Outcome, Refusal> {
+    fn cancel(
+        &mut self,
+        name: &AskName,
+        digests: Digests,
+        account: Account<'_>,
+    ) -> Result<Outcome, Refusal> {
         check_id(&name.admission_id)?;
         let now = self.now;
         let id = digests.ask_id(name.attempt, name.ask);
         let target = self.any_target()?;
-        target.cancel(now, id).map(Outcome::Cancel)
+        target.cancel(now, id, account).map(Outcome::Cancel)
     }
 
     fn unwake(&mut self, name: &AskName, digests: Digests) -> Result<Outcome, Refusal> {
@@ -120,7 +129,12 @@ impl<'a> Dispatch<'a> {
             .map(Outcome::Extend)
     }
 
-    fn report(&mut self, report: &Report, digests: Digests) -> Result<Outcome, Refusal> {
+    fn report(
+        &mut self,
+        report: &Report,
+        digests: Digests,
+        account: Account<'_>,
+    ) -> Result<Outcome, Refusal> {
         check_id(&report.admission_id)?;
         let now = self.now;
         let target = self.target()?;
@@ -136,6 +150,6 @@ impl<'a> Dispatch<'a> {
             known: settled(target, &report.actual),
             age: report.age,
         };
-        target.report(now, &call).map(Outcome::Report)
+        target.report(now, &call, account).map(Outcome::Report)
     }
 }

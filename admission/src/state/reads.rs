@@ -1,35 +1,8 @@
 //! Read-only queries of a state.
 
 use super::State;
-use super::resolve::{Digester, admission_key, ask_of, check_admit, settled};
-use crate::calls::AdmissionKey;
-use crate::gate::{Prefetch, Target};
-use crate::limits::PREFETCH_MAX;
-use crate::units::Known;
-use crate::{
-    Admit, CallOutcome, Explanation, GrantId, Operation, Policy, PolicyVersion, Refusal,
-    Settlement, Stamp, TargetName, TargetView,
-};
-
-/// How an operation refers to an earlier grant.
-#[derive(Clone, Copy)]
-enum GrantRef {
-    Grant(GrantId),
-    /// By the attempt of an admission that received it.
-    Attempt(AdmissionKey, u64),
-}
-
-impl GrantRef {
-    fn resolve(self, target: &Target) -> Option<GrantId> {
-        match self {
-            GrantRef::Grant(grant) => Some(grant),
-            GrantRef::Attempt(key, attempt) => {
-                let admission = target.calls().get(key)?;
-                admission.grant().filter(|_| admission.attempt == attempt)
-            }
-        }
-    }
-}
+use super::resolve::{Digester, ask_of, check_admit};
+use crate::{Admit, Explanation, Policy, PolicyVersion, Refusal, Stamp, TargetName, TargetView};
 
 impl State {
     /// Number of targets with a policy.
@@ -102,85 +75,5 @@ impl State {
         let digests = Digester::new(secret).of_ask(admit);
         let ask = ask_of(target, secret, digests, admit)?;
         Ok(target.explain(self.now.into(), &ask))
-    }
-
-    /// For each operation, the change to the charge of an earlier grant if the operation were applied next.
-    /// Changes nothing.
-    ///
-    /// It holds only if the outcome then says that the grant ended or was taken back: a release that was
-    /// applied, a cancel that refunded, a report that settled, or an ask that was decided anew (admitted,
-    /// deferred, or rejected for another reason than `Stale` or `IdConflict`).
-    pub fn settlements(&self, batch: &[Operation]) -> Vec<Option<Settlement>> {
-        let mut settlements = Vec::with_capacity(batch.len());
-        for run in batch.chunks(PREFETCH_MAX) {
-            // Looked up in a loop of their own, so that the cache misses overlap.
-            let refs = run.iter().map(|operation| self.grant_ref(operation));
-            let refs: Vec<_> = refs.collect();
-            let grants = refs.into_iter().map(|of| {
-                let (target, grant_ref) = of?;
-                Some((target, grant_ref.resolve(target)?))
-            });
-            let grants: Vec<_> = grants.collect();
-            let mut prefetch = Prefetch::new();
-            for (target, grant) in grants.iter().flatten() {
-                prefetch.grant(target, *grant);
-            }
-            prefetch.read();
-            let settled = |(operation, grant): (_, Option<_>)| settlement(operation, grant?);
-            settlements.extend(run.iter().zip(grants).map(settled));
-        }
-        settlements
-    }
-
-    /// The earlier grant that an operation may end.
-    fn grant_ref(&self, operation: &Operation) -> Option<(&Target, GrantRef)> {
-        let secret = self.secret();
-        let (target, grant_ref) = match operation {
-            Operation::Admit(ask) if ask.ask > 1 && !ask.dry_run => {
-                let key = admission_key(secret, &ask.tenant, &ask.admission_id);
-                (&ask.target, GrantRef::Attempt(key, ask.attempt))
-            }
-            Operation::Cancel(ask) => {
-                let key = admission_key(secret, &ask.tenant, &ask.admission_id);
-                (&ask.target, GrantRef::Attempt(key, ask.attempt))
-            }
-            Operation::Report(report) => {
-                let key = admission_key(secret, &report.tenant, &report.admission_id);
-                (&report.target, GrantRef::Attempt(key, report.attempt))
-            }
-            Operation::Release(release) => (&release.target, GrantRef::Grant(release.grant)),
-            Operation::Admit(_)
-            | Operation::Extend(_)
-            | Operation::Unwake(_)
-            | Operation::PutPolicy(_)
-            | Operation::DeletePolicy(_)
-            | Operation::Resume(_)
-            | Operation::Upgrade(_)
-            | Operation::Seed(_) => return None,
-        };
-        Some((self.targets.get(target)?, grant_ref))
-    }
-}
-
-fn settlement(operation: &Operation, (target, grant): (&Target, GrantId)) -> Option<Settlement> {
-    match operation {
-        Operation::Release(release) => {
-            let known = settled(target, &release.actual);
-            target.settlement(grant, &known, release.outcome)
-        }
-        Operation::Report(report) => {
-            let known = settled(target, &report.actual);
-            target.settlement(grant, &known, CallOutcome::Ok)
-        }
-        Operation::Admit(_) | Operation::Cancel(_) => {
-            target.settlement(grant, &Known::default(), CallOutcome::NotSent)
-        }
-        Operation::Extend(_)
-        | Operation::Unwake(_)
-        | Operation::PutPolicy(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Resume(_)
-        | Operation::Upgrade(_)
-        | Operation::Seed(_) => None,
     }
 }

@@ -220,7 +220,7 @@ impl<'a> Digester<'a> {
     }
 }
 
-pub(super) fn admission_key(secret: u128, tenant: &TenantName, id: &[u8]) -> u128 {
+fn admission_key(secret: u128, tenant: &TenantName, id: &[u8]) -> u128 {
     keyed(secret, b'a', [tenant.as_str().as_bytes(), id])
 }
 

@@ -12,6 +12,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
@@ -87,10 +88,13 @@ impl<P: Propose> Pump<P> {
 
     /// Runs until the queue is closed and empty and all submissions are answered.
     pub(super) async fn run(mut self) {
+        // One timer for all turns of the loop: setting one takes a lock of the runtime.
+        let mut sweep_due = pin!(tokio::time::sleep_until(self.next_sweep));
         loop {
             let now = Instant::now();
             if now >= self.next_sweep {
                 self.sweep(now);
+                sweep_due.as_mut().reset(self.next_sweep);
             }
             while self.can_propose(now) {
                 self.propose_next(now);
@@ -110,7 +114,7 @@ impl<P: Propose> Pump<P> {
                     self.finish(finished);
                 }
                 () = self.shared.changed.notified() => {}
-                () = tokio::time::sleep_until(self.next_sweep), if busy => {}
+                () = &mut sweep_due, if busy => {}
             }
         }
     }
@@ -216,9 +220,9 @@ impl<P: Propose> Pump<P> {
             );
             return entry.refuse(&SubmitError::Unknown);
         }
-        let mut outcomes = committed.outcomes.into_iter();
+        let mut decided = committed.operations.into_iter().zip(committed.outcomes);
         for mut waiter in entry.waiters {
-            let own = outcomes.by_ref().take(waiter.operations).collect();
+            let own = decided.by_ref().take(waiter.operations).collect();
             waiter.answer(Ok(own));
         }
     }

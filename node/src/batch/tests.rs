@@ -95,6 +95,8 @@ impl Propose for Log {
                     Ok(Committed {
                         index,
                         stamp: Stamp::ZERO,
+                        settlements: vec![None; batch.len()],
+                        operations: batch,
                         outcomes,
                     })
                 }
@@ -147,13 +149,26 @@ fn numbers(answer: &Answer) -> Vec<u64> {
         .as_ref()
         .unwrap()
         .iter()
-        .map(|outcome| {
+        .map(|(operation, outcome)| {
             let Outcome::Extend(ExtendOutcome::Extended { expires_in }) = outcome else {
                 panic!("not a test outcome: {outcome:?}")
             };
+            assert_eq!(number_of(operation), *expires_in);
             *expires_in
         })
         .collect()
+}
+
+impl Batcher {
+    /// Submits at once; a refusal is an answer too.
+    fn answer(
+        &self,
+        operations: Vec<Operation>,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'static, Answer> {
+        let accepted = self.accept(operations, deadline);
+        async { accepted?.await }.boxed()
+    }
 }
 
 fn start(log: &Log) -> Batcher {

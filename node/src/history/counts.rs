@@ -25,7 +25,7 @@ impl Key {
     }
 
     /// The key for everything of a target that has no row of its own.
-    pub(super) fn rest_of(target: &TargetName) -> Key {
+    fn rest_of(target: &TargetName) -> Key {
         Key {
             target: Some(target.clone()),
             ..Key::default()
@@ -123,14 +123,11 @@ impl Minute {
     /// The counts for a key: its own row, the rest of its target, or the rest of all targets.
     pub(super) fn row(&mut self, key: Key) -> &mut Counts {
         let own = self.rows.len() - self.rests;
-        if self.rows.contains_key(&key) || own < HISTORY_KEYS_MAX {
+        if own < HISTORY_KEYS_MAX || self.rows.contains_key(&key) {
             return self.rows.entry(key).or_default();
         }
         self.overflowed += 1;
-        let rest = Key {
-            target: key.target,
-            ..Key::default()
-        };
+        let rest = key.target.as_ref().map_or_else(Key::default, Key::rest_of);
         let known = self.rows.contains_key(&rest);
         // The last place is reserved for the rest of all targets.
         let room = self.rests + 1 < HISTORY_TARGETS_MAX;

@@ -1,5 +1,4 @@
 use super::counts::{Counts, Key};
-use super::recorder::notes;
 use super::*;
 use crate::limits::{HISTORY_BATCH_MAX, HISTORY_MINUTES_MAX};
 use proptest::prelude::*;
@@ -273,17 +272,22 @@ impl World {
             grants: Vec::new(),
             expected: BTreeMap::new(),
         };
-        world.apply(&policy());
+        world.apply(policy());
         world
     }
 
-    fn apply(&mut self, operation: &Operation) -> Outcome {
+    fn apply(&mut self, operation: Operation) -> Committed {
         self.index += 1;
         let stamp = Stamp::from_micros(self.now);
-        let mut outcomes = self
-            .state
-            .apply(self.index, stamp, std::slice::from_ref(operation));
-        outcomes.remove(0)
+        let (index, operations) = (self.index, vec![operation]);
+        let (outcomes, settlements) = self.state.apply_settling(index, stamp, &operations);
+        Committed {
+            index,
+            stamp,
+            operations,
+            outcomes,
+            settlements,
+        }
     }
 
     /// Applies an act, and counts it in the history and in the naive count.
@@ -291,16 +295,9 @@ impl World {
         let Some(operation) = self.operation(act) else {
             return;
         };
-        let batch = std::slice::from_ref(&operation);
-        let notes = notes(batch, self.state.settlements(batch));
-        let outcome = self.apply(&operation);
-        self.count(act, &outcome);
-        let committed = Committed {
-            index: self.index,
-            stamp: self.state.now(),
-            outcomes: vec![outcome],
-        };
-        history.count(&notes, &committed);
+        let committed = self.apply(operation);
+        self.count(act, &committed.outcomes[0]);
+        history.count(&committed);
     }
 
     fn sum(&mut self, call: usize) -> &mut Sum {

@@ -2,12 +2,13 @@
 
 use super::dimensions::Dimensions;
 use super::series::{OTHER, Series, value_if};
+use crate::limits::METRIC_SERIES_MAX;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::{AdmitOutcome, DimensionName, Micros, PriorityName, TargetName};
@@ -34,11 +35,11 @@ struct RefusalLabels {
 #[derive(Clone, Debug)]
 pub(super) struct DecisionMetrics {
     decisions: Family<DecisionLabels, Counter>,
-    decision_series: Series<(TargetName, PriorityName)>,
+    decision_series: Series<PriorityName, ByOutcome>,
     duration: Histogram,
     defer_delay: Histogram,
     upstream_429: Family<UpstreamLabels, Counter>,
-    upstream_series: Series<(TargetName, String)>,
+    upstream_series: Series<String, Option<Counter>>,
     dimensions: Dimensions,
     refused: Family<RefusalLabels, Counter>,
 }
@@ -47,24 +48,23 @@ impl Default for DecisionMetrics {
     fn default() -> DecisionMetrics {
         DecisionMetrics {
             decisions: Family::default(),
-            decision_series: Series::default(),
+            decision_series: Series::new(METRIC_SERIES_MAX),
             duration: Histogram::new(exponential_buckets(0.000_25, 2.0, 14)),
             defer_delay: Histogram::new(exponential_buckets(0.001, 4.0, 9)),
             upstream_429: Family::default(),
-            upstream_series: Series::default(),
+            upstream_series: Series::new(METRIC_SERIES_MAX),
             dimensions: Dimensions::default(),
             refused: Family::default(),
         }
     }
 }
 
-/// Caches the counters of the last target and priority. Decisions come in batches, mostly for one target, and looking
-/// up each counter would cost as much as answering.
-#[derive(Debug, Default)]
-pub struct LastDecisions {
-    of: Option<(TargetName, PriorityName)>,
-    /// Counters by outcome.
-    counters: BTreeMap<&'static str, Counter>,
+/// The counters of one target and priority. Each appears with its first decision.
+#[derive(Clone, Debug, Default)]
+struct ByOutcome {
+    admitted: Option<Counter>,
+    deferred: Option<Counter>,
+    rejected: Option<Counter>,
 }
 
 impl DecisionMetrics {
@@ -98,48 +98,34 @@ impl DecisionMetrics {
         );
     }
 
-    pub(super) fn decided(
+    pub(super) fn decided<'a>(
         &self,
-        last: &mut LastDecisions,
-        target: &TargetName,
-        priority: &PriorityName,
-        outcome: &AdmitOutcome,
+        decisions: impl IntoIterator<Item = (&'a TargetName, &'a PriorityName, &'a AdmitOutcome)>,
         after: Duration,
     ) {
-        let kind = match outcome {
-            AdmitOutcome::Admitted(_) => "admitted",
-            AdmitOutcome::Deferred(deferred) => {
-                self.defer_delay.observe(seconds(deferred.retry_in));
-                "deferred"
-            }
-            AdmitOutcome::Rejected(_) => "rejected",
-        };
-        let same = |(of, at): &(TargetName, PriorityName)| of == target && at == priority;
-        if !last.of.as_ref().is_some_and(same) {
-            last.of = Some((target.clone(), priority.clone()));
-            last.counters.clear();
+        let after = after.as_secs_f64();
+        let mut series = self.decision_series.lock();
+        for (target, priority, decided) in decisions {
+            series.with(target, priority, |counters, own| {
+                let (counter, outcome) = match decided {
+                    AdmitOutcome::Admitted(_) => (&mut counters.admitted, "admitted"),
+                    AdmitOutcome::Deferred(deferred) => {
+                        self.defer_delay.observe(seconds(deferred.retry_in));
+                        (&mut counters.deferred, "deferred")
+                    }
+                    AdmitOutcome::Rejected(_) => (&mut counters.rejected, "rejected"),
+                };
+                let create = || {
+                    self.decisions.get_or_create_owned(&DecisionLabels {
+                        target: value_if(own, target.as_str()),
+                        priority: value_if(own, priority.as_str()),
+                        outcome,
+                    })
+                };
+                counter.get_or_insert_with(create).inc();
+            });
+            self.duration.observe(after);
         }
-        last.counters
-            .entry(kind)
-            .or_insert_with(|| self.decision_counter(target, priority, kind))
-            .inc();
-        self.duration.observe(after.as_secs_f64());
-    }
-
-    fn decision_counter(
-        &self,
-        target: &TargetName,
-        priority: &PriorityName,
-        outcome: &'static str,
-    ) -> Counter {
-        let own = self
-            .decision_series
-            .admits(&(target.clone(), priority.clone()));
-        self.decisions.get_or_create_owned(&DecisionLabels {
-            target: value_if(own, target.as_str()),
-            priority: value_if(own, priority.as_str()),
-            outcome,
-        })
     }
 
     pub(super) fn throttled(
@@ -157,13 +143,16 @@ impl DecisionMetrics {
                 if known { dimension.as_str() } else { OTHER }
             }
         };
-        let name = (target.clone(), dimension.to_owned());
-        let own = self.upstream_series.admits(&name);
-        let labels = UpstreamLabels {
-            target: value_if(own, target.as_str()),
-            dimension: value_if(own, dimension),
-        };
-        self.upstream_429.get_or_create(&labels).inc();
+        let mut series = self.upstream_series.lock();
+        series.with(target, &dimension.to_owned(), |counter, own| {
+            let create = || {
+                self.upstream_429.get_or_create_owned(&UpstreamLabels {
+                    target: value_if(own, target.as_str()),
+                    dimension: value_if(own, dimension),
+                })
+            };
+            counter.get_or_insert_with(create).inc();
+        });
     }
 
     pub(super) fn refused(&self, reason: &'static str) {
@@ -187,7 +176,7 @@ mod tests {
         let target = TargetName::new(target).unwrap();
         let priority = PriorityName::new("p1").unwrap();
         let outcome = AdmitOutcome::Rejected(Rejected::Stale);
-        metrics.decided(&target, &priority, &outcome, Duration::from_millis(1));
+        metrics.decided([(&target, &priority, &outcome)], Duration::from_millis(1));
     }
 
     #[test]

@@ -1,13 +1,11 @@
 //! Accuracy of the estimates that calls were charged.
 
-use super::series::{OTHER, label_value};
+use super::series::{Series, value_if};
 use crate::limits::METRIC_HISTOGRAMS_MAX;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
 use weir_admission::{DimensionName, TargetName};
 
 /// Histogram buckets for the ratio of use to charge, finer around 1.
@@ -25,23 +23,22 @@ struct Labels {
 #[derive(Clone, Debug)]
 pub struct EstimateMetrics {
     ratios: Family<Labels, Histogram, fn() -> Histogram>,
-    known: Arc<Mutex<Known>>,
+    series: Series<DimensionName, Option<Histogram>>,
 }
 
-/// The existing histograms, indexed so that releases need not allocate labels.
-#[derive(Debug, Default)]
-struct Known {
-    own: BTreeMap<TargetName, BTreeMap<DimensionName, Histogram>>,
-    count: usize,
-    /// The histogram shared by targets beyond the bound.
-    rest: Option<Histogram>,
+/// The units that a call was charged in one dimension, and those that it used.
+pub(crate) struct Measured<'a> {
+    pub(crate) target: &'a TargetName,
+    pub(crate) dimension: &'a DimensionName,
+    pub(crate) charged: u64,
+    pub(crate) used: u64,
 }
 
 impl Default for EstimateMetrics {
     fn default() -> EstimateMetrics {
         EstimateMetrics {
             ratios: Family::new_with_constructor(|| Histogram::new(RATIOS)),
-            known: Arc::default(),
+            series: Series::new(METRIC_HISTOGRAMS_MAX),
         }
     }
 }
@@ -55,52 +52,38 @@ impl EstimateMetrics {
         );
     }
 
-    /// Records a call that was charged `charged` units of a dimension and used `used`.
-    pub fn settled(&self, target: &TargetName, dimension: &DimensionName, charged: u64, used: u64) {
-        // The ratio is undefined.
-        if charged > 0 {
-            let ratio = used as f64 / charged as f64;
-            self.histogram(target, dimension).observe(ratio);
+    /// Records settled calls. Those that were charged nothing have no ratio.
+    pub(crate) fn settled<'a>(&self, calls: impl IntoIterator<Item = Measured<'a>>) {
+        let mut series = self.series.lock();
+        for call in calls.into_iter().filter(|call| call.charged > 0) {
+            series.with(call.target, call.dimension, |histogram, own| {
+                let histogram = histogram.get_or_insert_with(|| {
+                    self.ratios.get_or_create_owned(&Labels {
+                        target: value_if(own, call.target.as_str()),
+                        dimension: value_if(own, call.dimension.as_str()),
+                    })
+                });
+                histogram.observe(call.used as f64 / call.charged as f64);
+            });
         }
-    }
-
-    fn histogram(&self, target: &TargetName, dimension: &DimensionName) -> Histogram {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let own = known.own.get(target).and_then(|all| all.get(dimension));
-        if let Some(own) = own {
-            return own.clone();
-        }
-        let make = |target: String, dimension: String| {
-            let labels = Labels { target, dimension };
-            self.ratios.get_or_create_owned(&labels)
-        };
-        if known.count >= METRIC_HISTOGRAMS_MAX {
-            let rest = || make(OTHER.to_owned(), OTHER.to_owned());
-            return known.rest.get_or_insert_with(rest).clone();
-        }
-        let own = make(
-            label_value(target.as_str()),
-            label_value(dimension.as_str()),
-        );
-        known.count += 1;
-        let all = known.own.entry(target.clone()).or_default();
-        all.insert(dimension.clone(), own.clone());
-        own
     }
 }
 
 #[cfg(test)]
 mod tests {
     use crate::limits::METRIC_HISTOGRAMS_MAX;
-    use crate::metrics::Metrics;
+    use crate::metrics::{Measured, Metrics};
     use weir_admission::{DimensionName, TargetName};
 
     fn settled(metrics: &Metrics, target: &str, charged: u64, used: u64) {
         let target = TargetName::new(target).unwrap();
         let dimension = DimensionName::new("tokens").unwrap();
-        metrics
-            .estimates()
-            .settled(&target, &dimension, charged, used);
+        metrics.estimates().settled([Measured {
+            target: &target,
+            dimension: &dimension,
+            charged,
+            used,
+        }]);
     }
 
     fn assert_line(metrics: &Metrics, line: &str) {

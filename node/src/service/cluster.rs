@@ -1,8 +1,8 @@
 //! The API for cluster status, routes and leadership.
 
-use super::error::not_leader;
-use super::principal_of;
+use crate::desk::error::not_leader;
 use crate::limits::{DRAIN_LEADS_WITHIN, STATUS_WAIT};
+use crate::metadata::principal_of;
 use crate::plural::named;
 use crate::shards::Shards;
 use futures::future::join_all;

@@ -1,9 +1,9 @@
 //! The API for the usage history of this node.
 
-use super::principal_of;
-use super::respell::respell;
+use crate::desk::respell::respell;
 use crate::history::{Answer, History, ReadError};
 use crate::limits::RETRY_HINT_MAX;
+use crate::metadata::principal_of;
 use crate::shards::Shards;
 use tonic::{Request, Response, Status};
 use weir_proto::convert;

@@ -4,6 +4,9 @@
 //! listings take megabytes and milliseconds each. So a call first reserves memory for the largest response; the
 //! response is encoded whole, counted until it is read, and sent in pieces. A connection that does not read one
 //! in time is closed.
+//!
+//! Server streaming would not replace this. Released clients call these methods as unary and read one message, so the unary
+//! methods and their bound would have to stay beside the streams; and a stream that nobody reads holds memory too.
 
 use crate::limits::{
     ANSWER_BYTES_MAX, LARGE_RESPONSE_BYTES_MAX, PIECE_READ_TIMEOUT, RESPONSE_PIECE_BYTES,

@@ -1,10 +1,9 @@
 //! The API for operators: policies of targets and their use.
 
-use super::deadline::deadline_of;
-use super::error::upgrade_error;
-use super::respell::respell;
-use super::{principal_of, wire_error};
 use crate::batch::SubmitError;
+use crate::desk::error::{upgrade_error, wire_error};
+use crate::desk::respell::respell;
+use crate::metadata::{deadline_of, principal_of};
 use crate::shards::Shards;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};

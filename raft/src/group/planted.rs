@@ -17,11 +17,16 @@ impl Group {
         let is_idle = self.inner.entries.available_permits() == crate::limits::IN_FLIGHT_ENTRIES;
         let mut state = State::decode(&state).ok().filter(|_| is_idle)?;
         let stamp = leader_term.anchor.stamp(self.inner.replica.now());
-        let outcomes = state.apply(applied + 1, stamp, batch);
+        let (outcomes, settlements) = state.apply_settling(applied + 1, stamp, batch);
         let (answer, result) = oneshot::channel();
         let response = ClientWriteResponse {
             log_id: LogId::new(leader_term.leader, applied + 1),
-            data: Applied { stamp, outcomes },
+            data: Applied {
+                stamp,
+                operations: batch.to_vec(),
+                outcomes,
+                settlements,
+            },
             membership: None,
         };
         answer.send(Ok(response)).ok()?;

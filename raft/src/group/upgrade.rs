@@ -121,7 +121,7 @@ impl Group {
         if batch.is_empty() {
             return Ok(());
         }
-        match self.write(leader_term, &batch).await?.await {
+        match self.write(leader_term, batch).await?.await {
             Ok(committed) if seeded => {
                 let (shard, index) = (self.shard().0, committed.index);
                 tracing::info!(shard, index, %rules, "switched to newer rules");

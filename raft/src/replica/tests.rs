@@ -1,6 +1,6 @@
 use super::*;
 use crate::Clock;
-use crate::types::Batch;
+use crate::proposals::Proposal;
 use bytes::Bytes;
 use std::sync::atomic::{AtomicU64, Ordering};
 use weir_admission::{DeletePolicy, TargetName};
@@ -58,6 +58,26 @@ fn an_undecodable_entry_is_an_error_and_changes_nothing() {
         (applied.stamp, applied.outcomes.len()),
         (Stamp::from_micros(9), 1)
     );
+}
+
+#[test]
+fn a_proposer_applies_what_the_log_holds_whatever_it_proposed() {
+    let (proposer, follower) = (replica(u64::MAX), replica(u64::MAX));
+    let [own, foreign] = [1, 2].map(|seed| {
+        Proposal::new(Stamp::from_micros(5), vec![Operation::Seed([seed; 16])]).unwrap()
+    });
+    let log = [
+        (1, foreign.encoded().clone(), 0),
+        (2, own.encoded().clone(), 1),
+    ];
+    let _kept = proposer.proposals().keep(own);
+    for (index, bytes, settlements) in log {
+        let [here, there] = [&proposer, &follower]
+            .map(|replica| replica.apply(entry(index, bytes.clone())).unwrap());
+        assert_eq!(here.operations, there.operations);
+        assert_eq!(here.settlements.len(), settlements);
+        assert_eq!(proposer.peek(State::digest), follower.peek(State::digest));
+    }
 }
 
 #[test]

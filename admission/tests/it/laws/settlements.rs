@@ -1,6 +1,6 @@
 //! A settlement agrees with the answers: on the tenant and priority of the grant, its charge, and the change.
 
-use crate::history::{Entry, History, Scope, Step, cases, describe, history};
+use crate::history::{Scope, cases, describe, history};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use weir_admission::{
@@ -18,16 +18,6 @@ struct Known {
     /// The admission id and the attempt.
     of: (Box<[u8]>, u64),
     charged: Amounts,
-}
-
-/// Puts each operation into an entry of its own, because settlements concern grants of earlier entries.
-fn one_by_one(history: History) -> History {
-    let alone = |step: Step| match step {
-        Step::Wait(wait) => vec![Step::Wait(wait)],
-        Step::Batch(acts) => acts.into_iter().map(|act| Step::Batch(vec![act])).collect(),
-    };
-    let steps = history.steps.into_iter().flat_map(alone).collect();
-    History { steps, ..history }
 }
 
 /// Nonzero changes from the charge to the actual use.
@@ -66,15 +56,9 @@ impl Book {
     fn judge(
         &mut self,
         settlement: Option<Settlement>,
-        entry: &Entry,
+        own: GrantId,
+        (operation, outcome): (&Operation, &Outcome),
     ) -> Result<(), TestCaseError> {
-        let Some((operation, outcome)) = entry.batch.first().zip(entry.outcomes.first()) else {
-            return Ok(());
-        };
-        let own = GrantId {
-            index: entry.index,
-            offset: 0,
-        };
         let expected = match (operation, outcome) {
             (Operation::Admit(ask), Outcome::Admit(decided)) => {
                 self.decided(settlement.is_some(), ask, decided, own)
@@ -82,6 +66,7 @@ impl Book {
             _ => self.ended(settlement.as_ref(), operation, outcome),
         };
         let Some((owner, charged, change)) = expected else {
+            prop_assert_eq!(settlement, None, "no grant ended");
             return Ok(());
         };
         let settlement = settlement.expect("what ends a grant settles it");
@@ -189,16 +174,22 @@ proptest! {
 
     #[test]
     fn a_settlement_matches_the_grant_and_its_change(
-        history in history(Scope::Exact, 120).prop_map(one_by_one)
+        history in history(Scope::Exact, 120)
     ) {
-        let (entries, _) = history.run();
+        let (entries, plain) = history.run();
         let (mut state, mut book) = (State::default(), Book::default());
         for entry in &entries {
-            let settlement = state.settlements(&entry.batch).into_iter().next().flatten();
-            state.apply(entry.index, Stamp::from_micros(entry.now), &entry.batch);
-            book.judge(settlement, entry).map_err(|error| {
-                TestCaseError::fail(format!("{error}\n{}", describe(entry)))
-            })?;
+            let (index, stamp) = (entry.index, Stamp::from_micros(entry.now));
+            let (outcomes, settlements) = state.apply_settling(index, stamp, &entry.batch);
+            prop_assert_eq!(&outcomes, &entry.outcomes);
+            prop_assert_eq!(settlements.len(), outcomes.len());
+            let decided = entry.batch.iter().zip(&outcomes);
+            for ((offset, settlement), decided) in (0..).zip(settlements).zip(decided) {
+                book.judge(settlement, GrantId { index, offset }, decided).map_err(|error| {
+                    TestCaseError::fail(format!("{error}\n{}", describe(entry)))
+                })?;
+            }
         }
+        prop_assert_eq!(state.digest(), plain.digest());
     }
 }

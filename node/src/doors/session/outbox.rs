@@ -29,7 +29,7 @@ pub(super) struct Outbox {
 }
 
 /// The reading end, which gRPC writes to the connection. Dropped when the client is gone.
-pub struct Outgoing {
+pub(crate) struct Outgoing {
     shared: Arc<Shared>,
     _gone: DropGuard,
 }

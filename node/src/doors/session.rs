@@ -1,10 +1,8 @@
-//! The streaming API: one stream that carries many operations, see `session.proto`.
+//! The door for sessions: one gRPC stream that carries many operations, see `session.proto`.
 //!
-//! A session is one task (`Session`) between incoming frames and the `outbox` of outgoing ones. It validates each frame
-//! once, submits the operations of each shard to its batcher as one submission, and answers each submission as a whole.
-//! Operations never wait for each other.
+//! A session is one task (`Session`) that passes incoming frames to its [`Pipeline`](crate::desk::Pipeline), and the
+//! answers to the `outbox` of outgoing ones.
 
-mod frame;
 mod outbox;
 mod read_throttle;
 mod run;
@@ -12,13 +10,12 @@ mod run;
 use self::outbox::Outgoing;
 use self::read_throttle::ReadThrottle;
 use self::run::Session;
-use super::principal_of;
+use crate::desk::Desk;
 use crate::limits::SESSIONS_MAX;
 use crate::listen::ConnectionHandle;
+use crate::metadata::principal_of;
 use crate::metrics::Metrics;
-use crate::shards::Shards;
 use crate::traceparent::TraceParent;
-use crate::wakes::Wakes;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -26,19 +23,22 @@ use tonic::{Request, Response, Status, Streaming};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_proto::v1::session_service_server::SessionService;
+use weir_raft::Identity;
 
-/// Serves sessions from the shards of this node.
-pub struct Sessions {
-    context: Context,
+/// The name by which log filters know this module.
+const LOG: &str = "weir_node::service::session";
+
+/// Serves `SessionService`.
+pub(crate) struct Sessions {
+    context: Arc<Context>,
     room: Arc<Semaphore>,
 }
 
 /// State shared by all sessions of a node.
-#[derive(Clone)]
 struct Context {
-    shards: Shards,
+    desk: Arc<Desk>,
+    identity: Identity,
     metrics: Metrics,
-    wakes: Wakes,
     read_throttle: ReadThrottle,
     /// Cancelled when the node is stopping and has answered all accepted operations.
     closing: CancellationToken,
@@ -46,20 +46,20 @@ struct Context {
 
 impl Sessions {
     /// Sessions end gracefully once `closing` is cancelled.
-    pub fn new(
-        shards: Shards,
+    pub(crate) fn new(
+        desk: Arc<Desk>,
+        identity: Identity,
         metrics: Metrics,
-        wakes: Wakes,
         closing: CancellationToken,
     ) -> Sessions {
         Sessions {
-            context: Context {
-                shards,
+            context: Arc::new(Context {
+                desk,
+                identity,
                 metrics,
-                wakes,
                 read_throttle: ReadThrottle::default(),
                 closing,
-            },
+            }),
             room: Arc::new(Semaphore::new(SESSIONS_MAX)),
         }
     }
@@ -111,6 +111,7 @@ impl SessionService for Sessions {
             // The last frames count towards the limits of sessions until they are read.
             if !outbox.drained().await {
                 tracing::warn!(
+                    target: LOG,
                     "closed a connection because its client does not read the end of a session"
                 );
                 connection.inspect(ConnectionHandle::cut);

@@ -1,14 +1,21 @@
-//! The deadline of a gRPC call.
+//! What the metadata of a gRPC call says: who calls, and how long they wait.
 
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
+use tonic::{Request, Status};
+use weir_admission::Principal;
 
-/// The header: up to eight digits and a unit.
+/// Whose credential made a call. Clients are not authenticated, so all are `anonymous`; every service asks here.
+pub(crate) fn principal_of<T>(_request: &Request<T>) -> Result<Principal, Status> {
+    Principal::new("anonymous").map_err(|error| Status::internal(error.to_string()))
+}
+
+/// The header of the timeout: up to eight digits and a unit.
 const HEADER: &str = "grpc-timeout";
 
 /// When the caller stops waiting. `None` if the header is missing or malformed.
-pub(super) fn deadline_of(metadata: &MetadataMap) -> Option<Instant> {
+pub(crate) fn deadline_of(metadata: &MetadataMap) -> Option<Instant> {
     let text = metadata.get(HEADER)?.to_str().ok()?;
     Instant::now().checked_add(parse(text)?)
 }

@@ -17,7 +17,7 @@ use weir_proto::spelling::Spellings;
 ///
 /// # Errors
 /// `NOT_LEADER` if the node has just started and cannot tell yet what is stored; never for ASCII.
-pub(super) fn respell(shards: &Shards, request: &mut impl Named) -> Result<(), WireError> {
+pub(crate) fn respell(shards: &Shards, request: &mut impl Named) -> Result<(), WireError> {
     let names = request.names();
     if names.are_ascii() {
         return Ok(());

@@ -41,8 +41,13 @@ pub(crate) fn wire_error(error: SubmitError, shards: &Shards) -> WireError {
     }
 }
 
+/// The API error for what no request can cause.
+pub(super) fn internal(what: &str) -> WireError {
+    WireError::new(Reason::Internal, what)
+}
+
 /// Names the leader, or says when to ask again.
-pub(super) fn not_leader(leader: Option<NodeId>, shards: &Shards) -> WireError {
+pub(crate) fn not_leader(leader: Option<NodeId>, shards: &Shards) -> WireError {
     match hint(leader, shards) {
         Some(hint) => WireError::not_leader(Some(hint)),
         None => {
@@ -54,7 +59,7 @@ pub(super) fn not_leader(leader: Option<NodeId>, shards: &Shards) -> WireError {
 }
 
 /// The API error for an operation that needs newer rules than its shard can switch to.
-pub(super) fn upgrade_error(error: UpgradeError, shards: &Shards) -> WireError {
+pub(crate) fn upgrade_error(error: UpgradeError, shards: &Shards) -> WireError {
     let (older, silent) = match error {
         UpgradeError::Voters { older, silent } => (older, silent),
         UpgradeError::Propose(error) => return wire_error(error.into(), shards),

@@ -1,66 +1,47 @@
 //! The task that runs one session.
 
 use super::Context;
-use super::frame::{self, Asked, Processed, Submitted, Unanswered};
 use super::outbox::Outbox;
 use super::read_throttle::Pause;
-use crate::batch::Answer;
+use crate::desk::Pipeline;
 use crate::limits::{
-    SESSION_ASKS_MAX, SESSION_HELLO_WITHIN, SESSION_IDLE_MAX, SESSION_OPERATIONS_MAX,
-    SESSION_READ_TIMEOUT,
+    SESSION_ASKS_MAX, SESSION_HELLO_WITHIN, SESSION_IDLE_MAX, SESSION_READ_TIMEOUT,
 };
 use crate::listen::{BusyGuard, ConnectionHandle};
-use crate::metrics::{LastDecisions, OpenSession};
+use crate::metrics::OpenSession;
 use crate::road;
 use crate::traceparent::TraceParent;
-use crate::wakes::Waiters;
 use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, interval_at, sleep_until, timeout};
 use tonic::{Code, Status, Streaming};
-use tracing::Span;
-use weir_admission::{Principal, ShardId, Violation};
+use weir_admission::{Principal, Violation};
 use weir_proto::convert::session::{PROTOCOL_VERSION, check_frame, read_hello};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::limits::{FRAME_BYTES_MAX, FRAME_OPERATIONS_MAX};
 use weir_proto::v1 as wire;
 use weir_proto::v1::session_request::Message;
 
+/// The name by which log filters know this module.
+const LOG: &str = "weir_node::service::session::run";
+
 /// A session, see the module of the same name.
 pub(super) struct Session {
-    context: Context,
-    principal: Principal,
+    context: Arc<Context>,
     outbox: Outbox,
-    waiters: Waiters,
+    pipeline: Pipeline,
     /// The highest sequence number processed.
     last: u64,
-    /// Unanswered operations, and how many of them are asks.
-    operations: usize,
-    asks: usize,
     /// Set while reading is paused after refused asks.
     pause: Option<Pause>,
-    in_flight: FuturesUnordered<BoxFuture<'static, Finished>>,
-    decisions: LastDecisions,
     /// The client's span in which it opened the session.
     parent: Option<TraceParent>,
     /// The connection, and a guard that marks it as busy.
     connection: Option<ConnectionHandle>,
     busy: Option<BusyGuard>,
     _open: OpenSession,
-}
-
-/// A submission with its answer.
-struct Finished {
-    receive: Span,
-    shard: ShardId,
-    arrived: Instant,
-    asked: Vec<Asked>,
-    asks: usize,
-    answer: Answer,
 }
 
 /// Why a session ends.
@@ -90,25 +71,20 @@ fn refused(field: &str, rule: String) -> End {
 
 impl Session {
     pub(super) fn new(
-        context: Context,
+        context: Arc<Context>,
         principal: Principal,
         outbox: Outbox,
         parent: Option<TraceParent>,
         connection: Option<ConnectionHandle>,
     ) -> Session {
-        let waiters = context.wakes.session(Arc::new(outbox.clone()));
+        let pipeline = Pipeline::new(context.desk.clone(), principal, Arc::new(outbox.clone()));
         let open = context.metrics.session();
         Session {
             context,
-            principal,
             outbox,
-            waiters,
+            pipeline,
             last: 0,
-            operations: 0,
-            asks: 0,
             pause: None,
-            in_flight: FuturesUnordered::new(),
-            decisions: LastDecisions::default(),
             parent,
             busy: connection.as_ref().map(ConnectionHandle::busy),
             connection,
@@ -130,12 +106,12 @@ impl Session {
                 last_sequence: self.last,
             }),
             End::Refused(status) => {
-                tracing::debug!(code = ?status.code(), message = status.message(), "session refused");
+                tracing::debug!(target: LOG, code = ?status.code(), message = status.message(), "session refused");
                 self.outbox.end(Err(status));
             }
             End::CutOff => {
                 self.context.metrics.session_cut_off();
-                tracing::warn!("closed a session because its client does not read the answers");
+                tracing::warn!(target: LOG, "closed a session because its client does not read the answers");
             }
         }
     }
@@ -162,17 +138,18 @@ impl Session {
         let hello = read_hello(hello)
             .map_err(|violations| End::Refused(WireError::from(violations).into()))?;
         tracing::debug!(
+            target: LOG,
             instance = hello.instance,
             name = hello.name,
             "session opened"
         );
-        let identity = self.context.shards.identity();
+        let identity = &self.context.identity;
         self.outbox.hello(wire::ServerHello {
             cluster_id: identity.cluster_id.clone(),
             node_id: identity.node.0,
             protocol_version: PROTOCOL_VERSION,
             features: Vec::new(),
-            principal: self.principal.as_str().to_owned(),
+            principal: self.pipeline.principal().as_str().to_owned(),
             limits: Some(limits()),
         });
         Ok(())
@@ -190,13 +167,12 @@ impl Session {
         let mut ending: Option<End> = None;
         loop {
             self.update_busy();
-            if self.in_flight.is_empty()
+            if self.pipeline.is_empty()
                 && let Some(end) = ending
             {
                 return end;
             }
-            let room = self.operations + FRAME_OPERATIONS_MAX <= SESSION_OPERATIONS_MAX;
-            let may_read = room && ending.is_none() && self.pause.is_none();
+            let may_read = self.pipeline.has_room() && ending.is_none() && self.pause.is_none();
             let pause = self.pause.as_ref().map(|pause| pause.until);
             tokio::select! {
                 biased;
@@ -206,8 +182,8 @@ impl Session {
                         return End::CutOff;
                     }
                 }
-                Some(finished) = self.in_flight.next(), if !self.in_flight.is_empty() => {
-                    if !self.finish(finished) {
+                Some(answers) = self.pipeline.answers() => {
+                    if !self.outbox.answers(answers) {
                         return End::CutOff;
                     }
                 }
@@ -217,7 +193,7 @@ impl Session {
                 () = sleep_until(pause.unwrap_or(last_received)), if pause.is_some() => self.pause = None,
                 message = incoming.next(), if may_read => {
                     last_received = Instant::now();
-                    match self.receive(message) {
+                    match self.receive(message, last_received) {
                         Ok(()) => {}
                         Err(End::Done) => ending = Some(End::Done),
                         Err(end) => return end,
@@ -236,7 +212,7 @@ impl Session {
 
     /// Marks the connection as idle while nothing is in flight and no call waits, so that it can be evicted.
     fn update_busy(&mut self) {
-        if !self.in_flight.is_empty() || !self.waiters.is_empty() {
+        if !self.pipeline.is_empty() || !self.pipeline.waiters().is_empty() {
             self.mark_busy();
         } else {
             self.busy = None;
@@ -250,11 +226,11 @@ impl Session {
     }
 
     fn is_idle(&self) -> bool {
-        self.in_flight.is_empty() && self.waiters.count() == 0
+        self.pipeline.is_empty() && self.pipeline.waiters().count() == 0
     }
 
     /// Processes an incoming message.
-    fn receive(&mut self, message: Incoming) -> Result<(), End> {
+    fn receive(&mut self, message: Incoming, arrived: Instant) -> Result<(), End> {
         let frame = match message {
             None => return Err(End::Done),
             Some(_) => match received(message)? {
@@ -270,76 +246,21 @@ impl Session {
                 }
             },
         };
-        let begun = Instant::now();
         self.mark_busy();
         self.last = check_frame(&frame, self.last)
             .map_err(|violations| End::Refused(WireError::from(violations).into()))?;
         self.context.metrics.session_frame(frame.operations.len());
-        let asks_max = SESSION_ASKS_MAX.saturating_sub(self.asks);
         let receive = road::frame(self.last, frame.operations.len(), self.parent);
-        let Processed {
-            submitted,
-            answers,
-            overloaded,
-        } = receive.in_scope(|| frame::process(&self.context, &self.principal, frame, asks_max));
-        if overloaded {
+        let refusals = self.pipeline.submit(frame.operations, arrived, &receive);
+        if refusals.overloaded {
             let now = Instant::now();
-            self.pause = Some(self.context.read_throttle.pause(now, now - begun));
+            self.pause = Some(self.context.read_throttle.pause(now, now - arrived));
         }
-        for submitted in submitted {
-            self.track(submitted, receive.clone());
-        }
-        if answers.is_empty() || self.outbox.answers(answers) {
+        if refusals.answers.is_empty() || self.outbox.answers(refusals.answers) {
             Ok(())
         } else {
             Err(End::CutOff)
         }
-    }
-
-    fn track(&mut self, submitted: Submitted, receive: Span) {
-        let Submitted {
-            shard,
-            arrived,
-            asked,
-            asks,
-            completion,
-        } = submitted;
-        self.operations += asked.len();
-        self.asks += asks;
-        let unanswered = Unanswered {
-            wakes: self.context.wakes.clone(),
-            shard,
-            asked,
-        };
-        self.in_flight.push(Box::pin(async move {
-            let answer = completion.await;
-            Finished {
-                receive,
-                shard,
-                arrived,
-                asked: unanswered.answered(),
-                asks,
-                answer,
-            }
-        }));
-    }
-
-    /// Answers a submission. Returns false if the client does not read.
-    fn finish(&mut self, finished: Finished) -> bool {
-        let Finished {
-            receive,
-            shard,
-            arrived,
-            asked,
-            asks,
-            answer,
-        } = finished;
-        self.operations = self.operations.saturating_sub(asked.len());
-        self.asks = self.asks.saturating_sub(asks);
-        let _answer = road::answer(&receive).entered();
-        let noted = (&mut self.decisions, &self.waiters);
-        let answers = frame::answers(&self.context, shard, arrived, asked, answer, noted);
-        self.outbox.answers(answers)
     }
 }
 

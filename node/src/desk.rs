@@ -1,0 +1,108 @@
+//! Everything between a worker's decoded request and its answer, whichever of the [doors](crate::doors) it came through.
+//!
+//! 1. [`check`] turns requests into operations, and finds their shard.
+//! 2. [`Desk::submit`] hands them to that shard's batcher, which returns them with their outcomes.
+//! 3. [`conclude`] counts the outcomes, notes who waits to be woken, and makes the answers.
+//!
+//! [`Desk::perform`] takes one request through these steps, a [`Pipeline`] many at a time.
+
+mod check;
+mod conclude;
+pub(crate) mod error;
+mod pipeline;
+mod request;
+pub(crate) mod respell;
+
+pub(crate) use self::pipeline::Pipeline;
+pub(crate) use self::request::Request;
+
+use self::check::{Checker, Note, Order};
+use self::error::wire_error;
+use crate::batch::{Accepted, SubmitError};
+use crate::metrics::Metrics;
+use crate::road;
+use crate::shards::Shards;
+use crate::wakes::Wakes;
+use tokio::time::Instant;
+use tracing::Span;
+use weir_admission::{Operation, Principal, ShardId};
+use weir_proto::error::WireError;
+
+/// The desk of one node.
+pub(crate) struct Desk {
+    shards: Shards,
+    metrics: Metrics,
+    wakes: Wakes,
+}
+
+/// What stays at the desk while an order is decided.
+struct Receipt {
+    shard: ShardId,
+    arrived: Instant,
+    /// One for each operation.
+    notes: Vec<Note>,
+}
+
+impl Desk {
+    /// Serves `shards` and records `metrics`. Decisions update the waiters in `wakes`.
+    pub(crate) fn new(shards: Shards, metrics: Metrics, wakes: Wakes) -> Desk {
+        Desk {
+            shards,
+            metrics,
+            wakes,
+        }
+    }
+
+    /// Performs the operations of a request, in one log entry, and responds with their outcomes.
+    ///
+    /// Operations that are not proposed by `deadline` never will be. Neither will an ask if the future is dropped first.
+    ///
+    /// # Errors
+    /// The request is invalid, its shard cannot decide it here and now, or the rules refuse it. Errors are counted.
+    pub(crate) async fn perform<R: Request>(
+        &self,
+        principal: &Principal,
+        request: R,
+        deadline: Option<Instant>,
+    ) -> Result<R::Response, WireError> {
+        let performed = async {
+            let arrived = Instant::now();
+            let order = request.check(&mut Checker::new(&self.shards, principal))?;
+            if let Some(target) = order.operations.first().and_then(Operation::target) {
+                road::about(target, order.shard);
+            }
+            let (receipt, accepted) = self.submit(order, arrived, deadline)?;
+            let decided = accepted.await.map_err(|error| self.failure(error))?;
+            let _answer = road::answer(&Span::current()).entered();
+            R::respond(self.conclude(receipt, decided, None))
+        };
+        performed
+            .await
+            .inspect_err(|error| self.count_refusal(error))
+    }
+
+    /// Submits an order. If the shard's queue is full, asks are refused, while operations that free capacity wait for
+    /// room, even if their caller leaves meanwhile.
+    fn submit(
+        &self,
+        order: Order,
+        arrived: Instant,
+        deadline: Option<Instant>,
+    ) -> Result<(Receipt, Accepted), WireError> {
+        let accepted = self.shards.accept(order.shard, order.operations, deadline);
+        let receipt = Receipt {
+            shard: order.shard,
+            arrived,
+            notes: order.notes,
+        };
+        Ok((receipt, accepted.map_err(|error| self.failure(error))?))
+    }
+
+    fn failure(&self, error: SubmitError) -> WireError {
+        wire_error(error, &self.shards)
+    }
+
+    fn count_refusal(&self, error: &WireError) {
+        self.metrics.refused(error.reason.as_str());
+    }
+}

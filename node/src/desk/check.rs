@@ -1,0 +1,107 @@
+//! Turns requests into operations, with every check that needs no decision.
+
+use super::error::internal;
+use super::respell::respell;
+use crate::shards::Shards;
+use crate::wakes::ask_name;
+use weir_admission::{AskName, DimensionName, Operation, Principal, ShardId};
+use weir_proto::convert::session::{NameCache, read_operation};
+use weir_proto::convert::{self, Caller};
+use weir_proto::error::WireError;
+use weir_proto::v1 as wire;
+use weir_proto::v1::session_operation::Operation as AnyRequest;
+
+/// What the desk needs to know of an operation, beyond what returns from the log.
+pub(super) enum Note {
+    Nothing,
+    /// An ask whose caller wants to be woken. If that caller leaves early, the ask never returns.
+    Wake(Box<AskName>),
+    /// A release after a 429 in which the provider named this dimension. Only metrics use it.
+    Throttled(DimensionName),
+}
+
+/// Valid operations of one shard, for one log entry.
+pub(crate) struct Order {
+    pub(super) shard: ShardId,
+    pub(super) operations: Vec<Operation>,
+    /// One for each operation.
+    pub(super) notes: Vec<Note>,
+}
+
+impl Order {
+    pub(super) fn new(shard: ShardId) -> Order {
+        Order {
+            shard,
+            operations: Vec::new(),
+            notes: Vec::new(),
+        }
+    }
+
+    pub(super) fn push(&mut self, operation: Operation, note: Note) {
+        self.operations.push(operation);
+        self.notes.push(note);
+    }
+}
+
+/// Checks requests of one caller that arrive together.
+pub(crate) struct Checker<'a> {
+    shards: &'a Shards,
+    caller: Caller<'a>,
+    names: NameCache,
+}
+
+impl<'a> Checker<'a> {
+    pub(super) fn new(shards: &'a Shards, principal: &'a Principal) -> Self {
+        let caller = Caller {
+            principal,
+            shards: shards.identity().shards,
+            wakes: false,
+        };
+        Checker {
+            shards,
+            caller,
+            names: NameCache::default(),
+        }
+    }
+
+    /// Allows asks that want to be woken.
+    pub(super) fn with_wakes(mut self) -> Self {
+        self.caller.wakes = true;
+        self
+    }
+
+    /// Checks a request for one operation; `None` stands for a kind that this node does not know.
+    pub(super) fn operation(
+        &mut self,
+        mut request: Option<AnyRequest>,
+    ) -> Result<(ShardId, Operation, Note), WireError> {
+        if let Some(request) = &mut request {
+            respell(self.shards, request)?;
+        }
+        let dimension = match &request {
+            Some(AnyRequest::Release(release)) => convert::release::throttled_dimension(release),
+            Some(_) | None => None,
+        };
+        let operation = read_operation(&mut self.names, request, self.caller)?;
+        let note = match (&operation, dimension) {
+            (Operation::Admit(ask), _) if ask.wake => Note::Wake(Box::new(ask_name(ask))),
+            (_, dimension) => dimension.map_or(Note::Nothing, Note::Throttled),
+        };
+        let target = operation.target().ok_or_else(|| internal("no target"))?;
+        Ok((self.shards.shard_of(target), operation, note))
+    }
+
+    /// Checks a report of several calls, which is valid only as a whole.
+    pub(super) fn report(&self, mut request: wire::ReportRequest) -> Result<Order, WireError> {
+        for call in &mut request.calls {
+            respell(self.shards, call)?;
+        }
+        let calls = convert::report::read(request, self.caller)?;
+        let first = calls.first().ok_or_else(|| internal("no call"))?;
+        let mut order = Order::new(self.shards.shard_of(&first.target));
+        for call in calls {
+            order.push(Operation::Report(Box::new(call)), Note::Nothing);
+        }
+        Ok(order)
+    }
+}

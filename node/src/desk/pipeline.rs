@@ -1,0 +1,233 @@
+//! Many requests of one caller at a time, for doors that stream.
+//!
+//! Requests that arrive together become at most two orders per shard, and each order is answered as soon as it is decided:
+//! no shard waits for another. Operations that free capacity go first and separately, since they have a reserved part of
+//! the queue and must not be dropped together with asks that time out.
+
+use super::check::{Checker, Note, Order};
+use super::conclude::Answered;
+use super::{Desk, Receipt};
+use crate::batch::{Accepted, frees_capacity};
+use crate::limits::{RETRY_HINT_MIN, SESSION_ASKS_MAX, SESSION_OPERATIONS_MAX};
+use crate::road;
+use crate::wakes::{Waiters, Waker};
+use futures::StreamExt;
+use futures::future::{Join, Ready, join, ready};
+use futures::stream::FuturesUnordered;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use tracing::Span;
+use weir_admission::Principal;
+use weir_proto::error::{Reason, WireError};
+use weir_proto::limits::FRAME_OPERATIONS_MAX;
+use weir_proto::v1::session_answer::Answer;
+use weir_proto::v1::session_operation::Operation as AnyRequest;
+use weir_proto::v1::{SessionAnswer, SessionOperation};
+
+/// The unanswered requests and the waiting calls of one caller. If it is dropped, the rules learn that nobody wakes them.
+pub(crate) struct Pipeline {
+    desk: Arc<Desk>,
+    principal: Principal,
+    waiters: Waiters,
+    /// By the sequence number of their first request.
+    in_flight: BTreeMap<u64, InFlight>,
+    /// Each resolves to a key of `in_flight` and the batcher's answer.
+    decisions: FuturesUnordered<Join<Ready<u64>, Accepted>>,
+    /// Operations in flight, and how many of them are asks.
+    operations: usize,
+    asks: usize,
+}
+
+/// Requests that were answered at once, with an error.
+#[derive(Default)]
+pub(crate) struct Refusals {
+    pub(crate) answers: Vec<SessionAnswer>,
+    /// True if asks were refused because of overload.
+    pub(crate) overloaded: bool,
+}
+
+/// An order that is being filled, either with asks or with operations that free capacity.
+struct Part {
+    order: Order,
+    of_asks: bool,
+    sequences: Vec<u64>,
+    /// The longest timeout of its requests; `None` if one has none.
+    timeout_us: Option<u64>,
+}
+
+/// An order that was submitted.
+struct InFlight {
+    receipt: Receipt,
+    sequences: Vec<u64>,
+    asks: usize,
+    receive: Span,
+}
+
+impl Pipeline {
+    /// `waker` is told when the turn of a deferred call is near.
+    pub(crate) fn new(desk: Arc<Desk>, principal: Principal, waker: Arc<dyn Waker>) -> Pipeline {
+        Pipeline {
+            waiters: desk.wakes.session(waker),
+            desk,
+            principal,
+            in_flight: BTreeMap::new(),
+            decisions: FuturesUnordered::new(),
+            operations: 0,
+            asks: 0,
+        }
+    }
+
+    pub(crate) fn principal(&self) -> &Principal {
+        &self.principal
+    }
+
+    pub(crate) fn waiters(&self) -> &Waiters {
+        &self.waiters
+    }
+
+    /// True if every request is answered.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+
+    /// True if more may be submitted. Otherwise the door stops reading, which holds its caller back.
+    pub(crate) fn has_room(&self) -> bool {
+        self.operations + FRAME_OPERATIONS_MAX <= SESSION_OPERATIONS_MAX
+    }
+
+    /// Submits at most [`FRAME_OPERATIONS_MAX`] requests, received in the span `receive`, without waiting. Their sequence
+    /// numbers must be new. Each is answered once: here, or by [`Pipeline::answers`].
+    pub(crate) fn submit(
+        &mut self,
+        requests: Vec<SessionOperation>,
+        arrived: Instant,
+        receive: &Span,
+    ) -> Refusals {
+        let _receive = receive.enter();
+        let mut refusals = Refusals::default();
+        for part in self.split(requests, &mut refusals) {
+            let timeout = part.timeout_us.map(Duration::from_micros);
+            let deadline = timeout.and_then(|timeout| arrived.checked_add(timeout));
+            let sequences = part.sequences;
+            match self.desk.submit(part.order, arrived, deadline) {
+                Ok((receipt, accepted)) => {
+                    let asks = if part.of_asks { sequences.len() } else { 0 };
+                    self.operations += sequences.len();
+                    self.asks += asks;
+                    let first = sequences.first().copied().unwrap_or_default();
+                    let order = InFlight {
+                        receipt,
+                        sequences,
+                        asks,
+                        receive: receive.clone(),
+                    };
+                    self.in_flight.insert(first, order);
+                    self.decisions.push(join(ready(first), accepted));
+                }
+                Err(error) => {
+                    for sequence in sequences {
+                        self.refuse(sequence, error.clone(), &mut refusals);
+                    }
+                }
+            }
+        }
+        refusals
+    }
+
+    /// The answers to the next order that is decided; `None` if the pipeline is empty. Safe to cancel.
+    pub(crate) async fn answers(&mut self) -> Option<Vec<SessionAnswer>> {
+        let (first, decided) = self.decisions.next().await?;
+        let order = self.in_flight.remove(&first)?;
+        self.operations -= order.sequences.len();
+        self.asks -= order.asks;
+        let _answer = road::answer(&order.receive).entered();
+        let sequences = order.sequences.into_iter();
+        let numbered = |(sequence, answer)| self.numbered(sequence, answer);
+        Some(match decided {
+            Ok(decided) => {
+                let waiters = Some(&self.waiters);
+                let answers = self.desk.conclude(order.receipt, decided, waiters);
+                sequences.zip(answers).map(numbered).collect()
+            }
+            Err(error) => {
+                let errors = std::iter::repeat(Err(self.desk.failure(error)));
+                sequences.zip(errors).map(numbered).collect()
+            }
+        })
+    }
+
+    /// Checks requests and sorts the valid ones into parts, in the order in which those are to be submitted.
+    fn split(&self, requests: Vec<SessionOperation>, refusals: &mut Refusals) -> Vec<Part> {
+        let mut checker = Checker::new(&self.desk.shards, &self.principal).with_wakes();
+        let mut asks = self.asks;
+        let mut parts: Vec<Part> = Vec::new();
+        for request in requests {
+            let is_ask = matches!(request.operation, Some(AnyRequest::Admit(_)));
+            asks += usize::from(is_ask);
+            // Before the checks, so that refusing under overload is cheap.
+            if is_ask && asks > SESSION_ASKS_MAX {
+                self.refuse(request.sequence, too_many_asks(), refusals);
+                continue;
+            }
+            let (shard, operation, note) = match checker.operation(request.operation) {
+                Ok(checked) => checked,
+                Err(error) => {
+                    self.refuse(request.sequence, error, refusals);
+                    continue;
+                }
+            };
+            let of_asks = !frees_capacity(&operation);
+            // A linear search suffices: clients send a node only operations for the few shards that it leads.
+            let fits = |part: &&mut Part| part.order.shard == shard && part.of_asks == of_asks;
+            let part = match parts.iter_mut().find(fits) {
+                Some(part) => part,
+                None => parts.push_mut(Part {
+                    order: Order::new(shard),
+                    of_asks,
+                    sequences: Vec::new(),
+                    timeout_us: Some(0),
+                }),
+            };
+            part.order.push(operation, note);
+            part.sequences.push(request.sequence);
+            let longest = part.timeout_us.filter(|_| request.timeout_us > 0);
+            part.timeout_us = longest.map(|longest| longest.max(request.timeout_us));
+        }
+        // The sort is stable, so the order of shards is kept.
+        parts.sort_by_key(|part| part.of_asks);
+        parts
+    }
+
+    fn refuse(&self, sequence: u64, error: WireError, refusals: &mut Refusals) {
+        refusals.overloaded |= error.reason == Reason::Overloaded;
+        refusals.answers.push(self.numbered(sequence, Err(error)));
+    }
+
+    /// Gives an answer the number of its request, and counts it if it is an error.
+    fn numbered(&self, sequence: u64, answer: Answered) -> SessionAnswer {
+        let answer = Some(answer.unwrap_or_else(|error| {
+            self.desk.count_refusal(&error);
+            Answer::Error(error.to_session())
+        }));
+        SessionAnswer { sequence, answer }
+    }
+}
+
+impl Drop for Pipeline {
+    fn drop(&mut self) {
+        for InFlight { receipt, .. } in std::mem::take(&mut self.in_flight).into_values() {
+            for note in receipt.notes {
+                if let Note::Wake(ask) = note {
+                    self.desk.wakes.unreachable(receipt.shard, ask);
+                }
+            }
+        }
+    }
+}
+
+fn too_many_asks() -> WireError {
+    let message = "the session has too many unanswered asks";
+    WireError::new(Reason::Overloaded, message).retry_after(RETRY_HINT_MIN)
+}

@@ -1,0 +1,53 @@
+//! The door for unary gRPC calls: ask, release, cancel, extend, report.
+
+use crate::desk::{self, Desk};
+use crate::metadata::{deadline_of, principal_of};
+use crate::road;
+use crate::traceparent::TraceParent;
+use std::sync::Arc;
+use tonic::{Request, Response, Status};
+use tracing::Instrument;
+use weir_proto::v1 as wire;
+use weir_proto::v1::admission_service_server::AdmissionService;
+
+/// Serves `AdmissionService`.
+pub(crate) struct Unary(pub(crate) Arc<Desk>);
+
+type Reply<T> = Result<Response<T>, Status>;
+
+impl Unary {
+    async fn call<R: desk::Request>(
+        &self,
+        rpc: &'static str,
+        request: Request<R>,
+    ) -> Reply<R::Response> {
+        let span = road::call(rpc, TraceParent::of(request.metadata()));
+        let principal = principal_of(&request)?;
+        let deadline = deadline_of(request.metadata());
+        let response = self.0.perform(&principal, request.into_inner(), deadline);
+        Ok(Response::new(response.instrument(span).await?))
+    }
+}
+
+#[tonic::async_trait]
+impl AdmissionService for Unary {
+    async fn admit(&self, call: Request<wire::AdmitRequest>) -> Reply<wire::AdmitResponse> {
+        self.call("admit", call).await
+    }
+
+    async fn release(&self, call: Request<wire::ReleaseRequest>) -> Reply<wire::ReleaseResponse> {
+        self.call("release", call).await
+    }
+
+    async fn cancel(&self, call: Request<wire::CancelRequest>) -> Reply<wire::CancelResponse> {
+        self.call("cancel", call).await
+    }
+
+    async fn extend(&self, call: Request<wire::ExtendRequest>) -> Reply<wire::ExtendResponse> {
+        self.call("extend", call).await
+    }
+
+    async fn report(&self, call: Request<wire::ReportRequest>) -> Reply<wire::ReportResponse> {
+        self.call("report", call).await
+    }
+}
