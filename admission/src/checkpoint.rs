@@ -3,7 +3,8 @@
 //! Encoding half a gibibyte at once would block decisions for a second. So a checkpoint copies a few records
 //! at a time, between log entries. A record that changes or is removed before its turn is copied first ("copy
 //! on update": M. Vaz Salles et al., "An Evaluation of Checkpoint Recovery for Massively Multiplayer Online
-//! Games", 2009, here by record instead of by page).
+//! Games", 2009, here by record instead of by page). A full copy would block as long, and persistent trees would slow
+//! every decision.
 //!
 //! Records are copied in any order and sorted at the end, when the live state is no longer needed.
 

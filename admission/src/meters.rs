@@ -238,7 +238,8 @@ impl Meters {
         })
     }
 
-    /// The first time from `now` on at which all limits have room.
+    /// The first time from `now` on at which all limits have room. A limit delays only calls with a cost in its
+    /// dimension: text calls must not queue behind image calls.
     pub(crate) fn earliest(&self, now: Time, demand: &Demand<'_>) -> Earliest {
         let mut earliest = Earliest {
             start: now.max(self.held_until),

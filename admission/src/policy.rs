@@ -180,7 +180,8 @@ impl Report {
 }
 
 impl Policy {
-    /// All violations; a policy without any is valid.
+    /// All violations; a policy without any is valid. Stored policies are checked by it too, so a stricter rule takes a
+    /// new format.
     pub fn violations(&self) -> Vec<Violation> {
         let mut report = Report(Vec::new());
         self.check_limits(&mut report);

@@ -87,7 +87,7 @@ pub const OUTAGE_NEAR: Duration = Duration::from_secs(3);
 /// Backoff ends if no round was wasted for this long: the next call finds out how the shard is.
 pub const SHARD_BACKOFF_RESET: Duration = Duration::from_secs(30);
 /// Paused callers that each usable answer resumes. If all answers are usable, the number of callers doubles
-/// with every round trip; if half of them are, it stays the same.
+/// with every round trip; if half of them are, it stays the same. All at once would be the next overload.
 pub const RESUMED_PER_ANSWER: usize = 2;
 /// Longest `retry_in` of any deferral.
 pub const RETRY_IN_MAX: Duration = Duration::from_micros(weir_admission::limits::RETRY_IN_MAX);

@@ -40,6 +40,7 @@ pub fn raise_limit() -> Option<usize> {
 }
 
 /// Maximum number of client connections for a limit of file descriptors. Log, peers and probes keep theirs reserved.
+/// Running out would end the node, or cost it its quorum.
 pub fn connections_max(limit: Option<usize>) -> Result<usize, TooFewFiles> {
     let Some(limit) = limit else {
         return Ok(CONNECTIONS_MAX);

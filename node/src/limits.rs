@@ -130,7 +130,8 @@ pub const HTTP2_WINDOW_BYTES: u32 = 256 * 1024;
 /// Bytes of one call's headers.
 pub const HEADER_BYTES_MAX: u32 = 8 * 1024;
 /// Client connections, if there are enough file descriptors. At the limit, the oldest connection that never made a call
-/// is evicted, then the one idle for longest; if all are busy or new, the new one is closed.
+/// is evicted, then the one idle for longest; if all are busy or new, the new one is closed. If idle ones stayed, the
+/// first clients could lock out the rest for ever.
 pub const CONNECTIONS_MAX: usize = 4096;
 /// Connections from other nodes: one from each, and some that are broken but not detected yet.
 pub const PEER_CONNECTIONS_MAX: usize = 32;

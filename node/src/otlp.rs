@@ -1,7 +1,8 @@
 //! Exports spans to an OTLP collector.
 //!
 //! Ending a span only puts it into a bounded queue. A separate thread sends batches, so that a slow or unreachable
-//! collector causes dropped spans, which are counted, but no delay.
+//! collector causes dropped spans, which are counted, but no delay. OpenTelemetry's own batching drops spans without
+//! telling, and blocks its caller at the end.
 
 mod send;
 #[cfg(test)]

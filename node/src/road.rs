@@ -58,7 +58,7 @@ pub(crate) fn batch(operations: usize) -> Span {
 }
 
 /// Starts the span for proposing an entry. `carried` are the spans of its submissions, starting with the one that
-/// waited longest.
+/// waited longest. Only one of them can be its parent.
 pub(crate) fn propose(carried: &[Span], shard: Option<ShardId>, operations: usize) -> Span {
     let exported = carried.iter().find(|span| is_exported(span));
     let Some(first) = exported.or(carried.first()) else {

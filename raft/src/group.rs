@@ -218,7 +218,8 @@ impl Group {
     }
 
     /// Where to send callers. It gives up on a silent leader sooner than [`Group::leadership`], whose changes wake all
-    /// waiting calls and decide readiness.
+    /// waiting calls and decide readiness. Callers would otherwise go back and forth between this node and a dead one.
+    /// They are not told that there is no quorum, since only this node may be cut off.
     pub fn route(&self) -> Leadership {
         let Leadership { leader, term } = *self.inner.leadership.borrow();
         let leader = leader.filter(|_| self.hears_leader() || self.leads());

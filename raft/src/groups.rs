@@ -98,7 +98,7 @@ impl Groups {
 
     /// Transfers leadership of all shards to other nodes and accepts none until [`Groups::undrain`] or a restart.
     /// The node keeps voting and storing the log, but does not campaign: if another node fails meanwhile, this one
-    /// cannot take its place.
+    /// cannot take its place. A drain is not stored, so that no node is left drained by accident.
     ///
     /// # Errors
     /// The shards that no other node took over `within` the given time. The node is not drained then.

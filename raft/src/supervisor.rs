@@ -119,6 +119,7 @@ impl GroupSupervisor {
     }
 
     /// Takes a snapshot if one is due. While another is taken nothing happens, and the next check tries again.
+    /// openraft's own policy would miss that one, and knows neither bytes nor failures.
     async fn snapshot_if_due(&self) {
         if self.group.replica().snapshot_is_due() {
             // An error means that the core has ended, which the next check detects.

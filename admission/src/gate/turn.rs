@@ -56,6 +56,7 @@ impl Target {
                 within: ask.window,
             });
         }
+        // As if everybody ahead returned: a call that is accepted should make its deadline.
         if ask.deadline.is_some_and(|deadline| wait.longest > deadline) {
             return Turn::Missed(Rejected::Deadline {
                 earliest_in: wait.longest,

@@ -136,7 +136,8 @@ impl Class {
         }
     }
 
-    /// A tenant's tag. Idling saves it a small credit; while it `waits`, it keeps a larger claim.
+    /// A tenant's tag. Idling saves it a small credit; while it `waits`, it keeps a larger claim. Both count at the
+    /// default tenant weight, so that one scale serves all tenants.
     pub(super) fn tenant_tag(&self, tag: Tag, waits: bool) -> Tag {
         let credit = if waits {
             WAITING_CREDIT_NS

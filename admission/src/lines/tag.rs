@@ -6,7 +6,8 @@ use crate::units::Share;
 /// Tag units per nanosecond: without them, small calls would round to 0 at weights up to 10 000.
 const SCALE: i128 = 1_024;
 
-/// A point in virtual time, in 1/1024 ns of cap time. Smaller tags are served first.
+/// A point in virtual time, in 1/1024 ns of cap time. Smaller tags are served first. 128 bits do not overflow in any
+/// cluster's life.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Tag(i128);
 

@@ -13,7 +13,8 @@ use crate::time::Time;
 const DATE_STEP: Micros = 4_000;
 
 impl Meter {
-    /// A bucket must contain the whole cost at the start. What exceeds its guarded depth has to flow in first.
+    /// A bucket must contain the whole cost at the start. What exceeds its guarded depth has to flow in first. A
+    /// provider's bucket refuses a call that finds it short, whatever the average rate.
     pub(super) fn earliest_bucket(&self, now: Time, need: Need) -> Time {
         let (cost, depth) = (self.cap_time(need.cost), self.burst(0, None));
         let (mut from, mut spent, mut aside) = (now, self.pacer.spent_until(), self.units_aside());

@@ -209,6 +209,7 @@ impl Meter {
     }
 
     /// Continues a meter that [counts like](Meter::counts_like) this. What a raise adds to a sliding cap is credit.
+    /// Whoever raises it expects calls to start at once.
     fn continue_from(&mut self, change: Change, other: &Meter) {
         (self.last_late, self.unknown_until) = (other.last_late, other.unknown_until);
         self.window.clone_from(&other.window);

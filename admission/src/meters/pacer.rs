@@ -3,7 +3,8 @@
 //! `spent_until` is the theoretical arrival time: each start moves it forward by the call's cap time. The
 //! distance from it to now is credit, at most the limit's burst. If a call turns out cheaper, cap time is
 //! refunded. A bucket refunds only as much as its credit had room for at every start since then: the rest would
-//! have overflowed. A sliding limit refunds all, because its log bounds what starts.
+//! have overflowed. A sliding limit refunds all, because its log bounds what starts. With estimated costs, most of its
+//! cap would be lost otherwise.
 
 use crate::codec::{Canonical, DecodeError, Reader, Writer, canonical};
 use crate::limits::{PACER_MARKS_MAX, PERIOD_MAX};

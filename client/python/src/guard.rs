@@ -56,6 +56,7 @@ impl Guard {
         Ok(guard.is_ok_and(|it| it.as_ref().is_some_and(weir_client::Guard::is_current)))
     }
 
+    /// Does not wait for the answer: a finished call must not be delayed, nor its release lost to a cancellation.
     fn release(
         &self,
         py: Python<'_>,

@@ -86,7 +86,8 @@ impl AttemptDriver {
         let mut lateness = Lateness::new(asked_at, took, wanted, &admitted);
         if lateness.was_in_time() && start_in > Duration::ZERO {
             let cancel_on_drop = self.cancel_on_drop;
-            // The next try could not find this grant, and would be charged again.
+            // The next try could not find this grant, and would be charged again. If a ticket names the attempt,
+            // though, that try may be getting the same grant, and a cancel would refund a call that is sent.
             self.cancel_on_drop |= self.unshared;
             received_at.sleep_for(start_in).await;
             self.cancel_on_drop = cancel_on_drop;

@@ -298,7 +298,8 @@ impl OperationQueue {
 }
 
 impl CallFailure {
-    /// The same failure for further calls: it counts against the node only once.
+    /// The same failure for further calls: it counts against the node only once. Hundreds are in flight in a session,
+    /// and a node must not be avoided for one lost connection.
     fn counted_once(&self) -> CallFailure {
         let mut repeated = self.clone();
         if let CallFailure::Failed(Failure { cause, .. }) = &mut repeated

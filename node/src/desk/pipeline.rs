@@ -53,7 +53,8 @@ struct Part {
     order: Order,
     of_asks: bool,
     sequences: Vec<u64>,
-    /// The longest timeout of its requests; `None` if one has none.
+    /// The longest timeout of its requests; `None` if one has none. A caller that left earlier undoes what it missed
+    /// with its next ask.
     timeout_us: Option<u64>,
 }
 

@@ -115,7 +115,8 @@ impl ClusterApi {
     }
 
     /// Like [`ClusterApi::query`], with one query to a node at a time, because each opens a connection. Callers that
-    /// waited for its end share the next one.
+    /// waited for its end share the next one. A connection that is kept could be dead without a sign, and make a
+    /// running node look down.
     async fn ask(&self, node: NodeId) -> Option<wire::NodeStatus> {
         let arrived = Instant::now();
         let mut query = self.queries.get(&node)?.clone().lock_owned().await;

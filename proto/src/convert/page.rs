@@ -22,7 +22,7 @@ pub struct Page {
 
 impl Page {
     /// The empty page for a request. If that sets neither size nor token, the page is as large as a client with this
-    /// `user_agent` can be expected to accept.
+    /// `user_agent` can be expected to accept. One that knows no pages would take the first for the whole list.
     ///
     /// # Errors
     /// The token is not one of a response.

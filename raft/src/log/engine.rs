@@ -3,7 +3,8 @@
 //! It works around these properties of raft-engine 0.4.2:
 //!
 //! - A failed sync panics. [`FileHandle`] records the failure, reports success and refuses all later writes;
-//!   [`Engine::write`] checks for the failure before it returns.
+//!   [`Engine::write`] checks for the failure before it returns. A failed sync of the directory, after a new file is
+//!   begun, still panics.
 //! - A gap in a group's entries panics. The writer sends a compaction first ([`Round::compact`]).
 //! - Opening truncates whatever is unreadable at the end of the newest file. [`Guard`] refuses that if those bytes
 //!   were durable.
