@@ -23,7 +23,7 @@ pub const LOG_WRITE_BYTES: usize = 4 * MIB;
 pub const LOG_CACHE_BYTES: usize = 64 * MIB;
 
 /// Bytes of one log file. Files are deleted or reused whole, so small files free space early; each rotation costs
-/// two fsyncs.
+/// two fsyncs. Part of the stored format: an older file that is shorter counts as cut, so this must never grow.
 pub const LOG_FILE_BYTES: u64 = 16 * MIB as u64;
 
 /// Log files above which old ones are reused. Groups limit their own live bytes (`LogStore::bytes`); this

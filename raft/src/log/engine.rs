@@ -8,6 +8,8 @@
 //! - A gap in a group's entries panics. The writer sends a compaction first ([`Round::compact`]).
 //! - Opening truncates whatever is unreadable at the end of the newest file. [`Guard`] refuses that if those bytes
 //!   were durable.
+//! - Opening does not notice that an older file is missing, or cut between two records. [`Guard::check_files`] finds
+//!   the cut, and the writer repeats in every file what each group should have.
 //! - Opening trusts what it reads, durable or not. [`Files::settle`] makes it durable first.
 //! - A read can race with the removal of old files. [`Engine::read`] retries before it reports an error.
 //! - Blocks are cached per thread under a key that is not unique within the process: see [`on_fresh_thread`].
@@ -15,7 +17,7 @@
 //! - Entries must be protobuf messages: a `BytesValue` wraps our record.
 
 use super::OpenError;
-use super::guard::{Guard, lock};
+use super::guard::{Guard, Place, lock};
 use super::mark::LogFile;
 use super::record;
 use crate::disk::{Disk, DiskFile, Open, wait_for_lock};
@@ -58,6 +60,7 @@ pub(super) struct Sizes {
 pub(super) struct Engine {
     inner: raft_engine::Engine<Files>,
     guard: Arc<Guard>,
+    file_bytes: u64,
     /// Held while old files are removed.
     purging: Mutex<()>,
 }
@@ -98,10 +101,16 @@ impl Engine {
             Ok(Ok(inner)) => Ok(Self {
                 inner,
                 guard,
+                file_bytes: sizes.file,
                 purging: Mutex::new(()),
             }),
-            Ok(Err(error)) => Err(locate_error(dir, &guard, error.to_string())),
-            Err(panic) => Err(locate_error(dir, &guard, panic)),
+            Ok(Err(error)) => Err(locate_error(
+                dir,
+                &guard,
+                guard.replay_failed_at(),
+                error.to_string(),
+            )),
+            Err(panic) => Err(locate_error(dir, &guard, guard.replay_failed_at(), panic)),
         }
     }
 
@@ -116,6 +125,11 @@ impl Engine {
             Err(panic) => self.guard.fail("log write", &panic),
         }
         self.guard.check()
+    }
+
+    /// True if the next round begins a new file.
+    pub(super) fn file_is_full(&self) -> bool {
+        self.guard.appended() >= self.file_bytes
     }
 
     /// Indices of the entries that the engine holds for a group.
@@ -178,7 +192,12 @@ impl Engine {
 }
 
 /// Turns an error during opening into one that names the damaged place.
-pub(super) fn locate_error(dir: &Path, guard: &Guard, why: String) -> OpenError {
+pub(super) fn locate_error(
+    dir: &Path,
+    guard: &Guard,
+    place: Option<Place>,
+    why: String,
+) -> OpenError {
     if let Some(damage) = guard.damage() {
         return OpenError::Lost {
             path: damage.path,
@@ -186,7 +205,7 @@ pub(super) fn locate_error(dir: &Path, guard: &Guard, why: String) -> OpenError 
             synced: damage.synced,
         };
     }
-    match guard.last_read() {
+    match place {
         Some((path, near)) => OpenError::Damaged { path, near, why },
         None => OpenError::Engine {
             dir: dir.to_path_buf(),

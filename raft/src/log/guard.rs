@@ -2,7 +2,7 @@
 //! data, and records the first failure.
 
 use super::OpenError;
-use super::mark::{LogFile, Mark};
+use super::mark::{Kind, LogFile, Mark};
 use crate::Failure;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,12 +14,17 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// A file and an offset in it.
+pub(super) type Place = (PathBuf, u64);
+
 /// See the module.
 pub(super) struct Guard {
     mark: Mutex<Mark>,
     failure: watch::Sender<Option<Failure>>,
     damage: Mutex<Option<Damage>>,
-    last_read: Mutex<Option<(PathBuf, u64)>>,
+    last_read: Mutex<Option<Place>>,
+    /// The last read among the files to which is appended.
+    last_append_read: Mutex<Option<Place>>,
 }
 
 /// Durable bytes that are missing or unreadable.
@@ -37,31 +42,52 @@ impl Guard {
             failure: watch::Sender::new(None),
             damage: Mutex::new(None),
             last_read: Mutex::new(None),
+            last_append_read: Mutex::new(None),
         }
     }
 
-    /// Checks that the files of the mark exist and are long enough.
+    /// Checks that the files of the mark exist and are long enough, and that no older file has lost its end: the
+    /// engine would not notice a cut between two records. It leaves a file after the record that makes it `file_bytes`
+    /// long, so any such cut makes it shorter than that.
     pub(super) fn check_files(
         &self,
         log_dir: &Path,
+        file_bytes: u64,
         size: impl Fn(&Path) -> io::Result<u64>,
     ) -> Result<(), OpenError> {
-        for (name, synced) in lock(&self.mark).expected() {
+        let size = |name: &str| {
             let path = log_dir.join(name);
-            let found = match size(&path) {
-                Ok(found) => found,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-                Err(source) => return Err(OpenError::Io { path, source }),
-            };
+            match size(&path) {
+                Ok(found) => Ok(Some(found)),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+                Err(source) => Err(OpenError::Io { path, source }),
+            }
+        };
+        let lost = |name, offset, synced| OpenError::Lost {
+            path: log_dir.join(name),
+            offset,
+            synced,
+        };
+        let mark = lock(&self.mark);
+        for (name, synced) in mark.expected() {
+            let found = size(&name)?.unwrap_or(0);
             if found < synced {
-                return Err(OpenError::Lost {
-                    path,
-                    offset: found,
-                    synced,
-                });
+                return Err(lost(name, found, synced));
+            }
+        }
+        for name in mark.filled() {
+            // The engine ignores whatever is before a gap.
+            let Some(found) = size(&name)? else { break };
+            if found < file_bytes {
+                return Err(lost(name, found, file_bytes));
             }
         }
         Ok(())
+    }
+
+    /// Durable bytes of the file to which is appended.
+    pub(super) fn appended(&self) -> u64 {
+        lock(&self.mark).appended()
     }
 
     /// From which byte on a file may not be durable; `None` if all of it is, or if it is not a log file.
@@ -102,12 +128,25 @@ impl Guard {
 
     /// Notes where the engine reads, so that an error while opening can name the place.
     pub(super) fn reading(&self, path: &Path, offset: u64) {
-        *lock(&self.last_read) = Some((path.to_path_buf(), offset));
+        let place = (path.to_path_buf(), offset);
+        if LogFile::parse(path).is_some_and(|file| file.kind == Kind::Append) {
+            *lock(&self.last_append_read) = Some(place.clone());
+        }
+        *lock(&self.last_read) = Some(place);
     }
 
     /// Where the engine last read.
-    pub(super) fn last_read(&self) -> Option<(PathBuf, u64)> {
+    pub(super) fn last_read(&self) -> Option<Place> {
         lock(&self.last_read).clone()
+    }
+
+    /// Where the engine's replay failed. It replays the rewritten files last, even after an error in the others.
+    pub(super) fn replay_failed_at(&self) -> Option<Place> {
+        let place = lock(&self.last_append_read).clone();
+        let short_of_the_newest = |(path, _): &Place| self.unsynced_from(path).is_none();
+        place
+            .filter(short_of_the_newest)
+            .or_else(|| self.last_read())
     }
 
     /// Notes that the first `end` bytes of a file are durable.

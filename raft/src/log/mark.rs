@@ -205,6 +205,19 @@ impl Mark {
             })
     }
 
+    /// The files to which was appended before the newest, from new to old. The oldest ones no longer exist.
+    pub(super) fn filled(&self) -> impl Iterator<Item = String> {
+        let kind = Kind::Append;
+        (1..self.append.seq)
+            .rev()
+            .map(move |seq| LogFile { kind, seq }.name())
+    }
+
+    /// Durable bytes of the file to which is appended.
+    pub(super) fn appended(&self) -> u64 {
+        self.append.synced
+    }
+
     /// Notes that the first `synced` bytes of a file are durable.
     pub(super) fn raise(&mut self, file: LogFile, synced: u64) -> io::Result<()> {
         let point = match file.kind {

@@ -9,8 +9,8 @@
 //! - Whatever was acknowledged survives a crash of the process or the machine.
 //! - A failed write or sync is never retried. All pending and later calls get an error, and [`LogStore::failure`]
 //!   tells the node, which must exit.
-//! - Opening either restores everything that was acknowledged, or fails and names the file. It truncates only what
-//!   was never acknowledged.
+//! - Opening either restores everything that was acknowledged, or fails and names the file or the shard. It truncates
+//!   only what was never acknowledged.
 //!
 //! Files in the data directory: `log/` belongs to raft-engine, `log.mark` is the high-water mark. The mark is created
 //! with the data directory, before its identity, so that a log that is gone is not mistaken for a new one (`trace`).

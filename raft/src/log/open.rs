@@ -83,9 +83,9 @@ pub enum OpenError {
     /// A log file is damaged in its durable part.
     #[error("{path}: damaged near byte {near}: {why}", path = path.display())]
     Damaged {
-        /// The log file read last.
+        /// The log file.
         path: PathBuf,
-        /// Where that read started; the damage is in this block.
+        /// Where the last read of it started; the damage is in this block.
         near: u64,
         /// What is wrong.
         why: String,
@@ -157,7 +157,9 @@ impl LogStore {
         disk.sync_dir(&options.dir).map_err(at)?;
         let mark = Mark::open(disk.as_ref(), options.dir.join(super::MARK), &dir)?;
         let guard = Arc::new(Guard::new(mark));
-        guard.check_files(&dir, |path| disk.open(path, Open::Read)?.size())?;
+        guard.check_files(&dir, options.file_bytes, |path| {
+            disk.open(path, Open::Read)?.size()
+        })?;
         let sizes = Sizes {
             file: options.file_bytes,
             files: options.files_bytes,
@@ -223,7 +225,7 @@ fn load(
         let hard = load_hard(engine, group).map_err(|why| wrong(group, why))?;
         let state = load_entries(engine, group, &hard, cache_limit).map_err(|why| {
             let why = format!("shard {group}, {why}");
-            engine::locate_error(dir, guard, why)
+            engine::locate_error(dir, guard, guard.last_read(), why)
         })?;
         groups.insert(group, Arc::new(Mutex::new(state)));
         hard_states.insert(group, hard);

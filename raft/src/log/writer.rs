@@ -250,6 +250,10 @@ impl Writer {
         if touched.is_empty() {
             return Ok(());
         }
+        // The first round too, since a crash or an older version may have begun the file.
+        if self.engine.file_is_full() || self.counters.rounds.load(Ordering::Relaxed) == 0 {
+            self.repeat_hard_states(&touched, &mut round)?;
+        }
         self.put_hard_states(touched, &mut round)?;
         self.engine.write(&mut round)?;
         self.counters.rounds.fetch_add(1, Ordering::Relaxed);
@@ -352,6 +356,17 @@ impl Writer {
             }
             let hard = written.hard.encode().map_err(io::Error::other)?;
             round.put_hard(group, hard)?;
+        }
+        Ok(())
+    }
+
+    /// Adds the hard state of the groups that a round does not touch. Then the newest file, which the mark protects,
+    /// has the vote and the bounds of every group, and an idle one cannot vanish with an older file unnoticed.
+    fn repeat_hard_states(&self, touched: &BTreeSet<u64>, round: &mut Round) -> io::Result<()> {
+        for (group, Written { hard, .. }) in &self.written {
+            if !touched.contains(group) && *hard != HardState::default() {
+                round.put_hard(*group, hard.encode().map_err(io::Error::other)?)?;
+            }
         }
         Ok(())
     }

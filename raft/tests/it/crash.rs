@@ -1,4 +1,4 @@
-//! The log after a killed process, a failed disk, or damaged files.
+//! The log after a killed process or a failed disk.
 
 use crate::faulty::{Faults, FaultyDisk};
 use crate::store::{all, append, entries, entry, group, id, open, queue, vote};
@@ -6,11 +6,10 @@ use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use tempfile::TempDir;
 use weir_raft::log::{LogOptions, LogStore};
 
 /// Set for the child process of [`acknowledged_writes_survive_a_kill`]: its data directory.
@@ -149,195 +148,6 @@ async fn check_survivors(dir: &Path, ends: &[u64; 3], votes: &[u64; 3], kill: u6
         );
     }
     store.close().await.unwrap();
-}
-
-/// A directory for damaged copies, in memory if possible: there are thousands, and they need no real disk.
-fn scratch() -> TempDir {
-    tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| tempfile::tempdir().unwrap())
-}
-
-/// Copies a directory.
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let path = entry.unwrap().path();
-        let target = to.join(path.file_name().unwrap());
-        if path.is_dir() {
-            copy(&path, &target);
-        } else {
-            fs::copy(&path, &target).unwrap();
-        }
-    }
-}
-
-/// A small log of two groups: `durable` entries of each were acknowledged, which made the file `durable_bytes`
-/// long, and more were written but not acknowledged.
-struct Sample {
-    dir: TempDir,
-    file: PathBuf,
-    durable: u64,
-    durable_bytes: u64,
-    bytes: u64,
-}
-
-const SAMPLE_DURABLE: u64 = 6;
-const SAMPLE_ALL: u64 = 9;
-
-async fn sample() -> Sample {
-    let dir = scratch();
-    let store = open(dir.path(), 2);
-    for index in 0..SAMPLE_DURABLE {
-        for shard in 0..2 {
-            append(&mut group(&store, shard), entries(1, index..index + 1, 60))
-                .await
-                .unwrap();
-        }
-    }
-    group(&store, 0).save_vote(&vote(3, 1)).await.unwrap();
-    store.close().await.unwrap();
-    let file = dir.path().join("log/0000000000000001.raftlog");
-    let durable_bytes = fs::metadata(&file).unwrap().len();
-    let mark = fs::read(dir.path().join("log.mark")).unwrap();
-    let store = open(dir.path(), 2);
-    for index in SAMPLE_DURABLE..SAMPLE_ALL {
-        for shard in 0..2 {
-            append(&mut group(&store, shard), entries(1, index..index + 1, 60))
-                .await
-                .unwrap();
-        }
-    }
-    store.close().await.unwrap();
-    // As after a crash during a write: the bytes are there but were not acknowledged.
-    fs::write(dir.path().join("log.mark"), mark).unwrap();
-    Sample {
-        bytes: fs::metadata(&file).unwrap().len(),
-        dir,
-        file,
-        durable: SAMPLE_DURABLE,
-        durable_bytes,
-    }
-}
-
-/// Opens a damaged copy. It must either hold a prefix that includes everything durable, or be refused unchanged
-/// with an error that names the file. Returns how many entries each group has if it opened.
-async fn check_damaged(sample: &Sample, damage: impl Fn(&mut Vec<u8>)) -> Option<[u64; 2]> {
-    let copied = scratch();
-    copy(sample.dir.path(), copied.path());
-    let file = copied
-        .path()
-        .join(sample.file.strip_prefix(sample.dir.path()).unwrap());
-    let mut bytes = fs::read(&file).unwrap();
-    damage(&mut bytes);
-    fs::write(&file, &bytes).unwrap();
-    match LogStore::open(&LogOptions::new(copied.path(), 2)) {
-        Ok(store) => {
-            let mut left = [0; 2];
-            for shard in 0..2 {
-                let mut log = group(&store, shard);
-                let found = all(&mut log).await;
-                left[shard as usize] = found.len() as u64;
-                assert!(
-                    found.len() as u64 >= sample.durable,
-                    "{} entries",
-                    found.len()
-                );
-                assert_eq!(found, entries(1, 0..found.len() as u64, 60));
-            }
-            let stored = group(&store, 0).read_vote().await.unwrap();
-            assert_eq!(stored, Some(vote(3, 1)));
-            let end = group(&store, 1).range().end;
-            append(&mut group(&store, 1), entries(1, end..end + 1, 60))
-                .await
-                .unwrap();
-            store.close().await.unwrap();
-            Some(left)
-        }
-        Err(error) => {
-            let text = error.to_string();
-            assert!(text.contains("0000000000000001.raftlog"), "{text}");
-            assert_eq!(fs::read(&file).unwrap(), bytes, "{text}");
-            None
-        }
-    }
-}
-
-#[tokio::test]
-async fn a_torn_tail_is_truncated_but_lost_durable_bytes_are_refused() {
-    let sample = sample().await;
-    for len in (0..=sample.bytes).rev().step_by(3) {
-        let opened = check_damaged(&sample, |bytes| bytes.truncate(len as usize)).await;
-        assert_eq!(
-            opened.is_some(),
-            len >= sample.durable_bytes,
-            "cut to {len}"
-        );
-    }
-}
-
-#[tokio::test]
-async fn a_flipped_bit_is_never_mistaken_for_a_torn_tail() {
-    let sample = sample().await;
-    for at in 0..sample.bytes {
-        let bit = 1 << (at % 8);
-        let left = check_damaged(&sample, |bytes| bytes[at as usize] ^= bit).await;
-        // Some bits of the file header are unused; flipping them must lose nothing.
-        if at < sample.durable_bytes
-            && let Some(left) = left
-        {
-            assert_eq!(
-                left, [SAMPLE_ALL; 2],
-                "byte {at} of {}",
-                sample.durable_bytes
-            );
-        }
-    }
-}
-
-#[tokio::test]
-async fn a_missing_file_is_refused() {
-    let sample = sample().await;
-    for name in ["log/0000000000000001.raftlog", "log.mark"] {
-        let copied = scratch();
-        copy(sample.dir.path(), copied.path());
-        fs::remove_file(copied.path().join(name)).unwrap();
-        let error = LogStore::open(&LogOptions::new(copied.path(), 2))
-            .err()
-            .unwrap();
-        assert!(error.to_string().contains(name), "{error}");
-    }
-}
-
-/// What is read counts as stored, so it must be.
-#[tokio::test]
-async fn a_log_whose_end_cannot_be_synced_is_refused() {
-    let sample = sample().await;
-    let disk = FaultyDisk::default();
-    Faults::set(&disk.0.fail_syncs, true);
-    let options = LogOptions {
-        disk: Arc::new(disk),
-        ..LogOptions::new(sample.dir.path(), 2)
-    };
-    let error = LogStore::open(&options).err().unwrap().to_string();
-    assert!(error.contains("0000000000000001.raftlog: "), "{error}");
-}
-
-#[tokio::test]
-async fn a_damaged_mark_is_refused_unless_one_slot_is_intact() {
-    let sample = sample().await;
-    let mark = sample.dir.path().join("log.mark");
-    let whole = fs::read(&mark).unwrap();
-    let mut one = whole.clone();
-    one[20] ^= 1;
-    fs::write(&mark, &one).unwrap();
-    open(sample.dir.path(), 2).close().await.unwrap();
-    let mut both = fs::read(&mark).unwrap();
-    both[20] ^= 1;
-    both[4096 + 20] ^= 1;
-    fs::write(&mark, &both).unwrap();
-    let error = LogStore::open(&LogOptions::new(sample.dir.path(), 2))
-        .err()
-        .unwrap();
-    assert!(error.to_string().contains("log.mark is damaged"), "{error}");
 }
 
 fn faulty(dir: &Path) -> (LogStore, Arc<Faults>) {

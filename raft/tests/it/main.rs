@@ -10,6 +10,7 @@
 mod clock;
 mod cluster;
 mod crash;
+mod damage;
 mod faulty;
 mod gate;
 mod identity;

@@ -1,5 +1,6 @@
 //! Snapshots are used only if intact, and saved durably.
 
+use crate::damage::Damage;
 use crate::faulty::{Faults, FaultyDisk};
 use crate::store::id;
 use crate::world::{World, eventually};
@@ -125,16 +126,8 @@ fn any_damage_is_detected_and_damaged_files_are_kept() {
     let newest = files(dir.path()).pop().unwrap();
     let whole = std::fs::read(&newest).unwrap();
     let longer = [&whole[..], b"x"].concat();
-    let mut variants: Vec<Vec<u8>> = vec![longer, Vec::new()];
-    for at in 0..whole.len() {
-        let mut flipped = whole.clone();
-        flipped[at] ^= 0x20;
-        variants.push(flipped);
-        if at % 7 == 0 {
-            variants.push(whole[..at].to_vec());
-        }
-    }
-    for bytes in variants {
+    let damaged = Damage::all(whole.len()).map(|damage| damage.done_to(&whole));
+    for bytes in damaged.chain([longer]) {
         std::fs::write(&newest, &bytes).unwrap();
         // If the log reaches back to the older snapshot, that one is used; otherwise the error names the newest.
         assert_eq!(store.newest(11).unwrap(), Some(snapshot(10)));
