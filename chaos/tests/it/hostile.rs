@@ -9,7 +9,8 @@ use weir_chaos::frames::{
     CONTINUATION, DATA, END_HEADERS, HEADERS, INITIAL_WINDOW_SIZE, PING, PREFACE, RST_STREAM,
     SETTINGS, WINDOW_UPDATE, call, call_headers, frame, framed, header, message, setting,
 };
-use weir_client::{Answer, Call, Outcome};
+use weir_client::{Answer, Call, Client, Mode, Options, Outcome};
+use weir_node::limits::PENDING_RESETS_MAX;
 
 const ADMIT: &str = "/weir.v1.AdmissionService/Admit";
 const SESSION: &str = "/weir.v1.SessionService/Session";
@@ -94,13 +95,24 @@ fn broken_frames() -> Vec<(&'static str, Vec<u8>)> {
 }
 
 /// Calls that are opened and cancelled at once.
-fn given_up(calls: u32) -> Vec<u8> {
+fn given_up(calls: u32, headers: &[u8]) -> Vec<u8> {
     repeated(calls, |number| {
         let stream = 2 * number + 1;
-        let opened = frame(HEADERS, END_HEADERS, stream, &call_headers(ADMIT, &[]));
+        let opened = frame(HEADERS, END_HEADERS, stream, headers);
         let reset = frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes());
         [opened, reset].concat()
     })
+}
+
+/// One cancelled call more than may wait for a node. Those that it has looked at no longer count, so all have to
+/// arrive at once: in one segment, which on a new loopback connection holds 32 KiB.
+fn too_many_given_up() -> Vec<u8> {
+    // `POST`, `http` and `/` in HPACK's static table.
+    let headers = [0x83, 0x86, 0x84];
+    let calls = u32::try_from(PENDING_RESETS_MAX).unwrap() + 1;
+    let bytes = greeted(&given_up(calls, &headers));
+    assert!(bytes.len() < 32_000, "{} bytes", bytes.len());
+    bytes
 }
 
 /// HTTP/2 that exceeds limits.
@@ -118,7 +130,7 @@ fn greedy_frames() -> Vec<(&'static str, Vec<u8>)> {
             "headers without an end",
             greeted(&[unfinished, endless].concat()),
         ),
-        ("streams given up at once", greeted(&given_up(5_000))),
+        ("streams given up at once", too_many_given_up()),
         (
             "more allowed than can be",
             greeted(&[opened(ADMIT, &[]), allowance].concat()),
@@ -150,7 +162,7 @@ fn broken_calls() -> Vec<(&'static str, Vec<u8>, &'static str)> {
             // As many calls as may be open at once: a client cancels all of them if a node stalls, and must not
             // lose its connection for that.
             "a thousand calls given up, and a message cut short",
-            greeted(&[given_up(1_000), cut_short(2_001)].concat()),
+            greeted(&[given_up(1_000, &call_headers(ADMIT, &[])), cut_short(2_001)].concat()),
             "13",
         ),
         (
@@ -278,13 +290,19 @@ fn huffman_digits(bytes: &[u8]) -> String {
 
 /// Another client makes calls all the time; returns their number and the slowest.
 async fn others(rig: &Rig, mut stopped: tokio::sync::watch::Receiver<bool>) -> (usize, Duration) {
+    // By default a client gives up after half a second, long before the time that is allowed here.
+    let options = Options::new(rig.cluster.addresses())
+        .mode(Mode::Closed)
+        .try_timeout(SERVED_MAX)
+        .answer_within(SERVED_MAX);
+    let client = Client::new(options).unwrap();
     let (mut calls, mut slowest) = (0, Duration::ZERO);
     while !*stopped.borrow_and_update() {
         let call = Call::new(TARGET, "acme", "interactive")
             .id(format!("other.{calls}"))
             .cost("requests", 1);
         let begun = Instant::now();
-        match rig.client.try_admit(&call, None).await.unwrap() {
+        match client.try_admit(&call, None).await.unwrap() {
             Answer::Admitted(guard) => {
                 guard.settle(Outcome::Ok, [("requests", 1)]).await.unwrap();
             }
