@@ -1,6 +1,7 @@
 //! Three real nodes on loopback, each with its own directory.
 
 use crate::process::{Process, tail};
+use crate::trap::Trap;
 use anyhow::{Context, bail, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -43,6 +44,8 @@ pub struct Cluster {
     shards: u32,
     network: (u8, u8),
     files_max: Option<u32>,
+    variables: Vec<(&'static str, String)>,
+    trap: Option<Trap>,
     running: BTreeMap<u64, Process>,
 }
 
@@ -63,12 +66,27 @@ impl Cluster {
             shards,
             network,
             files_max: None,
+            variables: Vec::new(),
+            trap: None,
             running: BTreeMap::new(),
         };
         for id in cluster.ids() {
             cluster.configure(id)?;
         }
         Ok(cluster)
+    }
+
+    /// Three nodes of `weir-under-test` with one shard, not started yet, and the trap that they heed.
+    pub fn trapped(program: &Path) -> anyhow::Result<(Cluster, Trap)> {
+        let mut cluster = Cluster::new(program, 1)?;
+        let trap = Trap::new(cluster.root.path());
+        cluster.trap = Some(trap.clone());
+        Ok((cluster, trap))
+    }
+
+    /// Sets an environment variable of nodes that are started from now on.
+    pub fn set_variable(&mut self, name: &'static str, value: &str) {
+        self.variables.push((name, value.to_owned()));
     }
 
     /// Limits the file descriptors of nodes that are started from now on.
@@ -89,9 +107,12 @@ impl Cluster {
     /// Starts one node.
     pub fn start_node(&mut self, id: u64) -> anyhow::Result<()> {
         let (program, config, log) = (&self.program, self.config(id), self.log(id));
+        let trap = self.trap.as_ref().map(|trap| trap.variables(id));
+        let variables = self.variables.iter().chain(trap.iter().flatten());
+        let variables: Vec<_> = variables.map(|(name, value)| (*name, &value[..])).collect();
         let process = match self.files_max {
-            Some(files) => Process::start_limited(program, &config, &log, files)?,
-            None => Process::start(program, &config, &log)?,
+            Some(files) => Process::start_limited(program, &config, &log, &variables, files)?,
+            None => Process::start_with(program, &config, &log, &variables)?,
         };
         self.running.insert(id, process);
         Ok(())

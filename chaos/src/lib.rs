@@ -12,10 +12,13 @@ pub mod frames;
 pub mod history;
 pub mod idle_connections;
 pub mod judge;
+pub mod outage;
 pub mod overload;
 pub mod process;
 pub mod recorder;
 pub mod sim;
+pub mod trap;
+pub mod volume;
 pub mod workload;
 pub mod world;
 

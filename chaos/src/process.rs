@@ -31,17 +31,18 @@ impl Process {
         Process::spawn(Command::new(program), config, log, variables)
     }
 
-    /// Like [`Process::start`], with at most `files` file descriptors.
+    /// Like [`Process::start_with`], with at most `files` file descriptors.
     pub fn start_limited(
         program: &Path,
         config: &Path,
         log: &Path,
+        variables: &[(&str, &str)],
         files: u32,
     ) -> anyhow::Result<Process> {
         let mut shell = Command::new("sh");
         let limited = format!("ulimit -n {files} && exec \"$0\" \"$@\"");
         shell.arg("-c").arg(limited).arg(program);
-        Process::spawn(shell, config, log, &[])
+        Process::spawn(shell, config, log, variables)
     }
 
     /// Like [`Process::start`], without root's right to ignore file permissions.

@@ -41,8 +41,13 @@ pub struct ServerArgs {
 /// Runs a node until it is stopped or fails. Errors are printed to stderr.
 // Not async: every crate that awaits a future compiles it again, here with the whole server.
 pub fn serve(args: ServerArgs) -> Exit {
+    serve_on(args, Host::real(), Retention::default())
+}
+
+/// Like [`serve`], for tests that watch the node's disk or need a short log.
+pub fn serve_on(args: ServerArgs, host: Host, retention: Retention) -> Exit {
     block_on(async {
-        match try_serve(args).await {
+        match try_serve(args, host, retention).await {
             Ok(Ended::Stopped) => Exit::Success,
             Ok(Ended::Failed(_)) => Exit::NodeFailed,
             Err(error) => {
@@ -132,7 +137,11 @@ fn log_exit(error: &OpenError) -> Exit {
     }
 }
 
-async fn try_serve(args: ServerArgs) -> Result<Ended, ServeError> {
+async fn try_serve(
+    args: ServerArgs,
+    host: Host,
+    retention: Retention,
+) -> Result<Ended, ServeError> {
     let mut overlays = Vec::new();
     if let Some(file) = &args.config {
         overlays.push(file_overlay(file)?);
@@ -169,8 +178,8 @@ async fn try_serve(args: ServerArgs) -> Result<Ended, ServeError> {
         connections_max,
         peer: tcp(peer),
         admin: Some(admin),
-        host: Host::real(),
-        retention: Retention::default(),
+        host,
+        retention,
         spans,
     })
     .await?;

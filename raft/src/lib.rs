@@ -37,11 +37,13 @@ mod stored;
 mod supervisor;
 pub mod types;
 
-/// Entry points for the fuzz targets and the simulation. Not part of the API.
+/// Entry points for the fuzz targets and weir-chaos. Not part of the API.
 #[doc(hidden)]
 pub mod seam {
     pub use crate::group::seam::{current_vote, durable_vote, purge_log, take_snapshot};
-    pub use crate::log::seam::{hard_state, record_of, rewrite_hard_state, rewrite_record};
+    pub use crate::log::seam::{
+        LogWrite, hard_state, read_log_write, record_of, rewrite_hard_state, rewrite_record,
+    };
     pub use crate::peer::seam::{
         PeerBody, VERSION, appended, check_envelope, receive_snapshot, samples,
     };

@@ -7,13 +7,16 @@
 )]
 
 mod cold_start;
+mod crash;
 mod deploy;
 mod directory;
 mod failover;
+mod full_disk;
 mod hostile;
 mod idle_connections;
 mod judge;
 mod judge_simulated;
+mod outage;
 mod overload;
 mod pause;
 mod reconnect;

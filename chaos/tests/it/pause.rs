@@ -1,11 +1,14 @@
-//! The leader is paused for longer than its lease, then resumed.
+//! Nodes are paused with SIGSTOP, then resumed.
 
-use crate::rig::{Rig, TARGET, one_request, served};
+use crate::rig::{Rig, TARGET, is_long, one_request, program, served, until};
+use std::pin::pin;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
+use weir_chaos::cluster::Cluster;
+use weir_chaos::duplicating_client::DuplicatingClient;
 use weir_client::wire::admission_service_client::AdmissionServiceClient;
 use weir_client::wire::targets_service_client::TargetsServiceClient;
 use weir_client::wire::{AdmitRequest, GetTargetRequest};
@@ -53,6 +56,69 @@ async fn a_paused_leader_is_replaced_and_gives_no_stale_answers() {
         served(&history, paused_us, resumed_us) > 0,
         "served while the old leader was paused"
     );
+}
+
+/// Longer than a lease and an election timeout together.
+const BEYOND_ELECTION: Duration = Duration::from_millis(1_700);
+
+#[tokio::test]
+async fn one_paused_follower_changes_nothing_and_two_stop_all_grants() {
+    let cluster = Cluster::new(&program(), 1).unwrap();
+    let mut rig = Rig::start_on(cluster, 100, Duration::from_secs(1)).await;
+    let load = rig.load();
+    let leader = rig.cluster.leader(TARGET).await.unwrap();
+    let followers = rig.others(leader);
+    let term = rig.groups().await[0].term;
+
+    rig.cluster.node(followers[0]).unwrap().pause().unwrap();
+    sleep(BEYOND_ELECTION).await;
+    rig.wait_until_serving().await;
+    // Its election timer has run out, but it must not depose the leader.
+    rig.cluster.node(followers[0]).unwrap().resume().unwrap();
+    rig.cluster.wait_until_whole().await.unwrap();
+    assert_eq!(rig.groups().await[0].term, term);
+
+    for id in followers {
+        rig.cluster.node(id).unwrap().pause().unwrap();
+    }
+    // The leader's lease still runs, but that is no licence to grant.
+    let mut addresses = rig.cluster.addresses();
+    addresses.swap(0, leader as usize - 1);
+    let line = ("probe", "interactive");
+    let probe =
+        DuplicatingClient::new(&addresses, &rig.recorder, TARGET, line, &one_request()).unwrap();
+    let mut call = pin!(probe.call("probe", 3));
+    assert!(timeout(BEYOND_ELECTION, &mut call).await.is_err());
+    let calls = rig.recorder.snapshot().calls;
+    let probed = calls.iter().find(|call| call.admission == "probe");
+    assert_eq!(probed.unwrap().arrivals, []);
+    for id in followers {
+        rig.cluster.node(id).unwrap().resume().unwrap();
+    }
+    timeout(2 * NORMAL_WITHIN, call).await.unwrap().unwrap();
+
+    if is_long() {
+        pause_around_the_timeouts(&mut rig).await;
+    }
+    load.finish().await;
+    rig.judge().await;
+}
+
+/// Pauses leader and followers so that they return before, during and after an election.
+async fn pause_around_the_timeouts(rig: &mut Rig) {
+    for pause_ms in (400..=2_000).step_by(200) {
+        for chosen in [0..1, 1..2, 0..2, 1..3] {
+            let leader = until("a leader", async || rig.cluster.leader(TARGET).await.ok()).await;
+            let [one, other] = rig.others(leader);
+            let nodes = [leader, one, other].map(|id| rig.cluster.node(id).unwrap());
+            let nodes = &nodes[chosen];
+            nodes.iter().for_each(|node| node.pause().unwrap());
+            sleep(Duration::from_millis(pause_ms)).await;
+            nodes.iter().for_each(|node| node.resume().unwrap());
+            rig.cluster.wait_until_whole().await.unwrap();
+            rig.wait_until_serving().await;
+        }
+    }
 }
 
 async fn connect(address: &str) -> Channel {

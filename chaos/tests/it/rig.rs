@@ -11,12 +11,13 @@ use tokio::time::{Instant, sleep, timeout};
 use weir_chaos::cluster::Cluster;
 use weir_chaos::duplicating_client::DuplicatingClient;
 use weir_chaos::fleet::{Fleet, Plan};
-use weir_chaos::history::{Costs, History};
+use weir_chaos::history::{Costs, End, History};
 use weir_chaos::judge::{Cap, Promises, audit, judge};
 use weir_chaos::recorder::Recorder;
+use weir_chaos::trap::Trap;
 use weir_client::wire::{
-    EnforcedBy, InitialUse, Limit, LimitKind, Policy, Priority, ProviderCounts, PutTargetResponse,
-    Target,
+    EnforcedBy, GroupStatus, InitialUse, Limit, LimitKind, Policy, Priority, ProviderCounts,
+    PutTargetResponse, Target,
 };
 use weir_client::{Client, Error};
 
@@ -27,15 +28,33 @@ pub(crate) const SHARDS: u32 = 4;
 const FINISH_MAX: Duration = Duration::from_secs(20);
 /// Timeout of a probe, on a busy machine.
 const PROBE_MAX: Duration = Duration::from_secs(3);
+/// Timeout of [`until`]. The longest wait is for some thousand entries, on a busy machine.
+const UNTIL_MAX: Duration = Duration::from_secs(60);
+/// The server that is built with these tests.
+const UNDER_TEST: &str = env!("CARGO_BIN_EXE_weir-under-test");
 /// Number of clients that send everything twice.
 const DUPLICATORS: u64 = 4;
 
 /// The server under test: the one built with these tests, or `$WEIR_BIN`.
 pub(crate) fn program() -> PathBuf {
-    std::env::var_os("WEIR_BIN").map_or_else(
-        || PathBuf::from(env!("CARGO_BIN_EXE_weir-under-test")),
-        PathBuf::from,
-    )
+    std::env::var_os("WEIR_BIN").map_or_else(|| PathBuf::from(UNDER_TEST), PathBuf::from)
+}
+
+/// True if tests may take minutes, as in `.ci/nightly`.
+pub(crate) fn is_long() -> bool {
+    std::env::var_os("WEIR_LONG_TESTS").is_some()
+}
+
+/// Polls until there is a value.
+pub(crate) async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
+    let begun = Instant::now();
+    loop {
+        if let Some(found) = look().await {
+            return found;
+        }
+        assert!(begun.elapsed() < UNTIL_MAX, "not in {UNTIL_MAX:?}: {what}");
+        sleep(Duration::from_millis(20)).await;
+    }
 }
 
 /// Runs one cluster at a time, because several would disturb each other's timing.
@@ -62,25 +81,25 @@ impl Rig {
     /// A running cluster with a policy of two limits: `pace` allows `cap` requests per `per`; `ledger` counts all
     /// requests for ten minutes and never binds.
     pub(crate) async fn start(cap: u64, per: Duration) -> Rig {
-        let exclusive = exclusive().await;
         let cluster = Cluster::new(&program(), SHARDS).unwrap();
-        Rig::begin(exclusive, cluster, cap, per).await
+        Rig::start_on(cluster, cap, per).await
     }
 
     /// Like [`Rig::start`], with few file descriptors per node.
     pub(crate) async fn start_limited(cap: u64, per: Duration, files: u32) -> Rig {
-        let exclusive = exclusive().await;
         let mut cluster = Cluster::new(&program(), SHARDS).unwrap();
         cluster.limit_files(files);
-        Rig::begin(exclusive, cluster, cap, per).await
+        Rig::start_on(cluster, cap, per).await
     }
 
-    async fn begin(
-        exclusive: MutexGuard<'static, ()>,
-        mut cluster: Cluster,
-        cap: u64,
-        per: Duration,
-    ) -> Rig {
+    /// A cluster for [`Rig::start_on`] that heeds a trap, which `$WEIR_BIN` would not.
+    pub(crate) fn trapped_cluster() -> (Cluster, Trap) {
+        Cluster::trapped(UNDER_TEST.as_ref()).unwrap()
+    }
+
+    /// Like [`Rig::start`], with a cluster that is not started yet.
+    pub(crate) async fn start_on(mut cluster: Cluster, cap: u64, per: Duration) -> Rig {
+        let exclusive = exclusive().await;
         cluster.start().await.unwrap();
         let client = cluster.client().unwrap();
         let limit = |limit: &str, cap, per: Duration| Cap {
@@ -103,6 +122,29 @@ impl Rig {
         let put = rig.put().await;
         assert_eq!((put.version, put.changed), (1, true));
         rig
+    }
+
+    /// Waits until the load has begun a new call and was served.
+    pub(crate) async fn wait_until_serving(&self) {
+        let since_us = self.recorder.now_us();
+        until("a new call is served", async || {
+            let mut calls = self.recorder.snapshot().calls.into_iter();
+            calls.rfind(|call| call.asked_us >= since_us && call.end == End::Served)
+        })
+        .await;
+    }
+
+    /// The two nodes besides this one.
+    pub(crate) fn others(&self, id: u64) -> [u64; 2] {
+        let mut ids = self.cluster.ids();
+        ids.retain(|other| *other != id);
+        ids.try_into().unwrap()
+    }
+
+    /// The groups of all nodes that answer.
+    pub(crate) async fn groups(&self) -> Vec<GroupStatus> {
+        let nodes = self.client.status().await.unwrap().nodes;
+        nodes.into_iter().flat_map(|node| node.groups).collect()
     }
 
     /// Puts the policy; putting the same one again changes nothing.

@@ -274,6 +274,13 @@ impl Round {
     }
 }
 
+/// The hard state with which the bytes of a [`Round`] end: after its key and length, before the engine's checksum.
+pub(super) fn last_hard_state(written: &[u8]) -> Option<&[u8]> {
+    let (items, _checksum) = written.split_last_chunk::<4>()?;
+    let key = items.windows(HARD.len()).rposition(|bytes| bytes == HARD)?;
+    items.get(key + HARD.len() + 1..)
+}
+
 /// Our disk as the engine's file system.
 struct Files {
     disk: Arc<dyn Disk>,

@@ -1,5 +1,6 @@
-//! Entry points for the fuzz targets: the log's stored formats.
+//! Entry points for the fuzz targets and crash tests: the log's stored formats.
 
+use super::engine::last_hard_state;
 use super::record::{self, HardState};
 use crate::types::Entry;
 
@@ -22,4 +23,31 @@ pub fn rewrite_hard_state(bytes: &[u8]) -> Option<Vec<u8>> {
 /// Encodes an empty hard state.
 pub fn hard_state() -> Option<Vec<u8>> {
     HardState::default().encode().ok()
+}
+
+/// The log of a shard after a write.
+#[derive(Clone, Copy, Debug)]
+pub struct LogWrite {
+    /// The term of its vote; 0 without one.
+    pub term: u64,
+    /// The node that its vote is for.
+    pub voted_for: Option<u64>,
+    /// True if that node is known to have won.
+    pub elected: bool,
+    /// Index of the first entry.
+    pub start: u64,
+    /// Index after the last entry.
+    pub end: u64,
+}
+
+/// Reads the bytes of one write to the log file of a node with one shard; `None` if they are something else.
+pub fn read_log_write(written: &[u8]) -> Option<LogWrite> {
+    let hard = HardState::decode(last_hard_state(written)?).ok()?;
+    Some(LogWrite {
+        term: hard.vote.map_or(0, |vote| vote.leader_id.term),
+        voted_for: hard.vote.map(|vote| vote.leader_id.voted_for),
+        elected: hard.vote.is_some_and(|vote| vote.committed),
+        start: hard.start,
+        end: hard.end,
+    })
 }

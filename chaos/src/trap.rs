@@ -1,0 +1,101 @@
+//! Kills a real node at a chosen point of its work, without a hook in the product.
+//!
+//! `weir-under-test` runs the shipped server on a [`Host`] whose disk and observer know which [`CrashPoint`] the node
+//! is passing. Test and nodes share a directory. The test sets the [`Trap`] by creating a file that is named after a
+//! point. A node that passes a point tries to rename that file, and sends itself SIGKILL if it could: so exactly one
+//! node dies, and the new name proves which, and that the point was reached.
+
+mod disk;
+mod point;
+mod tripwire;
+
+pub use point::{CrashPoint, Moment, Role, Step};
+
+use anyhow::Context;
+use disk::TrappedDisk;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tripwire::Tripwire;
+use weir_raft::limits::TAIL_ENTRIES_MIN;
+use weir_raft::{Host, Retention};
+
+/// The environment variable that names the shared directory.
+const DIR: &str = "CHAOS_TRAP_DIR";
+/// The environment variable that tells a node its number.
+const NODE: &str = "CHAOS_TRAP_NODE";
+
+/// The directory that a test shares with the nodes of a cluster of one shard.
+#[derive(Clone, Debug)]
+pub struct Trap {
+    dir: PathBuf,
+}
+
+impl Trap {
+    /// A trap that is not set, in a directory that exists.
+    pub(crate) fn new(dir: &Path) -> Trap {
+        Trap { dir: dir.into() }
+    }
+
+    /// The environment in which `weir-under-test` heeds this trap.
+    pub(crate) fn variables(&self, node: u64) -> [(&'static str, String); 2] {
+        [
+            (DIR, self.dir.display().to_string()),
+            (NODE, node.to_string()),
+        ]
+    }
+
+    /// The next node to reach this point dies there.
+    pub fn set(&self, point: CrashPoint) -> io::Result<()> {
+        std::fs::write(self.set_file(point), "")
+    }
+
+    /// True, once, after the trap has caught this node.
+    pub fn caught(&self, node: u64) -> bool {
+        std::fs::remove_file(self.caught_file(node)).is_ok()
+    }
+
+    /// While this file exists, no file on the node's disk can grow.
+    pub(crate) fn full_file(&self, node: u64) -> PathBuf {
+        self.dir.join(format!("node{node}.full"))
+    }
+
+    /// True for the first node that reaches the point after the trap was set there.
+    fn springs(&self, point: CrashPoint, node: u64) -> bool {
+        std::fs::rename(self.set_file(point), self.caught_file(node)).is_ok()
+    }
+
+    fn set_file(&self, point: CrashPoint) -> PathBuf {
+        self.dir.join(format!("{point}.trap"))
+    }
+
+    fn caught_file(&self, node: u64) -> PathBuf {
+        self.dir.join(format!("node{node}.caught"))
+    }
+}
+
+/// What `weir-under-test` runs on: the same as `weir`, unless its environment names a trap. Then it also keeps so
+/// little log that snapshots, purges and new log files come every few seconds.
+///
+/// # Errors
+///
+/// The environment names a trap but no node.
+pub fn host_from_env() -> anyhow::Result<(Host, Retention)> {
+    let Some(dir) = std::env::var_os(DIR) else {
+        return Ok((Host::real(), Retention::default()));
+    };
+    let node = std::env::var(NODE).context(NODE)?.parse().context(NODE)?;
+    let tripwire = Arc::new(Tripwire::new(Trap::new(dir.as_ref()), node));
+    let host = Host {
+        disk: Arc::new(TrappedDisk(Arc::clone(&tripwire))),
+        observer: Some(tripwire),
+        ..Host::real()
+    };
+    let retention = Retention {
+        snapshot_entries: 50,
+        tail_entries: TAIL_ENTRIES_MIN,
+        file_bytes: 64 * 1024,
+        ..Retention::default()
+    };
+    Ok((host, retention))
+}
