@@ -40,6 +40,9 @@ pub(crate) struct AttemptDriver {
     unshared: bool,
     /// True once the call was admitted, and so may have been sent.
     admitted: bool,
+    /// True while the attempt may hold something that its caller was not told of: since the last deferral by the
+    /// cluster, an ask had an unknown outcome or a grant came too late.
+    may_have_happened: bool,
     /// True while dropping this cancels whatever the attempt may have got.
     cancel_on_drop: bool,
     /// True if the next decision counts as a new try for the retry budget: not after a missing or late answer.
@@ -90,6 +93,7 @@ impl AttemptDriver {
             unconfirmed,
             unshared: !unconfirmed,
             admitted: false,
+            may_have_happened: false,
             cancel_on_drop,
             is_new,
             waiting: None,

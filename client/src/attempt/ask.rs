@@ -80,7 +80,7 @@ impl AttemptDriver {
                         .shard_table
                         .latency(shard, |it| it.timed_out(timeout));
                 }
-                decision.may_have_happened |= shard.is_some() && failure.may_have_happened;
+                self.may_have_happened |= shard.is_some() && failure.may_have_happened;
                 Ok(Step::Failed(failure))
             }
         }
@@ -139,6 +139,7 @@ impl AttemptDriver {
             }
             Some(Decision::Deferred(deferred)) => {
                 self.unconfirmed = false;
+                self.may_have_happened = false;
                 self.keep_if_dropped();
                 Ok(Step::Done(Answer::Deferred(Deferral::decided(
                     deferred,

@@ -22,7 +22,6 @@ pub(super) struct DecisionState {
     pub(super) silent_since: Option<Instant>,
     /// The last failure. A try that was cut short does not replace another.
     pub(super) failure: Option<Failure>,
-    pub(super) may_have_happened: bool,
     /// The shard whose retry budget has counted this decision as a try.
     pub(super) counted_for: Option<ShardKey>,
 }
@@ -43,12 +42,12 @@ impl AttemptDriver {
             retries: RetryState::new(Purpose::Decision),
             silent_since: None,
             failure: None,
-            may_have_happened: false,
             counted_for: None,
         };
         self.local_pause = None;
         *lock(&self.woken_until) = None;
         if self.admitted {
+            self.may_have_happened = false;
             self.start_new_attempt();
         }
         let answer = self.ask_until(&mut decision).await?;
@@ -86,7 +85,7 @@ impl AttemptDriver {
             let shard = shared.shard_of(&self.call.target);
             let asked_at = Instant::now();
             if let Verdict::UseMode { since } = shared.shard_table.verdict(shard, asked_at) {
-                return self.decide_by_mode(shard, since, decision);
+                return self.decide_by_mode(shard, since);
             }
             if !ask_at_once && !self.may_ask(shard, decision).await {
                 if Instant::now() < decision.until {

@@ -72,7 +72,7 @@ impl AttemptDriver {
                     self.missed(shard, since, now);
                 }
                 if let Verdict::UseMode { since } = shared.shard_table.verdict(shard, now) {
-                    return self.decide_by_mode(shard, since, decision);
+                    return self.decide_by_mode(shard, since);
                 }
                 Ok(self.back_off(shard, Origin::NoAnswer, Duration::ZERO))
             }
@@ -137,7 +137,6 @@ impl AttemptDriver {
         &mut self,
         shard: ShardKey,
         since: Instant,
-        decision: &DecisionState,
     ) -> Result<Answer, Error> {
         let shared = self.owner.shared.clone();
         match shared.options.mode {
@@ -145,7 +144,7 @@ impl AttemptDriver {
                 shared.counters.ungated_open.add(1);
                 Ok(self.go_ungated(shard))
             }
-            Mode::Closed => Err(self.refuse("the mode is closed", decision)),
+            Mode::Closed => Err(self.refuse("the mode is closed")),
             Mode::Local => {
                 let now = Instant::now();
                 let (target, bound) = (&self.call.target, &self.call.bound);
@@ -163,17 +162,17 @@ impl AttemptDriver {
                         let usual = shared.rng.between(LOCAL_RETRY_MIN, LOCAL_RETRY_MAX);
                         Ok(self.defer_locally(Origin::LocalShare, wait.max(usual)))
                     }
-                    Take::Never => Err(self.refuse("no local share of this target", decision)),
+                    Take::Never => Err(self.refuse("no local share of this target")),
                 }
             }
         }
     }
 
-    fn refuse(&self, why: &str, decision: &DecisionState) -> Error {
+    fn refuse(&self, why: &str) -> Error {
         self.owner.shared.counters.refused.add(1);
         Error::Unavailable {
             message: why.to_owned(),
-            may_have_happened: decision.may_have_happened,
+            may_have_happened: self.may_have_happened,
         }
     }
 
