@@ -18,12 +18,13 @@ fn faults_for(bug: Bug) -> &'static [Fault] {
             &[Fault::Partition, Fault::PolicyChange]
         }
         Bug::UnknownCalledRefused => &[Fault::SlowSync, Fault::Hold],
-        Bug::SnapshotWithoutIds | Bug::SnapshotWithoutPlaces => &[Fault::LongOutage],
+        Bug::SnapshotWithoutIds | Bug::SnapshotWithoutPlaces | Bug::UnorderedIteration => {
+            &[Fault::LongOutage]
+        }
         Bug::ClockReanchored
         | Bug::UnboundedRefund
         | Bug::RefundInWrongWindow
         | Bug::SecondDimensionIgnored
-        | Bug::UnorderedIteration
         | Bug::CancelHitsLaterGrant
         | Bug::GuardTooSmall
         | Bug::WakeTakenForGrant
