@@ -59,7 +59,7 @@ checks! {
     Expected, "expected", Safety;
     /// Each answer is that of an operation in the log.
     AcknowledgedSurvives, "acknowledged-survives", Safety;
-    /// A request of which a node said that nothing happened is not in the log.
+    /// If a node says that nothing happened, the request is not in the log; if the library does, it got no grant.
     RefusedNeverHappens, "refused-never-happens", Safety;
     /// The log has no operation more often than it was sent.
     NoPhantom, "no-phantom", Safety;

@@ -40,6 +40,8 @@ pub(super) struct Admission {
     pub(super) grants: Vec<(Position, u64)>,
     /// The cluster time of its last operation.
     pub(super) active_us: u64,
+    /// True if its last decision was a grant.
+    pub(super) is_granted: bool,
     /// True once a report of it was applied.
     pub(super) is_reported: bool,
 }
@@ -249,6 +251,7 @@ impl<'a> Ledger<'a> {
         self.attempt(&ask.admission_id, ask.attempt).0.charge = Some(at.position);
         let admission = self.admission(at, &ask.admission_id);
         admission.place = None;
+        admission.is_granted = true;
         admission.grants.push((at.position, at.applied_us));
         self.advance(at, |it| it.admitted += 1);
         // Policies of the workload reserve the upper bound.
@@ -277,6 +280,7 @@ impl<'a> Ledger<'a> {
     fn defer(&mut self, at: At, ask: &'a Admit, deferred: &Deferred) -> Booked {
         let is_duplicate = self.attempt(&ask.admission_id, ask.attempt).0.ask == ask.ask;
         let admission = self.admission(at, &ask.admission_id);
+        admission.is_granted = false;
         let is_same = |(ticket, _)| deferred.ticket == Some(ticket);
         if is_duplicate && admission.place.is_some_and(is_same) {
             return Ok(());

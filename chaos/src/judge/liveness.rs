@@ -1,7 +1,7 @@
 //! What must be true again once the faults have ended.
 
 use super::ledger::{Ledger, Ledgers};
-use super::sends::grant_of;
+use super::sends::{admission_of, grant_of};
 use super::{Check, Findings, Run};
 use crate::history::Pass;
 use crate::workload::record::{Exchange, Expect, micros};
@@ -90,9 +90,7 @@ fn gated_again(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
                 ),
             );
         }
-        let admission = ledgers
-            .get(call.target.as_str())
-            .and_then(|it| it.admissions.get(call.admission.as_bytes()));
+        let admission = admission_of(ledgers, call);
         unreported += u64::from(has(Pass::Ungated) && !admission.is_some_and(|it| it.is_reported));
     }
     let lost = run.record.reports_lost;

@@ -1,11 +1,11 @@
 //! What callers sent, against what they were allowed to.
 
-use super::ledger::{Charge, Ledger, Ledgers};
+use super::ledger::{Admission, Charge, Ledger, Ledgers};
 use super::logs::Position;
 use super::{Check, Findings, Promises, Run, Violation, judge};
 use crate::history::{End, Pass};
 use crate::workload::record::{Call, Sent, micros};
-use crate::workload::targets::LOCAL_SHARE_PPM;
+use crate::workload::targets::{LOCAL_SHARE_PPM, UNGATED_AFTER};
 use weir_admission::limits::RELEASED_MEMORY;
 use weir_client::Mode;
 
@@ -36,6 +36,17 @@ pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
             format!("{} fits, but was rejected", call.admission),
         );
     }
+    for call in run.record.calls.iter().filter(|call| call.is_refused) {
+        if admission_of(ledgers, call).is_some_and(|it| it.is_granted) {
+            found.add(
+                Check::RefusedNeverHappens,
+                format!(
+                    "{} was granted, but told that nothing happened",
+                    call.admission
+                ),
+            );
+        }
+    }
     for (call, sent) in run.record.sends() {
         if let Some((check, what)) = objection(run, ledgers, call, sent) {
             found.add(
@@ -53,6 +64,14 @@ pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
             format!("more than the local share was sent in the period from {at_us} us"),
         );
     }
+}
+
+/// What the log has of a call.
+pub(super) fn admission_of<'a>(ledgers: &'a Ledgers<'_>, call: &'a Call) -> Option<&'a Admission> {
+    ledgers
+        .get(call.target.as_str())?
+        .admissions
+        .get(call.admission.as_bytes())
 }
 
 /// The grant under which a call was sent. The library does not name it, but uses the last that it got.
@@ -88,7 +107,8 @@ fn objection(
 ) -> Option<(Check, String)> {
     if sent.arrival.pass == Pass::Ungated {
         let mode = call.mode?;
-        let is_allowed = mode != Mode::Closed && sent.at_us > micros(run.setting.faults.start);
+        let is_allowed =
+            mode != Mode::Closed && sent.at_us >= heard_after_us(run, call) + micros(UNGATED_AFTER);
         return (!is_allowed).then(|| {
             (
                 Check::OutageMode,
@@ -113,6 +133,20 @@ fn objection(
             ),
         )
     })
+}
+
+/// A time after which the client of this call still got an answer: when its last granted call began. A client that may
+/// send ungated has one worker, and is the only one in its mode.
+fn heard_after_us(run: &Run<'_>, call: &Call) -> u64 {
+    let granted = run
+        .record
+        .sends()
+        .filter(|(other, sent)| other.mode == call.mode && sent.arrival.pass == Pass::Granted);
+    let began_us = granted.map(|(other, _)| other.asked_us);
+    began_us
+        .filter(|at_us| *at_us < call.asked_us)
+        .max()
+        .unwrap_or(0)
 }
 
 /// In any period the local mode starts at most three quarters of its share, and a quarter or one call.

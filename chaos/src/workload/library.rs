@@ -1,7 +1,7 @@
 //! Callers that use the client library as workers do.
 
 use super::scene::{CallId, Scene, until};
-use super::targets::{BATCH, LARGE, LOCAL_SHARE_PPM, REQUESTS, SMALL, Tenant};
+use super::targets::{BATCH, LARGE, LOCAL_SHARE_PPM, REQUESTS, SMALL, Tenant, UNGATED_AFTER};
 use crate::history::{End, Pass};
 use crate::sim::connector;
 use std::rc::Rc;
@@ -78,6 +78,7 @@ fn start(
 ) -> turmoil::Result<Client> {
     let options = Options::new(&scene.setting.endpoints)
         .mode(mode)
+        .ungated_after(UNGATED_AFTER)
         .local_share_ppm(LOCAL_SHARE_PPM)
         .connector(connector())
         .random_seed(scene.draw(0..u64::MAX));
@@ -126,9 +127,14 @@ impl Worker {
             let is_gated = admitted.as_ref().is_ok_and(|guard| !guard.is_ungated());
             match admitted {
                 Ok(guard) => self.send(id, guard, quirk),
-                Err(Error::Unavailable { .. } | Error::DeadlinePassed) => {
-                    scene.end(id, End::GivenUp)
-                }
+                Err(Error::Unavailable {
+                    may_have_happened, ..
+                }) => scene.amend(id, |call| {
+                    call.end = End::GivenUp;
+                    // A sleeper is told only about its last try.
+                    call.is_refused = !may_have_happened && matches!(self.waits, Waits::Woken);
+                }),
+                Err(Error::DeadlinePassed) => scene.end(id, End::GivenUp),
                 Err(_) => scene.end(id, End::Rejected),
             }
             // In an outage nothing else slows a worker down.

@@ -22,6 +22,8 @@ use weir_proto::v1::{
 const PROBE_EVERY: Duration = Duration::from_millis(1_500);
 /// Frames of a flood: one more than a session may have unanswered.
 const FLOOD_FRAMES: usize = SESSION_ASKS_MAX / FRAME_OPERATIONS_MAX + 1;
+/// Floods for one overload. One is refused nothing if faults cut or slow down its session.
+const FLOODS_MAX: u32 = 12;
 /// One in so many asks of a flood is real. The others are dry runs, which take the same way through queue and log, but
 /// leave no record for the naive model to search at every later operation.
 const FLOOD_REAL_EVERY: u64 = 128;
@@ -56,13 +58,16 @@ pub(super) async fn overload(nodes: Rc<Nodes>) {
     for start in starts {
         sleep(until(start)).await;
         let mut refused = 0;
-        while refused == 0 && scene.goes_on() {
+        for _ in 0..FLOODS_MAX {
             probe(&nodes, target).await;
             // What a broken or silent session leaves unanswered is recorded as unknown.
             let _ = timeout(LISTEN, flood(&nodes, target, &mut refused)).await;
-            scene.pause_ms(200..400).await;
+            if refused > 0 {
+                scene.count("overload");
+                break;
+            }
+            scene.pause_ms(500..1_000).await;
         }
-        scene.add("overload", refused.min(1));
     }
 }
 

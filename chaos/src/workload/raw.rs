@@ -6,6 +6,7 @@ use super::record::{Expect, Request, micros};
 use super::scene::{CallId, Scene};
 use super::targets::{LARGE, TENANTS, TOKENS};
 use crate::history::{Costs, End, Pass};
+use std::iter::repeat_with;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::spawn_local;
@@ -71,10 +72,10 @@ const QUIRKS: [(Quirk, &str); 15] = [
 /// Makes one call after another. Quirks end with the faults, so that the line can empty.
 pub(super) async fn keep_calling(nodes: Rc<Nodes>) {
     let scene = &nodes.scene;
+    // Dealt like cards, so that a run misses none by chance.
+    let mut quirks = repeat_with(|| scene.shuffled(QUIRKS)).flatten();
     while scene.goes_on() {
-        let quirk = scene
-            .choose(&QUIRKS)
-            .filter(|_| !scene.is_healed() && scene.draw(0..4) > 0);
+        let quirk = quirks.next().filter(|_| !scene.is_healed());
         let mut call = RawCall::begin(&nodes);
         let end = call.run(quirk.map(|(quirk, _)| quirk)).await;
         scene.end(call.id, end.unwrap_or(End::Rejected));

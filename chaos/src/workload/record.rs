@@ -108,6 +108,8 @@ pub struct Call {
     pub sends: Vec<Sent>,
     /// How it ended.
     pub end: End,
+    /// True if the library gave up on the whole call, and said that nothing has happened.
+    pub is_refused: bool,
 }
 
 /// A call on its way to the provider.

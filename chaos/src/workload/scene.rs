@@ -6,7 +6,7 @@ use super::record::{Call, Exchange, Expect, Moment, Record, Reply, Request, Sent
 use super::targets::{REQUESTS, Targets, Tenant};
 use crate::history::{Arrival, Costs, End, Pass};
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
@@ -81,6 +81,11 @@ impl Scene {
 
     pub(super) fn choose<T: Copy>(&self, choices: &[T]) -> Option<T> {
         choices.choose(&mut *self.rng.borrow_mut()).copied()
+    }
+
+    pub(super) fn shuffled<T, const N: usize>(&self, mut items: [T; N]) -> [T; N] {
+        items.shuffle(&mut *self.rng.borrow_mut());
+        items
     }
 
     pub(super) async fn pause_ms(&self, range: Range<u64>) {
@@ -168,6 +173,7 @@ impl Scene {
             mode,
             asked_us: now_us(),
             sends: Vec::new(),
+            is_refused: false,
             end: End::Waiting {
                 for_us: micros(until(self.setting.end)),
             },
@@ -186,18 +192,21 @@ impl Scene {
             pass,
             costs,
         };
-        if let Some(call) = self.record.borrow_mut().calls.get_mut(id.0) {
-            call.sends.push(Sent {
-                at_us: now_us(),
-                arrival,
-            });
-        }
+        let sent = Sent {
+            at_us: now_us(),
+            arrival,
+        };
+        self.amend(id, |call| call.sends.push(sent));
         self.count("call-sent");
     }
 
     pub(super) fn end(&self, id: CallId, end: End) {
+        self.amend(id, |call| call.end = end);
+    }
+
+    pub(super) fn amend(&self, id: CallId, change: impl FnOnce(&mut Call)) {
         if let Some(call) = self.record.borrow_mut().calls.get_mut(id.0) {
-            call.end = end;
+            change(call);
         }
     }
 

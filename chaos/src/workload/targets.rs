@@ -2,6 +2,7 @@
 
 use super::Setting;
 use super::provider::Provider;
+use std::time::Duration;
 use weir_admission::{TargetName, shard_of};
 use weir_proto::v1::{self, LimitKind};
 
@@ -11,6 +12,8 @@ pub(crate) const REQUESTS: &str = "requests";
 pub(super) const TOKENS: &str = "tokens";
 /// The part of the lenient target's cap that the client in local mode may use in an outage.
 pub(crate) const LOCAL_SHARE_PPM: u32 = 500_000;
+/// How long a shard must be silent before a client's mode decides: the default.
+pub(crate) const UNGATED_AFTER: Duration = Duration::from_secs(3);
 
 /// A tenant, and the priority at which it calls.
 #[derive(Clone, Copy, Debug)]

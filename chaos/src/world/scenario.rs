@@ -39,6 +39,12 @@ pub static SCENARIOS: &[Scenario] = &[
         script: |stage| Box::pin(strike_leader(stage, Fault::Kill, 10 * SECOND)),
     },
     Scenario {
+        name: "refused-after-unknown",
+        about: "asks commit after their callers were refused in closed mode; none was told that nothing happened",
+        breaks: &[],
+        script: |stage| Box::pin(refused_after_unknown(stage)),
+    },
+    Scenario {
         name: "drift-beyond-guard",
         about: "a leader's clock runs 50 % fast: windows exceed the cap, and nothing else breaks",
         breaks: &[Check::CapByArrivals, Check::TimeNotFast],
@@ -118,6 +124,21 @@ async fn strike_leader(stage: &Stage, fault: Fault, lasts: Duration) -> Option<(
         .strike(stage, at_leader(stage, lasts).await?)
         .await
         .then_some(())
+}
+
+/// A leader without its peers first takes asks that it cannot commit, and then refuses those that follow.
+async fn refused_after_unknown(stage: &Stage) -> Option<()> {
+    let links: Vec<_> = stage
+        .cluster
+        .nodes()
+        .flat_map(|node| network::to_peers(stage, node))
+        .collect();
+    while stage.now() + 9 * SECOND < FAULTS.end {
+        stage.sleep(4 * SECOND).await;
+        let _held = stage.impair(&links, Impairment::Hold);
+        stage.sleep(5 * SECOND).await;
+    }
+    Some(())
 }
 
 async fn drift_beyond_guard(stage: &Stage) -> Option<()> {

@@ -257,6 +257,9 @@ fn sends_that_nothing_allowed() {
             .for_each(|it| it.arrival.pass = Pass::Granted)
     });
     finds(Check::OutageMode, |run| {
+        run.sends(Some(Mode::Open)).nth(5).unwrap().arrival.pass = Pass::Ungated
+    });
+    finds(Check::OutageMode, |run| {
         run.sends(closed).last().unwrap().arrival.pass = Pass::Ungated
     });
     finds(Check::OutageMode, |run| {
@@ -280,6 +283,9 @@ fn replies_that_the_log_does_not_bear_out() {
     };
     finds(Check::Expected, reply(Reason::TargetUnknown));
     finds(Check::RefusedNeverHappens, reply(Reason::NoQuorum));
+    finds(Check::RefusedNeverHappens, |run| {
+        run.calls(Some(Mode::Closed)).last().unwrap().is_refused = true
+    });
     finds(Check::AcknowledgedSurvives, |run| {
         run.log().entries.retain(|_, it| it.at_us < 57_000_000)
     });
