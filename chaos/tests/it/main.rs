@@ -22,6 +22,7 @@ mod pause;
 mod reconnect;
 mod retry_storm;
 mod rig;
+mod runner;
 mod slow_reader;
 mod stop;
 mod transfer;

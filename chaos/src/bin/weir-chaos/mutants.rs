@@ -17,7 +17,7 @@ fn faults_for(bug: Bug) -> &'static [Fault] {
         Bug::AnswerBeforeCommit | Bug::DeposedLeaderAnswers => {
             &[Fault::Partition, Fault::PolicyChange]
         }
-        Bug::UnknownCalledRefused => &[Fault::SlowSync, Fault::Hold],
+        Bug::UnknownCalledRefused => &[Fault::OneWayPartition],
         Bug::SnapshotWithoutIds | Bug::SnapshotWithoutPlaces | Bug::UnorderedIteration => {
             &[Fault::LongOutage]
         }

@@ -1,0 +1,120 @@
+//! The program `weir-chaos`, as its users and `.ci/simulate` call it.
+
+use serde_json::Value;
+use std::process::Command;
+
+/// Runs it; returns the exit code, standard output and standard error.
+fn chaos<'a>(arguments: impl IntoIterator<Item = &'a str>) -> (i32, String, String) {
+    // At the lowest priority: a simulation has no deadline, but tests with real processes run beside it.
+    let mut command = Command::new("nice");
+    command
+        .args(["-n", "19", env!("CARGO_BIN_EXE_weir-chaos")])
+        .args(arguments);
+    let output = command.output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (
+        output.status.code().unwrap(),
+        text(output.stdout),
+        text(output.stderr),
+    )
+}
+
+fn json(line: &str) -> (i32, Value) {
+    let (code, out, told) = chaos(line.split(' ').chain(["--json"]));
+    (code, serde_json::from_str(&out).expect(&told))
+}
+
+#[test]
+fn a_run_that_passes_counts_its_faults_and_records_no_seed() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let line = "run --json --seeds 1 --faults kill,partition --failed-seeds";
+    let (code, out, progress) = chaos(line.split(' ').chain(file.path().to_str()));
+    let summary: Value = serde_json::from_str(&out).expect(&progress);
+    assert_eq!(
+        (code, &summary["seeds"], &summary["violations"]),
+        (0, &1.into(), &0.into()),
+        "{out}"
+    );
+    let faults = summary["faults"].as_object().unwrap();
+    assert!(faults.keys().eq(["kill", "partition"]), "{out}");
+    assert!(
+        faults.values().all(|count| count.as_u64() > Some(0)),
+        "{out}"
+    );
+    assert!(progress.starts_with("[1/1] seed 1"), "{progress}");
+    assert_eq!(std::fs::read(file.path()).unwrap(), b"");
+}
+
+#[test]
+fn a_failure_names_the_command_that_repeats_it_exactly() {
+    let (code, first) = json("replay 1 --faults crash-after-vote --bug vote-not-synced");
+    let failure = &first["failures"][0];
+    assert_eq!(
+        (code, &failure["check"]),
+        (1, &"one-vote-per-term".into()),
+        "{first}"
+    );
+    let (_cargo, line) = failure["replay"]
+        .as_str()
+        .unwrap()
+        .split_once(" -- ")
+        .unwrap();
+    assert_eq!(json(line), (code, first.clone()));
+}
+
+#[test]
+fn a_fault_that_never_took_hold_fails_the_run() {
+    use clap::ValueEnum;
+    // They do not all fit into one minute.
+    let all = weir_chaos::world::Fault::value_variants()
+        .iter()
+        .map(ToString::to_string);
+    let (code, summary) = json(&format!(
+        "replay 1 --faults {}",
+        Vec::from_iter(all).join(",")
+    ));
+    assert_eq!(
+        (code, &summary["failures"][0]["check"]),
+        (4, &"took-hold".into()),
+        "{summary}"
+    );
+}
+
+#[test]
+fn wrong_arguments_are_named_and_are_no_verdict() {
+    for (line, named) in [
+        ("run --seeds 5..5", "--seeds"),
+        ("run --seeds 0..0", "--seeds"),
+        ("run --seeds 1-9", "--seeds"),
+        ("run --faults flood", "--faults"),
+        ("run --jobs 0", "--jobs"),
+        ("replay x", "<SEED>"),
+        ("replay 1 --bug none", "--bug"),
+        (
+            "replay 1 --scenario leader-killed --faults kill",
+            "--faults",
+        ),
+        ("regressions --failed-seeds no/such/file", "no/such/file"),
+    ] {
+        let (code, _, error) = chaos(line.split(' '));
+        assert!(
+            code == 64 && error.contains(named),
+            "{line}: {code}, {error}"
+        );
+    }
+}
+
+#[test]
+fn a_wrong_line_among_the_failed_seeds_is_named_before_any_runs() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "\u{feff}7 # fine\r\n\r\n8 --faults flood\r\n").unwrap();
+    let (code, _, error) = chaos([
+        "regressions",
+        "--failed-seeds",
+        file.path().to_str().unwrap(),
+    ]);
+    assert!(
+        code == 64 && error.contains("line 3") && !error.contains("seed 7"),
+        "{error}"
+    );
+}
