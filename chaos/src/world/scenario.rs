@@ -68,6 +68,12 @@ pub static SCENARIOS: &[Scenario] = &[
         breaks: &[],
         script: |stage| Box::pin(empty_majority(stage)),
     },
+    Scenario {
+        name: "empty-disks-in-turn",
+        about: "two nodes lose their disks, one after the other; they do not go on from an old snapshot",
+        breaks: &[],
+        script: |stage| Box::pin(empty_disks_in_turn(stage)),
+    },
 ];
 
 impl Scenario {
@@ -213,4 +219,24 @@ async fn empty_majority(stage: &Stage) -> Option<()> {
         .iter()
         .all(|node| stage.cluster.is_running(*node))
         .then_some(())
+}
+
+async fn empty_disks_in_turn(stage: &Stage) -> Option<()> {
+    let leader = at_leader(stage, SECOND).await?.node;
+    let [first, second] = stage.others(leader).try_into().ok()?;
+    let had = stage.positions(first, SHARD)?.last_log_index;
+    // The first must not get to know the second's old disk.
+    let apart = stage.impair(
+        &network::between(stage, &[first], &[second]),
+        Impairment::Drop,
+    );
+    let _first = stage.mount_empty_disk(first);
+    let needs_snapshot = replication::leave_behind(stage, first, SHARD, had).await;
+    stage.sleep(5 * SECOND).await;
+    let _second = stage.mount_empty_disk(second);
+    drop(apart);
+    // Its heartbeats would keep the two from campaigning.
+    stage.kill(leader);
+    stage.sleep(10 * SECOND).await;
+    needs_snapshot.then_some(())
 }

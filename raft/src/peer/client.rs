@@ -128,29 +128,30 @@ impl PeerAsk {
 
     /// Whether a peer would accept leadership of the group; `None` if it does not answer in time.
     pub(crate) async fn takes_lead(&self, peer: NodeId, timeout: Duration) -> Option<bool> {
-        self.greet(peer, timeout).await.ok()
+        self.client(peer, timeout).greet(timeout).await.ok()
     }
 
     /// Whether a peer says in time that it knew this node with another data directory.
     pub(crate) async fn knew_other_directory(&self, peer: NodeId, timeout: Duration) -> bool {
-        let answer = self.greet(peer, timeout).await;
+        let answer = self.client(peer, timeout).greet(timeout).await;
         answer.is_err_and(|refusal| {
             refusal.code() == Code::FailedPrecondition && refusal.message().contains(LOST)
         })
     }
 
-    /// The cheapest call that every version answers.
-    async fn greet(&self, peer: NodeId, timeout: Duration) -> Result<bool, Status> {
-        let purge = ForcedPurge::default();
-        let client = PeerClient::new(&self.links, self.group, peer, timeout, purge);
-        let send = |link: Link, envelope| async move { link.client().takes_lead(envelope).await };
-        client.call(&(), timeout, send).await
+    fn client(&self, peer: NodeId, timeout: Duration) -> PeerClient {
+        PeerClient::new(
+            &self.links,
+            self.group,
+            peer,
+            timeout,
+            ForcedPurge::default(),
+        )
     }
 
     /// The number of the newest rules that a peer knows; `None` if it does not answer in time.
     pub(crate) async fn newest_rules(&self, peer: NodeId, timeout: Duration) -> Option<u32> {
-        let purge = ForcedPurge::default();
-        let client = PeerClient::new(&self.links, self.group, peer, timeout, purge);
+        let client = self.client(peer, timeout);
         let send = |link: Link, envelope| async move { link.client().newest_rules(envelope).await };
         match client.call(&(), timeout, send).await {
             Ok(number) => Some(number),
@@ -200,6 +201,9 @@ impl PeerClient {
         vote: Vote,
         snapshot: Snapshot,
     ) -> Result<SnapshotResponse, Status> {
+        // A peer that has lost its directory must get no state. Its answer would be refused too late: with a second
+        // such peer it could go on from the snapshot.
+        self.greet(CONTACT_WITHIN).await?;
         let link = self.link()?;
         let chunks = snapshot::chunks(link, self.group, vote, snapshot)?;
         let mut client = link.client();
@@ -229,13 +233,17 @@ impl PeerClient {
     async fn until_it_answers(&self) {
         loop {
             tokio::time::sleep(PEER_RETRY_AFTER).await;
-            let ask =
-                |link: Link, envelope| async move { link.client().takes_lead(envelope).await };
-            let answer: Result<bool, Status> = self.call(&(), CONTACT_WITHIN, ask).await;
-            if answer.is_ok() {
+            if self.greet(CONTACT_WITHIN).await.is_ok() {
                 return;
             }
         }
+    }
+
+    /// Asks whether the peer would lead: the cheapest call that every version answers. It succeeds only if each side
+    /// accepts the other's directory.
+    async fn greet(&self, timeout: Duration) -> Result<bool, Status> {
+        let send = |link: Link, envelope| async move { link.client().takes_lead(envelope).await };
+        self.call(&(), timeout, send).await
     }
 
     fn link(&self) -> Result<&Link, Status> {

@@ -166,7 +166,8 @@ pub(in crate::world) fn to_peers(stage: &Stage, node: NodeId) -> Vec<Link> {
     between(stage, &[node], &stage.others(node))
 }
 
-fn between(stage: &Stage, these: &[NodeId], those: &[NodeId]) -> Vec<Link> {
+/// Both directions between each of these nodes and each of those.
+pub(in crate::world) fn between(stage: &Stage, these: &[NodeId], those: &[NodeId]) -> Vec<Link> {
     both_ways(
         &addresses(stage, these.iter().copied()),
         &addresses(stage, those.iter().copied()),
