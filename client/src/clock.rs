@@ -13,9 +13,11 @@ pub(crate) fn is_simulated() -> bool {
 }
 
 /// True if the timer's clock runs by itself. tokio does not say whether it is paused, but a paused clock moves only
-/// between polls. A comparison with another clock would not tell: a simulation may replace that one too.
+/// between polls. A coarse clock stands still for a while too, but then together with the system's.
 fn moves_on_from(reading: Instant) -> bool {
-    (0..CLOCK_READINGS_MAX).any(|_| Instant::now() != reading)
+    let is_coarse =
+        (0..CLOCK_READINGS_MAX).all(|_| std::time::Instant::now() == reading.into_std());
+    is_coarse || (0..CLOCK_READINGS_MAX).any(|_| Instant::now() != reading)
 }
 
 /// A point in time, read from all clocks.
