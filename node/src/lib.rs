@@ -5,6 +5,11 @@
 //! `weir_admission::State` decides, and the outcome returns the same way.
 //!
 //! [`server::Server`] assembles a node from injected parts; [`dev::Cluster`] runs several nodes in one process.
+#![warn(clippy::iter_over_hash_type)]
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests run on this machine")
+)]
 
 pub mod batch;
 pub mod cli;

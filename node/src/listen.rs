@@ -54,6 +54,10 @@ pub enum BindError {
 }
 
 /// Binds `host:port`. Addresses beyond this machine need `insecure`.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "it makes a real node's listeners"
+)]
 pub async fn bind(
     key: &'static str,
     address: &str,
@@ -88,6 +92,10 @@ pub async fn bind(
     })
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "it makes a real node's listeners"
+)]
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4(),

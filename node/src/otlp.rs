@@ -52,6 +52,10 @@ impl Exporter {
     ///
     /// # Errors
     /// The thread cannot be started, or the variables are invalid or unsupported.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "spans are exported by the process, not by a node"
+    )]
     pub async fn start(
         endpoint: &str,
         config: &Config,

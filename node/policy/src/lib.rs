@@ -1,6 +1,10 @@
 //! Policy files: TOML with several targets and human-readable units. `deploy/policy.md` is their reference.
 //!
 //! [`parse`] reads a file into the policies of the wire; [`settings`] lists their values. A new key goes into `keys.rs`.
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests run on this machine")
+)]
 
 mod file;
 mod key;

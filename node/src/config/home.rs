@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 ///
 /// # Errors
 /// The home directory is unknown, or the path names that of a user, as in `~weir/data`.
+#[expect(clippy::disallowed_methods, reason = "before a node starts")]
 pub fn expand(path: &Path, warn: impl FnOnce(String)) -> Result<PathBuf, String> {
     if !path.as_os_str().as_encoded_bytes().starts_with(b"~") {
         return Ok(path.to_owned());

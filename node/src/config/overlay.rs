@@ -96,6 +96,7 @@ impl Source {
 }
 
 /// Reads a file.
+#[expect(clippy::disallowed_methods, reason = "before a node starts")]
 pub fn file_overlay(file: &Path) -> Result<Overlay, ConfigError> {
     let bytes = std::fs::read(file).map_err(|error| ConfigError::Read {
         file: file.to_owned(),

@@ -96,6 +96,7 @@ pub(super) struct Running {
 
 impl Running {
     /// Starts a node and waits until it serves.
+    #[expect(clippy::disallowed_methods, reason = "the thread stands for a process")]
     pub(super) async fn start(
         node: NodeId,
         config: Config,

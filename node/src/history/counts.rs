@@ -168,6 +168,7 @@ impl Minutes {
         };
         for (minute, counted) in &mut self.by_minute {
             taken.overflowed += std::mem::take(&mut counted.overflowed);
+            #[expect(clippy::iter_over_hash_type, reason = "sorted below")]
             for (key, counts) in &mut counted.rows {
                 if !counts.is_empty() {
                     let counts = std::mem::take(counts);

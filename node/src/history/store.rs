@@ -3,6 +3,10 @@
 //! A flush of sled survives the end of the process, but is no fsync; a thread of sled does that periodically, even if
 //! nothing was written. A power failure loses the latest writes and may damage the files. That is acceptable for the
 //! usage history, which may be lost, but for nothing else.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "sled needs real files, so this runs only on a real host's thread"
+)]
 
 use super::counts::{Counts, Key};
 use super::row::{

@@ -1,4 +1,8 @@
 //! The thread that owns the store: it writes new counts, removes old rows, and serves reads.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "sled needs real files, so this runs only on a real host's thread"
+)]
 
 use super::counts::{Counts, Key};
 use super::read::{Answer, Fold, ReadError};

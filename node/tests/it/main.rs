@@ -1,4 +1,5 @@
 //! Nodes with real sockets on loopback, as seen by clients, operators and probes.
+#![expect(clippy::disallowed_methods, reason = "tests run on this machine")]
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

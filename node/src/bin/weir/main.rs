@@ -1,4 +1,8 @@
 //! `weir`: a node, a local test cluster, and the operator's command line.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "commands are not part of a node, and have no host"
+)]
 
 mod ctl;
 mod demo;
