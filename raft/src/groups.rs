@@ -91,7 +91,7 @@ impl Groups {
         self.campaign(false);
         // A single-node cluster has no peers to hand over to; that is no failure.
         let alone = self.inner.links.is_empty();
-        if !alone && !self.hand_over_all(within).await {
+        if !alone && !self.hand_over_all(within).await.is_empty() {
             tracing::warn!("not every shard was handed over in time");
         }
     }
@@ -105,11 +105,7 @@ impl Groups {
     pub async fn drain(&self, within: Duration) -> Result<(), Vec<ShardId>> {
         self.inner.gate.set_drained(true);
         self.campaign(false);
-        if self.hand_over_all(within).await {
-            return Ok(());
-        }
-        let kept = self.all().filter(|group| group.leads());
-        let kept: Vec<ShardId> = kept.map(Group::shard).collect();
+        let kept = self.hand_over_all(within).await;
         if kept.is_empty() {
             return Ok(());
         }
@@ -140,15 +136,20 @@ impl Groups {
         }
     }
 
-    /// Transfers all leaderships; true if this node leads nothing afterwards.
-    async fn hand_over_all(&self, within: Duration) -> bool {
-        let moves = self
+    /// Transfers all leaderships, and returns the shards that no other node has taken over.
+    async fn hand_over_all(&self, within: Duration) -> Vec<ShardId> {
+        let led: BTreeSet<ShardId> = self
             .all()
             .filter(|group| group.leads())
-            .map(Group::hand_over);
-        let all = futures::future::join_all(moves);
-        let in_time = tokio::time::timeout(within, all).await.is_ok();
-        in_time && !self.all().any(Group::leads)
+            .map(Group::shard)
+            .collect();
+        let was_led = |group: &&Group| led.contains(&group.shard());
+        let moves = futures::future::join_all(self.all().filter(was_led).map(Group::hand_over));
+        // What is left tells whether it was in time.
+        drop(tokio::time::timeout(within, moves).await);
+        let is_kept =
+            |group: &&Group| group.leads() || (was_led(group) && !group.is_led_by_other());
+        self.all().filter(is_kept).map(Group::shard).collect()
     }
 
     /// Stops every group and closes the log. Nothing is answered afterwards.

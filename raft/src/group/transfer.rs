@@ -47,16 +47,31 @@ impl Group {
         ordered.map_err(|_| TransferError::Stopped)?;
         // A task of its own, since the caller may give up.
         tokio::spawn(self.clone().step_down_at_deadline(term, to));
-        // Any other leader ends the wait: a third node may have won.
-        let own = NodeId(metrics.id);
-        let mut leadership = self.leadership();
-        let taken = leadership.wait_for(|now| now.leader.is_some_and(|leader| leader != own));
-        let taken = tokio::time::timeout(TRANSFER_LEASES * self.lease(), taken).await;
-        match taken.map(|now| now.map(|now| now.leader)) {
-            Ok(Ok(leader)) if leader == Some(to) => Ok(()),
-            Ok(Ok(_)) | Err(_) => Err(TransferError::Timeout(to)),
-            Ok(Err(_)) => Err(TransferError::Stopped),
+        match self.successor().await? {
+            Some(leader) if leader == to => Ok(()),
+            // A third node may have won.
+            Some(_) | None => Err(TransferError::Timeout(to)),
         }
+    }
+
+    /// Waits until another node leads, for as long as a transfer may take.
+    async fn successor(&self) -> Result<Option<NodeId>, TransferError> {
+        let mut leadership = self.leadership();
+        let taken = leadership.wait_for(|now| self.is_other(now.leader));
+        match tokio::time::timeout(TRANSFER_LEASES * self.lease(), taken).await {
+            Ok(Ok(now)) => Ok(now.leader),
+            Ok(Err(_)) => Err(TransferError::Stopped),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// True if another node is known to lead. That this one does not says less: it may have stepped down.
+    pub(crate) fn is_led_by_other(&self) -> bool {
+        self.is_other(self.inner.leadership.borrow().leader)
+    }
+
+    fn is_other(&self, leader: Option<NodeId>) -> bool {
+        leader.is_some_and(|leader| leader.0 != *self.raft().node_id())
     }
 
     /// Ends a transfer that has not ended by itself. openraft's leader would wait for ever, without serving or
@@ -95,11 +110,16 @@ impl Group {
             .unwrap_or(0);
         ready.rotate_left(first);
         for to in ready {
-            match self.transfer(to).await {
-                Ok(()) => return,
-                Err(error) => {
-                    tracing::info!(shard = self.shard().0, %error, "leadership not transferred");
-                }
+            let Err(error) = self.transfer(to).await else {
+                return;
+            };
+            tracing::info!(shard = self.shard().0, %error, "leadership not transferred");
+            if matches!(
+                error,
+                TransferError::Timeout(_) | TransferError::NotLeader { .. }
+            ) {
+                // This node has nothing left to transfer; an election decides.
+                return drop(self.successor().await);
             }
         }
     }
