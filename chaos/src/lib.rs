@@ -1,8 +1,10 @@
-//! Tests clusters of real processes under faults, and judges whether they kept their promises.
+//! Breaks clusters on purpose, and judges whether they kept their promises.
 //!
-//! A run starts real `weir server` processes and a fleet of callers, and kills, stops or restarts nodes meanwhile.
-//! Everything that callers and provider saw is recorded as [`history`]; the [`judge`] checks it without knowing the
-//! admission rules.
+//! - In your own turmoil test: [`Cluster`].
+//! - From a seed: the [`world`] puts a [`workload`] and faults on a [simulated cluster](sim).
+//! - With real processes: a [`cluster`] of them under a [`fleet`], recorded as [`history`].
+//!
+//! The [`judge`] checks both kinds of run without knowing the admission rules.
 
 pub mod client_fleet;
 pub mod cluster;

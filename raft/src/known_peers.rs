@@ -193,9 +193,9 @@ pub(crate) async fn contact_all(known: Arc<KnownPeers>, peers: Vec<NodeId>, ask:
     }
 }
 
-/// Waits until no peer that answers `within` this time knew this node with another directory. Until then it must not
-/// found a group: a majority of such nodes would accept each other and begin again, empty, beside the one that has the
-/// data.
+/// Waits until no peer says that it knew this node with another directory; each has `within` to answer. Until then the
+/// node must not found a group: a majority of such nodes would accept each other and begin again, empty, beside the one
+/// that has the data.
 pub(crate) async fn until_not_replaced(peers: &[NodeId], ask: &PeerAsk, within: Duration) {
     let all = || {
         join_all(

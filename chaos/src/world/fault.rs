@@ -75,7 +75,7 @@ pub enum Fault {
     Purge,
     /// An operator changes a policy under load.
     PolicyChange,
-    /// Callers ask for far more than the lines hold.
+    /// A session floods a leader until it is refused.
     Overload,
 }
 

@@ -12,7 +12,7 @@ use futures::future::{LocalBoxFuture, join};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use weir_admission::ShardId;
-use weir_raft::{NodeId, Retention};
+use weir_raft::{NodeId, Retention, TransferError};
 
 /// The shard that scenarios aim at.
 const SHARD: ShardId = ShardId(0);
@@ -60,7 +60,13 @@ pub static SCENARIOS: &[Scenario] = &[
         name: "transfer-to-dying-node",
         about: "the next leader dies in a transfer, and the third node is drained; the old leader leads again",
         breaks: &[],
-        script: |stage| Box::pin(transfer_to_dying_node(stage)),
+        script: |stage| Box::pin(transfer_to_dying_node(stage, false)),
+    },
+    Scenario {
+        name: "drain-to-dying-node",
+        about: "the same during a drain, which must fail and let its node lead again",
+        breaks: &[],
+        script: |stage| Box::pin(transfer_to_dying_node(stage, true)),
     },
     Scenario {
         name: "empty-majority",
@@ -176,7 +182,8 @@ async fn purge_before_apply(stage: &Stage) -> Option<()> {
     (installs > 0).then_some(())
 }
 
-async fn transfer_to_dying_node(stage: &Stage) -> Option<()> {
+/// A transfer that an operator orders, or that is part of a drain.
+async fn transfer_to_dying_node(stage: &Stage, by_drain: bool) -> Option<()> {
     let cluster = &stage.cluster;
     let leader = at_leader(stage, SECOND).await?.node;
     let [next, drained] = stage.others(leader).try_into().ok()?;
@@ -193,28 +200,33 @@ async fn transfer_to_dying_node(stage: &Stage) -> Option<()> {
         Impairment::Delay(SECOND / 20),
     );
     let _down = stage.keep_down(next);
-    let transfer = stage.ask(
-        leader,
-        SHARD,
-        |group| async move { group.transfer(next).await },
-    );
+    let transfer = cluster.spawn_on(leader, |groups| async move {
+        match groups.group(SHARD) {
+            Some(_) if by_drain => groups.drain(5 * SECOND).await.is_err(),
+            Some(group) => group.transfer(next).await == Err(TransferError::Timeout(next)),
+            None => false,
+        }
+    })?;
     let die = async {
-        stage.sleep(SECOND / 8).await;
+        stage.sleep(SECOND / 7).await;
         stage.kill(next);
         drop(slow);
     };
-    let (moved, ()) = join(transfer, die).await;
+    let (failed, ()) = join(transfer, die).await;
     expect_progress(stage, leader).await;
-    (moved? == Err(weir_raft::TransferError::Timeout(next))).then_some(())
+    failed.ok()?.then_some(())
 }
 
 async fn empty_majority(stage: &Stage) -> Option<()> {
-    let emptied = stage.others(at_leader(stage, SECOND).await?.node);
+    let survivor = at_leader(stage, 3 * SECOND).await?;
+    let emptied = stage.others(survivor.node);
     let _empty: Vec<Undo<'_>> = emptied
         .iter()
         .map(|node| stage.mount_empty_disk(*node))
         .collect();
-    stage.sleep(10 * SECOND).await;
+    stage.sleep(5 * SECOND).await;
+    // They must remember that it refused them.
+    Fault::Kill.strike(stage, survivor).await;
     emptied
         .iter()
         .all(|node| stage.cluster.is_running(*node))

@@ -5,7 +5,6 @@ use super::body;
 use super::link::{Link, Links};
 use super::snapshot;
 use crate::NodeId;
-use crate::known_peers::LOST;
 use crate::limits::{CONTACT_WITHIN, PEER_RETRY_AFTER, PEER_SNAPSHOT_WITHIN};
 use crate::types::{
     AppendAnswer, AppendRequest, RpcError, Snapshot, SnapshotResponse, StreamingError,
@@ -131,12 +130,10 @@ impl PeerAsk {
         self.client(peer, timeout).greet(timeout).await.ok()
     }
 
-    /// Whether a peer says in time that it knew this node with another data directory.
+    /// Calls a peer, and tells whether it knew this node with another data directory when it last answered.
     pub(crate) async fn knew_other_directory(&self, peer: NodeId, timeout: Duration) -> bool {
-        let answer = self.client(peer, timeout).greet(timeout).await;
-        answer.is_err_and(|refusal| {
-            refusal.code() == Code::FailedPrecondition && refusal.message().contains(LOST)
-        })
+        self.takes_lead(peer, timeout).await;
+        self.links.to(peer).is_some_and(Link::knew_other_directory)
     }
 
     fn client(&self, peer: NodeId, timeout: Duration) -> PeerClient {

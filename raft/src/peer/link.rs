@@ -1,6 +1,7 @@
 //! Connections to the peers.
 
 use super::envelope::PeerIdentity;
+use crate::known_peers::LOST;
 use crate::limits::{
     PEER_CONNECT_WITHIN, PEER_CONNECTION_WINDOW_BYTES, PEER_KEEP_ALIVE_EVERY,
     PEER_KEEP_ALIVE_WITHIN, PEER_MESSAGE_BYTES, PEER_SNAPSHOTS_AT_ONCE, PEER_STREAM_WINDOW_BYTES,
@@ -8,7 +9,7 @@ use crate::limits::{
 use crate::{Connector, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use tokio::sync::{Semaphore, watch};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
@@ -22,6 +23,8 @@ pub(crate) struct Link {
     channel: Channel,
     /// The peer's last known [`PeerState`].
     state: Arc<AtomicU8>,
+    /// The peer has said that it knew this node with another directory. Silence does not take that back.
+    knew_other_directory: Arc<AtomicBool>,
     /// Peers that refuse this node; shared by all links.
     refusing: Arc<watch::Sender<BTreeSet<NodeId>>>,
 }
@@ -47,11 +50,15 @@ impl Link {
             // Any other error proves that the peer is up.
             Err(_) => return,
         };
+        let why = answer.as_ref().err().map_or("", Status::message);
+        if state != PeerState::Silent {
+            self.knew_other_directory
+                .store(why.contains(LOST), Ordering::Relaxed);
+        }
         let last = self.state.swap(state as u8, Ordering::Relaxed);
         if last == state as u8 {
             return;
         }
-        let why = answer.as_ref().err().map_or("", Status::message);
         match state {
             PeerState::Answers => tracing::info!(peer = %self.to, "a peer answers again"),
             PeerState::Silent => tracing::warn!(peer = %self.to, why, "a peer does not answer"),
@@ -67,6 +74,10 @@ impl Link {
                 refusing.remove(&self.to)
             }
         });
+    }
+
+    pub(super) fn knew_other_directory(&self) -> bool {
+        self.knew_other_directory.load(Ordering::Relaxed)
     }
 
     fn refuses(&self) -> bool {
@@ -107,6 +118,7 @@ impl Links {
                     sender: sender.clone(),
                     channel,
                     state: Arc::default(),
+                    knew_other_directory: Arc::default(),
                     refusing: Arc::clone(&refusing),
                 },
             );
