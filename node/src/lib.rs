@@ -11,6 +11,7 @@
     allow(clippy::disallowed_methods, reason = "tests run on this machine")
 )]
 
+mod admin_port;
 pub mod batch;
 pub mod cli;
 mod collect;
@@ -22,7 +23,6 @@ pub mod exit;
 pub mod files;
 pub mod health;
 pub mod history;
-mod http;
 mod late_grants;
 pub mod limits;
 pub mod listen;

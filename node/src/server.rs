@@ -2,6 +2,7 @@
 //!
 //! Everything that touches the outside world is injected ([`Parts`]), so that tests run the same code.
 
+use crate::admin_port::{self, AdminConnections};
 use crate::collect::ShardCollector;
 use crate::config::Config;
 use crate::desk::Desk;
@@ -9,7 +10,6 @@ use crate::doors::session::Sessions;
 use crate::doors::unary::Unary;
 use crate::health::Health;
 use crate::history::History;
-use crate::http::{self, AdminConnections};
 use crate::late_grants;
 use crate::limits::{
     ANSWER_BYTES_MAX, BROKEN_CALLS_MAX, CALL_DURATION_MAX, CLIENT_MESSAGE_BYTES_MAX, CLOSE_WITHIN,
@@ -162,7 +162,7 @@ impl Server {
             closing_peer.clone(),
         ));
         let counters = metrics.port_metrics("admin");
-        let router = http::router(metrics, health.readiness());
+        let router = admin_port::router(metrics, health.readiness());
         let admin = spawn(serve_admin(parts.admin, router, counters, cut.clone()));
         let background = background_tasks(&shards, &health, &wakes);
         Ok(Server {
