@@ -186,7 +186,9 @@ async fn purge_before_apply(stage: &Stage) -> Option<()> {
 async fn transfer_to_dying_node(stage: &Stage, by_drain: bool) -> Option<()> {
     let cluster = &stage.cluster;
     let leader = at_leader(stage, SECOND).await?.node;
-    let [next, drained] = stage.others(leader).try_into().ok()?;
+    // In the order in which a drain tries them.
+    let mut others = cluster.nodes().filter(|node| *node != leader);
+    let (next, drained) = (others.next()?, others.next()?);
     cluster
         .spawn_on(drained, |groups| async move { groups.drain(SECOND).await })?
         .await
