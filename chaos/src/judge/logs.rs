@@ -111,15 +111,32 @@ impl Logs {
                 } = entry;
                 lines.push((*at_us, format!("shard {shard} entry {index} of term {term}, stamp {stamp_us}, applied by node {node}")));
                 for (Position { offset, .. }, operation, outcome) in entry.decided(*index) {
+                    let call = admission_of(operation).escape_ascii();
                     lines.push((
                         *at_us,
-                        format!("  {shard}.{index}.{offset} {operation:?} -> {outcome:?}"),
+                        format!("  {shard}.{index}.{offset} {call} {operation:?} -> {outcome:?}"),
                     ));
                 }
             }
         }
         lines.sort_by_key(|(at_us, _)| *at_us);
         lines
+    }
+}
+
+/// The admission id that an operation names, or nothing. `Debug` shows it as numbers, which nobody searches for.
+fn admission_of(operation: &Operation) -> &[u8] {
+    match operation {
+        Operation::Admit(ask) => &ask.admission_id,
+        Operation::Cancel(ask) | Operation::Unwake(ask) => &ask.admission_id,
+        Operation::Report(report) => &report.admission_id,
+        Operation::Release(_)
+        | Operation::Extend(_)
+        | Operation::PutPolicy(_)
+        | Operation::DeletePolicy(_)
+        | Operation::Seed(_)
+        | Operation::Resume(_)
+        | Operation::Upgrade(_) => &[],
     }
 }
 

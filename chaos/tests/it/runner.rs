@@ -107,7 +107,7 @@ fn wrong_arguments_are_named_and_are_no_verdict() {
 #[test]
 fn a_wrong_line_among_the_failed_seeds_is_named_before_any_runs() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, "\u{feff}7 # fine\r\n\r\n8 --faults flood\r\n").unwrap();
+    std::fs::write(&file, "\u{feff}7 # fine\r\n# too\r8 --faults flood\r\n").unwrap();
     let (code, _, error) = chaos([
         "regressions",
         "--failed-seeds",
@@ -117,4 +117,13 @@ fn a_wrong_line_among_the_failed_seeds_is_named_before_any_runs() {
         code == 64 && error.contains("line 3") && !error.contains("seed 7"),
         "{error}"
     );
+}
+
+#[test]
+fn a_standard_error_that_cannot_be_written_leaves_the_exit_code() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_weir-chaos"));
+    command.args(["regressions", "--failed-seeds", "no/such/file"]);
+    let (reader, closed) = std::io::pipe().unwrap();
+    drop(reader);
+    assert_eq!(command.stderr(closed).status().unwrap().code(), Some(64));
 }

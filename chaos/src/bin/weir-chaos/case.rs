@@ -104,16 +104,26 @@ pub(crate) fn read_all(path: &Path) -> anyhow::Result<Vec<Case>> {
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let read =
-        File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text));
-    let bytes = read.with_context(|| path.display().to_string())?;
+        File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    read.with_context(|| path.display().to_string())?;
     ensure!(
-        bytes as u64 <= FILE_BYTES_MAX,
+        bytes.len() as u64 <= FILE_BYTES_MAX,
         "{} has more than {FILE_BYTES_MAX} bytes",
         path.display()
     );
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    ensure!(
+        !bytes.contains(&0),
+        "{} is not UTF-8; save it so",
+        path.display()
+    );
+    // Only a comment can have anything but ASCII.
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(text
+        .trim_start_matches('\u{feff}')
+        .replace("\r\n", "\n")
+        .replace('\r', "\n"))
 }
 
 fn without_comment(line: &str) -> &str {

@@ -23,7 +23,7 @@ pub(crate) fn run(
             .filter(|_| weir_failed)
             .map(|file| case.add_to(file))
         {
-            eprintln!("warning: seed {case} is not recorded: {error:#}");
+            tell!("warning: seed {case} is not recorded: {error:#}");
         }
         summary.add(&case, report);
     })?;

@@ -1,5 +1,13 @@
 //! `weir-chaos`: simulates clusters under faults, many at a time. See chaos/README.md.
 
+/// `eprintln!` without its panic: a reader that has gone, such as `head`, is no failure of a run.
+macro_rules! tell {
+    ($($line:tt)*) => {{
+        use std::io::Write as _;
+        drop(writeln!(std::io::stderr(), $($line)*));
+    }};
+}
+
 mod case;
 mod commands;
 mod mutants;
@@ -99,7 +107,7 @@ fn main() -> ExitCode {
         Err(help) => help.exit(),
     };
     ExitCode::from(ran.unwrap_or_else(|error| {
-        eprintln!("error: {error:#}");
+        tell!("error: {error:#}");
         EXIT_USAGE
     }))
 }

@@ -52,7 +52,7 @@ pub(crate) fn hunt(pool: &Pool, seeds: &Seeds) -> anyhow::Result<Summary> {
             } else {
                 "caught"
             };
-            eprintln!(
+            tell!(
                 "[{}/{}] seed {case}: {outcome}",
                 summary.mutants.len() + 1,
                 Bug::ALL.len()

@@ -1,14 +1,20 @@
 //! Runs each simulation in a process of its own: a panic ends only that one, and none inherits state from another.
 
 use crate::case::Case;
-use anyhow::Context;
+use anyhow::{Context, ensure};
+use rustix::process::Signal;
+use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
+use tempfile::TempDir;
 use weir_chaos::world::{Report, Violation};
 
 /// Lines of a crashed simulation's standard error that are reported: the first panic and its place.
 const CRASH_LINES: usize = 4;
+
+/// Begins the names of temporary directories. They hold only empty files, and stay if the runner is killed.
+const SCRATCH: &str = "weir-chaos-";
 
 /// Threads that each wait for one simulation at a time.
 pub(crate) struct Pool {
@@ -60,8 +66,15 @@ pub(crate) fn simulate_with(
     told: Stdio,
 ) -> anyhow::Result<Report> {
     // Simulated disks mirror the names of their files, and raft-engine syncs that directory.
-    let scratch = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?;
-    let output = Command::new(std::env::current_exe()?)
+    let scratch =
+        TempDir::with_prefix_in(SCRATCH, "/dev/shm").or_else(|_| TempDir::with_prefix(SCRATCH))?;
+    // The link leads to this program even after a build has replaced its file.
+    let program = if cfg!(target_os = "linux") {
+        "/proc/self/exe".into()
+    } else {
+        std::env::current_exe()?
+    };
+    let output = Command::new(program)
         .arg("simulate")
         .args(case.to_string().split(' '))
         .args(arguments)
@@ -72,6 +85,13 @@ pub(crate) fn simulate_with(
     if output.status.success() {
         return Ok(serde_json::from_slice(&output.stdout)?);
     }
+    let from_outside =
+        [Signal::HUP, Signal::INT, Signal::KILL, Signal::TERM].map(|it| Some(it.as_raw()));
+    ensure!(
+        !from_outside.contains(&output.status.signal()),
+        "seed {case} was ended from outside ({}), so it has no verdict",
+        output.status
+    );
     let said = String::from_utf8_lossy(&output.stderr);
     let said: Vec<&str> = said.trim().lines().take(CRASH_LINES).collect();
     let crash = Violation::crash(format!("{} {}", output.status, said.join(" ")));

@@ -56,8 +56,7 @@ pub(crate) fn simulate(args: &Args) -> anyhow::Result<()> {
     }
     let plan = args.case.plan();
     if args.tell {
-        // A reader that has gone, such as `head`, is no failure of the run.
-        drop(writeln!(io::stderr(), "{plan}"));
+        tell!("{plan}");
         start_log(args.log.as_deref());
     }
     let run = world::run(&plan, weir_clock::set);
@@ -72,6 +71,7 @@ fn tell_all(run: &world::Run) -> io::Result<()> {
     let mut lines = [run.record.lines(), run.logs.lines()].concat();
     lines.sort_by_key(|(at_us, _)| *at_us);
     let mut out = io::BufWriter::new(io::stderr());
+    writeln!(out, "\nWhat callers saw and replicas applied:")?;
     for (at_us, line) in lines {
         writeln!(out, " {:6.3} {line}", at_us as f64 / 1e6)?;
     }

@@ -65,12 +65,13 @@ impl Summary {
             .expected
             .map(|all| format!("/{all}"))
             .unwrap_or_default();
-        eprintln!(
+        tell!(
             "[{}{of}] seed {case}: {outcome} ({:016x})",
-            self.seeds, report.fingerprint
+            self.seeds,
+            report.fingerprint
         );
         for Violation { check, detail, .. } in report.expected {
-            eprintln!("  broke {check}, as it should: {detail}");
+            tell!("  broke {check}, as it should: {detail}");
         }
     }
 
