@@ -16,12 +16,19 @@ pub use random::Random;
 pub use runtime::HostRuntime;
 pub use threads::{Scheduler, Threads, Turn, Work};
 
+use crate::NodeId;
 use crate::disk::{Disk, RealDisk};
 use std::sync::Arc;
 use tonic::transport::{Channel, Endpoint};
 
 /// Creates the channel to another node. It must not dial before the first request.
-pub type Connector = Arc<dyn Fn(Endpoint) -> Channel + Send + Sync>;
+///
+/// With TLS, whoever answers must prove to be the given node, or any node if none is given.
+pub type Connector = Arc<dyn Fn(Endpoint, Option<NodeId>) -> Channel + Send + Sync>;
+
+/// An extension of a request: its connection has this node's certificate. Absent in plain text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Certified(pub NodeId);
 
 /// A node's machine. Cheap to clone.
 #[derive(Clone)]
@@ -52,7 +59,7 @@ impl Host {
             wall: Arc::new(clock::system_time),
             random: Random::system(),
             threads: Threads::Real,
-            connector: Arc::new(|endpoint| endpoint.connect_lazy()),
+            connector: Arc::new(|endpoint, _| endpoint.connect_lazy()),
             observer: None,
         }
     }

@@ -54,7 +54,7 @@ pub use config::{Config, NodeId, Retention, Timing};
 pub use failure::Failure;
 pub use group::{Group, UpgradeError};
 pub use groups::Groups;
-pub use host::{Clock, Connector, Host, MonotonicClock};
+pub use host::{Certified, Clock, Connector, Host, MonotonicClock};
 pub use identity::{DataDir, DirectoryId, Identity, IdentityError};
 pub use peer::peer_server;
 pub use propose::{Committed, Pending, ProposeError};

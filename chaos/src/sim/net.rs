@@ -17,13 +17,14 @@ use weir_raft::Connector;
 use weir_raft::host::{Threads, Turn, Work};
 
 /// Connects from any host of a turmoil simulation: for [`weir_client::Options::connector`].
-pub fn connector() -> Connector {
-    connector_on(Arc::new(Hardware::new(0)))
+pub fn connector() -> weir_client::Connector {
+    let connector = connector_on(Arc::new(Hardware::new(0)));
+    Arc::new(move |endpoint| connector(endpoint, None))
 }
 
 /// Connects from a node.
 pub(super) fn connector_on(hardware: Arc<Hardware>) -> Connector {
-    Arc::new(move |endpoint| {
+    Arc::new(move |endpoint, _| {
         let hardware = Arc::clone(&hardware);
         let dial = tower::service_fn(move |uri| dial(uri, Arc::clone(&hardware)));
         endpoint.connect_with_connector_lazy(dial)

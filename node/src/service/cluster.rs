@@ -99,7 +99,7 @@ impl ClusterApi {
     async fn query(&self, node: NodeId) -> Option<wire::NodeStatus> {
         let address = self.shards.client_address(node)?;
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
-        let channel = (self.connector)(endpoint.connect_timeout(STATUS_WAIT));
+        let channel = (self.connector)(endpoint.connect_timeout(STATUS_WAIT), Some(node));
         let mut client = ClusterServiceClient::new(channel);
         let request = wire::StatusRequest { local: true };
         let answer = timeout(STATUS_WAIT, client.status(request))

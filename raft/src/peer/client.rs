@@ -413,7 +413,7 @@ mod tests {
             known: Arc::new(KnownPeers::seam()),
         };
         let peers = BTreeMap::from([(NodeId(2), "127.0.0.1:1".to_owned())]);
-        let connector: Connector = Arc::new(|endpoint| endpoint.connect_lazy());
+        let connector: Connector = Arc::new(|endpoint, _| endpoint.connect_lazy());
         Links::new(&sender, &peers, &connector).unwrap()
     }
 

@@ -110,7 +110,7 @@ impl Links {
         let mut by_node = BTreeMap::new();
         let refusing = Arc::new(watch::Sender::default());
         for (&to, address) in peers {
-            let channel = connector(endpoint(address)?);
+            let channel = connector(endpoint(address)?, Some(to));
             by_node.insert(
                 to,
                 Link {

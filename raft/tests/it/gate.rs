@@ -57,7 +57,7 @@ impl Gate {
         to_node: impl Fn(&str) -> NodeId + Clone + Send + Sync + 'static,
     ) -> Connector {
         let gate = Arc::clone(self);
-        Arc::new(move |endpoint| {
+        Arc::new(move |endpoint, _| {
             let (gate, to_node) = (Arc::clone(&gate), to_node.clone());
             endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: http::Uri| {
                 let gate = Arc::clone(&gate);
