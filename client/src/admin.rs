@@ -293,6 +293,9 @@ impl Client {
             again,
         );
         delivered.await.map_err(|mut failure| {
+            if failure.is_denial() {
+                return failure;
+            }
             // The message is about the last try only; add how long all of them took.
             let tried_for = started.elapsed().as_secs_f64();
             failure.message = format!("{}; tried for {tried_for:.1} s", failure.message).into();

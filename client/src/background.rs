@@ -79,6 +79,12 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Backgroun
         fetching_routes: false,
         fetch_routes_after: Instant::now(),
     };
+    // Aborted when it is dropped.
+    let mut reload = JoinSet::new();
+    if let Some(tls) = shared.connections.dialer.tls() {
+        let shared = shared.clone();
+        reload.spawn(tls.clone().follow(move || shared.connections.renew()));
+    }
     loop {
         background.start_due_work();
         let busy = background.is_busy();

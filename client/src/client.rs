@@ -3,6 +3,7 @@
 use crate::attempt::AttemptDriver;
 use crate::background::{self, BackgroundJob, BackgroundJobKind};
 use crate::call::CheckedCall;
+use crate::credentials::{Channel, Dialer};
 use crate::limits::{DRAIN_MAX, JOBS_QUEUED_MAX, RETRY_MAX};
 use crate::lock::lock;
 use crate::rng::ClientRng;
@@ -18,6 +19,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tonic::transport::Endpoint;
 use weir_admission::TargetName;
 use weir_proto::v1::{CancelRequest, CancelStatus, ReleaseRequest};
 
@@ -57,6 +59,7 @@ impl Client {
     /// background task. It has to last as long as the client; callers may be in other runtimes.
     pub fn new(options: Options) -> Result<Client, OptionsError> {
         options.check()?;
+        let dialer = Dialer::new(&options)?;
         let runtime = tokio::runtime::Handle::try_current().map_err(|_| OptionsError::NoRuntime)?;
         let rng = ClientRng::new(options.random_seed);
         let mut seeds = options.seeds.clone();
@@ -64,7 +67,14 @@ impl Client {
         let first = usize::try_from(rng.next_id()).unwrap_or(0) % seeds.len().max(1);
         seeds.rotate_left(first);
         let routes = Routes::new(&seeds).ok_or(OptionsError::Seeds { count: 0 })?;
-        let shared = Shared::new(runtime.clone(), options, routes, rng, Instant::now());
+        let shared = Shared::new(
+            runtime.clone(),
+            options,
+            dialer,
+            routes,
+            rng,
+            Instant::now(),
+        );
         let shared = Arc::new(shared);
         let (jobs, queue) = mpsc::channel(JOBS_QUEUED_MAX);
         let background = runtime.spawn(background::run(shared.clone(), queue));
@@ -75,6 +85,13 @@ impl Client {
                 background,
             }),
         })
+    }
+
+    /// Connects to one certain node with this client's credentials, for requests without routing and retries.
+    ///
+    /// Fails with [`Error::Denied`] if the node is not trusted, and [`Error::Unavailable`] if it cannot be reached.
+    pub async fn connect(&self, endpoint: Endpoint) -> Result<Channel, Error> {
+        self.owner.shared.connections.dialer.connect(endpoint).await
     }
 
     /// Asks once whether the call may start now.

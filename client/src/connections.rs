@@ -2,13 +2,14 @@
 
 use crate::Transport;
 use crate::clock::Moment;
+use crate::credentials::{Channel, Dialer};
 use crate::failure::Failure;
 use crate::limits::{
     CONNECT_MAX, KEEP_ALIVE_EVERY, KEEP_ALIVE_WITHIN, NODES_MAX, RENEW_MAX, RENEW_MIN, REOPEN_MAX,
     REOPEN_MIN, SEEDS_MAX, TRIES_PER_CONNECTION_MAX, UNARY_FOR,
 };
 use crate::lock::lock;
-use crate::options::{Connector, endpoint_of};
+use crate::options::endpoint_of;
 use crate::rng::ClientRng;
 use crate::route::Address;
 use crate::rpc::Rpc;
@@ -20,7 +21,6 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tonic::Request;
-use tonic::transport::Channel;
 use weir_proto::convert::session::PROTOCOL_VERSION;
 use weir_proto::v1::ClientHello;
 
@@ -28,7 +28,7 @@ use weir_proto::v1::ClientHello;
 pub(crate) struct Connections {
     /// Runs the connections and sessions. Callers may be in other runtimes, which can end earlier.
     runtime: Handle,
-    connector: Connector,
+    pub(crate) dialer: Dialer,
     transport: Transport,
     rng: Arc<ClientRng>,
     wakes: Arc<WakeRegistry>,
@@ -79,7 +79,7 @@ pub(crate) struct Timed<A> {
 impl Connections {
     pub(crate) fn new(
         runtime: Handle,
-        connector: Connector,
+        dialer: Dialer,
         transport: Transport,
         rng: Arc<ClientRng>,
         wakes: Arc<WakeRegistry>,
@@ -93,7 +93,7 @@ impl Connections {
         };
         Connections {
             runtime,
-            connector,
+            dialer,
             transport,
             rng,
             wakes,
@@ -191,7 +191,7 @@ impl Connections {
             .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
             .keep_alive_timeout(KEEP_ALIVE_WITHIN);
         let _inside = self.runtime.enter();
-        Ok((self.connector)(endpoint))
+        self.dialer.channel(endpoint).map_err(Failure::fault)
     }
 
     /// How to send operations over a connection now.
@@ -219,6 +219,11 @@ impl Connections {
         let _inside = self.runtime.enter();
         let session = Session::open(id, channel, self.hello.clone(), self.wakes.clone());
         SendPath::Session(connection.session.insert(session).caller())
+    }
+
+    /// Makes further requests use new connections. Those in flight finish on the old ones.
+    pub(crate) fn renew(&self) {
+        lock(&self.open).nodes.clear();
     }
 
     /// Records that the node answered.
@@ -317,6 +322,7 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Connector, Options};
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     /// Connections that count how often one is opened.
@@ -329,8 +335,8 @@ mod tests {
         });
         let rng = Arc::new(ClientRng::new(Some(1)));
         let runtime = Handle::current();
-        let connections =
-            Connections::new(runtime, connector, Transport::Unary, rng, Arc::default());
+        let dialer = Dialer::new(&Options::new(["a:1"]).connector(connector)).unwrap();
+        let connections = Connections::new(runtime, dialer, Transport::Unary, rng, Arc::default());
         (connections, opened)
     }
 

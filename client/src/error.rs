@@ -17,7 +17,8 @@ pub enum Error {
         /// The requested name.
         target: String,
     },
-    /// The credential is missing, invalid or lacks permission. Never retried.
+    /// The credential is missing, invalid or lacks permission, or the nodes' certificates are not trusted. Never
+    /// retried.
     #[error("denied: {message}")]
     Denied {
         /// What is not allowed.

@@ -40,6 +40,8 @@ pub(crate) enum Cause {
     Late,
     /// The cluster has seen a newer ask or attempt.
     Stale,
+    /// The node has not proved who it is. Another one may; if none does, that is a refusal and no outage.
+    Untrusted,
     /// Retrying will not help.
     Fault(Box<Error>),
 }
@@ -87,7 +89,7 @@ impl Failure {
         }
     }
 
-    fn fault(error: Error) -> Failure {
+    pub(crate) fn fault(error: Error) -> Failure {
         Failure {
             may_have_happened: error.may_have_happened(),
             ..Failure::new(Cause::Fault(Box::new(error)), "")
@@ -145,6 +147,12 @@ impl Failure {
         matches!(self.cause, Cause::Fault(_))
     }
 
+    /// True if either side has refused the other's credentials.
+    pub(crate) fn is_denial(&self) -> bool {
+        self.cause == Cause::Untrusted
+            || matches!(&self.cause, Cause::Fault(error) if matches!(**error, Error::Denied { .. }))
+    }
+
     /// True if it did not come from a Weir node.
     pub(crate) fn is_from_transport(&self) -> bool {
         matches!(self.cause, Cause::Silent(silence) if silence != Silence::Shard)
@@ -154,6 +162,8 @@ impl Failure {
     pub(crate) fn is_answer(&self) -> bool {
         match &self.cause {
             Cause::Overloaded | Cause::WindowTooShort | Cause::Late | Cause::Stale => true,
+            // Nothing was read, but it must not count towards an outage.
+            Cause::Untrusted => true,
             Cause::Fault(error) => !matches!(**error, Error::Internal { .. }),
             Cause::NotLeader(_) | Cause::Silent(_) | Cause::CutShort | Cause::Full => false,
         }
@@ -168,7 +178,11 @@ impl Failure {
             }
             // Nodes drop the asks of ended sessions, and the first call to learn of the end has counted for all.
             Cause::Silent(Silence::Session) => false,
-            Cause::NotLeader(_) | Cause::WindowTooShort | Cause::Stale | Cause::Fault(_) => false,
+            Cause::NotLeader(_)
+            | Cause::WindowTooShort
+            | Cause::Stale
+            | Cause::Untrusted
+            | Cause::Fault(_) => false,
         };
         // A node that names a pause knows its own capacity.
         may_have_cost && self.retry_in.is_none()
@@ -178,6 +192,9 @@ impl Failure {
     pub(crate) fn into_error(self) -> Error {
         if let Cause::Fault(error) = self.cause {
             *error
+        } else if self.cause == Cause::Untrusted {
+            let message = self.message.into_owned();
+            Error::Denied { message }
         } else if matches!(self.cause, Cause::Overloaded | Cause::Full) && !self.may_have_happened {
             Error::Overloaded
         } else {

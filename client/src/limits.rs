@@ -151,6 +151,11 @@ pub const UNARY_FOR: Duration = Duration::from_secs(60);
 pub const RESUME_SPREAD: Duration = Duration::from_millis(500);
 /// Timeout for opening a connection.
 pub const CONNECT_MAX: Duration = Duration::from_secs(1);
+/// Tries of one request at nodes that are not trusted, before it is denied. Two of five nodes may have a bad
+/// certificate while the cluster works.
+pub const UNTRUSTED_TRIES_MAX: u32 = 3;
+/// Length of a token. It has to fit among the headers that a node accepts.
+pub const TOKEN_BYTES_MAX: usize = 4_096;
 /// How often a connection is checked while calls wait on it and nothing arrives. A host that vanished closes no
 /// connection, and each call that waits on it for a wake holds up its line until it asks elsewhere.
 pub const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(5);

@@ -1,5 +1,6 @@
 //! Options of a client.
 
+use crate::credentials::Credentials;
 use crate::limits::{SEEDS_MAX, TRY_TIMEOUT_MAX, TRY_TIMEOUT_MIN, UNGATED_AFTER_MAX};
 use std::fmt;
 use std::sync::Arc;
@@ -71,7 +72,8 @@ pub struct Options {
     pub(crate) answer_within: Timeout,
     pub(crate) local_share_ppm: u32,
     pub(crate) transport: Transport,
-    pub(crate) connector: Connector,
+    pub(crate) connector: Option<Connector>,
+    pub(crate) credentials: Credentials,
     pub(crate) random_seed: Option<u64>,
 }
 
@@ -89,7 +91,8 @@ impl Options {
             answer_within: Timeout::AtLeast(Duration::from_millis(500)),
             local_share_ppm: 10_000,
             transport: Transport::Session,
-            connector: Arc::new(|endpoint| endpoint.connect_lazy()),
+            connector: None,
+            credentials: Credentials::default(),
             random_seed: None,
         }
     }
@@ -136,9 +139,9 @@ impl Options {
         self
     }
 
-    /// A custom way to connect. Default: plain TCP, on first use.
+    /// A custom way to connect. Default: TCP, on first use. It excludes [`Options::ca`].
     pub fn connector(mut self, connector: Connector) -> Options {
-        self.connector = connector;
+        self.connector = Some(connector);
         self
     }
 
@@ -206,6 +209,7 @@ impl fmt::Debug for Options {
             .field("answer_within", &self.answer_within)
             .field("local_share_ppm", &self.local_share_ppm)
             .field("transport", &self.transport)
+            .field("credentials", &self.credentials)
             .finish_non_exhaustive()
     }
 }
@@ -223,7 +227,9 @@ fn check_seed(seed: &str) -> Result<(), &'static str> {
     let address = match seed.split_once("://") {
         None => seed,
         Some(("http", address)) => address,
-        Some(_) => return Err("only http:// is supported, without encryption"),
+        Some(_) => {
+            return Err("only http:// is supported; for TLS, leave out the scheme and set `ca`");
+        }
     };
     let (host, port) = address.rsplit_once(':').ok_or("it has no port")?;
     if host.is_empty() || host.contains('/') {
@@ -252,12 +258,12 @@ pub enum OptionsError {
         /// What is wrong with it.
         reason: String,
     },
-    /// An option is out of range.
+    /// An option is out of range, or names a file that cannot be used.
     #[error("{option} must be {range}")]
     Range {
         /// Name of the option.
         option: &'static str,
-        /// The allowed range.
+        /// What it must be.
         range: &'static str,
     },
     /// The client was created outside a tokio runtime, which its background task needs.

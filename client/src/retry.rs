@@ -3,7 +3,7 @@
 use crate::failure::{Cause, Failure, Silence};
 use crate::limits::{
     BACKOFF_MAX, BACKOFF_MIN, HINTS_IN_A_ROW_MAX, SENDS_PER_DECISION_MAX, SENDS_PER_DELIVERY_MAX,
-    STALE_IN_A_ROW_MAX,
+    STALE_IN_A_ROW_MAX, UNTRUSTED_TRIES_MAX,
 };
 use std::time::Duration;
 
@@ -34,6 +34,7 @@ pub(crate) struct RetryState {
     hints_in_a_row: u32,
     late: u32,
     stale: u32,
+    untrusted: u32,
     moved: bool,
 }
 
@@ -47,6 +48,7 @@ impl RetryState {
             hints_in_a_row: 0,
             late: 0,
             stale: 0,
+            untrusted: 0,
             moved: false,
         }
     }
@@ -84,6 +86,13 @@ impl RetryState {
                 Purpose::Decision => return Next::Stop,
                 Purpose::Delivery => self.pause(failure.retry_in, jitter),
             },
+            Cause::Untrusted => {
+                self.untrusted += 1;
+                if self.untrusted >= UNTRUSTED_TRIES_MAX {
+                    return Next::Stop;
+                }
+                Duration::ZERO
+            }
             Cause::Fault(_) => return Next::Stop,
         };
         let sends_max = match self.purpose {

@@ -1,9 +1,9 @@
 //! The RPCs of the client. tonic's generated clients are used only here, and where sessions are opened.
 
+use crate::Channel;
 use crate::limits::ANSWER_BYTES_MAX;
 use std::future::Future;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use weir_proto::v1::session_answer::Answer;
 use weir_proto::v1::session_operation::Operation;

@@ -11,6 +11,7 @@ mod run;
 
 pub(crate) use self::queue::{CallFailure, TimedAnswer};
 use self::queue::{OperationQueue, Stage};
+use crate::Channel;
 use crate::failure::{Cause, Failure, Silence};
 use crate::limits::FAIR_TRY_MIN;
 use crate::lock::lock;
@@ -19,7 +20,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use tonic::transport::Channel;
 use weir_proto::v1::ClientHello;
 use weir_proto::v1::session_operation::Operation;
 

@@ -6,6 +6,7 @@ mod send;
 pub(crate) use self::deliver::Destination;
 use crate::Options;
 use crate::connections::Connections;
+use crate::credentials::Dialer;
 use crate::distance::Measurements;
 use crate::local::LocalShares;
 use crate::lock::lock;
@@ -46,7 +47,7 @@ pub(crate) struct Shared {
     /// Calls that can be woken.
     pub(crate) wakes: Arc<WakeRegistry>,
     routes: Mutex<Routes>,
-    connections: Connections,
+    pub(crate) connections: Connections,
     /// Held by the call that fetches the routes on behalf of all.
     fetching_routes: tokio::sync::Mutex<()>,
 }
@@ -55,6 +56,7 @@ impl Shared {
     pub(crate) fn new(
         runtime: Handle,
         options: Options,
+        dialer: Dialer,
         routes: Routes,
         rng: ClientRng,
         now: Instant,
@@ -63,7 +65,7 @@ impl Shared {
         let wakes = Arc::new(WakeRegistry::default());
         let connections = Connections::new(
             runtime.clone(),
-            options.connector.clone(),
+            dialer,
             options.transport,
             rng.clone(),
             wakes.clone(),

@@ -2,7 +2,7 @@
 //!
 //! The other commands are in `bin/weir`. This one is in the library so that `chaos` can build it without them.
 
-use crate::config::{Config, ConfigError, LogFormat, Overlay, env_overlay, file_overlay};
+use crate::config::{Config, ConfigError, LogFormat, Overlay, TlsMode, env_overlay, file_overlay};
 use crate::exit::Exit;
 use crate::files::{TooFewFiles, connections_max, raise_limit};
 use crate::listen::{BindError, bind, tcp};
@@ -33,7 +33,7 @@ pub struct ServerArgs {
     /// Export spans to this OTLP collector over gRPC, given as http://host:port (trace.otlp_endpoint).
     #[arg(long, value_name = "URL")]
     otlp_endpoint: Option<String>,
-    /// Listen beyond loopback without encryption or authentication. The network must be trusted.
+    /// Listen beyond loopback although TLS is not required. The network must be trusted.
     #[arg(long)]
     insecure: bool,
 }
@@ -169,9 +169,11 @@ async fn try_serve(
         "starting node"
     );
     provenance.log();
-    let client = bind("listen.client", &listen.client, args.insecure).await?;
-    let peer = bind("listen.peer", &listen.peer, args.insecure).await?;
-    let admin = bind("listen.admin", &listen.admin, args.insecure).await?;
+    let mode = config.tls.as_ref().map(|tls| tls.mode);
+    let may_expose = args.insecure || mode == Some(TlsMode::Require);
+    let client = bind("listen.client", &listen.client, may_expose).await?;
+    let peer = bind("listen.peer", &listen.peer, may_expose).await?;
+    let admin = bind("listen.admin", &listen.admin, may_expose).await?;
     let server = Server::start(Parts {
         config,
         client: tcp(client),

@@ -7,9 +7,11 @@ mod provenance;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod tls;
 
 pub use self::overlay::{ConfigError, Overlay, env_overlay, file_overlay};
 pub use self::provenance::Provenance;
+pub use self::tls::{TlsConfig, TlsMode};
 
 use crate::trace::filter;
 use serde::Deserialize;
@@ -64,6 +66,8 @@ pub struct Config {
     pub log: LogConfig,
     /// Where spans are exported.
     pub trace: TraceConfig,
+    /// Certificates; `None` for plain text.
+    pub tls: Option<TlsConfig>,
 }
 
 /// The three addresses of a node, each `host:port`.

@@ -148,6 +148,7 @@ impl Cluster {
                         filter: "info".into(),
                     },
                     trace: TraceConfig::default(),
+                    tls: None,
                 };
                 (*node, config)
             })

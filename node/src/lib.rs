@@ -35,6 +35,7 @@ pub mod server;
 pub mod service;
 pub mod shards;
 pub mod signals;
+pub mod tls;
 pub mod toml_text;
 pub mod trace;
 pub mod traceparent;

@@ -146,6 +146,9 @@ pub const CONNECTIONS_MIN: usize = 16;
 pub const PREFACE_BYTES: usize = 24;
 /// Timeout for these bytes. Then the connection is closed as silent.
 pub const PREFACE_WITHIN: Duration = Duration::from_secs(5);
+/// A refused connection to the peer port stays open for this long, so that its caller learns why. A node then dials
+/// again, perhaps with a renewed certificate.
+pub const REFUSED_PEER_FOR: Duration = Duration::from_secs(2);
 /// A new connection cannot be evicted for this long, so that it can make its first call: callers send it together
 /// with the HTTP/2 preface.
 pub const FIRST_CALL_GRACE: Duration = Duration::from_millis(50);

@@ -9,7 +9,7 @@ mod track_calls;
 pub use self::incoming::{BusyGuard, Connection, ConnectionHandle, Incoming};
 pub use self::track_calls::TrackCallsLayer;
 
-use self::log_throttle::LogThrottle;
+pub(crate) use self::log_throttle::LogThrottle;
 use crate::limits::{ACCEPT_PAUSE, ACCEPT_QUEUE};
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -33,7 +33,7 @@ pub enum BindError {
     /// Others could read and change what is said.
     #[error(
         "{key} {address:?} is reachable from other machines, and traffic is not encrypted; \
-         use a loopback address, or start with --insecure if the network is trusted"
+         require TLS in [tls], use a loopback address, or start with --insecure if the network is trusted"
     )]
     Exposed {
         /// What the socket is for.
@@ -53,7 +53,7 @@ pub enum BindError {
     },
 }
 
-/// Binds `host:port`. Addresses beyond this machine need `insecure`.
+/// Binds `host:port`. Addresses beyond this machine need `may_expose`.
 #[expect(
     clippy::disallowed_methods,
     reason = "it makes a real node's listeners"
@@ -61,7 +61,7 @@ pub enum BindError {
 pub async fn bind(
     key: &'static str,
     address: &str,
-    insecure: bool,
+    may_expose: bool,
 ) -> Result<TcpListener, BindError> {
     let owned = || address.to_owned();
     let resolved: Vec<SocketAddr> = tokio::net::lookup_host(address)
@@ -72,7 +72,7 @@ pub async fn bind(
             error,
         })?
         .collect();
-    if !insecure && resolved.iter().any(|resolved| !resolved.ip().is_loopback()) {
+    if !may_expose && resolved.iter().any(|resolved| !resolved.ip().is_loopback()) {
         return Err(BindError::Exposed {
             key,
             address: owned(),

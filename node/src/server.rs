@@ -24,6 +24,7 @@ use crate::service::history::HistoryApi;
 use crate::service::large_responses::LargeResponses;
 use crate::service::targets::Targets;
 use crate::shards::Shards;
+use crate::tls::{Port, PresentLayer, Transport};
 use crate::wakes::Wakes;
 use futures::Stream;
 use std::future::Future;
@@ -111,14 +112,16 @@ pub struct Server {
 impl Server {
     /// Opens the data directory and starts serving. Leaders are elected later.
     pub async fn start<C: Connections, P: Connections>(
-        parts: Parts<C, P>,
+        mut parts: Parts<C, P>,
     ) -> Result<Server, StartError> {
+        let transport = Transport::start(&parts.config, &mut parts.host)?;
         let replication = weir_raft::Config {
             retention: parts.retention,
             ..parts.config.raft()
         };
         let groups = Groups::start(replication, parts.host.clone()).await?;
         let metrics = Metrics::new(parts.spans);
+        transport.register(&metrics);
         let history = History::start(
             parts.config.data_dir.join(HISTORY_DIR),
             parts.config.history,
@@ -144,7 +147,8 @@ impl Server {
             history.clone(),
         );
         let counters = metrics.port_metrics("client");
-        let client = Incoming::new(parts.client, parts.connections_max, counters, cut.clone());
+        let client = transport.secure(Port::Client, parts.client);
+        let client = Incoming::new(client, parts.connections_max, counters, cut.clone());
         let client = spawn(serve(
             client_server(),
             routes,
@@ -153,7 +157,8 @@ impl Server {
             closing.clone(),
         ));
         let counters = metrics.port_metrics("peer");
-        let peer = Incoming::new(parts.peer, PEER_CONNECTIONS_MAX, counters, cut.clone());
+        let peer = transport.secure(Port::Peer, parts.peer);
+        let peer = Incoming::new(peer, PEER_CONNECTIONS_MAX, counters, cut.clone());
         let peer = spawn(serve(
             peer_server(),
             groups.peer_service(),
@@ -272,6 +277,7 @@ async fn serve<C: Connections>(
     closing: CancellationToken,
 ) {
     let served = server
+        .layer(PresentLayer)
         .layer(TrackCallsLayer { own })
         .add_routes(routes)
         .serve_with_incoming_shutdown(connections, closing.cancelled_owned())

@@ -121,6 +121,7 @@ impl AttemptDriver {
                 | Cause::Late
                 | Cause::Stale
                 | Cause::Overloaded
+                | Cause::Untrusted
                 | Cause::Fault(_) => None,
             };
             if failure.cause != Cause::CutShort || decision.failure.is_none() {

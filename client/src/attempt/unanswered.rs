@@ -38,6 +38,7 @@ impl AttemptDriver {
                 }
                 Err(Error::clone(error))
             }
+            Cause::Untrusted => Err(failure.clone().into_error()),
             Cause::Overloaded => {
                 let at_least = failure.retry_in.unwrap_or_default();
                 Ok(self.back_off(shard, Origin::Overloaded, at_least))

@@ -12,6 +12,7 @@ use std::error::Error as _;
 use tonic::{Code, ConnectError, Status};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1::SessionError;
+use weir_tls::Untrusted;
 
 impl Failure {
     /// Interprets an error in a session.
@@ -79,6 +80,9 @@ impl Failure {
     }
 
     fn of_code(status: &Status) -> Failure {
+        if let Some(why) = Untrusted::behind(status) {
+            return Failure::new(Cause::Untrusted, why.to_string());
+        }
         let unconnected = connect_error(status);
         let message = || match (&unconnected, status.code().description(), status.message()) {
             (Some(cause), ..) => format!("cannot connect: {cause}"),

@@ -2,6 +2,7 @@
 
 use super::Shared;
 use super::queue::CallFailure;
+use crate::Channel;
 use crate::clock::Moment;
 use crate::failure::Failure;
 use crate::limits::{ANSWER_BYTES_MAX, RESUME_SPREAD};
@@ -12,7 +13,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_stream::Stream;
-use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 use weir_proto::v1::session_request::Message as Out;
 use weir_proto::v1::session_response::Message as In;

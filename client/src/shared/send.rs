@@ -62,7 +62,8 @@ impl Shared {
             Ok(_) => R::COMMITS,
             Err(failure) => failure.is_answer(),
         };
-        if answered && shard.is_some() {
+        // A client that is denied never learns the routes, and must not stay in an outage for that.
+        if answered && (shard.is_some() || sent.as_ref().is_err_and(Failure::is_denial)) {
             self.shard_table.answered(shard, Instant::now());
         }
         sent
@@ -160,6 +161,12 @@ impl Shared {
                     lock(&self.routes).unanswered(shard, address, 0, now);
                 }
                 try_another
+            }
+            Cause::Untrusted => {
+                // Without a penalty: if it leads and were avoided, its shard would seem to be out.
+                self.node_answered(address);
+                lock(&self.routes).unanswered(shard, address, 0, now);
+                true
             }
             Cause::CutShort => false,
             Cause::Overloaded

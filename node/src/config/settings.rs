@@ -3,7 +3,7 @@
 //! Any key may be missing, so that each source can be checked by itself. The zeros that stand in for missing keys are never
 //! used: `default.toml` sets them all.
 
-use super::{Config, HistoryConfig, LogConfig, Member, TraceConfig, home};
+use super::{Config, HistoryConfig, LogConfig, Member, TlsConfig, TraceConfig, home};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,6 +18,7 @@ pub(super) struct Settings {
     raft: RaftSection,
     history: HistoryConfig,
     log: LogConfig,
+    tls: TlsConfig,
     pub(super) trace: TraceConfig,
 }
 
@@ -77,6 +78,7 @@ impl Settings {
             election_max_ms: self.raft.election_max_ms,
             history: self.history,
             log: self.log,
+            tls: self.tls.checked()?,
             trace: TraceConfig {
                 otlp_endpoint: self.trace.otlp_endpoint.filter(|url| !url.is_empty()),
             },

@@ -434,10 +434,10 @@ impl<IO> Connection<IO> {
 }
 
 impl<IO: Connected> Connected for Connection<IO> {
-    type ConnectInfo = ConnectionHandle;
+    type ConnectInfo = (ConnectionHandle, IO::ConnectInfo);
 
-    fn connect_info(&self) -> ConnectionHandle {
-        self.slot.0.clone()
+    fn connect_info(&self) -> Self::ConnectInfo {
+        (self.slot.0.clone(), self.io.connect_info())
     }
 }
 

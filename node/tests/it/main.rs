@@ -28,3 +28,4 @@ mod start;
 mod stop;
 mod support;
 mod targets;
+mod tls;

@@ -26,7 +26,7 @@ pub(crate) struct Node {
 }
 
 /// A loopback address that no other test uses.
-fn host() -> String {
+pub(crate) fn host() -> String {
     static COUNT: AtomicU8 = AtomicU8::new(0);
     let mixed = std::process::id().wrapping_mul(0x85eb_ca6b);
     let [a, b, ..] = mixed.to_be_bytes();

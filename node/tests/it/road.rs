@@ -147,6 +147,7 @@ async fn node(dir: &std::path::Path) -> (Server, String) {
             filter: "info".into(),
         },
         trace: TraceConfig::default(),
+        tls: None,
     };
     let server = Server::start(Parts {
         config,

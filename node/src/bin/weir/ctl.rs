@@ -7,6 +7,7 @@ mod args;
 mod columns;
 mod confirm;
 mod connect;
+mod credentials;
 mod diff;
 mod direct;
 mod error;
@@ -20,6 +21,7 @@ mod when;
 
 use self::apply::{ApplyArgs, RollbackArgs};
 use self::args::{AdmitArgs, CancelArgs, ExplainArgs, ReleaseArgs};
+use self::credentials::CredentialArgs;
 use self::error::CtlError;
 use self::history::HistoryArgs;
 use self::leadership::DrainArgs;
@@ -49,6 +51,8 @@ pub(crate) struct CtlArgs {
         display_order = LAST
     )]
     server: Vec<String>,
+    #[command(flatten)]
+    credentials: CredentialArgs,
     /// Output format.
     #[arg(long, value_enum, default_value_t = Form::Table, global = true, display_order = LAST)]
     output: Form,
@@ -143,7 +147,11 @@ enum Command {
 /// Runs a command and prints its answer.
 pub(crate) async fn run(args: CtlArgs) -> Exit {
     let servers = args.server.clone();
-    match answer(args).await {
+    let client = match client(&args) {
+        Ok(client) => client,
+        Err(error) => return failed(&error),
+    };
+    match answer(client.clone(), args).await {
         Ok((text, exit)) => match output::print(text) {
             Ok(()) => exit,
             Err(error) => {
@@ -152,22 +160,33 @@ pub(crate) async fn run(args: CtlArgs) -> Exit {
             }
         },
         Err(error) if error.exit() == Exit::Unavailable => {
-            eprint!("{}", outage::explain(&error, &servers).await);
+            eprint!("{}", outage::explain(&client, &error, &servers).await);
             Exit::Unavailable
         }
-        Err(error) => {
-            eprintln!("error: {error}");
-            error.exit()
-        }
+        Err(error) => failed(&error),
     }
 }
 
-/// What is wrong with `--server`, under that name.
-fn wrong_server(error: OptionsError) -> CtlError {
+fn failed(error: &CtlError) -> Exit {
+    eprintln!("error: {error}");
+    error.exit()
+}
+
+fn client(args: &CtlArgs) -> Result<Client, CtlError> {
+    let options = args.credentials.add_to(Options::new(&args.server))?;
+    Client::new(options).map_err(wrong_flag)
+}
+
+/// What is wrong with an option, under the name of its flag.
+fn wrong_flag(error: OptionsError) -> CtlError {
     match error {
         OptionsError::Seed { seed, reason } => {
             CtlError::Usage(format!("--server {seed:?} is not host:port: {reason}"))
         }
+        OptionsError::Range {
+            option: "ca" | "cert" | "key",
+            ..
+        } => CtlError::Usage(format!("--{error}")),
         OptionsError::Seeds { .. } | OptionsError::Range { .. } | OptionsError::NoRuntime => {
             CtlError::usage(error)
         }
@@ -175,9 +194,8 @@ fn wrong_server(error: OptionsError) -> CtlError {
 }
 
 /// The output and the exit code: a rejected call is an answer, but not a success.
-async fn answer(args: CtlArgs) -> Result<(String, Exit), CtlError> {
+async fn answer(client: Client, args: CtlArgs) -> Result<(String, Exit), CtlError> {
     let form = args.output;
-    let client = Client::new(Options::new(args.server)).map_err(wrong_server)?;
     if let Command::Delete { name, yes: false } = &args.command
         && !confirm::on_terminal(&format!("remove target {name:?}?"))
     {

@@ -4,6 +4,7 @@
     reason = "commands are not part of a node, and have no host"
 )]
 
+mod certs;
 mod ctl;
 mod demo;
 mod dev;
@@ -49,6 +50,8 @@ enum Command {
     },
     /// Inspect and operate a cluster.
     Ctl(ctl::CtlArgs),
+    /// Create a certificate authority, and issue certificates for nodes and clients.
+    Certs(certs::CertsArgs),
     /// Print the completion script of a shell.
     Completions {
         /// The shell.
@@ -80,6 +83,7 @@ fn main() -> ExitCode {
         } => report(manual::print(DEFAULT_CONFIG.as_bytes())),
         Command::Server { args, .. } => serve(args),
         Command::Ctl(args) => block_on(ctl::run(args)),
+        Command::Certs(args) => report(certs::run(&args)),
         Command::Completions { shell } => report(manual::completions(Cli::command(), shell)),
         Command::Man { dir } => report(manual::pages(Cli::command(), dir.as_deref())),
     };

@@ -96,8 +96,8 @@ async fn used_connections_stay_and_new_ones_are_refused() {
     let mut scene = Scene::new(2);
     let (_a, mut first) = scene.connect_and_accept();
     let (_b, mut second) = scene.connect_and_accept();
-    first.connect_info().note_call();
-    first.connect_info().note_call();
+    first.connect_info().0.note_call();
+    first.connect_info().0.note_call();
     advance(FIRST_CALL_GRACE).await;
     let _c = scene.connect();
     assert!(scene.accepted().is_none());
@@ -105,7 +105,7 @@ async fn used_connections_stay_and_new_ones_are_refused() {
     assert!(is_cut(&mut second).await);
     drop(second);
     let third = scene.accepted().unwrap();
-    third.connect_info().note_call();
+    third.connect_info().0.note_call();
     let mut refused = scene.connect();
     assert!(scene.accepted().is_none());
     assert_eq!(refused.read(&mut [0]).await.unwrap(), 0, "closed at once");
@@ -201,7 +201,7 @@ async fn all_connections_end_with_the_node() {
     let mut scene = Scene::new(2);
     let (_a, mut unused) = scene.connect_and_accept();
     let (_b, mut caller) = scene.connect_and_accept();
-    caller.connect_info().note_call();
+    caller.connect_info().0.note_call();
     scene.cut.cancel();
     assert!(is_cut(&mut unused).await);
     assert!(is_cut(&mut caller).await);
@@ -214,7 +214,7 @@ async fn the_longest_idle_client_is_evicted() {
     let (_a, mut busy) = scene.connect_and_accept();
     let (_b, mut second) = scene.connect_and_accept();
     let (_c, mut first) = scene.connect_and_accept();
-    let [working, idle, longer] = [&busy, &second, &first].map(|it| it.connect_info());
+    let [working, idle, longer] = [&busy, &second, &first].map(|it| it.connect_info().0);
     for connection in [&working, &idle, &longer] {
         connection.note_call();
     }
@@ -243,7 +243,7 @@ async fn the_longest_idle_client_is_evicted() {
     assert!(!is_cut(&mut second).await && !is_cut(&mut busy).await);
     drop(first);
     let fourth = scene.accepted().unwrap();
-    fourth.connect_info().note_call();
+    fourth.connect_info().0.note_call();
     let evicted = r#"weir_closed_connections_total{port="client",reason="idle"} 1"#;
     assert!(scene.counts(evicted));
     // A new call restarts the idle time.
@@ -262,7 +262,7 @@ async fn the_longest_idle_client_is_evicted() {
 async fn only_the_client_port_evicts_idle_connections() {
     let mut scene = Scene::new(1);
     let (_a, mut first) = scene.connect_and_accept();
-    first.connect_info().note_call();
+    first.connect_info().0.note_call();
     advance(EVICT_IDLE_AFTER * 100).await;
     let mut refused = scene.connect();
     assert!(scene.accepted().is_none());
@@ -286,7 +286,7 @@ async fn a_client_is_not_evicted_before_its_first_call_can_be_read() {
     drop(first);
     let second = scene.accepted().unwrap();
     // Once it has called, it can be evicted when idle.
-    second.connect_info().note_call();
+    second.connect_info().0.note_call();
     advance(EVICT_IDLE_AFTER).await;
     let _c = scene.connect();
     assert!(scene.accepted().is_none());

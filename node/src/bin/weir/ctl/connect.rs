@@ -4,7 +4,8 @@ use super::CtlError;
 use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
+use weir_client::{Channel, Client, Error};
 use weir_proto::error::{Reason, WireError};
 
 /// Timeout of a connection, and of looking up a name.
@@ -12,6 +13,7 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
 /// Connects to a node, which `who` names in errors. On an error no request was sent.
 pub(super) async fn connect(
+    client: &Client,
     address: &str,
     who: &str,
     answer_within: Duration,
@@ -20,8 +22,9 @@ pub(super) async fn connect(
         .map_err(CtlError::usage)?
         .connect_timeout(CONNECT_WITHIN)
         .timeout(answer_within);
-    match endpoint.connect().await {
+    match client.connect(endpoint).await {
         Ok(channel) => Ok(channel),
+        Err(denied @ Error::Denied { .. }) => Err(denied.into()),
         Err(_) => Err(unreachable_error(address, who).await),
     }
 }
@@ -42,7 +45,8 @@ mod tests {
     use super::*;
 
     async fn message(address: &str) -> String {
-        let connected = connect(address, "node 7", CONNECT_WITHIN).await;
+        let client = Client::new(weir_client::Options::new([address])).unwrap();
+        let connected = connect(&client, address, "node 7", CONNECT_WITHIN).await;
         connected.unwrap_err().to_string()
     }
 

@@ -6,10 +6,9 @@ use super::connect::connect;
 use super::{CtlError, Form, show};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use weir_admission::{TargetName, shard_of};
-use weir_client::Client;
+use weir_client::{Channel, Client};
 use weir_node::exit::Exit;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
@@ -303,7 +302,7 @@ where
             None => leader_address(client, &name).await?,
         };
         let error = match address {
-            Some(address) => match connect(&address, "the leader", ANSWER_WITHIN).await {
+            Some(address) => match connect(client, &address, "the leader", ANSWER_WITHIN).await {
                 Ok(leader) => match call(leader).await {
                     Ok(response) => return Ok(response.into_inner()),
                     Err(status) => classify(status, &address),

@@ -4,8 +4,7 @@ use super::connect::connect;
 use super::{CtlError, Form, show};
 use clap::Args;
 use std::time::Duration;
-use tonic::transport::Channel;
-use weir_client::Client;
+use weir_client::{Channel, Client};
 use weir_node::health::is_shut_out;
 use weir_node::plural::named;
 use weir_proto::error::{Reason, WireError};
@@ -59,7 +58,7 @@ pub(super) async fn drain(
         )));
     }
     let request = wire::DrainRequest { node_id: args.node };
-    connect_to(node).await?.drain(request).await?;
+    connect_to(client, node).await?.drain(request).await?;
     let node = args.node;
     let text = format!("node {node} leads no shard until `undrain {node}` or its next start");
     Ok(show::done(form, &text))
@@ -68,7 +67,7 @@ pub(super) async fn drain(
 pub(super) async fn undrain(client: &Client, node: u64, form: Form) -> Result<String, CtlError> {
     let status = client.status().await?;
     let request = wire::UndrainRequest { node_id: node };
-    let mut connected = connect_to(find(&status, node)?).await?;
+    let mut connected = connect_to(client, find(&status, node)?).await?;
     connected.undrain(request).await?;
     let text = format!("node {node} may lead again; leaderships return to it automatically");
     Ok(show::done(form, &text))
@@ -102,9 +101,12 @@ fn objection(status: &wire::StatusResponse, node: u64) -> Option<String> {
     weak.map(|(node, weakness)| format!("node {node} {weakness}"))
 }
 
-async fn connect_to(node: &wire::NodeStatus) -> Result<ClusterServiceClient<Channel>, CtlError> {
+async fn connect_to(
+    client: &Client,
+    node: &wire::NodeStatus,
+) -> Result<ClusterServiceClient<Channel>, CtlError> {
     let who = format!("node {}", node.node_id);
-    let channel = connect(&node.address, &who, ANSWER_WITHIN).await?;
+    let channel = connect(client, &node.address, &who, ANSWER_WITHIN).await?;
     Ok(ClusterServiceClient::new(channel))
 }
 

@@ -3,11 +3,11 @@
 use super::CtlError;
 use futures::future::join_all;
 use std::time::Duration;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::lookup_host;
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Endpoint;
-use weir_client::Error;
+use weir_client::{Client, Error};
 use weir_node::health::is_shut_out;
 use weir_node::plural::named;
 use weir_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -29,8 +29,8 @@ enum Found {
 }
 
 /// The error, and what to do about it.
-pub(super) async fn explain(error: &CtlError, servers: &[String]) -> String {
-    let found = join_all(servers.iter().map(|server| look(server))).await;
+pub(super) async fn explain(client: &Client, error: &CtlError, servers: &[String]) -> String {
+    let found = join_all(servers.iter().map(|server| look(client, server))).await;
     let status = found.iter().find_map(|found| match found {
         Found::Node(status) => Some(status),
         Found::OtherPort | Found::Nothing | Found::Unresolved(_) => None,
@@ -71,20 +71,20 @@ fn silent_nodes(status: &StatusResponse) -> Vec<u64> {
     silent.map(|node| node.node_id).collect()
 }
 
-async fn look(server: &str) -> Found {
+async fn look(client: &Client, server: &str) -> Found {
     // A URL is no name: looking it up would always fail.
     let address = server.strip_prefix("http://").unwrap_or(server);
     if let Ok(Err(error)) = timeout(FOUND_WITHIN, lookup_host(address)).await {
         return Found::Unresolved(error);
     }
-    let connected = timeout(FOUND_WITHIN, TcpStream::connect(address)).await;
-    let (Ok(Ok(_)), Ok(endpoint)) = (
-        connected,
-        Endpoint::from_shared(format!("http://{address}")),
-    ) else {
+    let Ok(endpoint) = Endpoint::from_shared(format!("http://{address}")) else {
         return Found::Nothing;
     };
-    let mut node = ClusterServiceClient::new(endpoint.connect_lazy());
+    let mut node = match timeout(FOUND_WITHIN, client.connect(endpoint)).await {
+        Ok(Ok(channel)) => ClusterServiceClient::new(channel),
+        Ok(Err(Error::Denied { .. })) => return Found::OtherPort,
+        Ok(Err(_)) | Err(_) => return Found::Nothing,
+    };
     match timeout(FOUND_WITHIN, node.status(StatusRequest { local: false })).await {
         Ok(Ok(status)) => Found::Node(status.into_inner()),
         // It hangs, or has no room for another connection.

@@ -1,0 +1,270 @@
+//! Certificates and tokens, and the channels that carry them.
+
+use crate::limits::TOKEN_BYTES_MAX;
+use crate::options::endpoint_of;
+use crate::{Connector, Error, Options, OptionsError};
+use std::fmt;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::task::{Context, Poll};
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::codegen::http::header::AUTHORIZATION;
+use tonic::codegen::http::{HeaderValue, Request, Response};
+use tonic::transport::{self, Endpoint};
+use weir_tls::{Files, Tls, Untrusted};
+
+/// The options as they were given.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Credentials {
+    ca: Option<PathBuf>,
+    cert: Option<PathBuf>,
+    key: Option<PathBuf>,
+    token: Option<Token>,
+}
+
+#[derive(Clone)]
+struct Token(String);
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<hidden>")
+    }
+}
+
+impl Options {
+    /// Turns TLS on: nodes must have a certificate from an authority in this PEM file. Default: plain text.
+    ///
+    /// This file, `cert` and `key` are read again every second; contents that cannot be used are logged and ignored.
+    /// A certificate that either side refuses is an [`Error::Denied`], not an outage.
+    pub fn ca(mut self, file: impl Into<PathBuf>) -> Options {
+        self.credentials.ca = Some(pinned(file.into()));
+        self
+    }
+
+    /// The PEM file of this client's certificate, followed by any intermediates. Needs `ca` and `key`.
+    pub fn cert(mut self, file: impl Into<PathBuf>) -> Options {
+        self.credentials.cert = Some(pinned(file.into()));
+        self
+    }
+
+    /// The PEM file of the certificate's private key, unencrypted.
+    pub fn key(mut self, file: impl Into<PathBuf>) -> Options {
+        self.credentials.key = Some(pinned(file.into()));
+        self
+    }
+
+    /// A token that identifies this client: 1 to 4096 visible ASCII characters; white space around it is ignored.
+    /// Without `ca` it is sent only to loopback addresses.
+    pub fn token(mut self, token: impl Into<String>) -> Options {
+        self.credentials.token = Some(Token(token.into()));
+        self
+    }
+}
+
+/// The same file after the process has changed its directory. Links are not resolved: they may be swapped.
+fn pinned(file: PathBuf) -> PathBuf {
+    std::path::absolute(&file).unwrap_or(file)
+}
+
+fn must_be(option: &'static str, range: &'static str) -> OptionsError {
+    OptionsError::Range { option, range }
+}
+
+impl Credentials {
+    fn load(&self) -> Result<Option<Tls>, OptionsError> {
+        let (ca, cert_and_key) = match (self.ca.clone(), self.cert.clone(), self.key.clone()) {
+            (None, None, None) => return Ok(None),
+            (_, Some(_), None) => return Err(must_be("key", "given with cert")),
+            (_, None, Some(_)) => return Err(must_be("cert", "given with key")),
+            (None, Some(_), Some(_)) => return Err(must_be("ca", "given with cert and key")),
+            (Some(ca), cert, key) => (ca, cert.zip(key)),
+        };
+        let loaded = Tls::load(Files {
+            ca,
+            cert_and_key,
+            node: None,
+        });
+        loaded
+            .map(Some)
+            .map_err(|it| must_be(it.option, it.must_be))
+    }
+}
+
+impl Token {
+    fn header(&self) -> Result<HeaderValue, OptionsError> {
+        let token = self.0.trim();
+        let is_valid = (1..=TOKEN_BYTES_MAX).contains(&token.len())
+            && token.bytes().all(|byte| byte.is_ascii_graphic());
+        let mut header = HeaderValue::try_from(format!("Bearer {token}"))
+            .ok()
+            .filter(|_| is_valid)
+            .ok_or(must_be("token", "1 to 4096 visible ASCII characters"))?;
+        header.set_sensitive(true);
+        Ok(header)
+    }
+}
+
+/// Makes a client's channels.
+pub(crate) struct Dialer {
+    path: Path,
+    authorization: Option<HeaderValue>,
+}
+
+enum Path {
+    Plain,
+    Tls(Tls),
+    Custom(Connector),
+}
+
+impl Dialer {
+    /// Checks the credentials, and reads their files.
+    pub(crate) fn new(options: &Options) -> Result<Dialer, OptionsError> {
+        let token = options.credentials.token.as_ref();
+        let dialer = Dialer {
+            path: match (options.credentials.load()?, options.connector.clone()) {
+                (None, None) => Path::Plain,
+                (Some(tls), None) => Path::Tls(tls),
+                (None, Some(connector)) => Path::Custom(connector),
+                (Some(_), Some(_)) => {
+                    return Err(must_be("ca", "left out with a custom connector"));
+                }
+            },
+            authorization: token.map(Token::header).transpose()?,
+        };
+        let mut seeds = options.seeds.iter().flat_map(|seed| endpoint_of(seed));
+        if seeds.any(|seed| dialer.protect_token(&seed).is_err()) {
+            return Err(must_be("ca", "given to send a token beyond loopback"));
+        }
+        Ok(dialer)
+    }
+
+    pub(crate) fn tls(&self) -> Option<&Tls> {
+        match &self.path {
+            Path::Tls(tls) => Some(tls),
+            Path::Plain | Path::Custom(_) => None,
+        }
+    }
+
+    /// A channel that connects on first use.
+    pub(crate) fn channel(&self, endpoint: Endpoint) -> Result<Channel, Error> {
+        self.protect_token(&endpoint)?;
+        Ok(self.authorized(match &self.path {
+            Path::Plain => endpoint.connect_lazy(),
+            Path::Tls(tls) => tls.channel(endpoint, None),
+            Path::Custom(connector) => connector(endpoint),
+        }))
+    }
+
+    /// See [`crate::Client::connect`].
+    pub(crate) async fn connect(&self, endpoint: Endpoint) -> Result<Channel, Error> {
+        self.protect_token(&endpoint)?;
+        let uri = endpoint.uri().clone();
+        let connected = match &self.path {
+            Path::Plain => endpoint.connect().await,
+            Path::Tls(tls) => tls.connect(endpoint).await,
+            Path::Custom(connector) => Ok(connector(endpoint)),
+        };
+        let channel = connected.map_err(|error| match Untrusted::behind(&error) {
+            Some(why) => Error::Denied {
+                message: why.to_string(),
+            },
+            None => Error::Unavailable {
+                message: format!("cannot connect to {uri}"),
+                may_have_happened: false,
+            },
+        })?;
+        Ok(self.authorized(channel))
+    }
+
+    /// Checked for each node, because a seed on loopback may name others that are not.
+    fn protect_token(&self, endpoint: &Endpoint) -> Result<(), Error> {
+        let host = endpoint.uri().host().unwrap_or_default();
+        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        let is_loopback = ip.map_or(host == "localhost", |ip| ip.is_loopback());
+        if is_loopback || self.authorization.is_none() || self.tls().is_some() {
+            return Ok(());
+        }
+        let message = format!("the token is not sent to {host} in plain text; set `ca`");
+        Err(Error::Denied { message })
+    }
+
+    fn authorized(&self, inner: transport::Channel) -> Channel {
+        let authorization = self.authorization.clone();
+        Channel {
+            inner,
+            authorization,
+        }
+    }
+}
+
+/// A connection to one node with a client's credentials, for the generated clients in [`crate::wire`]. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Channel {
+    inner: transport::Channel,
+    authorization: Option<HeaderValue>,
+}
+
+impl Service<Request<Body>> for Channel {
+    type Response = Response<Body>;
+    type Error = transport::Error;
+    type Future = transport::channel::ResponseFuture;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if let Some(value) = &self.authorization {
+            request.headers_mut().insert(AUTHORIZATION, value.clone());
+        }
+        self.inner.call(request)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Nothing is dialled: the channels are never used.
+    #[tokio::test]
+    async fn a_token_is_neither_shown_nor_sent_in_plain_text_beyond_loopback() {
+        let options = |seed: &str| Options::new([seed]).token("secret\n");
+        let dialer = Dialer::new(&options("127.0.0.1:1")).unwrap();
+        assert_eq!(dialer.authorization.as_ref().unwrap(), "Bearer secret");
+        for near in ["127.9.9.9:1", "[::1]:1", "http://localhost:1"] {
+            let channel = dialer.channel(endpoint_of(near).unwrap()).unwrap();
+            assert!(!format!("{channel:?} {:?}", options(near)).contains("secret"));
+        }
+        for far in [
+            "192.0.2.1:1",
+            "localhost.invalid:1",
+            "127.0.0.1@a.invalid:1",
+        ] {
+            let learned = dialer.channel(endpoint_of(far).unwrap());
+            assert!(matches!(learned, Err(Error::Denied { .. })), "{far}");
+            assert!(Dialer::new(&options(far)).is_err(), "{far}");
+        }
+    }
+
+    #[test]
+    fn wrong_credentials_are_named() {
+        let good = || Options::new(["127.0.0.1:1"]);
+        for (options, expected) in [
+            (good().cert("c"), "key must be given"),
+            (good().key("k"), "cert must be given"),
+            (good().cert("c").key("k"), "ca must be given"),
+            (good().ca("missing"), "ca must be a file that exists"),
+            (good().ca("."), "ca must be a regular file"),
+            (good().token(" "), "token must be"),
+            (good().token("a\r\nb"), "token must be"),
+            (
+                good().token("a".repeat(TOKEN_BYTES_MAX + 1)),
+                "token must be",
+            ),
+        ] {
+            let error = Dialer::new(&options).err().unwrap().to_string();
+            assert!(error.starts_with(expected), "{error}");
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! The flags that say whom to trust, and who the operator is.
+
+use super::{CtlError, LAST};
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::PathBuf;
+use weir_client::Options;
+use weir_client::limits::TOKEN_BYTES_MAX;
+
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct CredentialArgs {
+    /// Use TLS, and trust the authorities in this PEM file.
+    #[arg(long, env = "WEIR_CA", value_name = "FILE", global = true, display_order = LAST)]
+    ca: Option<PathBuf>,
+    /// Your certificate, as a PEM file.
+    #[arg(long, env = "WEIR_CERT", value_name = "FILE", global = true, display_order = LAST)]
+    cert: Option<PathBuf>,
+    /// Your certificate's private key, as a PEM file.
+    #[arg(long, env = "WEIR_KEY", hide_env_values = true, value_name = "FILE", global = true, display_order = LAST)]
+    key: Option<PathBuf>,
+    /// A file with your token. Default: the token in the variable WEIR_TOKEN.
+    #[arg(long, value_name = "FILE", global = true, display_order = LAST)]
+    token_file: Option<PathBuf>,
+}
+
+impl CredentialArgs {
+    pub(super) fn add_to(&self, mut options: Options) -> Result<Options, CtlError> {
+        options = self.ca.iter().fold(options, Options::ca);
+        options = self.cert.iter().fold(options, Options::cert);
+        options = self.key.iter().fold(options, Options::key);
+        Ok(self.token()?.into_iter().fold(options, Options::token))
+    }
+
+    /// No flag takes the token itself: other users can see a command line.
+    fn token(&self) -> Result<Option<String>, CtlError> {
+        let Some(file) = &self.token_file else {
+            let token = std::env::var_os("WEIR_TOKEN").filter(|it| !it.is_empty());
+            return Ok(token.map(|it| it.to_string_lossy().into_owned()));
+        };
+        // The error leaves out the name, which may be the token by mistake.
+        File::open(file)
+            .and_then(|file| io::read_to_string(file.take(2 * TOKEN_BYTES_MAX as u64)))
+            .map(Some)
+            .map_err(|error| CtlError::Usage(format!("--token-file: {error}")))
+    }
+}

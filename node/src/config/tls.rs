@@ -1,0 +1,53 @@
+//! The section `[tls]`.
+
+use super::{home, rule};
+use serde::Deserialize;
+use std::path::PathBuf;
+
+/// A node's PEM files, and where it uses TLS.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default, expecting = "a table")]
+pub struct TlsConfig {
+    /// The trusted authorities.
+    pub ca: PathBuf,
+    /// This node's certificate, followed by any intermediates.
+    pub cert: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
+    /// Where plain text remains.
+    pub mode: TlsMode,
+}
+
+/// The steps from plain text to TLS. Nodes that are one step apart understand each other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TlsMode {
+    /// Accepts both, and dials in plain text.
+    Allow,
+    /// Accepts both, and dials with TLS.
+    Prefer,
+    /// Only TLS.
+    #[default]
+    Require,
+}
+
+impl TlsConfig {
+    /// `None` if no file is set; or the rule that is violated, as key and message.
+    pub(super) fn checked(mut self) -> Result<Option<TlsConfig>, (String, String)> {
+        if self == TlsConfig::default() {
+            return Ok(None);
+        }
+        for (key, file) in [
+            ("tls.ca", &mut self.ca),
+            ("tls.cert", &mut self.cert),
+            ("tls.key", &mut self.key),
+        ] {
+            rule(!file.as_os_str().is_empty(), key, || {
+                "must be set: TLS needs ca, cert and key".into()
+            })?;
+            // Its warning is about directories.
+            *file = home::expand(file, drop).map_err(|rule| (key.to_owned(), rule))?;
+        }
+        Ok(Some(self))
+    }
+}

@@ -1,0 +1,50 @@
+//! Who may use which port.
+
+use super::Presented;
+use crate::config::TlsMode;
+use weir_raft::NodeId;
+use weir_tls::{Caller, CertificateError, Holder};
+
+/// A port that serves gRPC.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Port {
+    Client,
+    Peer,
+}
+
+/// What holds for all requests of a connection.
+pub(crate) type Verdict = Result<Presented, Refusal>;
+
+/// Why a connection may make no request. Its caller is told.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("this node requires TLS; set `ca` to the certificate of the cluster's authority")]
+    Plain,
+    #[error("the caller's certificate {0}")]
+    Certificate(CertificateError),
+    #[error("this is the peer port, which requires a node's certificate")]
+    NotANode,
+}
+
+impl Port {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Port::Client => "client",
+            Port::Peer => "peer",
+        }
+    }
+
+    pub(super) fn judge(self, caller: Caller, mode: TlsMode) -> Verdict {
+        match (caller, self) {
+            (Caller::Refused(error), _) => Err(Refusal::Certificate(error)),
+            (Caller::Plain, _) if mode == TlsMode::Require => Err(Refusal::Plain),
+            (Caller::Plain, _) => Ok(Presented::Plain),
+            (Caller::Verified(Holder::Node(node)), _) => Ok(Presented::Node(NodeId(node))),
+            (Caller::Verified(Holder::Client(name)), Port::Client) => Ok(Presented::Client(name)),
+            (Caller::Anonymous, Port::Client) => Ok(Presented::Anonymous),
+            (Caller::Verified(Holder::Client(_)) | Caller::Anonymous, Port::Peer) => {
+                Err(Refusal::NotANode)
+            }
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! A node's side of a handshake.
+
+use crate::authorities::CRYPTO;
+use crate::certificate::validity;
+use crate::files::Loaded;
+use crate::limits::{CHAIN_MAX, HANDSHAKE_WITHIN, READ_BYTES, VERIFY_EVERY};
+use crate::verifier::HasKey;
+use crate::{CertificateError, Established, H2, Holder, Tls};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::SingleCertAndKey;
+use rustls::{ContentType, ServerConfig};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+/// Who has connected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// It does not use TLS.
+    Plain,
+    /// It has shown no certificate.
+    Anonymous,
+    /// It has a valid certificate, and its key.
+    Verified(Holder),
+    /// Its certificate is not valid. The connection serves only to tell it so.
+    Refused(CertificateError),
+}
+
+impl Tls {
+    /// Shakes hands within [`HANDSHAKE_WITHIN`], unless the caller begins in plain text.
+    ///
+    /// The connection ends once a new one would be judged differently: when a certificate expires, or an authority is
+    /// added or removed.
+    pub async fn accept(
+        &self,
+        io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    ) -> io::Result<(Established, Caller)> {
+        let mut io = BufReader::with_capacity(READ_BYTES, io);
+        let handshake = async {
+            let first = io.fill_buf().await?.first();
+            if *first.ok_or(io::ErrorKind::UnexpectedEof)? != u8::from(ContentType::Handshake) {
+                return Ok((Established::new(io), Caller::Plain));
+            }
+            self.wait_for_turn().await;
+            let io = self.acceptor()?.accept(io).await?;
+            let chain = io.get_ref().1.peer_certificates().unwrap_or_default();
+            let mut watched = Watched {
+                chain: chain.iter().take(CHAIN_MAX).cloned().collect(),
+                changes: self.loaded.subscribe(),
+                judged_at: UnixTime::now(),
+            };
+            let caller = watched.judge();
+            let end = watched.differs(self.clone(), caller.clone());
+            Ok((Established::new(io).until(end), caller))
+        };
+        timeout(HANDSHAKE_WITHIN, handshake).await?
+    }
+
+    /// Only so many callers return from here before the runtime has polled its other tasks and sockets.
+    async fn wait_for_turn(&self) {
+        let _turn = self.turns.acquire().await;
+        tokio::task::yield_now().await;
+    }
+
+    fn acceptor(&self) -> io::Result<TlsAcceptor> {
+        let key = self.current().own.as_ref().map(|own| own.key.clone());
+        let key = key.ok_or_else(|| io::Error::other("a server needs a certificate"))?;
+        let mut config = ServerConfig::builder_with_provider(CRYPTO.clone())
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .map_err(io::Error::other)?
+            .with_client_cert_verifier(Arc::new(HasKey))
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+        config.alpn_protocols = vec![H2.to_vec()];
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(Arc::new(config).into())
+    }
+}
+
+/// The certificates that a caller has shown, if any.
+struct Watched {
+    chain: Vec<CertificateDer<'static>>,
+    changes: watch::Receiver<Arc<Loaded>>,
+    judged_at: UnixTime,
+}
+
+impl Watched {
+    fn judge(&mut self) -> Caller {
+        self.judged_at = UnixTime::now();
+        if self.chain.is_empty() {
+            return Caller::Anonymous;
+        }
+        let loaded = self.changes.borrow_and_update().clone();
+        let verified = loaded.authorities.verify(&self.chain, self.judged_at);
+        verified.map_or_else(Caller::Refused, Caller::Verified)
+    }
+
+    /// Resolves when the caller is no longer what it `was`. Also when the node's own certificate expires: its peers
+    /// shut it out then, and clients that stayed connected would take that for an outage.
+    async fn differs(mut self, tls: Tls, was: Caller) {
+        loop {
+            let _changed_or_due = timeout(self.next_date_in(&tls), self.changes.changed()).await;
+            tls.wait_for_turn().await;
+            if self.judge() != was || tls.current().check_dates().is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Time until a certificate of either side becomes valid or expires, at most [`VERIFY_EVERY`].
+    fn next_date_in(&self, tls: &Tls) -> Duration {
+        // One by one: a caller could append an expired certificate that its chain does not need.
+        let theirs = self.chain.chunks(1).filter_map(validity);
+        theirs
+            .chain(tls.cert_until().map(|until| 0..=until))
+            .flat_map(|valid| [*valid.start(), valid.end().saturating_add(1)])
+            .filter(|date| *date > self.judged_at.as_secs())
+            .map(|date| Duration::from_secs(date.saturating_sub(UnixTime::now().as_secs())))
+            .fold(VERIFY_EVERY, Duration::min)
+    }
+}

@@ -1,0 +1,93 @@
+//! The certificates in force.
+
+use crate::files::Loaded;
+use crate::limits::{HANDSHAKES_PER_TURN, RELOAD_EVERY};
+use crate::{FileError, Files};
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::{Semaphore, watch};
+
+/// The last usable contents of some [`Files`]. Clones share them.
+#[derive(Clone)]
+pub struct Tls {
+    files: Arc<Files>,
+    pub(crate) loaded: watch::Sender<Arc<Loaded>>,
+    is_failing: Arc<AtomicBool>,
+    /// See [`HANDSHAKES_PER_TURN`].
+    pub(crate) turns: Arc<Semaphore>,
+}
+
+impl Tls {
+    /// Reads the files, which blocks.
+    pub fn load(files: Files) -> Result<Tls, FileError> {
+        let loaded = files.parse(files.read()?)?;
+        Ok(Tls {
+            files: Arc::new(files),
+            loaded: watch::Sender::new(Arc::new(loaded)),
+            is_failing: Arc::default(),
+            turns: Arc::new(Semaphore::new(HANDSHAKES_PER_TURN)),
+        })
+    }
+
+    /// Keeps reading the files, and calls `changed` when new contents are in force. Never returns.
+    pub async fn follow(self, changed: impl Fn()) {
+        let mut logged = None;
+        loop {
+            tokio::time::sleep(RELOAD_EVERY).await;
+            let tls = self.clone();
+            let Ok(reloaded) = tokio::task::spawn_blocking(move || tls.reload()).await else {
+                continue;
+            };
+            self.is_failing.store(reloaded.is_err(), Ordering::Relaxed);
+            match &reloaded {
+                Ok(true) => {
+                    tracing::info!("certificates reloaded");
+                    changed();
+                }
+                Err(error) if logged.as_ref() != Some(error) => {
+                    tracing::warn!(%error, "certificates not reloaded; the earlier ones stay in force");
+                }
+                Ok(false) | Err(_) => {}
+            }
+            logged = reloaded.err();
+        }
+    }
+
+    /// Takes all files or none, since a certificate may be replaced before its key. True if they have changed.
+    fn reload(&self) -> Result<bool, FileError> {
+        let contents = self.files.read()?;
+        if contents == self.current().contents {
+            return Ok(false);
+        }
+        let loaded = self.files.parse(contents)?;
+        loaded.check_dates()?;
+        self.loaded.send_replace(Arc::new(loaded));
+        Ok(true)
+    }
+
+    pub(crate) fn current(&self) -> Arc<Loaded> {
+        self.loaded.borrow().clone()
+    }
+
+    /// True while the files cannot be used, so that earlier contents are in force.
+    pub fn is_failing(&self) -> bool {
+        self.is_failing.load(Ordering::Relaxed)
+    }
+
+    /// The last Unix second in which this side's certificate and its intermediates are valid, if it has one.
+    pub fn cert_until(&self) -> Option<u64> {
+        self.current().own.as_ref().map(|own| *own.validity.end())
+    }
+
+    /// The last Unix second in which all authorities are valid.
+    pub fn ca_until(&self) -> u64 {
+        self.current().ca_until
+    }
+}
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Tls").field(&self.files).finish()
+    }
+}

@@ -1,0 +1,87 @@
+//! What rustls checks during a handshake.
+
+use crate::authorities::{Authorities, CRYPTO};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
+use std::sync::Arc;
+
+/// The methods, alike in both traits, which check that the other side has the key of its certificate.
+macro_rules! verify_signatures {
+    () => {
+        verify_signatures!(verify_tls12_signature);
+        verify_signatures!(verify_tls13_signature);
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            CRYPTO.signature_verification_algorithms.supported_schemes()
+        }
+    };
+    ($verify:ident) => {
+        fn $verify(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            let algorithms = &CRYPTO.signature_verification_algorithms;
+            rustls::crypto::$verify(message, certificate, signature, algorithms)
+        }
+    };
+}
+
+/// Requires the server to be a node, whatever its address.
+#[derive(Debug)]
+pub(crate) struct IsNode {
+    pub(crate) authorities: Authorities,
+    /// `None` for any node.
+    pub(crate) meant: Option<u64>,
+}
+
+impl ServerCertVerifier for IsNode {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let chain = [std::slice::from_ref(own), issuers].concat();
+        match self.authorities.verify_node(&chain, self.meant, now) {
+            Ok(()) => Ok(ServerCertVerified::assertion()),
+            Err(error) => Err(rustls::CertificateError::Other(OtherError(Arc::new(error))).into()),
+        }
+    }
+
+    verify_signatures!();
+}
+
+/// Requires only that a caller has the key of the certificate that it shows. [`crate::Tls::accept`] verifies the
+/// certificate before anything else is read.
+///
+/// In TLS 1.3 a client finishes its handshake first. A refusal here would reach it as a broken connection, which gRPC
+/// reports as an outage, and in an outage calls may go out ungated.
+#[derive(Debug)]
+pub(crate) struct HasKey;
+
+impl ClientCertVerifier for HasKey {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    verify_signatures!();
+}
