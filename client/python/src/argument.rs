@@ -4,6 +4,7 @@ use crate::error;
 use crate::limits::SECONDS_MAX;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDelta, PyInt, PyMapping, PyString};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// An argument, or an item of one.
@@ -51,6 +52,10 @@ impl<'py> Argument<'py> {
         self.value
             .extract()
             .map_err(|_| self.invalid("valid Unicode"))
+    }
+
+    pub(crate) fn file(&self) -> PyResult<PathBuf> {
+        self.value.extract().map_err(|_| self.wrong_type("a path"))
     }
 
     pub(crate) fn texts(&self) -> PyResult<Vec<String>> {

@@ -33,6 +33,13 @@ pub(crate) fn options(seeds: &[String], given: &Bound<'_, PyAny>) -> PyResult<Op
         }
         options = options.local_share_ppm(ppm as u32);
     }
+    let file = |name| option(name)?.given().map(|it| it.file()).transpose();
+    options = file("ca")?.into_iter().fold(options, Options::ca);
+    options = file("cert")?.into_iter().fold(options, Options::cert);
+    options = file("key")?.into_iter().fold(options, Options::key);
+    if let Some(token) = option("token")?.given() {
+        options = options.token(token.text()?);
+    }
     Ok(options)
 }
 

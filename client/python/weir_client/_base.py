@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
+from os import PathLike
+from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 from . import _native, _process
@@ -37,6 +39,10 @@ class BaseClient:
         answer_within: float | timedelta | None = None,
         transport: Transport = "session",
         classify: Callable[[BaseException], Outcome] = outcome_of,
+        ca: str | PathLike[str] | None = None,
+        cert: str | PathLike[str] | None = None,
+        key: str | PathLike[str] | None = None,
+        token: str | None = None,
     ) -> None:
         """Checks the options. Starts and sends nothing, so a client can be made at import time.
 
@@ -49,19 +55,28 @@ class BaseClient:
             answer_within: How long one decision may take while answers are missing, 1 ms to 10 s; default two tries.
             transport: How operations are sent.
             classify: Tells how a call ended from the exception that leaves its grant's `with` block.
+            ca: Turns TLS on: the PEM file of the trusted authorities. All three files are reloaded when they change.
+            cert: The PEM file of this client's certificate.
+            key: The PEM file of its private key.
+            token: Identifies this client in place of a certificate. Without `ca` it is sent only to loopback.
 
         Raises:
-            Invalid: An option is out of range.
+            Invalid: An option is out of range, or names a file that cannot be used.
         """
-        self._options = {
+        files = {"ca": ca, "cert": cert, "key": key}
+        self._options: dict[str, object] = {
             "mode": mode,
             "ungated_after": ungated_after,
             "local_share": local_share,
             "try_timeout": try_timeout,
             "answer_within": answer_within,
             "transport": transport,
+            "token": token,
+            **files,
         }
         _native.check_options(seeds, self._options)
+        # A worker may change its directory before its first call.
+        self._options |= {name: Path(file).absolute() for name, file in files.items() if file is not None}
         if not callable(classify):
             raise WrongType(f"classify must be a function, not {type(classify).__name__}", field="classify")
         self._seeds = list(seeds)
