@@ -2,7 +2,7 @@
 //!
 //! `cargo bench -p weir-benches --bench session` measures `target/release/weir`, or `$WEIR_BIN`. Runs of both
 //! transports alternate, and each figure is the median. CPU time is that of whole processes, from `/proc`, so it
-//! includes everything an operation costs.
+//! includes everything an operation costs. With `--tls both`, runs also alternate with a second cluster that uses mutual TLS.
 #![allow(
     clippy::print_stdout,
     reason = "a program that prints what it measured"
@@ -23,12 +23,14 @@ const TENANTS: usize = 6;
 const NODES: u64 = 3;
 const WARM_UP: Duration = Duration::from_millis(500);
 
-/// Command line: `--seconds 3 --runs 5 --outstanding 64,256 --only session`.
+/// Command line: `--seconds 3 --runs 5 --outstanding 64,256 --only session --tls off|on|both`.
 struct Plan {
     seconds: u64,
     runs: usize,
     outstanding: Vec<usize>,
     transports: Vec<Transport>,
+    /// For each cluster, whether it uses TLS.
+    tls: Vec<bool>,
 }
 
 /// What each caller does in a loop.
@@ -74,6 +76,7 @@ fn plan() -> anyhow::Result<Plan> {
         runs: 5,
         outstanding: vec![64],
         transports: vec![Transport::Session, Transport::Unary],
+        tls: vec![false],
     };
     let mut arguments = std::env::args().skip(1).filter(|it| it != "--bench");
     while let Some(name) = arguments.next() {
@@ -89,6 +92,9 @@ fn plan() -> anyhow::Result<Plan> {
             }
             "--only" if value == "session" => plan.transports = vec![Transport::Session],
             "--only" if value == "unary" => plan.transports = vec![Transport::Unary],
+            "--tls" if value == "off" => plan.tls = vec![false],
+            "--tls" if value == "on" => plan.tls = vec![true],
+            "--tls" if value == "both" => plan.tls = vec![false, true],
             _ => anyhow::bail!("unknown argument {name} {value}"),
         }
     }
@@ -106,30 +112,38 @@ async fn measure(plan: &Plan) -> anyhow::Result<()> {
         PathBuf::from,
     );
     // One shard, so that one node only leads and the others only follow.
-    let cluster = Cluster::start(&program)?;
-    let admin = Client::new(Options::new(cluster.addresses()))?;
-    admin.put_target(TARGET, policy(), None).await?;
-    let leader = leader(&admin).await?;
+    let mut clusters = Vec::new();
+    for tls in &plan.tls {
+        let cluster = Cluster::start(&program, *tls)?;
+        let admin = Client::new(cluster.options())?;
+        admin.put_target(TARGET, policy(), None).await?;
+        clusters.push((cluster, leader(&admin).await?));
+    }
+    let mut variants = Vec::new();
+    for (cluster, leader) in &clusters {
+        variants.extend(plan.transports.iter().map(|it| (cluster, *leader, *it)));
+    }
     println!(
         "| outstanding | work | transport | operations/s | p50 / p99 of an ask, ms | us per operation: leader, follower, client |"
     );
     println!("|---|---|---|---|---|---|");
     for outstanding in &plan.outstanding {
         for work in [Work::Ask, Work::AskAndSettle] {
-            let mut runs = vec![Vec::new(); plan.transports.len()];
+            let mut runs = vec![Vec::new(); variants.len()];
             for _ in 0..plan.runs {
-                for (transport, runs) in plan.transports.iter().zip(&mut runs) {
+                for ((cluster, leader, transport), runs) in variants.iter().zip(&mut runs) {
                     let load = Load {
                         transport: *transport,
                         work,
                         outstanding: *outstanding,
                         last: Duration::from_secs(plan.seconds),
                     };
-                    runs.push(load.run(&cluster, leader).await?);
+                    runs.push(load.run(cluster, *leader).await?);
                 }
             }
-            for (transport, runs) in plan.transports.iter().zip(&runs) {
-                println!("{}", row(*outstanding, work, *transport, runs));
+            for ((cluster, _, transport), runs) in variants.iter().zip(&runs) {
+                let transport = format!("{transport:?}{}", if cluster.tls { ", TLS" } else { "" });
+                println!("{}", row(*outstanding, work, &transport, runs));
             }
         }
     }
@@ -169,7 +183,8 @@ struct Load {
 
 impl Load {
     async fn run(&self, cluster: &Cluster, leader: u64) -> anyhow::Result<Figures> {
-        let options = Options::new(cluster.addresses())
+        let options = cluster
+            .options()
             .mode(Mode::Closed)
             .transport(self.transport);
         let client = Client::new(options)?;
@@ -283,14 +298,14 @@ fn cpu_of(pid: u32) -> anyhow::Result<Duration> {
     Ok(TICK * ticks)
 }
 
-fn row(outstanding: usize, work: Work, transport: Transport, runs: &[Figures]) -> String {
+fn row(outstanding: usize, work: Work, transport: &str, runs: &[Figures]) -> String {
     let median = |of: fn(&Figures) -> f64| {
         let mut all: Vec<f64> = runs.iter().map(of).collect();
         all.sort_by(f64::total_cmp);
         all.get(all.len() / 2).copied().unwrap_or(f64::NAN)
     };
     format!(
-        "| {outstanding} | {work:?} | {transport:?} | {:.0} | {:.2} / {:.2} | {:.1}, {:.1}, {:.1} |",
+        "| {outstanding} | {work:?} | {transport} | {:.0} | {:.2} / {:.2} | {:.2}, {:.1}, {:.1} |",
         median(|it| it.per_second),
         median(|it| it.p50_us) / 1e3,
         median(|it| it.p99_us) / 1e3,
@@ -303,16 +318,29 @@ fn row(outstanding: usize, work: Work, transport: Transport, runs: &[Figures]) -
 /// Three nodes on loopback. Dropping it kills them and removes their directories.
 struct Cluster {
     nodes: Vec<Child>,
-    _root: tempfile::TempDir,
+    root: tempfile::TempDir,
+    tls: bool,
 }
 
-fn address(node: u64, port: u16) -> String {
-    format!("127.0.97.{node}:{port}")
+fn address(tls: bool, node: u64, port: u16) -> String {
+    format!("127.{}.97.{node}:{port}", u8::from(tls))
+}
+
+/// The authority, certificate and key that `weir certs` writes for a holder.
+fn files(dir: &Path, holder: &str) -> [PathBuf; 3] {
+    ["ca.crt", &format!("{holder}.crt"), &format!("{holder}.key")].map(|file| dir.join(file))
 }
 
 impl Cluster {
-    fn start(program: &Path) -> anyhow::Result<Cluster> {
+    fn start(program: &Path, tls: bool) -> anyhow::Result<Cluster> {
         let root = tempfile::tempdir()?;
+        if tls {
+            let certs = Command::new(program)
+                .args(["certs", "--node=1,2,3", "--client=bench", "--dir"])
+                .arg(root.path())
+                .output()?;
+            anyhow::ensure!(certs.status.success(), "weir certs: {certs:?}");
+        }
         let mut nodes = Vec::new();
         for id in 1..=NODES {
             let config = root.path().join(format!("{id}.toml"));
@@ -323,10 +351,14 @@ impl Cluster {
             for member in 1..=NODES {
                 text += &format!(
                     "[[cluster.member]]\nid = {member}\nclient = {:?}\npeer = {:?}\nadmin = {:?}\n",
-                    address(member, 7400),
-                    address(member, 7401),
-                    address(member, 7402)
+                    address(tls, member, 7400),
+                    address(tls, member, 7401),
+                    address(tls, member, 7402)
                 );
+            }
+            if tls {
+                let [ca, cert, key] = files(root.path(), &format!("node-{id}"));
+                text += &format!("[tls]\nca = {ca:?}\ncert = {cert:?}\nkey = {key:?}\n");
             }
             std::fs::write(&config, text)?;
             let node = Command::new(program)
@@ -337,11 +369,16 @@ impl Cluster {
                 .spawn();
             nodes.push(node.with_context(|| format!("starting {}", program.display()))?);
         }
-        Ok(Cluster { nodes, _root: root })
+        Ok(Cluster { nodes, root, tls })
     }
 
-    fn addresses(&self) -> Vec<String> {
-        (1..=NODES).map(|node| address(node, 7400)).collect()
+    fn options(&self) -> Options {
+        let options = Options::new((1..=NODES).map(|node| address(self.tls, node, 7400)));
+        if !self.tls {
+            return options;
+        }
+        let [ca, cert, key] = files(self.root.path(), "bench");
+        options.ca(ca).cert(cert).key(key)
     }
 }
 
