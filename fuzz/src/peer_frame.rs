@@ -132,6 +132,7 @@ fn chunks(mut bytes: &[u8]) -> Vec<Envelope> {
             sequence: envelopes.len() as u64,
             body: Bytes::copy_from_slice(body),
             directory: 1,
+            ..Envelope::default()
         });
         bytes = rest;
     }

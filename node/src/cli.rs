@@ -13,7 +13,7 @@ use crate::{signals, trace};
 use clap::ValueEnum as _;
 use std::path::PathBuf;
 use weir_raft::log::OpenError;
-use weir_raft::{Host, IdentityError, Retention, StartError};
+use weir_raft::{Host, IdentityError, JoinError, Retention, StartError};
 
 /// Arguments of `weir server`.
 #[derive(Clone, Debug, clap::Args)]
@@ -100,12 +100,19 @@ impl ServeError {
             ServeError::Config(_)
             | ServeError::Files(_)
             | ServeError::Bind(BindError::Exposed { .. })
-            | ServeError::Start(StartError::Config(_) | StartError::Address(_)) => Exit::Usage,
+            | ServeError::Start(
+                StartError::Config(_)
+                | StartError::Address(_)
+                | StartError::Join(JoinError::Refused { .. }),
+            ) => Exit::Usage,
             ServeError::Start(StartError::Identity(error)) => identity_exit(error),
             ServeError::Start(StartError::Log(error)) => log_exit(error),
             ServeError::Bind(BindError::Resolve { .. } | BindError::Bind { .. })
             | ServeError::Start(
-                StartError::Snapshot(_) | StartError::State(_) | StartError::Group { .. },
+                StartError::Snapshot(_)
+                | StartError::State(_)
+                | StartError::Group { .. }
+                | StartError::Join(JoinError::Timeout { .. }),
             ) => Exit::Failed,
         }
     }
@@ -116,6 +123,7 @@ impl ServeError {
 fn identity_exit(error: &IdentityError) -> Exit {
     match error {
         IdentityError::Missing { .. }
+        | IdentityError::Dismissed { .. }
         | IdentityError::LogMissing { .. }
         | IdentityError::Format { .. }
         | IdentityError::Unreadable { .. }

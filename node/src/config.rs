@@ -18,8 +18,9 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use weir_admission::limits::NAME_BYTES_MAX;
+use weir_raft::catalog::Profile;
 use weir_raft::limits::SHARDS_MAX;
-use weir_raft::{NodeId, Retention, Timing};
+use weir_raft::{FeatureLevel, NodeId, Retention, Timing};
 
 /// The documented example that `weir server --print-default-config` prints. It is also the source of the defaults.
 pub const DEFAULT_CONFIG: &str = include_str!("config/default.toml");
@@ -161,9 +162,26 @@ impl Config {
             members: self
                 .members
                 .iter()
-                .map(|(id, member)| (*id, member.peer.clone()))
+                .map(|(id, member)| {
+                    let Member {
+                        client,
+                        peer,
+                        admin,
+                    } = member.clone();
+                    (
+                        *id,
+                        Profile {
+                            client,
+                            admin,
+                            ..Profile::at(peer)
+                        },
+                    )
+                })
                 .collect(),
+            join: Vec::new(),
             shards: self.shards,
+            replicas: None,
+            feature_level_max: FeatureLevel::NEWEST,
             timing: Timing {
                 heartbeat_ms: self.heartbeat_ms,
                 election_min_ms: self.election_min_ms,

@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tonic::transport::server::TcpIncoming;
 use weir_admission::{DeletePolicy, Operation, ShardId, TargetName};
-use weir_raft::{Config, Group, Groups, Host, NodeId, Retention, Timing, peer_server};
+use weir_raft::{Config, Group, Groups, Host, NodeId, Timing, peer_server};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -43,13 +43,8 @@ impl Cluster {
         }
         drop(listeners);
         let config = Config {
-            data_dir: std::path::PathBuf::new(),
-            cluster: "measure".to_owned(),
-            node: NodeId(1),
-            members,
-            shards,
             timing,
-            retention: Retention::default(),
+            ..Config::founder("".into(), NodeId(1), members, shards)
         };
         let mut cluster = Cluster {
             config,
@@ -69,7 +64,7 @@ impl Cluster {
             node,
             ..self.config.clone()
         };
-        let address: SocketAddr = self.config.members[&node].parse()?;
+        let address: SocketAddr = self.config.members[&node].peer.parse()?;
         let (started, starting) = oneshot::channel();
         let (kill, killed) = oneshot::channel();
         let thread = std::thread::Builder::new()

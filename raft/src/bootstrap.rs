@@ -1,11 +1,12 @@
-//! Bootstraps a cluster: its configuration and the cluster id derived from it.
+//! What founders derive from their configuration.
 //!
-//! Members are static: every node is configured with the same cluster name, members and number of shards. The
-//! cluster id is a digest of these, so nodes agree on it without talking, and nodes with different
-//! configurations refuse each other instead of forming two clusters with one name.
+//! All have the same cluster name, founders and number of shards. The *lineage* is a digest of these, so they agree on it
+//! without talking, and nodes with different configurations refuse each other instead of forming two clusters with one
+//! name. A cluster without a catalog has no other id.
 
-use crate::limits::{CLUSTER_NAME_BYTES, MEMBERS_MAX, SHARDS_MAX, TAIL_ENTRIES_MIN};
-use crate::{Config, NodeId};
+use crate::catalog::Profile;
+use crate::limits::{CLUSTER_NAME_BYTES, FOUNDERS_MAX, REPLICAS, SHARDS_MAX, TAIL_ENTRIES_MIN};
+use crate::{Config, FeatureLevel, NodeId};
 use std::collections::BTreeMap;
 use weir_admission::ShardId;
 
@@ -15,7 +16,7 @@ const FNV_PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
 /// Domain separator of the digest.
 const DOMAIN: &[u8] = b"weir cluster 1";
 
-/// The cluster id of a configuration: 32 hex digits.
+/// The lineage of a configuration: 32 hex digits.
 ///
 /// FNV-1a over the domain separator, the cluster name, the number of shards, and each member's number and address
 /// in order of number. Strings are prefixed with their length.
@@ -24,9 +25,9 @@ pub(crate) fn cluster_id(config: &Config) -> String {
     digest.text(DOMAIN);
     digest.text(config.cluster.as_bytes());
     digest.number(u64::from(config.shards));
-    for (node, address) in &config.members {
+    for (node, profile) in &config.members {
         digest.number(node.0);
-        digest.text(address.as_bytes());
+        digest.text(profile.peer.as_bytes());
     }
     format!("{:032x}", digest.0)
 }
@@ -53,7 +54,7 @@ impl Digest {
 /// The preferred leader of a shard. Spreads leaders evenly.
 pub(crate) fn preferred_leader(
     shard: ShardId,
-    members: &BTreeMap<NodeId, String>,
+    members: &BTreeMap<NodeId, Profile>,
 ) -> Option<NodeId> {
     let place = (shard.0 as usize).checked_rem(members.len())?;
     members.keys().nth(place).copied()
@@ -63,7 +64,7 @@ pub(crate) fn preferred_leader(
 pub(crate) fn bootstrap_rank(
     shard: ShardId,
     node: NodeId,
-    members: &BTreeMap<NodeId, String>,
+    members: &BTreeMap<NodeId, Profile>,
 ) -> u32 {
     let nodes = members.len();
     let own = members
@@ -82,34 +83,29 @@ pub(crate) fn bootstrap_rank(
 pub(crate) fn check(config: &Config) -> Result<(), String> {
     let Config {
         cluster,
-        node,
-        members,
         shards,
         timing,
         retention,
-        data_dir: _,
+        replicas,
+        feature_level_max,
+        ..
     } = config;
     if cluster.is_empty() || cluster.len() > CLUSTER_NAME_BYTES {
         return Err(format!(
             "the cluster's name must have 1 to {CLUSTER_NAME_BYTES} bytes"
         ));
     }
-    if !members.contains_key(node) {
-        return Err(format!("node {node} is not among the members"));
-    }
-    if members.len() > MEMBERS_MAX {
+    check_members(config)?;
+    if let Some(replicas) = replicas.filter(|replicas| !REPLICAS.contains(replicas)) {
         return Err(format!(
-            "{} members are too many, at most {MEMBERS_MAX}",
-            members.len()
+            "the number of replicas must be 1, 3 or 5, not {replicas}"
         ));
     }
-    if let Some(zero) = members.keys().find(|member| member.0 == 0) {
-        return Err(format!("node numbers start at 1, not {zero}"));
-    }
-    let mut addresses: Vec<&String> = members.values().collect();
-    addresses.sort_unstable();
-    if let Some([address, _]) = addresses.array_windows().find(|[one, other]| one == other) {
-        return Err(format!("two members have the address {address}"));
+    let (first, newest) = (FeatureLevel::FIRST, FeatureLevel::NEWEST);
+    if !(first..=newest).contains(feature_level_max) {
+        return Err(format!(
+            "the highest feature level must be {first} to {newest}, not {feature_level_max}"
+        ));
     }
     if *shards == 0 || *shards > SHARDS_MAX {
         return Err(format!(
@@ -137,13 +133,37 @@ pub(crate) fn check(config: &Config) -> Result<(), String> {
     Ok(())
 }
 
+fn check_members(Config { node, members, .. }: &Config) -> Result<(), String> {
+    if !members.contains_key(node) {
+        return Err(format!("node {node} is not among the members"));
+    }
+    if members.len() > FOUNDERS_MAX {
+        return Err(format!(
+            "{} members are too many, at most {FOUNDERS_MAX}",
+            members.len()
+        ));
+    }
+    if let Some(zero) = members.keys().find(|member| member.0 == 0) {
+        return Err(format!("node numbers start at 1, not {zero}"));
+    }
+    let mut addresses: Vec<&String> = members.values().map(|profile| &profile.peer).collect();
+    addresses.sort_unstable();
+    if let Some([address, _]) = addresses.array_windows().find(|[one, other]| one == other) {
+        return Err(format!("two members have the address {address}"));
+    }
+    members
+        .values()
+        .try_for_each(Profile::check)
+        .map_err(|error| error.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn members(nodes: u64) -> BTreeMap<NodeId, String> {
+    fn members(nodes: u64) -> BTreeMap<NodeId, Profile> {
         (1..=nodes)
-            .map(|n| (NodeId(n), format!("10.0.0.{n}:7401")))
+            .map(|n| (NodeId(n), Profile::at(format!("10.0.0.{n}:7401"))))
             .collect()
     }
 
@@ -153,7 +173,10 @@ mod tests {
             cluster: "east".to_owned(),
             node: NodeId(2),
             members: members(3),
+            join: Vec::new(),
             shards: 16,
+            replicas: None,
+            feature_level_max: FeatureLevel::NEWEST,
             timing: crate::Timing::default(),
             retention: crate::Retention::default(),
         }
@@ -276,7 +299,9 @@ mod tests {
             assert!(error.contains(word), "{error}");
         }
         let mut twice = config();
-        twice.members.insert(NodeId(3), "10.0.0.1:7401".to_owned());
+        twice
+            .members
+            .insert(NodeId(3), Profile::at("10.0.0.1:7401"));
         assert!(check(&twice).unwrap_err().contains("address"));
     }
 }

@@ -1,11 +1,13 @@
 //! Configuration of a node's groups.
 
-use crate::limits;
+use crate::catalog::Profile;
+use crate::{FeatureLevel, limits};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// Number of a node, from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
 impl std::fmt::Display for NodeId {
@@ -19,18 +21,56 @@ impl std::fmt::Display for NodeId {
 pub struct Config {
     /// Directory for log, snapshots and identity; used by one node of one cluster only.
     pub data_dir: PathBuf,
-    /// The cluster's name, the same on every node. Part of the cluster id.
+    /// The cluster's name, the same on every founder.
     pub cluster: String,
     /// This node.
     pub node: NodeId,
-    /// All members with the address (host:port) of their peer port, this node included.
-    pub members: BTreeMap<NodeId, String>,
-    /// Number of shards, fixed when the cluster is created.
+    /// This node and the other founders. Once there is a catalog, the others' addresses are only tried if those in the
+    /// catalog fail. A node that joins needs only itself.
+    pub members: BTreeMap<NodeId, Profile>,
+    /// Peer or client addresses of members. With any, an empty directory joins their cluster and never founds one.
+    pub join: Vec<String>,
+    /// Number of shards, fixed at the founding. A node that joins learns it, and the cluster's name.
     pub shards: u32,
+    /// Replicas per shard when the catalog is created: 1, 3 or 5. `None` means 3, or 5 with five founders.
+    pub replicas: Option<u32>,
+    /// The highest level to which this node lets the cluster be raised.
+    pub feature_level_max: FeatureLevel,
     /// Timing of elections.
     pub timing: Timing,
     /// How much log is kept.
     pub retention: Retention,
+}
+
+impl Config {
+    /// A founder of a cluster named `weir`, with all defaults. `peers` has the peer address of every founder.
+    pub fn founder(
+        data_dir: PathBuf,
+        node: NodeId,
+        peers: BTreeMap<NodeId, String>,
+        shards: u32,
+    ) -> Config {
+        Config {
+            data_dir,
+            cluster: "weir".to_owned(),
+            node,
+            members: peers
+                .into_iter()
+                .map(|(node, peer)| (node, Profile::at(peer)))
+                .collect(),
+            join: Vec::new(),
+            shards,
+            replicas: None,
+            feature_level_max: FeatureLevel::NEWEST,
+            timing: Timing::default(),
+            retention: Retention::default(),
+        }
+    }
+
+    /// What this node says about itself.
+    pub(crate) fn profile(&self) -> Profile {
+        self.members.get(&self.node).cloned().unwrap_or_default()
+    }
 }
 
 /// Timing of elections, in milliseconds.

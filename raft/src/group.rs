@@ -2,30 +2,30 @@
 
 mod planted;
 pub(crate) mod seam;
-mod transfer;
 mod upgrade;
 
 pub use upgrade::UpgradeError;
 
 use crate::cluster_time::Anchor;
-use crate::leader_contact::LeaderContact;
+use crate::consensus::{Consensus, voters};
 use crate::limits::{DIGEST_RECORDS_MAX, IN_FLIGHT_BYTES, IN_FLIGHT_ENTRIES};
-use crate::peer::PeerAsk;
 use crate::proposals::Proposal;
 use crate::replica::Replica;
 use crate::reply::{InFlightPermit, Reply};
-use crate::types::{
-    Batch, CommittedLeaderId, ForwardToLeader, Metrics, Raft, RaftError, ReadError,
+use crate::types::{Batch, CommittedLeaderId, Metrics, Raft, RaftError, ReadError, SnapshotMeta};
+use crate::{
+    GroupStatus, Leadership, NodeId, Pending, Positions, ProposeError, Role, TransferError,
 };
-use crate::{GroupStatus, Leadership, NodeId, Pending, Positions, ProposeError, Role, Timing};
-use openraft::async_runtime::WatchReceiver;
-use openraft::errors::ForwardReason;
 use openraft::{Instant, ReadPolicy, ServerState};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore, watch};
 use weir_admission::planted::Bug;
-use weir_admission::{Operation, ShardId, Stamp, State, TargetName};
+use weir_admission::{Operation, Rules, ShardId, Stamp, State, TargetName};
+
+/// An index that is never reached.
+const UNKNOWN: u64 = u64::MAX;
 
 /// A handle to one shard's group. Cheap to clone.
 #[derive(Clone)]
@@ -35,13 +35,9 @@ pub struct Group {
 
 struct Inner {
     replica: Arc<Replica>,
-    raft: Raft,
-    timing: Timing,
-    peers: PeerAsk,
-    leadership: watch::Receiver<Leadership>,
-    contact: LeaderContact,
-    /// The first commit index that a leader confirmed after this node started.
-    first_commit: OnceLock<u64>,
+    consensus: Consensus,
+    /// The first commit index that a leader confirmed after this replica started, or [`UNKNOWN`].
+    first_commit: AtomicU64,
     /// Held from stamping a batch until it is proposed, so that stamps and log have the same order.
     order: Mutex<()>,
     entries: Arc<Semaphore>,
@@ -55,21 +51,11 @@ struct LeaderTerm {
 }
 
 impl Group {
-    pub(crate) fn new(
-        replica: Arc<Replica>,
-        raft: Raft,
-        timing: Timing,
-        peers: PeerAsk,
-        leadership: watch::Receiver<Leadership>,
-    ) -> Self {
+    pub(crate) fn new(replica: Arc<Replica>, consensus: Consensus) -> Self {
         let inner = Inner {
             replica,
-            raft,
-            timing,
-            peers,
-            leadership,
-            contact: LeaderContact::default(),
-            first_commit: OnceLock::new(),
+            consensus,
+            first_commit: AtomicU64::new(UNKNOWN),
             order: Mutex::new(()),
             entries: Arc::new(Semaphore::new(IN_FLIGHT_ENTRIES)),
             bytes: Arc::new(Semaphore::new(IN_FLIGHT_BYTES)),
@@ -114,10 +100,11 @@ impl Group {
     /// # Errors
     /// `NotLeader`, `NoQuorum` or `Stopped`.
     pub async fn read<R>(&self, f: impl FnOnce(&State) -> R) -> Result<R, ProposeError> {
-        if Bug::DeposedLeaderAnswers.is_planted() && self.leads() {
+        if Bug::DeposedLeaderAnswers.is_planted() && self.consensus().leads() {
             return Ok(self.peek(f));
         }
-        let confirm = self.inner.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        let raft = self.raft();
+        let confirm = raft.ensure_linearizable(ReadPolicy::ReadIndex);
         match tokio::time::timeout(self.lease(), confirm).await {
             Ok(Ok(_)) => Ok(self.peek(f)),
             Ok(Err(error)) => Err(self.read_error(error)),
@@ -135,15 +122,12 @@ impl Group {
     pub fn has_caught_up(&self) -> bool {
         self.note_first_commit();
         let applied = self.inner.replica.peek_at(|applied, _| applied);
-        self.inner
-            .first_commit
-            .get()
-            .is_some_and(|first| *first <= applied)
+        self.inner.first_commit.load(Ordering::Relaxed) <= applied && self.is_replica()
     }
 
     /// Remembers how far [`Group::has_caught_up`] requires the log to be applied, if that is known by now.
     pub(crate) fn note_first_commit(&self) {
-        if self.inner.first_commit.get().is_some() {
+        if self.inner.first_commit.load(Ordering::Relaxed) != UNKNOWN {
             return;
         }
         // A new leader knows all that is committed only when an entry of its own term is.
@@ -151,7 +135,9 @@ impl Group {
         if let Some(commit) = metrics.cluster_committed
             && **commit.committed_leader_id() == metrics.current_term
         {
-            self.inner.first_commit.get_or_init(|| commit.index);
+            self.inner
+                .first_commit
+                .store(commit.index, Ordering::Relaxed);
         }
     }
 
@@ -168,7 +154,7 @@ impl Group {
     }
 
     fn leader_time(&self) -> Option<Stamp> {
-        let term = self.inner.raft.as_leader().ok()?.term();
+        let term = self.raft().as_leader().ok()?.term();
         let anchor = *self.inner.replica.anchors().borrow();
         let anchor = anchor.filter(|anchor| anchor.term == term)?;
         Some(anchor.stamp(self.inner.replica.now()))
@@ -186,7 +172,7 @@ impl Group {
         GroupStatus {
             shard: self.shard(),
             role: role(metrics.state),
-            leader: self.inner.leadership.borrow().leader,
+            leader: self.consensus().leader(),
             term: metrics.current_term,
             last_log_index: metrics.last_log_index.unwrap_or(0),
             applied_index,
@@ -204,7 +190,7 @@ impl Group {
         let metrics = self.metrics();
         Positions {
             role: role(metrics.state),
-            leader: self.inner.leadership.borrow().leader,
+            leader: self.consensus().leader(),
             term: metrics.current_term,
             last_log_index: metrics.last_log_index.unwrap_or(0),
             commit_index: metrics.cluster_committed.map_or(0, |id| id.index),
@@ -214,74 +200,80 @@ impl Group {
 
     /// Follows changes of the leader.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
-        self.inner.leadership.clone()
+        self.consensus().leadership()
     }
 
     /// Where to send callers. It gives up on a silent leader sooner than [`Group::leadership`], whose changes wake all
     /// waiting calls and decide readiness. Callers would otherwise go back and forth between this node and a dead one.
     /// They are not told that there is no quorum, since only this node may be cut off.
     pub fn route(&self) -> Leadership {
-        let Leadership { leader, term } = *self.inner.leadership.borrow();
-        let leader = leader.filter(|_| self.hears_leader() || self.leads());
-        Leadership { leader, term }
+        self.consensus().route()
     }
 
-    /// True while this node leads.
-    pub(crate) fn leads(&self) -> bool {
-        self.metrics().state == ServerState::Leader
+    /// True if this node has a replica of the shard, or is getting one. Otherwise its state is empty, and it knows only the
+    /// leader.
+    pub fn is_replica(&self) -> bool {
+        self.consensus().is_replica()
     }
 
-    pub(crate) fn raft(&self) -> &Raft {
-        &self.inner.raft
+    /// Transfers leadership to another voter and waits until it leads. Does nothing if it already leads.
+    ///
+    /// # Errors
+    /// [`TransferError::Timeout`] means that the transfer was started but did not complete in time, or that a third
+    /// node won the election.
+    pub async fn transfer(&self, to: NodeId) -> Result<(), TransferError> {
+        self.consensus().transfer(to).await
     }
 
-    pub(crate) fn replica(&self) -> &Replica {
+    pub(crate) fn consensus(&self) -> &Consensus {
+        &self.inner.consensus
+    }
+
+    pub(crate) fn raft(&self) -> Raft {
+        self.consensus().raft()
+    }
+
+    pub(crate) fn replica(&self) -> &Arc<Replica> {
         &self.inner.replica
     }
 
-    pub(crate) fn contact(&self) -> &LeaderContact {
-        &self.inner.contact
-    }
-
-    /// True if a leader was heard within the shortest election timeout.
-    fn hears_leader(&self) -> bool {
-        let silence = Duration::from_millis(self.inner.timing.election_min_ms);
-        self.inner.contact.heard_within(silence)
-    }
-
-    /// The error for a request that is for the leader. openraft names a dead one until the next is elected.
-    fn redirect(&self, forward: ForwardToLeader) -> ProposeError {
-        if forward.reason == ForwardReason::NotLeader && !self.hears_leader() {
-            return ProposeError::NotLeader { leader: None };
-        }
-        forward.into()
+    /// Empties the replica while no core runs, and returns its state.
+    pub(crate) fn clear(&self) -> State {
+        self.inner.first_commit.store(UNKNOWN, Ordering::Relaxed);
+        self.inner
+            .replica
+            .install(&SnapshotMeta::default(), State::with_rules(Rules::V1), 0)
     }
 
     fn read_error(&self, error: RaftError<ReadError>) -> ProposeError {
         match error {
-            RaftError::APIError(ReadError::ForwardToLeader(forward)) => self.redirect(forward),
+            RaftError::APIError(ReadError::ForwardToLeader(forward)) => {
+                self.consensus().redirect(forward)
+            }
             RaftError::APIError(_) => ProposeError::NoQuorum,
+            // Its core is being replaced.
+            RaftError::Fatal(_) if !self.is_replica() => ProposeError::NotLeader {
+                leader: self.consensus().leader(),
+            },
             RaftError::Fatal(_) => ProposeError::Stopped,
         }
     }
 
     fn metrics(&self) -> Metrics {
-        self.inner.raft.metrics().borrow_watched().clone()
+        self.consensus().metrics()
     }
 
-    /// The leader's lease, which is also the longest election timeout.
     fn lease(&self) -> Duration {
-        Duration::from_millis(self.inner.timing.election_max_ms)
+        self.consensus().lease()
     }
 
     /// What this node needs to propose in the current term, if it leads. Waits until the term's first entry is
     /// applied, which sets the anchor.
     async fn leader_term(&self) -> Result<LeaderTerm, ProposeError> {
         let leader = self
-            .inner
-            .raft
+            .raft()
             .as_leader()
-            .map_err(|to| self.redirect(to))?;
+            .map_err(|to| self.consensus().redirect(to))?;
         let term = leader.term();
         let leader = leader.to_committed_leader_id();
         let mut anchors = self.inner.replica.anchors();
@@ -289,7 +281,7 @@ impl Group {
         let anchor = match known {
             Some(anchor) if anchor.term >= term => Some(anchor),
             Some(_) | None => {
-                if !self.leads() {
+                if !self.consensus().leads() {
                     return Err(ProposeError::NotLeader { leader: None });
                 }
                 let newer = anchors.wait_for(|now| now.is_some_and(|now| now.term >= term));
@@ -319,7 +311,8 @@ impl Group {
         let permit = self.permit(proposal)?;
         let (reply, result) = Reply::new(Some(permit));
         // Bound to the leader that stamped it: it must not enter the log in a later term.
-        let write = self.inner.raft.write(Batch(encoded));
+        let raft = self.raft();
+        let write = raft.write(Batch(encoded));
         let sent = write.with_leader(leader_term.leader).responder(reply).await;
         sent.map_err(|_| ProposeError::Stopped)?;
         Ok(Pending::new(result, 2 * self.lease()))
@@ -360,13 +353,4 @@ fn role(state: ServerState) -> Role {
         ServerState::Learner => Role::Learner,
         ServerState::Follower | ServerState::Shutdown => Role::Follower,
     }
-}
-
-fn voters(metrics: &Metrics) -> Vec<NodeId> {
-    metrics
-        .membership_config
-        .membership()
-        .voter_ids()
-        .map(NodeId)
-        .collect()
 }

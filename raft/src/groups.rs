@@ -1,10 +1,15 @@
 //! All groups of a node: start, stop, and what they share.
 
+mod cluster;
+
+use crate::consensus::Consensus;
+use crate::founding::Founder;
 use crate::group::Group;
 use crate::identity::DataDir;
 use crate::leadership_gate::LeadershipGate;
 use crate::log::LogStore;
 use crate::peer::{Links, PeerHandler};
+use crate::standing::Standing;
 use crate::start::{self, StartError};
 use crate::{Config, Failure, Host, Identity, NodeId};
 use futures::future::BoxFuture;
@@ -25,7 +30,10 @@ pub(crate) struct Inner {
     pub(crate) host: Host,
     pub(crate) identity: Identity,
     pub(crate) groups: Vec<Group>,
-    pub(crate) peers: PeerHandler,
+    /// The catalog's, then those of `groups`.
+    pub(crate) consensus: Vec<Consensus>,
+    pub(crate) founder: Founder,
+    pub(crate) standing: Standing,
     pub(crate) gate: LeadershipGate,
     pub(crate) links: Links,
     pub(crate) failure: watch::Sender<Option<Failure>>,
@@ -33,13 +41,13 @@ pub(crate) struct Inner {
     pub(crate) log: Mutex<Option<LogStore>>,
     /// Locks the directory against other processes.
     pub(crate) _data_dir: DataDir,
-    /// Contacts peers that are not known yet; aborted on drop.
-    pub(crate) _contacting: JoinSet<()>,
+    /// Everything that runs beside the cores; aborted on drop.
+    pub(crate) tasks: Mutex<JoinSet<()>>,
 }
 
 impl Groups {
     /// Opens the data directory, initialises it if it is empty, and starts every group. Returns before leaders are
-    /// elected.
+    /// elected, but only after the node has joined, if it is to: see [`JOIN_WITHIN`](crate::limits::JOIN_WITHIN).
     ///
     /// # Errors
     /// See [`StartError`]; then nothing keeps running.
@@ -63,7 +71,7 @@ impl Groups {
         self.inner.groups.get(usize::try_from(shard.0).ok()?)
     }
 
-    /// Every group, in order of shard.
+    /// The group of every shard, in order, whether or not this node has [a replica](Group::is_replica).
     pub fn all(&self) -> impl Iterator<Item = &Group> {
         self.inner.groups.iter()
     }
@@ -71,10 +79,18 @@ impl Groups {
     /// The service for peers. Mount it on the peer port with
     /// [`peer_server`](crate::peer_server)`().add_routes(..)`.
     pub fn peer_service(&self) -> tonic::service::Routes {
-        tonic::service::Routes::new(self.inner.peers.clone().into_service())
+        let Founder {
+            links,
+            greeter,
+            catalog,
+            ..
+        } = self.inner.founder.clone();
+        let handler = PeerHandler::new(links, greeter, catalog, self.inner.consensus.clone());
+        tonic::service::Routes::new(handler.into_service())
     }
 
-    /// Resolves when a group's core has died or the log can no longer be written. The process must exit then.
+    /// Resolves when a group's core has died, the log can no longer be written, or the data directory turns out to be an old
+    /// copy. The process must exit then.
     pub async fn failed(&self) -> Failure {
         let mut failure = self.inner.failure.subscribe();
         let failed = failure.wait_for(Option::is_some).await;
@@ -88,9 +104,9 @@ impl Groups {
     /// up after `within`; the others then elect leaders themselves.
     pub async fn hand_over(&self, within: Duration) {
         self.inner.gate.stop();
-        self.campaign(false);
+        self.update_campaigning();
         // A single-node cluster has no peers to hand over to; that is no failure.
-        let alone = self.inner.links.is_empty();
+        let alone = self.inner.links.all().is_empty();
         if !alone && !self.hand_over_all(within).await.is_empty() {
             tracing::warn!("not every shard was handed over in time");
         }
@@ -104,7 +120,7 @@ impl Groups {
     /// The shards that no other node took over `within` the given time. The node is not drained then.
     pub async fn drain(&self, within: Duration) -> Result<(), Vec<ShardId>> {
         self.inner.gate.set_drained(true);
-        self.campaign(false);
+        self.update_campaigning();
         let kept = self.hand_over_all(within).await;
         if kept.is_empty() {
             return Ok(());
@@ -116,7 +132,7 @@ impl Groups {
     /// Lets a drained node lead again. The balancer moves leaders back.
     pub fn undrain(&self) {
         self.inner.gate.set_drained(false);
-        self.campaign(!self.inner.gate.is_stopping());
+        self.update_campaigning();
     }
 
     /// Peers that refuse this node, as a watch. They do if either side lost its data directory or if the nodes have
@@ -130,32 +146,49 @@ impl Groups {
         self.inner.gate.is_drained()
     }
 
-    fn campaign(&self, campaign: bool) {
-        for group in self.all() {
-            group.raft().runtime_config().elect(campaign);
-        }
+    fn update_campaigning(&self) {
+        self.inner
+            .consensus
+            .iter()
+            .for_each(Consensus::update_campaigning);
     }
 
-    /// Transfers all leaderships, and returns the shards that no other node has taken over.
+    /// Transfers all leaderships, the catalog's too, and returns the shards that no other node has taken over.
     async fn hand_over_all(&self, within: Duration) -> Vec<ShardId> {
-        let led: BTreeSet<ShardId> = self
-            .all()
+        let all = || self.inner.consensus.iter();
+        let led: BTreeSet<_> = all()
             .filter(|group| group.leads())
-            .map(Group::shard)
+            .map(Consensus::id)
             .collect();
-        let was_led = |group: &&Group| led.contains(&group.shard());
-        let moves = futures::future::join_all(self.all().filter(was_led).map(Group::hand_over));
+        let was_led = |group: &&Consensus| led.contains(&group.id());
+        let moves = futures::future::join_all(all().filter(was_led).map(Consensus::hand_over));
         // What is left tells whether it was in time.
         drop(tokio::time::timeout(within, moves).await);
         let is_kept =
-            |group: &&Group| group.leads() || (was_led(group) && !group.is_led_by_other());
-        self.all().filter(is_kept).map(Group::shard).collect()
+            |group: &&Consensus| group.leads() || (was_led(group) && !group.is_led_by_other());
+        all()
+            .filter(is_kept)
+            .filter_map(|group| group.id().shard().map(ShardId))
+            .collect()
     }
 
     /// Stops every group and closes the log. Nothing is answered afterwards.
     pub async fn shutdown(&self) {
         self.inner.gate.stop();
-        let stops = self.all().map(|group| group.raft().shutdown());
+        let mut tasks = std::mem::take(
+            &mut *self
+                .inner
+                .tasks
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner),
+        );
+        tasks.shutdown().await;
+        let stops = self
+            .inner
+            .consensus
+            .iter()
+            .map(Consensus::raft)
+            .map(|raft| async move { raft.shutdown().await });
         for stopped in futures::future::join_all(stops).await {
             if let Err(error) = stopped {
                 tracing::warn!(%error, "a group did not stop cleanly");
@@ -172,5 +205,6 @@ impl Groups {
         {
             tracing::warn!(%failure, "the log did not close cleanly");
         }
+        self.inner.standing.save_seen().await;
     }
 }

@@ -14,6 +14,8 @@
 //! shards 16
 //! checksum 5a0cf9b2
 //! ```
+//!
+//! Format 2 differs only in its number. It says that the directory has a catalog, and keeps out programs that know none.
 
 use crate::NodeId;
 use crate::disk::{Disk, DiskLock, read_all, wait_for_lock, write_whole};
@@ -27,8 +29,10 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
 const FORMAT: u32 = 1;
+/// The format once there is a catalog.
+const SEALED: u32 = 2;
 const TITLE: &str = "weir data directory";
-const NAME: &str = "identity";
+pub(crate) const NAME: &str = "identity";
 const LOCK: &str = "lock";
 /// Hex digits of a cluster id.
 const CLUSTER_DIGITS: usize = 32;
@@ -36,7 +40,8 @@ const CLUSTER_DIGITS: usize = 32;
 /// The identity of a node: cluster, number and shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster's id, 32 hex digits.
+    /// The cluster's lineage: a digest of its founders' configuration, 32 hex digits. Nodes recognise each other by it until
+    /// [the id](crate::Groups::cluster_id) is drawn, and it stays when members or addresses change.
     pub cluster_id: String,
     /// This node.
     pub node: NodeId,
@@ -46,7 +51,7 @@ pub struct Identity {
 
 /// Random number of a data directory, drawn when it is created. Distinguishes it from any other directory of the
 /// same node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct DirectoryId(NonZeroU64);
 
 impl DirectoryId {
@@ -115,6 +120,14 @@ pub enum IdentityError {
     LogMissing {
         /// The log's high-water mark.
         path: PathBuf,
+    },
+    /// The node was removed from its cluster, or its peers found the directory to be an old copy.
+    #[error("{path}: {why}", path = path.display())]
+    Dismissed {
+        /// The file that says so.
+        path: PathBuf,
+        /// Its text.
+        why: String,
     },
     /// The file is damaged.
     #[error("{path}: {why}", path = path.display())]
@@ -185,7 +198,7 @@ impl DataDir {
             // Before the identity, so that a directory with an identity always has its id and a log too.
             KnownPeers::create(disk, path, new).map_err(at)?;
             log::create(disk, path).map_err(at)?;
-            let text = identity.to_text();
+            let text = identity.to_text(FORMAT);
             write_whole(disk, &file, &[text.as_bytes()])
                 .map_err(|source| IdentityError::Io { path: file, source })?;
             if let Some(parent) = path
@@ -218,28 +231,29 @@ enum Found {
     Nothing,
 }
 
+/// The identity of a data directory with its format; `None` if it has none.
+fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<(Identity, u32)>, IdentityError> {
+    let path = dir.join(NAME);
+    match read_all(disk, &path, IDENTITY_BYTES).map(|bytes| Identity::parse(&bytes)) {
+        Ok(Ok(found)) => Ok(Some(found)),
+        Ok(Err(ParseError::Format(found))) => Err(IdentityError::Format {
+            path,
+            found,
+            newest: SEALED,
+        }),
+        Ok(Err(ParseError::Damaged(why))) => Err(IdentityError::Unreadable { path, why }),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(IdentityError::Io { path, source }),
+    }
+}
+
 fn check(disk: &dyn Disk, dir: &Path, expected: &Identity) -> Result<Found, IdentityError> {
     let path = dir.join(NAME);
-    let bytes = match read_all(disk, &path, IDENTITY_BYTES) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return match data(disk, dir)? {
-                Some(data) => Err(IdentityError::Missing { path, data }),
-                None => Ok(Found::Nothing),
-            };
-        }
-        Err(source) => return Err(IdentityError::Io { path, source }),
-    };
-    let found = match Identity::parse(&bytes) {
-        Ok(found) => found,
-        Err(ParseError::Format(found)) => {
-            return Err(IdentityError::Format {
-                path,
-                found,
-                newest: FORMAT,
-            });
-        }
-        Err(ParseError::Damaged(why)) => return Err(IdentityError::Unreadable { path, why }),
+    let Some(found) = Identity::read(disk, dir)? else {
+        return match data(disk, dir)? {
+            Some(data) => Err(IdentityError::Missing { path, data }),
+            None => Ok(Found::Nothing),
+        };
     };
     let pairs: [(&str, &dyn fmt::Display, &dyn fmt::Display); 3] = [
         ("cluster", &found.cluster_id, &expected.cluster_id),
@@ -318,18 +332,33 @@ enum ParseError {
 }
 
 impl Identity {
-    fn to_text(&self) -> String {
+    /// The identity of a data directory; `None` if it has none.
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, IdentityError> {
+        Ok(read(disk, dir)?.map(|(identity, _)| identity))
+    }
+
+    /// Records that the directory has a catalog.
+    pub(crate) fn seal(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        write_whole(disk, &dir.join(NAME), &[self.to_text(SEALED).as_bytes()])
+    }
+
+    /// See [`Identity::seal`].
+    pub(crate) fn is_sealed(disk: &dyn Disk, dir: &Path) -> Result<bool, IdentityError> {
+        Ok(matches!(read(disk, dir)?, Some((_, SEALED))))
+    }
+
+    fn to_text(&self, format: u32) -> String {
         let Identity {
             cluster_id,
             node,
             shards,
         } = self;
         with_checksum(format!(
-            "{TITLE}\nformat {FORMAT}\ncluster {cluster_id}\nnode {node}\nshards {shards}\n"
+            "{TITLE}\nformat {format}\ncluster {cluster_id}\nnode {node}\nshards {shards}\n"
         ))
     }
 
-    fn parse(bytes: &[u8]) -> Result<Self, ParseError> {
+    fn parse(bytes: &[u8]) -> Result<(Self, u32), ParseError> {
         let damaged = |why: &str| ParseError::Damaged(why.to_owned());
         let body = without_checksum(bytes).map_err(damaged)?;
         let mut lines = body.lines();
@@ -343,7 +372,7 @@ impl Identity {
         };
         let number = |text: &str| text.parse().map_err(|_| damaged("not a number"));
         let format = number(field("format")?)?;
-        if format != FORMAT {
+        if ![FORMAT, SEALED].contains(&format) {
             return Err(ParseError::Format(format));
         }
         let cluster_id = field("cluster")?;
@@ -354,10 +383,11 @@ impl Identity {
         let node = field("node")?
             .parse()
             .map_err(|_| damaged("not a number"))?;
-        Ok(Self {
+        let identity = Self {
             cluster_id: cluster_id.to_owned(),
             node: NodeId(node),
             shards: number(field("shards")?)?,
-        })
+        };
+        Ok((identity, format))
     }
 }

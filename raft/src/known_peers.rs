@@ -3,7 +3,7 @@
 //! A node that lost its directory has forgotten its votes and the entries it acknowledged. Under its old node
 //! number it could help elect a leader that lacks committed entries, and capacity would be granted twice. So each
 //! directory has a random number that its node sends with every message, and nodes refuse a peer whose directory
-//! has changed. Since followers rarely talk to each other, each node contacts every peer once ([`contact_all`]).
+//! has changed. The catalog has the directories of nodes that joined; those of founders are recorded here at first contact.
 //!
 //! The file `met` is text, readable by operators:
 //!
@@ -17,16 +17,13 @@
 
 use crate::disk::{Disk, RealDisk, read_all, write_whole};
 use crate::identity::{IdentityError, with_checksum, without_checksum};
-use crate::limits::{CONTACT_EVERY, CONTACT_WITHIN, KNOWN_PEERS_BYTES};
-use crate::peer::PeerAsk;
+use crate::limits::KNOWN_PEERS_BYTES;
 use crate::{DirectoryId, NodeId};
-use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
-use std::time::Duration;
 
 const TITLE: &str = "weir met";
 /// Name of the file in the data directory.
@@ -45,6 +42,12 @@ struct Record {
 /// Why a peer was refused; sent to the peer and logged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PeerRefused {
+    #[error("node {0} is not a peer of this node")]
+    NoMember(NodeId),
+    #[error("the envelope names no data directory")]
+    NoDirectory,
+    #[error("node {0} runs on an old copy of its data directory: {LOST}, and is refused")]
+    OldCopy(NodeId),
     #[error("node {peer} has data directory {now} instead of {known}: {LOST}, and is refused")]
     Replaced {
         peer: NodeId,
@@ -134,7 +137,7 @@ impl KnownPeers {
         if known == Some(now) {
             return Ok(());
         }
-        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let writing = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
         // Check again under the lock: another call may have recorded the peer.
         let Some(known) = self.known(peer) else {
             return self.record_peer(peer, now);
@@ -142,19 +145,22 @@ impl KnownPeers {
         if known == now {
             return Ok(());
         }
+        drop(writing);
+        Err(self.refuse(peer, known, now))
+    }
+
+    /// The refusal of a peer whose directory has changed; logged once.
+    pub(crate) fn refuse(&self, peer: NodeId, known: DirectoryId, now: DirectoryId) -> PeerRefused {
+        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
         let refusal = PeerRefused::Replaced { peer, known, now };
         if refused.insert(peer, now) != Some(now) {
             tracing::error!("{refusal}");
         }
-        Err(refusal)
+        refusal
     }
 
-    /// True if the peer's directory is recorded.
-    pub(crate) fn knows(&self, peer: NodeId) -> bool {
-        self.known(peer).is_some()
-    }
-
-    fn known(&self, peer: NodeId) -> Option<DirectoryId> {
+    /// The recorded directory of a peer.
+    pub(crate) fn known(&self, peer: NodeId) -> Option<DirectoryId> {
         let record = self.record.read().unwrap_or_else(PoisonError::into_inner);
         record.peers.get(&peer).copied()
     }
@@ -174,38 +180,6 @@ impl KnownPeers {
         tracing::info!(%peer, directory = %now, "first contact with a peer");
         *self.record.write().unwrap_or_else(PoisonError::into_inner) = record;
         Ok(())
-    }
-}
-
-/// Calls every unknown peer until all are known.
-pub(crate) async fn contact_all(known: Arc<KnownPeers>, peers: Vec<NodeId>, ask: PeerAsk) {
-    let mut missing = peers;
-    loop {
-        missing.retain(|peer| !known.knows(*peer));
-        if missing.is_empty() {
-            return;
-        }
-        for peer in &missing {
-            // Any answer will do: checking it records the peer.
-            ask.takes_lead(*peer, CONTACT_WITHIN).await;
-        }
-        tokio::time::sleep(CONTACT_EVERY).await;
-    }
-}
-
-/// Waits until no peer says that it knew this node with another directory; each has `within` to answer. Until then the
-/// node must not found a group: a majority of such nodes would accept each other and begin again, empty, beside the one
-/// that has the data.
-pub(crate) async fn until_not_replaced(peers: &[NodeId], ask: &PeerAsk, within: Duration) {
-    let all = || {
-        join_all(
-            peers
-                .iter()
-                .map(|peer| ask.knew_other_directory(*peer, within)),
-        )
-    };
-    while all().await.contains(&true) {
-        tokio::time::sleep(CONTACT_EVERY).await;
     }
 }
 

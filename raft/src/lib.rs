@@ -1,8 +1,8 @@
 //! Replication on openraft: Raft groups that hold [`weir_admission::State`], one durable log for all of them, one
 //! connection per peer, and cluster time.
 //!
-//! [`Groups`] is everything a node replicates, [`Group`] is one shard of it. openraft's types stay inside this
-//! crate.
+//! [`Groups`] is everything a node replicates, [`Group`] is one shard of it, and the [`catalog`] says where each shard is.
+//! openraft's types stay inside this crate.
 #![warn(clippy::iter_over_hash_type)]
 #![cfg_attr(
     test,
@@ -11,26 +11,37 @@
 
 mod balance;
 mod bootstrap;
+pub mod catalog;
 mod cluster_time;
 mod config;
+mod consensus;
+mod cores;
 pub mod disk;
+mod dismissal;
 mod failure;
+mod founding;
 mod group;
 mod groups;
 pub mod host;
 mod identity;
+mod keeper;
 mod known_peers;
 mod leader_contact;
 mod leadership_gate;
+mod level;
 pub mod limits;
 pub mod log;
 mod machine;
+mod old_copies;
 mod peer;
+mod placement;
 mod proposals;
 mod propose;
 mod replica;
 mod reply;
+mod roster;
 pub mod snapshot;
+mod standing;
 mod start;
 mod status;
 mod stored;
@@ -52,11 +63,15 @@ pub mod seam {
 
 pub use config::{Config, NodeId, Retention, Timing};
 pub use failure::Failure;
+pub use founding::{Raise, RaiseError};
 pub use group::{Group, UpgradeError};
 pub use groups::Groups;
 pub use host::{Certified, Clock, Connector, Host, MonotonicClock};
 pub use identity::{DataDir, DirectoryId, Identity, IdentityError};
+pub use level::FeatureLevel;
+pub use peer::join::JoinError;
 pub use peer::peer_server;
 pub use propose::{Committed, Pending, ProposeError};
+pub use roster::PeerStatus;
 pub use start::StartError;
 pub use status::{GroupStatus, Leadership, Positions, Role, TransferError};

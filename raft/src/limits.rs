@@ -4,7 +4,7 @@ use std::time::Duration;
 use weir_proto::limits::STORED_BATCH_BYTES_MAX;
 
 /// Bytes in a mebibyte.
-const MIB: usize = 1024 * 1024;
+pub(crate) const MIB: usize = 1024 * 1024;
 
 /// Commands (appends, votes, purges) of all groups that may wait for the log writer. 64 groups with four entries in
 /// flight use a quarter of it.
@@ -68,7 +68,21 @@ pub const IDENTITY_BYTES: u64 = 4096;
 /// Bytes of the file `met`: about 30 per peer.
 pub const KNOWN_PEERS_BYTES: u64 = 4096;
 
-/// How often unknown peers are called ...
+/// Bytes of the file `seen`: at most 84 per peer.
+pub const SEEN_BYTES: u64 = 128 * MEMBERS_MAX as u64;
+/// How often that file is written while peers write to their logs. Each time costs two fsyncs.
+pub const SEEN_SAVE_EVERY: Duration = Duration::from_secs(10);
+
+/// How often a node greets each peer: in the largest cluster, about as many calls as the heartbeats of six shards ...
+pub const GREET_EVERY: Duration = Duration::from_millis(500);
+/// ... and the shortest pause when it has news, so that many new leaders share one greeting.
+pub const GREET_APART: Duration = Duration::from_millis(10);
+/// How often other addresses are tried while a peer is missing. Each time opens connections.
+pub const SEEK_EVERY: Duration = Duration::from_secs(1);
+/// Time for which a node tries to join. Then it exits, so that whatever started it shows the trouble.
+pub const JOIN_WITHIN: Duration = Duration::from_secs(60);
+
+/// How often a peer is asked again that does not let this node in ...
 pub const CONTACT_EVERY: Duration = Duration::from_millis(500);
 /// ... and how long it may take to answer.
 pub const CONTACT_WITHIN: Duration = Duration::from_secs(1);
@@ -113,8 +127,9 @@ pub const PEER_CHUNK_BYTES: usize = MIB;
 pub const PEER_STREAM_WINDOW_BYTES: u32 = MIB as u32;
 /// HTTP/2 window of a connection: large enough that all groups' streams can be full without starving another.
 pub const PEER_CONNECTION_WINDOW_BYTES: u32 = 256 * MIB as u32;
-/// Concurrent streams of one connection: replication, heartbeats, votes and a snapshot for each of 256 groups.
-pub const PEER_STREAMS: u32 = 1024;
+/// Concurrent streams of one connection: replication, heartbeats, votes and a snapshot for each of 256 shards, and room for
+/// the catalog and greetings.
+pub const PEER_STREAMS: u32 = 1024 + 64;
 /// Cancelled streams of one connection that may wait to be processed; more close the connection. When a peer is
 /// slow, all groups cancel their votes at once, and that must not cost them the connection.
 pub const PEER_RESETS: usize = PEER_STREAMS as usize;
@@ -161,11 +176,61 @@ pub const READY_LAG_ENTRIES: u64 = 2 * IN_FLIGHT_ENTRIES as u64;
 
 /// Shards of a cluster.
 pub const SHARDS_MAX: u32 = 256;
-/// Nodes of a cluster with static members.
-pub const MEMBERS_MAX: usize = 7;
+/// Founders of a cluster. At first each of them votes in every group.
+pub const FOUNDERS_MAX: usize = 7;
+/// Members of a cluster. Each greets every other, and at this size leads four of the most shards.
+pub const MEMBERS_MAX: usize = 64;
+/// Bytes of an address, zone, region or pool in the catalog: the longest host name with a port.
+pub const PROFILE_TEXT_BYTES: usize = 260;
 /// Bytes of a cluster's name.
 pub const CLUSTER_NAME_BYTES: usize = 128;
 
+/// Replicas per shard. An even number tolerates no more failures than one fewer.
+pub const REPLICAS: [u32; 3] = [1, 3, 5];
+/// Groups that move at a time by default: enough to keep a node's [`PEER_SNAPSHOTS_AT_ONCE`] busy ...
+pub const MOVES: u32 = 4;
+/// ... and at most: one for each node of the largest cluster.
+pub const MOVES_MAX: u32 = MEMBERS_MAX as u32;
+/// MiB per second that a node sends for moves by default: half of a gigabit link ...
+pub const MOVE_MIB_PER_S: u32 = 64;
+/// ... and at most: the largest snapshot in a second.
+pub const MOVE_MIB_PER_S_MAX: u32 = 1024;
+/// How often a moving group's leader checks whether the new replicas have caught up.
+pub const MOVE_CHECK_EVERY: Duration = Duration::from_millis(50);
+/// Silence of a node after which moves to it are turned back: longer than a restart takes.
+pub const MOVE_SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// Bytes of the stored catalog. Every change sends all of it to every node.
+pub const CATALOG_BYTES: usize = MIB;
+/// Bytes of the access policy in it; the most members and shards fit into the rest.
+pub const ACCESS_BYTES: usize = CATALOG_BYTES / 2;
+/// Time to read or change the catalog: three failovers at the default timing.
+pub const CATALOG_WITHIN: Duration = Duration::from_secs(5);
+/// Pause before group 0 is asked again.
+pub const CATALOG_RETRY_AFTER: Duration = Duration::from_millis(20);
+/// Entries of group 0 between two snapshots, and as many are kept behind one. Each may hold a whole catalog.
+pub const CATALOG_SNAPSHOT_ENTRIES: u64 = 128;
+/// Records of the audit trail; the oldest go first. Part of the stored format, like the next two: replicas must agree.
+pub const TRAIL_RECORDS: usize = 20_000;
+/// Bytes of their texts. Each snapshot of group 0 writes them all.
+pub const TRAIL_BYTES: usize = 8 * MIB;
+/// Changes whose ids group 0 remembers: more than it commits while one is sent again.
+pub const CHANGES_REMEMBERED: usize = 4096;
+/// Bytes of texts in one page of the trail; it fits a message of any gRPC client.
+pub const TRAIL_PAGE_BYTES: usize = MIB;
+/// Bytes of an audit record's `who` and `what` ...
+pub const AUDIT_NAME_BYTES: usize = 1024;
+/// ... and of its `before` and `after`: a policy with a few hundred tenants.
+pub const AUDIT_VALUE_BYTES: usize = 16 * 1024;
+/// Audit records in one log entry.
+pub const AUDITS_AT_ONCE: usize = 64;
+/// Bytes that decoding a snapshot of group 0 may claim.
+pub const LEDGER_BYTES: usize = 4 * (TRAIL_BYTES + CATALOG_BYTES);
+
+const AUDIT_BYTES: usize = 2 * (AUDIT_NAME_BYTES + AUDIT_VALUE_BYTES);
+const _: () = assert!(AUDIT_BYTES <= TRAIL_PAGE_BYTES);
+const _: () =
+    assert!(LOG_READ_BYTES + CATALOG_BYTES + AUDITS_AT_ONCE * AUDIT_BYTES <= PEER_MESSAGE_BYTES);
 const _: () = assert!(LOG_WRITE_BYTES <= LOG_QUEUE_BYTES);
 const _: () = assert!(LOG_FILES >= 2);
 const _: () = assert!(LOG_READ_BYTES <= LOG_WRITE_BYTES);

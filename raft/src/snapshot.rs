@@ -19,7 +19,7 @@
 use crate::disk::{Disk, Open, read_all, write_whole};
 use crate::limits;
 use crate::stored;
-use crate::types::SnapshotMeta;
+use crate::types::{Snapshot, SnapshotMeta};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::io;
@@ -96,6 +96,15 @@ pub struct Loaded {
     pub meta: SnapshotMeta,
     /// The state's bytes.
     pub state: Bytes,
+}
+
+impl From<Loaded> for Snapshot {
+    fn from(Loaded { meta, state }: Loaded) -> Snapshot {
+        Snapshot {
+            meta,
+            snapshot: state,
+        }
+    }
 }
 
 /// One group's snapshots. Calls block.
@@ -196,6 +205,20 @@ impl SnapshotStore {
             Some(error) if log_start > 0 => Err(error),
             Some(_) | None => Ok(None),
         }
+    }
+
+    /// Removes all snapshots, durably.
+    pub(crate) fn clear(&self) -> Result<(), SnapshotError> {
+        for name in self.names(SUFFIX)? {
+            self.remove(&name)?;
+        }
+        self.lock_damaged().clear();
+        self.disk
+            .sync_dir(&self.dir)
+            .map_err(|source| SnapshotError::Io {
+                path: self.dir.clone(),
+                source,
+            })
     }
 
     fn load(&self, path: &Path) -> Result<Loaded, SnapshotError> {

@@ -1,29 +1,29 @@
 //! Starts a node's groups.
 
-use crate::bootstrap::{self, bootstrap_rank, preferred_leader};
+use crate::catalog::{Catalog, CatalogCopy, CatalogHandle, CatalogMachine, GroupId};
+use crate::consensus::Consensus;
+use crate::cores::{Cores, raft_config};
+use crate::dismissal::Dismissal;
+use crate::founding::Founder;
 use crate::group::Group;
 use crate::groups::{Groups, Inner};
-use crate::host::HostRuntime;
-use crate::identity::{DataDir, DirectoryId, Identity, IdentityError};
-use crate::known_peers::{self, KnownPeers};
+use crate::identity::{self, DataDir, DirectoryId, Identity, IdentityError};
+use crate::keeper::Keeper;
+use crate::known_peers::KnownPeers;
 use crate::leadership_gate::LeadershipGate;
-use crate::limits::{
-    ANSWER_LEASES, APPEND_ENTRIES, LOG_FILES, PEER_SNAPSHOT_WITHIN, PURGE_ENTRIES, SILENCE_LEASES,
-    SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_GROUP_BYTES_MIN,
-};
+use crate::limits::{LOG_FILES, SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_GROUP_BYTES_MIN};
 use crate::log::{GroupLog, LogOptions, LogStore, OpenError};
-use crate::machine::Machine;
-use crate::peer::{ForcedPurge, Links, PeerAsk, PeerFactory, PeerGroup, PeerHandler, PeerIdentity};
+use crate::machine::{Machine, ShardMachine};
+use crate::old_copies::OldCopies;
+use crate::peer::{ForcedPurge, Greeter, Links, PeerIdentity, endpoint, join};
+use crate::placement::schedule;
 use crate::replica::{Replica, SnapshotInterval};
 use crate::snapshot::{Loaded, SnapshotError, SnapshotStore};
-use crate::supervisor::GroupSupervisor;
+use crate::standing::Standing;
+use crate::supervisor::Supervisor;
 use crate::types::Raft;
-use crate::{Config, Failure, Host, Leadership};
-use openraft::{BasicNode, SnapshotPolicy};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicBool;
+use crate::{Config, Failure, FeatureLevel, Host, JoinError, Leadership, bootstrap};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use weir_admission::ShardId;
@@ -37,8 +37,11 @@ pub enum StartError {
     /// A peer's address is invalid.
     #[error("address of a peer: {0}")]
     Address(#[from] tonic::transport::Error),
-    /// The data directory belongs to another node or cluster. The cluster id covers the cluster's name, its number
-    /// of shards, and its members with their addresses; changing any of them makes it another cluster.
+    /// The node could not join the cluster.
+    #[error("joining: {0}")]
+    Join(#[from] JoinError),
+    /// The data directory belongs to another node or cluster. Without a catalog, other members or peer addresses also make
+    /// it another cluster.
     #[error("data directory: {0}")]
     Identity(#[from] IdentityError),
     /// The log cannot be opened.
@@ -51,10 +54,10 @@ pub enum StartError {
     #[error("state: {0}")]
     State(#[from] std::io::Error),
     /// A group's core did not start.
-    #[error("group of shard {shard}: {why}")]
+    #[error("group of {group}: {why}")]
     Group {
-        /// The shard.
-        shard: u32,
+        /// The group.
+        group: GroupId,
         /// openraft's message.
         why: String,
     },
@@ -62,134 +65,283 @@ pub enum StartError {
 
 /// Starts every group, or none.
 pub(crate) async fn start(config: Config, host: Host) -> Result<Groups, StartError> {
+    // Before anything is written, so that a wrong configuration leaves no directory behind.
     bootstrap::check(&config).map_err(StartError::Config)?;
-    let identity = Identity {
-        cluster_id: bootstrap::cluster_id(&config),
-        node: config.node,
-        shards: config.shards,
-    };
-    let starter = Starter::new(config, identity, host)?;
-    let mut groups = Vec::new();
-    let mut reachable = BTreeMap::new();
-    for shard in (0..starter.identity.shards).map(ShardId) {
-        match starter.start(shard).await {
-            Ok((group, peer)) => {
-                groups.push(group);
-                reachable.insert(group_of(shard), peer);
-            }
-            Err(error) => {
-                starter.abandon(groups).await;
-                return Err(error);
-            }
+    raft_config(&config)?;
+    for address in config
+        .members
+        .values()
+        .map(|profile| &profile.peer)
+        .chain(&config.join)
+    {
+        endpoint(address)?;
+    }
+    let (identity, joins) = identify(&config, &host).await?;
+    let mut starter = Starter::open(Arc::new(config), identity, host)?;
+    match starter.start_all(joins).await {
+        Ok((founder, groups)) => Ok(starter.finish(founder, groups)),
+        Err(error) => {
+            starter.abandon().await;
+            Err(error)
         }
     }
-    Ok(starter.finish(groups, reachable))
 }
 
-/// The Raft group of a shard; 0 is reserved for cluster-wide data.
-fn group_of(shard: ShardId) -> u32 {
-    shard.0.saturating_add(1)
+/// Which node of which cluster the data directory has to belong to, and whether it has yet to join that cluster.
+async fn identify(config: &Config, host: &Host) -> Result<(Identity, bool), StartError> {
+    let (disk, dir, node) = (&*host.disk, &config.data_dir, config.node);
+    let as_founder = Identity {
+        cluster_id: bootstrap::cluster_id(config),
+        node,
+        shards: config.shards,
+    };
+    let found = Identity::read(disk, dir)?;
+    Dismissal::check(disk, dir)?;
+    if let (Some(found), Some(catalog)) = (&found, CatalogCopy::read(disk, dir)?) {
+        check_founder(config, found, &catalog)?;
+        return Ok((
+            Identity {
+                node,
+                ..found.clone()
+            },
+            false,
+        ));
+    }
+    if config.join.is_empty() || found.as_ref() == Some(&as_founder) {
+        return Ok((as_founder, false));
+    }
+    // A join that was interrupted.
+    if let Some(found) = found {
+        return Ok((Identity { node, ..found }, true));
+    }
+    let accepted = join::apply(config, &config.join, None, &host.connector).await?;
+    Ok((
+        Identity {
+            cluster_id: accepted.lineage,
+            node,
+            shards: accepted.catalog.shards.len() as u32,
+        },
+        true,
+    ))
+}
+
+/// Refuses a founder whose configuration describes another cluster than its directory does.
+fn check_founder(
+    config: &Config,
+    found: &Identity,
+    catalog: &Catalog,
+) -> Result<(), IdentityError> {
+    if !catalog
+        .members
+        .get(&found.node)
+        .is_some_and(|member| member.founder)
+    {
+        return Ok(());
+    }
+    if !config.join.is_empty() {
+        tracing::warn!(cluster = %catalog.id, "this directory has founded a cluster, and stays in it; only an empty one joins another");
+        return Ok(());
+    }
+    let describe = |name: &str, shards: u32| format!("{name:?} with {shards} shards");
+    let (found, expected) = (
+        describe(&catalog.name, found.shards),
+        describe(&config.cluster, config.shards),
+    );
+    if found == expected {
+        return Ok(());
+    }
+    Err(IdentityError::Other {
+        path: config.data_dir.join(identity::NAME),
+        what: "cluster",
+        found,
+        expected,
+    })
 }
 
 /// What all groups share during start.
 struct Starter {
-    config: Config,
-    raft_config: Arc<openraft::Config>,
+    cores: Cores,
     identity: Identity,
-    me: PeerIdentity,
-    links: Links,
-    host: Host,
     data_dir: DataDir,
     log: LogStore,
     gate: LeadershipGate,
     failure: watch::Sender<Option<Failure>>,
-    snapshot_interval: SnapshotInterval,
+    /// The groups so far, in order of their numbers.
+    started: Vec<Consensus>,
+    tasks: JoinSet<()>,
 }
 
 impl Starter {
-    fn new(config: Config, identity: Identity, host: Host) -> Result<Self, StartError> {
-        let mut peers = config.members.clone();
-        peers.remove(&config.node);
-        // Before anything is written, so that an invalid address leaves no directory behind.
-        Links::check(&peers)?;
-        let raft_config = Arc::new(raft_config(&config)?);
-        let shards = u64::from(identity.shards);
-        let share = config
-            .retention
-            .snapshot_bytes
-            .checked_div(shards)
-            .unwrap_or(0);
-        let new = DirectoryId::draw(&host.random);
-        let data_dir = DataDir::open(&*host.disk, &config.data_dir, &identity, new)?;
-        let me = PeerIdentity {
-            cluster_id: identity.cluster_id.as_str().into(),
-            node: config.node,
-            known: Arc::new(KnownPeers::open(Arc::clone(&host.disk), data_dir.path())?),
-        };
-        let links = Links::new(&me, &peers, &host.connector)?;
+    fn open(config: Arc<Config>, identity: Identity, host: Host) -> Result<Self, StartError> {
+        let (disk, dir) = (&host.disk, &config.data_dir);
+        let data_dir = DataDir::open(&**disk, dir, &identity, DirectoryId::draw(&host.random))?;
+        let known = KnownPeers::open(Arc::clone(disk), dir)?;
+        let catalog = CatalogCopy::new(
+            host.clone(),
+            dir.clone(),
+            identity.clone(),
+            CatalogCopy::read(&**disk, dir)?,
+        );
         let log = LogStore::open(&LogOptions {
-            disk: Arc::clone(&host.disk),
+            disk: Arc::clone(disk),
             threads: host.threads.clone(),
             file_bytes: config.retention.file_bytes,
             files_bytes: config.retention.file_bytes.saturating_mul(LOG_FILES),
             cache_bytes: config.retention.cache_bytes,
-            ..LogOptions::new(data_dir.path(), identity.shards)
+            ..LogOptions::new(dir, identity.shards + 1)
         })?;
+        let me = PeerIdentity {
+            lineage: identity.cluster_id.clone(),
+            node: config.node,
+            run: host.random.draw::<u64>().max(1),
+            log: log.extent.clone(),
+            founders: config.members.keys().copied().collect(),
+            catalog: catalog.watch(),
+            known,
+            old_copies: OldCopies::open(&**disk, dir),
+        };
+        let links = Links::new(me, catalog, host.connector.clone());
         Ok(Self {
-            raft_config,
-            snapshot_interval: SnapshotInterval {
-                entries: config.retention.snapshot_entries,
-                bytes: share.clamp(SNAPSHOT_GROUP_BYTES_MIN, SNAPSHOT_GROUP_BYTES_MAX),
+            cores: Cores {
+                config,
+                host,
+                links,
             },
-            config,
             identity,
-            me,
-            links,
-            host,
             data_dir,
             log,
             gate: LeadershipGate::default(),
             failure: watch::Sender::new(None),
+            started: Vec::new(),
+            tasks: JoinSet::new(),
         })
     }
 
-    async fn start(&self, shard: ShardId) -> Result<(Group, PeerGroup), StartError> {
-        let log = self.log.group(shard).ok_or_else(|| StartError::Group {
-            shard: shard.0,
+    async fn start_all(&mut self, joins: bool) -> Result<(Founder, Vec<Group>), StartError> {
+        let Cores {
+            config,
+            host,
+            links,
+        } = self.cores.clone();
+        let shards = (0..self.identity.shards).map(ShardId);
+        let has_data = shards
+            .clone()
+            .filter_map(|shard| self.log.group(shard))
+            .any(|log| log.range().end > 0);
+        if joins {
+            if has_data {
+                return Err(StartError::Config(
+                    "only an empty data directory can join a cluster".to_owned(),
+                ));
+            }
+            let accepted =
+                join::apply(&config, &config.join, Some(links.me()), &host.connector).await?;
+            tracing::info!(cluster = %accepted.catalog.id, "joined the cluster");
+            links.catalog().store(Arc::new(accepted.catalog)).await?;
+        }
+        if has_data
+            || links.catalog().get().is_some()
+            || config.feature_level_max < FeatureLevel::CATALOG
+        {
+            links.roster().set_founded();
+        }
+        let greeter = Greeter::new(links.clone(), Arc::clone(&config), self.gate.clone());
+        let catalog = self.start_catalog().await?;
+        let mut groups = Vec::new();
+        for shard in shards {
+            groups.push(self.start_shard(shard, &catalog).await?);
+        }
+        Ok((
+            Founder {
+                config,
+                host,
+                links,
+                greeter,
+                catalog,
+            },
+            groups,
+        ))
+    }
+
+    async fn start_catalog(&mut self) -> Result<CatalogHandle, StartError> {
+        let (id, Cores { host, links, .. }) = (GroupId::Catalog, self.cores.clone());
+        let (log, snapshots) = self.storage(id)?;
+        let machine = CatalogMachine::open(snapshots, log.range().start, host.threads.clone())?;
+        let raft = self
+            .cores
+            .start(
+                id,
+                log,
+                Machine::Catalog(machine.clone()),
+                ForcedPurge::default(),
+            )
+            .await?;
+        let (group, leadership) = self.add(id, raft);
+        let catalog = CatalogHandle::new(group.clone(), machine, links, host);
+        let supervisor = Supervisor {
+            group,
+            catalog: catalog.clone(),
+            leadership,
+            failure: self.failure.clone(),
+        };
+        self.spawn(async move { supervisor.report_end(supervisor.run().await) });
+        Ok(catalog)
+    }
+
+    async fn start_shard(
+        &mut self,
+        shard: ShardId,
+        catalog: &CatalogHandle,
+    ) -> Result<Group, StartError> {
+        let id = GroupId::Shard(shard);
+        let (log, snapshots) = self.storage(id)?;
+        let replica = Arc::new(self.load(shard, &snapshots, &log)?);
+        let (snapshots, forced_purge) = (Arc::new(snapshots), ForcedPurge::default());
+        let (machines, alive) = watch::channel(());
+        let machine = ShardMachine::new(
+            Arc::clone(&replica),
+            Arc::clone(&snapshots),
+            log.clone(),
+            alive,
+        );
+        let raft = self
+            .cores
+            .start(
+                id,
+                log.clone(),
+                Machine::Shard(machine),
+                forced_purge.clone(),
+            )
+            .await?;
+        let (consensus, leadership) = self.add(id, raft);
+        let group = Group::new(replica, consensus.clone());
+        let keeper = Keeper {
+            group: group.clone(),
+            supervisor: Supervisor {
+                group: consensus,
+                catalog: catalog.clone(),
+                leadership,
+                failure: self.failure.clone(),
+            },
+            cores: self.cores.clone(),
+            log,
+            snapshots,
+            forced_purge,
+            machines,
+        };
+        self.spawn(keeper.run());
+        Ok(group)
+    }
+
+    /// A group's log and snapshots. The catalog's are stored as those of a shard after the last.
+    fn storage(&self, group: GroupId) -> Result<(GroupLog, SnapshotStore), StartError> {
+        let slot = ShardId(group.shard().unwrap_or(self.identity.shards));
+        let log = self.log.group(slot).ok_or_else(|| StartError::Group {
+            group,
             why: "it has no log".to_owned(),
         })?;
-        let disk = Arc::clone(&self.host.disk);
-        let snapshots = Arc::new(SnapshotStore::open(disk, self.data_dir.path(), shard)?);
-        let replica = Arc::new(self.load(shard, &snapshots, &log)?);
-        let machine = Machine::new(Arc::clone(&replica), snapshots, log.clone());
-        let forced_purge = ForcedPurge::default();
-        let raft = self
-            .core(shard, log.clone(), machine, forced_purge.clone())
-            .await?;
-        let (publisher, leadership) = watch::channel(Leadership::default());
-        let peers = PeerAsk::new(self.links.clone(), group_of(shard));
-        let group = Group::new(replica, raft.clone(), self.config.timing, peers, leadership);
-        let transferred = Arc::new(AtomicBool::new(false));
-        let supervisor = GroupSupervisor {
-            group: group.clone(),
-            leadership: publisher,
-            failure: self.failure.clone(),
-            gate: self.gate.clone(),
-            transferred: Arc::clone(&transferred),
-            preferred: preferred_leader(shard, &self.config.members),
-            me: self.config.node,
-            log,
-            forced_purge,
-            silence_max: SILENCE_LEASES * Duration::from_millis(self.config.timing.election_max_ms),
-        };
-        tokio::spawn(self.host.threads.scheduled(supervisor.run()));
-        self.bootstrap(shard, &raft).await?;
-        let peer = PeerGroup {
-            raft,
-            transferred,
-            contact: group.contact().clone(),
-        };
-        Ok((group, peer))
+        let disk = Arc::clone(&self.cores.host.disk);
+        Ok((log, SnapshotStore::open(disk, self.data_dir.path(), slot)?))
     }
 
     /// Loads the replica from its newest snapshot; openraft then applies the log.
@@ -199,116 +351,90 @@ impl Starter {
         snapshots: &SnapshotStore,
         log: &GroupLog,
     ) -> Result<Replica, StartError> {
+        let retention = self.cores.config.retention;
+        let share = retention.snapshot_bytes / u64::from(self.identity.shards.max(1));
+        let interval = SnapshotInterval {
+            entries: retention.snapshot_entries,
+            bytes: share.clamp(SNAPSHOT_GROUP_BYTES_MIN, SNAPSHOT_GROUP_BYTES_MAX),
+        };
         let newest = snapshots.newest(log.range().start)?;
         let newest = newest
             .as_ref()
             .map(|Loaded { meta, state }| (meta, &state[..]));
         Ok(Replica::new(
             shard,
-            self.host.clone(),
-            self.snapshot_interval,
+            self.cores.host.clone(),
+            interval,
             newest,
         )?)
     }
 
-    async fn core(
-        &self,
-        shard: ShardId,
-        log: GroupLog,
-        machine: Machine,
-        forced_purge: ForcedPurge,
-    ) -> Result<Raft, StartError> {
-        let lease = Duration::from_millis(self.config.timing.election_max_ms);
-        let answer_within = ANSWER_LEASES * lease;
-        let network = PeerFactory::new(
-            self.links.clone(),
-            group_of(shard),
-            answer_within,
-            forced_purge,
-        );
-        let config = Arc::clone(&self.raft_config);
-        let raft = Raft::new(self.config.node.0, config, network, log, machine);
-        let raft = HostRuntime::enter(self.host.clone(), raft).await;
-        raft.map_err(|error| not_started(shard, &error))
+    /// Counts a core among the started ones; returns it with the publisher of its leader.
+    fn add(&mut self, id: GroupId, raft: Raft) -> (Consensus, watch::Sender<Leadership>) {
+        let Cores { config, links, .. } = self.cores.clone();
+        let (publisher, leadership) = watch::channel(Leadership::default());
+        let consensus = Consensus::new(id, raft, config, links, self.gate.clone(), leadership);
+        self.started.push(consensus.clone());
+        (consensus, publisher)
     }
 
-    /// Bootstraps a group that has no log yet. Every node does this with the same members, which is safe in Raft;
-    /// the preferred leader goes first, so that it usually wins the first election.
-    async fn bootstrap(&self, shard: ShardId, raft: &Raft) -> Result<(), StartError> {
-        let initialized = raft.is_initialized().await;
-        if initialized.map_err(|error| not_started(shard, &error))? {
-            return Ok(());
-        }
-        let members = self.config.members.iter();
-        let members: BTreeMap<u64, BasicNode> = members
-            .map(|(node, address)| (node.0, BasicNode::new(address)))
-            .collect();
-        let rank = bootstrap_rank(shard, self.config.node, &self.config.members);
-        let wait = Duration::from_millis(2 * self.config.timing.election_max_ms) * rank;
-        let raft = raft.clone();
-        let (peers, ask) = (
-            self.links.peers(),
-            PeerAsk::new(self.links.clone(), group_of(shard)),
+    fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(
+            self.cores
+                .host
+                .threads
+                .scheduled(futures::FutureExt::boxed(task)),
         );
-        let within = Duration::from_millis(self.config.timing.election_min_ms);
-        tokio::spawn(async move {
-            tokio::time::sleep(wait).await;
-            known_peers::until_not_replaced(&peers, &ask, within).await;
-            // By then another node may have bootstrapped the group.
-            if let Err(error) = raft.initialize(members).await {
-                tracing::debug!(shard = shard.0, %error, "group was bootstrapped by another node");
-            }
-        });
-        Ok(())
     }
 
     /// Stops what was started.
-    async fn abandon(self, groups: Vec<Group>) {
-        self.gate.stop();
-        for group in groups {
+    async fn abandon(mut self) {
+        self.tasks.shutdown().await;
+        for group in self.started {
             // An error does not matter here.
             drop(group.raft().shutdown().await);
         }
         drop(self.log.close().await);
     }
 
-    fn finish(self, groups: Vec<Group>, reachable: BTreeMap<u32, PeerGroup>) -> Groups {
-        let Self {
+    fn finish(mut self, founder: Founder, groups: Vec<Group>) -> Groups {
+        let Founder {
+            config,
             host,
-            identity,
-            me,
             links,
-            data_dir,
-            log,
-            gate,
-            failure,
-            ..
-        } = self;
-        tokio::spawn(forward(log.failure(), failure.clone()));
-        let ask = PeerAsk::new(links.clone(), group_of(ShardId(0)));
-        let mut contacting = JoinSet::new();
-        contacting.spawn(known_peers::contact_all(
-            Arc::clone(&me.known),
-            links.peers(),
-            ask,
-        ));
-        let peers = PeerHandler::new(
-            me,
-            BTreeSet::from_iter(links.peers()),
-            reachable,
-            gate.clone(),
-        );
+            greeter,
+            catalog,
+        } = founder.clone();
+        let shards = groups
+            .iter()
+            .map(|group| group.consensus().clone())
+            .collect();
+        tokio::spawn(forward(self.log.failure(), self.failure.clone()));
+        self.spawn(greeter.clone().run());
+        self.spawn(catalog.clone().follow());
+        self.spawn(founder.clone().run(shards));
+        self.spawn(schedule::run(catalog.clone(), links.roster().clone()));
+        let standing = Standing {
+            config,
+            host,
+            links,
+            failure: self.failure.clone(),
+            removed: watch::Sender::new(false),
+        };
+        self.spawn(standing.clone().run(catalog, greeter));
         let inner = Inner {
-            host,
-            identity,
+            host: self.cores.host,
+            identity: self.identity,
             groups,
-            peers,
-            gate,
-            links,
-            failure,
-            log: Mutex::new(Some(log)),
-            _data_dir: data_dir,
-            _contacting: contacting,
+            consensus: self.started,
+            gate: self.gate,
+            links: self.cores.links,
+            founder,
+            standing,
+            failure: self.failure,
+            log: Mutex::new(Some(self.log)),
+            _data_dir: self.data_dir,
+            tasks: Mutex::new(self.tasks),
         };
         Groups {
             inner: Arc::new(inner),
@@ -321,48 +447,4 @@ async fn forward(mut from: watch::Receiver<Option<Failure>>, to: watch::Sender<O
     if let Ok(failure) = from.wait_for(Option::is_some).await {
         to.send_replace(failure.clone());
     }
-}
-
-fn not_started(shard: ShardId, error: &dyn std::fmt::Display) -> StartError {
-    StartError::Group {
-        shard: shard.0,
-        why: error.to_string(),
-    }
-}
-
-fn raft_config(config: &Config) -> Result<openraft::Config, StartError> {
-    let Config {
-        timing, retention, ..
-    } = config;
-    let raft = openraft::Config {
-        cluster_name: config.cluster.clone(),
-        heartbeat_interval: timing.heartbeat_ms,
-        election_timeout_min: timing.election_min_ms,
-        election_timeout_max: timing.election_max_ms,
-        // Appends count as heartbeats while a group is busy. A follower may then hear nothing for a little more than
-        // two intervals, so the election timeout must have room for three.
-        heartbeat_min_interval: (timing.election_min_ms / 3 >= timing.heartbeat_ms)
-            .then_some(timing.heartbeat_ms),
-        // A restarted node must not disrupt a working leader.
-        enable_pre_vote: Some(true),
-        // A leader without a quorum stops sending heartbeats, so that nodes that still hear it can elect another.
-        quorum_loss_probe_interval: Some(2 * timing.election_max_ms),
-        // Lets a peer whose log was lost be replicated to again, instead of ending the leader with an error. Only a
-        // peer that lost its directory before any contact gets this far.
-        allow_log_reversion: Some(true),
-        // A leader that restarts within its term would stamp from the start of the term again, so time would go
-        // back.
-        enable_leader_restore: Some(false),
-        install_snapshot_timeout: PEER_SNAPSHOT_WITHIN.as_millis() as u64,
-        max_payload_entries: APPEND_ENTRIES,
-        max_append_entries: Some(APPEND_ENTRIES),
-        // The supervisor decides when one is due.
-        snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: retention.tail_entries,
-        purge_batch_size: PURGE_ENTRIES,
-        broadcast_submitted_on_append: Some(true),
-        ..openraft::Config::default()
-    };
-    raft.validate()
-        .map_err(|error| StartError::Config(error.to_string()))
 }

@@ -1,198 +1,165 @@
-//! Supervises one group: publishes its leader, bounds its log, moves a misplaced lead back, upgrades its rules,
-//! detects a dead core.
+//! Supervises one group: publishes its leader, moves its replicas and a misplaced lead, detects a dead core.
 
 use crate::balance::{Balance, Check};
-use crate::leadership_gate::LeadershipGate;
-use crate::limits::{LOG_BYTES_SHARES_MAX, SUPERVISE_EVERY, TAIL_ENTRIES_MIN};
-use crate::log::GroupLog;
-use crate::peer::ForcedPurge;
-use crate::types::{Metrics, ServerMetrics};
-use crate::{Failure, Group, Leadership, NodeId};
+use crate::catalog::CatalogHandle;
+use crate::consensus::Consensus;
+use crate::limits::{MOVE_CHECK_EVERY, SILENCE_LEASES, SUPERVISE_EVERY};
+use crate::placement::mover::Mover;
+use crate::{Failure, Leadership, NodeId};
 use openraft::Instant;
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::RaftLeaderId;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Interval, MissedTickBehavior, sleep};
 
 /// Supervises one group.
-pub(crate) struct GroupSupervisor {
-    pub(crate) group: Group,
+pub(crate) struct Supervisor {
+    pub(crate) group: Consensus,
+    pub(crate) catalog: CatalogHandle,
     pub(crate) leadership: watch::Sender<Leadership>,
     /// Receives the failure when the core ends.
     pub(crate) failure: watch::Sender<Option<Failure>>,
-    pub(crate) gate: LeadershipGate,
-    /// Set when leadership was transferred to this node.
-    pub(crate) transferred: Arc<AtomicBool>,
-    /// The node that should lead.
-    pub(crate) preferred: Option<NodeId>,
-    pub(crate) me: NodeId,
-    pub(crate) log: GroupLog,
-    pub(crate) forced_purge: ForcedPurge,
-    /// A leader silent for longer than this is no longer reported.
-    pub(crate) silence_max: Duration,
 }
 
-impl GroupSupervisor {
-    /// Runs until the group's core ends.
-    pub(crate) async fn run(self) {
+impl Supervisor {
+    /// Runs until the group's core ends, and returns why it did.
+    pub(crate) async fn run(&self) -> String {
+        let mover = Mover {
+            consensus: &self.group,
+            catalog: &self.catalog,
+        };
         // A transfer waits until the new leader is published, so these run concurrently.
         tokio::select! {
             () = self.publish_leaders() => {}
+            () = self.follow_cluster() => {}
             () = self.check_periodically() => {}
-            () = self.upgrade() => {}
+            () = mover.run() => {}
         }
-        self.report_end();
-    }
-
-    /// Switches the group to the newest rules. Never returns.
-    async fn upgrade(&self) {
-        self.group.upgrade_when_possible().await;
-        std::future::pending().await
+        match self.group.metrics().running_state {
+            Err(error) => error.to_string(),
+            Ok(()) => "its core is gone".to_owned(),
+        }
     }
 
     /// Publishes every change of the leader, until the core has ended.
     async fn publish_leaders(&self) {
         let mut server = self.group.raft().server_metrics();
         loop {
-            let now = server.borrow_watched().clone();
-            self.publish(&now, true);
+            self.publish(true);
             if server.changed().await.is_err() {
                 return;
             }
         }
     }
 
+    /// Follows the floor, and the leader where this node only hears of it.
+    async fn follow_cluster(&self) {
+        let (mut catalog, mut leaders) =
+            (self.catalog.watch(), self.group.links().roster().leaders());
+        loop {
+            self.group.update_campaigning();
+            if !self.group.is_voter() {
+                self.publish(false);
+            }
+            let is_behind = self.group.is_replica() && !self.group.reaches_floor();
+            tokio::select! {
+                _ = catalog.changed() => {}
+                _ = leaders.changed() => {}
+                () = sleep(MOVE_CHECK_EVERY), if is_behind => {}
+            }
+        }
+    }
+
     /// Checks the group periodically, until its core has ended.
     async fn check_periodically(&self) {
-        let mut ticks = tokio::time::interval(SUPERVISE_EVERY);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut balance = Balance::new();
-        loop {
-            ticks.tick().await;
-            if self.is_dead() {
-                return;
+        let mut ticks = ticks(SUPERVISE_EVERY);
+        let (mut balance, mut preferred) = (Balance::new(), None);
+        while self.group.metrics().running_state.is_ok() {
+            self.publish(self.in_contact().await);
+            self.group.update_campaigning();
+            let now = self.group.preferred_leader();
+            if std::mem::replace(&mut preferred, now) != now {
+                // A new plan overrules earlier transfers.
+                balance = Balance::new();
+                self.group.transferred().store(false, Ordering::Relaxed);
             }
-            let in_contact = self.in_contact().await;
-            let now = self.group.raft().server_metrics().borrow_watched().clone();
-            self.publish(&now, in_contact);
-            self.group.note_first_commit();
-            self.snapshot_if_due().await;
-            self.bound_log().await;
-            self.rebalance(&mut balance).await;
+            self.rebalance(&mut balance, preferred).await;
+            ticks.tick().await;
         }
     }
 
     /// True while there is contact with the leader: a quorum answers if this node leads, otherwise this node hears
     /// from the leader.
     async fn in_contact(&self) -> bool {
-        let metrics = self.metrics();
+        let silence_max = SILENCE_LEASES * self.group.lease();
+        let metrics = self.group.metrics();
         if self.group.leads() {
             let alone = metrics.membership_config.voter_ids().nth(1).is_none();
             let acked = metrics.last_quorum_acked;
-            return alone || acked.is_some_and(|at| at.elapsed() < self.silence_max);
+            return alone || acked.is_some_and(|at| at.elapsed() < silence_max);
         }
         // The core does not answer while its disk hangs. What it heard before says nothing then.
         let raft = self.group.raft();
         let heard = raft.with_raft_state(|state| state.vote_last_modified());
         let heard = tokio::time::timeout(SUPERVISE_EVERY, heard).await;
-        matches!(heard, Ok(Ok(Some(at))) if at.elapsed() < self.silence_max)
+        matches!(heard, Ok(Ok(Some(at))) if at.elapsed() < silence_max)
     }
 
-    fn publish(&self, metrics: &ServerMetrics, in_contact: bool) {
-        let now = Leadership {
-            leader: metrics.current_leader.map(NodeId).filter(|_| in_contact),
+    fn publish(&self, in_contact: bool) {
+        let (id, own, roster) = (
+            self.group.id(),
+            self.group.node(),
+            self.group.links().roster(),
+        );
+        let metrics = self.group.raft().server_metrics().borrow_watched().clone();
+        let is_voter = self.group.is_voter();
+        let mut now = Leadership {
+            leader: metrics
+                .current_leader
+                .map(NodeId)
+                .filter(|_| in_contact && is_voter),
             term: metrics.vote.leader_id.term(),
         };
+        roster.set_lead(id, (now.leader == Some(own)).then_some(now.term));
+        if !is_voter {
+            now = roster.leaders().borrow().get(&id).copied().unwrap_or(now);
+        }
         self.leadership
             .send_if_modified(|current| std::mem::replace(current, now) != now);
     }
 
-    fn metrics(&self) -> Metrics {
-        self.group.raft().metrics().borrow_watched().clone()
-    }
-
-    fn is_dead(&self) -> bool {
-        self.metrics().running_state.is_err()
-    }
-
-    /// Takes a snapshot if one is due. While another is taken nothing happens, and the next check tries again.
-    /// openraft's own policy would miss that one, and knows neither bytes nor failures.
-    async fn snapshot_if_due(&self) {
-        if self.group.replica().snapshot_is_due() {
-            // An error means that the core has ended, which the next check detects.
-            drop(self.group.raft().trigger().snapshot().await);
-        }
-    }
-
-    /// Purges a log that is too long because a peer lags behind the snapshots.
-    async fn bound_log(&self) {
-        let due_after = self.group.replica().snapshot_due_after();
-        let too_long = self.log.bytes() > due_after.saturating_mul(LOG_BYTES_SHARES_MAX);
-        let metrics = self.metrics();
-        let snapshot = metrics.snapshot.map_or(0, |id| id.index);
-        let upto = snapshot.saturating_sub(TAIL_ENTRIES_MIN);
-        let due = too_long && upto > metrics.purged.map_or(0, |id| id.index);
-        self.forced_purge.set(if due { upto } else { 0 });
-        if due {
-            tracing::warn!(
-                shard = self.group.shard().0,
-                upto,
-                "the log is too long and is purged although a peer lags"
-            );
-            drop(self.group.raft().trigger().purge_log(upto).await);
-        }
-    }
-
-    async fn rebalance(&self, balance: &mut Balance) {
-        if self.gate.is_drained() && self.group.leads() {
+    async fn rebalance(&self, balance: &mut Balance, preferred: Option<NodeId>) {
+        let (group, gate) = (&self.group, self.group.gate());
+        if gate.is_drained() && group.leads() {
             // An election that began before the drain was won after it.
-            self.group.hand_over().await;
+            group.hand_over().await;
         }
-        let check = self.check();
-        let (true, Some(to)) = (balance.check(check), self.preferred) else {
-            return;
+        let elsewhere = preferred
+            .filter(|to| *to != group.node() && gate.accepts_leadership() && group.leads());
+        let check = Check {
+            misplaced: elsewhere.is_some(),
+            ready: elsewhere.is_some_and(|to| group.ready_peers().contains(&to)),
+            transferred: group.transferred().swap(false, Ordering::Relaxed),
         };
-        if let Err(error) = self.group.transfer(to).await {
-            tracing::info!(shard = self.group.shard().0, %error, "leadership not transferred to the preferred node");
+        if let (true, Some(to)) = (balance.check(check), elsewhere)
+            && let Err(error) = group.transfer(to).await
+        {
+            tracing::info!(shard = group.id().shard(), %error, "leadership not transferred to the preferred node");
         }
     }
 
-    fn check(&self) -> Check {
-        let transferred = self.transferred.swap(false, Ordering::Relaxed);
-        let elsewhere = self.preferred.filter(|preferred| *preferred != self.me);
-        match elsewhere {
-            Some(preferred) if self.gate.accepts_leadership() && self.group.leads() => {
-                let ready = self.group.ready_peers().contains(&preferred);
-                Check {
-                    misplaced: true,
-                    ready,
-                    transferred,
-                }
-            }
-            Some(_) | None => Check {
-                misplaced: false,
-                ready: false,
-                transferred,
-            },
-        }
-    }
-
-    fn report_end(&self) {
-        let shard = self.group.shard().0;
-        let why = match self.metrics().running_state {
-            Err(error) => error.to_string(),
-            Ok(()) => "its core is gone".to_owned(),
-        };
-        if self.gate.is_stopping() {
+    /// Ends the node, unless it is stopping.
+    pub(crate) fn report_end(&self, why: String) {
+        let shard = self.group.id().shard();
+        if self.group.gate().is_stopping() {
             tracing::debug!(shard, why, "group stopped");
             return;
         }
         tracing::error!(shard, why, "group failed");
         let failure = Failure {
-            what: format!("group of shard {shard}"),
+            what: format!("group of {}", self.group.id()),
             why,
         };
         self.failure.send_if_modified(|current| {
@@ -201,4 +168,11 @@ impl GroupSupervisor {
             first
         });
     }
+}
+
+/// Ticks from one period on, and does not make up for those that it misses.
+pub(crate) fn ticks(period: Duration) -> Interval {
+    let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + period, period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
 }

@@ -79,11 +79,11 @@ impl Cluster {
     /// # Panics
     /// An option is out of range, the simulation has a cluster already, or no temporary directory can be made.
     pub fn with_options(sim: &mut Sim<'_>, options: ClusterOptions) -> Cluster {
-        use weir_raft::limits::{MEMBERS_MAX, SHARDS_MAX};
+        use weir_raft::limits::{FOUNDERS_MAX, SHARDS_MAX};
         let ClusterOptions { nodes, shards, .. } = options;
         assert!(
-            (1..=MEMBERS_MAX as u64).contains(&nodes),
-            "nodes must be 1 to {MEMBERS_MAX}, not {nodes}"
+            (1..=FOUNDERS_MAX as u64).contains(&nodes),
+            "nodes must be 1 to {FOUNDERS_MAX}, not {nodes}"
         );
         assert!(
             (1..=SHARDS_MAX).contains(&shards),

@@ -184,6 +184,7 @@ impl Seeds {
                 sequence: kind(&PeerBody::ALL, body).into(),
                 body: bytes.clone(),
                 directory: 1,
+                ..Envelope::default()
             };
             let (name, envelope) = (format!("{name}-envelope"), envelope.encode_to_vec());
             self.put(

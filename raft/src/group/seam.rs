@@ -22,9 +22,8 @@ pub fn durable_vote(group: &Group) -> (u64, NodeId) {
 
 /// Term and candidate of the vote that the group acts on; `None` if it has ended.
 pub async fn current_vote(group: &Group) -> Option<(u64, NodeId)> {
-    let vote = group
-        .raft()
-        .with_raft_state(|state| term_and_candidate(state.vote_ref()));
+    let raft = group.raft();
+    let vote = raft.with_raft_state(|state| term_and_candidate(state.vote_ref()));
     vote.await.ok()
 }
 

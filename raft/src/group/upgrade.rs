@@ -1,17 +1,16 @@
-//! Switches a shard to the newest rules.
+//! Switches a shard to the newest rules that the [`FeatureLevel`] allows.
 //!
-//! The switch is an entry of the log, so all replicas make it between the same two operations. The leader proposes
-//! it when every voter, not only a quorum, says that it knows these rules. Until then the log gets nothing that a
-//! program with the older rules could not read.
+//! The switch is an entry of the log, so all replicas make it between the same two operations. With a catalog, its
+//! level says that all members know the rules. Without one, the leader waits until every voter, not only a quorum, says
+//! so. Until then the log gets nothing that a program with the older rules could not read.
 //!
 //! Answers are not remembered: a node that knew the rules a minute ago may have been rolled back. If that happens
 //! between its answer and the entry, it cannot decode the entry and exits, so it never diverges.
 
 use super::{Group, LeaderTerm};
 use crate::limits::UPGRADE_CHECK_EVERY;
-use crate::{NodeId, ProposeError};
+use crate::{FeatureLevel, NodeId, ProposeError};
 use futures::future::join_all;
-use std::time::Duration;
 use weir_admission::{Operation, Rules, State};
 
 /// Why a shard keeps its rules.
@@ -36,19 +35,20 @@ impl Group {
         self.peek(State::rules)
     }
 
-    /// Switches to the newest rules now, unless they are in force. A leader also tries this by itself.
+    /// Switches to the newest rules that the feature level allows, unless they are in force. A leader also tries this by itself.
     ///
     /// # Errors
     /// See [`UpgradeError`].
     pub async fn upgrade(&self) -> Result<(), UpgradeError> {
         let leader_term = self.leader_term().await?;
-        if self.rules() == Rules::NEWEST {
+        let wanted = self.rules_wanted();
+        if self.rules() >= wanted {
             return Ok(());
         }
         // Before the lock: a silent voter must not hold up the shard.
-        self.ask_voters().await?;
+        self.ask_voters(wanted).await?;
         let _order = self.inner.order.lock().await;
-        Ok(self.set_up(&leader_term, Rules::NEWEST).await?)
+        Ok(self.set_up(&leader_term, wanted).await?)
     }
 
     /// Tries to switch whenever this node leads, until the newest rules are in force.
@@ -67,28 +67,41 @@ impl Group {
     /// Makes the shard ready for a batch, and returns the rules in force. Call it with the order lock held.
     pub(super) async fn prepare(&self, leader_term: &LeaderTerm) -> Result<Rules, ProposeError> {
         let (seeded, mut rules) = self.peek(|state| (state.is_seeded(), state.rules()));
-        if seeded && rules == Rules::NEWEST {
+        let wanted = self.rules_wanted();
+        if seeded && rules >= wanted {
             return Ok(rules);
         }
         // Only the first batch in a shard's life waits for other nodes' answers.
-        let asks = !seeded || self.other_voters().is_empty();
-        if asks && self.ask_voters().await.is_ok() {
-            rules = Rules::NEWEST;
+        let asks = !seeded || self.voters_to_ask().is_empty();
+        if asks && self.ask_voters(wanted).await.is_ok() {
+            rules = rules.max(wanted);
         }
         self.set_up(leader_term, rules).await?;
         Ok(rules)
     }
 
-    /// Succeeds if all other voters say now that they know the newest rules.
-    async fn ask_voters(&self) -> Result<(), UpgradeError> {
-        let within = Duration::from_millis(self.inner.timing.election_min_ms);
-        let voters = self.other_voters();
-        let ask = |voter: &NodeId| self.inner.peers.newest_rules(*voter, within);
-        let answers = join_all(voters.iter().map(ask)).await;
+    /// The rules of the catalog's level. Without a catalog the second, unless this node holds them back.
+    fn rules_wanted(&self) -> Rules {
+        let (links, config) = (self.consensus().links(), self.consensus().config());
+        let without = config.feature_level_max.min(FeatureLevel::REPLY_WINDOWS);
+        links
+            .catalog()
+            .get()
+            .map_or(without, |catalog| catalog.level)
+            .rules()
+    }
+
+    /// Succeeds if all voters that have to be asked say now that they know these rules.
+    async fn ask_voters(&self, rules: Rules) -> Result<(), UpgradeError> {
+        let (links, within) = (self.consensus().links(), self.consensus().election_min());
+        let voters = self.voters_to_ask();
+        let ask =
+            |voter: NodeId| async move { links.to(voter).ok()?.newest_rules(within).await.ok() };
+        let answers = join_all(voters.iter().copied().map(ask)).await;
         let (mut older, mut silent) = (Vec::new(), Vec::new());
         for (voter, answer) in voters.into_iter().zip(answers) {
             match answer {
-                Some(number) if number >= Rules::NEWEST.number() => {}
+                Some(number) if number >= rules.number() => {}
                 Some(_) => older.push(voter),
                 None => silent.push(voter),
             }
@@ -100,9 +113,13 @@ impl Group {
         }
     }
 
-    /// By the applied membership, which is complete once an entry of the leader's term is applied.
-    fn other_voters(&self) -> Vec<NodeId> {
-        let own = *self.inner.raft.node_id();
+    /// None if there is a catalog. Otherwise the others by the applied membership, which is complete once an entry of the
+    /// leader's term is applied.
+    fn voters_to_ask(&self) -> Vec<NodeId> {
+        if self.consensus().links().catalog().get().is_some() {
+            return Vec::new();
+        }
+        let own = self.consensus().node().0;
         let (_, membership) = self.inner.replica.position();
         membership
             .voter_ids()

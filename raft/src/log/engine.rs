@@ -266,6 +266,11 @@ impl Round {
         self.0.add_command(group, Command::Compact { index });
     }
 
+    /// Drops all that the engine holds of a group, so that its log can begin again at any index.
+    pub(super) fn clear(&mut self, group: u64) {
+        self.0.add_command(group, Command::Clean);
+    }
+
     /// Replaces the hard state of a group.
     pub(super) fn put_hard(&mut self, group: u64, hard: Vec<u8>) -> io::Result<()> {
         self.0

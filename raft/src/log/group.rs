@@ -52,6 +52,16 @@ impl GroupState {
         }
     }
 
+    /// Forgets all but the vote.
+    pub(super) fn clear(&mut self) {
+        *self = Self {
+            vote: self.vote,
+            truncations: self.truncations + 1,
+            epoch: self.epoch + 1,
+            ..Self::new(self.cache_limit, 0)
+        };
+    }
+
     /// Index after the last entry.
     pub(super) fn end(&self) -> u64 {
         self.start + self.sizes.len() as u64

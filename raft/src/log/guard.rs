@@ -1,8 +1,8 @@
 //! Protects durable log bytes: keeps the high-water mark, refuses truncations by the engine that would lose durable
 //! data, and records the first failure.
 
-use super::OpenError;
 use super::mark::{Kind, LogFile, Mark};
+use super::{Extent, OpenError};
 use crate::Failure;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,6 +20,7 @@ pub(super) type Place = (PathBuf, u64);
 /// See the module.
 pub(super) struct Guard {
     mark: Mutex<Mark>,
+    pub(super) extent: Extent,
     failure: watch::Sender<Option<Failure>>,
     damage: Mutex<Option<Damage>>,
     last_read: Mutex<Option<Place>>,
@@ -39,6 +40,7 @@ impl Guard {
     pub(super) fn new(mark: Mark) -> Self {
         Self {
             mark: Mutex::new(mark),
+            extent: Extent::default(),
             failure: watch::Sender::new(None),
             damage: Mutex::new(None),
             last_read: Mutex::new(None),
@@ -154,6 +156,7 @@ impl Guard {
         let Some(file) = LogFile::parse(path) else {
             return;
         };
+        self.extent.raise(file, end);
         if let Err(error) = lock(&self.mark).raise(file, end) {
             self.fail("log mark", &error);
         }

@@ -16,6 +16,7 @@
 //! with the data directory, before its identity, so that a log that is gone is not mistaken for a new one (`trace`).
 
 mod engine;
+mod extent;
 mod group;
 mod guard;
 mod mark;
@@ -25,6 +26,7 @@ pub(crate) mod seam;
 mod storage;
 mod writer;
 
+pub(crate) use extent::Extent;
 pub use open::{LogOptions, OpenError};
 pub use storage::GroupLog;
 
@@ -83,6 +85,7 @@ pub struct LogStore {
     shared: Arc<Shared>,
     groups: BTreeMap<u64, SharedGroup>,
     ended: oneshot::Receiver<()>,
+    pub(crate) extent: Extent,
 }
 
 /// Shared by all handles of the log.

@@ -23,7 +23,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 pub struct LogOptions {
     /// The data directory.
     pub dir: PathBuf,
-    /// Number of shards; the log has one group per shard.
+    /// Number of groups. A node has one for each shard, and the catalog's as if it were the next shard.
     pub shards: u32,
     /// The disk that holds the directory.
     pub disk: Arc<dyn Disk>,
@@ -165,6 +165,11 @@ impl LogStore {
             files: options.files_bytes,
         };
         let engine = Arc::new(Engine::open(&dir, disk, guard.clone(), sizes)?);
+        let extent = guard
+            .extent
+            .clone()
+            .measured(&*options.disk, &dir)
+            .map_err(at)?;
         let (groups, hard_states) = load(&engine, &guard, &dir, options)?;
         let counters = Arc::new(Counters::default());
         let writer = Writer::new(
@@ -195,6 +200,7 @@ impl LogStore {
                 counters,
             }),
             groups,
+            extent,
             ended: ended.map_err(at)?,
         })
     }

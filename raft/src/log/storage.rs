@@ -44,6 +44,28 @@ impl GroupLog {
         state.start()..state.end()
     }
 
+    /// Removes all but the vote, durably. No core may use the log meanwhile.
+    ///
+    /// # Errors
+    /// The log has failed, or is closed.
+    pub async fn clear(&self) -> io::Result<()> {
+        lock(&self.state).clear();
+        let group = self.group;
+        self.perform(|done| Command::Clear { group, done }).await
+    }
+
+    /// Sends a command, and waits until it is durable.
+    async fn perform(
+        &self,
+        command: impl FnOnce(oneshot::Sender<io::Result<()>>) -> Command,
+    ) -> io::Result<()> {
+        let (done, written) = oneshot::channel();
+        self.send(command(done)).await?;
+        written
+            .await
+            .map_err(|_| io::Error::other("the log is closed"))?
+    }
+
     /// Reads entries from the start of a range, as a consistent snapshot.
     fn read(&self, range: Range<u64>, max_bytes: Option<usize>) -> io::Result<Vec<Entry>> {
         for _ in 0..limits::LOG_READ_ATTEMPTS {
@@ -168,17 +190,9 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        let (done, written) = oneshot::channel();
-        self.send(Command::Vote {
-            group: self.group,
-            vote: *vote,
-            done,
-        })
-        .await?;
-        match written.await {
-            Ok(result) => result,
-            Err(_) => Err(io::Error::other("the log is closed")),
-        }
+        let (group, vote) = (self.group, *vote);
+        self.perform(|done| Command::Vote { group, vote, done })
+            .await
     }
 
     /// Only updates memory; the group's next write makes it durable.

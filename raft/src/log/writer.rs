@@ -49,6 +49,11 @@ pub(super) enum Command {
         group: u64,
         upto: LogId,
     },
+    /// Removes all but the vote.
+    Clear {
+        group: u64,
+        done: oneshot::Sender<io::Result<()>>,
+    },
     /// Writes what was queued before it, then ends the writer.
     Close,
 }
@@ -103,7 +108,10 @@ fn gather(first: Command, queue: &mut mpsc::Receiver<Command>) -> (Vec<Command>,
         match &command {
             Command::Close => return (commands, Next::End),
             Command::Append { bytes, .. } => room = room.saturating_sub(*bytes),
-            Command::Vote { .. } | Command::Truncate { .. } | Command::Purge { .. } => {}
+            Command::Vote { .. }
+            | Command::Truncate { .. }
+            | Command::Purge { .. }
+            | Command::Clear { .. } => {}
         }
         commands.push(command);
         if room == 0 || commands.len() >= limits::LOG_QUEUE_COMMANDS {
@@ -119,6 +127,7 @@ fn gather(first: Command, queue: &mut mpsc::Receiver<Command>) -> (Vec<Command>,
 struct Waiters {
     appends: Vec<Appended>,
     votes: Vec<Voted>,
+    clears: Vec<oneshot::Sender<io::Result<()>>>,
 }
 
 struct Appended {
@@ -311,6 +320,18 @@ impl Writer {
                 written.compact(group, start, round);
                 Ok(())
             }
+            Command::Clear { group, done } => {
+                touched.insert(group);
+                waiters.clears.push(done);
+                let written = self.written_mut(group)?;
+                written.hard = HardState {
+                    vote: written.hard.vote,
+                    ..HardState::default()
+                };
+                written.span = 0..0;
+                round.clear(group);
+                Ok(())
+            }
             Command::Close => Ok(()),
         }
     }
@@ -390,6 +411,9 @@ impl Writer {
             self.counters.appends.fetch_add(1, Ordering::Relaxed);
             drop(waiter.room);
             waiter.done.io_completed(copy());
+        }
+        for done in waiters.clears {
+            let _ = done.send(copy());
         }
         for waiter in waiters.votes {
             if let Some(state) = self.groups.get(&waiter.group).filter(|_| result.is_ok()) {

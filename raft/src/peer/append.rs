@@ -4,6 +4,7 @@ use super::body;
 use super::client::{ForcedPurge, unreachable, within};
 use super::closable::{StreamCloser, closable};
 use super::link::Link;
+use crate::limits::READY_LAG_ENTRIES;
 use crate::types::{AppendAnswer, AppendRequest, Payload, RpcError};
 use futures::{Stream, StreamExt, stream};
 use openraft::OptionalSend;
@@ -120,6 +121,16 @@ pub(super) fn check(request: &AppendRequest) -> Result<(), Status> {
         }
     }
     Ok(())
+}
+
+/// Bytes of a request whose entries were committed long ago; otherwise 0. No commit waits for these, so they may be delayed.
+pub(super) fn backlog_bytes(request: &AppendRequest) -> usize {
+    let committed = request.leader_commit.map_or(0, |id| id.index);
+    let is_old = request
+        .entries
+        .last()
+        .is_some_and(|last| last.log_id.index + READY_LAG_ENTRIES < committed);
+    if is_old { capacity(request) } else { 0 }
 }
 
 fn capacity(request: &AppendRequest) -> usize {

@@ -2,10 +2,14 @@
 
 use super::append;
 use super::body;
-use super::link::{Link, Links};
 use super::snapshot;
+use super::throttle::throttled;
+use super::{Link, Links, Method};
 use crate::NodeId;
-use crate::limits::{CONTACT_WITHIN, PEER_RETRY_AFTER, PEER_SNAPSHOT_WITHIN};
+use crate::catalog::GroupId;
+use crate::limits::{
+    CONTACT_WITHIN, PEER_RETRY_AFTER, PEER_SNAPSHOT_WITHIN, PEER_SNAPSHOTS_AT_ONCE,
+};
 use crate::types::{
     AppendAnswer, AppendRequest, RpcError, Snapshot, SnapshotResponse, StreamingError,
     TransferRequest, TransferResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
@@ -24,13 +28,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tonic::{Code, Response, Status};
-use weir_admission::Rules;
-use weir_proto::peer::v1::Envelope;
-
-/// Initial buffer size for small messages.
-const SMALL_BYTES: usize = 64;
+use tokio::sync::OwnedSemaphorePermit;
+use tonic::{Code, Status};
 
 /// The index up to which the log will be purged even if a peer lacks those entries. Sessions with such peers end;
 /// openraft then purges and sends them a snapshot.
@@ -53,7 +52,7 @@ impl ForcedPurge {
 /// Creates one group's clients for its peers.
 pub(crate) struct PeerFactory {
     links: Links,
-    group: u32,
+    group: GroupId,
     answer_within: Duration,
     forced_purge: ForcedPurge,
 }
@@ -62,7 +61,7 @@ impl PeerFactory {
     /// `answer_within` limits how long a peer may leave an append unanswered.
     pub(crate) fn new(
         links: Links,
-        group: u32,
+        group: GroupId,
         answer_within: Duration,
         forced_purge: ForcedPurge,
     ) -> Self {
@@ -101,61 +100,16 @@ impl RaftNetworkFactory<TypeConfig> for PeerFactory {
 
 /// One group's client for one peer.
 pub(crate) struct PeerClient {
-    /// `None` if the peer is a member but not in the configuration.
-    link: Option<Link>,
-    group: u32,
+    /// Asked at each call, since the address may change.
+    links: Links,
+    to: NodeId,
+    group: GroupId,
     answer_within: Duration,
     forced_purge: ForcedPurge,
     /// Why a snapshot was last not sent.
     snapshot_failure: Option<Code>,
-    /// Permits to send a snapshot; shared by all clients.
-    snapshots: Arc<Semaphore>,
     /// Taken before openraft reads the snapshot again.
     permit: Option<OwnedSemaphorePermit>,
-}
-
-/// Calls peers about one group on our own behalf, not openraft's.
-pub(crate) struct PeerAsk {
-    links: Links,
-    group: u32,
-}
-
-impl PeerAsk {
-    pub(crate) fn new(links: Links, group: u32) -> Self {
-        Self { links, group }
-    }
-
-    /// Whether a peer would accept leadership of the group; `None` if it does not answer in time.
-    pub(crate) async fn takes_lead(&self, peer: NodeId, timeout: Duration) -> Option<bool> {
-        self.client(peer, timeout).greet(timeout).await.ok()
-    }
-
-    /// Calls a peer, and tells whether it knew this node with another data directory when it last answered.
-    pub(crate) async fn knew_other_directory(&self, peer: NodeId, timeout: Duration) -> bool {
-        self.takes_lead(peer, timeout).await;
-        self.links.to(peer).is_some_and(Link::knew_other_directory)
-    }
-
-    fn client(&self, peer: NodeId, timeout: Duration) -> PeerClient {
-        PeerClient::new(
-            &self.links,
-            self.group,
-            peer,
-            timeout,
-            ForcedPurge::default(),
-        )
-    }
-
-    /// The number of the newest rules that a peer knows; `None` if it does not answer in time.
-    pub(crate) async fn newest_rules(&self, peer: NodeId, timeout: Duration) -> Option<u32> {
-        let client = self.client(peer, timeout);
-        let send = |link: Link, envelope| async move { link.client().newest_rules(envelope).await };
-        match client.call(&(), timeout, send).await {
-            Ok(number) => Some(number),
-            Err(status) if status.code() == Code::Unimplemented => Some(Rules::V1.number()),
-            Err(_) => None,
-        }
-    }
 }
 
 /// Wraps a failed call in an error after which openraft backs off.
@@ -177,18 +131,18 @@ pub(super) async fn within<T>(
 impl PeerClient {
     fn new(
         links: &Links,
-        group: u32,
+        group: GroupId,
         to: NodeId,
         answer_within: Duration,
         forced_purge: ForcedPurge,
     ) -> Self {
         Self {
-            link: links.to(to).cloned(),
+            links: links.clone(),
+            to,
             group,
             answer_within,
             forced_purge,
             snapshot_failure: None,
-            snapshots: Arc::clone(&links.snapshots),
             permit: None,
         }
     }
@@ -200,11 +154,16 @@ impl PeerClient {
     ) -> Result<SnapshotResponse, Status> {
         // A peer that has lost its directory must get no state. Its answer would be refused too late: with a second
         // such peer it could go on from the snapshot.
-        self.greet(CONTACT_WITHIN).await?;
-        let link = self.link()?;
-        let chunks = snapshot::chunks(link, self.group, vote, snapshot)?;
+        let link = self.contact().await?;
+        let throttle = self.links.throttle(self.group, self.to);
+        let bytes = snapshot.snapshot.len() * PEER_SNAPSHOTS_AT_ONCE;
+        let slower = throttle
+            .as_ref()
+            .map_or(Duration::ZERO, |throttle| throttle.time_for(bytes));
+        let chunks = snapshot::chunks(&link, self.group.number(), vote, snapshot)?;
+        let chunks = throttled(chunks, throttle, |chunk| chunk.body.len());
         let mut client = link.client();
-        let answer = within(PEER_SNAPSHOT_WITHIN, client.snapshot(chunks))
+        let answer = within(PEER_SNAPSHOT_WITHIN + slower, client.snapshot(chunks))
             .await?
             .into_inner();
         link.sender.check_answer(&answer, link.to)?;
@@ -216,9 +175,8 @@ impl PeerClient {
     fn snapshot_failed(&mut self, status: &Status) {
         if self.snapshot_failure.replace(status.code()) != Some(status.code()) {
             tracing::warn!(
-                // Groups are numbered from 1.
-                shard = self.group.saturating_sub(1),
-                peer = self.link.as_ref().map(|link| link.to.0),
+                shard = self.group.shard(),
+                peer = self.to.0,
                 why = status.message(),
                 "a snapshot could not be sent; tried again when the peer answers"
             );
@@ -230,44 +188,33 @@ impl PeerClient {
     async fn until_it_answers(&self) {
         loop {
             tokio::time::sleep(PEER_RETRY_AFTER).await;
-            if self.greet(CONTACT_WITHIN).await.is_ok() {
+            if self.contact().await.is_ok() {
                 return;
             }
         }
     }
 
-    /// Asks whether the peer would lead: the cheapest call that every version answers. It succeeds only if each side
-    /// accepts the other's directory.
-    async fn greet(&self, timeout: Duration) -> Result<bool, Status> {
-        let send = |link: Link, envelope| async move { link.client().takes_lead(envelope).await };
-        self.call(&(), timeout, send).await
+    /// Succeeds if each side accepts the other's directory.
+    async fn contact(&self) -> Result<Link, Status> {
+        let link = self.links.to(self.to)?;
+        link.takes_lead(CONTACT_WITHIN).await?;
+        Ok(link)
     }
 
-    fn link(&self) -> Result<&Link, Status> {
-        self.link
-            .as_ref()
-            .ok_or_else(|| Status::not_found("the configuration has no such peer"))
-    }
-
-    async fn call<Q, A, F>(
+    async fn call<A: DeserializeOwned>(
         &self,
-        request: &Q,
-        deadline: Duration,
-        send: impl FnOnce(Link, Envelope) -> F,
-    ) -> Result<A, Status>
-    where
-        Q: Serialize,
-        A: DeserializeOwned,
-        F: Future<Output = Result<Response<Envelope>, Status>>,
-    {
-        let link = self.link()?;
-        let body = body::encode(request, SMALL_BYTES)?;
-        let envelope = link.sender.envelope(link.to, self.group, 0, body);
-        let answer = within(deadline, send(link.clone(), envelope)).await;
-        link.heard(&answer);
-        let answer = answer?.into_inner();
-        link.sender.check_answer(&answer, link.to)?;
-        body::decode(answer.version, &answer.body)
+        method: Method,
+        request: &impl Serialize,
+        option: RPCOption,
+    ) -> Result<A, RpcError> {
+        let link = self
+            .links
+            .to(self.to)
+            .map_err(|status| unreachable(&status))?;
+        let answer = link
+            .call(method, self.group, request, option.soft_ttl())
+            .await;
+        answer.map_err(|status| unreachable(&status))
     }
 }
 
@@ -281,14 +228,26 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
         let session = append::Session {
-            group: self.group,
+            group: self.group.number(),
             open_within: option.soft_ttl(),
             answer_within: self.answer_within,
             forced_purge: self.forced_purge.clone(),
         };
         Box::pin(async move {
-            let link = self.link().map_err(|status| unreachable(&status))?;
-            append::run(link.clone(), session, input).await
+            let link = match self.links.to(self.to) {
+                Ok(link) => link,
+                Err(status) => {
+                    // openraft's retry delay is inside the input, which is not read here.
+                    tokio::time::sleep(PEER_RETRY_AFTER).await;
+                    return Err(unreachable(&status));
+                }
+            };
+            let input = throttled(
+                input,
+                self.links.throttle(self.group, self.to),
+                append::backlog_bytes,
+            );
+            append::run(link, session, input).await
         })
     }
 }
@@ -299,9 +258,7 @@ impl NetVote<TypeConfig> for PeerClient {
         request: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        let send = |link: Link, envelope| async move { link.client().vote(envelope).await };
-        let answer = self.call(&request, option.soft_ttl(), send).await;
-        answer.map_err(|status| unreachable(&status))
+        self.call(Method::Vote, &request, option).await
     }
 
     async fn pre_vote(
@@ -309,9 +266,7 @@ impl NetVote<TypeConfig> for PeerClient {
         request: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        let send = |link: Link, envelope| async move { link.client().pre_vote(envelope).await };
-        let answer = self.call(&request, option.soft_ttl(), send).await;
-        answer.map_err(|status| unreachable(&status))
+        self.call(Method::PreVote, &request, option).await
     }
 }
 
@@ -321,10 +276,7 @@ impl NetTransferLeader<TypeConfig> for PeerClient {
         order: TransferRequest,
         option: RPCOption,
     ) -> Result<TransferResponse, RpcError> {
-        let send =
-            |link: Link, envelope| async move { link.client().transfer_leader(envelope).await };
-        let answer = self.call(&order, option.soft_ttl(), send).await;
-        answer.map_err(|status| unreachable(&status))
+        self.call(Method::TransferLeader, &order, option).await
     }
 }
 
@@ -339,7 +291,7 @@ impl NetSnapshot<TypeConfig> for PeerClient {
         _option: RPCOption,
     ) -> Result<SnapshotResponse, StreamingError> {
         let sending = async {
-            let free = || Arc::clone(&self.snapshots).try_acquire_owned().ok();
+            let free = || self.links.snapshots().try_acquire_owned().ok();
             let sent = match self.permit.take().or_else(free) {
                 Some(_permit) => {
                     let sent = self.send_snapshot(vote, snapshot).await;
@@ -353,7 +305,7 @@ impl NetSnapshot<TypeConfig> for PeerClient {
             };
             if sent.is_err() {
                 self.until_it_answers().await;
-                self.permit = Arc::clone(&self.snapshots).acquire_owned().await.ok();
+                self.permit = self.links.snapshots().acquire_owned().await.ok();
             }
             sent
         };
@@ -375,13 +327,11 @@ impl NetBackoff<TypeConfig> for PeerClient {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Connector;
-    use crate::known_peers::KnownPeers;
-    use crate::limits::PEER_SNAPSHOTS_AT_ONCE;
+    use crate::catalog::CatalogCopy;
     use crate::peer::PeerIdentity;
     use crate::types::SnapshotMeta;
+    use crate::{Host, Identity};
     use futures::poll;
-    use std::collections::BTreeMap;
     use std::future::pending;
     use std::sync::atomic::AtomicUsize;
     use tracing::span::{Attributes, Id, Record};
@@ -407,19 +357,26 @@ mod tests {
     }
 
     fn links() -> Links {
-        let sender = PeerIdentity {
-            cluster_id: "".into(),
+        let identity = Identity {
+            cluster_id: String::new(),
             node: NodeId(1),
-            known: Arc::new(KnownPeers::seam()),
+            shards: 1,
         };
-        let peers = BTreeMap::from([(NodeId(2), "127.0.0.1:1".to_owned())]);
-        let connector: Connector = Arc::new(|endpoint, _| endpoint.connect_lazy());
-        Links::new(&sender, &peers, &connector).unwrap()
+        let catalog = CatalogCopy::new(Host::real(), "".into(), identity, None);
+        let links = Links::new(PeerIdentity::seam(), catalog, Host::real().connector);
+        links.set(NodeId(2), "127.0.0.1:1");
+        links
     }
 
     fn client(links: &Links, peer: u64) -> PeerClient {
         let purge = ForcedPurge::default();
-        PeerClient::new(links, 1, NodeId(peer), CONTACT_WITHIN, purge)
+        PeerClient::new(
+            links,
+            GroupId::from_number(1),
+            NodeId(peer),
+            CONTACT_WITHIN,
+            purge,
+        )
     }
 
     async fn send(client: &mut PeerClient, state: Bytes) -> Result<(), StreamingError> {

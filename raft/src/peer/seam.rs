@@ -1,10 +1,12 @@
 //! Entry points for the fuzz targets: bytes from peers.
 
 use super::envelope::{BODY_VERSION, PeerIdentity};
+use super::greeting::{Greeting, Welcome};
+use super::join::Application;
 use super::snapshot::{Header, receive};
 use super::{append, body};
 use crate::NodeId;
-use crate::known_peers::KnownPeers;
+use crate::catalog;
 use crate::types::{
     AppendAnswer, AppendRequest, Batch, Entry, LogId, Payload, SnapshotMeta, SnapshotResponse,
     StoredMembership, TransferRequest, TransferResponse, Vote, VoteRequest, VoteResponse,
@@ -12,8 +14,6 @@ use crate::types::{
 use bytes::Bytes;
 use futures::stream;
 use serde::{Serialize, de::DeserializeOwned};
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use tonic::Status;
 use weir_proto::peer::v1::Envelope;
 
@@ -42,11 +42,21 @@ pub enum PeerBody {
     SnapshotAnswer,
     /// The newest rules that a node knows; the question has an empty body.
     RulesAnswer,
+    /// A greeting.
+    Greeting,
+    /// Its answer.
+    Welcome,
+    /// A request to join.
+    Application,
+    /// A request to the leader of group 0.
+    Catalog,
+    /// Its answer.
+    CatalogAnswer,
 }
 
 impl PeerBody {
     /// Every kind.
-    pub const ALL: [PeerBody; 11] = [
+    pub const ALL: [PeerBody; 16] = [
         PeerBody::Vote,
         PeerBody::VoteAnswer,
         PeerBody::Append,
@@ -58,6 +68,11 @@ impl PeerBody {
         PeerBody::SnapshotHeader,
         PeerBody::SnapshotAnswer,
         PeerBody::RulesAnswer,
+        PeerBody::Greeting,
+        PeerBody::Welcome,
+        PeerBody::Application,
+        PeerBody::Catalog,
+        PeerBody::CatalogAnswer,
     ];
 
     /// Decodes a body of this kind and encodes it again.
@@ -85,6 +100,11 @@ impl PeerBody {
             PeerBody::SnapshotHeader => again::<Header>(version, bytes),
             PeerBody::SnapshotAnswer => again::<SnapshotResponse>(version, bytes),
             PeerBody::RulesAnswer => again::<u32>(version, bytes),
+            PeerBody::Greeting => again::<Greeting>(version, bytes),
+            PeerBody::Welcome => again::<Welcome>(version, bytes),
+            PeerBody::Application => again::<Application>(version, bytes),
+            PeerBody::Catalog => again::<catalog::Request>(version, bytes),
+            PeerBody::CatalogAnswer => again::<catalog::Answer>(version, bytes),
         }
     }
 }
@@ -106,14 +126,9 @@ pub fn appended(version: u32, bytes: &[u8]) -> Result<Vec<Entry>, Status> {
 ///
 /// The status sent to the peer.
 pub fn check_envelope(envelope: &Envelope) -> Result<NodeId, Status> {
-    let me = PeerIdentity {
-        cluster_id: Arc::from("c"),
-        node: NodeId(1),
-        known: Arc::new(KnownPeers::seam()),
-    };
-    let peers = BTreeSet::from([NodeId(2), NodeId(3)]);
+    let me = PeerIdentity::seam();
     let _ = me.check_answer(envelope, NodeId(2));
-    me.check(envelope, &peers)
+    me.check(envelope)
 }
 
 /// Receives a snapshot in chunks and returns the state's bytes. The first envelope holds the header.

@@ -50,19 +50,14 @@ impl Gate {
         Poll::Ready(())
     }
 
-    /// Connects `from` to the node that `to_node` returns for an address.
-    pub(crate) fn connector(
-        self: &Arc<Self>,
-        from: NodeId,
-        to_node: impl Fn(&str) -> NodeId + Clone + Send + Sync + 'static,
-    ) -> Connector {
+    /// Connects `from` to other nodes. No partition holds a connection that is for any node.
+    pub(crate) fn connector(self: &Arc<Self>, from: NodeId) -> Connector {
         let gate = Arc::clone(self);
-        Arc::new(move |endpoint, _| {
-            let (gate, to_node) = (Arc::clone(&gate), to_node.clone());
+        Arc::new(move |endpoint, to| {
+            let (gate, to) = (Arc::clone(&gate), to.unwrap_or(from));
             endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: http::Uri| {
                 let gate = Arc::clone(&gate);
                 let address = uri.authority().unwrap().to_string();
-                let to = to_node(&address);
                 async move {
                     poll_fn(|cx| gate.poll_open(from, to, cx)).await;
                     let stream = TcpStream::connect(address).await?;

@@ -15,6 +15,7 @@ mod faulty;
 mod gate;
 mod identity;
 mod log_suite;
+mod membership;
 mod network;
 mod released;
 mod simulated;

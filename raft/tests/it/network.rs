@@ -212,7 +212,7 @@ async fn a_slow_peer_gets_snapshots_and_does_not_hold_up_purging() {
 
 /// A client that can send anything to node 1.
 fn stranger(world: &World) -> PeerServiceClient<Channel> {
-    let address = format!("http://{}", world.config.members[&NodeId(1)]);
+    let address = format!("http://{}", world.config.members[&NodeId(1)].peer);
     PeerServiceClient::new(Endpoint::from_shared(address).unwrap().connect_lazy())
 }
 
@@ -227,6 +227,7 @@ fn refused(cluster_id: &str, directory: u64) -> Vec<(Envelope, Code)> {
         sequence: 1,
         body: Bytes::from_static(&[0xff; 40]),
         directory,
+        ..Envelope::default()
     };
     let but = |change: fn(&mut Envelope), code| {
         let mut envelope = right.clone();
@@ -243,7 +244,7 @@ fn refused(cluster_id: &str, directory: u64) -> Vec<(Envelope, Code)> {
         but(|e| e.from = 1, Code::PermissionDenied),
         but(|e| e.directory = 0, Code::FailedPrecondition),
         but(|e| e.directory ^= 2, Code::FailedPrecondition),
-        but(|e| e.group = 0, Code::NotFound),
+        but(|e| e.cluster_tag = 2, Code::FailedPrecondition),
         but(|e| e.group = 2, Code::NotFound),
         but(|e| e.version = 9, Code::FailedPrecondition),
         but(|_| (), Code::InvalidArgument),
@@ -283,7 +284,7 @@ async fn misaddressed_or_invalid_messages_are_refused() {
 #[tokio::test]
 async fn cancelled_votes_do_not_close_the_connection() {
     let world = World::new(3, 1).await;
-    let address = world.config.members[&NodeId(1)].clone();
+    let address = world.config.members[&NodeId(1)].peer.clone();
     let connections = Arc::new(AtomicUsize::new(0));
     let (made, to) = (connections.clone(), address.clone());
     let connector = tower::service_fn(move |_: http::Uri| {

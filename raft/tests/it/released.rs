@@ -16,7 +16,7 @@ use weir_admission::{
 use weir_proto::stored::decode_batch;
 use weir_raft::disk::RealDisk;
 use weir_raft::snapshot::SnapshotStore;
-use weir_raft::{Config, Groups, Host, NodeId, Retention, Timing};
+use weir_raft::{Config, Groups, Host, NodeId};
 
 const DIGEST: u128 = 0xd562_75e2_a663_41ae_1955_caf3_efdc_1be3;
 /// Entries of the grants that were not released: one in the snapshot, one after it.
@@ -61,13 +61,13 @@ async fn policies_use_places_and_grants_outlive_the_switch() {
     let dir = fixture();
     // Name and address are part of the directory's identity. Nothing listens there.
     let config = Config {
-        data_dir: dir.path().to_owned(),
         cluster: "t24400".into(),
-        node: NodeId(1),
-        members: [(NodeId(1), "127.0.0.1:24401".into())].into(),
-        shards: 1,
-        timing: Timing::default(),
-        retention: Retention::default(),
+        ..Config::founder(
+            dir.path().to_owned(),
+            NodeId(1),
+            [(NodeId(1), "127.0.0.1:24401".into())].into(),
+            1,
+        )
     };
     let groups = Groups::start(config, Host::real()).await.unwrap();
     let group = groups.group(ShardId(0)).unwrap();
@@ -91,7 +91,7 @@ async fn policies_use_places_and_grants_outlive_the_switch() {
         vec![Outcome::Release(ReleaseOutcome::Applied); 2]
     );
     group.peek(|state| {
-        assert_eq!(state.rules(), Rules::NEWEST);
+        assert_eq!(state.rules(), Rules::V2);
         let view = state.view(&chat, state.now()).unwrap();
         let used: Vec<_> = view.limits.iter().map(|it| (it.used, it.cap)).collect();
         assert_eq!((used, view.waiting), (vec![(4, 60), (1612, 100_000)], 1));

@@ -4,7 +4,7 @@ use crate::store::batches;
 use crate::world::{PATIENCE, World, admit, eventually, propose, put, target};
 use weir_admission::{Amounts, CallOutcome, Extend, GrantId, Operation, Outcome, Release, Rules};
 use weir_proto::stored::decode_batch;
-use weir_raft::{NodeId, ProposeError, UpgradeError};
+use weir_raft::{FeatureLevel, NodeId, ProposeError, UpgradeError};
 
 /// Waits until the leader refuses to switch because of exactly these voters.
 async fn held_back(world: &World, older: &[NodeId], silent: &[NodeId]) {
@@ -70,6 +70,7 @@ async fn the_first_batch_of_a_new_cluster_gets_the_newest_rules() {
 async fn a_mixed_cluster_switches_only_when_all_voters_know_the_rules_at_once() {
     let [one, two, three] = [1, 2, 3].map(NodeId);
     let mut world = World::unstarted(3, 1).await;
+    world.config.feature_level_max = FeatureLevel::REPLY_WINDOWS;
     world.start(one).await;
     world.start(two).await;
     world.commit(0, vec![put("a", 100), admit("a", 1)]).await;

@@ -15,12 +15,13 @@ use tower::util::MapRequestLayer;
 use weir_admission::{
     Admit, Amounts, DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit,
     LimitName, Operation, Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy,
-    Rules, ShardId, TargetName, TenantName, limits,
+    ShardId, TargetName, TenantName, limits,
 };
 use weir_raft::Host;
+use weir_raft::catalog::Profile;
 use weir_raft::{
-    Clock, Committed, Config, Group, Groups, MonotonicClock, NodeId, ProposeError, Retention,
-    StartError, Timing, peer_server,
+    Clock, Committed, Config, Group, Groups, MonotonicClock, NodeId, ProposeError, StartError,
+    peer_server,
 };
 
 /// Timeout of every wait: far longer than anything takes on a busy machine.
@@ -35,6 +36,8 @@ pub(crate) struct World {
     pub(crate) disks: BTreeMap<NodeId, Arc<Faults>>,
     /// Nodes that, from their next start, answer peers as a program does that knows only the first rules.
     pub(crate) older: BTreeSet<NodeId>,
+    /// The nodes of the configuration that are no founders.
+    joined: BTreeSet<NodeId>,
     nodes: BTreeMap<NodeId, Node>,
 }
 
@@ -72,15 +75,8 @@ impl World {
             directory: tempfile::tempdir().unwrap(),
             gate: Arc::new(Gate::default()),
             clocks: clocks.collect(),
-            config: Config {
-                data_dir: std::path::PathBuf::new(),
-                cluster: "test".to_owned(),
-                node: NodeId(1),
-                members,
-                shards,
-                timing: Timing::default(),
-                retention: Retention::default(),
-            },
+            config: Config::founder("".into(), NodeId(1), members, shards),
+            joined: BTreeSet::new(),
             disks,
             older: BTreeSet::new(),
             nodes: BTreeMap::new(),
@@ -116,23 +112,40 @@ impl World {
         }
     }
 
+    /// Starts a new node that joins through the first.
+    pub(crate) async fn join(&mut self, node: NodeId) {
+        self.joined.insert(node);
+        self.clocks.insert(node, Arc::new(MonotonicClock::new()));
+        self.disks.insert(node, Arc::default());
+        self.give_address(node).await;
+        self.start(node).await;
+    }
+
+    /// Gives a node a new port from its next start.
+    pub(crate) async fn give_address(&mut self, node: NodeId) {
+        let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr();
+        self.config
+            .members
+            .insert(node, Profile::at(address.unwrap().to_string()));
+    }
+
     /// Starts a node on its directory.
     pub(crate) async fn try_start(&mut self, node: NodeId) -> Result<(), StartError> {
-        let config = Config {
+        let mut config = Config {
             data_dir: self.directory.path().join(node.to_string()),
             node,
             ..self.config.clone()
         };
-        let members = config.members.clone();
-        let to_node = move |address: &str| {
-            *members
-                .iter()
-                .find(|(_, a)| *a == address)
-                .map(|(node, _)| node)
-                .unwrap()
-        };
-        let connector = self.gate.connector(node, to_node);
-        let address: SocketAddr = config.members[&node].parse().unwrap();
+        if self.joined.contains(&node) {
+            let others = config.members.extract_if(.., |other, _| *other != node);
+            config.join = others.map(|(_, profile)| profile.peer).take(1).collect();
+        } else {
+            config
+                .members
+                .retain(|other, _| !self.joined.contains(other));
+        }
+        let connector = self.gate.connector(node);
+        let address: SocketAddr = config.members[&node].peer.parse().unwrap();
         let clock = Arc::clone(&self.clocks[&node]);
         let disk = Arc::new(FaultyDisk(Arc::clone(&self.disks[&node])));
         let older = self.older.contains(&node);
@@ -334,7 +347,8 @@ impl World {
 
     /// Waits until every running node has the newest rules. After that a leader writes nothing by itself.
     pub(crate) async fn upgraded(&self, shard: u32) {
-        let upgraded = |node| self.group(node, shard).rules() == Rules::NEWEST;
+        let upgraded =
+            |node| self.group(node, shard).rules() == self.config.feature_level_max.rules();
         eventually("the newest rules", async || {
             self.running().into_iter().all(upgraded).then_some(())
         })
@@ -396,7 +410,11 @@ async fn serve(groups: Groups, address: SocketAddr, older: bool) {
     })
     .await;
     let hide = MapRequestLayer::new(move |mut request: http::Request<tonic::body::Body>| {
-        if older && request.uri().path().ends_with("/NewestRules") {
+        if older
+            && ["/NewestRules", "/Greet"]
+                .iter()
+                .any(|new| request.uri().path().ends_with(new))
+        {
             *request.uri_mut() = http::Uri::from_static("/weir.peer.v1.PeerService/Unknown");
         }
         request

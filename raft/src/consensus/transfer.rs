@@ -1,20 +1,15 @@
-//! Moves the lead of a shard to another voter.
+//! Moves the lead of a group to another voter.
 
-use super::{Group, voters};
+use super::{Consensus, voters};
 use crate::limits::{READY_LAG_ENTRIES, TRANSFER_LEASES};
 use crate::types::{Metrics, Vote, VoteRequest};
 use crate::{NodeId, TransferError};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, ServerState};
-use std::time::Duration;
 
-impl Group {
-    /// Transfers leadership to another voter and waits until it leads. Does nothing if it already leads.
-    ///
-    /// # Errors
-    /// [`TransferError::Timeout`] means that the transfer was started but did not complete in time, or that a third
-    /// node won the election.
-    pub async fn transfer(&self, to: NodeId) -> Result<(), TransferError> {
+impl Consensus {
+    /// See [`Group::transfer`](crate::Group::transfer).
+    pub(crate) async fn transfer(&self, to: NodeId) -> Result<(), TransferError> {
         let metrics = self.metrics();
         if metrics.state != ServerState::Leader {
             return Err(TransferError::NotLeader {
@@ -23,7 +18,7 @@ impl Group {
         }
         if metrics.id == to.0 {
             // Without a quorum this node may have been replaced without knowing it.
-            let leader = self.inner.leadership.borrow().leader;
+            let leader = self.leader();
             return match leader {
                 Some(leader) if leader == to => Ok(()),
                 Some(_) | None => Err(TransferError::NotLeader { leader }),
@@ -36,14 +31,17 @@ impl Group {
             return Err(TransferError::NotReady(to));
         }
         // If the peer refused the transfer, the shard would have no leader.
-        let asked_within = Duration::from_millis(self.inner.timing.election_min_ms);
-        match self.inner.peers.takes_lead(to, asked_within).await {
+        let link = self
+            .links()
+            .to(to)
+            .map_err(|_| TransferError::NotReady(to))?;
+        match link.takes_lead(self.election_min()).await.ok() {
             Some(true) => {}
             Some(false) => return Err(TransferError::Declined(to)),
             None => return Err(TransferError::NotReady(to)),
         }
         let term = self.metrics().current_term;
-        let ordered = self.inner.raft.trigger().transfer_leader(to.0).await;
+        let ordered = self.raft().trigger().transfer_leader(to.0).await;
         ordered.map_err(|_| TransferError::Stopped)?;
         // A task of its own, since the caller may give up.
         tokio::spawn(self.clone().step_down_at_deadline(term, to));
@@ -67,7 +65,7 @@ impl Group {
 
     /// True if another node is known to lead. That this one does not says less: it may have stepped down.
     pub(crate) fn is_led_by_other(&self) -> bool {
-        self.is_other(self.inner.leadership.borrow().leader)
+        self.is_other(self.leader())
     }
 
     fn is_other(&self, leader: Option<NodeId>) -> bool {
@@ -90,7 +88,7 @@ impl Group {
         }
         let last_log_id = self.raft().data_metrics().borrow_watched().last_log;
         if self.leads() {
-            tracing::warn!(shard = self.shard().0, %to, "a transfer of leadership timed out; stepping down");
+            tracing::warn!(shard = self.id().shard(), %to, "a transfer of leadership timed out; stepping down");
             let request = VoteRequest {
                 vote: Vote::new(term + 1, to.0),
                 last_log_id,
@@ -101,19 +99,27 @@ impl Group {
         }
     }
 
-    /// Transfers leadership to the first peer that accepts it. The first peer tried depends on the shard, so that
-    /// leadership of all shards does not go to one node.
+    /// Transfers leadership to any peer that accepts it.
     pub(crate) async fn hand_over(&self) {
+        self.hand_over_to(|_| true).await;
+    }
+
+    /// Transfers leadership to the first suitable peer that accepts it. After the preferred leader the order depends on the
+    /// shard, so that leadership of all shards does not go to one node.
+    pub(crate) async fn hand_over_to(&self, suits: impl Fn(NodeId) -> bool) {
         let mut ready = self.ready_peers();
-        let first = (self.shard().0 as usize)
+        ready.retain(|peer| suits(*peer));
+        let first = (self.id().shard().unwrap_or(0) as usize)
             .checked_rem(ready.len())
             .unwrap_or(0);
         ready.rotate_left(first);
+        let preferred = self.preferred_leader();
+        ready.sort_by_key(|peer| Some(*peer) != preferred);
         for to in ready {
             let Err(error) = self.transfer(to).await else {
                 return;
             };
-            tracing::info!(shard = self.shard().0, %error, "leadership not transferred");
+            tracing::info!(shard = self.id().shard(), %error, "leadership not transferred");
             if matches!(
                 error,
                 TransferError::Timeout(_) | TransferError::NotLeader { .. }
@@ -134,8 +140,8 @@ impl Group {
     }
 
     /// Whether a peer answered recently and has nearly all of the log.
-    fn is_ready(&self, metrics: &Metrics, peer: NodeId) -> bool {
-        let heard_within = Duration::from_millis(self.inner.timing.election_min_ms);
+    pub(crate) fn is_ready(&self, metrics: &Metrics, peer: NodeId) -> bool {
+        let heard_within = self.election_min();
         let heard = metrics
             .heartbeat
             .as_ref()
@@ -147,7 +153,10 @@ impl Group {
             .replication
             .as_ref()
             .and_then(|by_node| by_node.get(&peer.0));
-        let stored = stored.and_then(Option::as_ref).map_or(0, |id| id.index);
-        heard && metrics.last_log_index.unwrap_or(0) <= stored.saturating_add(READY_LAG_ENTRIES)
+        let stored = stored.and_then(Option::as_ref).map(|id| id.index);
+        heard
+            && stored.is_some_and(|stored| {
+                metrics.last_log_index.unwrap_or(0) <= stored.saturating_add(READY_LAG_ENTRIES)
+            })
     }
 }

@@ -1,0 +1,62 @@
+//! What nodes ask the leader of group 0, and how it answers.
+
+use super::ledger::Change;
+use super::{AuditRecord, Catalog, CatalogMachine, codec};
+use crate::types::{Batch, Raft};
+use openraft::ReadPolicy;
+use serde::{Deserialize, Serialize};
+
+/// Each may be sent again if its answer is lost.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// The catalog, if it is newer than this version.
+    Read {
+        known: u64,
+    },
+    Write(Change),
+    Trail {
+        before: u64,
+        most: usize,
+    },
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    /// The node does not lead, or has no quorum. A change may still be applied.
+    Unavailable,
+    Read(Option<Box<Catalog>>),
+    Written,
+    /// Another change came first. Nothing happened.
+    Conflict,
+    Trail(Vec<AuditRecord>),
+}
+
+impl Request {
+    /// `None` if this node cannot confirm that it leads.
+    pub(super) async fn perform(self, raft: &Raft, machine: &CatalogMachine) -> Option<Answer> {
+        raft.ensure_linearizable(ReadPolicy::ReadIndex).await.ok()?;
+        Some(match self {
+            Request::Read { known } => machine.peek(|ledger| {
+                let newer = ledger
+                    .catalog
+                    .as_ref()
+                    .filter(|catalog| catalog.version > known);
+                Answer::Read(newer.cloned().map(Box::new))
+            }),
+            Request::Trail { before, most } => {
+                Answer::Trail(machine.peek(|ledger| ledger.page(before, most)))
+            }
+            Request::Write(change) => {
+                if machine.peek(|ledger| ledger.accepts(&change)) {
+                    let stored = codec::encode(&change).ok()?;
+                    raft.client_write(Batch(stored.into())).await.ok()?;
+                }
+                if machine.peek(|ledger| ledger.has_applied(change.id)) {
+                    Answer::Written
+                } else {
+                    Answer::Conflict
+                }
+            }
+        })
+    }
+}

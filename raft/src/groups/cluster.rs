@@ -1,0 +1,103 @@
+//! The cluster, as one node sees it.
+
+use super::Groups;
+use crate::catalog::{CatalogHandle, Profile};
+use crate::peer::check_certificate;
+use crate::{FeatureLevel, Group, NodeId, PeerStatus, Raise, RaiseError};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use std::collections::BTreeMap;
+use tonic::{Extensions, Status};
+use weir_proto::peer::v1::Envelope;
+
+impl Groups {
+    /// The catalog.
+    pub fn catalog(&self) -> &CatalogHandle {
+        &self.inner.founder.catalog
+    }
+
+    /// The cluster's id, 32 hex digits: the drawn one, or without a catalog [the lineage](crate::Identity::cluster_id).
+    pub fn cluster_id(&self) -> String {
+        self.catalog().get().map_or_else(
+            || self.identity().cluster_id.clone(),
+            |catalog| catalog.id.to_string(),
+        )
+    }
+
+    /// False while this node is empty and belongs to no cluster. Until then, that it has no catalog says nothing.
+    pub fn is_founded(&self) -> bool {
+        self.inner.links.roster().is_founded()
+    }
+
+    /// Resolves once [`Groups::is_founded`].
+    pub async fn founded(&self) {
+        self.inner.links.roster().founded().await;
+    }
+
+    /// Resolves when this node has been removed from the cluster. It should stop then; its directory does not start again.
+    pub async fn removed(&self) {
+        // `self` holds the sender, so this cannot fail.
+        drop(
+            self.inner
+                .standing
+                .removed
+                .subscribe()
+                .wait_for(|removed| *removed)
+                .await,
+        );
+    }
+
+    /// The members that have joined, this node included: by the catalog, or else by the configuration.
+    pub fn members(&self) -> BTreeMap<NodeId, Profile> {
+        self.inner.founder.greeter.members()
+    }
+
+    /// The peers that answered this node's last greeting, or have greeted it since.
+    pub fn peers(&self) -> BTreeMap<NodeId, PeerStatus> {
+        self.inner.links.roster().peers()
+    }
+
+    /// The level that a program needs to open this node's directory.
+    pub fn feature_level(&self) -> FeatureLevel {
+        let by_rules = || {
+            self.all()
+                .map(Group::rules)
+                .max()
+                .map_or(FeatureLevel::FIRST, |rules| FeatureLevel(rules.number()))
+        };
+        self.catalog()
+            .get()
+            .map_or_else(by_rules, |catalog| catalog.level)
+    }
+
+    /// The highest level that this node knows and allows.
+    pub fn feature_level_max(&self) -> FeatureLevel {
+        self.inner.founder.config.feature_level_max
+    }
+
+    /// Raises the cluster to the newest level, unless it is there. Afterwards no node can be rolled back.
+    ///
+    /// # Errors
+    /// See [`RaiseError`].
+    pub fn raise_level(&self, raise: Raise) -> BoxFuture<'_, Result<(), RaiseError>> {
+        Box::pin(self.inner.founder.raise(raise))
+    }
+
+    /// An empty message that tells a peer who this node is, for other services on the peer port.
+    pub fn introduce(&self, to: NodeId) -> Envelope {
+        self.inner.links.me().envelope(to, 0, 0, Bytes::new())
+    }
+
+    /// Checks [an introduction](Groups::introduce) against the extensions of its request, and returns the peer.
+    ///
+    /// # Errors
+    /// It is for another cluster or node, or not from a member with its own certificate and directory.
+    pub fn check_peer(
+        &self,
+        extensions: &Extensions,
+        introduction: &Envelope,
+    ) -> Result<NodeId, Status> {
+        check_certificate(extensions, introduction)?;
+        self.inner.links.me().check(introduction)
+    }
+}

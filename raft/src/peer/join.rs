@@ -1,0 +1,201 @@
+//! How a node with an empty directory becomes a member.
+//!
+//! It asks twice. The first time nothing changes: it learns whether it may join, and what to write into its directory. The
+//! second time it names that directory, so that the request can be repeated after any crash.
+
+use super::body;
+use super::client::within;
+use super::envelope::{ANY_NODE, BODY_VERSION, PeerIdentity};
+use super::link::endpoint;
+use crate::catalog::{Audit, Catalog, CatalogError, CatalogHandle, MemberError, Profile};
+use crate::limits::{CATALOG_WITHIN, CONTACT_EVERY, CONTACT_WITHIN, JOIN_WITHIN};
+use crate::{Config, Connector, DirectoryId, FeatureLevel, NodeId};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+use weir_proto::peer::v1::Envelope;
+use weir_proto::peer::v1::peer_service_client::PeerServiceClient;
+use weir_proto::v1::StatusRequest;
+use weir_proto::v1::cluster_service_client::ClusterServiceClient;
+
+/// Why a node did not join.
+#[derive(Debug, thiserror::Error)]
+pub enum JoinError {
+    /// The cluster does not let it in; asking again does not help.
+    #[error("{address} refuses: {why}")]
+    Refused {
+        /// The member that was asked.
+        address: String,
+        /// Its reason.
+        why: String,
+    },
+    /// No member let it in within [`JOIN_WITHIN`].
+    #[error("gave up after {} s; the last answer was from {address}: {why}", JOIN_WITHIN.as_secs())]
+    Timeout {
+        /// The member that was asked last.
+        address: String,
+        /// What came of it.
+        why: String,
+    },
+}
+
+/// The body of the request. The envelope has the node's id and, the second time, its cluster and directory.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Application {
+    pub(super) profile: Profile,
+    pub(super) level_max: FeatureLevel,
+}
+
+/// What a member tells a node that may join.
+pub(crate) struct Accepted {
+    /// See [`Identity::cluster_id`](crate::Identity::cluster_id).
+    pub(crate) lineage: String,
+    pub(crate) catalog: Catalog,
+}
+
+/// Asks the `members` in turn until one lets this node in. Without `me` it only asks whether it may.
+pub(crate) async fn apply(
+    config: &Config,
+    members: &[String],
+    me: Option<&PeerIdentity>,
+    connector: &Connector,
+) -> Result<Accepted, JoinError> {
+    let deadline = Instant::now() + JOIN_WITHIN;
+    let mut last = (String::new(), String::new());
+    while Instant::now() < deadline {
+        for address in members {
+            let status = match within(
+                CATALOG_WITHIN + CONTACT_WITHIN,
+                apply_at(config, address, me, connector),
+            )
+            .await
+            {
+                Ok(accepted) => return Ok(accepted),
+                Err(status) => status,
+            };
+            let (address, why) = (address.clone(), status.message().to_owned());
+            if [Code::FailedPrecondition, Code::Unauthenticated].contains(&status.code()) {
+                return Err(JoinError::Refused { address, why });
+            }
+            if why != last.1 {
+                tracing::info!(address, why, "waiting to join");
+            }
+            last = (address, why);
+        }
+        sleep(CONTACT_EVERY).await;
+    }
+    Err(JoinError::Timeout {
+        address: last.0,
+        why: last.1,
+    })
+}
+
+async fn apply_at(
+    config: &Config,
+    address: &str,
+    me: Option<&PeerIdentity>,
+    connector: &Connector,
+) -> Result<Accepted, Status> {
+    let application = Application {
+        profile: config.profile(),
+        level_max: config.feature_level_max,
+    };
+    let body = body::encode(&application, 0)?;
+    let envelope = match me {
+        Some(me) => me.envelope(ANY_NODE, 0, 0, body),
+        None => Envelope {
+            from: config.node.0,
+            version: BODY_VERSION,
+            body,
+            ..Envelope::default()
+        },
+    };
+    let dial = |address: &str| {
+        endpoint(address)
+            .map(|endpoint| connector(endpoint, None))
+            .map_err(|error| Status::unavailable(error.to_string()))
+    };
+    let channel = dial(address)?;
+    let is_unknown = |status: &Status| status.code() == Code::Unimplemented;
+    let mut answer = PeerServiceClient::new(channel.clone())
+        .join(envelope.clone())
+        .await;
+    if answer.as_ref().is_err_and(is_unknown)
+        && let Some(address) = peer_address(channel).await
+    {
+        answer = PeerServiceClient::new(dial(&address)?).join(envelope).await;
+    }
+    if answer.as_ref().is_err_and(is_unknown) {
+        return Err(Status::failed_precondition(
+            "it is not the peer port of a node that knows feature level 3",
+        ));
+    }
+    let answer = answer?.into_inner();
+    Ok(Accepted {
+        catalog: body::decode(answer.version, &answer.body)?,
+        lineage: answer.cluster_id,
+    })
+}
+
+/// The peer address of the node whose client port this is: the port that operators know by heart.
+async fn peer_address(channel: Channel) -> Option<String> {
+    let status = ClusterServiceClient::new(channel)
+        .status(StatusRequest { local: true })
+        .await;
+    Some(status.ok()?.into_inner().nodes.pop()?.peer_address)
+}
+
+/// Answers an application.
+pub(super) async fn admit(
+    me: &PeerIdentity,
+    handle: &CatalogHandle,
+    envelope: &Envelope,
+) -> Result<Catalog, Status> {
+    let Application { profile, level_max } = body::decode(envelope.version, &envelope.body)?;
+    let node = NodeId(envelope.from);
+    let edit = |catalog: &mut Catalog, directory| {
+        if level_max < catalog.level {
+            return Err(Status::failed_precondition(format!(
+                "the cluster has feature level {}, but this node allows only {level_max}",
+                catalog.level
+            )));
+        }
+        catalog.admit(node, directory, &profile).map_err(refusal)?;
+        Ok(Some(Audit::by_node(
+            node,
+            format!("member join {node}"),
+            String::new(),
+            profile.to_string(),
+        )))
+    };
+    let Some(directory) = DirectoryId::new(envelope.directory) else {
+        let mut catalog = Catalog::clone(&*handle.read().await.map_err(failure)?);
+        edit(&mut catalog, DirectoryId::FIRST)?;
+        catalog.access.clear();
+        return Ok(catalog);
+    };
+    me.check_cluster(envelope)?;
+    let catalog = handle
+        .update(|catalog| edit(catalog, directory))
+        .await
+        .map_err(failure)??;
+    Ok(Catalog::clone(&catalog))
+}
+
+fn refusal(error: MemberError) -> Status {
+    // A node may be started before the operator's command has done its work.
+    if matches!(error, MemberError::Leaving(_) | MemberError::NotInvited(_)) {
+        return Status::unavailable(error.to_string());
+    }
+    Status::failed_precondition(error.to_string())
+}
+
+fn failure(error: CatalogError) -> Status {
+    match error {
+        CatalogError::Absent | CatalogError::Invalid(_) => {
+            Status::failed_precondition(error.to_string())
+        }
+        CatalogError::NoQuorum | CatalogError::Unknown => Status::unavailable(error.to_string()),
+    }
+}

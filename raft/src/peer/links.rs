@@ -1,0 +1,149 @@
+//! The connections to all peers, which follow the members and their addresses.
+
+use super::envelope::{ANY_NODE, PeerIdentity};
+use super::link::{Link, endpoint};
+use super::throttle::Throttle;
+use crate::catalog::{CatalogCopy, GroupId};
+use crate::limits::PEER_SNAPSHOTS_AT_ONCE;
+use crate::roster::Roster;
+use crate::{Connector, NodeId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::{Semaphore, watch};
+use tonic::Status;
+
+/// See the module. Nothing is dialled before the first request. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Links {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    me: Arc<PeerIdentity>,
+    catalog: CatalogCopy,
+    roster: Roster,
+    connector: Connector,
+    by_node: Mutex<BTreeMap<NodeId, Link>>,
+    refusing: watch::Sender<BTreeSet<NodeId>>,
+    snapshots: Arc<Semaphore>,
+    throttle: Throttle,
+}
+
+impl Links {
+    /// No links yet.
+    pub(crate) fn new(me: PeerIdentity, catalog: CatalogCopy, connector: Connector) -> Links {
+        let inner = Inner {
+            roster: Roster::new(me.node),
+            me: Arc::new(me),
+            throttle: Throttle::new(catalog.clone()),
+            catalog,
+            connector,
+            by_node: Mutex::default(),
+            refusing: watch::Sender::default(),
+            snapshots: Arc::new(Semaphore::new(PEER_SNAPSHOTS_AT_ONCE)),
+        };
+        Links {
+            inner: Arc::new(inner),
+        }
+    }
+
+    pub(crate) fn me(&self) -> &PeerIdentity {
+        &self.inner.me
+    }
+
+    pub(crate) fn catalog(&self) -> &CatalogCopy {
+        &self.inner.catalog
+    }
+
+    pub(crate) fn roster(&self) -> &Roster {
+        &self.inner.roster
+    }
+
+    /// Permits to send snapshots.
+    pub(super) fn snapshots(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.inner.snapshots)
+    }
+
+    /// What limits the bytes to a peer, if the group is moving there.
+    pub(super) fn throttle(&self, group: GroupId, peer: NodeId) -> Option<Throttle> {
+        let is_new = self
+            .catalog()
+            .placement(group, |placement| !placement.voters.contains(&peer))?;
+        is_new.then(|| self.inner.throttle.clone())
+    }
+
+    /// Peers that refuse this node, as a watch.
+    pub(crate) fn refusing(&self) -> watch::Receiver<BTreeSet<NodeId>> {
+        self.inner.refusing.subscribe()
+    }
+
+    /// The links to all peers.
+    pub(crate) fn all(&self) -> Vec<Link> {
+        self.lock().values().cloned().collect()
+    }
+
+    pub(crate) fn to(&self, node: NodeId) -> Result<Link, Status> {
+        let link = self.lock().get(&node).cloned();
+        link.ok_or_else(|| Status::not_found(format!("node {node} is not a member")))
+    }
+
+    /// Reaches a peer at this address from now on.
+    pub(crate) fn set(&self, node: NodeId, address: &str) {
+        let mut by_node = self.lock();
+        if by_node
+            .get(&node)
+            .is_some_and(|link| *link.address == *address)
+        {
+            return;
+        }
+        let Some(link) = self.link(node, address, self.inner.refusing.clone()) else {
+            return;
+        };
+        if by_node.insert(node, link).is_some() {
+            tracing::info!(peer = %node, address, "a peer has a new address");
+        }
+        self.inner
+            .refusing
+            .send_if_modified(|refusing| refusing.remove(&node));
+    }
+
+    /// A node is no longer a member.
+    pub(crate) fn remove(&self, node: NodeId) {
+        self.lock().remove(&node);
+        self.inner
+            .refusing
+            .send_if_modified(|refusing| refusing.remove(&node));
+        self.inner.roster.forget(node);
+    }
+
+    /// A link beside those to the peers: to a node that is not known yet, or to [`ANY_NODE`].
+    pub(crate) fn to_stranger(&self, node: NodeId, address: &str) -> Option<Link> {
+        self.link(node, address, watch::Sender::default())
+    }
+
+    fn link(
+        &self,
+        node: NodeId,
+        address: &str,
+        refusing: watch::Sender<BTreeSet<NodeId>>,
+    ) -> Option<Link> {
+        let endpoint = endpoint(address).inspect_err(
+            |error| tracing::warn!(peer = %node, address, %error, "a peer's address is invalid"),
+        );
+        let channel = (self.inner.connector)(endpoint.ok()?, (node != ANY_NODE).then_some(node));
+        Some(Link::new(
+            Arc::clone(&self.inner.me),
+            node,
+            address,
+            channel,
+            refusing,
+        ))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Link>> {
+        self.inner
+            .by_node
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
