@@ -4,9 +4,10 @@ use prost::Message;
 use std::path::PathBuf;
 
 const SCHEMA: &str = "schema";
-const FILES: [&str; 6] = [
+const FILES: [&str; 7] = [
     "weir/v1/admission.proto",
     "weir/v1/targets.proto",
+    "weir/v1/loans.proto",
     "weir/v1/cluster.proto",
     "weir/v1/history.proto",
     "weir/v1/session.proto",

@@ -56,6 +56,15 @@ impl Amounts {
         }
     }
 
+    /// From distinct dimensions of one policy. Units are clamped to [`UNITS_MAX`].
+    pub(crate) fn without_zeros<'a>(
+        list: impl IntoIterator<Item = (&'a DimensionName, u64)>,
+    ) -> Amounts {
+        let list = list.into_iter().filter(|(_, units)| *units > 0);
+        let list = list.map(|(name, units)| (name.clone(), units.min(UNITS_MAX)));
+        Amounts::new(list.collect()).unwrap_or_default()
+    }
+
     /// Dimensions and units, in order of name.
     pub fn iter(&self) -> impl Iterator<Item = (&DimensionName, u64)> {
         self.0.iter().map(|(name, units)| (name, *units))

@@ -7,8 +7,8 @@
 
 use crate::checkpoint::Incremental;
 use crate::{
-    Amounts, DimensionName, GrantId, LimitName, Principal, PriorityName, Rules, Stamp, TargetName,
-    TenantName,
+    Amounts, DimensionName, GrantId, LimitName, Principal, PriorityName, RegionName, Rules, Stamp,
+    TargetName, TenantName,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -371,6 +371,7 @@ names!(
     PriorityName,
     DimensionName,
     LimitName,
+    RegionName,
     Principal
 );
 
@@ -490,6 +491,10 @@ impl Canonical for Amounts {
     fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let list = Vec::<(DimensionName, u64)>::take(from)?;
         let error = from.expected("amounts");
+        // Sorting would accept other bytes for the same value.
+        if !list.is_sorted() {
+            return Err(error);
+        }
         Amounts::new(list).map_err(|_| error)
     }
 }

@@ -6,6 +6,7 @@ mod account;
 mod answer;
 mod ask;
 mod checkpoint;
+mod lend;
 mod near;
 mod prefetch;
 mod put;
@@ -23,8 +24,10 @@ use crate::calls::Calls;
 use crate::grants::Grants;
 use crate::invariant::Checked;
 use crate::lines::Lines;
+use crate::loans::Loans;
 use crate::meters::Meters;
 use crate::policies::Policies;
+use crate::time::Time;
 use checkpoint::Stage;
 
 pub(crate) use account::Account;
@@ -48,6 +51,8 @@ pub(crate) struct Target {
     calls: Calls,
     /// What is held, until when.
     grants: Grants,
+    /// What branches may start without waiting.
+    loans: Loans,
     checkpoint: Stage,
 }
 
@@ -61,6 +66,7 @@ impl Target {
             lines: Lines::new(rules),
             calls: Calls::default(),
             grants: Grants::default(),
+            loans: Loans::default(),
             checkpoint: Stage::Idle,
         }
     }
@@ -86,6 +92,11 @@ impl Target {
         self.policies.in_force().is_some()
     }
 
+    /// When the use and the loans of a deleted target have expired.
+    pub(crate) fn counts_until(&self) -> Time {
+        self.meters.retired_until().max(self.loans.until())
+    }
+
     /// Number of tenants, calls and grants that are remembered.
     pub(crate) fn record_count(&self) -> usize {
         let calls = self.calls.len().saturating_add(self.grants.len());
@@ -98,6 +109,7 @@ impl Target {
         self.policies.check()?;
         self.meters.check(&policy.limits)?;
         self.grants.check()?;
+        self.loans.check()?;
         self.calls
             .check(|id, key, queue| self.grants.is_for(id, key, queue))?;
         let grants = self.grants.all_live().map(|grant| grant.queue);

@@ -8,6 +8,8 @@
 //! if it is deferred, and ends the grant with a [`Release`]. Waiting calls are ordered by weighted fair
 //! queueing, first among priorities, then among the tenants of a priority. A call's length is its *dominant
 //! share*: the largest fraction of any limit's cap that it takes, expressed as time.
+//!
+//! Far from the leader, a [`branch`] starts calls on units that the state has lent to it ([`Renew`]).
 #![cfg_attr(
     not(test),
     deny(
@@ -18,6 +20,7 @@
 )]
 
 mod amounts;
+pub mod branch;
 mod calls;
 mod checkpoint;
 mod codec;
@@ -29,6 +32,7 @@ mod hash;
 mod invariant;
 pub mod limits;
 mod lines;
+mod loans;
 mod meters;
 mod name;
 mod operation;
@@ -38,6 +42,7 @@ mod paged_queue;
 pub mod planted;
 mod policies;
 mod policy;
+mod renewal;
 mod rules;
 mod shard;
 mod state;
@@ -49,8 +54,8 @@ mod view;
 pub use amounts::{Amounts, AmountsError};
 pub use codec::DecodeError;
 pub use name::{
-    DimensionName, LimitName, NameError, Principal, PriorityName, TargetName, TenantName,
-    first_control,
+    DimensionName, LimitName, NameError, Principal, PriorityName, RegionName, TargetName,
+    TenantName, first_control,
 };
 pub use operation::{
     Admit, AdmitOutcome, Admitted, AskName, CallOutcome, CancelOutcome, Deferred, DeletePolicy,
@@ -58,14 +63,15 @@ pub use operation::{
     Rejected, Release, ReleaseOutcome, Report, ReportOutcome,
 };
 pub use policy::{
-    EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, Priority, ProviderCounts,
-    Violation,
+    Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, Priority,
+    ProviderCounts, Violation,
 };
+pub use renewal::{BranchId, Lent, Renew, RenewOutcome};
 pub use rules::Rules;
 pub use shard::{ShardId, pool_of, shard_of};
 pub use state::{Checkpoint, CheckpointStep, State};
 pub use time::{Micros, Stamp};
 pub use view::{
-    Explanation, Holds, KnownAdmission, LimitAhead, LimitUse, PolicyVersion, PriorityAhead,
-    PriorityUse, Settlement, TargetView,
+    Explanation, Holds, KnownAdmission, LimitAhead, LimitUse, LoanView, PolicyVersion,
+    PriorityAhead, PriorityUse, Settlement, TargetView,
 };

@@ -153,6 +153,67 @@ pub const UNDERSERVED_MEMORY: Micros = 2 * SECOND;
 /// Credit that an idle tenant can save, in nanoseconds of cap time.
 pub const TENANT_CREDIT_NS: i128 = 100_000_000;
 
+/// Loans per target, also those of dead branches that still count. A renewal is linear in them.
+pub const LOANS_MAX: usize = 64;
+/// All blocks together while calls wait, in thousandths of a cap. This much of it stays unused. At 600 calls a minute
+/// it gives each of three regions two calls, enough for their first priority.
+pub const BLOCKS_BUSY_MILLI: u64 = 12;
+/// Each block while no call waits, likewise: enough for bursts, and for one far region that has all the work.
+pub const BLOCK_IDLE_MILLI: u64 = 50;
+/// The part of a block that priorities below the first may use, in thirds. They would take all of it.
+pub const LOWER_PRIORITY_THIRDS: u64 = 2;
+/// Time between a branch's renewals: several can be lost within [`HOME_SILENCE`].
+pub const RENEW_EVERY: Micros = SECOND;
+/// The answer to a renewal is used only if it comes within this time, which bounds when home gave it.
+pub const RENEWAL_WINDOW: Micros = SECOND;
+/// The time until a smaller block counts as smaller: one renewal to tell its branch, and one to confirm.
+pub const RECALL_TAKES: Micros = 2 * RENEW_EVERY;
+/// How long a block may be used after its renewal was sent: through elections and short outages.
+pub const LEASE: Micros = 60 * SECOND;
+/// A branch gives its loan back after this time without an ask.
+pub const BRANCH_IDLE: Micros = 60 * SECOND;
+/// Longest reply window of a start that a branch allows. Its workers are near.
+pub const BRANCH_WINDOW_MAX: Micros = SECOND;
+/// Longest time from a branch's answer until its call is sent.
+pub const LOAN_SLACK: Micros = HORIZON_MAX + BRANCH_WINDOW_MAX;
+/// The times of a loan are longer by this part, 1/500, for two clocks that are each 0.1 % off.
+pub const LOAN_DRIFT_PART: u64 = 500;
+/// Home keeps a branch's use for it from this long after the last answer that it knows to have arrived.
+pub const HOME_SILENCE: Micros = 5 * SECOND;
+/// The branch relies on that from this long after it sent that renewal.
+pub const BRANCH_SILENCE: Micros = 7 * SECOND;
+/// Longest `alone_for`. A dead region's part of the cap lies idle that long.
+pub const ALONE_FOR_MAX: Micros = 3_600 * SECOND;
+/// Shortest period under `alone_for`: only starts that still count after [`BRANCH_SILENCE`] are replaced.
+pub const ALONE_PERIOD_MIN: Micros = 10 * SECOND;
+/// Longest period under `alone_for`: for one period, a silent branch's use counts twice.
+pub const ALONE_PERIOD_MAX: Micros = 600 * SECOND;
+/// Resolution of a branch's record of its own starts: at most 2400 entries for each dimension.
+pub(crate) const RECENT_QUANTUM: Micros = 250_000;
+/// Calls that a branch owes: all of them could wait in one tenant's line. Further ones ask home first.
+pub const DEBTS_MAX: usize = TICKETS_PER_TENANT_MAX as usize;
+/// Waiting calls that a branch knows of, and likewise its tenants' estimates. Each renewal reads them all.
+pub const BRANCH_RECORDS_MAX: usize = 20_000;
+/// Calls started alone that a branch keeps for reporting. It admits no more while all of them still count.
+pub const UNREPORTED_MAX: usize = 100_000;
+/// How long it keeps each at most: no limit counts it by then, and its target may be gone.
+pub const UNREPORTED_MEMORY: Micros = 2 * ALONE_FOR_MAX;
+/// Reports that a branch has under way: half a log entry, so that its return does not crowd out asks.
+pub const REPORTS_AT_ONCE_MAX: usize = BATCH_OPERATIONS_MAX / 2;
+
+const _: () = assert!(
+    BRANCH_SILENCE >= RENEWAL_WINDOW + HOME_SILENCE + HORIZON_MAX,
+    "what home granted without keeping a branch's use has started before that goes on alone"
+);
+const _: () = assert!(
+    RECALL_TAKES > HORIZON_MAX,
+    "a call that waits for loans is not granted"
+);
+const _: () = assert!(
+    BRANCH_WINDOW_MAX <= PERIOD_MIN,
+    "home allows every window that a branch gives"
+);
+const _: () = assert!(ALONE_PERIOD_MIN > BRANCH_SILENCE);
 const _: () = assert!(
     RELEASED_MEMORY > CLIENT_RETRY_MAX,
     "a retry must meet the memory of its first try"

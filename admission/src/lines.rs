@@ -121,6 +121,11 @@ impl Lines {
             .any(|class| class.here().len() < class.line.len())
     }
 
+    /// True if any ticket is in line.
+    pub(crate) fn is_anyone_waiting(&self) -> bool {
+        self.classes.iter().any(|class| !class.line.is_empty())
+    }
+
     /// True if others have to leave room for any ticket.
     pub(crate) fn is_anyone_here(&self) -> bool {
         self.classes.iter().any(|class| !class.here().is_empty())
@@ -388,7 +393,9 @@ impl Lines {
 
     /// Goes on under newer rules. So far calls were served in order, so no tenant is behind the others.
     pub(crate) fn upgrade(&mut self, rules: Rules) {
-        self.rules = rules;
+        if std::mem::replace(&mut self.rules, rules) >= Rules::V2 {
+            return;
+        }
         self.returns.begin(rules);
         self.queues.change_each(|queue| {
             let class = self.classes.get(queue.rank.0);

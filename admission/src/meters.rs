@@ -11,6 +11,7 @@ use crate::codec::{canonical, stored_fields};
 use crate::estimate::{Bounds, Charge, Cost};
 use crate::invariant::{Checked, ensure};
 use crate::limits::{CONFIRM_PART, DIMENSIONS_MAX, UNITS_MAX, WINDOW_KNOB_MAX};
+use crate::loans::Guarded;
 use crate::planted::Bug;
 use crate::time::Time;
 use crate::units::{Share, Units, at};
@@ -278,10 +279,21 @@ impl Meters {
         untils.max().unwrap_or(Time::ZERO)
     }
 
-    pub(crate) fn view(&self, now: Time) -> Vec<LimitUse> {
+    /// The limits in force.
+    pub(crate) fn guarded(&self) -> impl Iterator<Item = Guarded<'_>> {
+        self.in_force.iter().map(Meter::guarded)
+    }
+
+    /// The use of each, without loans.
+    pub(crate) fn used(&self, now: Time) -> impl Iterator<Item = u64> {
+        self.in_force.iter().map(move |meter| meter.used(now))
+    }
+
+    pub(crate) fn view(&self, now: Time, lent: impl Fn(Guarded<'_>) -> u64) -> Vec<LimitUse> {
         let view = |meter: &Meter| LimitUse {
             name: meter.limit.name.clone(),
             used: meter.used(now),
+            lent: lent(meter.guarded()),
             cap: meter.limit.cap,
             guard: meter.guard.total(meter.limit.enforced_by),
         };
@@ -297,6 +309,7 @@ impl Meters {
                 dimension: meter.limit.dimension.clone(),
                 cap: meter.limit.cap,
                 used: meter.used(now),
+                lent: meter.lent,
                 ahead: need.ahead,
                 cost: need.cost,
                 earliest_in: meter.earliest(now, need).since(now),
@@ -424,6 +437,13 @@ impl Meters {
                 (start, charged.at(meter.slot)),
                 (start.sent(late), cost(meter)),
             );
+        }
+    }
+
+    /// Sets what loans take of each cap.
+    pub(crate) fn set_lent(&mut self, lent: impl Fn(Guarded<'_>) -> u64) {
+        for meter in &mut self.in_force {
+            meter.lent = lent(meter.guarded());
         }
     }
 

@@ -127,6 +127,10 @@ name!(
     LimitName
 );
 name!(
+    /// A region or zone of nodes, such as `eu`.
+    RegionName
+);
+name!(
     /// The authenticated caller; `anonymous` without authentication.
     Principal
 );

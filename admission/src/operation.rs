@@ -1,8 +1,8 @@
 //! Inputs and outputs of the state machine.
 
 use crate::{
-    Amounts, DimensionName, LimitName, Micros, Policy, Principal, PriorityName, Rules, TargetName,
-    TenantName,
+    Amounts, DimensionName, LimitName, Micros, Policy, Principal, PriorityName, Renew,
+    RenewOutcome, Rules, TargetName, TenantName,
 };
 
 /// One operation of a batch.
@@ -34,6 +34,8 @@ pub enum Operation {
     Resume(TargetName),
     /// Decide all later operations by these rules. No effect if they or newer ones are in force.
     Upgrade(Rules),
+    /// Renew a branch's loan. Needs [`Rules::V3`].
+    Renew(Box<Renew>),
 }
 
 impl Operation {
@@ -48,6 +50,7 @@ impl Operation {
             Operation::PutPolicy(put) => Some(&put.target),
             Operation::DeletePolicy(delete) => Some(&delete.target),
             Operation::Resume(target) => Some(target),
+            Operation::Renew(renew) => Some(&renew.target),
             Operation::Seed(_) | Operation::Upgrade(_) => None,
         }
     }
@@ -57,6 +60,7 @@ impl Operation {
         match self {
             Operation::PutPolicy(put) => put.policy.rules_needed(),
             Operation::Resume(_) => Rules::V2,
+            Operation::Renew(_) => Rules::V3,
             Operation::Admit(_)
             | Operation::Release(_)
             | Operation::Cancel(_)
@@ -96,6 +100,8 @@ pub enum Outcome {
     },
     /// To [`Operation::Upgrade`], whether or not it had an effect.
     Upgraded,
+    /// To [`Operation::Renew`].
+    Renew(RenewOutcome),
     /// The operation is invalid; nothing changed.
     Refused(Refusal),
 }

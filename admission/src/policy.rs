@@ -1,11 +1,12 @@
 //! Policies: the limits of a target and how they are shared.
 
 use crate::limits::{
-    CALLER_DURATION_MAX, DIMENSIONS_MAX, HORIZON_DEFAULT, HORIZON_MAX, HORIZON_MIN, LIMITS_MAX,
-    PERIOD_MAX, PERIOD_MIN, PRIORITIES_MAX, SIGMAS_MILLI_DEFAULT, SIGMAS_MILLI_MAX,
-    TENANT_WEIGHT_DEFAULT, TENANT_WEIGHTS_MAX, UNITS_MAX, WEIGHT_MAX, WINDOW_KNOB_MAX,
+    ALONE_FOR_MAX, ALONE_PERIOD_MAX, ALONE_PERIOD_MIN, CALLER_DURATION_MAX, DIMENSIONS_MAX,
+    HORIZON_DEFAULT, HORIZON_MAX, HORIZON_MIN, LIMITS_MAX, PERIOD_MAX, PERIOD_MIN, PRIORITIES_MAX,
+    SIGMAS_MILLI_DEFAULT, SIGMAS_MILLI_MAX, TENANT_WEIGHT_DEFAULT, TENANT_WEIGHTS_MAX, UNITS_MAX,
+    WEIGHT_MAX, WINDOW_KNOB_MAX,
 };
-use crate::{DimensionName, LimitName, Micros, PriorityName, Rules, TenantName};
+use crate::{DimensionName, LimitName, Micros, PriorityName, RegionName, Rules, TenantName};
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
@@ -38,6 +39,13 @@ pub struct Policy {
     /// Longest hold after a Retry-After, 0 to [`CALLER_DURATION_MAX`]. `None`: the longest period of the policy, at
     /// least [`HOLD_MAX_DEFAULT`](crate::limits::HOLD_MAX_DEFAULT).
     pub hold_max: Option<Micros>,
+    /// Whether [branches](crate::branch) get blocks.
+    pub blocks: Blocks,
+    /// How long a branch that is cut off goes on with what it used before, 0 to [`ALONE_FOR_MAX`]. Above 0 it needs
+    /// blocks, and only sliding limits over [`ALONE_PERIOD_MIN`] to [`ALONE_PERIOD_MAX`].
+    pub alone_for: Micros,
+    /// The region or zone in which the target's shard should be led. No decision depends on it.
+    pub home: Option<RegionName>,
 }
 
 impl Default for Policy {
@@ -56,6 +64,9 @@ impl Default for Policy {
             rejected_counts: true,
             estimate_sigmas_milli: SIGMAS_MILLI_DEFAULT,
             hold_max: None,
+            blocks: Blocks::On,
+            alone_for: 0,
+            home: None,
         }
     }
 }
@@ -143,6 +154,16 @@ pub enum Estimate {
     Reserve,
 }
 
+/// Whether branches may start calls before their grants arrive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Blocks {
+    /// They may, in dimensions that have only sliding limits.
+    #[default]
+    On,
+    /// Every call waits for home.
+    Off,
+}
+
 /// A priority and its weight.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Priority {
@@ -188,13 +209,16 @@ impl Policy {
         self.check_priorities(&mut report);
         self.check_tenants(&mut report);
         self.check_knobs(&mut report);
+        self.check_alone(&mut report);
         report.0
     }
 
     /// The oldest rules that know every key that the policy sets.
     pub fn rules_needed(&self) -> Rules {
         let reserves = |limit: &Limit| limit.provider_counts == ProviderCounts::Reservation;
-        if self.hold_max.is_some() || self.limits.iter().any(reserves) {
+        if self.blocks == Blocks::Off || self.alone_for > 0 || self.home.is_some() {
+            Rules::V3
+        } else if self.hold_max.is_some() || self.limits.iter().any(reserves) {
             Rules::V2
         } else {
             Rules::V1
@@ -297,6 +321,22 @@ impl Policy {
             || "default_tenant_weight".into(),
             || format!("must be 1 to {WEIGHT_MAX}"),
         );
+    }
+
+    fn check_alone(&self, report: &mut Report) {
+        if self.alone_for == 0 {
+            return;
+        }
+        let field = || "alone_for_us".into();
+        report.check(self.alone_for <= ALONE_FOR_MAX, field, || {
+            format!("must be at most {ALONE_FOR_MAX} microseconds")
+        });
+        report.check(self.blocks == Blocks::On, field, || "needs blocks".into());
+        let periods = ALONE_PERIOD_MIN..=ALONE_PERIOD_MAX;
+        let suits = |limit: &Limit| limit.kind == Kind::Sliding && periods.contains(&limit.per);
+        report.check(self.limits.iter().all(suits), field, || {
+            format!("needs only sliding limits, over {ALONE_PERIOD_MIN} microseconds to {ALONE_PERIOD_MAX} microseconds")
+        });
     }
 
     fn check_knobs(&self, report: &mut Report) {

@@ -14,17 +14,20 @@ pub enum Rules {
     /// Each caller has its own reply window, and capacity goes to the callers who are here. Holds are bounded and
     /// can be ended; limits can count reservations.
     V2,
+    /// Branches get loans. A target without any is decided as under [`Rules::V2`].
+    V3,
 }
 
 impl Rules {
     /// The newest version that this program knows.
-    pub const NEWEST: Rules = Rules::V2;
+    pub const NEWEST: Rules = Rules::V3;
 
     /// Its number, from 1: as stored, sent and shown.
     pub const fn number(self) -> u32 {
         match self {
             Rules::V1 => 1,
             Rules::V2 => 2,
+            Rules::V3 => 3,
         }
     }
 
@@ -33,6 +36,7 @@ impl Rules {
         match number {
             1 => Some(Rules::V1),
             2 => Some(Rules::V2),
+            3 => Some(Rules::V3),
             _ => None,
         }
     }

@@ -1,5 +1,6 @@
 //! The state of one shard: all targets with their policies, use, waiting tickets and grants.
 
+mod alone;
 mod checkpoint;
 mod dispatch;
 mod reads;
@@ -12,11 +13,12 @@ use crate::hash::sip128;
 use crate::limits::{PREFETCH_MAX, TARGETS_MAX};
 use crate::time::Time;
 use crate::{
-    DeletePolicy, GrantId, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal, Rules,
-    Settlement, Stamp, TargetName,
+    DeletePolicy, GrantId, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal, Renew,
+    RenewOutcome, Rules, Settlement, Stamp, TargetName,
 };
 pub use checkpoint::{Checkpoint, CheckpointStep};
 use dispatch::Dispatch;
+pub(crate) use resolve::check_admit;
 use resolve::{Digester, Digests};
 use std::collections::BTreeSet;
 use targets::Targets;
@@ -167,6 +169,7 @@ impl State {
                     Operation::PutPolicy(_)
                     | Operation::DeletePolicy(_)
                     | Operation::Resume(_)
+                    | Operation::Renew(_)
                     | Operation::Upgrade(_)
                     | Operation::Seed(_) => {}
                 }
@@ -185,6 +188,12 @@ impl State {
                 return Some(Outcome::Upgraded);
             }
             Operation::Resume(target) => return Some(self.resume(target)),
+            Operation::Renew(renew) => {
+                return Some(
+                    self.renew(renew)
+                        .map_or_else(Outcome::Refused, Outcome::Renew),
+                );
+            }
             Operation::PutPolicy(put) => {
                 self.sweep(&put.target);
                 Ok(self.put_policy(put))
@@ -248,7 +257,7 @@ impl State {
             target.check()?;
             let listed = self
                 .deleted
-                .contains(&(target.meters().retired_until(), name.clone()));
+                .contains(&(target.counts_until(), name.clone()));
             if listed == target.has_policy() {
                 return Err("targets without a policy are listed as deleted");
             }
@@ -321,6 +330,20 @@ impl State {
         }
     }
 
+    fn renew(&mut self, renew: &Renew) -> Result<RenewOutcome, Refusal> {
+        self.sweep(&renew.target);
+        if let Some((field, rule)) = renew.violation() {
+            return Err(Refusal::Malformed { field, rule });
+        }
+        let target = self
+            .targets
+            .get_mut(&renew.target)
+            .filter(|target| target.has_policy());
+        Ok(target
+            .ok_or(Refusal::TargetUnknown)?
+            .renew(self.now.into(), renew))
+    }
+
     fn put_policy(&mut self, put: &PutPolicy) -> PolicyOutcome {
         if let Some(violation) = put.policy.violations().first() {
             let violation = format!("{}: {}", violation.field, violation.description);
@@ -367,7 +390,7 @@ impl State {
         if let Some(target) = self.targets.get_mut(&delete.target) {
             target.delete(now);
             self.deleted
-                .insert((target.meters().retired_until(), delete.target.clone()));
+                .insert((target.counts_until(), delete.target.clone()));
         }
         Ok(PolicyOutcome::Deleted)
     }
@@ -384,14 +407,15 @@ fn target_of(group: &[Operation]) -> Option<&TargetName> {
     group.first().and_then(Operation::target)
 }
 
-/// True for operations that have to be applied alone: a seed changes the digests of the others, a policy what they
-/// count.
+/// True for operations that have to be applied alone: a seed changes the digests of the others, a policy or a loan
+/// what they count.
 fn is_administrative(operation: &Operation) -> bool {
     match operation {
         Operation::Seed(_)
         | Operation::PutPolicy(_)
         | Operation::DeletePolicy(_)
         | Operation::Resume(_)
+        | Operation::Renew(_)
         | Operation::Upgrade(_) => true,
         Operation::Admit(_)
         | Operation::Release(_)

@@ -1,8 +1,8 @@
 //! Views of a target for operators.
 
 use crate::{
-    AdmitOutcome, DimensionName, GrantId, LimitName, Micros, Policy, Principal, PriorityName,
-    TargetName, TenantName,
+    AdmitOutcome, Amounts, BranchId, DimensionName, GrantId, LimitName, Micros, Policy, Principal,
+    PriorityName, RegionName, TargetName, TenantName,
 };
 
 /// A target's policy and use at one moment. The numbers of tenants, grants and tickets may include expired
@@ -33,6 +33,27 @@ pub struct TargetView {
     pub reply_window: Micros,
     /// The longest reply window that a caller can get.
     pub reply_window_max: Micros,
+    /// Its loans, in order of their branches.
+    pub loans: Vec<LoanView>,
+}
+
+/// What is lent to one branch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoanView {
+    /// The branch.
+    pub branch: BranchId,
+    /// Its region.
+    pub region: RegionName,
+    /// The block that it was given last; empty once it can no longer use that.
+    pub size: Amounts,
+    /// Units that count against each limit, in the policy's order.
+    pub counts: Vec<u64>,
+    /// Time since its last renewal.
+    pub silent_for: Micros,
+    /// True if its earlier use counts too, because it may have gone on alone.
+    pub alone: bool,
+    /// Time until the loan is forgotten, unless it is renewed.
+    pub ends_in: Micros,
 }
 
 /// Use of one limit.
@@ -42,6 +63,8 @@ pub struct LimitUse {
     pub name: LimitName,
     /// Units that count against the cap now.
     pub used: u64,
+    /// Units lent to branches, which count as well.
+    pub lent: u64,
     /// The cap in units.
     pub cap: u64,
     /// The guard: time added to the period.
@@ -142,6 +165,8 @@ pub struct LimitAhead {
     pub cap: u64,
     /// Units that count against the cap now.
     pub used: u64,
+    /// Units lent to branches, which count as well.
+    pub lent: u64,
     /// Units of the tickets ahead.
     pub ahead: u64,
     /// Units that the call would be charged.

@@ -226,9 +226,12 @@ impl Client {
             return Ok(());
         }
         let older = older.join(", ");
-        let message = format!(
-            "provider_counts, hold_max and resume need version {needed} of the rules on all nodes: upgrade {older}"
-        );
+        let what = match needed {
+            Rules::V1 | Rules::V2 => "provider_counts, hold_max and resume",
+            Rules::V3 => "blocks, alone_for and home",
+        };
+        let message =
+            format!("{what} need version {needed} of the rules on all nodes: upgrade {older}");
         Err(Error::Invalid { message })
     }
 

@@ -97,6 +97,7 @@ fn check_answer(operation: &Operation, outcome: &Outcome) {
         | Operation::PutPolicy(_)
         | Operation::DeletePolicy(_)
         | Operation::Resume(_)
+        | Operation::Renew(_)
         | Operation::Upgrade(_)
         | Operation::Seed(_) => return,
     };

@@ -176,6 +176,7 @@ impl<'a> Plan<'a> {
                 expected_version: step.expected(),
             }),
             Kind::Resume => Operation::Resume(step.target()),
+            Kind::Renew => Operation::Renew(Box::new(step.renew())),
             Kind::Upgrade => Operation::Upgrade(Rules::NEWEST),
             Kind::Seed => Operation::Seed([step.number; 16]),
             Kind::Nothing => return Some(None),

@@ -110,9 +110,11 @@ pub fn file(name: &str, policy: &v1::Policy) -> String {
         ("send_spread", policy.send_spread_us),
         ("horizon", Some(policy.horizon_us)),
         ("hold_max", policy.hold_max_us),
+        ("alone_for", policy.alone_for_us),
     ] {
         target.extend(us.map(|us| (key.into(), span(us))));
     }
+    target.extend(policy.home.clone().map(|home| ("home".into(), home.into())));
     let counts = policy.rejected_counts() == v1::RejectedCounts::Yes;
     target.insert("rejected_counts".into(), counts.into());
     let sigmas = policy.estimate_sigmas_milli.map(i64::from);
@@ -120,6 +122,7 @@ pub fn file(name: &str, policy: &v1::Policy) -> String {
     for (key, choice) in [
         ("headroom", policy.headroom().as_str_name()),
         ("estimate", policy.estimate().as_str_name()),
+        ("blocks", policy.blocks().as_str_name()),
     ] {
         target.insert(key.into(), word(key, choice));
     }

@@ -79,7 +79,9 @@ pub fn request(operation: &Operation) -> Option<Request> {
         Operation::Resume(target) => Request::Resume(v1::ResumeTargetRequest {
             target: target.to_string(),
         }),
-        Operation::Unwake(_) | Operation::Upgrade(_) | Operation::Seed(_) => return None,
+        Operation::Unwake(_) | Operation::Renew(_) | Operation::Upgrade(_) | Operation::Seed(_) => {
+            return None;
+        }
     })
 }
 

@@ -12,7 +12,8 @@ use prometheus_client::registry::Unit;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
-use weir_admission::{ShardId, TargetView};
+use weir_admission::limits::HOME_SILENCE;
+use weir_admission::{LoanView, ShardId, TargetView};
 use weir_raft::{Positions, Role};
 
 /// Reads the node's shards at each scrape.
@@ -27,6 +28,11 @@ impl fmt::Debug for ShardCollector {
 #[derive(Debug, EncodeLabelSet)]
 struct ShardLabels {
     shard: u32,
+}
+
+#[derive(Debug, EncodeLabelSet)]
+struct TargetLabels {
+    target: String,
 }
 
 #[derive(Debug, EncodeLabelSet)]
@@ -109,6 +115,8 @@ struct Targets {
     served: Vec<(LineLabels, u64, u64)>,
     late: Vec<(LineLabels, u64)>,
     available: Vec<(DimensionLabels, u64)>,
+    lent: Vec<(DimensionLabels, u64)>,
+    silent_loans: Vec<(TargetLabels, u64)>,
 }
 
 impl Targets {
@@ -126,20 +134,28 @@ impl Targets {
             self.served.push((labels(), priority.served_ns, all));
         }
         // If a dimension has several limits, the tightest counts.
-        let mut available: BTreeMap<&str, u64> = BTreeMap::new();
+        let mut dimensions: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
         for (limit, used) in view.policy.limits.iter().zip(&view.limits) {
-            let free = used.cap.saturating_sub(used.used);
-            let least = available.entry(limit.dimension.as_str()).or_insert(free);
-            *least = free.min(*least);
+            let free = used.cap.saturating_sub(used.used).saturating_sub(used.lent);
+            let (least, lent) = dimensions
+                .entry(limit.dimension.as_str())
+                .or_insert((free, 0));
+            (*least, *lent) = (free.min(*least), used.lent.max(*lent));
         }
-        self.available
-            .extend(available.into_iter().map(|(name, free)| {
-                let labels = DimensionLabels {
-                    target: target.clone(),
-                    dimension: label_value(name),
-                };
-                (labels, free)
-            }));
+        for (name, (free, lent)) in dimensions {
+            let labels = || DimensionLabels {
+                target: target.clone(),
+                dimension: label_value(name),
+            };
+            self.available.push((labels(), free));
+            self.lent.push((labels(), lent));
+        }
+        let is_silent = |loan: &&LoanView| {
+            loan.silent_for >= HOME_SILENCE && (loan.alone || !loan.size.is_empty())
+        };
+        let silent = view.loans.iter().filter(is_silent).count();
+        self.silent_loans
+            .push((TargetLabels { target }, silent as u64));
     }
 
     fn encode(self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
@@ -153,6 +169,11 @@ impl Targets {
             help,
             self.available.into_iter(),
         )?;
+        let help =
+            "Units lent to branches by target and dimension, for the limit that counts the most";
+        gauge(encoder, "lent_units", help, self.lent.into_iter())?;
+        let help = "Branches that hold a part of the target's caps and have not renewed it for 5 s";
+        gauge(encoder, "silent_loans", help, self.silent_loans.into_iter())?;
         let ratio = |served: u64, all: u64| {
             if all == 0 {
                 0.0
@@ -229,6 +250,51 @@ fn gauge<L: EncodeLabelSet>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lent_units_are_not_available_and_silence_is_counted() {
+        use weir_admission::{
+            Amounts, BranchId, Operation, Principal, PutPolicy, RegionName, Renew, Stamp, State,
+            TargetName,
+        };
+        let file = "[[target]]\nname = 't'\npriority = [{ name = 'p', weight = 1 }]\n\
+            limit = [{ dimension = 'calls', cap = 600, per = '1m' }]";
+        let policy = &weir_policy::parse(file).unwrap()[0].policy;
+        let policy = weir_proto::convert::policy::read(policy).unwrap();
+        let target = TargetName::new("t").unwrap();
+        let renew = Renew {
+            target: target.clone(),
+            branch: BranchId { node: 2, start: 1 },
+            region: RegionName::new("eu").unwrap(),
+            number: 1,
+            answered: 0,
+            policy_version: 0,
+            call: Amounts::new(vec![(policy.limits[0].dimension.clone(), 1)]).unwrap(),
+            holds: Amounts::default(),
+            used: Vec::new(),
+            alone: false,
+        };
+        let put = PutPolicy {
+            target: target.clone(),
+            principal: Principal::new("admin").unwrap(),
+            policy,
+            expected_version: None,
+        };
+        let batch = [
+            Operation::PutPolicy(put.into()),
+            Operation::Renew(renew.into()),
+        ];
+        let mut state = State::default();
+        state.apply(1, Stamp::ZERO, &batch);
+        for (seconds, expected) in [(1, [570, 30, 0]), (5, [570, 30, 1]), (130, [600, 0, 0])] {
+            let (mut all, now) = (Targets::default(), Stamp::from_micros(seconds * 1_000_000));
+            all.add(state.view(&target, now).unwrap());
+            assert_eq!(
+                [all.available[0].1, all.lent[0].1, all.silent_loans[0].1],
+                expected
+            );
+        }
+    }
 
     #[test]
     fn apply_lag_is_committed_minus_applied() {

@@ -98,6 +98,7 @@ fn ends_wait(waits: &AskName, ask: &AskName, outcome: &Outcome) -> bool {
         | Outcome::Policy(_)
         | Outcome::Resumed { .. }
         | Outcome::Upgraded
+        | Outcome::Renew(_)
         | Outcome::Seeded
         | Outcome::Refused(_) => false,
     }

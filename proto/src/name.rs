@@ -2,7 +2,8 @@
 
 use crate::name_cache::NameCache;
 use weir_admission::{
-    DimensionName, LimitName, NameError, Principal, PriorityName, TargetName, TenantName,
+    DimensionName, LimitName, NameError, Principal, PriorityName, RegionName, TargetName,
+    TenantName,
 };
 
 /// A kind of name.
@@ -40,5 +41,6 @@ name!(
     PriorityName: priorities,
     DimensionName: dimensions,
     LimitName: limits,
+    RegionName: regions,
     Principal: principals
 );

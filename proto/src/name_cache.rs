@@ -6,7 +6,8 @@
 use crate::name::Name;
 use weir_admission::limits::DIMENSIONS_MAX;
 use weir_admission::{
-    DimensionName, LimitName, NameError, Principal, PriorityName, TargetName, TenantName,
+    DimensionName, LimitName, NameError, Principal, PriorityName, RegionName, TargetName,
+    TenantName,
 };
 
 /// Recently used names by kind, for reading operations one after another.
@@ -18,6 +19,7 @@ pub struct NameCache {
     pub(crate) priorities: Recent<PriorityName, 4>,
     pub(crate) dimensions: Recent<DimensionName, DIMENSIONS_MAX>,
     pub(crate) limits: Recent<LimitName, 1>,
+    pub(crate) regions: Recent<RegionName, 1>,
 }
 
 /// The last `SLOTS` distinct names of one kind.

@@ -321,6 +321,7 @@ impl Target {
         let patience = self.wake_patience(ask, &outlook);
         let back_in = patience.unwrap_or(self.sleep(&outlook, &charge));
         let answer = self.deferred(outlook, back_in, Some(ticket.serial));
+        self.recall_for(&charge.units, self.now + back_in);
         let here_in = match (ask.admit.wake, fresh) {
             (true, _) => 0,
             (false, true) => back_in,

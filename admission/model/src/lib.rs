@@ -14,6 +14,7 @@
 mod admit;
 mod ends;
 mod estimate;
+mod loans;
 mod meter;
 mod order;
 mod policy;
@@ -23,8 +24,8 @@ mod view;
 use meter::Meter;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
-    Admit, Amounts, AskName, DimensionName, GrantId, Operation, Outcome, Policy, PolicyOutcome,
-    Principal, PriorityName, Refusal, Stamp, TargetName, TargetView, TenantName,
+    Admit, Amounts, AskName, BranchId, DimensionName, GrantId, Operation, Outcome, Policy,
+    PolicyOutcome, Principal, PriorityName, Refusal, Stamp, TargetName, TargetView, TenantName,
 };
 
 /// Units by dimension, without zeros.
@@ -83,6 +84,9 @@ struct Target {
     largest: Units,
     next_serial: u64,
     served: bool,
+    loans: BTreeMap<BranchId, loans::Loan>,
+    /// No blocks are given before this.
+    recalled_until: u64,
 }
 
 /// A priority of the policy.
@@ -269,6 +273,19 @@ impl Model {
                 Ok(Outcome::Resumed { held_for })
             }
             Operation::Upgrade(_) => Ok(Outcome::Upgraded),
+            Operation::Renew(renew) => {
+                rule(
+                    renew.number > renew.answered,
+                    "number",
+                    "must be above answered",
+                )?;
+                rule(
+                    renew.used.len() <= 32,
+                    "used",
+                    "must have at most 32 limits",
+                )?;
+                Ok(Outcome::Renew(self.in_force(&renew.target)?.renew(renew)))
+            }
         }
     }
 

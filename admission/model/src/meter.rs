@@ -117,6 +117,7 @@ pub(super) struct Need {
     pub(super) cost: u64,
     pub(super) ahead: u64,
     pub(super) room: u64,
+    pub(super) lent: u64,
     pub(super) variance: u128,
     pub(super) sigmas_milli: u32,
     pub(super) newcomer: bool,
@@ -261,6 +262,13 @@ impl Meter {
     /// The first time at which the log has room for the call and what is ahead of it.
     fn logged(&self, now: u64, need: &Need, ledger: &Ledger) -> u64 {
         let cap = self.limit.cap.max(1);
+        if need.lent > 0 && need.lent + need.cost.max(1) > cap {
+            // Loans come back within two renewals at best.
+            return self
+                .logged(now, &Need { lent: 0, ..*need }, ledger)
+                .max(now + 2 * super::SECOND);
+        }
+        let cap = cap - need.lent;
         let (used, variance) = ledger.sum(now);
         let deviation = (variance + need.variance).isqrt();
         let margin = (deviation * u128::from(need.sigmas_milli)).div_ceil(1_000);

@@ -198,6 +198,7 @@ impl Target {
                 cost: of(&charge.units, dimension),
                 ahead: of(&ahead.units, dimension),
                 room: of(&room, dimension),
+                lent: self.lent(meter),
                 variance: charge.variance(dimension),
                 sigmas_milli: self.policy().estimate_sigmas_milli,
                 newcomer,

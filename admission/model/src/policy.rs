@@ -59,6 +59,7 @@ impl Target {
         self.distrust_sleepers();
         self.policy = Some(policy.clone());
         self.rebuild_lines();
+        self.sweep_loans();
     }
 
     pub(super) fn delete(&mut self) {

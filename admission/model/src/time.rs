@@ -37,7 +37,10 @@ impl Target {
     /// When the use of a deleted target has expired.
     pub(super) fn use_expires_at(&self) -> u64 {
         let untils = self.former.iter().map(|(_, until)| *until);
-        untils.max().unwrap_or(0)
+        untils
+            .chain(self.loans.values().map(|loan| loan.until()))
+            .max()
+            .unwrap_or(0)
     }
 
     /// Expires what is over.
@@ -47,6 +50,7 @@ impl Target {
             meter.sweep(now);
         }
         self.former.retain(|(_, until)| *until > now);
+        self.sweep_loans();
         self.sweep_tickets();
         // One record of each kind in turn: this determines the order of idle tenants.
         for _ in 0..CHECKS_PER_SWEEP {

@@ -11,6 +11,7 @@ impl Target {
             used: meter.used(self.now),
             cap: meter.limit.cap,
             guard: meter.guard,
+            lent: self.lent(meter),
         });
         let priorities = self.classes.iter().enumerate().map(|(place, class)| {
             let waiting = self.line(place).len() as u64;
@@ -46,6 +47,7 @@ impl Target {
             returns_percent: ((1_024 - self.missing) * 100 / 1_024) as u32,
             reply_window: self.reply_window(),
             reply_window_max: self.longest_window(),
+            loans: self.view_loans(),
         })
     }
 }

@@ -55,7 +55,7 @@ impl Target {
     pub(super) fn sleep(&self, wait: &Wait) -> Micros {
         let sleep = match self.rules {
             Rules::V1 => wait.longest.saturating_sub(self.horizon() / 2),
-            Rules::V2 => wait.expected,
+            Rules::V2 | Rules::V3 => wait.expected,
         };
         sleep
             .saturating_sub(self.lines.returns().lateness())

@@ -183,6 +183,7 @@ impl Target {
             self.sleep(wait)
         };
         self.keep_place(now, ask, claim, now.after(retry_in));
+        self.make_way(&claim.charge.units, now.after(retry_in));
         self.lines.count(ask.member.rank, Event::Deferred);
         self.deferred(wait, retry_in, Some(claim.place))
     }

@@ -23,6 +23,7 @@ impl Target {
         if self.rules >= Rules::V2 {
             self.policies.remember_dimensions();
         }
+        self.count_loans(now);
         self.resume(now);
         for key in self.all_waiting() {
             self.line_up_again(now, key);
@@ -88,9 +89,11 @@ impl Target {
 
     /// Goes on under newer rules.
     pub(crate) fn upgrade(&mut self, rules: Rules) {
-        self.rules = rules;
-        self.policies.remember_dimensions();
         self.lines.upgrade(rules);
+        if std::mem::replace(&mut self.rules, rules) >= Rules::V2 {
+            return;
+        }
+        self.policies.remember_dimensions();
         let lapse = self.lapse();
         for key in self.all_waiting() {
             self.change_ticket(key, |ticket| {

@@ -78,7 +78,7 @@ impl Target {
         let periods = policy.limits.iter().map(|limit| limit.per);
         let hold_max = match self.rules {
             Rules::V1 => Micros::MAX,
-            Rules::V2 => policy
+            Rules::V2 | Rules::V3 => policy
                 .hold_max
                 .unwrap_or(periods.fold(HOLD_MAX_DEFAULT, Micros::max)),
         };

@@ -15,6 +15,7 @@ fn layout<F>(
     lines: lines::Fields<F>,
     calls: calls::Fields<F>,
     grants: grants::Fields<F>,
+    loans: F,
 ) -> impl Iterator<Item = F> {
     [
         policies,
@@ -41,6 +42,7 @@ fn layout<F>(
     ]
     .into_iter()
     .chain((format >= Rules::V2).then_some(lines.usage))
+    .chain((format >= Rules::V3).then_some(loans))
 }
 
 impl Target {
@@ -53,6 +55,7 @@ impl Target {
             self.lines.fields(),
             self.calls.fields(),
             self.grants.fields(),
+            &self.loans,
         )
     }
 
@@ -65,6 +68,7 @@ impl Target {
             self.lines.fields_mut(),
             self.calls.fields_mut(),
             self.grants.fields_mut(),
+            &mut self.loans,
         )
     }
 }

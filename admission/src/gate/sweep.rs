@@ -13,6 +13,9 @@ impl Target {
     /// pays for a long time without traffic. True if none are left.
     pub(crate) fn sweep(&mut self, now: Time) -> bool {
         self.meters.expire(now);
+        if self.loans.have_changed(now) {
+            self.count_loans(now);
+        }
         let none_due = (0..SWEEP_PER_OPERATION_MAX).any(|_| !self.check_next_caller(now));
         let none_ended = self.forget_ended(now, SWEEP_PER_OPERATION_MAX) < SWEEP_PER_OPERATION_MAX;
         let none_over = (0..SWEEP_PER_OPERATION_MAX).any(|_| {

@@ -11,11 +11,13 @@ impl Target {
     /// Policy and use at `now`; `None` without a policy.
     pub(crate) fn view(&self, name: &TargetName, now: Time) -> Option<TargetView> {
         let priorities = self.lines.view();
+        let guarded: Vec<_> = self.meters.guarded().collect();
         Some(TargetView {
             name: name.clone(),
             version: self.policies.version(),
             policy: self.policies.in_force()?.clone(),
-            limits: self.meters.view(now),
+            limits: self.meters.view(now, |of| self.loans.lent(now, of)),
+            loans: self.loans.view(now, &guarded),
             tenants: self.lines.tenants() as u64,
             grants: self.grants.held(),
             waiting: priorities.iter().map(|priority| priority.waiting).sum(),

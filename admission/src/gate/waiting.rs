@@ -77,8 +77,8 @@ impl Target {
     fn appointment(&self, now: Time, due: Time, here_from: Time) -> Appointment {
         let (presence, check_at) = match self.rules {
             Rules::V1 => (Presence::Here, due),
-            Rules::V2 if here_from <= now => (Presence::Here, due.after(self.lapse())),
-            Rules::V2 => (Presence::Away, here_from),
+            Rules::V2 | Rules::V3 if here_from <= now => (Presence::Here, due.after(self.lapse())),
+            Rules::V2 | Rules::V3 => (Presence::Away, here_from),
         };
         Appointment {
             due,

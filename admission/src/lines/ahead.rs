@@ -93,10 +93,12 @@ impl Lines {
         let credit = match self.rules {
             Rules::V1 => PRIORITY_CREDIT_NS,
             // Where callers oversleep, an empty line does not show that nobody wants to call.
-            Rules::V2 if class.line.is_empty() && self.returns.overslept() < OVERSLEPT_MUCH => {
+            Rules::V2 | Rules::V3
+                if class.line.is_empty() && self.returns.overslept() < OVERSLEPT_MUCH =>
+            {
                 PRIORITY_CREDIT_NS
             }
-            Rules::V2 => WAITING_CREDIT_NS,
+            Rules::V2 | Rules::V3 => WAITING_CREDIT_NS,
         };
         class.tag.within(credit, self.virtual_time)
     }

@@ -132,7 +132,7 @@ impl Meters {
         // A guard that was just raised does not make a log remember more.
         let span = |meter: &Meter| match rules {
             Rules::V1 => meter.period(),
-            Rules::V2 => meter.limit.per,
+            Rules::V2 | Rules::V3 => meter.limit.per,
         };
         let longest = recorded.max_by_key(|old| span(old));
         let Some(old) = longest.filter(|old| span(old).saturating_mul(2) >= span(meter)) else {

@@ -5,7 +5,8 @@ use super::pacer::Pacer;
 use super::window::Window;
 use crate::codec::canonical;
 use crate::estimate::Cost;
-use crate::limits::{BUSY_BURST_HORIZONS, PACED_PERIOD_MAX, UNITS_MAX};
+use crate::limits::{BUSY_BURST_HORIZONS, PACED_PERIOD_MAX, RECALL_TAKES, UNITS_MAX};
+use crate::loans::Guarded;
 use crate::time::{Time, nanos};
 use crate::units::Share;
 use crate::{Kind, Limit, Micros, Policy, ProviderCounts, Rules};
@@ -30,13 +31,15 @@ pub(super) struct Meter {
     pub(super) last_late: Time,
     /// The use up to this time is unknown: the log holds a whole cap for it, and has to hold a raised one too.
     pub(super) unknown_until: Option<Time>,
+    /// Units of the cap that [loans](crate::loans) take.
+    pub(super) lent: u64,
 }
 
 canonical!(Meter {
     limit,
     slot,
     guard,
-    pacer, window; V2: aside, last_late, unknown_until });
+    pacer, window; V2: aside, last_late, unknown_until; V3: lent });
 
 /// What a call needs of one limit, in units of its dimension.
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,6 +76,7 @@ impl Meter {
             aside: BTreeMap::new(),
             last_late: Time::ZERO,
             unknown_until: None,
+            lent: 0,
             window,
         }
     }
@@ -83,6 +87,13 @@ impl Meter {
         match &self.window {
             Some(window) => window.period(),
             None => self.limit.per.saturating_add(self.guard.drift),
+        }
+    }
+
+    pub(super) fn guarded(&self) -> Guarded<'_> {
+        Guarded {
+            limit: &self.limit,
+            period: self.period(),
         }
     }
 
@@ -189,7 +200,14 @@ impl Meter {
     }
 
     fn earliest_sliding(&self, now: Time, need: Need, window: &Window) -> Time {
-        let cap = self.limit.cap.max(1);
+        let whole = self.limit.cap.max(1);
+        let left = whole.saturating_sub(self.lent);
+        let (cap, soonest) = if self.lent > 0 && need.cost.max(1) > left {
+            // It has to wait for loans to come back, and nobody knows when they will.
+            (whole, now.after(RECALL_TAKES))
+        } else {
+            (left, now)
+        };
         let paced = if need.skip_pacer {
             now
         } else {
@@ -222,7 +240,7 @@ impl Meter {
             window.freed_at(over).unwrap_or(now)
         };
         let logged = fits.after(cycles.saturating_mul(self.period()));
-        now.max(paced).max(logged)
+        soonest.max(paced).max(logged)
     }
 
     /// Charges a start. `busy` is the horizon if other calls wait.

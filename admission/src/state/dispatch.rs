@@ -42,6 +42,7 @@ impl<'a> Dispatch<'a> {
             Operation::PutPolicy(_)
             | Operation::DeletePolicy(_)
             | Operation::Resume(_)
+            | Operation::Renew(_)
             | Operation::Upgrade(_)
             | Operation::Seed(_) => {
                 return None;

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Checks that need no target.
-pub(super) fn check_admit(admit: &Admit) -> Result<(), Refusal> {
+pub(crate) fn check_admit(admit: &Admit) -> Result<(), Refusal> {
     check_id(&admit.admission_id)?;
     ensure(admit.ask > 0, "ask", "must be at least 1")?;
     ensure(
@@ -170,6 +170,8 @@ impl<'a> Digester<'a> {
         Digester { secret, last: None }
     }
 
+    // As a call it adds 2 % to the instructions of an ask.
+    #[inline(always)]
     pub(super) fn digests(&mut self, operation: &'a Operation) -> Digests {
         match operation {
             Operation::Admit(ask) => self.of_ask(ask),
@@ -194,6 +196,7 @@ impl<'a> Digester<'a> {
             Operation::PutPolicy(_)
             | Operation::DeletePolicy(_)
             | Operation::Resume(_)
+            | Operation::Renew(_)
             | Operation::Upgrade(_)
             | Operation::Seed(_) => Digests::default(),
         }

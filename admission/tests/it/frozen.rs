@@ -150,6 +150,57 @@ fn frozen(state: &State) -> String {
 }
 
 #[test]
+fn format_3_is_unchanged() {
+    let regional = Policy {
+        alone_for: 120 * SECOND,
+        home: weir_admission::RegionName::new("us").ok(),
+        ..policy(
+            vec![
+                limit("requests", 100, 60 * SECOND),
+                limit("tokens", 100, 60 * SECOND),
+            ],
+            &[("high", 3)],
+        )
+    };
+    let mut state = history();
+    let batch = [
+        Operation::Upgrade(Rules::V3),
+        crate::make::put("api/x", regional),
+        ask("granted", (1, 1), 9, (1, 1)),
+    ];
+    state.apply(20, Stamp::from_micros(900 * SECOND), &batch);
+    let view = state
+        .view(&crate::make::target("api/x"), state.now())
+        .unwrap();
+    let renew = |node, number| {
+        Operation::Renew(Box::new(weir_admission::Renew {
+            policy_version: view.version,
+            holds: crate::make::amounts(&[("requests", 2)]),
+            used: vec![7, 1],
+            alone: node == 2,
+            ..crate::make::renew(node, number)
+        }))
+    };
+    let batch = [
+        renew(1, 1),
+        renew(2, 5),
+        renew(1, 2),
+        ask("large", (1, 1), 1, (100, 100)),
+    ];
+    state.apply(21, Stamp::from_micros(901 * SECOND), &batch);
+    let parts = frozen(&state);
+    for part in [
+        "alone: true",
+        "60000000): 7",
+        "lent: 17",
+        "home: Some",
+        "recalled_until: Time(9",
+    ] {
+        assert!(parts.contains(part), "nothing in the state says {part}");
+    }
+}
+
+#[test]
 fn format_2_is_unchanged() {
     let slow = |id, number| {
         let Operation::Admit(admit) = ask(id, (1, number), 1, (1, 9)) else {

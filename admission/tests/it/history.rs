@@ -8,6 +8,7 @@
 mod describe;
 mod driver;
 mod policies;
+mod renewals;
 
 pub(crate) use describe::describe;
 pub(crate) use driver::{Driver, Entry, target};
@@ -15,7 +16,7 @@ pub(crate) use policies::{Scope, policy};
 
 use proptest::prelude::*;
 use std::fmt;
-use weir_admission::{Policy, ProviderCounts, State};
+use weir_admission::{Blocks, Policy, ProviderCounts, State};
 
 /// Numbers of targets, tenants per target, and ids per tenant.
 pub(crate) const TARGETS: usize = 2;
@@ -55,8 +56,21 @@ pub(crate) enum Wait {
 }
 
 impl History {
-    /// Takes the keys out of its policies that rules 1 refuse.
+    /// Takes out what rules 2 refuse.
+    pub(crate) fn fit_rules_2(&mut self) {
+        for policy in &mut self.policies {
+            (policy.blocks, policy.alone_for) = (Blocks::On, 0);
+        }
+        for step in &mut self.steps {
+            if let Step::Batch(acts) = step {
+                acts.retain(|act| !matches!(act, Act::Renew(_)));
+            }
+        }
+    }
+
+    /// Takes out what rules 1 refuse.
     pub(crate) fn fit_rules_1(&mut self) {
+        self.fit_rules_2();
         for policy in &mut self.policies {
             policy.hold_max = None;
             for limit in &mut policy.limits {
@@ -141,6 +155,7 @@ pub(crate) enum Act {
         policy: usize,
         expect: Option<u64>,
     },
+    Renew(renewals::Renewal),
     Resume {
         target: usize,
     },
@@ -337,7 +352,7 @@ fn act(scope: Scope) -> BoxedStrategy<Act> {
     match scope {
         Scope::Everything => prop_oneof![
             30 => ask, 10 => release, 3 => cancel, 3 => unwake, 1 => extend, 3 => report, 2 => put,
-            1 => delete, 1 => resume
+            1 => delete, 1 => resume, 8 => renewals::renewal().prop_map(Act::Renew)
         ]
         .boxed(),
         Scope::Exact => prop_oneof![

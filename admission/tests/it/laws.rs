@@ -3,6 +3,7 @@
 mod cap;
 mod checkpoint;
 mod lapse;
+mod loans;
 mod no_effect;
 mod replay;
 mod served;

@@ -1,8 +1,9 @@
 //! Short constructors for names, limits and policies.
 
 use weir_admission::{
-    Amounts, DimensionName, EnforcedBy, InitialUse, Kind, Limit, LimitName, Operation, Policy,
-    Principal, Priority, PriorityName, ProviderCounts, PutPolicy, TargetName, TenantName,
+    Amounts, BranchId, DimensionName, EnforcedBy, InitialUse, Kind, Limit, LimitName, Operation,
+    Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy, RegionName, Renew,
+    TargetName, TenantName,
 };
 
 pub(crate) fn target(name: &str) -> TargetName {
@@ -61,4 +62,20 @@ pub(crate) fn put(name: &str, policy: Policy) -> Operation {
         policy,
         expected_version: None,
     }))
+}
+
+/// A renewal for `api/x` under its first policy, of a branch that holds nothing and has had all answers.
+pub(crate) fn renew(node: u64, number: u64) -> Renew {
+    Renew {
+        target: target("api/x"),
+        branch: BranchId { node, start: 1 },
+        region: RegionName::new("eu").unwrap(),
+        number,
+        answered: number.saturating_sub(1),
+        policy_version: 1,
+        call: amounts(&[("requests", 1)]),
+        holds: Amounts::default(),
+        used: Vec::new(),
+        alone: false,
+    }
 }

@@ -6,10 +6,10 @@
 use goldenscript::{Argument, Command};
 use std::error::Error;
 use weir_admission::{
-    Admit, AdmitOutcome, Amounts, AskName, CallOutcome, Deferred, DeletePolicy, DimensionName,
-    EnforcedBy, Extend, ExtendOutcome, GrantId, InitialUse, Kind, Limit, LimitName, Operation,
-    Outcome, Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy, Rejected,
-    Release, Report, Stamp, State, TargetName, TenantName,
+    Admit, AdmitOutcome, Amounts, AskName, Blocks, BranchId, CallOutcome, Deferred, DeletePolicy,
+    DimensionName, EnforcedBy, Extend, ExtendOutcome, GrantId, InitialUse, Kind, Limit, LimitName,
+    Operation, Outcome, Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy,
+    Rejected, Release, Renew, RenewOutcome, Report, Stamp, State, TargetName, TenantName,
 };
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scripts");
@@ -65,6 +65,7 @@ impl goldenscript::Runner for Script {
             "unwake" => self.apply(Operation::Unwake(ask_name(args)?)),
             "report" => self.apply(report(args)?),
             "resume" => self.apply(Operation::Resume(target())),
+            "renew" => self.apply(self.renew(args)?),
             "show" => self.show(),
             "near" => self.near(),
             "versions" => self.versions(),
@@ -85,6 +86,27 @@ impl Script {
         let stamp = Stamp::from_micros(self.now);
         let outcomes = self.state.apply(self.index, stamp, &[operation]);
         outcomes.iter().map(describe).collect()
+    }
+
+    /// `renew NUMBER req=1 node=1 start=1 answered=… holds=… used=…`, with an optional second word `alone`. The dimensions
+    /// are those of a call; it holds units of `req`, and has used as much of each limit.
+    fn renew(&self, args: &[Argument]) -> Result<Operation, Failure> {
+        let usual = crate::make::renew(number(args, "node", 1)?, args[0].value.parse()?);
+        let view = self.state.view(&target(), self.state.now());
+        let (policy_version, limits) = view.map_or((0, 0), |it| (it.version, it.limits.len()));
+        Ok(Operation::Renew(Box::new(Renew {
+            branch: BranchId {
+                start: number(args, "start", 1)?,
+                ..usual.branch
+            },
+            answered: number(args, "answered", usual.answered)?,
+            policy_version,
+            call: amounts(args, "")?,
+            holds: crate::make::amounts(&[("req", number(args, "holds", 0)?)]),
+            used: vec![number(args, "used", 0)?; limits],
+            alone: args.iter().any(|arg| arg.value == "alone"),
+            ..usual
+        })))
     }
 
     /// Numbers of the tickets whose turn is near.
@@ -123,6 +145,9 @@ impl Script {
         let mut text = format!("version {}", view.version);
         for limit in view.limits {
             text += &format!(", {} {}/{}", limit.name, limit.used, limit.cap);
+            if limit.lent > 0 {
+                text += &format!(" and {} lent", limit.lent);
+            }
         }
         text + &format!(", {} waiting, {} granted", view.waiting, view.grants)
     }
@@ -160,6 +185,20 @@ fn describe(outcome: &Outcome) -> String {
         Outcome::Extend(extend) => format!("{extend:?}"),
         Outcome::Report(report) => format!("{report:?}"),
         Outcome::Policy(policy) => format!("{policy:?}"),
+        Outcome::Renew(RenewOutcome::Lent(lent)) => {
+            let size = lent
+                .size
+                .iter()
+                .map(|(name, units)| format!(" {units} {name}"));
+            let kept = lent.kept.iter().map(|units| format!(", {units} kept"));
+            let start = if lent.size.is_empty() {
+                "no block"
+            } else {
+                "block of"
+            };
+            start.to_owned() + &size.chain(kept).collect::<String>()
+        }
+        Outcome::Renew(renew) => format!("{renew:?}"),
         Outcome::Unwoken => "unwoken".into(),
         Outcome::Seeded => "seeded".into(),
         Outcome::Resumed { held_for } => format!("resumed {} early", span(*held_for)),
@@ -223,7 +262,8 @@ fn principal(args: &[Argument]) -> Result<Principal, Failure> {
 /// Arguments that are not dimensions.
 const WORDS: &[&str] = &[
     "hold_max", "within", "late", "window", "spread", "tenant", "priority", "attempt", "ask",
-    "deadline", "by", "outcome", "after", "age", "burst", "expect",
+    "deadline", "by", "outcome", "after", "age", "burst", "expect", "blocks", "alone", "node",
+    "start", "answered", "holds", "used",
 ];
 
 /// All other named arguments are dimensions, with the prefix `max_` for upper bounds.
@@ -263,6 +303,11 @@ fn put(args: &[Argument]) -> Result<Operation, Failure> {
         reply_window: window.or(Some(0)),
         send_spread: duration(args, "spread")?.or(Some(0)),
         hold_max: duration(args, "hold_max")?,
+        blocks: match find(args, "blocks") {
+            Some("off") => Blocks::Off,
+            _ => Blocks::On,
+        },
+        alone_for: duration(args, "alone")?.unwrap_or(0),
         ..Policy::default()
     };
     let burst = duration(args, "burst")?;

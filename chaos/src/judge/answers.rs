@@ -281,6 +281,7 @@ fn reply_to(operation: &Operation, outcome: Outcome, shard: u32) -> Option<Reply
         | Operation::DeletePolicy(_)
         | Operation::Seed(_)
         | Operation::Resume(_)
+        | Operation::Renew(_)
         | Operation::Upgrade(_) => return None,
     };
     Some(reply.unwrap_or_else(|error| Reply::Error(error.reason)))

@@ -136,6 +136,7 @@ fn admission_of(operation: &Operation) -> &[u8] {
         | Operation::DeletePolicy(_)
         | Operation::Seed(_)
         | Operation::Resume(_)
+        | Operation::Renew(_)
         | Operation::Upgrade(_) => &[],
     }
 }

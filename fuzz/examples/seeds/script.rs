@@ -8,7 +8,8 @@ type Failure = Box<dyn Error>;
 /// Argument keys that are not dimensions.
 const WORDS: &[&str] = &[
     "hold_max", "within", "late", "window", "spread", "tenant", "priority", "attempt", "ask",
-    "deadline", "by", "outcome", "after", "age", "burst", "expect",
+    "deadline", "by", "outcome", "after", "age", "burst", "expect", "blocks", "alone", "node",
+    "start", "answered", "holds", "used",
 ];
 
 /// Reads commands and writes steps.
@@ -97,6 +98,7 @@ impl Script {
             "cancel" => Kind::Cancel,
             "unwake" => Kind::Unwake,
             "resume" => Kind::Resume,
+            "renew" => Kind::Renew,
             "report" => Kind::Report,
             _ => return Ok(()),
         };
@@ -153,6 +155,14 @@ impl Script {
                     step.number = version.parse()?;
                 }
             }
+            Kind::Renew => {
+                let renewal = first.parse::<u8>()? & 0x0f;
+                step.number = renewal << 4 | renewal.saturating_sub(1);
+                step.who = (number(args, "node")? & 3) << 2 | (number(args, "start")? & 7) << 4;
+                step.flags |= 1;
+                step.cost_max[0] = Number::of_units(find(args, "holds").map_or(Ok(0), str::parse)?);
+                step.span = Number::of_span(find(args, "used").map_or(Ok(0), str::parse)?);
+            }
             Kind::Resume | Kind::Upgrade | Kind::Seed | Kind::Nothing => {}
         }
         if let Some(late) = find(args, "within").or(find(args, "late")) {
@@ -203,6 +213,7 @@ impl Script {
         let mut policy = PolicyPlan {
             others: 100,
             sigmas: 255,
+            knobs: find(args, "alone").map_or(0, |_| 3 << 2),
             ..PolicyPlan::default()
         };
         let burst = find(args, "burst").map(micros).transpose()?;

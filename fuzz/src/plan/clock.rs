@@ -44,6 +44,7 @@ impl Clock {
             | Outcome::Policy(_)
             | Outcome::Resumed { .. }
             | Outcome::Upgraded
+            | Outcome::Renew(_)
             | Outcome::Seeded
             | Outcome::Refused(_) => return,
         };

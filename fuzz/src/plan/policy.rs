@@ -4,8 +4,8 @@ use super::{DIMENSIONS, Number, PRIORITIES, TENANTS, name};
 use arbitrary::{Arbitrary, Unstructured};
 use weir_admission::limits::{HORIZON_DEFAULT, LIMITS_MAX, SIGMAS_MILLI_DEFAULT, WEIGHT_MAX};
 use weir_admission::{
-    DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, LimitName, Policy,
-    Priority, PriorityName, ProviderCounts, TenantName,
+    Blocks, DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, LimitName,
+    Policy, Priority, PriorityName, ProviderCounts, RegionName, TenantName,
 };
 
 /// A limit, not necessarily valid.
@@ -92,7 +92,8 @@ pub struct PolicyPlan {
     pub windows: [Number; 2],
     /// The horizon; 0 means the default.
     pub horizon: Number,
-    /// Headroom, estimate, whether rejected calls count, and the longest hold (two bits each).
+    /// Two bits each: headroom and home, estimate and time alone, whether rejected calls count and blocks, the longest
+    /// hold.
     pub knobs: u8,
     /// Safety margin in tenths of a standard deviation; 255 means the default.
     pub sigmas: u8,
@@ -170,6 +171,12 @@ impl PolicyPlan {
                 hundredths => u32::from(hundredths) * 100,
             },
             hold_max: [None, None, Some(0), Some(1_000_000)][usize::from(self.knobs >> 6)],
+            blocks: match self.knobs >> 4 & 3 {
+                3 => Blocks::Off,
+                _ => Blocks::On,
+            },
+            alone_for: [0, 0, 1_000_000, 120_000_000][usize::from(self.knobs >> 2 & 3)],
+            home: (self.knobs & 3 == 3).then(|| name(RegionName::new, "eu")),
         }
     }
 }

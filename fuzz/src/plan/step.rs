@@ -4,8 +4,8 @@ use super::{DIMENSIONS, Number, PRINCIPALS, PRIORITIES, TARGETS, TENANTS, name};
 use arbitrary::Arbitrary;
 use weir_admission::limits::UNITS_MAX;
 use weir_admission::{
-    Admit, Amounts, AskName, CallOutcome, DimensionName, Principal, PriorityName, Report,
-    TargetName, TenantName,
+    Admit, Amounts, AskName, BranchId, CallOutcome, DimensionName, Principal, PriorityName,
+    RegionName, Renew, Report, TargetName, TenantName,
 };
 
 /// An operation and its time.
@@ -55,6 +55,8 @@ pub enum Kind {
     Resume,
     /// The change to the newest rules.
     Upgrade,
+    /// The renewal of a loan.
+    Renew,
     /// The seed.
     Seed,
     /// Nothing; only time passes.
@@ -79,7 +81,7 @@ impl Step {
         Kind::Unwake,
         Kind::Release,
         Kind::Resume,
-        Kind::Put,
+        Kind::Renew,
     ];
     /// The operation belongs to the same entry as the previous one.
     pub const JOINS: u8 = 0x80;
@@ -238,6 +240,26 @@ impl Step {
             dry_run: self.has(Step::DRY_RUN),
             wake: self.has(Step::WAKE),
             answer_within: self.late().unwrap_or(0),
+        }
+    }
+
+    /// The bits of tenant and id name the branch, those of ask and attempt the renewal and the one answered, and those of
+    /// the priority the version of the policy.
+    pub(super) fn renew(&self) -> Renew {
+        Renew {
+            target: self.target(),
+            branch: BranchId {
+                node: (self.who >> 2 & 3).into(),
+                start: (self.who >> 4 & 7).into(),
+            },
+            region: name(RegionName::new, "eu"),
+            number: self.ask().into(),
+            answered: self.attempt(),
+            policy_version: (self.flags & 3).into(),
+            call: self.amounts(self.cost),
+            holds: self.amounts(self.cost_max),
+            used: vec![self.span.span(); if self.has(Step::ONE_COST) { 1 } else { 2 }],
+            alone: self.has(Step::WAKE),
         }
     }
 

@@ -57,6 +57,7 @@ pub(crate) struct Key<T> {
 /// The type of a key, and where in `T` its value is kept.
 pub(crate) enum Field<T> {
     Text(fn(&mut T) -> &mut String),
+    OptionalText(fn(&mut T) -> &mut Option<String>),
     Units(fn(&mut T) -> &mut u64),
     Number(fn(&mut T) -> &mut u32),
     OptionalNumber(fn(&mut T) -> &mut Option<u32>),
@@ -74,7 +75,7 @@ pub(crate) enum Field<T> {
 impl<T> Key<T> {
     pub(crate) fn kind(&self) -> &'static str {
         match self.field {
-            Field::Text(_) => "text",
+            Field::Text(_) | Field::OptionalText(_) => "text",
             Field::Units(_) => "number of units",
             Field::Number(_) | Field::OptionalNumber(_) => "number",
             Field::Time(_) | Field::OptionalTime(_) => TIME,

@@ -124,6 +124,29 @@ const TARGET: &[Key<Target>] = &[
         what: "The longest that one Retry-After holds the target; with 0s it holds nothing. `weir ctl resume` ends a \
                hold early.",
     },
+    Key {
+        name: "blocks",
+        field: Field::Choice(|it| &mut it.policy.blocks),
+        range: "on, off",
+        default: Some("on"),
+        what: "Whether workers in other regions may start a few calls before their grants arrive. While they do and \
+               calls wait, 1.2 % of each cap stays unused. Dimensions with a bucket get no blocks.",
+    },
+    Key {
+        name: "alone_for",
+        field: Field::OptionalTime(|it| &mut it.policy.alone_for_us),
+        range: "up to 1h",
+        default: Some("0s"),
+        what: "How long a region that is cut off goes on with what it used before. If it has died instead, that part \
+               of the cap lies idle this long and one period more. Needs blocks, and only sliding limits over 10s to 10m.",
+    },
+    Key {
+        name: "home",
+        field: Field::OptionalText(|it| &mut it.policy.home),
+        range: "1 to 128 bytes",
+        default: Some("the cluster chooses"),
+        what: "The region or zone in which the target's shard should be led.",
+    },
 ];
 
 impl Table for wire::Limit {

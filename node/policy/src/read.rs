@@ -102,6 +102,7 @@ impl Reader<'_> {
         };
         match key.field {
             Field::Text(at) => *at(table) = text.ok_or_else(no_text)?.to_owned(),
+            Field::OptionalText(at) => *at(table) = Some(text.ok_or_else(no_text)?.to_owned()),
             Field::Units(at) => *at(table) = typed(item).ok_or_else(no_number)?,
             // The wire takes 0 for the default. A file that says 0 gets the error of another value out of range.
             Field::Number(at) if key.default.is_some() && typed(item) == Some(0_u32) => {

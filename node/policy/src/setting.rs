@@ -55,6 +55,7 @@ fn setting<T>(key: &Key<T>, table: &mut T) -> Option<Setting> {
     };
     let (text, json) = match key.field {
         Field::Text(at) => text(at(table)),
+        Field::OptionalText(at) => (at(table).clone(), json!(at(table))),
         Field::Units(at) => number(Some(*at(table))),
         Field::Number(at) => number(Some(u64::from(*at(table)))),
         Field::OptionalNumber(at) => number(at(table).map(u64::from)),

@@ -21,9 +21,12 @@ pub fn in_file_terms(violation: &Violation) -> String {
     });
     let words = renamed.unwrap_or_else(|| path.to_owned());
     let words = words.strip_suffix("_us").unwrap_or(&words);
+    let is_relative = ["must be at least", "needs"]
+        .iter()
+        .any(|start| violation.description.starts_with(start));
     match time_key(words) {
-        // A lower bound that depends on other keys.
-        Some(_) if violation.description.starts_with("must be at least") => {
+        // A rule that depends on other keys.
+        Some(_) if is_relative => {
             format!("{words}: {}", with_units(&violation.description))
         }
         // The original description gives the range in microseconds.

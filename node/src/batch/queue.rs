@@ -128,6 +128,7 @@ pub(crate) fn frees_capacity(operation: &Operation) -> bool {
         | Operation::Cancel(_)
         | Operation::Extend(_)
         | Operation::Unwake(_)
+        | Operation::Renew(_)
         | Operation::Report(_) => true,
         Operation::Admit(_)
         | Operation::PutPolicy(_)

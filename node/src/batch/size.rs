@@ -48,6 +48,13 @@ pub(super) fn stored_bytes(operation: &Operation) -> usize {
             Operation::DeletePolicy(delete) => delete.target.as_str().len(),
             Operation::Seed(secret) => secret.len(),
             Operation::Resume(target) => target.as_str().len(),
+            Operation::Renew(renew) => {
+                renew.target.as_str().len()
+                    + renew.region.as_str().len()
+                    + amounts(&renew.call)
+                    + amounts(&renew.holds)
+                    + renew.used.len() * AMOUNT_BYTES
+            }
             Operation::Upgrade(_) => 0,
         }
 }
@@ -71,5 +78,6 @@ fn policy(policy: &Policy) -> usize {
         .tenant_weights
         .keys()
         .map(|tenant| tenant.as_str().len() + POLICY_ITEM_BYTES);
-    limits.chain(priorities).chain(tenants).sum()
+    let home = policy.home.iter().map(|home| home.as_str().len());
+    limits.chain(priorities).chain(tenants).chain(home).sum()
 }

@@ -104,6 +104,7 @@ fn answer(operation: &Operation, outcome: Outcome, shard: ShardId) -> Answered {
         | Operation::PutPolicy(_)
         | Operation::DeletePolicy(_)
         | Operation::Resume(_)
+        | Operation::Renew(_)
         | Operation::Upgrade(_)
         | Operation::Seed(_) => return Err(internal("not an operation of a worker")),
     };

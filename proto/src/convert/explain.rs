@@ -85,6 +85,7 @@ fn write_limit(limit: &LimitAhead) -> v1::LimitAhead {
         dimension: limit.dimension.to_string(),
         cap: limit.cap,
         used: limit.used,
+        lent: limit.lent,
         ahead: limit.ahead,
         cost: limit.cost,
         earliest_in_us: limit.earliest_in,

@@ -16,6 +16,7 @@ mod outcome;
 pub mod page;
 pub mod policy;
 pub mod release;
+pub mod renew;
 pub mod report;
 pub mod session;
 pub mod target;

@@ -18,6 +18,7 @@ pub(super) fn error(outcome: Outcome, target: &TargetName, amounts: &str) -> Wir
         Outcome::Seeded => "a seed",
         Outcome::Resumed { .. } => "the end of a hold",
         Outcome::Upgraded => "an upgrade",
+        Outcome::Renew(_) => "a renewal",
     };
     WireError::new(
         Reason::Internal,

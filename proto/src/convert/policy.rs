@@ -5,7 +5,7 @@ use super::{Violations, weights};
 use crate::v1;
 use weir_admission::limits::{HORIZON_DEFAULT, LIMITS_MAX, SIGMAS_MILLI_DEFAULT};
 use weir_admission::{
-    EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, ProviderCounts,
+    Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, ProviderCounts,
 };
 
 /// Reads a policy; unset fields get their defaults.
@@ -37,6 +37,12 @@ pub(super) fn read_into(fields: &mut Fields<'_>, policy: &v1::Policy) -> Policy 
         rejected_counts: read_rejected_counts(fields, policy.rejected_counts),
         estimate_sigmas_milli: policy.estimate_sigmas_milli.unwrap_or(SIGMAS_MILLI_DEFAULT),
         hold_max: policy.hold_max_us,
+        blocks: read_blocks(fields, policy.blocks),
+        alone_for: policy.alone_for_us.unwrap_or(0),
+        home: policy
+            .home
+            .as_ref()
+            .and_then(|home| fields.name("home", home)),
     };
     for violation in policy.violations() {
         fields.refuse(&violation.field, &violation.description);
@@ -176,6 +182,17 @@ fn read_estimate(fields: &mut Fields<'_>, estimate: i32) -> Estimate {
     }
 }
 
+fn read_blocks(fields: &mut Fields<'_>, blocks: i32) -> Blocks {
+    match v1::Blocks::try_from(blocks) {
+        Ok(v1::Blocks::On | v1::Blocks::Unspecified) => Blocks::On,
+        Ok(v1::Blocks::Off) => Blocks::Off,
+        Err(_) => {
+            fields.refuse("blocks", "must be BLOCKS_ON, BLOCKS_OFF or unset");
+            Blocks::On
+        }
+    }
+}
+
 fn read_rejected_counts(fields: &mut Fields<'_>, rejected_counts: i32) -> bool {
     match v1::RejectedCounts::try_from(rejected_counts) {
         Ok(v1::RejectedCounts::Yes | v1::RejectedCounts::Unspecified) => true,
@@ -203,6 +220,10 @@ pub fn write(policy: &Policy) -> v1::Policy {
         true => v1::RejectedCounts::Yes,
         false => v1::RejectedCounts::No,
     };
+    let blocks = match policy.blocks {
+        Blocks::On => v1::Blocks::On,
+        Blocks::Off => v1::Blocks::Off,
+    };
     v1::Policy {
         limits: policy.limits.iter().map(write_limit).collect(),
         priorities: weights::write_priorities(&policy.priorities),
@@ -216,6 +237,9 @@ pub fn write(policy: &Policy) -> v1::Policy {
         rejected_counts: rejected_counts.into(),
         estimate_sigmas_milli: Some(policy.estimate_sigmas_milli),
         hold_max_us: policy.hold_max,
+        blocks: blocks.into(),
+        alone_for_us: Some(policy.alone_for).filter(|us| *us > 0),
+        home: policy.home.as_ref().map(ToString::to_string),
     }
 }
 

@@ -86,6 +86,7 @@ pub fn answer(outcome: Outcome, target: &TargetName) -> Result<v1::ReportStatus,
         | Outcome::Unwoken
         | Outcome::Resumed { .. }
         | Outcome::Upgraded
+        | Outcome::Renew(_)
         | Outcome::Seeded => return Err(outcome::error(outcome, target, "actual")),
     };
     Ok(match outcome {

@@ -1,12 +1,12 @@
 //! Conversion of requests by operators: put, delete, resume and read targets.
 
 use super::fields::Fields;
-use super::{Caller, Violations, outcome, policy};
+use super::{Caller, Violations, amounts, outcome, policy};
 use crate::error::{Reason, WireError};
 use crate::v1;
 use weir_admission::{
-    DeletePolicy, LimitUse, Outcome, PolicyOutcome, PolicyVersion, PriorityUse, PutPolicy, ShardId,
-    TargetName, TargetView, Violation,
+    DeletePolicy, LimitUse, LoanView, Outcome, PolicyOutcome, PolicyVersion, PriorityUse,
+    PutPolicy, ShardId, TargetName, TargetView, Violation,
 };
 
 /// Reads a put.
@@ -209,6 +209,20 @@ pub fn write(view: &TargetView, ShardId(shard): ShardId) -> v1::Target {
         returns_percent: Some(view.returns_percent),
         reply_window_us: view.reply_window,
         reply_window_max_us: view.reply_window_max,
+        loans: view.loans.iter().map(write_loan).collect(),
+    }
+}
+
+fn write_loan(loan: &LoanView) -> v1::Loan {
+    v1::Loan {
+        node_id: loan.branch.node,
+        start: loan.branch.start,
+        region: loan.region.to_string(),
+        size: amounts::write(&loan.size),
+        counts: loan.counts.clone(),
+        silent_for_us: loan.silent_for,
+        alone: loan.alone,
+        ends_in_us: loan.ends_in,
     }
 }
 
@@ -216,6 +230,7 @@ fn write_limit(limit: &LimitUse) -> v1::LimitUse {
     v1::LimitUse {
         name: limit.name.to_string(),
         used: limit.used,
+        lent: limit.lent,
         cap: limit.cap,
         guard_us: limit.guard,
     }

@@ -3,7 +3,7 @@
 use super::fault::Fault;
 use super::reader::Reader;
 use super::writer::Writer;
-use super::{StoredError, batch_v1, batch_v2, codec};
+use super::{StoredError, batch_v1, batch_v2, batch_v3, codec};
 use crate::limits::STORED_BATCH_BYTES_MAX;
 use crate::name_cache::NameCache;
 use bytes::Bytes;
@@ -23,27 +23,35 @@ const OPERATION_CAPACITY: usize = 192;
 enum BatchFormat {
     V1,
     V2,
+    V3,
 }
 
 impl BatchFormat {
     const OLDEST: BatchFormat = BatchFormat::V1;
-    const NEWEST: BatchFormat = BatchFormat::V2;
+    const NEWEST: BatchFormat = BatchFormat::V3;
 
     const fn number(self) -> u32 {
         match self {
             BatchFormat::V1 => 1,
             BatchFormat::V2 => 2,
+            BatchFormat::V3 => 3,
         }
     }
 
     fn from_number(found: u32) -> Result<BatchFormat, StoredError> {
         codec::check_format(WHAT, found, Self::OLDEST.number(), Self::NEWEST.number())?;
-        Ok(if found == 1 { Self::V1 } else { Self::V2 })
+        Ok(match found {
+            1 => Self::V1,
+            2 => Self::V2,
+            _ => Self::V3,
+        })
     }
 
     /// The oldest format that holds all of these operations.
     fn of(operations: &[Operation]) -> BatchFormat {
-        if operations.iter().any(batch_v2::is_needed) {
+        if operations.iter().any(batch_v3::is_needed) {
+            BatchFormat::V3
+        } else if operations.iter().any(batch_v2::is_needed) {
             BatchFormat::V2
         } else {
             BatchFormat::V1
@@ -54,6 +62,7 @@ impl BatchFormat {
         match self {
             BatchFormat::V1 => batch_v1::write(w, operation),
             BatchFormat::V2 => batch_v2::write(w, operation),
+            BatchFormat::V3 => batch_v3::write(w, operation),
         }
     }
 
@@ -62,6 +71,7 @@ impl BatchFormat {
         match self {
             BatchFormat::V1 => batch_v1::read(kind, r, names),
             BatchFormat::V2 => batch_v2::read(kind, r, names),
+            BatchFormat::V3 => batch_v3::read(kind, r, names),
         }
     }
 }

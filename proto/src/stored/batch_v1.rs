@@ -46,8 +46,8 @@ pub(super) fn write(w: &mut Writer, operation: &Operation) -> Result<(), Fault> 
         Operation::Report(report) => write_report(w, report)?,
         Operation::PutPolicy(put) => write_put(w, put)?,
         Operation::DeletePolicy(delete) => write_delete(w, delete),
-        Operation::Resume(_) | Operation::Upgrade(_) => {
-            return Err(Fault::invalid("kind", "needs format 2"));
+        Operation::Resume(_) | Operation::Renew(_) | Operation::Upgrade(_) => {
+            return Err(Fault::invalid("kind", "needs a newer format"));
         }
         Operation::Seed(secret) => {
             w.u32(SEED);

@@ -24,7 +24,7 @@ pub(super) fn is_needed(operation: &Operation) -> bool {
         Operation::Release(release) => release.sent_late.is_some(),
         Operation::Extend(extend) => extend.sent_late.is_some(),
         Operation::PutPolicy(put) => put.policy.rules_needed() > Rules::V1,
-        Operation::Resume(_) | Operation::Upgrade(_) => true,
+        Operation::Resume(_) | Operation::Renew(_) | Operation::Upgrade(_) => true,
         Operation::Cancel(_)
         | Operation::Unwake(_)
         | Operation::Report(_)
@@ -64,6 +64,7 @@ pub(super) fn write(w: &mut Writer, operation: &Operation) -> Result<(), Fault> 
         | Operation::Unwake(_)
         | Operation::Report(_)
         | Operation::DeletePolicy(_)
+        | Operation::Renew(_)
         | Operation::Seed(_) => batch_v1::write(w, operation)?,
     }
     Ok(())
@@ -93,6 +94,7 @@ pub(super) fn read(
         | Operation::Unwake(_)
         | Operation::Report(_)
         | Operation::DeletePolicy(_)
+        | Operation::Renew(_)
         | Operation::Seed(_) => {}
     }
     Ok(operation)

@@ -7,6 +7,7 @@ mod amounts_v1;
 mod batch;
 mod batch_v1;
 mod batch_v2;
+mod batch_v3;
 mod codec;
 mod error;
 mod fault;

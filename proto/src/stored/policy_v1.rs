@@ -53,7 +53,7 @@ pub(super) fn read(r: &mut Reader<'_>, names: &mut NameCache) -> Result<Policy, 
         estimate: variant(r, "estimate", &ESTIMATES)?,
         rejected_counts: r.bool("rejected_counts")?,
         estimate_sigmas_milli: r.u32("estimate_sigmas_milli")?,
-        hold_max: None,
+        ..Policy::default()
     };
     check(&policy)?;
     Ok(policy)

@@ -2,9 +2,10 @@
 
 use crate::fixtures::amounts;
 use weir_admission::{
-    AdmitOutcome, Admitted, CancelOutcome, Deferred, ExtendOutcome, GrantId, LimitName, LimitUse,
-    Outcome, PolicyOutcome, PriorityName, PriorityUse, Refusal, Rejected, ReleaseOutcome,
-    ReportOutcome, ShardId, TargetName, TargetView,
+    AdmitOutcome, Admitted, Amounts, BranchId, CancelOutcome, Deferred, DimensionName,
+    ExtendOutcome, GrantId, LimitName, LimitUse, LoanView, Outcome, PolicyOutcome, PriorityName,
+    PriorityUse, Refusal, RegionName, Rejected, ReleaseOutcome, ReportOutcome, ShardId, TargetName,
+    TargetView,
 };
 use weir_proto::convert;
 use weir_proto::error::{Reason, WireError};
@@ -292,8 +293,33 @@ fn refusals_and_mismatched_outcomes_become_errors() {
     assert_eq!(error.reason, Reason::Internal);
 }
 
+fn a_loan() -> (LoanView, v1::Loan) {
+    let size = vec![(DimensionName::new("requests").unwrap(), 3)];
+    let loan = LoanView {
+        branch: BranchId { node: 1, start: 2 },
+        region: RegionName::new("eu").unwrap(),
+        size: Amounts::new(size).unwrap(),
+        counts: vec![11],
+        silent_for: 4,
+        alone: true,
+        ends_in: 5,
+    };
+    let written = v1::Loan {
+        node_id: 1,
+        start: 2,
+        region: "eu".into(),
+        size: [("requests".into(), 3)].into(),
+        counts: vec![11],
+        silent_for_us: 4,
+        alone: true,
+        ends_in_us: 5,
+    };
+    (loan, written)
+}
+
 #[test]
 fn a_target_is_converted() {
+    let (loan, written) = a_loan();
     let view = TargetView {
         name: target(),
         version: 2,
@@ -303,6 +329,7 @@ fn a_target_is_converted() {
             used: 3,
             cap: 500,
             guard: 4,
+            lent: 11,
         }],
         priorities: vec![PriorityUse {
             name: PriorityName::new("batch").unwrap(),
@@ -323,6 +350,7 @@ fn a_target_is_converted() {
         returns_percent: 0,
         reply_window: 0,
         reply_window_max: 0,
+        loans: vec![loan],
     };
     let expected = v1::Target {
         name: "openai/gpt-5".into(),
@@ -334,6 +362,7 @@ fn a_target_is_converted() {
             used: 3,
             cap: 500,
             guard_us: 4,
+            lent: 11,
         }],
         priorities: vec![v1::PriorityUse {
             name: "batch".into(),
@@ -354,6 +383,7 @@ fn a_target_is_converted() {
         returns_percent: Some(0),
         reply_window_us: 0,
         reply_window_max_us: 0,
+        loans: vec![written],
     };
     assert_eq!(convert::target::write(&view, SHARD), expected);
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use weir_admission::{
-    Admit, Amounts, AskName, CallOutcome, DeletePolicy, DimensionName, EnforcedBy, Estimate,
-    Extend, GrantId, Headroom, InitialUse, Kind, Limit, LimitName, Operation, Policy, Principal,
-    Priority, PriorityName, ProviderCounts, PutPolicy, Release, Report, Rules, Stamp, TargetName,
-    TenantName,
+    Admit, Amounts, AskName, Blocks, BranchId, CallOutcome, DeletePolicy, DimensionName,
+    EnforcedBy, Estimate, Extend, GrantId, Headroom, InitialUse, Kind, Limit, LimitName, Operation,
+    Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy, RegionName, Release,
+    Renew, Report, Rules, Stamp, TargetName, TenantName,
 };
 
 /// A stored batch.
@@ -96,6 +96,46 @@ pub(crate) fn batches_v2() -> Vec<Fixture> {
             vec![Operation::PutPolicy(Box::new(put))],
         ),
         batch("older", 7, older.chain([upgrade]).collect()),
+    ]
+}
+
+/// Every fixture of format 3, likewise.
+pub(crate) fn batches_v3() -> Vec<Fixture> {
+    let tokens =
+        |units| Amounts::new(vec![(DimensionName::new("tokens").unwrap(), units)]).unwrap();
+    let renew = Operation::Renew(Box::new(Renew {
+        target: target("openai/gpt-5"),
+        branch: BranchId {
+            node: 4,
+            start: 1 << 56,
+        },
+        region: RegionName::new("eu").unwrap(),
+        number: 300,
+        answered: 299,
+        policy_version: 2,
+        call: tokens(500),
+        holds: tokens(70_000),
+        used: vec![0, 123_456],
+        alone: true,
+    }));
+    let (mut off, mut alone) = (put_policy(), put_small());
+    (off.policy.blocks, off.policy.home) = (Blocks::Off, RegionName::new("us-west").ok());
+    alone.policy.alone_for = 120_000_000;
+    for limit in &mut alone.policy.limits {
+        (limit.kind, limit.per, limit.burst) = (Kind::Sliding, 60_000_000, None);
+    }
+    let puts = [off, alone].map(|put| Operation::PutPolicy(Box::new(put)));
+    let older = batches_v2().into_iter().flat_map(|batch| batch.operations);
+    vec![
+        batch("renew", 1, vec![renew.clone()]),
+        batch("put_regional", 2, puts.into()),
+        batch(
+            "older",
+            3,
+            older
+                .chain([Operation::Upgrade(Rules::V3), renew])
+                .collect(),
+        ),
     ]
 }
 
@@ -286,7 +326,7 @@ pub(crate) fn put_policy() -> PutPolicy {
         estimate: Estimate::Reserve,
         rejected_counts: false,
         estimate_sigmas_milli: 1_250,
-        hold_max: None,
+        ..Policy::default()
     };
     PutPolicy {
         target: target("openai/gpt-5"),
@@ -323,7 +363,7 @@ fn put_small() -> PutPolicy {
         estimate: Estimate::Learned,
         rejected_counts: true,
         estimate_sigmas_milli: 2_500,
-        hold_max: None,
+        ..Policy::default()
     };
     PutPolicy {
         target: target("t"),

@@ -4,14 +4,15 @@ use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use weir_admission::limits::{
-    CALLER_DURATION_MAX, DIMENSIONS_MAX, HORIZON_MAX, HORIZON_MIN, LIMITS_MAX, PERIOD_MAX,
-    PERIOD_MIN, PRIORITIES_MAX, SIGMAS_MILLI_MAX, UNITS_MAX, WEIGHT_MAX, WINDOW_KNOB_MAX,
+    ALONE_FOR_MAX, ALONE_PERIOD_MAX, CALLER_DURATION_MAX, DIMENSIONS_MAX, HORIZON_MAX, HORIZON_MIN,
+    LIMITS_MAX, PERIOD_MAX, PERIOD_MIN, PRIORITIES_MAX, SIGMAS_MILLI_MAX, UNITS_MAX, WEIGHT_MAX,
+    WINDOW_KNOB_MAX,
 };
 use weir_admission::{
-    Admit, Amounts, AskName, CallOutcome, DeletePolicy, DimensionName, EnforcedBy, Estimate,
-    Extend, GrantId, Headroom, InitialUse, Kind, Limit, LimitName, Operation, Policy, Principal,
-    Priority, PriorityName, ProviderCounts, PutPolicy, Release, Report, Rules, Stamp, TargetName,
-    TenantName,
+    Admit, Amounts, AskName, Blocks, BranchId, CallOutcome, DeletePolicy, DimensionName,
+    EnforcedBy, Estimate, Extend, GrantId, Headroom, InitialUse, Kind, Limit, LimitName, Operation,
+    Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy, RegionName, Release,
+    Renew, Report, Rules, Stamp, TargetName, TenantName,
 };
 
 /// A valid name, short or long, with or without special characters.
@@ -278,7 +279,53 @@ fn priorities() -> impl Strategy<Value = Vec<Priority>> {
     })
 }
 
+fn region() -> impl Strategy<Value = RegionName> {
+    name().prop_map(|text| RegionName::new(&text).unwrap())
+}
+
+pub(crate) fn renew() -> impl Strategy<Value = Renew> {
+    let numbers = (any::<[u64; 4]>(), 1..=u64::MAX);
+    let costs = (amounts(), amounts(), vec(units(), 0..=LIMITS_MAX));
+    (target(), region(), numbers, costs, any::<bool>()).prop_map(
+        |(target, region, numbers, (call, holds, used), alone)| {
+            let ([node, start, answered, policy_version], number) = numbers;
+            Renew {
+                target,
+                branch: BranchId { node, start },
+                region,
+                number,
+                answered: answered % number,
+                policy_version,
+                call,
+                holds,
+                used,
+                alone,
+            }
+        },
+    )
+}
+
 pub(crate) fn policy() -> impl Strategy<Value = Policy> {
+    let lending = prop_oneof![4 => Just((Blocks::On, 0)), 1 => Just((Blocks::Off, 0)), 1 => (Just(Blocks::On), 1..=ALONE_FOR_MAX)];
+    (
+        policy_of_rules_2(),
+        lending,
+        option::weighted(0.2, region()),
+    )
+        .prop_map(|(mut policy, (blocks, alone_for), home)| {
+            for limit in policy.limits.iter_mut().filter(|_| alone_for > 0) {
+                (limit.kind, limit.per, limit.burst) = (Kind::Sliding, ALONE_PERIOD_MAX, None);
+            }
+            Policy {
+                blocks,
+                alone_for,
+                home,
+                ..policy
+            }
+        })
+}
+
+fn policy_of_rules_2() -> impl Strategy<Value = Policy> {
     let headroom = prop_oneof![
         Just(Headroom::Auto),
         Just(Headroom::On),
@@ -319,6 +366,7 @@ pub(crate) fn policy() -> impl Strategy<Value = Policy> {
                     rejected_counts,
                     estimate_sigmas_milli,
                     hold_max,
+                    ..Policy::default()
                 }
             },
         )
@@ -356,5 +404,6 @@ pub(crate) fn operation() -> impl Strategy<Value = Operation> {
         any::<[u8; 16]>().prop_map(Operation::Seed),
         target().prop_map(Operation::Resume),
         Just(Operation::Upgrade(Rules::V2)),
+        renew().prop_map(|renew| Operation::Renew(Box::new(renew))),
     ]
 }

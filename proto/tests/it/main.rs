@@ -13,6 +13,7 @@ mod generate;
 mod golden;
 mod page;
 mod refuse;
+mod renew;
 mod replay;
 mod session;
 mod stored;

@@ -40,28 +40,30 @@ fn said(error: StoredError) -> String {
 #[test]
 fn a_newer_format_is_refused() {
     let mut bytes = batch();
-    bytes[0] = 3;
+    bytes[0] = 4;
     assert_eq!(
         decode_batch(&bytes).unwrap_err(),
         StoredError::NewerFormat {
             what: "batch",
-            found: 3,
-            known: 2
+            found: 4,
+            known: 3
         }
     );
     bytes.splice(0..1, [252, 0xff, 0xff, 0xff, 0xff]);
     assert_eq!(
         said(decode_batch(&bytes).unwrap_err()),
-        "batch has format 4294967295, the newest known here is 2"
+        "batch has format 4294967295, the newest known here is 3"
     );
 }
 
 #[test]
 fn a_format_holds_only_what_belongs_to_it() {
     // Format, stamp, number of operations, then the operations.
-    let table: [(&[u8], &str); 3] = [
+    let table: [(&[u8], &str); 5] = [
         (&[1, 0, 1, 10, 2], "kind is unknown"),
-        (&[2, 0, 1, 10, 3], "known here, 1 to 2, is 3"),
+        (&[2, 0, 1, 10, 4], "known here, 1 to 3, is 4"),
+        (&[2, 0, 1, 11], "kind is unknown"),
+        (&[3, 0, 1, 10, 3], "format is newer than the batch needs"),
         (&[2, 0, 0], "format is newer than the batch needs"),
     ];
     for (bytes, expected) in table {

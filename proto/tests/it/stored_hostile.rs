@@ -16,7 +16,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bodies_never_panic(format in 1..=2_u8, kind in 0..11_u8, body in vec(any::<u8>(), 0..512)) {
+    fn arbitrary_bodies_never_panic(format in 1..=3_u8, kind in 0..12_u8, body in vec(any::<u8>(), 0..512)) {
         let mut bytes = vec![format, 0, 1, kind];
         bytes.extend_from_slice(&body);
         check(&bytes);

@@ -159,8 +159,17 @@ impl Group {
 pub(super) fn restrict_to(rules: Rules, batch: &mut [Operation]) -> Result<(), ProposeError> {
     match rules {
         Rules::V1 => batch.iter_mut().try_for_each(restrict_to_v1),
-        Rules::V2 => Ok(()),
+        Rules::V2 => batch.iter().try_for_each(restrict_to_v2),
+        Rules::V3 => Ok(()),
     }
+}
+
+fn restrict_to_v2(operation: &Operation) -> Result<(), ProposeError> {
+    let switches = matches!(operation, Operation::Upgrade(rules) if *rules > Rules::V2);
+    if switches || operation.rules_needed() > Rules::V2 {
+        return Err(ProposeError::NotABatch("it needs newer rules".to_owned()));
+    }
+    Ok(())
 }
 
 fn restrict_to_v1(operation: &mut Operation) -> Result<(), ProposeError> {
@@ -169,7 +178,10 @@ fn restrict_to_v1(operation: &mut Operation) -> Result<(), ProposeError> {
         Operation::Release(release) => release.sent_late = None,
         Operation::Extend(extend) => extend.sent_late = None,
         Operation::PutPolicy(put) if put.policy.rules_needed() == Rules::V1 => {}
-        Operation::PutPolicy(_) | Operation::Resume(_) | Operation::Upgrade(_) => {
+        Operation::PutPolicy(_)
+        | Operation::Resume(_)
+        | Operation::Renew(_)
+        | Operation::Upgrade(_) => {
             return Err(ProposeError::NotABatch("it needs newer rules".to_owned()));
         }
         Operation::Cancel(_)

@@ -480,7 +480,7 @@ pub(crate) fn put(name: &str, cap: u64) -> Operation {
         estimate: Estimate::Learned,
         rejected_counts: true,
         estimate_sigmas_milli: limits::SIGMAS_MILLI_DEFAULT,
-        hold_max: None,
+        ..Policy::default()
     };
     let put = PutPolicy {
         target: target(name),

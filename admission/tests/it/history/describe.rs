@@ -71,6 +71,7 @@ fn operation_text(operation: &Operation) -> String {
                 delete.target, delete.expected_version
             )
         }
+        Operation::Renew(renew) => format!("{renew:?}"),
         Operation::Seed(_) => "seed".into(),
         Operation::Resume(target) => format!("resume {target}"),
         Operation::Upgrade(rules) => format!("upgrade {rules}"),
@@ -135,7 +136,7 @@ fn policy(policy: &Policy) -> String {
         .map(|p| format!("{}/{}", p.name, p.weight))
         .collect();
     text + &format!(
-        "\n    {} tenants {:?} usual {} R {:?} J {:?} horizon {} {:?} {:?} rejected count {} sigmas {} hold {:?}",
+        "\n    {} tenants {:?} usual {} R {:?} J {:?} horizon {} {:?} {:?} rejected count {} sigmas {} hold {:?} blocks {:?} alone {}",
         priorities.join(" "),
         policy.tenant_weights,
         policy.default_tenant_weight,
@@ -146,6 +147,8 @@ fn policy(policy: &Policy) -> String {
         policy.estimate,
         policy.rejected_counts,
         policy.estimate_sigmas_milli,
-        policy.hold_max
+        policy.hold_max,
+        policy.blocks,
+        policy.alone_for
     )
 }

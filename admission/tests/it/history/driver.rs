@@ -4,8 +4,9 @@ use super::policies::{DIMENSIONS, dimension, tenant};
 use super::{Act, CallRef, Cost, End, History, How, Step, Wait, Which};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
-    Admit, AdmitOutcome, Amounts, AskName, CallOutcome, DeletePolicy, Extend, GrantId, Operation,
-    Outcome, Policy, Principal, PriorityName, PutPolicy, Release, Report, Stamp, State, TargetName,
+    Admit, AdmitOutcome, Amounts, AskName, BranchId, CallOutcome, DeletePolicy, Extend, GrantId,
+    Operation, Outcome, Policy, Principal, PriorityName, PutPolicy, Release, Report, Stamp, State,
+    TargetName,
 };
 
 const SECOND: u64 = 1_000_000;
@@ -37,6 +38,7 @@ pub(crate) struct Driver<'a> {
     moments: BTreeSet<u64>,
     books: BTreeMap<CallRef, Book>,
     grants: Vec<(TargetName, GrantId, Amounts)>,
+    renewals: BTreeMap<BranchId, u64>,
 }
 
 pub(crate) fn target(place: usize) -> TargetName {
@@ -58,6 +60,7 @@ impl<'a> Driver<'a> {
             moments: BTreeSet::new(),
             books: BTreeMap::new(),
             grants: Vec::new(),
+            renewals: BTreeMap::new(),
         };
         let mut batch = vec![Operation::Seed([9; 16])];
         for place in 0..super::TARGETS {
@@ -143,6 +146,9 @@ impl<'a> Driver<'a> {
                 let policies = &self.history.policies;
                 let policy = policies[policy % policies.len()].clone();
                 self.put(*target, policy, *expect)
+            }
+            Act::Renew(renewal) => {
+                Operation::Renew(Box::new(renewal.written(&self.state, &mut self.renewals)))
             }
             Act::Resume { target: place } => Operation::Resume(target(*place)),
             Act::Delete {
@@ -327,6 +333,16 @@ impl<'a> Driver<'a> {
                     self.moments.insert(self.now + limit.per);
                 }
             }
+        }
+        if let Operation::Renew(renew) = operation
+            && let Some(view) = self.state.view(&renew.target, self.state.now())
+        {
+            let changes = view
+                .loans
+                .iter()
+                .map(|loan| loan.ends_in)
+                .chain([5 * SECOND]);
+            self.moments.extend(changes.map(|after| self.now + after));
         }
         let Operation::Admit(admit) = operation else {
             return;

@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use weir_admission::{
-    DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, LimitName, Policy,
-    Priority, PriorityName, ProviderCounts, TenantName,
+    Blocks, DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, LimitName,
+    Policy, Priority, PriorityName, ProviderCounts, TenantName,
 };
 
 /// What a history may contain.
@@ -78,6 +78,24 @@ fn priorities() -> impl Strategy<Value = Vec<Priority>> {
 }
 
 pub(crate) fn policy(scope: Scope) -> impl Strategy<Value = Policy> {
+    (policy_of_rules_2(scope), 0..8).prop_map(move |(mut policy, choice)| {
+        match (scope, choice) {
+            (Scope::Everything, 0) => policy.blocks = Blocks::Off,
+            (Scope::Everything, 1 | 2) => {
+                policy.alone_for = if choice == 1 { 10_000_000 } else { 120_000_000 };
+                for limit in &mut policy.limits {
+                    limit.kind = Kind::Sliding;
+                    limit.per = limit.per.clamp(10_000_000, 600_000_000);
+                    limit.burst = limit.burst.min(Some(limit.per));
+                }
+            }
+            _ => {}
+        }
+        policy
+    })
+}
+
+fn policy_of_rules_2(scope: Scope) -> impl Strategy<Value = Policy> {
     let limits = (limit(0), limit(1), limit(2), 1..4usize).prop_map(|(a, b, c, count)| {
         let mut limits = vec![a, b, c];
         limits.truncate(count);
@@ -120,6 +138,7 @@ pub(crate) fn policy(scope: Scope) -> impl Strategy<Value = Policy> {
                     rejected_counts,
                     estimate_sigmas_milli: knobs.5,
                     hold_max: knobs.6,
+                    ..Policy::default()
                 }
             },
         )

@@ -79,6 +79,7 @@ impl Fleet {
                     | Operation::Unwake(_)
                     | Operation::Report(_)
                     | Operation::Resume(_)
+                    | Operation::Renew(_)
                     | Operation::Upgrade(_)
                     | Operation::Seed(_) => {}
                 }

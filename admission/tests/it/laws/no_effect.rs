@@ -113,6 +113,7 @@ fn is_named(entries: &[Entry], admit: &Admit, grant: GrantId) -> bool {
         | Operation::PutPolicy(_)
         | Operation::DeletePolicy(_)
         | Operation::Resume(_)
+        | Operation::Renew(_)
         | Operation::Upgrade(_)
         | Operation::Seed(_) => false,
     };

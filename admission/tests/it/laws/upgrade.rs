@@ -21,6 +21,25 @@ proptest! {
     #![proptest_config(cases(96))]
 
     #[test]
+    fn without_loans_rules_3_decide_like_rules_2(
+        mut history in history(Scope::Everything, 100),
+        when in any::<prop::sample::Index>(),
+    ) {
+        history.fit_rules_2();
+        let (entries, _) = history.run();
+        let [mut old, mut upgraded] = [Rules::V2; 2].map(State::with_rules);
+        for entry in &entries {
+            let stamp = Stamp::from_micros(entry.now);
+            let mut batch = entry.batch.clone();
+            prop_assert_eq!(&old.apply(entry.index, stamp, &batch), &entry.outcomes);
+            if entry.index == when.get(&entries).index {
+                batch.extend(UPGRADE);
+            }
+            prop_assert!(upgraded.apply(entry.index, stamp, &batch).starts_with(&entry.outcomes));
+        }
+    }
+
+    #[test]
     fn an_upgrade_keeps_everything_and_replicas_equal(
         mut history in history(Scope::Everything, 100),
         when in any::<prop::sample::Index>(),

@@ -74,6 +74,7 @@ const EDGES: &[(&str, &str, &[&str], &[&str])] = &[
     ("[[target]]", "reply_window", &["\"0s\"", "\"10s\""], &["\"10001ms\""]),
     ("[[target]]", "send_spread", &["\"0s\"", "\"10s\""], &["\"10001ms\""]),
     ("[[target]]", "hold_max", &["\"0s\"", "\"31d\""], &["\"2678401s\""]),
+    ("[[target]]", "alone_for", &["\"0s\"", "\"1h\""], &["\"3601s\""]),
     ("[[target]]", "horizon", &["\"1ms\"", "\"1s\""], &["\"999us\"", "\"1001ms\""]),
     ("[[target]]", "estimate_sigmas_milli", &["0", "10000"], &["10001"]),
     ("[[target]]", "rejected_counts", &["true", "false"], &["\"yes\"", "1"]),
@@ -127,6 +128,25 @@ fn a_bucket_must_hold_one_unit() {
 }
 
 #[test]
+fn going_on_alone_says_what_it_needs() {
+    let file = file_with("[[target]]", "alone_for", "\"2m\"");
+    let limits = "alone_for: needs only sliding limits, over 10s to 10m";
+    for (old, new, rule) in [
+        ("60s", "9s", limits),
+        ("60s", "601s", limits),
+        ("cap", "kind = 'bucket'\ncap", limits),
+        (
+            "alone_for",
+            "blocks = 'off'\nalone_for",
+            "alone_for: needs blocks",
+        ),
+    ] {
+        let violations = parse(&file.replace(old, new)).unwrap()[0].violations();
+        assert_eq!(Vec::from_iter(violations.iter().map(in_file_terms)), [rule]);
+    }
+}
+
+#[test]
 fn values_of_a_wrong_type_are_explained() {
     for key in reference().iter().filter(|key| key.kind != "tables") {
         // No key is a date.
@@ -155,7 +175,7 @@ fn writing_out_a_default_changes_nothing() {
         assert_eq!(accepts(key, &value).ok(), left_out, "{key:?}");
         written.push(key.name);
     }
-    assert_eq!(written.len(), 10, "{written:?}");
+    assert_eq!(written.len(), 12, "{written:?}");
 }
 
 #[test]

@@ -35,6 +35,14 @@ Columns of limits:
     ENFORCED BY     provider, or us (Weir alone)
     COUNTS          what the provider counts: a call's use, or its reservation
 
+Columns of loans, if branches in other regions have any:
+    LENT TO, REGION the branch's node, and its region
+    BLOCK           units that it may start before their grants arrive
+    COUNTS          units of each cap that are kept free for it, beside those used
+    SILENT FOR      time since its last renewal, normally below a second
+    ALONE           maybe if it could be going on without the leader; its earlier use then counts too
+    ENDS IN         time until the loan is forgotten, unless it is renewed
+
 Columns of priorities:
     WEIGHT, WAITING its weight, and the calls in its queue
     ADMITTED, DEFERRED, REJECTED

@@ -242,6 +242,9 @@ mod tests {
                 "(default) rejected_counts: - -> true",
                 "(default) estimate_sigmas_milli: - -> 2500",
                 "(default) hold_max: - -> default",
+                "(default) blocks: - -> on",
+                "(default) alone_for: - -> default",
+                "(default) home: - -> default",
             ]
         );
     }
@@ -316,6 +319,8 @@ mod tests {
             rejected_counts = false
             estimate_sigmas_milli = 1000
             hold_max = "10m"
+            blocks = "off"
+            home = "eu"
             [[target.limit]]
             name = "rpm"
             dimension = "calls"
@@ -333,7 +338,7 @@ mod tests {
         let new = weir_policy::parse(text).unwrap()[0].spelt_out().unwrap();
         assert_eq!(
             shown(Some(&old), &new).len(),
-            8 + 1 + 1 + 9,
+            8 + 1 + 1 + 11,
             "{:?}",
             shown(Some(&old), &new)
         );

@@ -1,7 +1,7 @@
 //! The answer to `explain`.
 
 use super::decision::grant_text;
-use super::target::if_counted;
+use super::target::{by_limit, if_counted};
 use super::{hold, json_text, lines, span, table, word};
 use crate::ctl::Form;
 use serde_json::{Value, json};
@@ -31,6 +31,13 @@ fn text(request: &wire::ExplainRequest, answer: &wire::ExplainResponse) -> Strin
     if answer.held_for_us > 0 {
         rows.push(("hold", hold(&request.target, answer.held_for_us)));
     }
+    let lent = by_limit(answer.limits.iter().map(|it| (&it.name, it.lent)));
+    rows.extend(lent.map(|lent| {
+        (
+            "lent",
+            format!("{lent}; branches hold this beside what is used"),
+        )
+    }));
     let who = if answer.waits {
         "waiting"
     } else {
@@ -199,6 +206,7 @@ fn json_of(request: &wire::ExplainRequest, answer: &wire::ExplainResponse) -> Va
             "cost": limit.cost,
             "ahead": limit.ahead,
             "used": limit.used,
+            "lent": limit.lent,
             "cap": limit.cap,
             "earliest_in_us": earliest_by(decision, limit),
         })

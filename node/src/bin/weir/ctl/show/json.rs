@@ -52,6 +52,21 @@ pub(super) fn target(target: &wire::Target) -> Value {
         "policy": target.policy.as_ref().map(policy),
         "limits": target.limits.iter().map(limit_use).collect::<Vec<_>>(),
         "priorities": target.priorities.iter().map(priority_use).collect::<Vec<_>>(),
+        "loans": target.loans.iter().map(loan).collect::<Vec<_>>(),
+    })
+}
+
+fn loan(loan: &wire::Loan) -> Value {
+    json!({
+        "node": loan.node_id,
+        // A string, since JSON parsers that use doubles would round it.
+        "start": loan.start.to_string(),
+        "region": loan.region,
+        "size": loan.size,
+        "counts": loan.counts,
+        "silent_for_us": loan.silent_for_us,
+        "alone": loan.alone,
+        "ends_in_us": loan.ends_in_us,
     })
 }
 
@@ -59,6 +74,7 @@ fn limit_use(limit: &wire::LimitUse) -> Value {
     json!({
         "name": limit.name,
         "used": limit.used,
+        "lent": limit.lent,
         "cap": limit.cap,
         "guard_us": limit.guard_us,
     })

@@ -84,6 +84,10 @@ fn text(target: &wire::Target) -> String {
     text.push('\n');
     text += &limits_table(target, &policy);
     text.push('\n');
+    if !target.loans.is_empty() {
+        text += &loans_table(target);
+        text.push('\n');
+    }
     text += &priorities_table(target, &policy);
     text.push('\n');
     text += &knobs(&policy);
@@ -131,6 +135,40 @@ fn limits_table(target: &wire::Target, policy: &wire::Policy) -> String {
         ]);
     }
     lines(&table)
+}
+
+fn loans_table(target: &wire::Target) -> String {
+    let mut table = table(&[
+        "LENT TO",
+        "REGION",
+        "BLOCK",
+        "COUNTS",
+        "SILENT FOR",
+        "ALONE",
+        "ENDS IN",
+    ]);
+    for loan in &target.loans {
+        let names = target.limits.iter().map(|limit| &limit.name);
+        table.add_row([
+            format!("node {}", loan.node_id),
+            loan.region.clone(),
+            units(&loan.size),
+            by_limit(names.zip(loan.counts.iter().copied())).unwrap_or("-".into()),
+            span(loan.silent_for_us),
+            if loan.alone { "maybe" } else { "no" }.into(),
+            span(loan.ends_in_us),
+        ]);
+    }
+    lines(&table)
+}
+
+/// Units of the limits that have any, such as `rpm: 30`; `None` if none has.
+pub(super) fn by_limit<'a>(all: impl Iterator<Item = (&'a String, u64)>) -> Option<String> {
+    let some = all.filter(|(_, units)| *units > 0);
+    let parts: Vec<_> = some
+        .map(|(name, units)| format!("{name}: {units}"))
+        .collect();
+    (!parts.is_empty()).then(|| parts.join(", "))
 }
 
 fn priorities_table(target: &wire::Target, policy: &wire::Policy) -> String {

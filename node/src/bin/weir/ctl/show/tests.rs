@@ -123,6 +123,7 @@ fn a_target() -> wire::Target {
         used,
         cap,
         guard_us,
+        lent: if name == "rpm" { 142 } else { 0 },
     };
     let priority = |name: &str, waiting| wire::PriorityUse {
         name: name.into(),
@@ -135,6 +136,16 @@ fn a_target() -> wire::Target {
         here: waiting / 4,
         late: 20,
         late_unnamed: 18,
+    };
+    let loan = |node_id, region: &str, counts, silent_for_us| wire::Loan {
+        node_id,
+        start: 1 << 56,
+        region: region.into(),
+        size: [("requests".into(), 3)].into(),
+        counts: vec![counts, 0],
+        silent_for_us,
+        alone: counts > 3,
+        ends_in_us: 189_000_000 - silent_for_us,
     };
     wire::Target {
         name: "openai/gpt-5".into(),
@@ -153,6 +164,7 @@ fn a_target() -> wire::Target {
         returns_percent: Some(31),
         reply_window_us: 100_000,
         reply_window_max_us: 10_000_000,
+        loans: vec![loan(4, "eu", 3, 400_000), loan(7, "ap", 139, 21_000_000)],
     }
 }
 
@@ -437,6 +449,7 @@ fn explanations_show_the_binding_limit_and_calls_ahead() {
         dimension: dimension.into(),
         cap,
         used,
+        lent: if name == "rpm" { 6 } else { 0 },
         ahead,
         cost: 1,
         earliest_in_us,

@@ -1,0 +1,255 @@
+//! Loans, as the list of all their renewals and answers.
+
+use super::meter::Meter;
+use super::{SECOND, Target, Units, of};
+use weir_admission::{Amounts, Blocks, Kind, Lent, Limit, LoanView, Renew, RenewOutcome};
+
+/// What a branch may use alone under each limit of some policy.
+type Kept = Vec<(Limit, u64)>;
+
+pub(super) struct Loan {
+    /// Never empty.
+    renewals: Vec<Renewal>,
+    /// The most of all answers that may be in use.
+    kept: Kept,
+    /// Its branch starts nothing after this.
+    last: u64,
+    /// Of all policies in its time.
+    longest_period: u64,
+}
+
+struct Renewal {
+    asked: Renew,
+    at: u64,
+    version: u64,
+    wanted: Units,
+    size: Units,
+    kept: Kept,
+}
+
+/// Two clocks may be 0.2 % apart.
+fn with_drift(span: u64) -> u64 {
+    span + span / 500
+}
+
+/// What is kept, in a period of any limit. Nobody is alone for more than an hour.
+fn under(kept: &Kept, limit: &Limit) -> u64 {
+    let span = limit.per.min(with_drift(3_600 * SECOND) + 2 * SECOND);
+    let same = kept
+        .iter()
+        .filter(|(old, _)| old.dimension == limit.dimension);
+    same.map(|(old, units)| units * span.div_ceil(old.per))
+        .min()
+        .unwrap_or(0)
+}
+
+fn amounts(units: &Units) -> Amounts {
+    Amounts::new(units.clone().into_iter().filter(|it| it.1 > 0).collect()).unwrap()
+}
+
+impl Renewal {
+    fn is_confirmed_by(&self, next: &Renew) -> bool {
+        next.answered == self.asked.number && !next.alone
+    }
+}
+
+impl Loan {
+    fn newest(&self) -> &Renewal {
+        self.renewals.last().unwrap()
+    }
+
+    fn end(&self, period: u64) -> u64 {
+        self.last + with_drift(period) + 2 * SECOND
+    }
+
+    pub(super) fn until(&self) -> u64 {
+        self.end(self.longest_period)
+    }
+
+    fn alone(&self, now: u64, limit: &Limit) -> u64 {
+        let mut pairs = self.renewals.windows(2);
+        let confirmed = pairs.rfind(|pair| pair[0].is_confirmed_by(&pair[1].asked));
+        let heard = confirmed.unwrap_or(&self.renewals)[0].at;
+        let may_be_alone = self.newest().asked.alone || heard + 5 * SECOND <= now;
+        u64::from(may_be_alone) * under(&self.kept, limit)
+    }
+
+    fn counts(&self, now: u64, meter: &Meter) -> u64 {
+        if meter.limit.kind == Kind::Bucket || self.end(meter.period()) <= now {
+            return 0;
+        }
+        let holds = self
+            .newest()
+            .asked
+            .holds
+            .get(meter.dimension())
+            .unwrap_or(0);
+        holds.max(of(&self.newest().wanted, meter.dimension())) + self.alone(now, &meter.limit)
+    }
+}
+
+impl Target {
+    pub(super) fn lent(&self, meter: &Meter) -> u64 {
+        self.loans
+            .values()
+            .map(|loan| loan.counts(self.now, meter))
+            .sum()
+    }
+
+    /// Forgets loans that are over; the others outlast the limits in force.
+    pub(super) fn sweep_loans(&mut self) {
+        let (now, longest) = (self.now, self.longest_period());
+        self.loans.retain(|_, loan| loan.until() > now);
+        for loan in self.loans.values_mut() {
+            loan.longest_period = loan.longest_period.max(longest);
+        }
+    }
+
+    /// A deferred call of more than 98.8 % of a cap recalls the blocks.
+    pub(super) fn recall_for(&mut self, cost: &Units, due: u64) {
+        let large =
+            |it: &Meter| of(cost, it.dimension()) + it.limit.cap * 12 / 1_000 > it.limit.cap;
+        if !self.loans.is_empty() && self.meters.iter().any(large) {
+            self.recalled_until = self.recalled_until.max(due + self.lapse() + 2 * SECOND);
+        }
+    }
+
+    pub(super) fn renew(&mut self, renew: &Renew) -> RenewOutcome {
+        match self.loans.get(&renew.branch) {
+            Some(loan) if loan.newest().asked.number >= renew.number => return RenewOutcome::Stale,
+            None if self.loans.len() == 64 => return RenewOutcome::Full,
+            Some(_) | None => {}
+        }
+        let mut loan = self.hear(renew);
+        let policy = self.policy.clone().unwrap();
+        let lends = policy.blocks == Blocks::On && !renew.call.is_zero();
+        if lends && self.held_until <= self.now {
+            self.lend(&mut loan, policy.alone_for > 0);
+        }
+        let most = |it: &Limit| {
+            (
+                it.clone(),
+                under(&loan.kept, it).max(under(&loan.newest().kept, it)),
+            )
+        };
+        loan.kept = policy.limits.iter().map(most).collect();
+        let term = (60 * SECOND).max(7 * SECOND + policy.alone_for);
+        loan.last = loan.last.max(self.now + with_drift(term));
+        loan.longest_period = loan.longest_period.max(self.longest_period());
+        let is_new = lends && renew.answered < loan.renewals[0].asked.number;
+        let lent = Lent {
+            number: renew.number,
+            size: amounts(&loan.newest().size),
+            kept: loan.newest().kept.iter().map(|it| it.1).collect(),
+            policy_version: self.version,
+            policy: (is_new || renew.policy_version != self.version).then_some(policy),
+        };
+        let may_go_alone = !renew.call.is_zero() && loan.kept.iter().any(|it| it.1 > 0);
+        if lends || renew.alone || !renew.holds.is_zero() || may_go_alone {
+            self.loans.insert(renew.branch, loan);
+        }
+        RenewOutcome::Lent(Box::new(lent))
+    }
+
+    /// Takes a loan out, with this renewal and an answer that gives nothing.
+    fn hear(&mut self, renew: &Renew) -> Loan {
+        for (branch, loan) in &mut self.loans {
+            if branch.node == renew.branch.node && branch.start < renew.branch.start {
+                loan.last = loan.last.min(self.now);
+            }
+        }
+        let mut loan = self.loans.remove(&renew.branch).unwrap_or(Loan {
+            renewals: Vec::new(),
+            kept: Kept::new(),
+            last: 0,
+            longest_period: 0,
+        });
+        if let Some(before) = loan.renewals.last().filter(|it| it.is_confirmed_by(renew)) {
+            loan.kept = before.kept.clone();
+        }
+        loan.renewals.push(Renewal {
+            asked: renew.clone(),
+            at: self.now,
+            version: self.version,
+            wanted: Units::new(),
+            size: Units::new(),
+            kept: Kept::new(),
+        });
+        loan
+    }
+
+    fn lend(&self, loan: &mut Loan, may_go_alone: bool) {
+        for (place, meter) in self.meters.iter().enumerate() {
+            let (wanted, size) = self.block(loan, meter);
+            let answer = loan.renewals.last_mut().unwrap();
+            for (all, units) in [(&mut answer.wanted, wanted), (&mut answer.size, size)] {
+                let least = all.entry(meter.dimension().clone()).or_insert(units);
+                *least = units.min(*least);
+            }
+            let asked = &answer.asked;
+            if may_go_alone
+                && (asked.policy_version, asked.used.len()) == (self.version, self.meters.len())
+            {
+                let (logged, cap) = (meter.used(self.now), meter.limit.cap);
+                let used = asked.used[place].min(logged);
+                let kept = if logged > cap {
+                    used * cap / logged
+                } else {
+                    used
+                };
+                answer.kept.push((meter.limit.clone(), kept));
+            }
+        }
+    }
+
+    /// What one limit wants to lend, and what it can.
+    fn block(&self, loan: &Loan, meter: &Meter) -> (u64, u64) {
+        let (now, cap, asked) = (self.now, meter.limit.cap, &loan.newest().asked);
+        if meter.limit.kind == Kind::Bucket || now < self.recalled_until {
+            return (0, 0);
+        }
+        let others = self
+            .loans
+            .values()
+            .filter(|it| it.end(meter.period()) > now);
+        let branches = others.count() as u64 + 1;
+        let room =
+            cap.saturating_sub(meter.used(now) + self.lent(meter) + loan.alone(now, &meter.limit));
+        let mut wanted = cap * 12 / 1_000 / branches;
+        let nobody_waits = (0..self.classes.len()).all(|class| self.line(class).is_empty());
+        if nobody_waits && meter.limit.per <= 3_600 * SECOND {
+            let most = (cap / 20).max(asked.call.get(meter.dimension()).unwrap_or(0));
+            wanted = wanted.max(most.min(room / branches).min(room / 2));
+        }
+        let has = match loan.renewals.as_slice() {
+            [.., before, _] if before.version == self.version && now < loan.last => {
+                of(&before.size, meter.dimension())
+            }
+            _ => 0,
+        };
+        let keeps = has.min(asked.holds.get(meter.dimension()).unwrap_or(0));
+        (wanted, wanted.min(room.max(keeps)))
+    }
+
+    pub(super) fn view_loans(&self) -> Vec<LoanView> {
+        let now = self.now;
+        let view = |loan: &Loan| LoanView {
+            branch: loan.newest().asked.branch,
+            region: loan.renewals[0].asked.region.clone(),
+            size: if now < loan.last {
+                amounts(&loan.newest().size)
+            } else {
+                Amounts::default()
+            },
+            counts: self.meters.iter().map(|it| loan.counts(now, it)).collect(),
+            silent_for: now - loan.newest().at,
+            alone: self.meters.iter().any(|it| loan.alone(now, &it.limit) > 0),
+            ends_in: loan.until() - now,
+        };
+        self.loans
+            .values()
+            .filter(|it| it.until() > now)
+            .map(view)
+            .collect()
+    }
+}

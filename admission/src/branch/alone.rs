@@ -1,0 +1,135 @@
+//! A branch that is cut off decides by the rules of home, under caps as large as its own recent use.
+
+use super::recent::Recent;
+use super::reports::Reports;
+use super::terms::{Terms, limited};
+use crate::{
+    Admit, AdmitOutcome, Amounts, CallOutcome, Operation, Outcome, Policy, Principal,
+    ProviderCounts, PutPolicy, Rejected, Release, Stamp, State, TargetName,
+};
+
+/// The state of one outage.
+#[derive(Debug)]
+pub(super) struct Alone(State);
+
+impl Alone {
+    /// Its logs begin with the recent starts, and are full.
+    pub(super) fn begin(
+        now: Stamp,
+        target: &TargetName,
+        terms: &Terms,
+        recent: &mut Recent,
+    ) -> Option<Alone> {
+        let mut policy = terms.policy().clone();
+        let used = recent.used(now.into(), &policy);
+        let mut caps = used
+            .iter()
+            .zip(terms.kept())
+            .map(|(used, kept)| *used.min(kept));
+        for limit in &mut policy.limits {
+            limit.cap = caps.next()?;
+        }
+        let put = PutPolicy {
+            target: target.clone(),
+            principal: Principal::new("branch").ok()?,
+            policy,
+            expected_version: None,
+        };
+        let mut state = State::default();
+        state.apply(0, now, &[Operation::PutPolicy(Box::new(put))]);
+        for (sent_by, dimension, units) in recent.starts() {
+            state.assume_start(target, sent_by, dimension, units);
+        }
+        Some(Alone(state))
+    }
+
+    /// `None` if the answer has to come from home.
+    pub(super) fn ask(
+        &mut self,
+        now: Stamp,
+        admit: Admit,
+        terms: &Terms,
+        reports: &mut Reports,
+    ) -> Option<AdmitOutcome> {
+        if reports.is_full() {
+            return None;
+        }
+        let ask = Operation::Admit(Box::new(admit.clone()));
+        let Outcome::Admit(mut outcome) = self.apply(now, &ask, reports)? else {
+            return None;
+        };
+        match &mut outcome {
+            AdmitOutcome::Admitted(admitted) => {
+                admitted.policy_version = terms.policy_version();
+                reports.add(now.into(), &admit, admitted);
+            }
+            AdmitOutcome::Deferred(deferred) => {
+                (deferred.policy_version, deferred.ticket) = (terms.policy_version(), None);
+            }
+            // It may well fit the whole cap.
+            AdmitOutcome::Rejected(Rejected::NeverFits { .. }) => return None,
+            AdmitOutcome::Rejected(_) => {}
+        }
+        Some(outcome)
+    }
+
+    /// `None` unless it is a release, an extend or a cancel.
+    pub(super) fn settle(
+        &mut self,
+        now: Stamp,
+        operation: &Operation,
+        reports: &mut Reports,
+    ) -> Option<Outcome> {
+        let (Operation::Release(_) | Operation::Extend(_) | Operation::Cancel(_)) = operation
+        else {
+            return None;
+        };
+        self.apply(now, operation, reports)
+    }
+
+    /// Applies an operation, and corrects the report of a grant that it ends.
+    fn apply(
+        &mut self,
+        now: Stamp,
+        operation: &Operation,
+        reports: &mut Reports,
+    ) -> Option<Outcome> {
+        let held = self.0.grant_held(operation);
+        let batch = std::slice::from_ref(operation);
+        let (mut outcomes, settlements) = self.0.apply_settling(reports.next_index(), now, batch);
+        if let [Some(_)] = settlements.as_slice() {
+            if let Operation::Release(release) = operation {
+                released(self.0.policy(&release.target)?, release, reports);
+            } else if let Some(unused) = held {
+                reports.remove(unused);
+            }
+        }
+        outcomes.pop()
+    }
+}
+
+fn released(policy: &Policy, release: &Release, reports: &mut Reports) {
+    match release.outcome {
+        CallOutcome::Ok | CallOutcome::Failed => {
+            reports.correct(release.grant, |charged| {
+                counted(policy, charged, &release.actual)
+            });
+        }
+        CallOutcome::Throttled { .. } if policy.rejected_counts => {}
+        CallOutcome::Throttled { .. } | CallOutcome::NotSent => reports.remove(release.grant),
+    }
+}
+
+/// What the provider counts of a call. A report cannot name a reservation, so it names the larger number.
+fn counted(policy: &Policy, charged: &Amounts, actual: &Amounts) -> Amounts {
+    limited(policy, |dimension| {
+        let charged = charged.get(dimension).unwrap_or(0);
+        let used = actual.get(dimension).unwrap_or(charged);
+        let mut limits = policy.limits.iter().filter(|it| it.dimension == *dimension);
+        if limits.any(|it| it.provider_counts == ProviderCounts::Reservation) {
+            used.max(charged)
+        } else {
+            used
+        }
+    })
+}

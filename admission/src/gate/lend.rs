@@ -1,0 +1,148 @@
+//! How a renewal is answered: the size of a block, and what is kept for a branch that may go on alone.
+
+use super::Target;
+use crate::limits::{BLOCK_IDLE_MILLI, BLOCKS_BUSY_MILLI, PACED_PERIOD_MAX, RECALL_TAKES};
+use crate::loans::{Guarded, Loan, Offer};
+use crate::time::Time;
+use crate::units::{Units, at};
+use crate::{Amounts, Blocks, DimensionName, Kind, Lent, Renew, RenewOutcome};
+use std::collections::BTreeMap;
+
+impl Target {
+    /// Answers a valid renewal, under a policy.
+    pub(crate) fn renew(&mut self, now: Time, renew: &Renew) -> RenewOutcome {
+        match self.loans.get(renew.branch) {
+            Some(loan) if renew.number <= loan.number() => return RenewOutcome::Stale,
+            None if self.loans.is_full() => return RenewOutcome::Full,
+            Some(_) | None => {}
+        }
+        let known = self.loans.take_out(now, renew.branch);
+        let mut loan = known.unwrap_or_else(|| Loan::new(now, renew));
+        loan.hear(renew);
+        let policy = self.policies.settings();
+        let lends = policy.blocks == Blocks::On && !renew.call.is_zero();
+        let offer = if lends && self.meters.held_for(now) == 0 {
+            self.offer(now, renew, &loan)
+        } else {
+            Offer::nothing(self.policies.version())
+        };
+        loan.answer(now, &offer, policy);
+        // Versions begin anew once a deleted target is forgotten, and so do its loans.
+        let has_policy =
+            renew.policy_version == offer.policy_version && (!lends || loan.is_known_to(renew));
+        let policy = (!has_policy).then(|| policy.clone());
+        let is_given_back = renew.call.is_zero() && renew.holds.is_zero() && !renew.alone;
+        if lends || !(is_given_back || loan.is_unused()) {
+            self.loans.insert(renew.branch, loan);
+        }
+        self.count_loans(now);
+        RenewOutcome::Lent(Box::new(Lent {
+            number: renew.number,
+            size: offer.size,
+            kept: offer.kept,
+            policy_version: offer.policy_version,
+            policy,
+        }))
+    }
+
+    /// In each dimension, the least that its limits allow. The `loan` is not among the target's at this point.
+    fn offer(&self, now: Time, renew: &Renew, loan: &Loan) -> Offer {
+        let policy_version = self.policies.version();
+        let logged: Vec<u64> = self.meters.used(now).collect();
+        let mut blocks: BTreeMap<&DimensionName, (u64, u64)> = BTreeMap::new();
+        for (of, logged) in self.meters.guarded().zip(&logged) {
+            let taken = [*logged, self.loans.lent(now, of), loan.kept(now, of.limit)];
+            let room = taken.into_iter().fold(of.limit.cap, u64::saturating_sub);
+            let dimension = &of.limit.dimension;
+            let wanted = self.wanted(now, of, room, renew.call.get(dimension).unwrap_or(0));
+            let size = wanted.min(room.max(loan.standing(now, policy_version, dimension)));
+            let least = blocks.entry(dimension).or_insert((wanted, size));
+            *least = (least.0.min(wanted), least.1.min(size));
+        }
+        Offer {
+            policy_version,
+            wanted: Amounts::without_zeros(blocks.iter().map(|(it, (wanted, _))| (*it, *wanted))),
+            size: Amounts::without_zeros(blocks.iter().map(|(it, (_, size))| (*it, *size))),
+            kept: self.kept(renew, &logged),
+        }
+    }
+
+    /// The block that a limit would give to one more branch, whose calls cost about `call`.
+    fn wanted(&self, now: Time, of: Guarded<'_>, room: u64, call: u64) -> u64 {
+        if of.limit.kind == Kind::Bucket || self.loans.are_recalled(now) {
+            return 0;
+        }
+        let branches = self.loans.count(now, of).saturating_add(1);
+        let least = part(milli(of.limit.cap, BLOCKS_BUSY_MILLI), 1, branches);
+        // What a dead branch holds of a budget is lost for a long time.
+        if self.lines.is_anyone_waiting() || of.limit.per > PACED_PERIOD_MAX {
+            return least;
+        }
+        // At most half of the room, because the grants that restore the block need as much again.
+        let spare = part(room, 1, branches.max(2));
+        least.max(spare.min(milli(of.limit.cap, BLOCK_IDLE_MILLI).max(call)))
+    }
+
+    /// What a branch has used, as far as the logs bear it out. Under a lowered cap it is its share of that.
+    fn kept(&self, renew: &Renew, logged: &[u64]) -> Vec<u64> {
+        let policy = self.policies.settings();
+        let applies = renew.policy_version == self.policies.version()
+            && renew.used.len() == policy.limits.len();
+        if policy.alone_for == 0 || !applies {
+            return Vec::new();
+        }
+        let each = policy.limits.iter().zip(logged).zip(&renew.used);
+        each.map(|((limit, logged), used)| {
+            part(*used.min(logged), limit.cap, limit.cap.max(*logged))
+        })
+        .collect()
+    }
+
+    /// Tells the meters what the loans count from now on.
+    pub(super) fn count_loans(&mut self, now: Time) {
+        let limits: Vec<_> = self.meters.guarded().collect();
+        self.loans.review(now, &limits);
+        self.meters.set_lent(|of| self.loans.lent(now, of));
+    }
+
+    /// Recalls all blocks if a call that is `due` back then would never fit beside them.
+    pub(super) fn make_way(&mut self, cost: &Units, due: Time) {
+        let is_too_large = |Guarded { limit, .. }: Guarded<'_>| {
+            let cost = self
+                .meters
+                .slot_of(&limit.dimension)
+                .map_or(0, |slot| at(cost, slot));
+            cost.saturating_add(milli(limit.cap, BLOCKS_BUSY_MILLI)) > limit.cap
+        };
+        if !self.loans.is_empty() && self.meters.guarded().any(is_too_large) {
+            self.loans
+                .recall(due.after(self.lapse()).after(RECALL_TAKES));
+        }
+    }
+
+    /// Counts a start against the limits, but to no tenant.
+    pub(crate) fn assume_start(
+        &mut self,
+        now: Time,
+        start: Time,
+        dimension: &DimensionName,
+        units: u64,
+    ) {
+        let slot = self.meters.slot_of(dimension);
+        let units = std::array::from_fn(|it| if Some(it) == slot { units } else { 0 });
+        self.meters
+            .charge_ungated(now, start, &units, None, self.rules);
+    }
+}
+
+/// `units * times / over`, rounded down; 0 if `over` is.
+fn part(units: u64, times: u64, over: u64) -> u64 {
+    let part = u128::from(units)
+        .saturating_mul(times.into())
+        .checked_div(over.into());
+    part.map_or(0, |part| u64::try_from(part).unwrap_or(u64::MAX))
+}
+
+fn milli(cap: u64, thousandths: u64) -> u64 {
+    part(cap, thousandths, 1_000)
+}

@@ -1,0 +1,248 @@
+//! One branch's loan: the most that it may be using, whichever answers have reached it.
+//!
+//! Units are kept by the names of their dimensions, so that they count under any later policy.
+
+use super::{Guarded, outlasting, stretched};
+use crate::codec::canonical;
+use crate::limits::{ALONE_FOR_MAX, BRANCH_SILENCE, HOME_SILENCE, LEASE};
+use crate::time::Time;
+use crate::{
+    Amounts, BranchId, DimensionName, Kind, Limit, LoanView, Micros, Policy, RegionName, Renew,
+};
+use std::collections::BTreeMap;
+
+/// What home answers to a renewal.
+pub(crate) struct Offer {
+    pub(crate) policy_version: u64,
+    /// The block that the branch should have. What is not free yet is kept free, and lent at a later renewal.
+    pub(crate) wanted: Amounts,
+    /// The part of it that is lent now.
+    pub(crate) size: Amounts,
+    /// See [`crate::Lent::kept`].
+    pub(crate) kept: Vec<u64>,
+}
+
+impl Offer {
+    pub(crate) fn nothing(policy_version: u64) -> Offer {
+        Offer {
+            policy_version,
+            wanted: Amounts::default(),
+            size: Amounts::default(),
+            kept: Vec::new(),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Loan {
+    region: RegionName,
+    /// Numbers of the first and of the newest renewal.
+    first: u64,
+    number: u64,
+    /// The block of the newest answer, and the version of the policy under which it was lent.
+    size: Amounts,
+    policy_version: u64,
+    /// These two count, whichever is larger: see [`Offer::wanted`] and [`Renew::holds`].
+    wanted: Amounts,
+    holds: Amounts,
+    /// That of the newest answer.
+    newest: Promise,
+    /// The earliest time and the largest units of all answers on which the branch may rely.
+    open: Promise,
+    /// See [`Renew::alone`].
+    alone: bool,
+    /// The latest time at which the branch may allow a start.
+    last: Time,
+    /// How long after that it is remembered: as long as any limit that it has known could need it.
+    memory: Micros,
+}
+
+canonical!(Loan {
+    region,
+    first,
+    number,
+    size,
+    policy_version,
+    wanted,
+    holds,
+    newest,
+    open,
+    alone,
+    last,
+    memory
+});
+
+/// What home keeps for a branch that falls silent.
+#[derive(Clone, Debug)]
+struct Promise {
+    made: Time,
+    /// By dimension and period, units that the branch does not exceed alone.
+    kept: BTreeMap<(DimensionName, Micros), u64>,
+}
+
+canonical!(Promise { made, kept });
+
+impl Promise {
+    fn new(made: Time, limits: &[Limit], kept: impl IntoIterator<Item = u64>) -> Promise {
+        let mut promise = Promise {
+            made,
+            kept: BTreeMap::new(),
+        };
+        for (limit, units) in limits.iter().zip(kept) {
+            let least = promise
+                .kept
+                .entry((limit.dimension.clone(), limit.per))
+                .or_insert(units);
+            *least = units.min(*least);
+        }
+        promise
+    }
+
+    /// The most that the branch starts alone within a period of this limit, which may be newer than the promise.
+    fn within(&self, limit: &Limit) -> u64 {
+        let span = limit.per.min(outlasting(ALONE_FOR_MAX));
+        let related = self
+            .kept
+            .iter()
+            .filter(|((dimension, _), _)| *dimension == limit.dimension);
+        let bounds =
+            related.map(|((_, per), units)| units.saturating_mul(span.div_ceil((*per).max(1))));
+        bounds.min().unwrap_or(0)
+    }
+}
+
+impl Loan {
+    /// A loan of nothing, for a branch's first renewal.
+    pub(crate) fn new(now: Time, renew: &Renew) -> Loan {
+        let nothing = Promise::new(now, &[], []);
+        Loan {
+            region: renew.region.clone(),
+            first: renew.number,
+            number: renew.number,
+            size: Amounts::default(),
+            policy_version: 0,
+            wanted: Amounts::default(),
+            holds: Amounts::default(),
+            newest: nothing.clone(),
+            open: nothing,
+            alone: false,
+            last: now,
+            memory: 0,
+        }
+    }
+
+    pub(crate) fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// True if the branch has used an answer about this loan.
+    pub(crate) fn is_known_to(&self, renew: &Renew) -> bool {
+        renew.answered >= self.first
+    }
+
+    /// Takes note of what the branch says.
+    pub(crate) fn hear(&mut self, renew: &Renew) {
+        // A branch uses an answer only until it renews, so the next renewal that arrives confirms it, or none does.
+        if renew.answered == self.number && !renew.alone {
+            self.open = self.newest.clone();
+        }
+        (self.number, self.alone) = (renew.number, renew.alone);
+        self.holds = renew.holds.clone();
+    }
+
+    /// Takes note of the answer.
+    pub(crate) fn answer(&mut self, now: Time, offer: &Offer, policy: &Policy) {
+        self.policy_version = offer.policy_version;
+        (self.wanted, self.size) = (offer.wanted.clone(), offer.size.clone());
+        let limits = &policy.limits;
+        self.newest = Promise::new(now, limits, offer.kept.iter().copied());
+        let either = limits
+            .iter()
+            .map(|it| self.open.within(it).max(self.newest.within(it)));
+        self.open = Promise::new(self.open.made, limits, either);
+        let term = LEASE.max(BRANCH_SILENCE.saturating_add(policy.alone_for));
+        self.last = self.last.max(now.after(stretched(term)));
+    }
+
+    /// The part of its block that needs no new room: it was lent under this policy, and has counted ever since.
+    pub(crate) fn standing(
+        &self,
+        now: Time,
+        policy_version: u64,
+        dimension: &DimensionName,
+    ) -> u64 {
+        let stands = now < self.last && policy_version == self.policy_version;
+        let units = self.size.get(dimension).min(self.holds.get(dimension));
+        units.filter(|_| stands).unwrap_or(0)
+    }
+
+    /// True if the branch holds nothing, and no answer lets it go on alone.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.holds.is_zero() && !self.alone && self.open.kept.values().all(|units| *units == 0)
+    }
+
+    /// Units that count against a limit. A bucket gets no blocks.
+    pub(crate) fn counts(&self, now: Time, of: Guarded<'_>) -> u64 {
+        if of.limit.kind == Kind::Bucket || now >= self.ends(of) {
+            return 0;
+        }
+        let dimension = &of.limit.dimension;
+        let block = self.wanted.get(dimension).max(self.holds.get(dimension));
+        block.unwrap_or(0).saturating_add(self.kept(now, of.limit))
+    }
+
+    /// The units among them that the branch may be starting alone.
+    pub(crate) fn kept(&self, now: Time, limit: &Limit) -> u64 {
+        if self.alone || now >= self.silent_from() {
+            self.open.within(limit)
+        } else {
+            0
+        }
+    }
+
+    fn silent_from(&self) -> Time {
+        self.open.made.after(HOME_SILENCE)
+    }
+
+    /// When it stops counting against a limit.
+    pub(super) fn ends(&self, of: Guarded<'_>) -> Time {
+        self.last.after(outlasting(of.period))
+    }
+
+    /// When it is forgotten.
+    pub(super) fn until(&self) -> Time {
+        self.last.after(self.memory)
+    }
+
+    /// Notes that its branch allows no more starts.
+    pub(super) fn stop(&mut self, now: Time) {
+        self.last = self.last.min(now);
+    }
+
+    pub(super) fn outlast(&mut self, limits: &[Guarded<'_>]) {
+        let needed = limits.iter().map(|of| outlasting(of.period));
+        self.memory = needed.fold(self.memory, Micros::max);
+    }
+
+    /// The times at which it changes by itself.
+    pub(super) fn changes(&self, limits: &[Guarded<'_>]) -> impl Iterator<Item = Time> {
+        let ends = limits.iter().map(|of| self.ends(*of));
+        ends.chain([self.silent_from(), self.until()])
+    }
+
+    pub(super) fn view(&self, now: Time, branch: BranchId, limits: &[Guarded<'_>]) -> LoanView {
+        LoanView {
+            branch,
+            region: self.region.clone(),
+            size: if now < self.last {
+                self.size.clone()
+            } else {
+                Amounts::default()
+            },
+            counts: limits.iter().map(|of| self.counts(now, *of)).collect(),
+            silent_for: now.since(self.newest.made),
+            alone: limits.iter().any(|of| self.kept(now, of.limit) > 0),
+            ends_in: self.until().since(now),
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! What a [branch](crate::branch) and its home say to each other about a loan.
+
+use crate::limits::LIMITS_MAX;
+use crate::{Amounts, Policy, RegionName, TargetName};
+
+/// Identifies one [`Branch`](crate::branch::Branch) of a target, and its loan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct BranchId {
+    /// The id of its node.
+    pub node: u64,
+    /// Higher than that of every earlier branch of this node and target, also in earlier processes. It tells home that
+    /// those have stopped.
+    pub start: u64,
+}
+
+/// Asks for a block, keeps it, or gives it back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Renew {
+    /// The target.
+    pub target: TargetName,
+    /// Who asks.
+    pub branch: BranchId,
+    /// Its region. It is only shown.
+    pub region: RegionName,
+    /// Number of this renewal, from 1. It voids the answers to earlier ones that have not arrived.
+    pub number: u64,
+    /// Number of the renewal whose answer is in use, below `number`; 0 if there is none.
+    pub answered: u64,
+    /// Version of the policy that the branch knows; 0 if it knows none.
+    pub policy_version: u64,
+    /// Cost of one of its calls. Without any unit, it wants no block.
+    pub call: Amounts,
+    /// The size of its block, or what it owes if that is more.
+    pub holds: Amounts,
+    /// Units of its granted starts within the last period, for each limit of that policy in its order. Empty if it
+    /// will not go on alone.
+    pub used: Vec<u64>,
+    /// True while it decides alone, and until all that it started alone is reported.
+    pub alone: bool,
+}
+
+impl Renew {
+    /// The first field that breaks a rule, and that rule.
+    pub fn violation(&self) -> Option<(&'static str, &'static str)> {
+        if self.number <= self.answered {
+            Some(("number", "must be above answered"))
+        } else if self.used.len() > LIMITS_MAX {
+            Some(("used", "must have at most 32 limits"))
+        } else {
+            None
+        }
+    }
+}
+
+/// The answer to a renewal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RenewOutcome {
+    /// The terms from now on.
+    Lent(Box<Lent>),
+    /// This renewal or a newer one was seen before; nothing changed.
+    Stale,
+    /// The target has [`LOANS_MAX`](crate::limits::LOANS_MAX) other loans; nothing changed.
+    Full,
+}
+
+/// What a branch may do without waiting for home.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lent {
+    /// Number of the renewal.
+    pub number: u64,
+    /// Its block: the units that it may start before their grants arrive. Without zeros.
+    pub size: Amounts,
+    /// Units per period that home keeps for it if it is cut off, for each limit in the policy's order. Empty if it may
+    /// not go on alone.
+    pub kept: Vec<u64>,
+    /// Version of the policy in force.
+    pub policy_version: u64,
+    /// That policy, unless the branch has it.
+    pub policy: Option<Policy>,
+}

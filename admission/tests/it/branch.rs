@@ -1,0 +1,342 @@
+//! A branch and its home, on one clock. That they keep the cap is a [law](crate::laws).
+
+use crate::make::{self, amounts, limit, policy, principal, priority, target, tenant};
+use weir_admission::branch::{Branch, Debt, Route};
+use weir_admission::limits::LOANS_MAX;
+use weir_admission::{
+    Admit, AdmitOutcome, Admitted, BranchId, CallOutcome, EnforcedBy, Lent, Limit, Operation,
+    Outcome, Policy, RegionName, Release, Renew, RenewOutcome, ReportOutcome, Stamp, State,
+    TargetView,
+};
+
+pub(crate) const SECOND: u64 = 1_000_000;
+
+/// One limit of requests, without guard or pace.
+pub(crate) fn regional(cap: u64, per: u64, alone_for: u64) -> Policy {
+    let limit = Limit {
+        enforced_by: EnforcedBy::Us,
+        burst: Some(per),
+        ..limit("requests", cap, per)
+    };
+    Policy {
+        alone_for,
+        horizon: SECOND,
+        ..policy(vec![limit], &[("high", 3), ("low", 1)])
+    }
+}
+
+pub(crate) fn branch(node: u64, start: u64) -> Branch {
+    Branch::new(
+        target("api/x"),
+        BranchId { node, start },
+        RegionName::new("eu").unwrap(),
+    )
+}
+
+pub(crate) fn ask(id: u64, cost: u64) -> Admit {
+    Admit {
+        target: target("api/x"),
+        tenant: tenant("ann"),
+        principal: principal(),
+        priority: priority("high"),
+        admission_id: id.to_le_bytes().into(),
+        attempt: 1,
+        ask: 1,
+        cost: amounts(&[("requests", cost)]),
+        cost_max: amounts(&[]),
+        labels_digest: 0,
+        deadline: None,
+        dry_run: false,
+        wake: false,
+        answer_within: 0,
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Home {
+    state: State,
+    index: u64,
+    pub(crate) now: u64,
+}
+
+impl Home {
+    pub(crate) fn new(policy: Policy) -> Home {
+        let mut home = Home::default();
+        home.apply(make::put("api/x", policy));
+        home
+    }
+
+    pub(crate) fn stamp(&self) -> Stamp {
+        Stamp::from_micros(self.now)
+    }
+
+    pub(crate) fn apply(&mut self, operation: Operation) -> Outcome {
+        self.index += 1;
+        self.state
+            .apply(self.index, self.stamp(), &[operation])
+            .remove(0)
+    }
+
+    pub(crate) fn lend(&mut self, renew: Renew) -> Option<Lent> {
+        match self.apply(Operation::Renew(renew.into())) {
+            Outcome::Renew(RenewOutcome::Lent(lent)) => Some(*lent),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn grant(&mut self, admit: &Admit) -> Option<Admitted> {
+        match self.apply(Operation::Admit(admit.clone().into())) {
+            Outcome::Admit(AdmitOutcome::Admitted(admitted)) => Some(admitted),
+            _ => None,
+        }
+    }
+
+    fn view(&self) -> TargetView {
+        self.state.view(&target("api/x"), self.stamp()).unwrap()
+    }
+
+    /// Answers the branch's renewal at this second.
+    fn renew(&mut self, second: u64, branch: &mut Branch) {
+        self.now = second * SECOND;
+        let lent = self.lend(branch.renew(self.stamp()).unwrap()).unwrap();
+        assert!(branch.lent(self.stamp(), lent));
+    }
+}
+
+fn at(second: u64) -> Stamp {
+    Stamp::from_micros(second * SECOND)
+}
+
+/// 600 requests a minute, and a block of 30 from second 0.
+fn connected(alone_for: u64) -> (Home, Branch) {
+    let (mut home, mut branch) = (
+        Home::new(regional(600, 60 * SECOND, alone_for)),
+        branch(1, 1),
+    );
+    assert_eq!(branch.ask(at(0), &ask(0, 1)), Route::Home);
+    home.renew(0, &mut branch);
+    (home, branch)
+}
+
+fn borrow(branch: &mut Branch, second: u64, admit: &Admit) -> Option<Debt> {
+    match branch.ask(at(second), admit) {
+        Route::Block { debt, .. } => Some(debt),
+        _ => None,
+    }
+}
+
+#[test]
+fn only_calls_that_fit_and_that_home_would_accept_start_on_the_block() {
+    let of = |name, cost| Admit {
+        priority: priority(name),
+        ..ask(1, cost)
+    };
+    let up_to = |dimension, most| Admit {
+        cost_max: amounts(&[(dimension, most)]),
+        ..ask(1, 5)
+    };
+    for (second, admit, starts) in [
+        (59, of("high", 30), true),
+        (0, of("high", 31), false),
+        (60, of("high", 1), false),
+        (0, of("high", 0), false),
+        (0, of("low", 20), true),
+        (0, of("low", 21), false),
+        (0, of("unknown", 1), false),
+        (0, up_to("requests", 5), true),
+        (0, up_to("requests", 4), false),
+        (0, up_to("unknown", 0), false),
+        (
+            0,
+            Admit {
+                dry_run: true,
+                ..ask(1, 1)
+            },
+            false,
+        ),
+    ] {
+        let debt = borrow(&mut connected(0).1, second, &admit);
+        assert_eq!(debt.is_some(), starts, "{admit:?}");
+    }
+}
+
+#[test]
+fn a_debt_ends_when_its_grant_starts_or_its_call_cannot_count() {
+    let (mut home, mut branch) = connected(0);
+    let whole = ask(1, 30);
+    let debt = borrow(&mut branch, 0, &whole).unwrap();
+    let grant = Admitted {
+        start_in: SECOND,
+        ..home.grant(&whole).unwrap()
+    };
+    branch.repay(at(0), debt, &whole, &grant);
+    assert_eq!(borrow(&mut branch, 0, &ask(2, 1)), None);
+    let unsent = borrow(&mut branch, 1, &ask(3, 30)).unwrap();
+    branch.cancel_debt(unsent);
+    let never_granted = borrow(&mut branch, 1, &ask(4, 30)).unwrap();
+    assert_eq!(branch.expire_debts(at(63)), []);
+    assert_eq!(branch.expire_debts(at(64)), [never_granted]);
+}
+
+#[test]
+fn estimates_follow_home_and_nobody_overtakes_its_own_tenant() {
+    let (mut home, mut branch) = connected(0);
+    let open = |id| Admit {
+        cost_max: amounts(&[("requests", 20)]),
+        ..ask(id, 1)
+    };
+    assert_eq!(borrow(&mut branch, 0, &open(1)), None);
+    let grant = home.grant(&open(1)).unwrap();
+    branch.answered(at(0), &open(1), &AdmitOutcome::Admitted(grant.clone()));
+    let route = branch.ask(at(0), &open(2));
+    assert!(matches!(route, Route::Block { admitted, .. } if admitted.charged == grant.charged));
+
+    let Outcome::Admit(deferred) = home.apply(Operation::Admit(ask(3, 575).into())) else {
+        panic!("no answer")
+    };
+    branch.answered(at(0), &ask(3, 575), &deferred);
+    assert_eq!(borrow(&mut branch, 0, &ask(4, 1)), None);
+    assert!(
+        borrow(
+            &mut branch,
+            0,
+            &Admit {
+                tenant: tenant("bob"),
+                ..ask(5, 1)
+            }
+        )
+        .is_some()
+    );
+    assert!(
+        borrow(&mut branch, 4, &ask(6, 1)).is_some(),
+        "its caller is overdue"
+    );
+}
+
+#[test]
+fn late_and_overtaken_answers_are_ignored() {
+    let (mut home, mut branch) = connected(0);
+    let lent = home.lend(branch.renew(at(1)).unwrap()).unwrap();
+    assert_eq!(lent.policy, None);
+    assert!(!branch.lent(at(2), lent.clone()));
+    branch.renew(at(2)).unwrap();
+    assert!(!branch.lent(at(2), lent));
+}
+
+#[test]
+fn an_idle_branch_gives_its_loan_back() {
+    let (mut home, mut branch) = connected(0);
+    home.renew(59, &mut branch);
+    assert!(!branch.is_finished(at(60)));
+    home.renew(60, &mut branch);
+    assert_eq!(home.view().loans, []);
+    assert!(branch.is_finished(at(60)));
+    assert_eq!(branch.renew(at(61)), None);
+    assert_eq!(borrow(&mut branch, 61, &ask(1, 1)), None);
+    home.renew(61, &mut branch);
+    assert!(borrow(&mut branch, 61, &ask(2, 1)).is_some());
+}
+
+#[test]
+fn a_branch_whose_home_never_returns_stops_and_ends() {
+    let (mut home, mut branch) = connected(120 * SECOND);
+    branch.completed(at(0), 0, &home.grant(&ask(1, 200)).unwrap().charged);
+    home.renew(1, &mut branch);
+    let alone =
+        [7, 8, 127, 128].map(|second| branch.ask(at(second), &ask(second, 50)) != Route::Home);
+    assert_eq!(alone, [false, true, true, false]);
+    for (second, is_finished) in [(7_000, false), (7_400, true)] {
+        branch.renew(at(second));
+        assert_eq!(branch.is_finished(at(second)), is_finished);
+    }
+}
+
+#[test]
+fn starts_that_left_the_window_before_home_kept_them_are_not_replaced() {
+    let (mut home, mut branch) = connected(120 * SECOND);
+    branch.completed(at(0), 0, &home.grant(&ask(1, 200)).unwrap().charged);
+    home.renew(57, &mut branch);
+    home.renew(58, &mut branch);
+    home.now = 61 * SECOND;
+    assert!(home.grant(&ask(2, 570)).is_some());
+    assert_eq!(branch.ask(at(65), &ask(3, 50)), Route::Home);
+}
+
+#[test]
+fn loans_are_bounded() {
+    let (mut home, _) = connected(0);
+    let lent = (2..200).filter_map(|node| home.lend(make::renew(node, 1)));
+    assert_eq!(lent.count(), LOANS_MAX - 1);
+    assert!(home.lend(make::renew(2, 2)).is_some());
+    home.now = 123 * SECOND;
+    assert!(home.lend(make::renew(200, 1)).is_some());
+}
+
+#[test]
+fn alone_a_branch_replaces_its_own_starts_and_reports_what_was_used_once() {
+    let (mut home, mut branch) = connected(120 * SECOND);
+    branch.completed(at(0), 0, &home.grant(&ask(1, 200)).unwrap().charged);
+    home.renew(50, &mut branch);
+    assert_eq!(branch.ask(at(56), &ask(2, 50)), Route::Home);
+    assert!(branch.unanswered(at(56)).is_some());
+    let mut grant = |second, admit: Admit| match branch.ask(
+        at(second),
+        &Admit {
+            deadline: Some(0),
+            ..admit
+        },
+    ) {
+        Route::Alone(AdmitOutcome::Admitted(admitted)) => admitted.grant,
+        _ => None,
+    };
+    assert_eq!(grant(57, ask(2, 50)), None);
+    let [cheap, unsent, late, _running] = [3, 4, 5, 6].map(|id| grant(61, ask(id, 50)).unwrap());
+    assert_eq!(grant(61, ask(7, 1)), None);
+    assert_ne!(
+        grant(
+            62,
+            Admit {
+                ask: 2,
+                ..ask(5, 50)
+            }
+        )
+        .unwrap(),
+        late
+    );
+    for (grant, outcome) in [(cheap, CallOutcome::Ok), (unsent, CallOutcome::NotSent)] {
+        let release = Release {
+            target: target("api/x"),
+            principal: principal(),
+            grant,
+            actual: amounts(&[("requests", 7)]),
+            outcome,
+            sent_late: None,
+        };
+        branch
+            .settle_alone(at(63), &Operation::Release(release.into()))
+            .unwrap();
+    }
+    assert_eq!(branch.reports(at(63)), []);
+
+    home.renew(70, &mut branch);
+    let (first, again) = (branch.reports(at(70)), branch.reports(at(71)));
+    assert_eq!(
+        (first.len(), again.len(), branch.reports(at(71)).len()),
+        (3, 3, 0)
+    );
+    for (reports, outcome) in [
+        (first, ReportOutcome::Charged),
+        (again, ReportOutcome::Already),
+    ] {
+        for (id, report) in reports {
+            assert_eq!(
+                home.apply(Operation::Report(report.into())),
+                Outcome::Report(outcome)
+            );
+            branch.reported(id);
+        }
+    }
+    home.renew(71, &mut branch);
+    let limit = &home.view().limits[0];
+    assert_eq!((limit.used, limit.lent), (7 + 50 + 50, 50));
+}
