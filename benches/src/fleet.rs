@@ -5,7 +5,9 @@
 
 mod figures;
 pub mod loads;
+mod names;
 mod random;
+pub mod regions;
 mod run;
 
 pub use figures::{Figures, GroupFigures};

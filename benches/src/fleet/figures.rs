@@ -103,16 +103,8 @@ impl Record {
     }
 
     fn fullest(&self, cap: Cap) -> f64 {
-        let (mut most, mut sum) = (0, 0);
-        let mut oldest = self.arrivals.iter().peekable();
-        for arrival in &self.arrivals {
-            sum += arrival.units(cap);
-            while let Some(gone) = oldest.next_if(|old| old.at + cap.per <= arrival.at) {
-                sum -= gone.units(cap);
-            }
-            most = most.max(sum);
-        }
-        most as f64 / cap.units as f64
+        let arrivals = self.arrivals.iter().map(|it| (it.at, it.units(cap)));
+        fullest(arrivals, cap.per) as f64 / cap.units as f64
     }
 
     fn of_group(&self, group: usize, end: Micros) -> GroupFigures {
@@ -139,4 +131,18 @@ fn error(got: &[u64], weights: &[u32]) -> f64 {
     let error =
         |(got, weight): (&u64, &u32)| (*got as f64 / f64::from(*weight) / per_weight - 1.0).abs();
     got.iter().zip(weights).map(error).fold(0.0, f64::max)
+}
+
+/// The most units in any window of `per`, among arrivals in order of time.
+pub(super) fn fullest(arrivals: impl Iterator<Item = (Micros, u64)> + Clone, per: Micros) -> u64 {
+    let (mut most, mut sum) = (0, 0);
+    let mut oldest = arrivals.clone().peekable();
+    for (at, units) in arrivals {
+        sum += units;
+        while let Some((_, gone)) = oldest.next_if(|(old, _)| old + per <= at) {
+            sum -= gone;
+        }
+        most = most.max(sum);
+    }
+    most
 }

@@ -20,6 +20,15 @@ impl Random {
         range.start() + self.next() % (range.end() - range.start() + 1)
     }
 
+    pub(super) fn pick<T: Copy, const N: usize>(&mut self, among: [T; N]) -> T {
+        among[self.next() as usize % N]
+    }
+
+    pub(super) fn exponential(&mut self, mean: u64) -> u64 {
+        let uniform = self.next().max(1) as f64 / u64::MAX as f64;
+        (-uniform.ln() * mean as f64) as u64
+    }
+
     /// Log-normal, with a 99th percentile of `tail` times the median.
     pub(super) fn skewed(&mut self, median: u64, tail: f64) -> u64 {
         // Twelve uniform numbers add up to a nearly normal one with a variance of 1.

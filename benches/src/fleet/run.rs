@@ -3,6 +3,7 @@
 mod messages;
 
 use super::figures::{Arrival, Record};
+use super::names::target;
 use super::random::Random;
 use super::{Back, Figures, Group, Load, MS, SECOND};
 use std::collections::{BTreeMap, VecDeque};
@@ -242,7 +243,7 @@ impl<'a> Run<'a> {
         }
         for ticket in self
             .state
-            .near(&messages::target(), Stamp::from_micros(self.now), 512)
+            .near(&target(), Stamp::from_micros(self.now), 512)
         {
             if let Some(after) = self.to_wake.remove(&ticket)
                 && after == self.last_ask(after.caller)

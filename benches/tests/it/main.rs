@@ -4,6 +4,8 @@
     reason = "a test that meets the unexpected should stop right there"
 )]
 
+mod regions;
+
 use weir_admission::Rules;
 use weir_benches::fleet::loads::{self, Table, requests, three_priorities, tokens};
 use weir_benches::fleet::{Cap, Figures, Load, MS, SECOND};

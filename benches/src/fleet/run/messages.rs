@@ -1,37 +1,12 @@
 //! The operations of a run.
 
 use super::Caller;
+use crate::fleet::names::{dimension, principal, priority, sliding, target, tenant, valid};
 use crate::fleet::{Back, Cap, Dimension, Load};
 use weir_admission::{
-    Admit, Amounts, CallOutcome, DimensionName, EnforcedBy, Extend, GrantId, InitialUse, Kind,
-    Limit, LimitName, Micros, Operation, Policy, Principal, Priority, PriorityName, ProviderCounts,
-    PutPolicy, Release, TargetName, TenantName,
+    Admit, Amounts, CallOutcome, Extend, GrantId, Micros, Operation, Policy, Priority, PutPolicy,
+    Release,
 };
-
-#[expect(clippy::expect_used, reason = "all names and costs are made here")]
-fn valid<T>(checked: Result<T, impl std::fmt::Debug>) -> T {
-    checked.expect("a valid name or cost")
-}
-
-pub(super) fn target() -> TargetName {
-    valid(TargetName::new("api/x"))
-}
-
-fn principal() -> Principal {
-    valid(Principal::new("fleet"))
-}
-
-fn tenant(priority: usize, number: usize) -> TenantName {
-    valid(TenantName::new(&format!("{priority}-{number}")))
-}
-
-fn priority(number: usize) -> PriorityName {
-    valid(PriorityName::new(&number.to_string()))
-}
-
-fn dimension(of: Dimension) -> DimensionName {
-    valid(DimensionName::new(&format!("{of:?}")))
-}
 
 fn cost(load: &Load, tokens: u64) -> Amounts {
     let all = [(Dimension::Requests, 1), (Dimension::Tokens, tokens)].into_iter();
@@ -43,16 +18,9 @@ fn cost(load: &Load, tokens: u64) -> Amounts {
 
 /// The load's policy, with these units in its first cap.
 pub(super) fn put(load: &Load, first_cap: u64) -> Operation {
-    let limit = |(number, cap): (usize, &Cap)| Limit {
-        name: valid(LimitName::new(&number.to_string())),
-        dimension: dimension(cap.of),
-        cap: if number == 0 { first_cap } else { cap.units },
-        per: cap.per,
-        kind: Kind::Sliding,
-        enforced_by: EnforcedBy::Provider,
-        burst: None,
-        initial_use: InitialUse::Full,
-        provider_counts: ProviderCounts::Use,
+    let limit = |(number, cap): (usize, &Cap)| {
+        let units = if number == 0 { first_cap } else { cap.units };
+        sliding(number, Cap { units, ..*cap })
     };
     let mut policy = Policy {
         limits: load.caps.iter().enumerate().map(limit).collect(),

@@ -1,0 +1,46 @@
+//! The names and limits of simulated policies.
+
+use super::{Cap, Dimension};
+use weir_admission::{
+    DimensionName, EnforcedBy, InitialUse, Kind, Limit, LimitName, Principal, PriorityName,
+    ProviderCounts, TargetName, TenantName,
+};
+
+#[expect(clippy::expect_used, reason = "all names and costs are made here")]
+pub(super) fn valid<T>(checked: Result<T, impl std::fmt::Debug>) -> T {
+    checked.expect("a valid name or cost")
+}
+
+pub(super) fn target() -> TargetName {
+    valid(TargetName::new("api/x"))
+}
+
+pub(super) fn principal() -> Principal {
+    valid(Principal::new("fleet"))
+}
+
+pub(super) fn tenant(priority: usize, number: usize) -> TenantName {
+    valid(TenantName::new(&format!("{priority}-{number}")))
+}
+
+pub(super) fn priority(number: usize) -> PriorityName {
+    valid(PriorityName::new(&number.to_string()))
+}
+
+pub(super) fn dimension(of: Dimension) -> DimensionName {
+    valid(DimensionName::new(&format!("{of:?}")))
+}
+
+pub(super) fn sliding(number: usize, cap: Cap) -> Limit {
+    Limit {
+        name: valid(LimitName::new(&number.to_string())),
+        dimension: dimension(cap.of),
+        cap: cap.units,
+        per: cap.per,
+        kind: Kind::Sliding,
+        enforced_by: EnforcedBy::Provider,
+        burst: None,
+        initial_use: InitialUse::Full,
+        provider_counts: ProviderCounts::Use,
+    }
+}
