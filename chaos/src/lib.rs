@@ -9,6 +9,7 @@
 pub mod client_fleet;
 pub mod cluster;
 pub mod duplicating_client;
+pub mod failover;
 pub mod fleet;
 pub mod frames;
 pub mod history;

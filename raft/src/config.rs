@@ -85,7 +85,7 @@ pub struct Timing {
 }
 
 impl Default for Timing {
-    /// A failed leader is replaced after one lease and one election timeout: 1.2 to 1.6 s.
+    /// A leader whose process has ended is replaced after one lease, 0.8 s; a silent one after 1.2 to 1.6 s.
     fn default() -> Self {
         Self {
             heartbeat_ms: 100,

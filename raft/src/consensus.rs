@@ -2,6 +2,7 @@
 //!
 //! Every node has one for every group. Where it has no replica, the core is empty and waits for a leader to add it.
 
+mod succession;
 mod transfer;
 
 use crate::catalog::{Floor, GroupId};
@@ -184,8 +185,11 @@ impl Consensus {
 
     /// Lets the core campaign, or not, as is right now.
     pub(crate) fn update_campaigning(&self) {
-        let may = self.gate().accepts_leadership() && self.reaches_floor();
-        self.raft().runtime_config().elect(may);
+        self.raft().runtime_config().elect(self.may_campaign());
+    }
+
+    fn may_campaign(&self) -> bool {
+        self.gate().accepts_leadership() && self.reaches_floor()
     }
 
     /// The leader's lease, which is also the longest election timeout.

@@ -270,6 +270,7 @@ impl Group {
     /// What this node needs to propose in the current term, if it leads. Waits until the term's first entry is
     /// applied, which sets the anchor.
     async fn leader_term(&self) -> Result<LeaderTerm, ProposeError> {
+        self.consensus().await_transfer().await;
         let leader = self
             .raft()
             .as_leader()

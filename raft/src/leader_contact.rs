@@ -1,4 +1,4 @@
-//! When a follower last heard from a leader.
+//! When a follower last heard from a leader, and of a transfer.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -9,6 +9,7 @@ use tokio::time::Instant;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeaderContact {
     last: Arc<Mutex<Option<Instant>>>,
+    transfer: Arc<Mutex<Option<(Instant, u64)>>>,
 }
 
 impl LeaderContact {
@@ -19,7 +20,21 @@ impl LeaderContact {
 
     /// True if that was less than `silence` ago.
     pub(crate) fn heard_within(&self, silence: Duration) -> bool {
-        let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        last.is_some_and(|at| at.elapsed() < silence)
+        self.last_heard().is_some_and(|at| at.elapsed() < silence)
+    }
+
+    pub(crate) fn last_heard(&self) -> Option<Instant> {
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The leader of `term` begins to hand over.
+    pub(crate) fn transfer_begins(&self, term: u64) {
+        *self.transfer.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some((Instant::now(), term));
+    }
+
+    /// When that last happened, and in which term.
+    pub(crate) fn last_transfer(&self) -> Option<(Instant, u64)> {
+        *self.transfer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -142,6 +142,10 @@ pub const ANSWER_LEASES: u32 = 4;
 pub const SILENCE_LEASES: u32 = 2;
 /// Leases that a transfer of leadership may take: enough for a third node to win an election if the chosen one dies.
 pub const TRANSFER_LEASES: u32 = 2;
+/// Time from the start of a transfer for which requests wait for its end: what callers would pause otherwise.
+pub const SUCCESSOR_WITHIN: Duration = Duration::from_millis(100);
+/// Turns of each follower to campaign early for a leader that is gone. The first fails if another's lease ends later.
+pub const SUCCESSION_ROUNDS: usize = 2;
 /// Time to connect to a peer.
 pub const PEER_CONNECT_WITHIN: Duration = Duration::from_millis(500);
 /// Interval of keep-alive pings on a connection ...

@@ -36,6 +36,7 @@ impl Supervisor {
             () = self.follow_cluster() => {}
             () = self.check_periodically() => {}
             () = mover.run() => {}
+            () = self.group.succeed_dead_leaders() => {}
         }
         match self.group.metrics().running_state {
             Err(error) => error.to_string(),

@@ -41,6 +41,7 @@ impl Consensus {
             None => return Err(TransferError::NotReady(to)),
         }
         let term = self.metrics().current_term;
+        self.contact().transfer_begins(term);
         let ordered = self.raft().trigger().transfer_leader(to.0).await;
         ordered.map_err(|_| TransferError::Stopped)?;
         // A task of its own, since the caller may give up.

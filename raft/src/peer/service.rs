@@ -200,6 +200,9 @@ impl PeerService for PeerHandler {
     async fn transfer_leader(&self, request: Request<Envelope>) -> Answer {
         let (group, order) = self.open::<TransferRequest>(&request)?;
         check_leader(group, order.from_leader())?;
+        group
+            .contact()
+            .transfer_begins(order.from_leader().leader_id.term);
         if *order.to_node_id() == group.node().0 {
             if !group.gate().accepts_leadership() {
                 return Err(Status::unavailable("this node accepts no leadership"));

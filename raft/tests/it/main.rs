@@ -21,5 +21,6 @@ mod released;
 mod simulated;
 mod snapshots;
 mod store;
+mod succession;
 mod upgrade;
 mod world;
