@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use tokio::io::AsyncReadExt;
 use tokio::process::{Child, Command};
+use weir_raft::disk::{Disk, RealDisk};
 
 /// Bytes of a tmpfs: room for the usage history and for minutes of a test's log.
 const TMPFS_BYTES: usize = 16 * 1024 * 1024;
@@ -75,6 +76,19 @@ impl Volume {
         let full = matches!(&written, Err(error) if error.kind() == io::ErrorKind::StorageFull);
         ensure!(full, "the tmpfs did not fill: {written:?}");
         Ok(())
+    }
+
+    /// Leaves a node three quarters of its reserve. A pretended disk can only be full.
+    pub fn fill_nearly(&self) -> anyhow::Result<()> {
+        let Some(mounted) = self.holder.as_ref().and(self.ballast.parent()) else {
+            return self.fill();
+        };
+        let capacity = RealDisk.capacity(mounted)?;
+        let taken = capacity.available - capacity.reserve() * 3 / 4;
+        Ok(std::fs::write(
+            &self.ballast,
+            vec![0; usize::try_from(taken)?],
+        )?)
     }
 
     /// Gives back what [`Volume::fill`] took.

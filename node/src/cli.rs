@@ -5,6 +5,7 @@
 use crate::config::{Config, ConfigError, LogFormat, Overlay, TlsMode, env_overlay, file_overlay};
 use crate::exit::Exit;
 use crate::files::{TooFewFiles, connections_max, raise_limit};
+use crate::full_disk::FullDisk;
 use crate::listen::{BindError, bind, tcp};
 use crate::metrics::SpanMetrics;
 use crate::otlp::Exporter;
@@ -161,7 +162,7 @@ async fn try_serve(
     let exporter = start_tracing(&config, &spans).await;
     let connections_max = connections_max(raise_limit())?;
     // Installed first: a signal during startup then stops the node cleanly right after it.
-    let stop = signals::stop();
+    let mut stop = std::pin::pin!(signals::stop());
     let listen = &config.listen;
     let data_dir = std::path::absolute(&config.data_dir);
     tracing::info!(
@@ -179,6 +180,13 @@ async fn try_serve(
     provenance.log();
     let mode = config.tls.as_ref().map(|tls| tls.mode);
     let may_expose = args.insecure || mode == Some(TlsMode::Require);
+    if let Some(full) = FullDisk::find(&host, &config.data_dir) {
+        let admin = bind("listen.admin", &listen.admin, may_expose).await?;
+        tokio::select! {
+            () = full.wait(admin) => {}
+            () = &mut stop => return Ok(Ended::Stopped),
+        }
+    }
     let client = bind("listen.client", &listen.client, may_expose).await?;
     let peer = bind("listen.peer", &listen.peer, may_expose).await?;
     let admin = bind("listen.admin", &listen.admin, may_expose).await?;

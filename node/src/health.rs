@@ -24,6 +24,8 @@ pub enum Readiness {
     Leaderless(Vec<ShardId>),
     /// Too many peers refuse this node for it to be part of a quorum. What it knows about leaders is unreliable.
     ShutOut(BTreeSet<NodeId>),
+    /// The node takes no requests until space is freed on its disk.
+    DiskFull,
     /// The node is stopping.
     Stopping,
 }
@@ -53,6 +55,7 @@ impl std::fmt::Display for Readiness {
                     named("node", &peers)
                 )
             }
+            Readiness::DiskFull => f.write_str("the disk is full"),
             Readiness::Stopping => f.write_str("stopping"),
         }
     }
@@ -108,6 +111,7 @@ impl Health {
     pub async fn follow(self, shards: Shards) {
         let (own, members) = (shards.identity().node, shards.members().len());
         let mut refusing = shards.groups().refused_by();
+        let mut space = shards.groups().space().watch();
         let groups = shards.groups().all();
         let mut watched: Vec<Watched> = groups
             .map(|group| Watched::new(group.shard(), group.leadership()))
@@ -122,8 +126,11 @@ impl Health {
                 .map(|watched| watched.shard)
                 .collect();
             let refused_by = refusing.borrow_and_update().clone();
+            let is_full = space.borrow_and_update().is_full();
             self.update(if is_shut_out(refused_by.len(), members) {
                 Readiness::ShutOut(refused_by)
+            } else if is_full {
+                Readiness::DiskFull
             } else if leaderless.is_empty() {
                 Readiness::Ready
             } else {
@@ -140,6 +147,7 @@ impl Health {
             let changed = tokio::select! {
                 (changed, _, _) = futures::future::select_all(changes) => changed,
                 changed = refusing.changed() => changed,
+                changed = space.changed() => changed,
                 () = sleep_until(warn_at.unwrap_or_else(Instant::now)), if warn_at.is_some() => Ok(()),
             };
             if changed.is_err() {

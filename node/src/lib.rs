@@ -21,6 +21,7 @@ pub mod dev;
 mod doors;
 pub mod exit;
 pub mod files;
+mod full_disk;
 pub mod health;
 pub mod history;
 mod late_grants;

@@ -8,6 +8,7 @@ use crate::config::Config;
 use crate::desk::Desk;
 use crate::doors::session::Sessions;
 use crate::doors::unary::Unary;
+use crate::full_disk::SpaceCollector;
 use crate::health::Health;
 use crate::history::History;
 use crate::late_grants;
@@ -102,6 +103,7 @@ pub struct Server {
     /// The listeners for peers and for metrics and probes.
     _others: [AbortOnDropHandle<()>; 2],
     _background: [AbortOnDropHandle<()>; 6],
+    _space: AbortOnDropHandle<()>,
     /// Cancelled to close the client port: clients are asked to disconnect, and no new ones are accepted.
     closing: CancellationToken,
     /// The same for the peer port.
@@ -131,6 +133,7 @@ impl Server {
         let members = parts.config.members.clone();
         let shards = Shards::start(groups.clone(), members, &metrics, &history.recorder());
         metrics.collect(Box::new(ShardCollector(shards.clone())));
+        metrics.collect(Box::new(SpaceCollector(groups.space().clone())));
         let (reporter, health_service) = tonic_health::server::health_reporter();
         let health = Health::new(reporter).await;
 
@@ -177,6 +180,7 @@ impl Server {
             client,
             _others: [peer, admin],
             _background: background,
+            _space: spawn(groups.watch_space(parts.config.data_dir)),
             closing,
             closing_peer,
             _cut_when_dropped: cut.drop_guard(),
@@ -291,7 +295,7 @@ fn spawn(task: impl Future<Output = ()> + Send + 'static) -> AbortOnDropHandle<(
     AbortOnDropHandle::new(tokio::spawn(task))
 }
 
-async fn serve_admin(
+pub(crate) async fn serve_admin(
     listener: Option<TcpListener>,
     router: axum::Router,
     port_metrics: PortMetrics,

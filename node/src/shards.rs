@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use weir_admission::{
     DimensionName, Operation, Outcome, ShardId, Stamp, State, TargetName, shard_of,
 };
+use weir_raft::disk::Room;
 use weir_raft::{Groups, Identity, NodeId};
 
 /// Every shard of this node with its batcher. Cheap to clone.
@@ -105,6 +106,7 @@ impl Shards {
         operations: Vec<Operation>,
         deadline: Option<Instant>,
     ) -> Result<Accepted, SubmitError> {
+        self.check_space(shard)?;
         match self.batchers.get(&shard) {
             Some(batcher) => batcher.accept(operations, deadline),
             None => Err(SubmitError::NotLeader { leader: None }),
@@ -119,6 +121,9 @@ impl Shards {
         operations: Vec<Operation>,
         deadline: Option<Instant>,
     ) -> Result<Completion, Refused> {
+        if let Err(error) = self.check_space(shard) {
+            return Err(Refused { error, operations });
+        }
         match self.batchers.get(&shard) {
             Some(batcher) => batcher.try_submit(operations, deadline),
             None => Err(Refused {
@@ -128,12 +133,25 @@ impl Shards {
         }
     }
 
+    /// Sends callers elsewhere while the disk is full, even if no other node has taken the shard yet.
+    fn check_space(&self, shard: ShardId) -> Result<(), SubmitError> {
+        if !self.groups.space().get().is_full() {
+            return Ok(());
+        }
+        let leader = self.groups.group(shard).and_then(|it| it.route().leader);
+        Err(SubmitError::NotLeader { leader })
+    }
+
     /// Reads a shard that this node leads. Linearizable: sees everything answered before the call.
     pub async fn read<R>(
         &self,
         shard: ShardId,
         f: impl FnOnce(&State) -> R,
     ) -> Result<R, SubmitError> {
+        if self.groups.space().get().room() == Room::Exhausted {
+            // The group may be waiting for its log.
+            self.check_space(shard)?;
+        }
         match self.groups.group(shard) {
             Some(group) => Ok(group.read(f).await?),
             None => Err(SubmitError::NotLeader { leader: None }),

@@ -1,6 +1,7 @@
 //! All groups of a node: start, stop, and what they share.
 
 mod cluster;
+mod full_disk;
 
 use crate::consensus::Consensus;
 use crate::founding::Founder;

@@ -1,5 +1,6 @@
 //! Whether a node accepts leadership.
 
+use crate::disk::Space;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,6 +14,7 @@ pub(crate) struct LeadershipGate {
 struct Inner {
     stopping: AtomicBool,
     drained: AtomicBool,
+    space: Space,
 }
 
 impl LeadershipGate {
@@ -34,7 +36,11 @@ impl LeadershipGate {
         self.inner.drained.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn space(&self) -> &Space {
+        &self.inner.space
+    }
+
     pub(crate) fn accepts_leadership(&self) -> bool {
-        !self.is_stopping() && !self.is_drained()
+        !self.is_stopping() && !self.is_drained() && !self.space().get().is_full()
     }
 }

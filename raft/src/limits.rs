@@ -43,6 +43,15 @@ pub const LOG_REPEAT_BYTES: usize = MIB;
 /// indicate a bug.
 pub const LOG_READ_ATTEMPTS: usize = 16;
 
+/// Bytes that a node leaves free on its disk: what waits for the log's writer, and two new log files ...
+pub const DISK_RESERVE_BYTES: u64 = LOG_QUEUE_BYTES as u64 + 2 * LOG_FILE_BYTES;
+/// ... but at most this part of the file system, so that a small one can be used.
+pub const DISK_RESERVE_PART: u64 = 16;
+/// How often free space is measured, and a write that found none is repeated. A log takes seconds to fill the reserve.
+pub const DISK_CHECK_EVERY: Duration = Duration::from_millis(250);
+/// Pause before a leader's snapshot that did not fit is saved again. Each attempt fills the disk for a moment.
+pub const SNAPSHOT_SPACE_RETRY_AFTER: Duration = Duration::from_secs(2);
+
 /// Bytes of a vote, log position or membership in stored form. The largest, a membership of seven
 /// nodes with long addresses, is under 4 KiB.
 pub const STORED_META_BYTES: usize = 64 * 1024;

@@ -16,7 +16,8 @@
 //! | | the meta: last log position and membership, in stored form |
 //! | | the encoded state |
 
-use crate::disk::{Disk, Open, read_all, write_whole};
+use crate::disk::{Disk, Open, is_out_of_space, read_all, write_whole};
+use crate::host::Threads;
 use crate::limits;
 use crate::stored;
 use crate::types::{Snapshot, SnapshotMeta};
@@ -175,6 +176,28 @@ impl SnapshotStore {
         }
         self.verify(&path, &header)?;
         self.remove_old()
+    }
+
+    /// Saves a snapshot that the group cannot do without, and waits for space if there is none. Does not block.
+    pub(crate) async fn save_when_it_fits(
+        self: &Arc<Self>,
+        threads: &Threads,
+        meta: &SnapshotMeta,
+        state: &Bytes,
+    ) -> io::Result<()> {
+        loop {
+            let (store, meta, state) = (Arc::clone(self), meta.clone(), state.clone());
+            match threads
+                .offload(move || Ok(store.save(&meta, &state)?))
+                .await
+            {
+                Err(error) if is_out_of_space(&error) => {
+                    tracing::error!(%error, "a snapshot waits for disk space");
+                    tokio::time::sleep(limits::SNAPSHOT_SPACE_RETRY_AFTER).await;
+                }
+                saved => return saved,
+            }
+        }
     }
 
     /// The newest intact snapshot. A damaged one is skipped only if the log still holds every entry after the older

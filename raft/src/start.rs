@@ -182,8 +182,9 @@ impl Starter {
             identity.clone(),
             CatalogCopy::read(&**disk, dir)?,
         );
+        let gate = LeadershipGate::default();
         let log = LogStore::open(&LogOptions {
-            disk: Arc::clone(disk),
+            disk: gate.space().patient_disk(&host),
             threads: host.threads.clone(),
             file_bytes: config.retention.file_bytes,
             files_bytes: config.retention.file_bytes.saturating_mul(LOG_FILES),
@@ -210,7 +211,7 @@ impl Starter {
             identity,
             data_dir,
             log,
-            gate: LeadershipGate::default(),
+            gate,
             failure: watch::Sender::new(None),
             started: Vec::new(),
             tasks: JoinSet::new(),

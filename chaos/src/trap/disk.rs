@@ -6,7 +6,7 @@ use rustix::io::Errno;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use weir_raft::disk::{Disk, DiskFile, DiskLock, Open, RealDisk};
+use weir_raft::disk::{Capacity, Disk, DiskFile, DiskLock, Open, RealDisk};
 
 pub(super) struct TrappedDisk(pub(super) Arc<Tripwire>);
 
@@ -52,6 +52,14 @@ impl Disk for TrappedDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn DiskLock>>> {
         RealDisk.lock(path)
+    }
+
+    fn capacity(&self, dir: &Path) -> io::Result<Capacity> {
+        let mut capacity = RealDisk.capacity(dir)?;
+        if self.0.disk_is_full() {
+            capacity.available = 0;
+        }
+        Ok(capacity)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

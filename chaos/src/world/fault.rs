@@ -1,5 +1,5 @@
 //! The faults. A new one is a variant here and a function in the file of its kind, which returns whether it *took
-//! hold*: whether it is known to have met the cluster, as a full disk has once a write was refused.
+//! hold*: whether it is known to have met the cluster, as a failing disk has once a write was refused.
 
 pub(super) mod machine;
 pub(super) mod network;
@@ -63,7 +63,7 @@ pub enum Fault {
     WriteError,
     /// Syncs fail and lose what they should have stored.
     SyncError,
-    /// The disk is full.
+    /// The disk is full, or nearly.
     DiskFull,
     /// A node is down until it needs a snapshot to catch up.
     LongOutage,
@@ -139,7 +139,7 @@ impl Fault {
             Fault::ReadError => storage::fail_reads(stage, aim).await,
             Fault::WriteError => storage::fail(stage, aim, DiskFault::Writes).await,
             Fault::SyncError => storage::fail(stage, aim, DiskFault::LostSyncs).await,
-            Fault::DiskFull => storage::fail(stage, aim, DiskFault::Full).await,
+            Fault::DiskFull => storage::fill(stage, aim).await,
             Fault::LongOutage => replication::long_outage(stage, aim).await,
             Fault::Transfer => replication::transfer(stage, aim.shard).await,
             Fault::Snapshot => replication::ill_timed_snapshot(stage, aim).await,

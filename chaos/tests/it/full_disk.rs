@@ -1,12 +1,11 @@
 //! Disks fill up under load, and get space again.
 
-use crate::rig::{Rig, is_long};
+use crate::rig::{Rig, TARGET, get, is_long, readiness, until};
 use std::time::Duration;
+use weir_chaos::cluster::Port;
 use weir_chaos::volume::Volume;
-use weir_node::exit::Exit;
 
-/// Timeout for a node to use up the pages that its files already have.
-const EXIT_MAX: Duration = Duration::from_secs(30);
+type Fill = fn(&Volume) -> anyhow::Result<()>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Disk {
@@ -15,7 +14,7 @@ enum Disk {
 }
 
 #[tokio::test]
-async fn a_node_with_a_full_disk_stops_and_recovers_once_there_is_space() {
+async fn a_node_with_a_full_disk_stays_up_and_serves_again_once_there_is_space() {
     // Node 1 is the preferred leader.
     run(&[1], Disk::TmpfsIfAllowed).await;
     if is_long() {
@@ -45,41 +44,73 @@ async fn run(nodes: &[u64], disk: Disk) {
     let load = rig.load();
     rig.wait_until_serving().await;
 
-    for volume in &volumes {
-        volume.fill().unwrap();
-    }
-    for &id in nodes {
-        stops_for_lack_of_space(&mut rig, id).await;
-    }
-    if nodes.len() == 1 {
+    let begun_us = rig.recorder.now_us();
+    let (first, has_quorum) = (nodes[0], nodes.len() == 1);
+
+    let rounds: [(Fill, bool); 3] = [
+        (Volume::fill_nearly, false),
+        (Volume::fill, false),
+        (Volume::fill, true),
+    ];
+    for (fill, restarts) in rounds {
+        volumes.iter().try_for_each(fill).unwrap();
+        for &id in nodes {
+            shows(&rig, id, true).await;
+        }
+        if has_quorum {
+            rig.wait_until_serving().await;
+        }
+        if restarts {
+            // The second time it is stopped while it waits to start.
+            for _ in 0..2 {
+                rig.stop(first).await;
+                rig.cluster.start_node(first).unwrap();
+                shows(&rig, first, true).await;
+            }
+        }
+        volumes.iter().try_for_each(Volume::free).unwrap();
+        for &id in nodes {
+            shows(&rig, id, false).await;
+        }
+        rig.cluster.wait_until_whole().await.unwrap();
+        until("node 1 leads again", async || {
+            rig.client.transfer(0, 1).await.ok()?;
+            rig.cluster.leader(TARGET).await.ok().filter(|id| *id == 1)
+        })
+        .await;
         rig.wait_until_serving().await;
     }
-    // As systemd would, before anyone has made room.
-    rig.cluster.start_node(nodes[0]).unwrap();
-    stops_for_lack_of_space(&mut rig, nodes[0]).await;
-
-    for volume in &volumes {
-        volume.free().unwrap();
+    if has_quorum {
+        rig.assert_answered_since(begun_us);
     }
-    rig.cluster.start().await.unwrap();
-    rig.wait_until_serving().await;
     load.finish().await;
     rig.judge().await;
-}
 
-/// Expects a node to exit and to name file and cause. Removes its output, so that each exit is judged by its own.
-async fn stops_for_lack_of_space(rig: &mut Rig, id: u64) {
-    let ended = rig.cluster.take(id).unwrap().exit(EXIT_MAX).await.unwrap();
-    assert_eq!(ended.code(), Some(Exit::NodeFailed.code().into()));
-    let said = std::fs::read_to_string(rig.cluster.log(id)).unwrap();
-    let reason = said.lines().find(|line| line.contains("node failed"));
-    assert!(
-        reason
-            .unwrap()
-            .contains(".raftlog: No space left on device"),
-        "{said}"
-    );
+    let said = std::fs::read_to_string(rig.cluster.log(first)).unwrap();
+    for line in [
+        "this node stops leading",
+        "has space again",
+        "starts when space is freed",
+    ] {
+        assert!(said.contains(line), "{line}: {said}");
+    }
     // In a release build a panic on any thread aborts the node.
     assert!(!said.contains("panicked"), "{said}");
-    std::fs::remove_file(rig.cluster.log(id)).unwrap();
+}
+
+/// Waits until probes and metrics tell whether a node's disk is full.
+async fn shows(rig: &Rig, id: u64, is_full: bool) {
+    let admin = rig.cluster.address_of(id, Port::Admin);
+    let text = if is_full {
+        "the disk is full"
+    } else {
+        "200 OK"
+    };
+    until(text, async || {
+        readiness(&admin).await.contains(text).then_some(())
+    })
+    .await;
+    let gauge = format!("\nweir_disk_full {}\n", u8::from(is_full));
+    assert!(get(&admin, "/metrics").await.contains(&gauge));
+    assert!(get(&admin, "/livez").await.contains("200 OK"));
 }

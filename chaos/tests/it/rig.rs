@@ -26,6 +26,10 @@ pub(crate) const TARGET: &str = "payments/charge";
 pub(crate) const SHARDS: u32 = 4;
 /// How long calls may keep asking after the load has ended.
 const FINISH_MAX: Duration = Duration::from_secs(20);
+/// A node hands over its shards and exits within this.
+const STOP_MAX: Duration = Duration::from_secs(5);
+/// Longest time without an answer while a majority is up.
+const SILENCE_MAX_US: u64 = 2_000_000;
 /// Timeout of a probe, on a busy machine.
 const PROBE_MAX: Duration = Duration::from_secs(3);
 /// Timeout of [`until`]. The longest wait is for some thousand entries, on a busy machine.
@@ -132,6 +136,29 @@ impl Rig {
             calls.rfind(|call| call.asked_us >= since_us && call.end == End::Served)
         })
         .await;
+    }
+
+    /// Sends SIGTERM, and expects the node to exit with 0 in time.
+    pub(crate) async fn stop(&mut self, id: u64) {
+        let status = self
+            .cluster
+            .take(id)
+            .unwrap()
+            .terminate(STOP_MAX)
+            .await
+            .unwrap();
+        assert_eq!(status.code(), Some(0), "node {id}: {status}");
+    }
+
+    /// Expects that the load has been answered without a long pause since then.
+    pub(crate) fn assert_answered_since(&self, since_us: u64) {
+        let history = self.recorder.snapshot();
+        let (at_us, silence_us) = history.longest_silence_us(since_us, self.recorder.now_us());
+        println!("silent for {} ms at most", silence_us / 1_000);
+        assert!(
+            silence_us < SILENCE_MAX_US,
+            "no answer for {silence_us} us from {at_us}"
+        );
     }
 
     /// The two nodes besides this one.

@@ -6,8 +6,6 @@ use tokio::time::sleep;
 
 /// Window of the cap.
 const WINDOW: Duration = Duration::from_secs(2);
-/// A node hands over its shards and exits within this.
-const STOP_MAX: Duration = Duration::from_secs(5);
 /// Longest time without any answer: shorter than an election, because leadership is transferred.
 const SILENCE_MAX_US: u64 = 1_200_000;
 
@@ -19,14 +17,7 @@ async fn a_rolling_restart_is_quick_and_causes_no_outage() {
 
     let begun_us = rig.recorder.now_us();
     for id in rig.cluster.ids() {
-        let status = rig
-            .cluster
-            .take(id)
-            .unwrap()
-            .terminate(STOP_MAX)
-            .await
-            .unwrap();
-        assert_eq!(status.code(), Some(0), "node {id}: {status}");
+        rig.stop(id).await;
         rig.cluster.start().await.unwrap();
         // A fast machine restarts all three nodes within a quarter of a window. If each time some grants came late,
         // they would use up the rest of the cap, and no call would be due before the window ends.

@@ -51,8 +51,12 @@ pub(crate) fn not_leader(leader: Option<NodeId>, shards: &Shards) -> WireError {
     match hint(leader, shards) {
         Some(hint) => WireError::not_leader(Some(hint)),
         None => {
-            let message =
-                format!("the shard has no known leader now; ask again in {NO_LEADER_RETRY:?}");
+            let why = if shards.groups().space().get().is_full() {
+                "this node's disk is full"
+            } else {
+                "the shard has no known leader now"
+            };
+            let message = format!("{why}; ask again in {NO_LEADER_RETRY:?}");
             WireError::new(Reason::NotLeader, message).retry_after(NO_LEADER_RETRY)
         }
     }

@@ -126,9 +126,8 @@ impl CatalogMachine {
     }
 
     async fn save(&self, Loaded { meta, state }: Loaded) -> io::Result<()> {
-        let snapshots = Arc::clone(&self.snapshots);
-        self.threads
-            .offload(move || Ok(snapshots.save(&meta, &state)?))
+        self.snapshots
+            .save_when_it_fits(&self.threads, &meta, &state)
             .await
     }
 }

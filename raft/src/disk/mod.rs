@@ -1,9 +1,12 @@
 //! The disk interface: the real disk in production, a simulated or faulty one in tests.
 
+mod patient;
 mod real;
 pub mod sim;
+mod space;
 
 pub use real::RealDisk;
+pub use space::{Capacity, Room, Space, SpaceReport};
 
 use crate::limits::{LOCK_RETRY_EVERY, LOCK_WITHIN};
 use std::io;
@@ -39,6 +42,8 @@ pub trait Disk: Send + Sync + 'static {
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn DiskLock>>>;
     /// Makes creations, removals and renames in a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
+    /// The size of the file system that holds a directory.
+    fn capacity(&self, dir: &Path) -> io::Result<Capacity>;
 }
 
 /// A held lock; see [`Disk::lock`].
@@ -61,6 +66,14 @@ pub trait DiskFile: Send + Sync {
     /// Drops what is synced from the page cache, so that the next read comes from the device. Does nothing where the
     /// system cannot.
     fn drop_cache(&self);
+}
+
+/// True if the same write can succeed once space is freed.
+pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
 }
 
 /// Repeats an attempt to lock something until it is no longer `held`, for at most [`LOCK_WITHIN`]; returns the last

@@ -1,7 +1,7 @@
 //! The operating system's files.
 #![expect(clippy::disallowed_methods, reason = "this is the real host")]
 
-use super::{Disk, DiskFile, DiskLock, Open};
+use super::{Capacity, Disk, DiskFile, DiskLock, Open};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -64,6 +64,14 @@ impl Disk for RealDisk {
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => Err(error),
         }
+    }
+
+    fn capacity(&self, dir: &Path) -> io::Result<Capacity> {
+        let stat = rustix::fs::statvfs(dir)?;
+        Ok(Capacity {
+            available: stat.f_bavail.saturating_mul(stat.f_frsize),
+            total: stat.f_blocks.saturating_mul(stat.f_frsize),
+        })
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

@@ -7,11 +7,15 @@
 //! files in a real directory. File contents stay in memory.
 #![expect(clippy::disallowed_methods, reason = "the names are mirrored")]
 
-use super::{Disk, DiskFile, DiskLock, Open};
+use super::{Capacity, Disk, DiskFile, DiskLock, Open};
+use crate::limits::DISK_RESERVE_BYTES;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The size that the disk claims to have.
+const TOTAL_BYTES: u64 = 1 << 40;
 
 /// A fault to inject.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,6 +33,8 @@ pub enum Fault {
     LostSyncs,
     /// No call fails, but the sync of a file stores nothing: its bytes are only in the page cache.
     FalseSyncs,
+    /// No call fails, but half of a node's reserve is used up.
+    NearlyFull,
     /// Everything that needs space.
     Full,
     /// Everything: the process or the machine has died, and changes nothing any more.
@@ -257,6 +263,21 @@ impl Disk for SimDisk {
             power: state.power,
             state: self.state.clone(),
         })))
+    }
+
+    fn capacity(&self, _dir: &Path) -> io::Result<Capacity> {
+        let state = lock(&self.state);
+        let available = if state.fault == Fault::Full {
+            0
+        } else if state.fault == Fault::NearlyFull {
+            DISK_RESERVE_BYTES / 2
+        } else {
+            TOTAL_BYTES
+        };
+        Ok(Capacity {
+            available,
+            total: TOTAL_BYTES,
+        })
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

@@ -8,7 +8,7 @@
 //!
 //! - Whatever was acknowledged survives a crash of the process or the machine.
 //! - A failed write or sync is never retried. All pending and later calls get an error, and [`LogStore::failure`]
-//!   tells the node, which must exit.
+//!   tells the node, which must exit. (On a node's disk, a write that finds no space waits instead of failing.)
 //! - Opening either restores everything that was acknowledged, or fails and names the file or the shard. It truncates
 //!   only what was never acknowledged.
 //!

@@ -330,9 +330,9 @@ fn start_task(
     options: &LogOptions,
 ) -> oneshot::Receiver<()> {
     let (done, ended) = oneshot::channel();
-    let (threads, purge_every) = (options.threads.clone(), options.purge_every);
-    tokio::spawn(options.threads.scheduled(async move {
-        writer.run_task(queue, &threads, purge_every).await;
+    let (threads, options) = (&options.threads, options.clone());
+    tokio::spawn(threads.scheduled(async move {
+        writer.run_task(queue, &options).await;
         guard.sync_mark();
         cell.empty();
         // Nothing waits if the log was dropped without closing it.

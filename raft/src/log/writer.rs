@@ -3,11 +3,12 @@
 //! It takes what all groups have queued, writes and syncs it once, and then completes the commands. The next round
 //! queues up in the meantime.
 
+use super::LogOptions;
 use super::engine::{Engine, Round};
 use super::group::GroupState;
 use super::guard::{Guard, lock};
 use super::record::{self, HardState};
-use crate::host::{Threads, Work};
+use crate::host::Work;
 use crate::limits;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 use openraft::storage::IOFlushed;
@@ -16,7 +17,6 @@ use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use weir_admission::planted::Bug;
 
@@ -183,21 +183,33 @@ impl Writer {
     pub(super) async fn run_task(
         mut self,
         mut queue: mpsc::Receiver<Command>,
-        threads: &Threads,
-        every: Duration,
+        options: &LogOptions,
     ) {
+        let (threads, every) = (&options.threads, options.purge_every);
+        let is_full = || {
+            options
+                .disk
+                .capacity(&options.dir)
+                .is_ok_and(|it| it.available == 0)
+        };
         let mut purge_at = tokio::time::Instant::now() + every;
         loop {
             match tokio::time::timeout_at(purge_at, queue.recv()).await {
                 Ok(Some(first)) => {
                     threads.wait(Work::Sync).await;
+                    // As a thread would within its write.
+                    while is_full() {
+                        tokio::time::sleep(limits::DISK_CHECK_EVERY).await;
+                    }
                     if self.serve(first, &mut queue) == Next::End {
                         break;
                     }
                 }
                 Ok(None) => break,
                 Err(_elapsed) => {
-                    self.engine.purge_files();
+                    if !is_full() {
+                        self.engine.purge_files();
+                    }
                     self.guard.sync_mark();
                     purge_at = tokio::time::Instant::now() + every;
                 }

@@ -81,18 +81,14 @@ impl ShardMachine {
         meta: &SnapshotMeta,
         snapshot: Bytes,
     ) -> io::Result<()> {
-        let Self {
-            replica, snapshots, ..
-        } = self.clone();
-        let (saved, bytes) = (meta.clone(), snapshot.len());
-        // Saved before it is installed, because the log that it replaces is purged next.
-        let threads = &self.replica.host().threads;
+        let (replica, encoded) = (Arc::clone(&self.replica), snapshot.clone());
+        let (threads, bytes) = (&self.replica.host().threads, snapshot.len());
         let state = threads
-            .offload(move || {
-                let state = replica.decode_state(&snapshot)?;
-                snapshots.save(&saved, &snapshot)?;
-                Ok(state)
-            })
+            .offload(move || replica.decode_state(&encoded))
+            .await?;
+        // Saved before it is installed, because the log that it replaces is purged next.
+        self.snapshots
+            .save_when_it_fits(threads, meta, &snapshot)
             .await?;
         let apply_lock = self.replica.apply_lock();
         let apply_lock = apply_lock.lock().await;

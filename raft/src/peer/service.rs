@@ -3,6 +3,7 @@
 use super::{Greeter, Link, Links, append, body, check_certificate, join, snapshot};
 use crate::catalog::{CatalogHandle, Floor};
 use crate::consensus::Consensus;
+use crate::disk::Room;
 use crate::limits::{CONTACT_WITHIN, PEER_MESSAGE_BYTES, PEER_SNAPSHOTS_AT_ONCE};
 use crate::types::{AppendRequest, TransferRequest, Vote, VoteRequest};
 use crate::{FeatureLevel, NodeId};
@@ -66,9 +67,13 @@ impl PeerHandler {
     fn group(&self, envelope: &Envelope) -> Result<&Consensus, Status> {
         self.inner.links.me().check(envelope)?;
         let group = self.inner.groups.get(envelope.group as usize);
-        group.ok_or_else(|| {
+        let group = group.ok_or_else(|| {
             Status::not_found(format!("group {} is not on this node", envelope.group))
-        })
+        })?;
+        if group.gate().space().get().room() == Room::Exhausted {
+            return Err(Status::unavailable("its disk is full"));
+        }
+        Ok(group)
     }
 
     /// Checks a call, and returns its group and body.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use weir_raft::disk::{Disk, DiskFile, DiskLock, Open, RealDisk};
+use weir_raft::disk::{Capacity, Disk, DiskFile, DiskLock, Open, RealDisk};
 
 /// Operation counters and injected faults.
 #[derive(Default)]
@@ -107,6 +107,10 @@ impl Disk for FaultyDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn DiskLock>>> {
         RealDisk.lock(path)
+    }
+
+    fn capacity(&self, dir: &Path) -> io::Result<Capacity> {
+        RealDisk.capacity(dir)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

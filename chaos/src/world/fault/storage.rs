@@ -97,6 +97,24 @@ pub(super) async fn fail_reads(stage: &Stage, aim: Aim) -> bool {
     join(read, fail(stage, aim, DiskFault::Reads)).await.1
 }
 
+/// A node that notices in time makes no write that could be refused.
+pub(super) async fn fill(stage: &Stage, aim: Aim) -> bool {
+    let fault = if stage.chance(0.7) {
+        DiskFault::Full
+    } else {
+        DiskFault::NearlyFull
+    };
+    let space = stage
+        .cluster
+        .spawn_on(aim.node, |groups| async move { groups.space().clone() });
+    let noticed = async {
+        let space = space?.await.ok()?;
+        Some(stage.within(aim.lasts, || space.get().is_full()).await)
+    };
+    let (refused, noticed) = join(fail(stage, aim, fault), noticed).await;
+    refused || noticed == Some(true)
+}
+
 pub(super) async fn fail(stage: &Stage, aim: Aim, fault: DiskFault) -> bool {
     let disk = stage.cluster.disk(aim.node);
     if disk.fault() != DiskFault::None {
