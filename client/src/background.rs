@@ -2,12 +2,12 @@
 //! policies and measurements.
 //!
 //! Its subtasks end with it. It sleeps unless a job is queued, a shard is out, a report is pending or routes
-//! are needed.
+//! are needed or old.
 
 use crate::failure::{Cause, Failure};
 use crate::limits::{
     DRAIN_MAX, HINTS_IN_A_ROW_MAX, JOBS_IN_FLIGHT_MAX, JOBS_QUEUED_MAX, PROBE_MAX, PROBE_MIN,
-    REFRESH_MIN, TICK,
+    REFRESH_MAX, REFRESH_MIN, TICK,
 };
 use crate::lock::lock;
 use crate::shard_table::{Probe, ProbeResult, ShardKey};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use weir_admission::TargetName;
 use weir_proto::v1::{
     AdmitRequest, CancelRequest, GetTargetRequest, ReleaseRequest, ReportRequest, ReportStatus,
@@ -85,6 +85,8 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Backgroun
         let shared = shared.clone();
         reload.spawn(tls.clone().follow(move || shared.connections.renew()));
     }
+    let mut refresh = interval_at(Instant::now() + REFRESH_MAX, REFRESH_MAX);
+    refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         background.start_due_work();
         let busy = background.is_busy();
@@ -97,6 +99,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Backgroun
             },
             () = shared.wake_background.notified() => {}
             () = tokio::time::sleep(TICK), if busy => {}
+            _ = refresh.tick() => background.refresh_routes(),
         }
     }
     background.drain().await;
@@ -107,6 +110,13 @@ impl Background {
         self.shared.shard_table.out_count() > 0
             || lock(&self.shared.ungated).len() > 0
             || self.shared.routes_wanted.load(Ordering::Relaxed)
+    }
+
+    /// A client that was never used stays silent.
+    fn refresh_routes(&self) {
+        if self.shared.shards().is_some() {
+            self.shared.routes_wanted.store(true, Ordering::Relaxed);
+        }
     }
 
     fn start_due_work(&mut self) {

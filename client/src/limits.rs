@@ -117,6 +117,8 @@ pub const LATE_WARNING_EVERY: Duration = Duration::from_secs(60);
 /// How often the background task checks for due work while a shard is out, reports are pending or routes are
 /// needed. Otherwise it sleeps until notified.
 pub const TICK: Duration = Duration::from_millis(50);
+/// Longest pause between two fetches of the routes. Without it, every member that an idle client knows could be replaced.
+pub const REFRESH_MAX: Duration = Duration::from_secs(60);
 /// Shortest pause between two fetches of the routes.
 pub const REFRESH_MIN: Duration = Duration::from_millis(100);
 /// How long a node that did not answer is asked last.

@@ -197,6 +197,10 @@ impl Routes {
             Some(_) | None => self.after(from, now),
         };
         let followed = hint.is_some_and(|hint| hint.address == next && next != *from);
+        if followed && !self.nodes().contains(&&next) {
+            // A new member, which may outlive all that are known.
+            self.any = next.clone();
+        }
         self.set_guess(shard, next);
         followed
     }

@@ -258,3 +258,15 @@ fn guesses_are_limited_to_members() {
 fn routes_need_a_seed() {
     assert!(Routes::new(&[]).is_none());
 }
+
+#[test]
+fn a_leader_that_is_no_known_member_is_asked_for_the_routes() {
+    let mut routes = routes();
+    for (from, to, asked) in [("a:1", "b:1", "seed:1"), ("b:1", "new:1", "new:1")] {
+        let hint = Hint {
+            address: address(to),
+        };
+        assert!(routes.not_leader(SHARD, &address(from), Some(&hint), Instant::now()));
+        assert_eq!(routes.node_for(None), address(asked));
+    }
+}

@@ -105,7 +105,8 @@ pub(crate) struct World {
     pub(crate) in_flight: u32,
     /// Every session that was opened.
     pub(crate) sessions: Vec<Opened>,
-    addresses: Vec<String>,
+    /// Of the members, from node 1.
+    pub(crate) addresses: Vec<String>,
     next_index: u64,
 }
 

@@ -170,3 +170,16 @@ async fn calls_that_wait_for_the_same_routes_are_answered_in_time() {
         assert!(took <= Duration::from_millis(501), "{took:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_client_follows_the_members_until_none_that_it_knew_is_left() {
+    let fake = Fake::start();
+    let later = fake.world().addresses.split_off(1);
+    let client = Client::new(Options::new([address(1)]).connector(fake.net.connector())).unwrap();
+    admitted(&client).await;
+    fake.world().addresses.extend(later);
+    tokio::time::sleep(weir_client::limits::REFRESH_MAX + Duration::from_secs(1)).await;
+    fake.kill_leader();
+    fake.elect(3);
+    admitted(&client).await;
+}
