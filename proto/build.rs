@@ -4,12 +4,13 @@ use prost::Message;
 use std::path::PathBuf;
 
 const SCHEMA: &str = "schema";
-const FILES: [&str; 7] = [
+const FILES: [&str; 8] = [
     "weir/v1/admission.proto",
     "weir/v1/targets.proto",
     "weir/v1/loans.proto",
     "weir/v1/cluster.proto",
     "weir/v1/history.proto",
+    "weir/v1/members.proto",
     "weir/v1/session.proto",
     "weir/peer/v1/peer.proto",
 ];

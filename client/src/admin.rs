@@ -1,5 +1,7 @@
 //! Administrative requests. Answers are wire types ([`crate::wire`]).
 
+mod members;
+
 use crate::failure::Failure;
 use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX, PROBE_MIN, RETRY_MAX};
 use crate::options::Timeout;

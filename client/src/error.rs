@@ -24,7 +24,8 @@ pub enum Error {
         /// What is not allowed.
         message: String,
     },
-    /// The current policy has another version than expected. Read it again, then decide.
+    /// The current policy has another version than expected, or the cluster's state does not allow a change of its
+    /// members. Read it again, then decide.
     #[error("conflict: {message}")]
     Conflict {
         /// One sentence, for people.

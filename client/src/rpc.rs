@@ -10,7 +10,7 @@ use weir_proto::v1::session_operation::Operation;
 use weir_proto::v1::{
     self, admission_service_client::AdmissionServiceClient,
     cluster_service_client::ClusterServiceClient, history_service_client::HistoryServiceClient,
-    targets_service_client::TargetsServiceClient,
+    members_service_client::MembersServiceClient, targets_service_client::TargetsServiceClient,
 };
 
 /// A request that knows its service, its method and its answer type.
@@ -135,6 +135,13 @@ rpc! {
     TargetsServiceClient.resume_target(ResumeTargetRequest) -> ResumeTargetResponse, commits true;
     TargetsServiceClient.list_versions(ListVersionsRequest) -> ListVersionsResponse, commits false;
     TargetsServiceClient.explain(ExplainRequest) -> ExplainResponse, commits true;
+    MembersServiceClient.list_members(ListMembersRequest) -> ListMembersResponse, commits false;
+    MembersServiceClient.add_member(AddMemberRequest) -> AddMemberResponse, commits false;
+    MembersServiceClient.remove_member(RemoveMemberRequest) -> RemoveMemberResponse, commits false;
+    MembersServiceClient.replace_member(ReplaceMemberRequest) -> ReplaceMemberResponse, commits false;
+    MembersServiceClient.set_placement(SetPlacementRequest) -> SetPlacementResponse, commits false;
+    MembersServiceClient.set_home(SetHomeRequest) -> SetHomeResponse, commits false;
+    MembersServiceClient.upgrade(UpgradeRequest) -> UpgradeResponse, commits false;
     ClusterServiceClient.routes(RoutesRequest) -> RoutesResponse, commits false;
     ClusterServiceClient.status(StatusRequest) -> StatusResponse, commits false;
     ClusterServiceClient.transfer(TransferRequest) -> TransferResponse, commits false;

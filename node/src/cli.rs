@@ -2,6 +2,9 @@
 //!
 //! The other commands are in `bin/weir`. This one is in the library so that `chaos` can build it without them.
 
+mod membership;
+
+use self::membership::MembershipArgs;
 use crate::config::{Config, ConfigError, LogFormat, Overlay, TlsMode, env_overlay, file_overlay};
 use crate::exit::Exit;
 use crate::files::{TooFewFiles, connections_max, raise_limit};
@@ -28,6 +31,8 @@ pub struct ServerArgs {
     /// Directory of log, snapshots, identity and usage history (node.data_dir).
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    membership: MembershipArgs,
     /// Log format (log.format).
     #[arg(long, value_enum)]
     log_format: Option<LogFormat>,
@@ -190,7 +195,8 @@ async fn try_serve(
     let client = bind("listen.client", &listen.client, may_expose).await?;
     let peer = bind("listen.peer", &listen.peer, may_expose).await?;
     let admin = bind("listen.admin", &listen.admin, may_expose).await?;
-    let server = Server::start(Parts {
+    let joins = !config.membership.join.is_empty();
+    let starting = Server::start(Parts {
         config,
         client: tcp(client),
         connections_max,
@@ -199,8 +205,13 @@ async fn try_serve(
         host,
         retention,
         spans,
-    })
-    .await?;
+    });
+    let server = tokio::select! {
+        biased;
+        started = starting => started?,
+        // A node that joins may wait long for its cluster.
+        () = &mut stop, if joins => return Ok(Ended::Stopped),
+    };
     let ended = server.run(stop).await;
     if let Some(exporter) = exporter {
         exporter.close().await;
@@ -229,6 +240,7 @@ fn flags(args: &ServerArgs) -> Result<Overlay, ConfigError> {
     if let Some(url) = &args.otlp_endpoint {
         flags.set("--otlp-endpoint", "trace.otlp_endpoint", text(url))?;
     }
+    args.membership.set(&mut flags)?;
     Ok(flags)
 }
 

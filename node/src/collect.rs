@@ -1,5 +1,7 @@
 //! Metrics collected at scrape time: log positions of the groups, and queues, shares and free capacity of targets.
 
+mod members;
+
 use crate::limits::METRIC_SERIES_MAX;
 use crate::metrics::label_value;
 use crate::shards::Shards;
@@ -50,7 +52,8 @@ struct LineLabels {
 /// A gauge per group: name, help, value.
 type GroupGauge = (&'static str, &'static str, fn(&Positions) -> u64);
 
-const GROUP_GAUGES: [GroupGauge; 7] = [
+/// For every shard.
+const LEADER_GAUGES: [GroupGauge; 2] = [
     (
         "raft_is_leader",
         "1 if this node leads the shard",
@@ -61,6 +64,10 @@ const GROUP_GAUGES: [GroupGauge; 7] = [
         "1 if this node knows the shard's leader",
         |group| u64::from(group.leader.is_some()),
     ),
+];
+
+/// For the shards of which this node has a replica.
+const REPLICA_GAUGES: [GroupGauge; 5] = [
     ("raft_term", "Term of the shard's group", |group| group.term),
     (
         "raft_last_log_index",
@@ -93,10 +100,15 @@ impl Collector for ShardCollector {
             .all()
             .map(|group| (group.shard(), group.positions()))
             .collect();
-        for (name, help, value) in GROUP_GAUGES {
-            let samples = groups.iter().map(|(id, group)| (shard(*id), value(group)));
-            gauge(&mut encoder, name, help, samples)?;
+        let mut replicas = groups.clone();
+        replicas.retain(|(id, _)| self.0.replica(*id).is_some());
+        for (gauges, groups) in [(&LEADER_GAUGES[..], &groups), (&REPLICA_GAUGES, &replicas)] {
+            for (name, help, value) in gauges {
+                let samples = groups.iter().map(|(id, group)| (shard(*id), value(group)));
+                gauge(&mut encoder, name, help, samples)?;
+            }
         }
+        members::encode(self.0.groups(), &mut encoder)?;
         let queues = self
             .0
             .queue_depths()
@@ -299,7 +311,7 @@ mod tests {
     #[test]
     fn apply_lag_is_committed_minus_applied() {
         let lag = |commit_index, applied_index| {
-            let values = GROUP_GAUGES.map(|(name, _, value)| {
+            let values = REPLICA_GAUGES.map(|(name, _, value)| {
                 let group = Positions {
                     role: Role::Follower,
                     leader: None,

@@ -1,6 +1,7 @@
 //! A node's configuration: defaults, overridden by a file, then the environment, then flags.
 
 pub mod home;
+mod membership;
 mod otel;
 mod overlay;
 mod provenance;
@@ -9,6 +10,7 @@ mod settings;
 mod tests;
 mod tls;
 
+pub use self::membership::MembershipConfig;
 pub use self::overlay::{ConfigError, Overlay, env_overlay, file_overlay};
 pub use self::provenance::Provenance;
 pub use self::tls::{TlsConfig, TlsMode};
@@ -18,14 +20,13 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use weir_admission::limits::NAME_BYTES_MAX;
-use weir_raft::catalog::Profile;
 use weir_raft::limits::SHARDS_MAX;
 use weir_raft::{FeatureLevel, NodeId, Retention, Timing};
 
 /// The documented example that `weir server --print-default-config` prints. It is also the source of the defaults.
 pub const DEFAULT_CONFIG: &str = include_str!("config/default.toml");
 
-/// Allowed cluster sizes. An even size would tolerate no more failures than one node fewer.
+/// Allowed numbers of founders. An even one would tolerate no more failures than one node fewer.
 const MEMBER_COUNTS: [usize; 3] = [1, 3, 5];
 /// Range of `raft.heartbeat_ms`.
 const HEARTBEAT_MS: std::ops::RangeInclusive<u64> = 10..=10_000;
@@ -51,8 +52,10 @@ pub struct Config {
     pub cluster: String,
     /// Number of shards, fixed when the cluster is founded.
     pub shards: u32,
-    /// Every node of the cluster, this one included.
+    /// The founders of the cluster, or this node alone if it is none of them.
     pub members: BTreeMap<NodeId, Member>,
+    /// How this node joins, and where it runs.
+    pub membership: MembershipConfig,
     /// Where this node listens.
     pub listen: Member,
     /// Interval of a leader's heartbeats, in milliseconds.
@@ -159,29 +162,14 @@ impl Config {
             data_dir: self.data_dir.clone(),
             cluster: self.cluster.clone(),
             node: self.node,
-            members: self
-                .members
-                .iter()
-                .map(|(id, member)| {
-                    let Member {
-                        client,
-                        peer,
-                        admin,
-                    } = member.clone();
-                    (
-                        *id,
-                        Profile {
-                            client,
-                            admin,
-                            ..Profile::at(peer)
-                        },
-                    )
-                })
-                .collect(),
-            join: Vec::new(),
+            members: self.profiles(),
+            join: self.membership.join.clone(),
+            replicas: self.membership.replicas,
+            feature_level_max: self
+                .membership
+                .feature_level_max
+                .unwrap_or(FeatureLevel::NEWEST),
             shards: self.shards,
-            replicas: None,
-            feature_level_max: FeatureLevel::NEWEST,
             timing: Timing {
                 heartbeat_ms: self.heartbeat_ms,
                 election_min_ms: self.election_min_ms,
@@ -195,6 +183,7 @@ impl Config {
     fn check(&self) -> Result<(), (String, String)> {
         self.check_cluster()?;
         self.check_members()?;
+        self.check_membership()?;
         self.check_raft()?;
         self.check_history()?;
         self.check_trace()?;
@@ -235,7 +224,7 @@ impl Config {
         rule(self.members.contains_key(&self.node), "node.id", || {
             let known: Vec<String> = self.members.keys().map(NodeId::to_string).collect();
             format!(
-                "must be one of the members ({}), is {}",
+                "must be one of the members ({}), is {}; other nodes need --join",
                 known.join(", "),
                 self.node
             )

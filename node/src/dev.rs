@@ -1,9 +1,14 @@
 //! A whole cluster in one process, on loopback, for trying things out, demos and tests. Each node has its own thread.
 
+mod members;
 mod node;
 
+pub use self::members::ChangeError;
+
 use self::node::{NodeError, Running, Sockets};
-use crate::config::{Config, HistoryConfig, LogConfig, LogFormat, Member, TraceConfig};
+use crate::config::{
+    Config, HistoryConfig, LogConfig, LogFormat, Member, MembershipConfig, TraceConfig,
+};
 use crate::limits::STOP_WITHIN;
 use crate::listen::BindError;
 use crate::server::Ended;
@@ -18,11 +23,13 @@ use weir_raft::{NodeId, StartError, Timing};
 
 /// Distance between the ports of consecutive nodes.
 const PORTS_PER_NODE: u16 = 10;
+/// Pause between two looks at what is waited for.
+const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 /// Size and placement of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
-    /// Number of nodes: 1, 3 or 5.
+    /// Number of founders: 1, 3 or 5.
     pub nodes: usize,
     /// Number of shards.
     pub shards: u32,
@@ -90,6 +97,10 @@ pub enum ClusterError {
 pub struct Cluster {
     configs: BTreeMap<NodeId, Config>,
     running: BTreeMap<NodeId, Running>,
+    /// See [`ClusterOptions::base_port`].
+    base_port: Option<u16>,
+    /// Removed ones included: ids and directories are not used again.
+    nodes_created: u64,
     /// Removed when dropped.
     temporary: Option<TempDir>,
 }
@@ -113,6 +124,14 @@ fn wanted(base_port: Option<u16>, number: u16) -> Member {
 impl Cluster {
     /// Starts every node. Returns before leaders are elected, see [`Cluster::ready`].
     pub async fn start(options: ClusterOptions) -> Result<Cluster, ClusterError> {
+        Cluster::start_with(options, |_| {}).await
+    }
+
+    /// Like [`Cluster::start`]; `configure` may change the configuration of each node, such as its zone.
+    pub async fn start_with(
+        options: ClusterOptions,
+        mut configure: impl FnMut(&mut Config),
+    ) -> Result<Cluster, ClusterError> {
         let temporary = match options.data_dir {
             Some(_) => None,
             None => Some(tempfile::Builder::new().prefix("weir-").tempdir()?),
@@ -132,12 +151,13 @@ impl Cluster {
         let configs = members
             .iter()
             .map(|(node, listen)| {
-                let config = Config {
+                let mut config = Config {
                     node: *node,
                     data_dir: data.join(format!("node-{node}")),
                     cluster: "weir-dev".into(),
                     shards: options.shards,
                     members: members.clone(),
+                    membership: MembershipConfig::default(),
                     listen: listen.clone(),
                     heartbeat_ms: options.timing.heartbeat_ms,
                     election_min_ms: options.timing.election_min_ms,
@@ -150,12 +170,15 @@ impl Cluster {
                     trace: TraceConfig::default(),
                     tls: None,
                 };
+                configure(&mut config);
                 (*node, config)
             })
             .collect();
         let mut cluster = Cluster {
             configs,
             running: BTreeMap::new(),
+            base_port: options.base_port,
+            nodes_created: options.nodes as u64,
             temporary,
         };
         for (node, sockets) in sockets {
@@ -193,7 +216,7 @@ impl Cluster {
                 if Instant::now() >= deadline {
                     return Err(ClusterError::NoLeader { shard, within });
                 }
-                tokio::time::sleep(Duration::from_millis(5)).await;
+                tokio::time::sleep(LOOK_EVERY).await;
             }
         }
         Ok(())
@@ -260,7 +283,20 @@ impl Cluster {
 
     /// Restarts a killed or stopped node at the same addresses.
     pub async fn restart(&mut self, node: NodeId) -> Result<(), ClusterError> {
-        let config = self.configs.get(&node).ok_or(ClusterError::NoNode(node))?;
+        self.restart_with(node, |_| {}).await
+    }
+
+    /// Like [`Cluster::restart`], after `configure` has changed the node's configuration.
+    pub async fn restart_with(
+        &mut self,
+        node: NodeId,
+        configure: impl FnOnce(&mut Config),
+    ) -> Result<(), ClusterError> {
+        let config = self
+            .configs
+            .get_mut(&node)
+            .ok_or(ClusterError::NoNode(node))?;
+        configure(config);
         let sockets = Sockets::bind(&config.listen).await?;
         self.start_on(node, sockets).await
     }

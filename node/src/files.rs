@@ -2,11 +2,14 @@
 
 use crate::limits::{
     ADMIN_CONNECTIONS_MAX, CONNECTIONS_MAX, CONNECTIONS_MIN, FILES_OWN, PEER_CONNECTIONS_MAX,
+    PEER_CONNECTIONS_MIN,
 };
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Descriptors needed for everything but client connections.
-const FILES_RESERVED: usize = FILES_OWN + PEER_CONNECTIONS_MAX + ADMIN_CONNECTIONS_MAX;
+/// Descriptors needed for everything but client connections, in a small cluster.
+const FILES_RESERVED: usize = FILES_OWN + PEER_CONNECTIONS_MIN + ADMIN_CONNECTIONS_MAX;
+/// Descriptors for each further connection from a peer: itself, the one in the other direction, and a query for its status.
+const FILES_PER_PEER_CONNECTION: usize = 3;
 
 /// The limit of file descriptors is too low.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,7 +25,7 @@ pub struct TooFewFiles {
 /// Raises this process's soft limit up to what a node can use, and returns the limit; `None` means unlimited. Raising
 /// it within the hard limit needs no privileges.
 pub fn raise_limit() -> Option<usize> {
-    let enough = u64::try_from(FILES_RESERVED + CONNECTIONS_MAX).unwrap_or(u64::MAX);
+    let enough = u64::try_from(files_needed(CONNECTIONS_MAX)).unwrap_or(u64::MAX);
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let wanted = maximum.map_or(enough, |maximum| maximum.min(enough));
     let mut limit = current;
@@ -45,11 +48,20 @@ pub fn connections_max(limit: Option<usize>) -> Result<usize, TooFewFiles> {
     let Some(limit) = limit else {
         return Ok(CONNECTIONS_MAX);
     };
-    let needed = FILES_RESERVED + CONNECTIONS_MIN;
-    if limit < needed {
-        return Err(TooFewFiles { needed, limit });
-    }
-    Ok((limit - FILES_RESERVED).min(CONNECTIONS_MAX))
+    let needed = files_needed(CONNECTIONS_MIN);
+    let most = (CONNECTIONS_MIN..=CONNECTIONS_MAX).rfind(|clients| files_needed(*clients) <= limit);
+    most.ok_or(TooFewFiles { needed, limit })
+}
+
+/// Maximum number of connections from peers. It grows with that of `clients`, so that a small cluster needs few descriptors.
+pub(crate) fn peer_connections_max(clients: usize) -> usize {
+    let further = PEER_CONNECTIONS_MAX - PEER_CONNECTIONS_MIN;
+    PEER_CONNECTIONS_MIN + further * clients.min(CONNECTIONS_MAX) / CONNECTIONS_MAX
+}
+
+fn files_needed(clients: usize) -> usize {
+    let further = peer_connections_max(clients) - PEER_CONNECTIONS_MIN;
+    FILES_RESERVED + clients + further * FILES_PER_PEER_CONNECTION
 }
 
 #[cfg(test)]
@@ -66,5 +78,14 @@ mod tests {
         let refused = connections_max(Some(least - 1)).unwrap_err();
         assert!(refused.to_string().contains("ulimit"), "{refused}");
         assert!(connections_max(Some(0)).is_err());
+    }
+
+    #[test]
+    fn peers_get_more_connections_along_with_clients() {
+        let peers = |limit| peer_connections_max(connections_max(Some(limit)).unwrap());
+        assert_eq!(
+            [176, 1024, 4640].map(peers),
+            [PEER_CONNECTIONS_MIN, 56, PEER_CONNECTIONS_MAX]
+        );
     }
 }

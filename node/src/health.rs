@@ -109,7 +109,8 @@ impl Health {
 
     /// Tracks the shards' leaders, and the peers that refuse this node, until the groups end.
     pub async fn follow(self, shards: Shards) {
-        let (own, members) = (shards.identity().node, shards.members().len());
+        let own = shards.identity().node;
+        let mut catalog = shards.groups().catalog().watch();
         let mut refusing = shards.groups().refused_by();
         let mut space = shards.groups().space().watch();
         let groups = shards.groups().all();
@@ -125,6 +126,7 @@ impl Health {
                 .filter(|watched| watched.known.leader.is_none())
                 .map(|watched| watched.shard)
                 .collect();
+            let members = shards.members().len();
             let refused_by = refusing.borrow_and_update().clone();
             let is_full = space.borrow_and_update().is_full();
             self.update(if is_shut_out(refused_by.len(), members) {
@@ -148,6 +150,7 @@ impl Health {
                 (changed, _, _) = futures::future::select_all(changes) => changed,
                 changed = refusing.changed() => changed,
                 changed = space.changed() => changed,
+                changed = catalog.changed() => changed,
                 () = sleep_until(warn_at.unwrap_or_else(Instant::now)), if warn_at.is_some() => Ok(()),
             };
             if changed.is_err() {

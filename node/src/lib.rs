@@ -27,6 +27,7 @@ pub mod history;
 mod late_grants;
 pub mod limits;
 pub mod listen;
+pub mod membership;
 mod metadata;
 pub mod metrics;
 pub mod otlp;

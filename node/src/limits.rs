@@ -133,8 +133,11 @@ pub const HEADER_BYTES_MAX: u32 = 8 * 1024;
 /// is evicted, then the one idle for longest; if all are busy or new, the new one is closed. If idle ones stayed, the
 /// first clients could lock out the rest for ever.
 pub const CONNECTIONS_MAX: usize = 4096;
-/// Connections from other nodes: one from each, and some that are broken but not detected yet.
-pub const PEER_CONNECTIONS_MAX: usize = 32;
+/// Connections from other nodes, with the fewest file descriptors: two from each of a dozen, for replication and for its
+/// branch, and some that are broken but not detected yet ...
+pub const PEER_CONNECTIONS_MIN: usize = 32;
+/// ... and with enough of them, for the largest cluster.
+pub const PEER_CONNECTIONS_MAX: usize = PEER_CONNECTIONS_MIN + 2 * weir_raft::limits::MEMBERS_MAX;
 /// Connections to the admin port: a few scrapers and operators. At the limit, the oldest is evicted.
 pub const ADMIN_CONNECTIONS_MAX: usize = 32;
 /// File descriptors for everything but incoming connections: log and snapshots, connections to other nodes, the runtime
@@ -202,6 +205,9 @@ pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A shard without a known leader for longer than this is logged as a warning. Planned moves take less, and so do most
 /// elections.
 pub const LEADERLESS_MAX: Duration = Duration::from_secs(2);
+/// How long a list of members waits for the newest catalog, before the node's own copy is shown. Less than a client's first
+/// try.
+pub const FRESH_MEMBERS_WAIT: Duration = Duration::from_millis(300);
 /// Timeout for another node to return its status.
 pub const STATUS_WAIT: Duration = Duration::from_millis(500);
 /// Timeout for a drain to move all leaderships: several attempts per shard, all shards in parallel.

@@ -8,6 +8,7 @@ use crate::config::Config;
 use crate::desk::Desk;
 use crate::doors::session::Sessions;
 use crate::doors::unary::Unary;
+use crate::files::peer_connections_max;
 use crate::full_disk::SpaceCollector;
 use crate::health::Health;
 use crate::history::History;
@@ -15,14 +16,15 @@ use crate::late_grants;
 use crate::limits::{
     ANSWER_BYTES_MAX, BROKEN_CALLS_MAX, CALL_DURATION_MAX, CLIENT_MESSAGE_BYTES_MAX, CLOSE_WITHIN,
     DRAIN_WITHIN, HAND_OVER_WITHIN, HEADER_BYTES_MAX, HTTP2_WINDOW_BYTES, KEEPALIVE_INTERVAL,
-    KEEPALIVE_TIMEOUT, OTLP_CLOSE_WITHIN, PEER_CONNECTIONS_MAX, PENDING_RESETS_MAX,
-    POLICY_MESSAGE_BYTES_MAX, STOP_WITHIN, STREAMS_PER_CONNECTION_MAX,
+    KEEPALIVE_TIMEOUT, OTLP_CLOSE_WITHIN, PENDING_RESETS_MAX, POLICY_MESSAGE_BYTES_MAX,
+    STOP_WITHIN, STREAMS_PER_CONNECTION_MAX,
 };
 use crate::listen::{Incoming, TrackCallsLayer};
 use crate::metrics::{Metrics, PortMetrics, SpanMetrics};
 use crate::service::cluster::ClusterApi;
 use crate::service::history::HistoryApi;
 use crate::service::large_responses::LargeResponses;
+use crate::service::members::MembersApi;
 use crate::service::targets::Targets;
 use crate::shards::Shards;
 use crate::tls::{Port, PresentLayer, Transport};
@@ -43,6 +45,7 @@ use weir_proto::limits::FRAME_BYTES_MAX;
 use weir_proto::v1::admission_service_server::AdmissionServiceServer;
 use weir_proto::v1::cluster_service_server::ClusterServiceServer;
 use weir_proto::v1::history_service_server::HistoryServiceServer;
+use weir_proto::v1::members_service_server::MembersServiceServer;
 use weir_proto::v1::session_service_server::SessionServiceServer;
 use weir_proto::v1::targets_service_server::TargetsServiceServer;
 use weir_raft::{Connector, Failure, Groups, Host, Retention, StartError, peer_server};
@@ -73,7 +76,7 @@ const HISTORY_DIR: &str = "history";
 /// Why a node ended.
 #[derive(Debug)]
 pub enum Ended {
-    /// It was asked to stop.
+    /// It was asked to stop, or was removed from its cluster.
     Stopped,
     /// It failed and cannot continue.
     Failed(Failure),
@@ -130,8 +133,7 @@ impl Server {
             &parts.host,
             metrics.history(),
         );
-        let members = parts.config.members.clone();
-        let shards = Shards::start(groups.clone(), members, &metrics, &history.recorder());
+        let shards = Shards::start(groups.clone(), &metrics, &history.recorder());
         metrics.collect(Box::new(ShardCollector(shards.clone())));
         metrics.collect(Box::new(SpaceCollector(groups.space().clone())));
         let (reporter, health_service) = tonic_health::server::health_reporter();
@@ -161,7 +163,8 @@ impl Server {
         ));
         let counters = metrics.port_metrics("peer");
         let peer = transport.secure(Port::Peer, parts.peer);
-        let peer = Incoming::new(peer, PEER_CONNECTIONS_MAX, counters, cut.clone());
+        let peers_max = peer_connections_max(parts.connections_max);
+        let peer = Incoming::new(peer, peers_max, counters, cut.clone());
         let peer = spawn(serve(
             peer_server(),
             groups.peer_service(),
@@ -192,12 +195,13 @@ impl Server {
         &self.shards
     }
 
-    /// Serves until `shutdown` resolves, then stops gracefully. Returns early if the node fails.
+    /// Serves until `shutdown` resolves or the node is removed, then stops gracefully. Returns early if the node fails.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Ended {
         let failure = tokio::select! {
             biased;
             failure = self.shards.groups().failed() => Some(failure),
             () = shutdown => None,
+            () = self.shards.groups().removed() => None,
         };
         match failure {
             Some(failure) => {
@@ -320,8 +324,8 @@ fn client_routes(
     history: History,
 ) -> Routes {
     let desk = Arc::new(Desk::new(shards.clone(), metrics.clone(), wakes.clone()));
-    let identity = shards.identity().clone();
-    let sessions = Sessions::new(desk.clone(), identity, metrics.clone(), closing.clone());
+    let groups = shards.groups().clone();
+    let sessions = Sessions::new(desk.clone(), groups, metrics.clone(), closing.clone());
     let admission = AdmissionServiceServer::new(Unary(desk))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let sessions = SessionServiceServer::new(sessions).max_decoding_message_size(FRAME_BYTES_MAX);
@@ -329,6 +333,8 @@ fn client_routes(
         .max_decoding_message_size(POLICY_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
     let cluster = ClusterServiceServer::new(ClusterApi::new(shards.clone(), connector))
+        .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
+    let members = MembersServiceServer::new(MembersApi(shards.clone()))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let history = HistoryServiceServer::new(HistoryApi::new(history, shards.clone()))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX)
@@ -338,6 +344,7 @@ fn client_routes(
         .add_service(sessions)
         .add_service(LargeResponses::new(targets, Targets::LARGE))
         .add_service(cluster)
+        .add_service(members)
         .add_service(LargeResponses::new(history, HistoryApi::LARGE));
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(weir_proto::FILE_DESCRIPTOR_SET)

@@ -3,4 +3,5 @@
 pub mod cluster;
 pub mod history;
 pub mod large_responses;
+pub(crate) mod members;
 pub mod targets;

@@ -1,7 +1,6 @@
 //! The shards of this node: submits operations to them and reads their state.
 
 use crate::batch::{Accepted, Batcher, Completion, Refused, SubmitError};
-use crate::config::Member;
 use crate::history::{Counted, Recorder};
 use crate::metrics::Metrics;
 use futures::future::BoxFuture;
@@ -12,25 +11,20 @@ use tokio::time::Instant;
 use weir_admission::{
     DimensionName, Operation, Outcome, ShardId, Stamp, State, TargetName, shard_of,
 };
+use weir_raft::catalog::Profile;
 use weir_raft::disk::Room;
-use weir_raft::{Groups, Identity, NodeId};
+use weir_raft::{Group, Groups, Identity, NodeId};
 
 /// Every shard of this node with its batcher. Cheap to clone.
 #[derive(Clone)]
 pub struct Shards {
     groups: Groups,
     batchers: Arc<BTreeMap<ShardId, Batcher>>,
-    members: Arc<BTreeMap<NodeId, Member>>,
 }
 
 impl Shards {
     /// Starts a batcher for each group. Decisions are counted by `recorder`.
-    pub fn start(
-        groups: Groups,
-        members: BTreeMap<NodeId, Member>,
-        metrics: &Metrics,
-        recorder: &Recorder,
-    ) -> Shards {
+    pub fn start(groups: Groups, metrics: &Metrics, recorder: &Recorder) -> Shards {
         let batchers = groups
             .all()
             .map(|group| {
@@ -45,7 +39,6 @@ impl Shards {
         Shards {
             groups,
             batchers: Arc::new(batchers),
-            members: Arc::new(members),
         }
     }
 
@@ -59,9 +52,14 @@ impl Shards {
         &self.groups
     }
 
-    /// Every node of the cluster with its addresses.
-    pub fn members(&self) -> &BTreeMap<NodeId, Member> {
-        &self.members
+    /// The group of a shard, if this node has a replica of it.
+    pub fn replica(&self, shard: ShardId) -> Option<&Group> {
+        self.groups.group(shard).filter(|group| group.is_replica())
+    }
+
+    /// Every node that is in the cluster now, with its addresses.
+    pub fn members(&self) -> BTreeMap<NodeId, Profile> {
+        self.groups.members()
     }
 
     /// The shard that serves a target.
@@ -69,7 +67,7 @@ impl Shards {
         shard_of(target, self.identity().shards)
     }
 
-    /// The cluster time of a shard, see [`Group::now`](weir_raft::Group::now).
+    /// The cluster time of a shard, see [`Group::now`].
     pub fn now(&self, shard: ShardId) -> Stamp {
         let group = self.groups().group(shard);
         group.map_or_else(Stamp::default, |group| group.now())
@@ -159,8 +157,20 @@ impl Shards {
     }
 
     /// The client address of a node.
-    pub fn client_address(&self, node: NodeId) -> Option<&str> {
-        self.members.get(&node).map(|member| member.client.as_str())
+    pub fn client_address(&self, node: NodeId) -> Option<String> {
+        match self.groups.catalog().get() {
+            // Every redirect comes here, so the other members are not copied.
+            Some(catalog) => Some(
+                catalog
+                    .joined()
+                    .find(|(id, _)| *id == node)?
+                    .1
+                    .profile
+                    .client
+                    .clone(),
+            ),
+            None => Some(self.members().remove(&node)?.client),
+        }
     }
 
     /// The number of queued operations per shard.

@@ -66,7 +66,7 @@ impl Failure {
                     message: error.message,
                 })
             }
-            Reason::VersionConflict => Failure::fault(Error::Conflict {
+            Reason::VersionConflict | Reason::ChangeRefused => Failure::fault(Error::Conflict {
                 message: error.message,
                 version: error.version.unwrap_or(0),
             }),
@@ -191,6 +191,7 @@ mod tests {
                 | Reason::Forbidden
                 | Reason::NotOwner
                 | Reason::VersionConflict
+                | Reason::ChangeRefused
                 | Reason::Full
                 | Reason::RulesTooOld => check(error, false, true, false),
                 Reason::Internal => check(error, false, false, true),

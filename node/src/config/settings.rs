@@ -3,11 +3,12 @@
 //! Any key may be missing, so that each source can be checked by itself. The zeros that stand in for missing keys are never
 //! used: `default.toml` sets them all.
 
+use super::membership::{MembershipConfig, own_addresses};
 use super::{Config, HistoryConfig, LogConfig, Member, TlsConfig, TraceConfig, home};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use weir_raft::NodeId;
+use weir_raft::{FeatureLevel, NodeId};
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -27,6 +28,12 @@ pub(super) struct Settings {
 struct NodeSection {
     id: u64,
     data_dir: PathBuf,
+    client: String,
+    peer: String,
+    admin: String,
+    zone: String,
+    region: String,
+    edge: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -34,6 +41,9 @@ struct NodeSection {
 struct ClusterSection {
     name: String,
     shards: u32,
+    replicas: u32,
+    join: Vec<String>,
+    feature_level_max: u32,
     member: Vec<MemberSection>,
 }
 
@@ -58,7 +68,19 @@ impl Settings {
     /// The configuration, or the first rule that is violated, as key and message.
     pub(super) fn into_config(self, warn: impl FnOnce(String)) -> Result<Config, (String, String)> {
         let node = NodeId(self.node.id);
-        let members = members(self.cluster.member)?;
+        let mut members = members(self.cluster.member)?;
+        if !self.cluster.join.is_empty() && !members.contains_key(&node) {
+            members = [(node, Member::default())].into();
+        }
+        if let Some(own) = members.get_mut(&node) {
+            let advertises = Member {
+                client: self.node.client,
+                peer: self.node.peer,
+                admin: self.node.admin,
+            };
+            *own = own_addresses(advertises, own.clone())?;
+        }
+        let if_set = |number: u32| (number > 0).then_some(number);
         let own = members.get(&node).cloned().unwrap_or_default();
         let or = |set: String, own| if set.is_empty() { own } else { set };
         let config = Config {
@@ -68,6 +90,14 @@ impl Settings {
             cluster: self.cluster.name,
             shards: self.cluster.shards,
             members,
+            membership: MembershipConfig {
+                join: self.cluster.join,
+                zone: self.node.zone,
+                region: self.node.region,
+                edge: self.node.edge,
+                replicas: if_set(self.cluster.replicas),
+                feature_level_max: if_set(self.cluster.feature_level_max).map(FeatureLevel),
+            },
             listen: Member {
                 client: or(self.listen.client, own.client),
                 peer: or(self.listen.peer, own.peer),

@@ -127,6 +127,30 @@ fn a_variable_may_hold_the_members() {
     assert_eq!(config.listen.client, "a:1");
 }
 
+#[test]
+fn a_node_that_joins_needs_only_its_id_and_addresses() {
+    let file = "cluster.join = ['a:2']\n\
+                node = { id = 7, client = 'b:1', peer = 'b:2', admin = 'b:3', zone = 'z', region = 'r', edge = true }";
+    let config = config(file, &[]).unwrap();
+    assert_eq!(config.listen, config.members[&NodeId(7)]);
+    let raft = config.raft();
+    assert_eq!((raft.members.len(), raft.join), (1, vec!["a:2".into()]));
+    assert_eq!(
+        raft.members[&NodeId(7)].to_string(),
+        "client b:1, peer b:2, admin b:3, zone z, region r, edge"
+    );
+}
+
+#[test]
+fn a_founder_may_advertise_another_address_than_it_is_listed_with() {
+    let config = config(THREE, &[("WEIR__NODE__PEER", "b:2")]).unwrap();
+    assert_eq!(config.listen, config.members[&NodeId(2)]);
+    assert_eq!(
+        [config.listen.client, config.listen.peer],
+        ["127.0.0.1:7410", "b:2"]
+    );
+}
+
 /// A file, variables, and parts of the expected error.
 type Mistake = (
     &'static str,
@@ -145,6 +169,13 @@ const MISTAKES: &[Mistake] = &[
     ("[cluster]\nshards = 257", &[], &["cluster.shards: must be 1 to 256, is 257", "weir.toml"]),
     ("[cluster]\nname = \"\"", &[], &["cluster.name: must not be empty"]),
     ("[node]\nid = 9", &[], &["node.id: must be one of the members (1), is 9"]),
+    ("node.id = 9\ncluster.join = ['a:1']", &[], &["node.client: must be set, as by --client-address"]),
+    ("cluster.join = ['a']", &[], &["cluster.join: must be host:port"]),
+    ("node.peer = '0.0.0.0:7401'", &[], &["node.peer: must name one host and port"]),
+    ("node.zone = 'a b'", &[], &["node.zone: must be printable ASCII without spaces"]),
+    ("node.edge = true", &[], &["node.edge: needs cluster.join"]),
+    ("cluster.replicas = 2", &[], &["cluster.replicas: must be 1, 3 or 5, is 2"]),
+    ("cluster.feature_level_max = 9", &[], &["cluster.feature_level_max: must be at most"]),
     ("[listen]\nclient = \"7400\"", &[], &["listen.client: must be host:port, is \"7400\""]),
     ("[listen]\nclient = \"a:99999\"", &[], &["listen.client: must be host:port"]),
     ("[listen]\nclient = \"http://a:1\"", &[], &["listen.client: must be host:port"]),

@@ -6,6 +6,7 @@ use crate::shards::Shards;
 use std::time::Duration;
 use weir_admission::Rules;
 use weir_proto::error::{LeaderHint, Reason, WireError};
+use weir_raft::catalog::CatalogError;
 use weir_raft::{NodeId, UpgradeError};
 
 /// Retry delay for a shard without a quorum: about one election.
@@ -46,6 +47,29 @@ pub(super) fn internal(what: &str) -> WireError {
     WireError::new(Reason::Internal, what)
 }
 
+/// The API error for one invalid field.
+pub(crate) fn malformed(field: &str, description: String) -> WireError {
+    let violation = weir_admission::Violation {
+        field: field.into(),
+        description: description.clone(),
+    };
+    WireError {
+        violations: vec![violation],
+        ..WireError::new(Reason::Malformed, format!("{field} {description}"))
+    }
+}
+
+/// The API error for a catalog that was not read or changed.
+pub(crate) fn catalog_error(error: CatalogError) -> WireError {
+    let reason = match error {
+        CatalogError::Absent => Reason::RulesTooOld,
+        CatalogError::NoQuorum => Reason::NoQuorum,
+        CatalogError::Unknown => Reason::OutcomeUnknown,
+        CatalogError::Invalid(_) => Reason::Malformed,
+    };
+    WireError::new(reason, error.to_string())
+}
+
 /// Names the leader, or says when to ask again.
 pub(crate) fn not_leader(leader: Option<NodeId>, shards: &Shards) -> WireError {
     match hint(leader, shards) {
@@ -68,23 +92,28 @@ pub(crate) fn upgrade_error(error: UpgradeError, shards: &Shards) -> WireError {
         UpgradeError::Voters { older, silent } => (older, silent),
         UpgradeError::Propose(error) => return wire_error(error.into(), shards),
     };
+    let steps = steps_to_upgrade(&older, &silent);
+    let message = format!(
+        "provider_counts, hold_max and resume need version {} of the rules on all nodes: {steps}",
+        Rules::V2
+    );
+    WireError::new(Reason::RulesTooOld, message)
+}
+
+/// What to do about the nodes that hold up an upgrade.
+pub(crate) fn steps_to_upgrade(older: &[NodeId], silent: &[NodeId]) -> String {
     let steps: Vec<String> = [("upgrade", older), ("bring back", silent)]
         .iter()
         .filter(|(_, nodes)| !nodes.is_empty())
         .map(|(step, nodes)| format!("{step} {}", named("node", nodes)))
         .collect();
-    let message = format!(
-        "provider_counts, hold_max and resume need version {} of the rules on all nodes: {}",
-        Rules::NEWEST,
-        steps.join(" and ")
-    );
-    WireError::new(Reason::RulesTooOld, message)
+    steps.join(" and ")
 }
 
 /// The leader's address, if the leader is known and not this node.
 fn hint(leader: Option<NodeId>, shards: &Shards) -> Option<LeaderHint> {
     let leader = leader.filter(|leader| *leader != shards.identity().node)?;
-    let address = shards.client_address(leader)?.to_owned();
+    let address = shards.client_address(leader)?;
     Some(LeaderHint {
         node_id: leader.0,
         address,

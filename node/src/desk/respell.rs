@@ -1,10 +1,14 @@
 //! Rewrites the names of a request in the [spelling](Spellings) in which they are stored, before it is checked.
 //!
 //! The rules compare bytes, and a target's shard follows from its bytes. Composing every name would cut off those that are
-//! stored decomposed, so they are looked up instead, in this node's replicas: it has one of every shard. A client that
-//! computed another shard from its own spelling is redirected like any that asks a follower.
+//! stored decomposed, so they are looked up instead, in this node's replicas and in the catalog's list of
+//! [`verbatim`] targets. A client that computed another shard from its own spelling is redirected like any that asks a
+//! follower.
 
 mod names;
+mod verbatim;
+
+pub(crate) use self::verbatim::verbatim_targets;
 
 use self::names::{Named, Names};
 use super::error::not_leader;
@@ -42,6 +46,11 @@ fn find_target(
     shards: &Shards,
     spellings: &Spellings<'_>,
 ) -> Result<Option<TargetName>, WireError> {
+    if let Some(catalog) = shards.groups().catalog().get()
+        && let Some(name) = verbatim::find(&catalog.verbatim_targets, spellings)
+    {
+        return Ok(Some(name));
+    }
     let valid = |text: &str| TargetName::new(text).ok();
     let mut deleted = None;
     for name in spellings.iter().filter_map(valid) {
@@ -70,18 +79,19 @@ fn find_target(
     }
 }
 
-/// Reads this node's replica of a target's shard.
+/// Reads this node's replica of a target's shard. Without one nothing is found; the shard's leader will look again.
 ///
 /// It may lag by recent changes: a target that is not found gets the name that it was just created with. Names that are
 /// stored in another spelling are older than this process, so the replica must have got that far.
-fn peek<R>(
+fn peek<R: Default>(
     shards: &Shards,
     target: &TargetName,
     read: impl FnOnce(&State) -> R,
 ) -> Result<R, WireError> {
-    match shards.groups().group(shards.shard_of(target)) {
+    match shards.replica(shards.shard_of(target)) {
         Some(group) if group.has_caught_up() => Ok(group.peek(read)),
-        Some(_) | None => Err(not_leader(None, shards)),
+        Some(_) => Err(not_leader(None, shards)),
+        None => Ok(R::default()),
     }
 }
 

@@ -23,7 +23,7 @@ use tonic::{Request, Response, Status, Streaming};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_proto::v1::session_service_server::SessionService;
-use weir_raft::Identity;
+use weir_raft::Groups;
 
 /// The name by which log filters know this module.
 const LOG: &str = "weir_node::service::session";
@@ -37,7 +37,7 @@ pub(crate) struct Sessions {
 /// State shared by all sessions of a node.
 struct Context {
     desk: Arc<Desk>,
-    identity: Identity,
+    groups: Groups,
     metrics: Metrics,
     read_throttle: ReadThrottle,
     /// Cancelled when the node is stopping and has answered all accepted operations.
@@ -48,14 +48,14 @@ impl Sessions {
     /// Sessions end gracefully once `closing` is cancelled.
     pub(crate) fn new(
         desk: Arc<Desk>,
-        identity: Identity,
+        groups: Groups,
         metrics: Metrics,
         closing: CancellationToken,
     ) -> Sessions {
         Sessions {
             context: Arc::new(Context {
                 desk,
-                identity,
+                groups,
                 metrics,
                 read_throttle: ReadThrottle::default(),
                 closing,

@@ -1,6 +1,6 @@
 //! The API for cluster status, routes and leadership.
 
-use crate::desk::error::not_leader;
+use crate::desk::error::{malformed, not_leader};
 use crate::limits::{DRAIN_LEADS_WITHIN, STATUS_WAIT};
 use crate::metadata::principal_of;
 use crate::plural::named;
@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status};
-use weir_admission::{Rules, ShardId};
+use weir_admission::ShardId;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -25,7 +25,7 @@ pub struct ClusterApi {
     shards: Shards,
     connector: Connector,
     /// The last query to each node. Locked while one is in progress.
-    queries: BTreeMap<NodeId, Arc<Mutex<StatusQuery>>>,
+    queries: Arc<Mutex<BTreeMap<NodeId, Arc<Mutex<StatusQuery>>>>>,
     started: Instant,
 }
 
@@ -39,9 +39,8 @@ struct StatusQuery {
 impl ClusterApi {
     /// Serves `shards`, and queries other nodes through `connector`.
     pub fn new(shards: Shards, connector: Connector) -> ClusterApi {
-        let nodes = shards.members().keys();
         ClusterApi {
-            queries: nodes.map(|node| (*node, Arc::default())).collect(),
+            queries: Arc::default(),
             shards,
             connector,
             started: Instant::now(),
@@ -50,12 +49,13 @@ impl ClusterApi {
 
     async fn own_status(&self) -> wire::NodeStatus {
         let mut groups = Vec::new();
-        for group in self.shards.groups().all() {
+        for group in self.shards.groups().all().filter(|it| it.is_replica()) {
             groups.push(group_status(group.status()));
             // Other work goes on between two digests.
             tokio::task::yield_now().await;
         }
         let own = self.shards.identity().node;
+        let level_max = self.shards.groups().feature_level_max();
         wire::NodeStatus {
             reachable: true,
             drained: self.shards.groups().is_drained(),
@@ -70,27 +70,21 @@ impl ClusterApi {
             version: env!("CARGO_PKG_VERSION").into(),
             uptime_us: u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX),
             groups,
-            newest_rules: Rules::NEWEST.number(),
+            newest_rules: level_max.rules().number(),
+            feature_level: self.shards.groups().feature_level().0,
+            feature_level_max: level_max.0,
             ..self.unreachable_status(own)
         }
     }
 
     /// The status of a node that does not answer.
     fn unreachable_status(&self, node: NodeId) -> wire::NodeStatus {
-        let member = self.shards.members().get(&node);
+        let member = self.shards.members().remove(&node).unwrap_or_default();
         wire::NodeStatus {
             node_id: node.0,
-            address: member
-                .map(|member| member.client.clone())
-                .unwrap_or_default(),
-            peer_address: member.map(|member| member.peer.clone()).unwrap_or_default(),
-            reachable: false,
-            drained: false,
-            refused_by: Vec::new(),
-            version: String::new(),
-            uptime_us: 0,
-            groups: Vec::new(),
-            newest_rules: 0,
+            address: member.client,
+            peer_address: member.peer,
+            ..wire::NodeStatus::default()
         }
     }
 
@@ -107,7 +101,9 @@ impl ClusterApi {
             .ok()?
             .ok()?;
         let answer = answer.into_inner();
-        let same_cluster = answer.cluster_id == self.shards.identity().cluster_id;
+        // A node that has no catalog yet knows only the lineage.
+        let same_cluster = answer.cluster_id == self.shards.groups().cluster_id()
+            || answer.cluster_id == self.shards.identity().cluster_id;
         answer
             .nodes
             .into_iter()
@@ -119,7 +115,8 @@ impl ClusterApi {
     /// running node look down.
     async fn ask(&self, node: NodeId) -> Option<wire::NodeStatus> {
         let arrived = Instant::now();
-        let mut query = self.queries.get(&node)?.clone().lock_owned().await;
+        let query = self.queries.lock().await.entry(node).or_default().clone();
+        let mut query = query.lock_owned().await;
         if query.begun.is_none_or(|begun| begun < arrived) {
             let api = self.clone();
             // A task of its own: if the caller leaves, the next query still waits for the end of this one.
@@ -152,10 +149,10 @@ impl ClusterService for ClusterApi {
         let nodes = self
             .shards
             .members()
-            .iter()
+            .into_iter()
             .map(|(id, member)| wire::NodeAddress {
                 node_id: id.0,
-                address: member.client.clone(),
+                address: member.client,
             });
         let routes = self.shards.groups().all().map(|group| {
             let leadership = group.route();
@@ -181,16 +178,15 @@ impl ClusterService for ClusterApi {
         let nodes = if request.into_inner().local {
             vec![self.own_status().await]
         } else {
-            join_all(
-                self.shards
-                    .members()
-                    .keys()
-                    .map(|node| self.status_of(*node)),
-            )
-            .await
+            let members = self.shards.members();
+            self.queries
+                .lock()
+                .await
+                .retain(|node, _| members.contains_key(node));
+            join_all(members.keys().map(|node| self.status_of(*node))).await
         };
         Ok(Response::new(wire::StatusResponse {
-            cluster_id: identity.cluster_id.clone(),
+            cluster_id: self.shards.groups().cluster_id(),
             shards: identity.shards,
             nodes,
         }))
@@ -296,17 +292,6 @@ impl ClusterApi {
             ),
             TransferError::Stopped => WireError::new(Reason::Stopping, "the node is stopping"),
         }
-    }
-}
-
-fn malformed(field: &str, description: String) -> WireError {
-    let violation = weir_admission::Violation {
-        field: field.into(),
-        description: description.clone(),
-    };
-    WireError {
-        violations: vec![violation],
-        ..WireError::new(Reason::Malformed, format!("{field} {description}"))
     }
 }
 

@@ -13,7 +13,8 @@ use weir_proto::convert::{self, Caller};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_proto::v1::targets_service_server::TargetsService;
-use weir_raft::Role;
+use weir_raft::catalog::CatalogError;
+use weir_raft::{Role, UpgradeError};
 
 /// Serves the API from the shards of this node.
 pub struct Targets {
@@ -37,6 +38,28 @@ impl Targets {
         }
     }
 
+    /// Switches a shard to newer rules, if it needs them and the feature level has them.
+    async fn require_rules(&self, shard: ShardId, needed: Rules) -> Result<(), WireError> {
+        let groups = self.shards.groups();
+        let Some(group) = groups.group(shard).filter(|it| it.rules() < needed) else {
+            return Ok(());
+        };
+        if needed > Rules::V2 && groups.is_founded() && groups.catalog().get().is_none() {
+            let message = format!("blocks, alone_for or home: {}", CatalogError::Absent);
+            return Err(WireError::new(Reason::RulesTooOld, message));
+        }
+        let mut upgraded = group.upgrade().await;
+        if upgraded.is_ok() && group.rules() < needed {
+            // This node itself holds the level.
+            let older = vec![groups.identity().node];
+            upgraded = Err(UpgradeError::Voters {
+                older,
+                silent: Vec::new(),
+            });
+        }
+        upgraded.map_err(|error| upgrade_error(error, &self.shards))
+    }
+
     async fn change(
         &self,
         target: &TargetName,
@@ -45,12 +68,7 @@ impl Targets {
     ) -> Result<Outcome, WireError> {
         let shard = self.shards.shard_of(target);
         // Here, because the group would refuse the whole entry, with the operations of other callers.
-        if let Some(group) = self.shards.groups().group(shard)
-            && group.rules() < operation.rules_needed()
-        {
-            let upgraded = group.upgrade().await;
-            upgraded.map_err(|error| upgrade_error(error, &self.shards))?;
-        }
+        self.require_rules(shard, operation.rules_needed()).await?;
         let outcomes = self
             .shards
             .submit(shard, vec![operation], deadline)

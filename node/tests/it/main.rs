@@ -17,6 +17,7 @@ mod data_dir;
 mod dev;
 mod distant;
 mod history;
+mod members;
 mod observe;
 mod otlp;
 mod overload;

@@ -137,6 +137,7 @@ async fn node(dir: &std::path::Path) -> (Server, String) {
         cluster: "weir-road".into(),
         shards: 1,
         members: [(NodeId(1), member.clone())].into(),
+        membership: weir_node::config::MembershipConfig::default(),
         listen: member.clone(),
         heartbeat_ms: options.timing.heartbeat_ms,
         election_min_ms: options.timing.election_min_ms,

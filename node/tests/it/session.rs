@@ -67,6 +67,7 @@ async fn a_session_starts_with_hellos() {
     assert_eq!(server.cluster_id, identity.cluster_id);
     assert_eq!((server.node_id, server.protocol_version), (node.0, 1));
     assert_eq!(server.principal, "anonymous");
+    assert_eq!(server.feature_level, weir_raft::FeatureLevel::NEWEST.0);
     let limits = server.limits.unwrap();
     assert_eq!(
         limits.frame_operations as usize, FRAME_OPERATIONS_MAX,

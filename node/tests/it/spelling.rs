@@ -1,5 +1,6 @@
 //! Names with accents, composed and decomposed.
 
+use crate::members::{allow_upgrade, without_catalog};
 use crate::support::*;
 use weir_admission::{Operation, Principal, TargetName};
 use weir_client::{Call, Client, Mode, Options, Outcome};
@@ -87,6 +88,41 @@ async fn a_target_stored_decomposed_keeps_its_name_its_use_and_its_pool() {
     client.put_target(&sibling, policy(), None).await.unwrap();
     assert_eq!(stored(&client, &sibling).await, (expected, 0));
     cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn either_spelling_is_found_when_no_node_has_both_shards() {
+    for is_old in [true, false] {
+        let mut cluster = without_catalog().await;
+        let name = if is_old { DECOMPOSED } else { COMPOSED };
+        store_verbatim(&cluster, name).await;
+        allow_upgrade(&mut cluster).await.unwrap();
+        let client = client(&cluster);
+        client.upgrade(&[]).await.unwrap();
+        let one_each = wire::PlacementSettings {
+            replicas: Some(1),
+            ..Default::default()
+        };
+        client.set_placement(one_each).await.unwrap();
+        for _ in 0..2 {
+            cluster.add(|_| {}).await.unwrap();
+        }
+        cluster.settled(PATIENCE).await.unwrap();
+        for given in BOTH {
+            call(&client, given).await;
+            client
+                .put_target(&format!("{given}2"), policy(), None)
+                .await
+                .unwrap();
+        }
+        assert_eq!(stored(&client, name).await, (name.into(), 14));
+        let listed = client.list_targets().await.unwrap().targets;
+        assert_eq!(
+            Vec::from_iter(listed.into_iter().map(|it| it.name)),
+            [name.into(), format!("{name}2")]
+        );
+        cluster.shutdown().await;
+    }
 }
 
 #[tokio::test]

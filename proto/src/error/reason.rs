@@ -77,6 +77,8 @@ reasons! {
     Full, "FULL", ResourceExhausted, Never, Nothing;
     /// The request needs a version of the rules that not every node knows; the message names those to upgrade.
     RulesTooOld, "RULES_TOO_OLD", FailedPrecondition, Never, Nothing;
+    /// A change of members, placement or feature level is unsafe or impossible now; the message says why.
+    ChangeRefused, "CHANGE_REFUSED", FailedPrecondition, Never, Nothing;
     /// The request is for another cluster.
     WrongCluster, "WRONG_CLUSTER", FailedPrecondition, Never, Nothing;
     /// The caller's deadline passed before anything happened.

@@ -13,9 +13,13 @@ mod direct;
 mod error;
 mod history;
 mod leadership;
+mod member;
 mod outage;
+mod placement;
 mod progress;
+mod settle;
 mod show;
+mod upgrade;
 mod watch;
 mod when;
 
@@ -25,7 +29,10 @@ use self::credentials::CredentialArgs;
 use self::error::CtlError;
 use self::history::HistoryArgs;
 use self::leadership::DrainArgs;
+use self::member::MemberCommand;
+use self::placement::PlacementArgs;
 use self::progress::Progress;
+use self::upgrade::UpgradeArgs;
 use self::watch::WatchArgs;
 use crate::output;
 use clap::{Args, Subcommand, ValueEnum};
@@ -119,6 +126,14 @@ enum Command {
     /// Show nodes, shards, leaders, terms and log positions.
     #[command(after_long_help = columns::STATUS)]
     Status,
+    /// List, add, remove or replace the nodes of the cluster.
+    #[command(subcommand)]
+    Member(MemberCommand),
+    /// Show where replicas and leaders are and should be, or change that.
+    #[command(after_long_help = columns::PLACEMENT)]
+    Placement(PlacementArgs),
+    /// Raise the feature level once every node runs the new program. There is no way back.
+    Upgrade(UpgradeArgs),
     /// Ask once for admission of a call, as a worker does.
     Admit(AdmitArgs),
     /// Show how a call would be answered, which limit binds and what is ahead. Changes nothing.
@@ -142,6 +157,21 @@ enum Command {
         /// The node.
         node: u64,
     },
+}
+
+impl Command {
+    /// True if it asks questions or reports its own progress, which a [`Progress`] would write over.
+    fn uses_terminal(&self) -> bool {
+        matches!(
+            self,
+            Command::Apply(_)
+                | Command::Rollback(_)
+                | Command::Watch(_)
+                | Command::Member(_)
+                | Command::Placement(_)
+                | Command::Upgrade(_)
+        )
+    }
 }
 
 /// Runs a command and prints its answer.
@@ -201,20 +231,14 @@ async fn answer(client: Client, args: CtlArgs) -> Result<(String, Exit), CtlErro
     {
         return Err(CtlError::Refused("nothing removed".to_owned()));
     }
-    let progress = Progress::start("the cluster");
+    let _progress = (!args.command.uses_terminal()).then(|| Progress::start("the cluster"));
     let text = match args.command {
-        Command::Apply(args) => {
-            drop(progress);
-            return apply::apply(&client, args, form).await;
-        }
-        Command::Rollback(args) => {
-            drop(progress);
-            return apply::rollback(&client, args, form).await;
-        }
-        Command::Watch(args) => {
-            drop(progress);
-            return watch::run(&client, args, form).await;
-        }
+        Command::Apply(args) => return apply::apply(&client, args, form).await,
+        Command::Rollback(args) => return apply::rollback(&client, args, form).await,
+        Command::Watch(args) => return watch::run(&client, args, form).await,
+        Command::Member(command) => member::run(&client, command, form).await?,
+        Command::Placement(args) => placement::run(&client, args, form).await?,
+        Command::Upgrade(args) => upgrade::run(&client, args, form).await?,
         Command::PolicyKeys => show::keys(form),
         Command::Versions { target } => {
             show::versions(&target, &client.list_versions(&target).await?, form)

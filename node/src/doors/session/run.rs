@@ -143,7 +143,7 @@ impl Session {
             name = hello.name,
             "session opened"
         );
-        let identity = &self.context.identity;
+        let identity = self.context.groups.identity();
         self.outbox.hello(wire::ServerHello {
             cluster_id: identity.cluster_id.clone(),
             node_id: identity.node.0,
@@ -151,6 +151,7 @@ impl Session {
             features: Vec::new(),
             principal: self.pipeline.principal().as_str().to_owned(),
             limits: Some(limits()),
+            feature_level: self.context.groups.feature_level().0,
         });
         Ok(())
     }

@@ -2,7 +2,8 @@
 
 /// For `status`.
 pub(super) const STATUS: &str = "\
-The rules version says how calls are decided. Shards switch to a newer one when all nodes answer and know it.
+The rules version says how calls are decided. Shards switch to version 2 when all nodes answer and know it, and to
+later ones with the feature level, which `upgrade` raises.
 
 Columns of nodes:
     CLIENTS, PEERS  addresses for clients and for the other nodes
@@ -12,10 +13,31 @@ Columns of nodes:
 
 Columns of shards:
     LEADER, TERM    the leading node, and its Raft term
-    APPLIED         last log entry that each node has applied, as NODE:INDEX
+    APPLIED         last log entry that each replica has applied, as NODE:INDEX
     TARGETS         number of targets
     STATE           ok, degraded (a replica does not answer), no leader, or REPLICAS DIFFER (replicas that applied the
                     same entries have different states: a bug)";
+
+/// For `member list`.
+pub(super) const MEMBERS: &str = "\
+Columns:
+    CLIENTS, PEERS  addresses for clients and for the other nodes
+    REGION, ZONE    where the node runs
+    LEVEL           highest feature level that it allows
+    REPLICAS        number of shards in which it votes, as NOW/WANTED
+    LEADS           number of shards that it leads
+    STATE           invited (it may join), active, or leaving (its replicas move away); edge if it takes no replicas";
+
+/// For `placement`.
+pub(super) const PLACEMENT: &str = "\
+Columns:
+    SHARD           a shard, or the catalog, which keeps members and placement
+    NOW, WANTED     the nodes that vote in it, and those that should
+    LEADER          the node that leads it
+    PREFERRED       the node that should
+    HOME            the zone or region in which it should be led
+    STATE           ok, waiting (for its turn to move, or for a node), moving, degraded (a voter does not answer), or no
+                    leader";
 
 /// For `targets`.
 pub(super) const TARGETS: &str = "\
@@ -126,6 +148,8 @@ mod tests {
         let plain = ["NODE", "SHARD", "TARGET", "LIMIT", "PRIORITY", "DIMENSION"];
         for (file, help) in [
             ("status.txt", STATUS),
+            ("members.txt", MEMBERS),
+            ("placement.txt", PLACEMENT),
             ("targets.txt", TARGETS),
             ("target.txt", TARGET),
             ("explain-deferred.txt", EXPLAIN),

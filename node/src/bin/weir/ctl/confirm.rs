@@ -1,5 +1,6 @@
 //! Asks for confirmation before a change.
 
+use super::CtlError;
 use std::fs::OpenOptions;
 use std::io::{BufRead, IsTerminal, Write, stderr, stdin};
 
@@ -18,6 +19,15 @@ pub(super) fn on_terminal(question: &str) -> bool {
         eprint!("{question}");
     }
     says_yes(stdin().lock())
+}
+
+/// Fails if the operator declines; with `yes` nobody is asked.
+pub(super) fn unless(yes: bool, question: &str) -> Result<(), CtlError> {
+    if yes || on_terminal(question) {
+        Ok(())
+    } else {
+        Err(CtlError::Refused("nothing changed".to_owned()))
+    }
 }
 
 /// Writes to the terminal although stderr is redirected, for example to `tee`. False if that fails.

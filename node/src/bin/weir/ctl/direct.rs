@@ -347,6 +347,7 @@ fn is_retryable(reason: Reason) -> bool {
         | Reason::VersionConflict
         | Reason::Full
         | Reason::RulesTooOld
+        | Reason::ChangeRefused
         | Reason::WrongCluster
         | Reason::DeadlineExceeded
         | Reason::Overloaded

@@ -67,6 +67,7 @@ fn reason_exit(reason: Reason) -> Exit {
         | Reason::OutcomeUnknown => Exit::Unavailable,
         Reason::TargetUnknown
         | Reason::VersionConflict
+        | Reason::ChangeRefused
         | Reason::Full
         | Reason::WrongCluster
         | Reason::DeadlineExceeded
@@ -132,6 +133,9 @@ const FLAGS: &[(&str, &str)] = &[
     ("from_unix_s", "--from"),
     ("to_unix_s", "--to"),
     ("step_s", "--step (in seconds)"),
+    ("settings.replicas", "--replicas"),
+    ("settings.moves", "--moves"),
+    ("settings.move_mib_per_s", "--move-mib-per-s"),
     ("to", "the new leader"),
 ];
 

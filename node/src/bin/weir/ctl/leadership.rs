@@ -18,8 +18,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 pub(super) struct DrainArgs {
     /// The node.
     node: u64,
-    /// Drain it even if another node is drained or does not answer. Shards may be left without a node that can
-    /// lead them.
+    /// Drain it even if a node that shares a shard with it is drained or does not answer. Shards may be left
+    /// without a node that can lead them.
     #[arg(long)]
     force: bool,
 }
@@ -84,8 +84,16 @@ fn find(status: &wire::StatusResponse, node: u64) -> Result<&wire::NodeStatus, C
 
 /// Why draining the node could leave shards without a leader.
 fn objection(status: &wire::StatusResponse, node: u64) -> Option<String> {
-    let others = || status.nodes.iter().filter(|other| other.node_id != node);
-    if others().next().is_none() {
+    let groups = &find(status, node).ok()?.groups;
+    let shares_a_shard =
+        |other: u64| other != node && groups.iter().any(|it| it.voters.contains(&other));
+    let others = || {
+        status
+            .nodes
+            .iter()
+            .filter(|other| shares_a_shard(other.node_id))
+    };
+    if groups.iter().any(|group| group.voters == [node]) {
         return Some("no other node can lead".into());
     }
     let weakness = |other: &wire::NodeStatus| {
@@ -120,6 +128,10 @@ mod tests {
             address: format!("127.0.0.1:74{node_id}0"),
             reachable: *reachable,
             drained: *drained,
+            groups: vec![wire::GroupStatus {
+                voters: nodes.iter().take(3).map(|node| node.0).collect(),
+                ..wire::GroupStatus::default()
+            }],
             ..wire::NodeStatus::default()
         };
         wire::StatusResponse {
@@ -152,6 +164,8 @@ mod tests {
             objection(&[(1, true, false), (2, true, true), (3, true, false)]).unwrap(),
             "node 2 is drained"
         );
+        let apart = [1, 2, 3, 4].map(|node| (node, node != 4, false));
+        assert_eq!(objection(&apart), None, "node 4 shares no shard");
         let mut refused = status(&[(1, true, false), (2, true, false), (3, true, false)]);
         refused.nodes[2].refused_by = vec![1, 2];
         assert_eq!(

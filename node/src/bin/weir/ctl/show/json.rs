@@ -15,6 +15,7 @@ pub(super) fn node(node: &wire::NodeStatus) -> Value {
         "refused_by": node.refused_by,
         "version": node.version,
         "newest_rules": (node.newest_rules != 0).then_some(node.newest_rules),
+        "feature_level_max": (node.feature_level_max != 0).then_some(node.feature_level_max),
         "uptime_us": node.uptime_us,
         "groups": node.groups.iter().map(group).collect::<Vec<_>>(),
     })

@@ -7,6 +7,7 @@ use weir_node::exit::Exit;
 use weir_node::health::is_shut_out;
 use weir_node::plural::{counted, named};
 use weir_proto::v1 as wire;
+use weir_raft::FeatureLevel;
 
 /// A status is a success only if every shard can be used and its replicas agree.
 pub(in crate::ctl) fn status_exit(status: &wire::StatusResponse) -> Exit {
@@ -28,9 +29,10 @@ pub(in crate::ctl) fn status(status: &wire::StatusResponse, form: Form) -> Strin
             let nodes = counted(status.nodes.len(), "node");
             let shards = counted(status.shards, "shard");
             format!(
-                "cluster {}, {nodes}, {shards}\n{}\n\n{}\n{}",
+                "cluster {}, {nodes}, {shards}\n{}\n{}\n\n{}\n{}",
                 status.cluster_id,
                 rules_line(status),
+                level_line(status),
                 nodes_table(status),
                 shards_table(status)
             )
@@ -52,29 +54,70 @@ fn as_json(status: &wire::StatusResponse) -> serde_json::Value {
     });
     serde_json::json!({
         "cluster_id": status.cluster_id,
+        "feature_level": feature_level(status),
         "nodes": status.nodes.iter().map(json::node).collect::<Vec<_>>(),
         "shards": shards.collect::<Vec<_>>(),
     })
 }
 
-/// The oldest rules in force in any shard, and the nodes that newer ones wait for.
-fn rules_line(status: &wire::StatusResponse) -> String {
-    let shards = (0..status.shards).map(|shard| ShardView::of(status, shard).rules);
-    let in_force = shards.min().unwrap_or(1);
-    let newest = status.nodes.iter().map(|node| node.newest_rules).max();
-    let Some(newest) = newest.filter(|newest| *newest > in_force) else {
-        return format!("rules version {in_force}");
+/// The oldest rules in force in any shard of which a replica answered.
+fn rules_in_force(status: &wire::StatusResponse) -> Option<u32> {
+    let shards = (0..status.shards).map(|shard| ShardView::of(status, shard));
+    shards
+        .filter(|it| !it.applied.is_empty())
+        .map(|it| it.rules)
+        .min()
+}
+
+/// Programs that report no level have levels 1 and 2, which are the versions of their rules.
+fn feature_level(status: &wire::StatusResponse) -> u32 {
+    let reported = status.nodes.iter().map(|node| node.feature_level);
+    reported.chain(rules_in_force(status)).fold(1, u32::max)
+}
+
+/// The feature level, and what a higher one waits for.
+fn level_line(status: &wire::StatusResponse) -> String {
+    let level = feature_level(status);
+    let highest = status.nodes.iter().map(|node| node.feature_level_max).max();
+    let Some(highest) = highest.filter(|it| *it > level.max(FeatureLevel::REPLY_WINDOWS.0)) else {
+        return format!("feature level {level}");
     };
+    match behind(status, |node| node.feature_level_max < highest) {
+        Some(behind) => format!("feature level {level}; level {highest} waits for {behind}"),
+        None => format!("feature level {level}; `weir ctl upgrade` raises it to {highest}"),
+    }
+}
+
+/// Names the nodes that are too old or refused, if any.
+fn behind(
+    status: &wire::StatusResponse,
+    is_too_old: impl Fn(&wire::NodeStatus) -> bool,
+) -> Option<String> {
     let behind = status
         .nodes
         .iter()
-        .filter(|node| node.newest_rules < newest || !node.refused_by.is_empty());
+        .filter(|node| is_too_old(node) || !node.refused_by.is_empty());
     let behind: Vec<u64> = behind.map(|node| node.node_id).collect();
-    if behind.is_empty() {
-        format!("rules version {in_force}, switching to {newest}")
-    } else {
-        let behind = named("node", &behind);
-        format!("rules version {in_force}; version {newest} waits for {behind}")
+    (!behind.is_empty()).then(|| named("node", &behind))
+}
+
+/// The rules in force, and the nodes that newer ones wait for.
+fn rules_line(status: &wire::StatusResponse) -> String {
+    let level = FeatureLevel(feature_level(status));
+    let in_force = rules_in_force(status).unwrap_or(level.rules().number());
+    // Shards switch to no later rules by themselves.
+    let allowed = level.max(FeatureLevel::REPLY_WINDOWS).rules().number();
+    let newest = status
+        .nodes
+        .iter()
+        .map(|node| node.newest_rules.min(allowed))
+        .max();
+    let Some(newest) = newest.filter(|newest| *newest > in_force) else {
+        return format!("rules version {in_force}");
+    };
+    match behind(status, |node| node.newest_rules < newest) {
+        Some(behind) => format!("rules version {in_force}; version {newest} waits for {behind}"),
+        None => format!("rules version {in_force}, switching to {newest}"),
     }
 }
 
@@ -160,9 +203,8 @@ pub(super) struct ShardView {
     pub(super) targets: u64,
     /// Version of the rules at the replica that is furthest.
     pub(super) rules: u32,
-    voters: usize,
-    /// Replicas that answered and that their peers accept.
-    in_service: usize,
+    /// A voter did not answer, or its peers refuse it.
+    degraded: bool,
     /// Replicas that applied the same entries have different states.
     diverged: bool,
 }
@@ -200,6 +242,9 @@ impl ShardView {
                 .or_default()
                 .insert(&group.digest);
         }
+        // Replicas that lag, or that were left behind by a move, know earlier voters.
+        let furthest = groups.iter().max_by_key(|(_, group)| group.applied_index);
+        let mut voters = furthest.iter().flat_map(|(_, group)| &group.voters);
         ShardView {
             leader,
             term,
@@ -216,15 +261,7 @@ impl ShardView {
                 .iter()
                 .map(|(_, group)| group.rules)
                 .fold(1, u32::max),
-            voters: groups
-                .iter()
-                .map(|(_, group)| group.voters.len())
-                .max()
-                .unwrap_or(0),
-            in_service: groups
-                .iter()
-                .filter(|(node, _)| !is_refused(status, *node))
-                .count(),
+            degraded: voters.any(|voter| !answered(voter) || is_refused(status, *voter)),
             diverged: digests.values().any(|digests| digests.len() > 1),
         }
     }
@@ -234,7 +271,7 @@ impl ShardView {
             "REPLICAS DIFFER"
         } else if self.leader.is_none() {
             "no leader"
-        } else if self.in_service < self.voters {
+        } else if self.degraded {
             "degraded"
         } else {
             "ok"

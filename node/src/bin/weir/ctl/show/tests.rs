@@ -7,7 +7,7 @@ use weir_client::TargetList;
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
 
-fn check(name: &str, actual: &str) {
+pub(super) fn check(name: &str, actual: &str) {
     let file = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
         .join("src/bin/weir/ctl/show/golden")
         .join(name);
@@ -18,7 +18,7 @@ fn check(name: &str, actual: &str) {
     assert_eq!(actual, expected, "{}", file.display());
 }
 
-fn check_both(name: &str, render: impl Fn(Form) -> String) {
+pub(super) fn check_both(name: &str, render: impl Fn(Form) -> String) {
     check(&format!("{name}.txt"), &render(Form::Table));
     check(&format!("{name}.json"), &render(Form::Json));
 }
@@ -55,7 +55,9 @@ fn node(node_id: u64, groups: Vec<wire::GroupStatus>) -> wire::NodeStatus {
         drained: node_id == 2,
         refused_by: Vec::new(),
         groups,
-        newest_rules: if node_id == 1 { 2 } else { 0 },
+        newest_rules: if node_id == 1 { 3 } else { 0 },
+        feature_level: u32::from(node_id == 1),
+        feature_level_max: if node_id == 1 { 3 } else { 0 },
     }
 }
 
@@ -205,6 +207,11 @@ fn a_refused_node_counts_as_lost() {
     assert_eq!(status::ShardView::of(&cluster, 0).state(), "ok");
     cluster.nodes[2].refused_by = vec![1, 2];
     assert_eq!(status::ShardView::of(&cluster, 0).state(), "degraded");
+    cluster
+        .nodes
+        .push(node(4, vec![group(0, wire::GroupRole::Learner, 9, "aa")]));
+    let state = status::ShardView::of(&cluster, 0).state();
+    assert_eq!(state, "degraded", "a learner stands in for no voter");
 }
 
 #[test]

@@ -1,0 +1,73 @@
+//! Waits until a change of members or placement is complete, and reports its progress on stderr.
+
+use super::args::parse_duration;
+use super::{CtlError, show};
+use clap::Args;
+use std::io::{Write as _, stderr};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use weir_client::Client;
+use weir_proto::v1::Membership;
+
+/// Pause between two looks at the cluster.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The default of `--timeout`.
+pub(super) const TIMEOUT: &str = "10m";
+
+/// Whether and how long a command waits for replicas to move.
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct WaitArgs {
+    /// Return once the change is decided; replicas move afterwards.
+    #[arg(long, conflicts_with = "timeout")]
+    no_wait: bool,
+    /// Exit with 1 if replicas still move after this time. They go on moving.
+    #[arg(long, value_parser = parse_duration, default_value = TIMEOUT)]
+    timeout: Duration,
+}
+
+impl WaitArgs {
+    /// Like [`until`], if the operator wants to wait.
+    pub(super) async fn until(
+        self,
+        client: &Client,
+        decided: Membership,
+        is_done: impl Fn(&Membership) -> bool,
+    ) -> Result<Membership, CtlError> {
+        if self.no_wait {
+            return Ok(decided);
+        }
+        until(client, decided, self.timeout, is_done).await
+    }
+}
+
+/// Follows the cluster from `now` on, and returns it once it `is_done`.
+pub(super) async fn until(
+    client: &Client,
+    mut now: Membership,
+    timeout: Duration,
+    is_done: impl Fn(&Membership) -> bool,
+) -> Result<Membership, CtlError> {
+    let (begun, mut shown) = (Instant::now(), String::new());
+    while !is_done(&now) {
+        let progress = show::progress(&now);
+        if begun.elapsed() >= timeout {
+            return Err(CtlError::Refused(format!(
+                "not complete in time: {progress}. The cluster goes on; see `weir ctl placement`"
+            )));
+        }
+        if progress != shown {
+            // A closed stderr must not fail the command.
+            let _written = writeln!(stderr(), "{progress}");
+            shown = progress;
+        }
+        sleep(LOOK_EVERY).await;
+        match client.members().await {
+            Ok(next) if next.version >= now.version => now = next,
+            // This node has not heard of the change yet.
+            Ok(_) => {}
+            Err(error) if error.is_retryable() && begun.elapsed() < timeout => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(now)
+}

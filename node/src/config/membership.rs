@@ -1,0 +1,145 @@
+//! How a node comes into its cluster, and what it tells the others about itself.
+
+use super::{Config, Member, check_address, rule};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use weir_admission::limits::NAME_BYTES_MAX;
+use weir_raft::catalog::Profile;
+use weir_raft::limits::{MEMBERS_MAX, REPLICAS};
+use weir_raft::{FeatureLevel, NodeId};
+
+/// A node's place in its cluster. The default is a founder that names no site.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MembershipConfig {
+    /// Peer addresses of members. With any, an empty data directory joins their cluster and never founds one.
+    pub join: Vec<String>,
+    /// The node's failure domain; empty for none.
+    pub zone: String,
+    /// Its region; empty for none.
+    pub region: String,
+    /// True if it carries no replica.
+    pub edge: bool,
+    /// Replicas per shard in a cluster that it founds: 1, 3 or 5. `None` means 3, or 5 with five founders.
+    pub replicas: Option<u32>,
+    /// The highest level to which it lets the cluster be raised; `None` for the highest that it knows.
+    pub feature_level_max: Option<FeatureLevel>,
+}
+
+impl Config {
+    /// The founders, or this node alone if it is none. The others tell their sites themselves.
+    pub(super) fn profiles(&self) -> BTreeMap<NodeId, Profile> {
+        let profile = |(
+            node,
+            Member {
+                client,
+                peer,
+                admin,
+            },
+        )| {
+            (
+                node,
+                Profile {
+                    client,
+                    admin,
+                    ..Profile::at(peer)
+                },
+            )
+        };
+        let mut profiles: BTreeMap<_, _> = self.members.clone().into_iter().map(profile).collect();
+        if let Some(own) = profiles.get_mut(&self.node) {
+            own.zone.clone_from(&self.membership.zone);
+            own.region.clone_from(&self.membership.region);
+            own.edge = self.membership.edge;
+        }
+        profiles
+    }
+
+    pub(super) fn check_membership(&self) -> Result<(), (String, String)> {
+        let MembershipConfig {
+            join,
+            zone,
+            region,
+            edge,
+            replicas,
+            feature_level_max,
+        } = &self.membership;
+        rule(self.node.0 > 0, "node.id", || "must be at least 1".into())?;
+        rule(join.len() <= MEMBERS_MAX, "cluster.join", || {
+            format!(
+                "must be at most {MEMBERS_MAX} addresses, has {}",
+                join.len()
+            )
+        })?;
+        for address in join {
+            check_reachable("cluster.join", address)?;
+        }
+        for (key, place) in [("node.zone", zone), ("node.region", region)] {
+            check_place(place).map_err(|rule| (key.to_owned(), rule))?;
+        }
+        rule(
+            !edge || !join.is_empty() || self.members.len() > 1,
+            "node.edge",
+            || "needs cluster.join: a node without replicas cannot found a cluster".into(),
+        )?;
+        if let Some(replicas) = replicas {
+            rule(REPLICAS.contains(replicas), "cluster.replicas", || {
+                format!("must be 1, 3 or 5, is {replicas}")
+            })?;
+        }
+        let (level, newest) = (
+            feature_level_max.unwrap_or(FeatureLevel::NEWEST),
+            FeatureLevel::NEWEST,
+        );
+        rule(level <= newest, "cluster.feature_level_max", || {
+            format!("must be at most {newest}, is {level}")
+        })
+    }
+}
+
+/// Checks the name of a zone or region, which may be empty. The error is the rule that it breaks.
+fn check_place(place: &str) -> Result<(), String> {
+    if place.len() > NAME_BYTES_MAX {
+        Err(format!(
+            "must be at most {NAME_BYTES_MAX} bytes, has {}",
+            place.len()
+        ))
+    } else if place.bytes().all(|byte| byte.is_ascii_graphic()) {
+        Ok(())
+    } else {
+        Err(format!(
+            "must be printable ASCII without spaces, is {place:?}"
+        ))
+    }
+}
+
+/// A node's addresses: those that it `advertises`, and for the rest its entry among the founders.
+pub(super) fn own_addresses(
+    advertises: Member,
+    listed: Member,
+) -> Result<Member, (String, String)> {
+    let choose = |kind: &str, advertised: String, listed: String| {
+        let key = format!("node.{kind}");
+        if advertised.is_empty() {
+            let missing = || format!("must be set, as by --{kind}-address HOST:PORT");
+            rule(!listed.is_empty(), &key, missing).map(|()| listed)
+        } else {
+            check_reachable(&key, &advertised).map(|()| advertised)
+        }
+    };
+    Ok(Member {
+        client: choose("client", advertises.client, listed.client)?,
+        peer: choose("peer", advertises.peer, listed.peer)?,
+        admin: choose("admin", advertises.admin, listed.admin)?,
+    })
+}
+
+/// Refuses what one can listen on, but not connect to.
+fn check_reachable(key: &str, address: &str) -> Result<(), (String, String)> {
+    check_address(key, address)?;
+    let is_any_host = address
+        .parse()
+        .is_ok_and(|it: SocketAddr| it.ip().is_unspecified());
+    rule(!is_any_host && !address.ends_with(":0"), key, || {
+        format!("must name one host and port, is {address:?}; wildcards belong under [listen]")
+    })
+}

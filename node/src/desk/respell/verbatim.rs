@@ -1,0 +1,54 @@
+//! Targets whose pool is not stored composed, and so is in another shard than its composed spelling.
+//!
+//! Only programs that knew nothing of spellings began such pools. They are listed when the catalog is created: until then
+//! every node has every shard to look in.
+
+use crate::desk::error::not_leader;
+use crate::shards::Shards;
+use std::collections::BTreeSet;
+use weir_admission::{TargetName, pool_of};
+use weir_proto::error::WireError;
+use weir_proto::spelling::Spellings;
+
+/// The targets of these pools in all their spellings, from a node that has every shard.
+///
+/// # Errors
+/// `NOT_LEADER` if the node has just started and cannot tell yet what is stored.
+pub(crate) fn verbatim_targets(shards: &Shards) -> Result<BTreeSet<String>, WireError> {
+    let (mut accented, mut pools) = (Vec::new(), BTreeSet::new());
+    for group in shards.groups().all() {
+        if !group.has_caught_up() {
+            return Err(not_leader(None, shards));
+        }
+        group.peek(|state| {
+            for name in state.target_names() {
+                let Some(pool) = Spellings::of(pool_of(name)) else {
+                    continue;
+                };
+                if pool.given != pool.composed {
+                    pools.insert(pool.composed.clone());
+                }
+                accented.push((pool.composed, name.to_string()));
+            }
+        });
+    }
+    accented.retain(|(pool, _)| pools.contains(pool));
+    Ok(accented.into_iter().map(|(_, name)| name).collect())
+}
+
+/// The name that a target has or would get, if its pool is among the `listed`.
+pub(super) fn find(listed: &BTreeSet<String>, spellings: &Spellings<'_>) -> Option<TargetName> {
+    let valid = |text: &str| TargetName::new(text).ok();
+    if let Some(stored) = spellings.iter().find(|it| listed.contains(*it)) {
+        return valid(stored);
+    }
+    let has_pool = |name: &TargetName| {
+        listed
+            .iter()
+            .any(|it| it.split('/').next() == Some(pool_of(name)))
+    };
+    [&spellings.composed, &spellings.decomposed]
+        .into_iter()
+        .filter_map(|it| valid(it))
+        .find(has_pool)
+}
