@@ -1,4 +1,6 @@
-//! Three real nodes on loopback, each with its own directory.
+//! Real nodes on loopback, each with its own directory.
+
+mod members;
 
 use crate::process::{Process, tail};
 use crate::trap::Trap;
@@ -13,7 +15,7 @@ use weir_admission::{TargetName, shard_of};
 use weir_client::wire::{GroupRole, GroupStatus, StatusResponse};
 use weir_client::{Client, Mode, Options};
 
-/// Nodes of a cluster.
+/// The usual number of founders.
 const NODES: u64 = 3;
 /// Pause between two polls.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -43,6 +45,8 @@ pub struct Cluster {
     name: String,
     shards: u32,
     network: (u8, u8),
+    /// Every node, with the last byte of its IP address.
+    hosts: BTreeMap<u64, u64>,
     files_max: Option<u32>,
     variables: Vec<(&'static str, String)>,
     trap: Option<Trap>,
@@ -58,6 +62,11 @@ pub fn release_program() -> PathBuf {
 impl Cluster {
     /// Three nodes with `shards` shards, not started yet.
     pub fn new(program: &Path, shards: u32) -> anyhow::Result<Cluster> {
+        Cluster::founded_by(NODES, program, shards)
+    }
+
+    /// Like [`Cluster::new`], with 1, 3 or 5 nodes.
+    pub fn founded_by(nodes: u64, program: &Path, shards: u32) -> anyhow::Result<Cluster> {
         let network = network();
         let cluster = Cluster {
             root: tempfile::Builder::new().prefix("weir-chaos-").tempdir()?,
@@ -65,6 +74,7 @@ impl Cluster {
             name: format!("chaos-{}-{}", network.0, network.1),
             shards,
             network,
+            hosts: (1..=nodes).map(|id| (id, id)).collect(),
             files_max: None,
             variables: Vec::new(),
             trap: None,
@@ -120,7 +130,7 @@ impl Cluster {
 
     /// The numbers of all nodes, running or not.
     pub fn ids(&self) -> Vec<u64> {
-        (1..=NODES).collect()
+        self.hosts.keys().copied().collect()
     }
 
     /// A running node.
@@ -150,7 +160,8 @@ impl Cluster {
             Port::Peer => 7401,
             Port::Admin => 7402,
         };
-        format!("127.{a}.{b}.{id}:{port}")
+        let host = self.hosts.get(&id).unwrap_or(&id);
+        format!("127.{a}.{b}.{host}:{port}")
     }
 
     /// The client addresses of all nodes.
@@ -200,8 +211,9 @@ impl Cluster {
     /// Waits until all nodes answer, agree on a leader for every shard, and have caught up. Only then can the
     /// cluster lose one more node.
     pub async fn wait_until_whole(&mut self) -> anyhow::Result<()> {
-        let shards = self.shards;
-        self.wait("whole", |status| is_whole(status, shards)).await
+        let (members, shards) = (self.hosts.len(), self.shards);
+        self.wait("whole", |status| is_whole(status, members, shards))
+            .await
     }
 
     /// Waits until all nodes have applied the same entries, and checks that their states are equal. The cluster
@@ -265,17 +277,26 @@ impl Cluster {
         );
         for id in self.ids() {
             text.push_str(&format!("\n[[cluster.member]]\nid = {id}\n"));
-            for (kind, port) in [
-                ("client", Port::Client),
-                ("peer", Port::Peer),
-                ("admin", Port::Admin),
-            ] {
-                let address = self.address_of(id, port);
-                text.push_str(&format!("{kind} = \"{address}\"\n"));
-            }
+            text.push_str(&self.address_keys(id));
         }
-        text.push_str("\n[log]\nformat = \"text\"\nfilter = \"info,openraft=error\"\n");
-        Ok(std::fs::write(self.config(id), text)?)
+        self.write_config(id, &text)
+    }
+
+    /// The addresses of a node, as lines of a configuration file.
+    fn address_keys(&self, id: u64) -> String {
+        let ports = [
+            ("client", Port::Client),
+            ("peer", Port::Peer),
+            ("admin", Port::Admin),
+        ];
+        ports
+            .map(|(kind, port)| format!("{kind} = {:?}\n", self.address_of(id, port)))
+            .concat()
+    }
+
+    fn write_config(&self, id: u64, text: &str) -> anyhow::Result<()> {
+        let log = "[log]\nformat = \"text\"\nfilter = \"info,openraft=error\"\n";
+        Ok(std::fs::write(self.config(id), format!("{text}\n{log}"))?)
     }
 }
 
@@ -306,7 +327,7 @@ fn network() -> (u8, u8) {
     (a.clamp(1, 254), b)
 }
 
-fn is_whole(status: &StatusResponse, shards: u32) -> bool {
+fn is_whole(status: &StatusResponse, members: usize, shards: u32) -> bool {
     let nodes = &status.nodes;
     let led = |shard: u32| {
         let views: Vec<_> = nodes
@@ -325,11 +346,9 @@ fn is_whole(status: &StatusResponse, shards: u32) -> bool {
             && behind <= BEHIND_MAX
             && agreed.iter().all(|(_, leader)| *leader != 0)
             && views.iter().filter(leads).count() == 1
-            && views.len() == nodes.len()
+            && views.iter().all(|group| group.voters.len() == views.len())
     };
-    u64::try_from(nodes.len()) == Ok(NODES)
-        && nodes.iter().all(|node| node.reachable)
-        && (0..shards).all(led)
+    nodes.len() == members && nodes.iter().all(|node| node.reachable) && (0..shards).all(led)
 }
 
 fn is_level(status: &StatusResponse) -> bool {

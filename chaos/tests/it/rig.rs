@@ -182,6 +182,11 @@ impl Rig {
 
     /// Two tenants in two priorities with more calls than the cap allows, and clients that send everything twice.
     pub(crate) fn load(&self) -> Load {
+        self.load_at(&self.cluster.addresses())
+    }
+
+    /// Like [`Rig::load`]. The clients that send everything twice follow no routes, and try these addresses.
+    pub(crate) fn load_at(&self, addresses: &[String]) -> Load {
         let plan = Plan {
             target: TARGET.into(),
             lines: vec![
@@ -199,13 +204,8 @@ impl Rig {
         let mut duplicators = JoinSet::new();
         for number in 0..DUPLICATORS {
             let line = ("twice", "interactive");
-            let duplicator = DuplicatingClient::new(
-                &self.cluster.addresses(),
-                &self.recorder,
-                TARGET,
-                line,
-                &one_request(),
-            );
+            let duplicator =
+                DuplicatingClient::new(addresses, &self.recorder, TARGET, line, &one_request());
             duplicators.spawn(repeat(duplicator.unwrap(), number, stopped.clone()));
         }
         Load {
