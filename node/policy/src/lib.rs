@@ -1,11 +1,13 @@
 //! Policy files: TOML with several targets and human-readable units. `deploy/policy.md` is their reference.
 //!
-//! [`parse`] reads a file into the policies of the wire; [`settings`] lists their values. A new key goes into `keys.rs`.
+//! [`parse`] reads a file into the policies of the wire; [`settings`] lists their values, and [`diff`] compares them. A new
+//! key goes into `keys.rs`.
 #![cfg_attr(
     test,
     allow(clippy::disallowed_methods, reason = "tests run on this machine")
 )]
 
+pub mod diff;
 mod file;
 mod key;
 mod keys;

@@ -8,7 +8,6 @@ mod columns;
 mod confirm;
 mod connect;
 mod credentials;
-mod diff;
 mod direct;
 mod error;
 mod history;

@@ -1,6 +1,5 @@
 //! `apply` and `rollback`: show the changes of a policy, then replace only the version they were shown against.
 
-use super::diff::changes;
 use super::progress::Progress;
 use super::show::{self, Applied, Planned, Version};
 use super::{CtlError, Form, confirm};
@@ -12,6 +11,7 @@ use weir_client::{Client, Error};
 use weir_node::exit::Exit;
 use weir_node::plural::counted;
 use weir_node::toml_text;
+use weir_policy::diff::changes;
 use weir_policy::{FileTarget, in_file_terms, write_span};
 use weir_proto::v1 as wire;
 

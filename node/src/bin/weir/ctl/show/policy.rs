@@ -2,9 +2,9 @@
 
 use super::{json, json_text, lines, span, table};
 use crate::ctl::Form;
-use crate::ctl::diff::{Change, Field, changes};
 use serde_json::Value;
 use weir_node::plural::counted;
+use weir_policy::diff::{Change, Field, changes};
 use weir_proto::v1 as wire;
 
 /// Maximum number of changes shown per version.

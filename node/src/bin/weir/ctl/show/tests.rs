@@ -1,9 +1,9 @@
 //! Compares all output with golden files. `WEIR_GOLDEN=write cargo test` rewrites them.
 
 use super::*;
-use crate::ctl::diff::changes;
 use std::path::PathBuf;
 use weir_client::TargetList;
+use weir_policy::diff::changes;
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
 

@@ -1,31 +1,33 @@
 //! The differences between two policies, field by field.
 
+use crate::{Setting, limit_settings, settings};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use weir_policy::{Setting, limit_settings, settings};
 use weir_proto::convert;
 use weir_proto::v1 as wire;
 
 /// A field that changes.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Change {
+pub struct Change {
     /// Its path as in a policy file, for example `limit["rpm"].per`.
-    pub(super) key: String,
+    pub key: String,
     /// Its path on the wire, for JSON: `limits["rpm"].per_us`.
-    pub(super) field: String,
+    pub field: String,
     /// The old value; `None` if the field is new.
-    pub(super) old: Option<Field>,
+    pub old: Option<Field>,
     /// The new value; `None` if the field is removed.
-    pub(super) new: Option<Field>,
+    pub new: Option<Field>,
     /// The field is new and has its default value.
-    pub(super) is_default: bool,
+    pub is_default: bool,
 }
 
 /// The value of a field, as in a policy file and as JSON.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Field {
-    pub(super) text: String,
-    pub(super) json: Value,
+pub struct Field {
+    /// As in a file, without quotes.
+    pub text: String,
+    /// As on the wire.
+    pub json: Value,
 }
 
 impl Field {
@@ -55,7 +57,7 @@ fn line(key: impl Into<String>, field: impl Into<String>, value: Field) -> Line 
 
 /// The fields that differ, in the order of the new policy; removed fields come last. Both policies must have every
 /// default filled in, as the cluster returns them.
-pub(super) fn changes(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<Change> {
+pub fn changes(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<Change> {
     let mut removed: BTreeMap<String, Line> = BTreeMap::new();
     let named = |line: Line| (line.field.clone(), line);
     removed.extend(old.into_iter().flat_map(lines).map(named));
@@ -162,7 +164,7 @@ impl From<Setting> for Line {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use weir_policy::write_span;
+    use crate::write_span;
 
     fn policy(cap: u64, order: &[(&str, u32)]) -> wire::Policy {
         let text = format!(
@@ -175,7 +177,7 @@ mod tests {
                 format!("[[target.priority]]\nname = \"{name}\"\nweight = {weight}\n")
             })
             .collect();
-        let parsed = weir_policy::parse(&(text + &priorities)).unwrap();
+        let parsed = crate::parse(&(text + &priorities)).unwrap();
         parsed[0].spelt_out().unwrap()
     }
 
@@ -277,7 +279,7 @@ mod tests {
             86_400_000_000,
             u64::MAX,
         ] {
-            assert_eq!(weir_policy::parse_span(&write_span(us)), Ok(us));
+            assert_eq!(crate::parse_span(&write_span(us)), Ok(us));
         }
         let texts = [1_500_000, 60_000_000, 90_000_000, 7_200_000_000].map(write_span);
         assert_eq!(texts, ["1500ms", "1m", "90s", "2h"]);
@@ -335,7 +337,7 @@ mod tests {
             name = "p1"
             weight = 4
         "#;
-        let new = weir_policy::parse(text).unwrap()[0].spelt_out().unwrap();
+        let new = crate::parse(text).unwrap()[0].spelt_out().unwrap();
         assert_eq!(
             shown(Some(&old), &new).len(),
             8 + 1 + 1 + 11,
