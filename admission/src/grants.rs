@@ -9,6 +9,7 @@ use crate::invariant::{Checked, ensure};
 use crate::limits::{IDS_PER_TARGET_MAX, RELEASED_MEMORY};
 use crate::lines::QueueKey;
 use crate::meters::Start;
+use crate::owner::Owner;
 use crate::paged_queue::PagedQueue;
 use crate::time::Time;
 use crate::units::Slots;
@@ -121,7 +122,7 @@ impl Grants {
     pub(crate) fn extend(
         &mut self,
         id: GrantId,
-        owner: u64,
+        owner: Owner,
         until: Time,
         late: Option<Micros>,
     ) -> Result<(&Grant, Start), NotHeld> {
@@ -137,7 +138,7 @@ impl Grants {
         &mut self,
         now: Time,
         id: GrantId,
-        owner: u64,
+        owner: Owner,
     ) -> Result<Box<Grant>, NotHeld> {
         let record = self.table.get_mut(id).ok_or(NotHeld::Unknown)?;
         held_by(record, owner)?;
@@ -235,8 +236,8 @@ impl Grants {
     }
 }
 
-fn held_by(record: &mut GrantRecord, owner: u64) -> Result<&mut Grant, NotHeld> {
-    if record.owner() != owner {
+fn held_by(record: &mut GrantRecord, owner: Owner) -> Result<&mut Grant, NotHeld> {
+    if !owner.may_act_for(record.owner()) {
         return Err(NotHeld::Foreign);
     }
     match record {

@@ -37,6 +37,7 @@ mod meters;
 mod name;
 mod operation;
 mod order;
+mod owner;
 mod paged_queue;
 #[doc(hidden)]
 pub mod planted;

@@ -135,6 +135,12 @@ name!(
     Principal
 );
 
+impl Principal {
+    /// The name of all callers while access control is off, and of none while it is on. From
+    /// [`Rules::V3`](crate::Rules::V3) it may act on anyone's calls, and anyone on its own, so that calls outlast the switch.
+    pub const ANONYMOUS: &str = "anonymous";
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

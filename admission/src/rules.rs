@@ -14,7 +14,8 @@ pub enum Rules {
     /// Each caller has its own reply window, and capacity goes to the callers who are here. Holds are bounded and
     /// can be ended; limits can count reservations.
     V2,
-    /// Branches get loans. A target without any is decided as under [`Rules::V2`].
+    /// Branches get loans, and [`ANONYMOUS`](crate::Principal::ANONYMOUS) is exempt from ownership. All else is decided
+    /// as under [`Rules::V2`].
     V3,
 }
 

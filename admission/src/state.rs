@@ -134,7 +134,7 @@ impl State {
                 }
             }
         }
-        Dispatch::new(target, now, secret)
+        Dispatch::new(target, now, secret, self.rules)
     }
 
     /// Resolves the names of the next operations, grouped by target, and prefetches the records that they need:

@@ -3,6 +3,7 @@
 use super::estimate::Bounds;
 use super::order::{Ahead, Outlook};
 use super::{Call, CallName, Charge, Grant, Holds, Queue, QueueName, Record, Target, Ticket, of};
+use crate::ends::may_act;
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, Amounts, AskName, Deferred, EnforcedBy, Estimate, GrantId,
     Outcome, Policy, Refusal, Rejected,
@@ -37,7 +38,7 @@ impl Target {
             bounds: self.bounds(&admit.cost, &admit.cost_max)?,
         };
         if let Some(call) = self.calls.get(&ask.call)
-            && call.owner != admit.principal
+            && !may_act(&admit.principal, &call.owner)
         {
             return Err(Refusal::NotOwner);
         }
@@ -145,14 +146,15 @@ impl Target {
         let Some(call) = self.calls.get(&name) else {
             return;
         };
-        let asked = (&call.owner, call.attempt, call.ask);
+        let is_its_ask = may_act(&unwake.principal, &call.owner)
+            && (call.attempt, call.ask) == (unwake.attempt, unwake.ask);
         let (Some(ticket), Some(queue)) = (call.ticket(), call.queue.clone()) else {
             return;
         };
         let Some(class) = self.class(&queue.1) else {
             return;
         };
-        if asked != (&unwake.principal, unwake.attempt, unwake.ask) || ticket.lapsed.is_some() {
+        if !is_its_ask || ticket.lapsed.is_some() {
             return;
         }
         let charge = Charge::exact(ticket.units.clone());
@@ -362,7 +364,7 @@ impl Target {
         let grant = Grant {
             call: ask.call.clone(),
             queue: ask.queue.clone(),
-            owner: ask.admit.principal.clone(),
+            owner: self.calls[&ask.call].owner.clone(),
             start,
             window: ask.window,
             charge,

@@ -5,6 +5,7 @@ use crate::codec::{Canonical, DecodeError, Reader, Writer, canonical};
 use crate::digest_map::{Epoch, Record};
 use crate::limits::CLOSED_ATTEMPTS_MAX;
 use crate::lines::QueueKey;
+use crate::owner::Owner;
 use crate::ticket::Ticket;
 use crate::time::Time;
 
@@ -15,8 +16,7 @@ pub(crate) type AdmissionKey = u128;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AskId {
     pub(crate) key: AdmissionKey,
-    /// Digest of the principal.
-    pub(crate) owner: u64,
+    pub(crate) owner: Owner,
     pub(crate) attempt: u64,
     /// Number of the ask within its attempt.
     pub(crate) ask: u32,
@@ -61,7 +61,7 @@ impl Admission {
         Admission {
             queue: 0,
             body: 0,
-            owner: id.owner,
+            owner: id.owner.digest,
             attempt: id.attempt,
             ask: id.ask,
             closed: Vec::new(),

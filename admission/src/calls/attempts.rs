@@ -160,7 +160,7 @@ impl Calls {
 
     fn owned(&mut self, id: AskId) -> Result<Option<&mut Admission>, Refusal> {
         match self.admissions.get_mut(id.key) {
-            Some(admission) if admission.owner != id.owner => Err(Refusal::NotOwner),
+            Some(admission) if !id.owner.may_act_for(admission.owner) => Err(Refusal::NotOwner),
             known => Ok(known),
         }
     }

@@ -163,7 +163,7 @@ impl Target {
         let grant = Grant {
             admission: ask.id.key,
             queue: ask.member.queue,
-            owner: ask.id.owner,
+            owner: ask.id.owner.digest,
             start,
             charge: claim.charge,
             share: claim.share,

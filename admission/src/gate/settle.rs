@@ -6,6 +6,7 @@ use crate::grants::{Grant, NotHeld};
 use crate::invariant::Certain;
 use crate::limits::{HOLD_MAX_DEFAULT, UNRELEASED_MEMORY_MIN};
 use crate::lines::{Ending, Event, Member, Queue};
+use crate::owner::Owner;
 use crate::ticket::{Presence, Ticket};
 use crate::time::Time;
 use crate::units::{Known, Units, is_zero};
@@ -43,7 +44,7 @@ impl Target {
         &mut self,
         now: Time,
         id: GrantId,
-        owner: u64,
+        owner: Owner,
         end: CallEnd<'_>,
         account: Account<'_>,
     ) -> Result<ReleaseOutcome, Refusal> {
@@ -200,7 +201,7 @@ impl Target {
         &mut self,
         now: Time,
         id: GrantId,
-        owner: u64,
+        owner: Owner,
         sent_late: Option<Micros>,
     ) -> Result<ExtendOutcome, Refusal> {
         let (grant, start) = match self

@@ -126,7 +126,7 @@ mod tests {
         let ask = Ask {
             id: AskId {
                 key: 1,
-                owner: 3,
+                owner: Default::default(),
                 attempt: 5,
                 ask: 1,
             },

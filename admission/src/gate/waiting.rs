@@ -91,7 +91,8 @@ impl Target {
     /// Makes a waiting caller due back by timer, because it can no longer be woken. No effect after a newer ask.
     pub(crate) fn unwake(&mut self, now: Time, id: AskId) {
         if let Some(admission) = self.calls.get(id.key)
-            && (admission.owner, admission.attempt, admission.ask) == (id.owner, id.attempt, id.ask)
+            && id.owner.may_act_for(admission.owner)
+            && (admission.attempt, admission.ask) == (id.attempt, id.ask)
             && let Some(ticket) = admission.ticket()
             && ticket.presence != Presence::Lapsed
             && let Some(rank) = self.lines.queue(admission.queue).and_then(Queue::rank)

@@ -6,6 +6,7 @@ use crate::lines::Member;
 use crate::time::Time;
 use crate::{
     Admit, AdmitOutcome, AskName, Extend, GrantId, Operation, Outcome, Refusal, Release, Report,
+    Rules,
 };
 
 /// A target, for operations that all name it.
@@ -13,14 +14,21 @@ pub(super) struct Dispatch<'a> {
     target: Option<&'a mut Target>,
     now: Time,
     secret: u128,
+    rules: Rules,
 }
 
 impl<'a> Dispatch<'a> {
-    pub(super) fn new(target: Option<&'a mut Target>, now: Time, secret: u128) -> Dispatch<'a> {
+    pub(super) fn new(
+        target: Option<&'a mut Target>,
+        now: Time,
+        secret: u128,
+        rules: Rules,
+    ) -> Dispatch<'a> {
         Dispatch {
             target,
             now,
             secret,
+            rules,
         }
     }
 
@@ -32,6 +40,7 @@ impl<'a> Dispatch<'a> {
         digests: Digests,
         account: Account<'_>,
     ) -> Option<Outcome> {
+        let digests = digests.under(self.rules);
         let outcome = match operation {
             Operation::Admit(admit) => self.admit(id, admit, digests, account).map(Outcome::Admit),
             Operation::Release(release) => self.release(release, digests, account),

@@ -72,7 +72,7 @@ impl State {
             .filter(|target| target.has_policy())
             .ok_or(Refusal::TargetUnknown)?;
         let secret = self.secret();
-        let digests = Digester::new(secret).of_ask(admit);
+        let digests = Digester::new(secret).of_ask(admit).under(self.rules);
         let ask = ask_of(target, secret, digests, admit)?;
         Ok(target.explain(self.now.into(), &ask))
     }

@@ -7,9 +7,10 @@ use crate::gate::{Ask, Target};
 use crate::hash::{Fold, keyed};
 use crate::limits::{ADMISSION_ID_BYTES_MAX, CALLER_DURATION_MAX, DIMENSIONS_MAX};
 use crate::lines::{Member, QueueKey, Rank};
+use crate::owner::Owner;
 use crate::units::{Known, Units};
 use crate::{
-    Admit, Amounts, DimensionName, Estimate, Operation, Principal, PriorityName, Refusal,
+    Admit, Amounts, DimensionName, Estimate, Operation, Principal, PriorityName, Refusal, Rules,
     TenantName,
 };
 
@@ -42,8 +43,13 @@ pub(super) fn ask_of<'a>(
     let bounds = bounds(target, &admit.cost, &admit.cost_max)?;
     let body = body(admit);
     let known = target.calls().get(digests.admission);
-    if known.is_some_and(|known| known.owner != digests.owner) {
-        return Err(Refusal::NotOwner);
+    let mut id = digests.ask_id(admit.attempt, admit.ask);
+    if let Some(known) = known {
+        if !id.owner.may_act_for(known.owner) {
+            return Err(Refusal::NotOwner);
+        }
+        // A grant has the owner of its call, whoever asked last.
+        id.owner.digest = known.owner;
     }
     let queue = match known {
         Some(known) if known.body == body => known.queue,
@@ -52,7 +58,7 @@ pub(super) fn ask_of<'a>(
             .unwrap_or_else(|| queue_key(secret, &admit.tenant, &admit.priority)),
     };
     Ok(Ask {
-        id: digests.ask_id(admit.attempt, admit.ask),
+        id,
         member: Member {
             queue,
             rank,
@@ -145,10 +151,16 @@ pub(super) struct Digests {
     pub(super) admission: AdmissionKey,
     /// `None` for a repeated ask: its admission knows the queue, unless it was forgotten.
     pub(super) queue: Option<QueueKey>,
-    pub(super) owner: u64,
+    pub(super) owner: Owner,
 }
 
 impl Digests {
+    /// As these rules see them. Digests are computed ahead, and an upgrade may come in between.
+    pub(super) fn under(mut self, rules: Rules) -> Digests {
+        self.owner.anonymous = self.owner.anonymous.filter(|_| rules >= Rules::V3);
+        self
+    }
+
     pub(super) fn ask_id(self, attempt: u64, ask: u32) -> AskId {
         AskId {
             key: self.admission,
@@ -162,12 +174,17 @@ impl Digests {
 /// Computes digests. It caches the last principal's: consecutive operations often share one.
 pub(super) struct Digester<'a> {
     secret: u128,
+    anonymous: u64,
     last: Option<(&'a Principal, u64)>,
 }
 
 impl<'a> Digester<'a> {
     pub(super) fn new(secret: u128) -> Self {
-        Digester { secret, last: None }
+        Digester {
+            secret,
+            anonymous: owner_key(secret, Principal::ANONYMOUS),
+            last: None,
+        }
     }
 
     // As a call it adds 2 % to the instructions of an ask.
@@ -211,16 +228,22 @@ impl<'a> Digester<'a> {
         }
     }
 
-    fn owner(&mut self, principal: &'a Principal) -> u64 {
-        match self.last {
+    fn owner(&mut self, principal: &'a Principal) -> Owner {
+        let digest = match self.last {
             Some((last, digest)) if last == principal => digest,
             Some(_) | None => {
-                let digest = keyed(self.secret, b'o', [principal.as_str().as_bytes()]) as u64;
+                let digest = owner_key(self.secret, principal.as_str());
                 self.last = Some((principal, digest));
                 digest
             }
-        }
+        };
+        let anonymous = Some(self.anonymous);
+        Owner { digest, anonymous }
     }
+}
+
+fn owner_key(secret: u128, principal: &str) -> u64 {
+    keyed(secret, b'o', [principal.as_bytes()]) as u64
 }
 
 fn admission_key(secret: u128, tenant: &TenantName, id: &[u8]) -> u128 {

@@ -3,7 +3,7 @@
 use crate::history::{Driver, Entry, History, Scope, cases, describe, history};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
-use weir_admission::{Stamp, State, TargetName};
+use weir_admission::{Operation, Principal, Stamp, State, TargetName};
 use weir_model::Model;
 
 /// Log entries between two round trips through the encoding.
@@ -80,11 +80,39 @@ fn compare(history: &History) -> Result<(), TestCaseError> {
     Ok(())
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "the others own nothing")]
+fn owner(operation: &mut Operation) -> Option<&mut Principal> {
+    match operation {
+        Operation::Admit(it) => Some(&mut it.principal),
+        Operation::Release(it) => Some(&mut it.principal),
+        Operation::Cancel(it) | Operation::Unwake(it) => Some(&mut it.principal),
+        Operation::Extend(it) => Some(&mut it.principal),
+        Operation::Report(it) => Some(&mut it.principal),
+        _ => None,
+    }
+}
+
 proptest! {
     #![proptest_config(cases(256))]
 
     #[test]
     fn answers_match_the_model(history in history(Scope::Everything, 120)) {
         compare(&history)?;
+    }
+
+    #[test]
+    fn they_match_while_some_callers_are_anonymous(history in history(Scope::Everything, 60), nth in 2..5_usize) {
+        let (mut driver, first) = Driver::start(&history);
+        let mut entries = vec![first];
+        entries.extend(history.steps.iter().filter_map(|step| driver.step(step)));
+        for owner in entries.iter_mut().flat_map(|it| &mut it.batch).filter_map(owner).step_by(nth) {
+            *owner = Principal::new(Principal::ANONYMOUS).unwrap();
+        }
+        let (mut state, mut model) = (State::default(), Model::default());
+        for Entry { index, now, batch, .. } in entries {
+            let stamp = Stamp::from_micros(now);
+            prop_assert_eq!(state.apply(index, stamp, &batch), model.apply(index, stamp, &batch));
+            prop_assert_eq!(state.check(), Ok(()));
+        }
     }
 }

@@ -1,0 +1,17 @@
+//! Who may act on a call or a grant.
+
+/// The sender of an operation, as far as ownership goes. Principals are known by keyed digests.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Owner {
+    /// Its principal, which will own what the operation creates.
+    pub(crate) digest: u64,
+    /// [`Principal::ANONYMOUS`](crate::Principal::ANONYMOUS); `None` under rules to which it is a name like any other.
+    pub(crate) anonymous: Option<u64>,
+}
+
+impl Owner {
+    /// True if it may act on what the principal `of` owns.
+    pub(crate) fn may_act_for(self, of: u64) -> bool {
+        self.digest == of || [Some(of), Some(self.digest)].contains(&self.anonymous)
+    }
+}
