@@ -4,7 +4,9 @@ use prost::Message;
 use std::path::PathBuf;
 
 const SCHEMA: &str = "schema";
-const FILES: [&str; 8] = [
+const FILES: &[&str] = &[
+    "weir/v1/access.proto",
+    "weir/v1/audit.proto",
     "weir/v1/admission.proto",
     "weir/v1/targets.proto",
     "weir/v1/loans.proto",

@@ -242,7 +242,7 @@ impl Client {
             .await
     }
 
-    async fn ask_any_node<R: Rpc>(&self, request: R) -> Result<R::Answer, Error> {
+    pub(crate) async fn ask_any_node<R: Rpc>(&self, request: R) -> Result<R::Answer, Error> {
         self.deliver(&Destination::Any, request).await
     }
 

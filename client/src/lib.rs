@@ -32,6 +32,7 @@
 //! distant caller needs no setting. It replaces grants that come too late, without losing the place in line. Send as
 //! soon as you have the guard; if anything can wait in between, see [`Guard::is_current`].
 
+mod access;
 mod admin;
 mod answer;
 mod attempt;

@@ -5,6 +5,8 @@ use crate::limits::ANSWER_BYTES_MAX;
 use std::future::Future;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Response, Status};
+use weir_proto::v1::access_service_client::AccessServiceClient;
+use weir_proto::v1::audit_service_client::AuditServiceClient;
 use weir_proto::v1::session_answer::Answer;
 use weir_proto::v1::session_operation::Operation;
 use weir_proto::v1::{
@@ -142,6 +144,10 @@ rpc! {
     MembersServiceClient.set_placement(SetPlacementRequest) -> SetPlacementResponse, commits false;
     MembersServiceClient.set_home(SetHomeRequest) -> SetHomeResponse, commits false;
     MembersServiceClient.upgrade(UpgradeRequest) -> UpgradeResponse, commits false;
+    AccessServiceClient.who_am_i(WhoAmIRequest) -> WhoAmIResponse, commits false;
+    AccessServiceClient.get_access(GetAccessRequest) -> GetAccessResponse, commits false;
+    AccessServiceClient.change_access(ChangeAccessRequest) -> ChangeAccessResponse, commits false;
+    AuditServiceClient.read_audit(ReadAuditRequest) -> ReadAuditResponse, commits false;
     ClusterServiceClient.routes(RoutesRequest) -> RoutesResponse, commits false;
     ClusterServiceClient.status(StatusRequest) -> StatusResponse, commits false;
     ClusterServiceClient.transfer(TransferRequest) -> TransferResponse, commits false;

@@ -18,6 +18,7 @@ pub(crate) use self::request::Request;
 
 use self::check::{Checker, Note, Order};
 use self::error::wire_error;
+use crate::access::Pass;
 use crate::batch::{Accepted, SubmitError};
 use crate::metrics::Metrics;
 use crate::road;
@@ -25,7 +26,7 @@ use crate::shards::Shards;
 use crate::wakes::Wakes;
 use tokio::time::Instant;
 use tracing::Span;
-use weir_admission::{Operation, Principal, ShardId};
+use weir_admission::{Operation, ShardId};
 use weir_proto::error::WireError;
 
 /// The desk of one node.
@@ -58,16 +59,16 @@ impl Desk {
     /// Operations that are not proposed by `deadline` never will be. Neither will an ask if the future is dropped first.
     ///
     /// # Errors
-    /// The request is invalid, its shard cannot decide it here and now, or the rules refuse it. Errors are counted.
+    /// The request is invalid or forbidden, its shard cannot decide it here and now, or the rules refuse it. Errors are counted.
     pub(crate) async fn perform<R: Request>(
         &self,
-        principal: &Principal,
+        pass: &Pass,
         request: R,
         deadline: Option<Instant>,
     ) -> Result<R::Response, WireError> {
         let performed = async {
             let arrived = Instant::now();
-            let order = request.check(&mut Checker::new(&self.shards, principal))?;
+            let order = request.check(&mut Checker::new(&self.shards, pass))?;
             if let Some(target) = order.operations.first().and_then(Operation::target) {
                 road::about(target, order.shard);
             }

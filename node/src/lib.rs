@@ -11,7 +11,9 @@
     allow(clippy::disallowed_methods, reason = "tests run on this machine")
 )]
 
+pub mod access;
 mod admin_port;
+mod audit;
 pub mod batch;
 pub mod cli;
 mod collect;

@@ -202,6 +202,28 @@ pub const LOG_LINE_COMPARED_BYTES: usize = 512;
 /// Pause after a connection could not be accepted, for example because there are no file descriptors.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// Bytes of all principals together: several thousand. The rest of the catalog's room is kept for a rescue.
+pub const ACCESS_BYTES_MAX: usize = weir_raft::limits::ACCESS_BYTES - 1024;
+/// Entries in each list of a principal. Every operation is compared with them one by one.
+pub const ACCESS_NAMES_MAX: usize = 64;
+/// Tokens of a principal: a rotation takes two, and many more are a sign that old ones are not revoked.
+pub const PRINCIPAL_TOKENS_MAX: usize = 8;
+/// How long a change of access waits for the other nodes to have it: more than the time between their greetings, and less
+/// than a client's first timeout.
+pub const ACCESS_SPREAD_WITHIN: Duration = Duration::from_millis(700);
+/// How often it looks meanwhile: about the time of a sync and a round trip.
+pub const ACCESS_SPREAD_POLL: Duration = Duration::from_millis(10);
+/// How often a node looks for a rescue file. An operator is waiting.
+pub const RESCUE_POLL: Duration = Duration::from_secs(1);
+/// How long an operation waits for its intent to be recorded: an election, and less than a client's last timeout.
+pub const AUDIT_INTENT_WITHIN: Duration = Duration::from_secs(3);
+/// How long an answer waits for its outcome to be recorded: a slow commit, but not until the client asks again.
+pub const AUDIT_OUTCOME_WAIT: Duration = Duration::from_millis(300);
+/// Records in a page of the audit trail, so that the whole takes a few calls.
+pub const AUDIT_PAGE_RECORDS_MAX: usize = 1_000;
+/// Changes of targets that a node makes at once: enough to share log entries.
+pub const TARGET_CHANGES_MAX: usize = 64;
+
 /// A shard without a known leader for longer than this is logged as a warning. Planned moves take less, and so do most
 /// elections.
 pub const LEADERLESS_MAX: Duration = Duration::from_secs(2);
@@ -295,7 +317,12 @@ const _: () = assert!(HTTP2_WINDOW_BYTES as usize >= weir_proto::limits::FRAME_B
 // Semaphore permits are counted in u32.
 const _: () = assert!(LARGE_RESPONSE_BYTES_MAX <= u32::MAX as usize);
 const _: () = assert!(RESPONSE_WAIT_MAX.as_millis() < CALL_DURATION_MAX.as_millis());
-const _: () = assert!(DRAIN_LEADS_WITHIN.as_millis() < CALL_DURATION_MAX.as_millis());
+const _: () = assert!(
+    AUDIT_INTENT_WITHIN.as_millis()
+        + DRAIN_LEADS_WITHIN.as_millis()
+        + AUDIT_OUTCOME_WAIT.as_millis()
+        < CALL_DURATION_MAX.as_millis()
+);
 const _: () = assert!(
     HAND_OVER_WITHIN.as_millis()
         + DRAIN_WITHIN.as_millis()

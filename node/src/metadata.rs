@@ -1,14 +1,15 @@
 //! What the metadata of a gRPC call says: who calls, and how long they wait.
 
+use crate::access::Pass;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 use weir_admission::Principal;
 
-/// Whose credential made a call. Clients are not authenticated, so all are `anonymous`; every service asks here.
-pub(crate) fn principal_of<T>(_request: &Request<T>) -> Result<Principal, Status> {
-    Principal::new("anonymous").map_err(|error| Status::internal(error.to_string()))
+/// Whose credential made a call; `anonymous` if it has none.
+pub(crate) fn principal_of<T>(request: &Request<T>) -> Result<Principal, Status> {
+    Ok(Pass::of(request)?.name().clone())
 }
 
 /// The header of the timeout: up to eight digits and a unit.

@@ -2,6 +2,7 @@
 //!
 //! Everything that touches the outside world is injected ([`Parts`]), so that tests run the same code.
 
+use crate::access::{AccessApi, AccessLayer};
 use crate::admin_port::{self, AdminConnections};
 use crate::collect::ShardCollector;
 use crate::config::Config;
@@ -21,6 +22,7 @@ use crate::limits::{
 };
 use crate::listen::{Incoming, TrackCallsLayer};
 use crate::metrics::{Metrics, PortMetrics, SpanMetrics};
+use crate::service::audit::AuditApi;
 use crate::service::cluster::ClusterApi;
 use crate::service::history::HistoryApi;
 use crate::service::large_responses::LargeResponses;
@@ -42,7 +44,9 @@ use tonic::service::Routes;
 use tonic::transport::server::Connected;
 use tonic_health::pb::health_server::HealthServer;
 use weir_proto::limits::FRAME_BYTES_MAX;
+use weir_proto::v1::access_service_server::AccessServiceServer;
 use weir_proto::v1::admission_service_server::AdmissionServiceServer;
+use weir_proto::v1::audit_service_server::AuditServiceServer;
 use weir_proto::v1::cluster_service_server::ClusterServiceServer;
 use weir_proto::v1::history_service_server::HistoryServiceServer;
 use weir_proto::v1::members_service_server::MembersServiceServer;
@@ -105,7 +109,7 @@ pub struct Server {
     client: AbortOnDropHandle<()>,
     /// The listeners for peers and for metrics and probes.
     _others: [AbortOnDropHandle<()>; 2],
-    _background: [AbortOnDropHandle<()>; 6],
+    _background: [AbortOnDropHandle<()>; 7],
     _space: AbortOnDropHandle<()>,
     /// Cancelled to close the client port: clients are asked to disconnect, and no new ones are accepted.
     closing: CancellationToken,
@@ -157,7 +161,7 @@ impl Server {
         let client = spawn(serve(
             client_server(),
             routes,
-            CLIENT_SERVICES,
+            (CLIENT_SERVICES, Some(AccessLayer::new(&shards, &metrics))),
             client.for_clients(),
             closing.clone(),
         ));
@@ -168,14 +172,14 @@ impl Server {
         let peer = spawn(serve(
             peer_server(),
             groups.peer_service(),
-            PEER_SERVICES,
+            (PEER_SERVICES, None),
             peer,
             closing_peer.clone(),
         ));
         let counters = metrics.port_metrics("admin");
         let router = admin_port::router(metrics, health.readiness());
         let admin = spawn(serve_admin(parts.admin, router, counters, cut.clone()));
-        let background = background_tasks(&shards, &health, &wakes);
+        let background = background_tasks(&shards, &health, &wakes, &parts.config);
         Ok(Server {
             shards,
             health,
@@ -246,9 +250,20 @@ impl Server {
     }
 }
 
-/// The tasks that track health, wake waiting calls and warn of late grants.
-fn background_tasks(shards: &Shards, health: &Health, wakes: &Wakes) -> [AbortOnDropHandle<()>; 6] {
+/// The tasks that await a rescue, track health, wake waiting calls and warn of late grants.
+fn background_tasks(
+    shards: &Shards,
+    health: &Health,
+    wakes: &Wakes,
+    config: &Config,
+) -> [AbortOnDropHandle<()>; 7] {
     [
+        spawn(
+            shards
+                .access()
+                .clone()
+                .await_rescues(config.data_dir.clone()),
+        ),
         spawn(health.clone().follow(shards.clone())),
         spawn(wakes.clone().follow(shards.clone())),
         spawn(wakes.clone().report_unreachable(shards.clone())),
@@ -280,12 +295,14 @@ fn client_server() -> tonic::transport::Server {
 async fn serve<C: Connections>(
     server: tonic::transport::Server,
     routes: Routes,
-    own: &'static [&'static str],
+    (own, access): (&'static [&'static str], Option<AccessLayer>),
     connections: Incoming<C, C::Io>,
     closing: CancellationToken,
 ) {
     let served = server
         .layer(PresentLayer)
+        // Before calls are tracked, so that the connections of strangers are evicted first.
+        .layer(tower::util::option_layer(access))
         .layer(TrackCallsLayer { own })
         .add_routes(routes)
         .serve_with_incoming_shutdown(connections, closing.cancelled_owned())
@@ -325,7 +342,13 @@ fn client_routes(
 ) -> Routes {
     let desk = Arc::new(Desk::new(shards.clone(), metrics.clone(), wakes.clone()));
     let groups = shards.groups().clone();
-    let sessions = Sessions::new(desk.clone(), groups, metrics.clone(), closing.clone());
+    let sessions = Sessions::new(
+        desk.clone(),
+        shards.access().clone(),
+        groups,
+        metrics.clone(),
+        closing.clone(),
+    );
     let admission = AdmissionServiceServer::new(Unary(desk))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let sessions = SessionServiceServer::new(sessions).max_decoding_message_size(FRAME_BYTES_MAX);
@@ -339,7 +362,13 @@ fn client_routes(
     let history = HistoryServiceServer::new(HistoryApi::new(history, shards.clone()))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
+    let access = AccessServiceServer::new(AccessApi(shards.access().clone()))
+        .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
+    let audit = AuditServiceServer::new(AuditApi(shards.groups().clone()))
+        .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let routes = Routes::new(health)
+        .add_service(LargeResponses::new(access, AccessApi::LARGE))
+        .add_service(LargeResponses::new(audit, AuditApi::LARGE))
         .add_service(admission)
         .add_service(sessions)
         .add_service(LargeResponses::new(targets, Targets::LARGE))

@@ -1,5 +1,6 @@
 //! The gRPC services for operators: policies, the cluster and the history of use. Workers come through `doors`.
 
+pub(crate) mod audit;
 pub mod cluster;
 pub mod history;
 pub mod large_responses;

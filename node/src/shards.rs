@@ -1,5 +1,6 @@
 //! The shards of this node: submits operations to them and reads their state.
 
+use crate::access::Access;
 use crate::batch::{Accepted, Batcher, Completion, Refused, SubmitError};
 use crate::history::{Counted, Recorder};
 use crate::metrics::Metrics;
@@ -18,6 +19,7 @@ use weir_raft::{Group, Groups, Identity, NodeId};
 /// Every shard of this node with its batcher. Cheap to clone.
 #[derive(Clone)]
 pub struct Shards {
+    access: Access,
     groups: Groups,
     batchers: Arc<BTreeMap<ShardId, Batcher>>,
 }
@@ -37,6 +39,7 @@ impl Shards {
             })
             .collect();
         Shards {
+            access: Access::new(groups.clone()),
             groups,
             batchers: Arc::new(batchers),
         }
@@ -45,6 +48,11 @@ impl Shards {
     /// The identity of this node and its cluster.
     pub fn identity(&self) -> &Identity {
         self.groups.identity()
+    }
+
+    /// Who may use them.
+    pub(crate) fn access(&self) -> &Access {
+        &self.access
     }
 
     /// The Raft groups of this node.

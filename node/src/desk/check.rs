@@ -2,9 +2,10 @@
 
 use super::error::internal;
 use super::respell::respell;
+use crate::access::Pass;
 use crate::shards::Shards;
 use crate::wakes::ask_name;
-use weir_admission::{AskName, DimensionName, Operation, Principal, ShardId};
+use weir_admission::{AskName, DimensionName, Operation, ShardId};
 use weir_proto::convert::session::{NameCache, read_operation};
 use weir_proto::convert::{self, Caller};
 use weir_proto::error::WireError;
@@ -46,19 +47,21 @@ impl Order {
 /// Checks requests of one caller that arrive together.
 pub(crate) struct Checker<'a> {
     shards: &'a Shards,
+    pass: &'a Pass,
     caller: Caller<'a>,
     names: NameCache,
 }
 
 impl<'a> Checker<'a> {
-    pub(super) fn new(shards: &'a Shards, principal: &'a Principal) -> Self {
+    pub(super) fn new(shards: &'a Shards, pass: &'a Pass) -> Self {
         let caller = Caller {
-            principal,
+            principal: pass.owner(),
             shards: shards.identity().shards,
             wakes: false,
         };
         Checker {
             shards,
+            pass,
             caller,
             names: NameCache::default(),
         }
@@ -76,6 +79,7 @@ impl<'a> Checker<'a> {
         mut request: Option<AnyRequest>,
     ) -> Result<(ShardId, Operation, Note), WireError> {
         if let Some(request) = &mut request {
+            self.pass.confine(request)?;
             respell(self.shards, request)?;
         }
         let dimension = match &request {
@@ -94,6 +98,7 @@ impl<'a> Checker<'a> {
     /// Checks a report of several calls, which is valid only as a whole.
     pub(super) fn report(&self, mut request: wire::ReportRequest) -> Result<Order, WireError> {
         for call in &mut request.calls {
+            self.pass.confine(call)?;
             respell(self.shards, call)?;
         }
         let calls = convert::report::read(request, self.caller)?;

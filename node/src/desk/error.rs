@@ -43,7 +43,7 @@ pub(crate) fn wire_error(error: SubmitError, shards: &Shards) -> WireError {
 }
 
 /// The API error for what no request can cause.
-pub(super) fn internal(what: &str) -> WireError {
+pub(crate) fn internal(what: &str) -> WireError {
     WireError::new(Reason::Internal, what)
 }
 

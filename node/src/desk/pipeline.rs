@@ -7,6 +7,7 @@
 use super::check::{Checker, Note, Order};
 use super::conclude::Answered;
 use super::{Desk, Receipt};
+use crate::access::Pass;
 use crate::batch::{Accepted, frees_capacity};
 use crate::limits::{RETRY_HINT_MIN, SESSION_ASKS_MAX, SESSION_OPERATIONS_MAX};
 use crate::road;
@@ -19,7 +20,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Span;
-use weir_admission::Principal;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::limits::FRAME_OPERATIONS_MAX;
 use weir_proto::v1::session_answer::Answer;
@@ -29,7 +29,7 @@ use weir_proto::v1::{SessionAnswer, SessionOperation};
 /// The unanswered requests and the waiting calls of one caller. If it is dropped, the rules learn that nobody wakes them.
 pub(crate) struct Pipeline {
     desk: Arc<Desk>,
-    principal: Principal,
+    pass: Pass,
     waiters: Waiters,
     /// By the sequence number of their first request.
     in_flight: BTreeMap<u64, InFlight>,
@@ -68,11 +68,11 @@ struct InFlight {
 
 impl Pipeline {
     /// `waker` is told when the turn of a deferred call is near.
-    pub(crate) fn new(desk: Arc<Desk>, principal: Principal, waker: Arc<dyn Waker>) -> Pipeline {
+    pub(crate) fn new(desk: Arc<Desk>, pass: Pass, waker: Arc<dyn Waker>) -> Pipeline {
         Pipeline {
             waiters: desk.wakes.session(waker),
             desk,
-            principal,
+            pass,
             in_flight: BTreeMap::new(),
             decisions: FuturesUnordered::new(),
             operations: 0,
@@ -80,8 +80,13 @@ impl Pipeline {
         }
     }
 
-    pub(crate) fn principal(&self) -> &Principal {
-        &self.principal
+    pub(crate) fn pass(&self) -> &Pass {
+        &self.pass
+    }
+
+    /// Checks all later requests against this pass.
+    pub(crate) fn set_pass(&mut self, pass: Pass) {
+        self.pass = pass;
     }
 
     pub(crate) fn waiters(&self) -> &Waiters {
@@ -161,7 +166,7 @@ impl Pipeline {
 
     /// Checks requests and sorts the valid ones into parts, in the order in which those are to be submitted.
     fn split(&self, requests: Vec<SessionOperation>, refusals: &mut Refusals) -> Vec<Part> {
-        let mut checker = Checker::new(&self.desk.shards, &self.principal).with_wakes();
+        let mut checker = Checker::new(&self.desk.shards, &self.pass).with_wakes();
         let mut asks = self.asks;
         let mut parts: Vec<Part> = Vec::new();
         for request in requests {

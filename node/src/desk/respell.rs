@@ -10,7 +10,9 @@ mod verbatim;
 
 pub(crate) use self::verbatim::verbatim_targets;
 
-use self::names::{Named, Names};
+pub(crate) use self::names::Named;
+
+use self::names::Names;
 use super::error::not_leader;
 use crate::shards::Shards;
 use weir_admission::{Policy, State, TargetName, TenantName, pool_of};

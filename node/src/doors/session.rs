@@ -10,10 +10,10 @@ mod run;
 use self::outbox::Outgoing;
 use self::read_throttle::ReadThrottle;
 use self::run::Session;
+use crate::access::{Access, Pass};
 use crate::desk::Desk;
 use crate::limits::SESSIONS_MAX;
 use crate::listen::ConnectionHandle;
-use crate::metadata::principal_of;
 use crate::metrics::Metrics;
 use crate::traceparent::TraceParent;
 use std::sync::Arc;
@@ -37,6 +37,7 @@ pub(crate) struct Sessions {
 /// State shared by all sessions of a node.
 struct Context {
     desk: Arc<Desk>,
+    access: Access,
     groups: Groups,
     metrics: Metrics,
     read_throttle: ReadThrottle,
@@ -48,6 +49,7 @@ impl Sessions {
     /// Sessions end gracefully once `closing` is cancelled.
     pub(crate) fn new(
         desk: Arc<Desk>,
+        access: Access,
         groups: Groups,
         metrics: Metrics,
         closing: CancellationToken,
@@ -55,6 +57,7 @@ impl Sessions {
         Sessions {
             context: Arc::new(Context {
                 desk,
+                access,
                 groups,
                 metrics,
                 read_throttle: ReadThrottle::default(),
@@ -91,7 +94,7 @@ impl SessionService for Sessions {
         &self,
         request: Request<Streaming<wire::SessionRequest>>,
     ) -> Result<Response<Outgoing>, Status> {
-        let principal = principal_of(&request)?;
+        let pass = Pass::of(&request)?;
         let parent = TraceParent::of(request.metadata());
         let connection = request.extensions().get::<ConnectionHandle>().cloned();
         let permits = self.permits(connection.as_ref()).map_err(|message| {
@@ -101,7 +104,7 @@ impl SessionService for Sessions {
         let (outbox, outgoing) = outbox::outbox();
         let session = Session::new(
             self.context.clone(),
-            principal,
+            pass,
             outbox.clone(),
             parent,
             connection.clone(),

@@ -1,7 +1,8 @@
 //! The door for unary gRPC calls: ask, release, cancel, extend, report.
 
+use crate::access::Pass;
 use crate::desk::{self, Desk};
-use crate::metadata::{deadline_of, principal_of};
+use crate::metadata::deadline_of;
 use crate::road;
 use crate::traceparent::TraceParent;
 use std::sync::Arc;
@@ -22,9 +23,9 @@ impl Unary {
         request: Request<R>,
     ) -> Reply<R::Response> {
         let span = road::call(rpc, TraceParent::of(request.metadata()));
-        let principal = principal_of(&request)?;
+        let pass = Pass::of(&request)?;
         let deadline = deadline_of(request.metadata());
-        let response = self.0.perform(&principal, request.into_inner(), deadline);
+        let response = self.0.perform(&pass, request.into_inner(), deadline);
         Ok(Response::new(response.instrument(span).await?))
     }
 }

@@ -1,5 +1,6 @@
 //! The API for cluster status, routes and leadership.
 
+use crate::audit::{audited, record};
 use crate::desk::error::{malformed, not_leader};
 use crate::limits::{DRAIN_LEADS_WITHIN, STATUS_WAIT};
 use crate::metadata::principal_of;
@@ -12,11 +13,12 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status};
-use weir_admission::ShardId;
+use weir_admission::{Principal, ShardId};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_proto::v1::cluster_service_client::ClusterServiceClient;
 use weir_proto::v1::cluster_service_server::ClusterService;
+use weir_raft::catalog::Audit;
 use weir_raft::{Connector, GroupStatus, NodeId, Role, TransferError};
 
 /// Serves the cluster API from this node's view.
@@ -95,7 +97,10 @@ impl ClusterApi {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
         let channel = (self.connector)(endpoint.connect_timeout(STATUS_WAIT), Some(node));
         let mut client = ClusterServiceClient::new(channel);
-        let request = wire::StatusRequest { local: true };
+        let request = self
+            .shards
+            .access()
+            .as_node(wire::StatusRequest { local: true });
         let answer = timeout(STATUS_WAIT, client.status(request))
             .await
             .ok()?
@@ -196,6 +201,7 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<wire::TransferRequest>,
     ) -> Result<Response<wire::TransferResponse>, Status> {
+        let principal = principal_of(&request)?;
         let request = request.into_inner();
         let group = self
             .shards
@@ -208,10 +214,22 @@ impl ClusterService for ClusterApi {
                     format!("must be below {shards}, the number of shards"),
                 )
             })?;
-        group
-            .transfer(NodeId(request.to))
-            .await
-            .map_err(|error| self.transfer_error(error))?;
+        // A redirection is nothing to record.
+        if group.positions().role != Role::Leader {
+            return Err(not_leader(group.route().leader, &self.shards).into());
+        }
+        let intent = Audit {
+            who: principal.to_string(),
+            what: format!("transfer shard {}", request.shard),
+            before: format!("leader = {}", self.shards.identity().node),
+            after: format!("leader = {}", request.to),
+        };
+        let (api, group) = (self.clone(), group.clone());
+        let transfer = async move {
+            let transferred = group.transfer(NodeId(request.to)).await;
+            transferred.map_err(|error| api.transfer_error(error))
+        };
+        audited(self.shards.groups(), intent, transfer).await?;
         tracing::info!(
             shard = request.shard,
             to = request.to,
@@ -226,24 +244,24 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<wire::DrainResponse>, Status> {
         let principal = principal_of(&request)?;
         self.check_self(request.get_ref().node_id)?;
-        // A task of its own: if the caller leaves, a failed drain is still taken back.
         let groups = self.shards.groups().clone();
-        let drained = tokio::spawn(async move { groups.drain(DRAIN_LEADS_WITHIN).await });
-        let drained = drained
-            .await
-            .map_err(|error| WireError::new(Reason::Internal, error.to_string()))?;
-        match drained {
-            Ok(()) => {
-                tracing::info!(%principal, "this node is drained and leads no shard");
-                Ok(Response::new(wire::DrainResponse {}))
-            }
-            Err(kept) => {
+        let drain = async move {
+            groups.drain(DRAIN_LEADS_WITHIN).await.map_err(|kept| {
                 let kept: Vec<u32> = kept.iter().map(|shard| shard.0).collect();
                 let kept = named("shard", &kept);
                 let message = format!("no other node took over {kept}; the node is not drained");
-                Err(WireError::new(Reason::NoQuorum, message).into())
-            }
-        }
+                WireError::new(Reason::NoQuorum, message)
+            })
+        };
+        // It runs to its end: if the caller leaves, a failed drain is still taken back.
+        audited(
+            self.shards.groups(),
+            self.drain_audit(&principal, true),
+            drain,
+        )
+        .await?;
+        tracing::info!(%principal, "this node is drained and leads no shard");
+        Ok(Response::new(wire::DrainResponse {}))
     }
 
     async fn undrain(
@@ -252,6 +270,9 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<wire::UndrainResponse>, Status> {
         let principal = principal_of(&request)?;
         self.check_self(request.get_ref().node_id)?;
+        let audit = self.drain_audit(&principal, false);
+        // Whether or not it is recorded: the trail itself may be waiting for this node to lead.
+        record(self.shards.groups(), audit).await;
         self.shards.groups().undrain();
         tracing::info!(%principal, "this node may lead again");
         Ok(Response::new(wire::UndrainResponse {}))
@@ -259,6 +280,17 @@ impl ClusterService for ClusterApi {
 }
 
 impl ClusterApi {
+    /// The record of a change after which this node is `drained`, or not.
+    fn drain_audit(&self, who: &Principal, drained: bool) -> Audit {
+        let verb = if drained { "drain" } else { "undrain" };
+        Audit {
+            who: who.to_string(),
+            what: format!("{verb} node {}", self.shards.identity().node),
+            before: format!("drained = {}", self.shards.groups().is_drained()),
+            after: format!("drained = {drained}"),
+        }
+    }
+
     /// Refuses requests meant for another node, since addresses may be reassigned.
     fn check_self(&self, node: u64) -> Result<(), WireError> {
         let own = self.shards.identity().node;

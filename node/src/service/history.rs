@@ -1,9 +1,9 @@
 //! The API for the usage history of this node.
 
+use crate::access::Pass;
 use crate::desk::respell::respell;
 use crate::history::{Answer, History, ReadError};
 use crate::limits::RETRY_HINT_MAX;
-use crate::metadata::principal_of;
 use crate::shards::Shards;
 use tonic::{Request, Response, Status};
 use weir_proto::convert;
@@ -34,7 +34,7 @@ impl HistoryService for HistoryApi {
         &self,
         mut request: Request<wire::ReadHistoryRequest>,
     ) -> Result<Response<wire::ReadHistoryResponse>, Status> {
-        principal_of(&request)?;
+        Pass::of(&request)?.confine(request.get_mut())?;
         // The history is served without a quorum too; names are then taken as they are.
         drop(respell(&self.shards, request.get_mut()));
         let read = convert::history::read(request.get_ref()).map_err(WireError::from)?;

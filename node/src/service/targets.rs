@@ -1,14 +1,24 @@
 //! The API for operators: policies of targets and their use.
 
+use crate::access::Pass;
+use crate::audit::targets::TargetChange;
+use crate::audit::{Described, audited, record};
 use crate::batch::SubmitError;
 use crate::desk::error::{upgrade_error, wire_error};
-use crate::desk::respell::respell;
-use crate::metadata::{deadline_of, principal_of};
+use crate::desk::respell::{Named, respell};
+use crate::limits::TARGET_CHANGES_MAX;
+use crate::metadata::deadline_of;
 use crate::shards::Shards;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
-use weir_admission::{Operation, Outcome, Principal, Rules, ShardId, Stamp, State, TargetName};
+use weir_admission::{
+    Operation, Outcome, PolicyOutcome, Principal, Rules, ShardId, Stamp, State, TargetName,
+};
 use weir_proto::convert::page::Page;
+use weir_proto::convert::target::{answer_delete, answer_put, answer_resume};
 use weir_proto::convert::{self, Caller};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
@@ -17,8 +27,11 @@ use weir_raft::catalog::CatalogError;
 use weir_raft::{Role, UpgradeError};
 
 /// Serves the API from the shards of this node.
+#[derive(Clone)]
 pub struct Targets {
     shards: Shards,
+    /// By hash of the target. One is held during a change, so that the audit trail shows what that replaced.
+    changing: Arc<[Arc<Mutex<()>>; TARGET_CHANGES_MAX]>,
 }
 
 impl Targets {
@@ -27,7 +40,16 @@ impl Targets {
 
     /// Serves `shards`.
     pub fn new(shards: Shards) -> Targets {
-        Targets { shards }
+        let changing = Arc::new(std::array::from_fn(|_| Arc::default()));
+        Targets { shards, changing }
+    }
+
+    /// Checks that the caller may use the names in its request, and respells them.
+    fn open(&self, request: &mut Request<impl Named>) -> Result<Pass, WireError> {
+        let pass = Pass::of(request)?;
+        pass.confine(request.get_mut())?;
+        respell(&self.shards, request.get_mut())?;
+        Ok(pass)
     }
 
     fn caller<'a>(&self, principal: &'a Principal) -> Caller<'a> {
@@ -60,7 +82,46 @@ impl Targets {
         upgraded.map_err(|error| upgrade_error(error, &self.shards))
     }
 
-    async fn change(
+    /// Makes a change that `who` asked for, records it in the audit trail, and returns the `answer` to its outcome.
+    async fn change<T: Described>(
+        &self,
+        who: &Principal,
+        change: TargetChange,
+        deadline: Option<Instant>,
+        answer: fn(Outcome, &TargetName) -> Result<T, WireError>,
+    ) -> Result<T, WireError> {
+        let (groups, target) = (self.shards.groups(), change.target().clone());
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(&target) as usize;
+        let turn = self.changing[hash % TARGET_CHANGES_MAX]
+            .clone()
+            .lock_owned()
+            .await;
+        let shard = self.shards.shard_of(&target);
+        let now = self.shards.now(shard);
+        let before = self.shards.read(shard, |it| it.view(&target, now)).await;
+        let before = before.map_err(|error| wire_error(error, &self.shards))?;
+        let intent = change.intent(who, before.as_ref());
+        // A job that applies the same file every minute must not push everything else out of the trail.
+        if change.repeats(before.as_ref()) {
+            let outcome = self.submit(&target, change.into(), deadline).await?;
+            if let Outcome::Policy(PolicyOutcome::Put { changed: true, .. }) = outcome {
+                // Another leader came in between.
+                record(groups, intent).await;
+            }
+            return answer(outcome, &target);
+        }
+        let this = self.clone();
+        let operation = async move {
+            let _turn = turn;
+            answer(
+                this.submit(&target, change.into(), deadline).await?,
+                &target,
+            )
+        };
+        audited(groups, intent, operation).await
+    }
+
+    async fn submit(
         &self,
         target: &TargetName,
         operation: Operation,
@@ -80,15 +141,17 @@ impl Targets {
     }
 }
 
-/// A target at `now`; `None` if it has no policy.
+/// A target at `now`, as the holder of `pass` may see it; `None` if it has no policy.
 fn read_target(
     state: &State,
     name: &TargetName,
     shard: ShardId,
     now: Stamp,
+    pass: &Pass,
 ) -> Option<wire::Target> {
     let mut target = convert::target::write(&state.view(name, now)?, shard);
     target.returns_percent = if_counted(target.returns_percent, state.rules());
+    pass.redact(&mut target.policy);
     Some(target)
 }
 
@@ -103,16 +166,13 @@ impl TargetsService for Targets {
         &self,
         mut request: Request<wire::PutTargetRequest>,
     ) -> Result<Response<wire::PutTargetResponse>, Status> {
-        let principal = principal_of(&request)?;
-        respell(&self.shards, request.get_mut())?;
+        let principal = self.open(&mut request)?.name().clone();
         let deadline = deadline_of(request.metadata());
         let caller = self.caller(&principal);
         let put = convert::target::read_put(request.get_ref(), caller).map_err(WireError::from)?;
         let target = put.target.clone();
-        let outcome = self
-            .change(&target, Operation::PutPolicy(Box::new(put)), deadline)
-            .await?;
-        let answer = convert::target::answer_put(outcome, &target)?;
+        let put = TargetChange::Put(Box::new(put));
+        let answer = self.change(&principal, put, deadline, answer_put).await?;
         if answer.changed {
             tracing::info!(%target, version = answer.version, %principal, "policy applied");
         }
@@ -123,14 +183,15 @@ impl TargetsService for Targets {
         &self,
         mut request: Request<wire::GetTargetRequest>,
     ) -> Result<Response<wire::GetTargetResponse>, Status> {
-        principal_of(&request)?;
-        respell(&self.shards, request.get_mut())?;
+        let pass = self.open(&mut request)?;
         let target = convert::target::read_get(request.get_ref()).map_err(WireError::from)?;
         let shard = self.shards.shard_of(&target);
         let now = self.shards.now(shard);
         let view = self
             .shards
-            .read(shard, |state| read_target(state, &target, shard, now))
+            .read(shard, |state| {
+                read_target(state, &target, shard, now, &pass)
+            })
             .await
             .map_err(|error| wire_error(error, &self.shards))?
             .ok_or_else(|| WireError::target_unknown(target.as_str()))?;
@@ -142,7 +203,7 @@ impl TargetsService for Targets {
         &self,
         request: Request<wire::ListTargetsRequest>,
     ) -> Result<Response<wire::ListTargetsResponse>, Status> {
-        principal_of(&request)?;
+        let pass = Pass::of(&request)?;
         let agent = request.metadata().get("user-agent");
         let agent = agent.and_then(|agent| agent.to_str().ok()).unwrap_or("");
         let mut page = Page::read(request.get_ref(), agent).map_err(WireError::from)?;
@@ -153,8 +214,9 @@ impl TargetsService for Targets {
             }
             let now = group.now();
             let read = self.shards.read(shard, |state| {
-                page.fill(shard, state.target_names(), |name| {
-                    read_target(state, name, shard, now)
+                let names = state.target_names().filter(|it| pass.sees(it.as_str()));
+                page.fill(shard, names, |name| {
+                    read_target(state, name, shard, now, &pass)
                 });
             });
             match read.await {
@@ -171,15 +233,14 @@ impl TargetsService for Targets {
         &self,
         mut request: Request<wire::DeleteTargetRequest>,
     ) -> Result<Response<wire::DeleteTargetResponse>, Status> {
-        let principal = principal_of(&request)?;
-        respell(&self.shards, request.get_mut())?;
+        let principal = self.open(&mut request)?.name().clone();
         let deadline = deadline_of(request.metadata());
         let delete = convert::target::read_delete(request.get_ref()).map_err(WireError::from)?;
         let target = delete.target.clone();
-        let outcome = self
-            .change(&target, Operation::DeletePolicy(delete), deadline)
+        let delete = TargetChange::Delete(delete);
+        let answer = self
+            .change(&principal, delete, deadline, answer_delete)
             .await?;
-        let answer = convert::target::answer_delete(outcome, &target)?;
         tracing::info!(%target, %principal, "target removed");
         Ok(Response::new(answer))
     }
@@ -188,13 +249,13 @@ impl TargetsService for Targets {
         &self,
         mut request: Request<wire::ResumeTargetRequest>,
     ) -> Result<Response<wire::ResumeTargetResponse>, Status> {
-        let principal = principal_of(&request)?;
-        respell(&self.shards, request.get_mut())?;
+        let principal = self.open(&mut request)?.name().clone();
         let deadline = deadline_of(request.metadata());
         let target = convert::target::read_resume(request.get_ref()).map_err(WireError::from)?;
-        let resume = Operation::Resume(target.clone());
-        let outcome = self.change(&target, resume, deadline).await?;
-        let answer = convert::target::answer_resume(outcome, &target)?;
+        let resume = TargetChange::Resume(target.clone());
+        let answer = self
+            .change(&principal, resume, deadline, answer_resume)
+            .await?;
         if answer.held_for_us > 0 {
             tracing::info!(%target, left_us = answer.held_for_us, %principal, "hold ended");
         }
@@ -205,8 +266,7 @@ impl TargetsService for Targets {
         &self,
         mut request: Request<wire::ListVersionsRequest>,
     ) -> Result<Response<wire::ListVersionsResponse>, Status> {
-        principal_of(&request)?;
-        respell(&self.shards, request.get_mut())?;
+        let pass = self.open(&mut request)?;
         let target = convert::target::read_versions(request.get_ref()).map_err(WireError::from)?;
         let shard = self.shards.shard_of(&target);
         let now = self.shards.now(shard);
@@ -216,15 +276,18 @@ impl TargetsService for Targets {
             .await
             .map_err(|error| wire_error(error, &self.shards))?
             .ok_or_else(|| WireError::target_unknown(target.as_str()))?;
-        Ok(Response::new(convert::target::write_versions(&versions)))
+        let mut answer = convert::target::write_versions(&versions);
+        for version in &mut answer.versions {
+            pass.redact(&mut version.policy);
+        }
+        Ok(Response::new(answer))
     }
 
     async fn explain(
         &self,
         mut request: Request<wire::ExplainRequest>,
     ) -> Result<Response<wire::ExplainResponse>, Status> {
-        let principal = principal_of(&request)?;
-        respell(&self.shards, request.get_mut())?;
+        let principal = self.open(&mut request)?.viewer()?;
         let deadline = deadline_of(request.metadata());
         let random = &self.shards.groups().host().random;
         let new_id = || format!("explain-{:032x}", random.draw::<u128>());
@@ -234,7 +297,7 @@ impl TargetsService for Targets {
         // The dry run first advances the target to the current time, and rejects invalid requests.
         let dry_run = Operation::Admit(Box::new(ask.clone()));
         convert::admit::answer(
-            self.change(&target, dry_run, deadline).await?,
+            self.submit(&target, dry_run, deadline).await?,
             &target,
             shard,
         )?;

@@ -54,9 +54,6 @@ fn present(extensions: &mut Extensions) -> Result<(), String> {
         .and_then(|(connection, verdict)| Some((connection, verdict.get()?.clone())))
         .ok_or("the connection was not verified")?;
     let presented = verdict.map_err(|why| why.to_string())?;
-    if presented == Presented::Anonymous {
-        return Err("present a client certificate: set `cert` and `key`".into());
-    }
     if let Presented::Node(node) = presented {
         extensions.insert(Certified(node));
     }

@@ -7,6 +7,7 @@
     reason = "a helper of a test fails the test"
 )]
 
+mod access;
 mod admit;
 mod bad_input;
 mod cluster;

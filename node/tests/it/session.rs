@@ -2,7 +2,7 @@
 
 mod callers;
 mod parity;
-mod raw;
+pub(crate) mod raw;
 mod wakes;
 
 use self::raw::{Raw, admit_operation, hello, open, open_on};

@@ -1,5 +1,6 @@
 //! Who gets in with TLS, and what the others are told.
 
+mod access;
 mod changes;
 mod commands;
 mod handshake;

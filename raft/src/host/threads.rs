@@ -58,7 +58,7 @@ impl Threads {
 
     /// Runs blocking work without holding up the runtime.
     #[expect(clippy::disallowed_methods, reason = "this is the real host")]
-    pub(crate) async fn offload<T: Send + 'static>(
+    pub async fn offload<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {

@@ -2,8 +2,10 @@
 //!
 //! Answers go to stdout, as tables or JSON; everything else goes to stderr. For exit codes see [`Exit`].
 
+mod access;
 mod apply;
 mod args;
+mod audit;
 mod columns;
 mod confirm;
 mod connect;
@@ -133,6 +135,11 @@ enum Command {
     Placement(PlacementArgs),
     /// Raise the feature level once every node runs the new program. There is no way back.
     Upgrade(UpgradeArgs),
+    /// Manage who may do what: principals, their roles and their tokens.
+    #[command(subcommand)]
+    Access(access::AccessCommand),
+    /// Show who changed what, oldest first.
+    Audit(audit::AuditArgs),
     /// Ask once for admission of a call, as a worker does.
     Admit(AdmitArgs),
     /// Show how a call would be answered, which limit binds and what is ahead. Changes nothing.
@@ -163,7 +170,8 @@ impl Command {
     fn uses_terminal(&self) -> bool {
         matches!(
             self,
-            Command::Apply(_)
+            Command::Access(access::AccessCommand::Disable { .. })
+                | Command::Apply(_)
                 | Command::Rollback(_)
                 | Command::Watch(_)
                 | Command::Member(_)
@@ -238,6 +246,8 @@ async fn answer(client: Client, args: CtlArgs) -> Result<(String, Exit), CtlErro
         Command::Member(command) => member::run(&client, command, form).await?,
         Command::Placement(args) => placement::run(&client, args, form).await?,
         Command::Upgrade(args) => upgrade::run(&client, args, form).await?,
+        Command::Access(command) => access::run(&client, command, form).await?,
+        Command::Audit(args) => audit::run(&client, args, form).await?,
         Command::PolicyKeys => show::keys(form),
         Command::Versions { target } => {
             show::versions(&target, &client.list_versions(&target).await?, form)

@@ -6,8 +6,8 @@ use weir_proto::v1::session_operation::Operation;
 
 /// The fields of a request that hold names.
 pub(crate) struct Names<'a> {
-    pub(super) target: &'a mut String,
-    pub(super) tenant: Option<&'a mut String>,
+    pub(crate) target: &'a mut String,
+    pub(crate) tenant: Option<&'a mut String>,
     pub(super) priority: Option<&'a mut String>,
     pub(super) dimension: Option<&'a mut String>,
     /// By dimension.

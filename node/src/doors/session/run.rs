@@ -3,6 +3,7 @@
 use super::Context;
 use super::outbox::Outbox;
 use super::read_throttle::Pause;
+use crate::access::Pass;
 use crate::desk::Pipeline;
 use crate::limits::{
     SESSION_ASKS_MAX, SESSION_HELLO_WITHIN, SESSION_IDLE_MAX, SESSION_READ_TIMEOUT,
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, interval_at, sleep_until, timeout};
 use tonic::{Code, Status, Streaming};
-use weir_admission::{Principal, Violation};
+use weir_admission::Violation;
 use weir_proto::convert::session::{PROTOCOL_VERSION, check_frame, read_hello};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::limits::{FRAME_BYTES_MAX, FRAME_OPERATIONS_MAX};
@@ -51,7 +52,7 @@ enum End {
     /// The client closed its side, and everything is answered.
     Done,
     Goodbye(wire::GoodbyeReason),
-    /// The client violated the protocol, or its connection failed.
+    /// The client violated the protocol or lost its access, or its connection failed.
     Refused(Status),
     /// The client did not read its answers. The outbox has already ended the stream.
     CutOff,
@@ -72,12 +73,12 @@ fn refused(field: &str, rule: String) -> End {
 impl Session {
     pub(super) fn new(
         context: Arc<Context>,
-        principal: Principal,
+        pass: Pass,
         outbox: Outbox,
         parent: Option<TraceParent>,
         connection: Option<ConnectionHandle>,
     ) -> Session {
-        let pipeline = Pipeline::new(context.desk.clone(), principal, Arc::new(outbox.clone()));
+        let pipeline = Pipeline::new(context.desk.clone(), pass, Arc::new(outbox.clone()));
         let open = context.metrics.session();
         Session {
             context,
@@ -149,7 +150,7 @@ impl Session {
             node_id: identity.node.0,
             protocol_version: PROTOCOL_VERSION,
             features: Vec::new(),
-            principal: self.pipeline.principal().as_str().to_owned(),
+            principal: self.pipeline.pass().name().as_str().to_owned(),
             limits: Some(limits()),
             feature_level: self.context.groups.feature_level().0,
         });
@@ -160,6 +161,7 @@ impl Session {
         let (outbox, closing) = (self.outbox.clone(), self.context.closing.clone());
         let mut gone = pin!(outbox.gone());
         let mut closing = pin!(closing.cancelled());
+        let mut passes = pin!(self.context.access.follow(self.pipeline.pass()).fuse());
         let mut idle = pin!(tokio::time::sleep(SESSION_IDLE_MAX));
         let mut read_check =
             interval_at(Instant::now() + SESSION_READ_TIMEOUT, SESSION_READ_TIMEOUT);
@@ -191,6 +193,7 @@ impl Session {
                 () = &mut closing, if ending.is_none() => {
                     ending = Some(End::Goodbye(wire::GoodbyeReason::Stopping));
                 }
+                Some(pass) = passes.next(), if ending.is_none() => ending = self.renew(pass).err(),
                 () = sleep_until(pause.unwrap_or(last_received)), if pause.is_some() => self.pause = None,
                 message = incoming.next(), if may_read => {
                     last_received = Instant::now();
@@ -209,6 +212,14 @@ impl Session {
                 }
             }
         }
+    }
+
+    /// Follows a change of access.
+    fn renew(&mut self, pass: Result<Pass, WireError>) -> Result<(), End> {
+        let pass = pass.inspect_err(|error| self.context.metrics.refused(error.reason.as_str()));
+        self.pipeline
+            .set_pass(pass.map_err(|error| End::Refused(error.into()))?);
+        Ok(())
     }
 
     /// Marks the connection as idle while nothing is in flight and no call waits, so that it can be evicted.

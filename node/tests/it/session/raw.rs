@@ -17,7 +17,7 @@ use weir_proto::v1::session_service_client::SessionServiceClient;
 use weir_raft::NodeId;
 
 /// A session.
-pub(super) struct Raw {
+pub(crate) struct Raw {
     out: Option<mpsc::Sender<wire::SessionRequest>>,
     incoming: Streaming<wire::SessionResponse>,
     next: u64,
@@ -29,7 +29,7 @@ pub(super) struct Asker {
     next: u64,
 }
 
-pub(super) fn hello() -> wire::session_request::Message {
+pub(crate) fn hello() -> wire::session_request::Message {
     wire::session_request::Message::Hello(wire::ClientHello {
         protocol_version: 1,
         instance: 7,
@@ -51,7 +51,7 @@ pub(super) async fn open(cluster: &Cluster, node: NodeId) -> Raw {
 }
 
 /// The same on an existing connection.
-pub(super) async fn open_on(channel: Channel) -> Result<Raw, Status> {
+pub(crate) async fn open_on(channel: Channel) -> Result<Raw, Status> {
     let (out, messages) = mpsc::channel(64);
     let mut client = SessionServiceClient::new(channel);
     let opened = client.session(ReceiverStream::new(messages)).await?;
@@ -89,7 +89,7 @@ impl Raw {
         session
     }
 
-    pub(super) async fn send(&mut self, message: wire::session_request::Message) {
+    pub(crate) async fn send(&mut self, message: wire::session_request::Message) {
         let message = Some(message);
         // Fails if the session has ended, which the test checks itself.
         if let Some(out) = &self.out {
@@ -125,7 +125,7 @@ impl Raw {
     }
 
     /// Receives the next message; `None` at the end.
-    pub(super) async fn receive(&mut self) -> Option<Message> {
+    pub(crate) async fn receive(&mut self) -> Option<Message> {
         let received = timeout(PATIENCE, self.incoming.message()).await;
         let response = received.expect("a message in time").unwrap()?;
         Some(response.message.unwrap())
@@ -148,7 +148,7 @@ impl Raw {
     }
 
     /// Discards messages until the stream ends, and returns its status.
-    pub(super) async fn end(&mut self) -> Option<Status> {
+    pub(crate) async fn end(&mut self) -> Option<Status> {
         let end = async {
             loop {
                 match self.incoming.message().await {

@@ -1,5 +1,6 @@
 //! Formats answers as tables and JSON.
 
+mod access;
 mod decision;
 mod explain;
 mod history;
@@ -15,6 +16,7 @@ mod target;
 mod tests;
 mod watch;
 
+pub(super) use self::access::{enforcement, principals, token, trail, who_am_i};
 pub(super) use self::decision::{cancelled, decision, grant_only, released};
 pub(super) use self::explain::explained;
 pub(super) use self::history::{By, Range, history};

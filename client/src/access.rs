@@ -1,0 +1,34 @@
+//! Requests about principals and the audit trail.
+
+use crate::wire::change_access_request::Change;
+use crate::{Client, Error, wire};
+
+impl Client {
+    /// The principal that this client's credential belongs to.
+    pub async fn who_am_i(&self) -> Result<wire::WhoAmIResponse, Error> {
+        self.ask_any_node(wire::WhoAmIRequest {}).await
+    }
+
+    /// All principals, and whether access control is on.
+    pub async fn access(&self) -> Result<wire::GetAccessResponse, Error> {
+        self.ask_any_node(wire::GetAccessRequest {}).await
+    }
+
+    /// Changes who may do what. One that would lock this client out is [`Error::Denied`].
+    ///
+    /// Retried for up to ten seconds. If a removal took effect but its answer was lost, the retry is [`Error::Invalid`],
+    /// because there is nothing left to remove.
+    pub async fn change_access(&self, change: Change) -> Result<wire::ChangeAccessResponse, Error> {
+        let change = Some(change);
+        self.ask_any_node(wire::ChangeAccessRequest { change })
+            .await
+    }
+
+    /// One page of the audit trail, newest first. Empty only if there are no more records.
+    pub async fn audit(
+        &self,
+        page: wire::ReadAuditRequest,
+    ) -> Result<Vec<wire::AuditRecord>, Error> {
+        Ok(self.ask_any_node(page).await?.records)
+    }
+}

@@ -1,0 +1,136 @@
+//! Who may do what. `deploy/access.md` is the manual.
+//!
+//! The `policy` is `stored` in the catalog, so every node decides by its own copy, with or without a quorum. The `layer`
+//! looks up each call in the table of `methods` and has the `verifier` check its `credential`. The service then gets a
+//! `pass`, with which it checks targets and tenants. A session is verified when it opens and when the catalog changes.
+
+mod api;
+mod credential;
+mod edit;
+mod layer;
+mod methods;
+mod pass;
+mod policy;
+mod rescue;
+mod rights;
+mod stored;
+#[cfg(test)]
+mod tests;
+mod token;
+mod verifier;
+mod view;
+
+pub use self::rescue::{RESCUE_FILE, RESCUE_PRINCIPAL};
+pub use self::token::{TokenHash, draw_token};
+
+pub(crate) use self::api::AccessApi;
+pub(crate) use self::layer::AccessLayer;
+pub(crate) use self::pass::Pass;
+
+use self::policy::Policy;
+use self::verifier::Verifier;
+use crate::desk::error::catalog_error;
+use bytes::Bytes;
+use futures::{Stream, stream};
+use std::sync::{Arc, Mutex, PoisonError};
+use tonic::Request;
+use weir_proto::error::WireError;
+use weir_raft::Groups;
+use weir_raft::catalog::{Audit, Catalog};
+
+/// The access policy, as one node knows it. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Access {
+    groups: Groups,
+    decoded: Arc<Mutex<Decoded>>,
+}
+
+/// The policy in one version of the catalog.
+struct Decoded {
+    version: u64,
+    bytes: Bytes,
+    verifier: Arc<Verifier>,
+}
+
+impl Access {
+    pub(crate) fn new(groups: Groups) -> Access {
+        let decoded = Arc::new(Mutex::new(Decoded {
+            version: 0,
+            bytes: Bytes::new(),
+            verifier: Verifier::new(Policy::default()).into(),
+        }));
+        Access { groups, decoded }
+    }
+
+    /// The policy in this node's catalog. It is decoded on demand: a task that did so could lag behind.
+    fn verifier(&self) -> Arc<Verifier> {
+        let mut decoded = self.decoded.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(catalog) = self.groups.catalog().get()
+            && catalog.version != decoded.version
+        {
+            if catalog.access != decoded.bytes {
+                decoded.verifier = Verifier::new(stored::decode(&catalog.access)).into();
+                decoded.bytes = catalog.access.clone();
+            }
+            decoded.version = catalog.version;
+        }
+        decoded.verifier.clone()
+    }
+
+    /// The pass of a worker, or its refusal: as of now, and again after every change of the catalog.
+    pub(crate) fn follow(
+        &self,
+        pass: &Pass,
+    ) -> impl Stream<Item = Result<Pass, WireError>> + use<> {
+        let mut catalog = self.groups.catalog().watch();
+        catalog.mark_changed();
+        let state = (catalog, self.clone(), pass.credential.clone());
+        stream::unfold(state, |(mut catalog, access, credential)| async move {
+            catalog.changed().await.ok()?;
+            let pass = access
+                .verifier()
+                .verify(credential.clone(), methods::CLIENT);
+            Some((pass, (catalog, access, credential)))
+        })
+    }
+
+    /// A request for the status of another node.
+    pub(crate) fn as_node<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        let token = &self.verifier().policy.node_token;
+        if !token.is_empty()
+            && let Ok(header) = format!("Bearer {token}").parse()
+        {
+            request.metadata_mut().insert("authorization", header);
+        }
+        request
+    }
+
+    /// Replaces the policy by what `edit` makes of the newest one and the time in seconds since 1970. Returns a version of
+    /// the catalog that has the result, and whether anything changed.
+    async fn update(
+        &self,
+        edit: impl Fn(&Policy, u64) -> Result<(Policy, Audit), WireError>,
+    ) -> Result<(u64, bool), WireError> {
+        let host = self.groups.host();
+        let mut recorded = None;
+        let edit = |catalog: &mut Catalog| {
+            let policy = stored::decode(&catalog.access);
+            let (mut next, audit) = edit(&policy, (host.wall)().as_secs())?;
+            recorded = (next != policy).then_some(audit);
+            if recorded.is_some() {
+                if next.node_token.is_empty() {
+                    next.node_token = draw_token(&host.random);
+                }
+                catalog.access = stored::encode(&next).into();
+            }
+            Ok::<_, WireError>(recorded.clone())
+        };
+        let updated = self.groups.catalog().update(edit).await;
+        let version = updated.map_err(catalog_error)??.version;
+        if let Some(Audit { who, what, .. }) = &recorded {
+            tracing::info!(principal = who, what, "access changed");
+        }
+        Ok((version, recorded.is_some()))
+    }
+}

@@ -1,0 +1,47 @@
+//! The access policy as a value: all principals, and whether they are enforced.
+
+use super::rights::Rights;
+use super::token::TokenHash;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use weir_admission::Principal;
+
+/// Who may do what. No token, token id or certificate name belongs to two principals.
+///
+/// Not `Debug`, so that `node_token` cannot end up in a log.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Policy {
+    /// While false, everyone may do everything, and credentials only name their callers.
+    pub(super) enabled: bool,
+    pub(super) principals: BTreeMap<Principal, Arc<Account>>,
+    /// With this the nodes read each other's status, also without TLS. It permits nothing else. Empty until the first change.
+    pub(super) node_token: String,
+}
+
+/// The rights and credentials of one principal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Account {
+    pub(super) rights: Rights,
+    /// Their names.
+    pub(super) certificates: Vec<String>,
+    /// Oldest first.
+    pub(super) tokens: Vec<Token>,
+}
+
+impl Account {
+    /// An account without credentials.
+    pub(super) fn new(rights: Rights) -> Account {
+        Account {
+            rights,
+            certificates: Vec::new(),
+            tokens: Vec::new(),
+        }
+    }
+}
+
+/// What is kept of a token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Token {
+    pub(super) hash: TokenHash,
+    pub(super) added_unix_s: u64,
+}

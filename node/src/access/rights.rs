@@ -1,0 +1,112 @@
+//! What a principal may do, and with which targets and tenants.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use weir_admission::TenantName;
+use weir_proto::spelling::Spellings;
+
+/// A set of methods; `methods.rs` says which.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Role {
+    Client,
+    Observer,
+    PolicyAdmin,
+    ClusterAdmin,
+}
+
+impl Role {
+    /// Its name in messages and on the command line.
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Role::Client => "client",
+            Role::Observer => "observer",
+            Role::PolicyAdmin => "policy-admin",
+            Role::ClusterAdmin => "cluster-admin",
+        }
+    }
+
+    /// Each role of operators includes the lesser ones. None includes the client's, which spends capacity.
+    fn includes(self, other: Role) -> bool {
+        self == other || (other != Role::Client && self > other)
+    }
+}
+
+/// A set of names. An entry that ends in `*` stands for all names that begin like it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Patterns(Vec<String>);
+
+impl Patterns {
+    pub(super) fn new(entries: &[String]) -> Patterns {
+        Patterns(entries.iter().map(|it| composed(it).into()).collect())
+    }
+
+    pub(super) fn all() -> Patterns {
+        Patterns(vec!["*".into()])
+    }
+
+    pub(super) fn is_all(&self) -> bool {
+        self.0.iter().any(|entry| entry == "*")
+    }
+
+    pub(super) fn entries(&self) -> &[String] {
+        &self.0
+    }
+
+    pub(super) fn contains(&self, name: &str) -> bool {
+        let name = composed(name);
+        self.0.iter().any(|entry| match entry.strip_suffix('*') {
+            Some(prefix) => name.starts_with(prefix),
+            None => *entry == name,
+        })
+    }
+}
+
+/// All spellings of a name reach the same target, so they must get the same answer here.
+fn composed(name: &str) -> Cow<'_, str> {
+    Spellings::of(name).map_or(name.into(), |all| all.composed.into())
+}
+
+/// The tenants of a principal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Tenants {
+    /// Its requests may name these.
+    Among(Patterns),
+    /// This one replaces whichever its requests name.
+    Bound(TenantName),
+}
+
+impl Tenants {
+    pub(super) fn is_all(&self) -> bool {
+        matches!(self, Tenants::Among(patterns) if patterns.is_all())
+    }
+
+    pub(super) fn contains(&self, tenant: &str) -> bool {
+        match self {
+            Tenants::Among(patterns) => patterns.contains(tenant),
+            Tenants::Bound(bound) => composed(bound.as_str()) == composed(tenant),
+        }
+    }
+}
+
+/// The rights of one principal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Rights {
+    pub(super) roles: BTreeSet<Role>,
+    pub(super) targets: Patterns,
+    pub(super) tenants: Tenants,
+}
+
+impl Rights {
+    /// These roles, for all targets and tenants.
+    pub(super) fn of(roles: impl IntoIterator<Item = Role>) -> Rights {
+        Rights {
+            roles: roles.into_iter().collect(),
+            targets: Patterns::all(),
+            tenants: Tenants::Among(Patterns::all()),
+        }
+    }
+
+    pub(super) fn has(&self, role: Role) -> bool {
+        self.roles.iter().any(|own| own.includes(role))
+    }
+}

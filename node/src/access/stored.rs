@@ -1,0 +1,138 @@
+//! The bytes of a policy in the catalog: the number of their format, then a Protocol Buffers message.
+//!
+//! A new field needs a new number, since a node that skipped it might allow too much.
+
+use super::policy::{Account, Policy, Token};
+use super::rights::{Patterns, Rights, Role, Tenants};
+use super::token::TokenHash;
+use prost::Message;
+use std::sync::Arc;
+use weir_admission::{Principal, TenantName};
+
+const FORMAT_V1: u8 = 1;
+const ROLES_V1: [(u32, Role); 4] = [
+    (1, Role::Client),
+    (2, Role::Observer),
+    (3, Role::PolicyAdmin),
+    (4, Role::ClusterAdmin),
+];
+
+#[derive(Message)]
+struct PolicyV1 {
+    #[prost(bool, tag = "1")]
+    enabled: bool,
+    #[prost(string, tag = "2")]
+    node_token: String,
+    #[prost(message, repeated, tag = "3")]
+    principals: Vec<AccountV1>,
+}
+
+#[derive(Message)]
+struct AccountV1 {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(uint32, repeated, tag = "2")]
+    roles: Vec<u32>,
+    #[prost(string, repeated, tag = "3")]
+    targets: Vec<String>,
+    #[prost(string, repeated, tag = "4")]
+    tenants: Vec<String>,
+    #[prost(string, optional, tag = "5")]
+    bound_tenant: Option<String>,
+    #[prost(string, repeated, tag = "6")]
+    certificates: Vec<String>,
+    #[prost(message, repeated, tag = "7")]
+    tokens: Vec<TokenV1>,
+}
+
+#[derive(Message)]
+struct TokenV1 {
+    #[prost(bytes = "vec", tag = "1")]
+    sha256: Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    added_unix_s: u64,
+}
+
+pub(super) fn encode(policy: &Policy) -> Vec<u8> {
+    let principals = policy.principals.iter();
+    let stored = PolicyV1 {
+        enabled: policy.enabled,
+        node_token: policy.node_token.clone(),
+        principals: principals.map(|(name, it)| write(name, it)).collect(),
+    };
+    [vec![FORMAT_V1], stored.encode_to_vec()].concat()
+}
+
+/// No bytes are the policy of a new cluster. Bytes that cannot be read are one that denies everything.
+pub(super) fn decode(bytes: &[u8]) -> Policy {
+    let policy = match bytes {
+        [] => Some(Policy::default()),
+        [FORMAT_V1, message @ ..] => decode_v1(message),
+        [_, ..] => None,
+    };
+    policy.unwrap_or_else(|| {
+        tracing::error!(
+            format = bytes.first(),
+            "the access policy cannot be read, so this node denies all calls"
+        );
+        Policy {
+            enabled: true,
+            ..Policy::default()
+        }
+    })
+}
+
+fn decode_v1(message: &[u8]) -> Option<Policy> {
+    let stored = PolicyV1::decode(message).ok()?;
+    let principals = stored.principals.into_iter().map(read);
+    Some(Policy {
+        enabled: stored.enabled,
+        node_token: stored.node_token,
+        principals: principals.collect::<Option<_>>()?,
+    })
+}
+
+fn write(name: &Principal, account: &Account) -> AccountV1 {
+    let rights = &account.rights;
+    let roles = ROLES_V1.iter().filter(|(_, it)| rights.roles.contains(it));
+    let tokens = account.tokens.iter().map(|token| TokenV1 {
+        sha256: token.hash.as_bytes().into(),
+        added_unix_s: token.added_unix_s,
+    });
+    let (tenants, bound_tenant) = match &rights.tenants {
+        Tenants::Among(patterns) => (patterns.entries().into(), None),
+        Tenants::Bound(tenant) => (Vec::new(), Some(tenant.to_string())),
+    };
+    AccountV1 {
+        name: name.to_string(),
+        roles: roles.map(|(number, _)| *number).collect(),
+        targets: rights.targets.entries().into(),
+        tenants,
+        bound_tenant,
+        certificates: account.certificates.clone(),
+        tokens: tokens.collect(),
+    }
+}
+
+fn read(stored: AccountV1) -> Option<(Principal, Arc<Account>)> {
+    let role = |number| Some(ROLES_V1.iter().find(|(it, _)| it == number)?.1);
+    let token = |token: &TokenV1| {
+        Some(Token {
+            hash: TokenHash::from_bytes(&token.sha256)?,
+            added_unix_s: token.added_unix_s,
+        })
+    };
+    let account = Account {
+        rights: Rights {
+            roles: stored.roles.iter().map(role).collect::<Option<_>>()?,
+            targets: Patterns::new(&stored.targets),
+            tenants: match &stored.bound_tenant {
+                Some(tenant) => Tenants::Bound(TenantName::new(tenant).ok()?),
+                None => Tenants::Among(Patterns::new(&stored.tenants)),
+            },
+        },
+        certificates: stored.certificates,
+        tokens: stored.tokens.iter().map(token).collect::<Option<_>>()?,
+    };
+    Some((Principal::new(&stored.name).ok()?, account.into()))
+}

@@ -1,0 +1,283 @@
+//! The policy as a value: who gets in, which changes are refused, and its bytes.
+
+use super::credential::Credential;
+use super::methods::{CLIENT, Need};
+use super::*;
+use crate::limits::{ACCESS_BYTES_MAX, ACCESS_NAMES_MAX, PRINCIPAL_TOKENS_MAX};
+use crate::tls::Presented;
+use proptest::prelude::*;
+use weir_proto::error::Reason;
+use weir_proto::v1::change_access_request::Change;
+use weir_proto::v1::set_principal::Tenancy;
+use weir_proto::v1::{self as wire, Role};
+use weir_raft::NodeId;
+
+/// The bytes of [`sample`]. They never change.
+const FROZEN_V1: &[u8] = include_bytes!("../../tests/fixtures/access_v1.bin");
+
+fn credential(token: Option<&str>, connection: Presented) -> Credential {
+    Credential {
+        token: token.map(TokenHash::of),
+        connection,
+        at: NodeId(1),
+    }
+}
+
+fn bearer(token: &str) -> Credential {
+    credential(Some(token), Presented::Plain)
+}
+
+fn list(names: &str) -> wire::NameList {
+    let names = names.split(',').map(str::to_owned).collect();
+    wire::NameList { names }
+}
+
+/// `keys` are pairs such as `targets=a,b`, separated by spaces.
+fn set(name: &str, roles: &[Role], keys: &str) -> Change {
+    let value = |key| keys.split(' ').find_map(|pair| pair.strip_prefix(key));
+    let bound = value("bound=").map(|tenant| Tenancy::BoundTenant(tenant.into()));
+    Change::SetPrincipal(wire::SetPrincipal {
+        name: name.into(),
+        roles: roles.iter().map(|role| i32::from(*role)).collect(),
+        targets: value("targets=").map(list),
+        tenancy: bound.or(value("tenants=").map(list).map(Tenancy::Tenants)),
+        certificates: value("certificates=").map(list),
+    })
+}
+
+fn add(principal: &str, token: &str) -> Change {
+    Change::AddToken(wire::AddToken {
+        principal: principal.into(),
+        sha256: TokenHash::of(token).as_bytes().to_vec().into(),
+    })
+}
+
+fn revoke(token: &str) -> Change {
+    Change::RevokeToken(TokenHash::of(token).id())
+}
+
+/// Makes changes with the token `root`.
+fn edit(policy: Policy, changes: impl IntoIterator<Item = Change>) -> Result<Policy, WireError> {
+    changes.into_iter().try_fold(policy, |policy, change| {
+        Ok(policy.edited(&change, &bearer("root"), 1_800_000_000)?.0)
+    })
+}
+
+/// The token of each principal is its name.
+fn sample() -> Policy {
+    let mut changes = vec![
+        set("root", &[Role::ClusterAdmin], ""),
+        set("ci", &[Role::PolicyAdmin], "targets=openai/*"),
+        set("acme", &[Role::Observer], "bound=acme"),
+        set(
+            "fleet",
+            &[Role::Client],
+            "targets=openai/*,caf\u{e9},re* tenants=a,eu-* certificates=worker",
+        ),
+    ];
+    changes.extend(["root", "ci", "acme", "fleet"].map(|name| add(name, name)));
+    changes.push(Change::Enabled(true));
+    Policy {
+        node_token: "nodes".into(),
+        ..edit(Policy::default(), changes).unwrap()
+    }
+}
+
+/// For one method of each kind: `+` if it may be called, `?` for an unknown credential, `-` for a missing role.
+fn verdicts(policy: Policy, credential: &Credential) -> String {
+    let methods = [
+        "ClusterService/Routes",
+        "AdmissionService/Admit",
+        "TargetsService/GetTarget",
+        "ClusterService/Status",
+        "TargetsService/ListTargets",
+        "TargetsService/PutTarget",
+        "ClusterService/Drain",
+        "AccessService/ChangeAccess",
+        "ClusterService/Unlisted",
+    ];
+    let verifier = Verifier::new(policy);
+    String::from_iter(methods.map(|method| {
+        let need = Need::of(&format!("/weir.v1.{method}"));
+        match verifier.verify(credential.clone(), need) {
+            _ if verifier.exempts(credential, need) => '+',
+            Ok(_) => '+',
+            Err(error) if error.reason == Reason::Unauthenticated => '?',
+            Err(_) => '-',
+        }
+    }))
+}
+
+#[test]
+fn each_credential_reaches_the_methods_of_its_role() {
+    use Presented::{Anonymous, Client, Node, Plain};
+    const ALL: &str = "+++++++++";
+    const ROUTES: &str = "+????????";
+    const NONE: &str = "?????????";
+    for (token, connection, on, off) in [
+        (Some("root"), Plain, "+-++++++-", ALL),
+        (Some("ci"), Plain, "+-++++---", ALL),
+        (Some("acme"), Client("worker".into()), "+-+++----", ALL),
+        (Some("fleet"), Anonymous, "+++------", ALL),
+        (None, Client("worker".into()), "+++------", ALL),
+        (Some("wrong"), Client("worker".into()), NONE, ALL),
+        (None, Client("root".into()), NONE, ALL),
+        (None, Plain, ROUTES, ALL),
+        (Some(""), Plain, ROUTES, ALL),
+        (None, Anonymous, NONE, NONE),
+        (Some("nodes"), Anonymous, NONE, NONE),
+        (Some("nodes"), Plain, "+??+?????", ALL),
+        (None, Node(NodeId(2)), "+??+?????", ALL),
+        (None, Node(NodeId(1)), "+??+??+??", ALL),
+    ] {
+        let given = credential(token, connection);
+        let both = [true, false].map(|enabled| {
+            verdicts(
+                Policy {
+                    enabled,
+                    ..sample()
+                },
+                &given,
+            )
+        });
+        assert_eq!(both, [on, off], "{token:?} on {:?}", given.connection);
+    }
+}
+
+#[test]
+fn names_match_whole_or_by_prefix_in_any_spelling() {
+    let pass = Verifier::new(sample())
+        .verify(bearer("fleet"), CLIENT)
+        .unwrap();
+    for (target, tenant, allowed) in [
+        ("openai/gpt", "a", true),
+        ("openai", "a", false),
+        ("x/openai/gpt", "a", false),
+        ("cafe\u{301}", "eu-1", true),
+        ("caf\u{e9}s", "a", false),
+        ("re\u{301}sume", "a", false),
+        ("resume", "ab", false),
+        ("resume", "*", false),
+        ("resume", "", false),
+        (&"\u{e9}".repeat(10_000), "a", false),
+    ] {
+        let mut ask = wire::AdmitRequest {
+            target: target.into(),
+            tenant: tenant.into(),
+            ..wire::AdmitRequest::default()
+        };
+        let refusal = pass.confine(&mut ask).err();
+        assert_eq!(refusal.is_none(), allowed, "{target} {tenant}");
+        assert!(refusal.is_none_or(|error| error.message.len() < 200));
+    }
+}
+
+#[test]
+fn a_wrong_change_says_what_is_wrong() {
+    let many = format!("tenants={}a", "a,".repeat(ACCESS_NAMES_MAX));
+    for (change, expected) in [
+        (set("", &[Role::Client], ""), "name must not be empty"),
+        (set("anonymous", &[Role::Client], ""), "name must not be"),
+        (set("node 1", &[Role::Client], ""), "name must not be"),
+        (set("new", &[], ""), "roles must be given"),
+        (set("new", &[Role::Unspecified], ""), "roles must be known"),
+        (set("fleet", &[], "targets=*/gpt"), "targets may have `*`"),
+        (set("fleet", &[], "tenants=a\nb"), "tenants must not"),
+        (set("fleet", &[], &many), "tenants must have at most"),
+        (set("fleet", &[], "bound="), "bound_tenant must not"),
+        (set("ci", &[], "bound=a"), "tenants must be `*`"),
+        (set("ci", &[Role::ClusterAdmin], ""), "targets must be `*`"),
+        (set("ci", &[], "certificates=worker"), "certificates must"),
+        (set("ci", &[], "certificates=*"), "certificates must"),
+        (add("nobody", "new"), "principal must exist"),
+        (add("ci", "fleet"), "sha256 must be that of a new"),
+        (revoke("wrong"), "token must be the id"),
+        (Change::RemovePrincipal("x".into()), "principal must exist"),
+        (Change::RemovePrincipal("root".into()), "this would lock"),
+        (set("root", &[Role::PolicyAdmin], ""), "this would lock"),
+        (revoke("root"), "this would lock"),
+    ] {
+        let error = edit(sample(), [change]).err().expect(expected);
+        assert!(error.message.starts_with(expected), "{error}");
+    }
+    assert!(edit(Policy::default(), [Change::Enabled(true)]).is_err());
+    assert!(
+        sample()
+            .edited(&Change::Enabled(false), &bearer("ci"), 0)
+            .is_err()
+    );
+}
+
+#[test]
+fn a_repeated_change_changes_nothing() {
+    let again = [add("ci", "ci"), set("fleet", &[Role::Client], "")];
+    assert!(edit(sample(), again).unwrap() == sample());
+}
+
+#[test]
+fn tokens_and_bytes_are_bounded() {
+    let tokens = |count| (0..count).map(|n: usize| add("ci", &n.to_string()));
+    assert!(edit(sample(), tokens(PRINCIPAL_TOKENS_MAX - 1)).is_ok());
+    let targets = vec!["t".repeat(128); ACCESS_NAMES_MAX].join(",");
+    let large = (0..=ACCESS_BYTES_MAX / targets.len()).map(|n| {
+        set(
+            &n.to_string(),
+            &[Role::Client],
+            &format!("targets={targets}"),
+        )
+    });
+    for full in [
+        edit(sample(), tokens(PRINCIPAL_TOKENS_MAX)),
+        edit(sample(), large),
+    ] {
+        assert_eq!(full.err().unwrap().reason, Reason::Full);
+    }
+}
+
+#[test]
+fn format_1_keeps_its_bytes() {
+    assert_eq!(stored::encode(&sample()), FROZEN_V1);
+    assert!(stored::decode(FROZEN_V1) == sample());
+}
+
+#[test]
+fn bytes_that_cannot_be_read_deny_everything() {
+    let newer = [&[2], &FROZEN_V1[1..]].concat();
+    for bytes in [&newer, &FROZEN_V1[..FROZEN_V1.len() - 1]] {
+        assert_eq!(
+            verdicts(stored::decode(bytes), &bearer("root")),
+            "+????????"
+        );
+    }
+}
+
+fn any_change() -> impl Strategy<Value = Change> {
+    const NAME: &str = "root|ci|fleet|new";
+    let roles = &[
+        Role::Client,
+        Role::Observer,
+        Role::PolicyAdmin,
+        Role::ClusterAdmin,
+    ];
+    let keys = "((targets|tenants|bound|certificates)=[ae\u{301}*,]{1,3} ){0,2}";
+    prop_oneof![
+        (NAME, prop::sample::subsequence(roles, 0..3), keys)
+            .prop_map(|(name, roles, keys)| set(&name, &roles, &keys)),
+        (NAME, NAME).prop_map(|(name, token)| add(&name, &token)),
+        NAME.prop_map(|token| revoke(&token)),
+        NAME.prop_map(Change::RemovePrincipal),
+        any::<bool>().prop_map(Change::Enabled),
+    ]
+}
+
+proptest! {
+    #[test]
+    fn changes_are_stored_whole_and_never_lock_their_author_out(changes in prop::collection::vec(any_change(), 1..20)) {
+        let mut policy = sample();
+        for change in changes {
+            policy = edit(policy.clone(), [change]).unwrap_or(policy);
+            prop_assert!(stored::decode(&stored::encode(&policy)) == policy);
+            prop_assert!(edit(policy.clone(), [Change::Enabled(false)]).is_ok());
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Decides who a caller is, and whether it may call a method.
+
+use super::credential::Credential;
+use super::methods::Need;
+use super::pass::Pass;
+use super::policy::{Account, Policy};
+use super::token::TokenHash;
+use crate::desk::error::internal;
+use crate::tls::Presented;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use weir_admission::Principal;
+use weir_proto::error::{Reason, WireError};
+
+/// A policy, indexed by credential.
+pub(super) struct Verifier {
+    pub(super) policy: Policy,
+    tokens: BTreeMap<TokenHash, Principal>,
+    certificates: BTreeMap<String, Principal>,
+    node_token: Option<TokenHash>,
+}
+
+impl Verifier {
+    pub(super) fn new(policy: Policy) -> Verifier {
+        let (mut tokens, mut certificates) = (BTreeMap::new(), BTreeMap::new());
+        for (name, account) in &policy.principals {
+            tokens.extend(account.tokens.iter().map(|it| (it.hash, name.clone())));
+            let names = account.certificates.iter();
+            certificates.extend(names.map(|it| (it.clone(), name.clone())));
+        }
+        let node = Some(&policy.node_token).filter(|token| !token.is_empty());
+        Verifier {
+            node_token: node.map(TokenHash::of),
+            tokens,
+            certificates,
+            policy,
+        }
+    }
+
+    /// Whose credential this is.
+    pub(super) fn identify(&self, credential: &Credential) -> Option<(&Principal, &Arc<Account>)> {
+        let name = match (&credential.token, &credential.connection) {
+            (Some(token), _) => self.tokens.get(token),
+            (None, Presented::Client(name)) => self.certificates.get(&**name),
+            (None, Presented::Plain | Presented::Anonymous | Presented::Node(_)) => None,
+        };
+        self.policy.principals.get_key_value(name?)
+    }
+
+    /// True if the call goes ahead without a [`Pass`].
+    pub(super) fn exempts(&self, credential: &Credential, need: Need) -> bool {
+        let is_node = || match credential.connection {
+            Presented::Node(_) => true,
+            Presented::Plain => self.node_token.is_some() && credential.token == self.node_token,
+            Presented::Anonymous | Presented::Client(_) => false,
+        };
+        match need {
+            Need::Public => true,
+            Need::AnyRoleOrPlain => credential.connection == Presented::Plain || is_node(),
+            Need::ObserverOrNode => is_node(),
+            Need::Roles(_) | Need::AdminOrSelf | Need::Unlisted => false,
+        }
+    }
+
+    /// The pass for a call that is not [exempt](Verifier::exempts).
+    ///
+    /// # Errors
+    /// `UNAUTHENTICATED` or `FORBIDDEN`. They tell callers nothing but what they presented and their own name.
+    pub(super) fn verify(&self, credential: Credential, need: Need) -> Result<Pass, WireError> {
+        let known = self.identify(&credential);
+        let is_self = credential.connection == Presented::Node(credential.at);
+        if !self.policy.enabled || (need == Need::AdminOrSelf && is_self) {
+            let owner = anonymous()?;
+            let name = match (known, &credential.connection) {
+                (Some((name, _)), _) => name.clone(),
+                (None, Presented::Node(node)) => principal(&format!("node {node}"))?,
+                (None, Presented::Plain | Presented::Client(_)) => owner.clone(),
+                // TLS lets these in for the sake of tokens only.
+                (None, Presented::Anonymous) => return Err(credential.unknown()),
+            };
+            return Ok(Pass {
+                name,
+                owner,
+                account: None,
+                credential,
+            });
+        }
+        let (name, account) = known.ok_or_else(|| credential.unknown())?;
+        if !need.roles().iter().any(|role| account.rights.has(*role)) {
+            let message = match need.roles().first() {
+                Some(role) => format!("principal {name:?} lacks the role {}", role.as_str()),
+                None => "no role permits this method; the node may be too old to know it".into(),
+            };
+            return Err(WireError::new(Reason::Forbidden, message));
+        }
+        Ok(Pass {
+            name: name.clone(),
+            owner: name.clone(),
+            account: Some(account.clone()),
+            credential,
+        })
+    }
+}
+
+pub(super) fn anonymous() -> Result<Principal, WireError> {
+    principal(Principal::ANONYMOUS)
+}
+
+/// A name that the node chooses itself.
+pub(super) fn principal(name: &str) -> Result<Principal, WireError> {
+    Principal::new(name).map_err(|error| internal(&error.to_string()))
+}

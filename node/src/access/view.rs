@@ -1,0 +1,85 @@
+//! Principals as the API and the audit trail show them. Of a token, both show only the id.
+
+use super::policy::{Account, Policy};
+use super::rights::{Role, Tenants};
+use weir_admission::Principal;
+use weir_proto::v1 as wire;
+use weir_raft::catalog::Audit;
+
+const ROLES: [(wire::Role, Role); 4] = [
+    (wire::Role::Client, Role::Client),
+    (wire::Role::Observer, Role::Observer),
+    (wire::Role::PolicyAdmin, Role::PolicyAdmin),
+    (wire::Role::ClusterAdmin, Role::ClusterAdmin),
+];
+
+/// The role with this number on the wire.
+pub(super) fn read_role(number: i32) -> Option<Role> {
+    Some(ROLES.iter().find(|(it, _)| i32::from(*it) == number)?.1)
+}
+
+pub(super) fn principal(name: &Principal, account: &Account) -> wire::Principal {
+    let rights = &account.rights;
+    let roles = ROLES.iter().filter(|(_, it)| rights.roles.contains(it));
+    let tokens = account.tokens.iter().map(|token| wire::Token {
+        id: token.hash.id(),
+        added_unix_s: token.added_unix_s,
+    });
+    let mut shown = wire::Principal {
+        name: name.to_string(),
+        roles: roles.map(|(role, _)| i32::from(*role)).collect(),
+        targets: rights.targets.entries().into(),
+        certificates: account.certificates.clone(),
+        tokens: tokens.collect(),
+        ..wire::Principal::default()
+    };
+    match &rights.tenants {
+        Tenants::Among(patterns) => shown.tenants = patterns.entries().into(),
+        Tenants::Bound(tenant) => shown.bound_tenant = tenant.to_string(),
+    }
+    shown
+}
+
+/// Describes a change of one `principal`, or else of the whole policy, by the lines that differ.
+pub(super) fn audit(
+    who: &str,
+    verb: &str,
+    principal: Option<&Principal>,
+    before: &Policy,
+    after: &Policy,
+) -> Audit {
+    let [before, after] = [before, after].map(|policy| {
+        let account = principal.and_then(|name| policy.principals.get(name));
+        let mut lines = account.map(|it| lines(it)).unwrap_or_default();
+        lines.push(format!("enabled = {}", policy.enabled));
+        lines
+    });
+    let only_in = |one: &[String], other: &[String]| {
+        Vec::from_iter(one.iter().filter(|line| !other.contains(line)).cloned()).join("\n")
+    };
+    Audit {
+        who: who.into(),
+        what: match principal {
+            Some(principal) => format!("access {verb} {principal}"),
+            None => format!("access {verb}"),
+        },
+        before: only_in(&before, &after),
+        after: only_in(&after, &before),
+    }
+}
+
+fn lines(account: &Account) -> Vec<String> {
+    let rights = &account.rights;
+    let roles = Vec::from_iter(rights.roles.iter().map(|role| role.as_str()));
+    let tokens = Vec::from_iter(account.tokens.iter().map(|token| token.hash.id()));
+    vec![
+        format!("roles = {roles:?}"),
+        format!("tokens = {tokens:?}"),
+        format!("certificates = {:?}", account.certificates),
+        format!("targets = {:?}", rights.targets.entries()),
+        match &rights.tenants {
+            Tenants::Among(patterns) => format!("tenants = {:?}", patterns.entries()),
+            Tenants::Bound(tenant) => format!("bound_tenant = {tenant:?}"),
+        },
+    ]
+}

@@ -1,0 +1,133 @@
+//! Principals, tokens and the audit trail.
+
+use super::{Form, json_text, lines, table, word};
+use crate::ctl::when::minute;
+use serde_json::{Value, json};
+use weir_node::access::TokenHash;
+use weir_proto::v1 as wire;
+
+pub(in crate::ctl) fn enforcement(enabled: bool) -> &'static str {
+    if enabled {
+        "access control is on"
+    } else {
+        "access control is off: everyone may do everything"
+    }
+}
+
+pub(in crate::ctl) fn principals(access: &wire::GetAccessResponse, form: Form) -> String {
+    match form {
+        Form::Table => listed(&access.principals, "no principals", access.enabled),
+        Form::Json => json_text(&json!({
+            "enabled": access.enabled,
+            "principals": Vec::from_iter(access.principals.iter().map(principal_json)),
+        })),
+    }
+}
+
+pub(in crate::ctl) fn who_am_i(me: &wire::WhoAmIResponse, form: Form) -> String {
+    match form {
+        Form::Table => listed(
+            me.principal.as_slice(),
+            "anonymous: no known credential",
+            me.enabled,
+        ),
+        Form::Json => json_text(&json!({
+            "enabled": me.enabled,
+            "principal": me.principal.as_ref().map(principal_json),
+        })),
+    }
+}
+
+/// A new token. As text it stands alone, so that it can be redirected to a file.
+pub(in crate::ctl) fn token(principal: &str, token: &str, form: Form) -> String {
+    let id = TokenHash::of(token).id();
+    match form {
+        Form::Table => format!("{token}\n"),
+        Form::Json => json_text(&json!({ "principal": principal, "id": id, "token": token })),
+    }
+}
+
+fn listed(principals: &[wire::Principal], if_none: &str, enabled: bool) -> String {
+    let state = enforcement(enabled);
+    if principals.is_empty() {
+        return format!("{if_none}\n{state}\n");
+    }
+    let list = |names: &[String]| match names {
+        [] => "-".to_owned(),
+        [..] => names.join(","),
+    };
+    let mut rows = table(&[
+        "PRINCIPAL",
+        "ROLES",
+        "TARGETS",
+        "TENANTS",
+        "CERTIFICATES",
+        "TOKENS",
+    ]);
+    for principal in principals {
+        let tokens = principal.tokens.iter().map(|token| token.id.clone());
+        rows.add_row([
+            principal.name.clone(),
+            list(&roles(principal)),
+            list(&principal.targets),
+            match principal.bound_tenant.as_str() {
+                "" => list(&principal.tenants),
+                bound => format!("{bound} (bound)"),
+            },
+            list(&principal.certificates),
+            list(&Vec::from_iter(tokens)),
+        ]);
+    }
+    format!("{}{state}\n", lines(&rows))
+}
+
+fn roles(principal: &wire::Principal) -> Vec<String> {
+    let name = |role: wire::Role| word(role.as_str_name(), "ROLE_").replace('_', "-");
+    principal.roles().map(name).collect()
+}
+
+fn principal_json(principal: &wire::Principal) -> Value {
+    let token = |it: &wire::Token| json!({ "id": it.id, "added_unix_s": it.added_unix_s });
+    json!({
+        "name": principal.name,
+        "roles": roles(principal),
+        "targets": principal.targets,
+        "tenants": principal.tenants,
+        "bound_tenant": Some(&principal.bound_tenant).filter(|it| !it.is_empty()),
+        "certificates": principal.certificates,
+        "tokens": Vec::from_iter(principal.tokens.iter().map(token)),
+    })
+}
+
+/// Records in the given order. As text, the lines of before and after are marked as in a diff.
+pub(in crate::ctl) fn trail(records: &[wire::AuditRecord], form: Form) -> String {
+    match form {
+        Form::Table if records.is_empty() => "no records\n".into(),
+        Form::Table => records.iter().map(record_text).collect(),
+        Form::Json => {
+            json_text(&json!({ "records": Vec::from_iter(records.iter().map(record_json)) }))
+        }
+    }
+}
+
+fn record_text(record: &wire::AuditRecord) -> String {
+    let unix_s = record.at_unix_us / 1_000_000;
+    let at = format!("{}:{:02}Z", minute(unix_s), unix_s % 60);
+    let mut text = format!("{}  {at}  {}  {}\n", record.number, record.who, record.what);
+    for (sign, value) in [('-', &record.before), ('+', &record.after)] {
+        text.extend(value.lines().map(|line| format!("    {sign} {line}\n")));
+    }
+    text
+}
+
+fn record_json(record: &wire::AuditRecord) -> Value {
+    json!({
+        "number": record.number,
+        "at_unix_us": record.at_unix_us,
+        "node_id": record.node_id,
+        "who": record.who,
+        "what": record.what,
+        "before": record.before,
+        "after": record.after,
+    })
+}
