@@ -6,6 +6,7 @@
 mod fault;
 mod health;
 mod links;
+mod membership;
 mod nemesis;
 mod plan;
 mod report;

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use turmoil::Sim;
 use weir_admission::{ShardId, TargetName, shard_of};
 use weir_node::config::{Config, Member};
+use weir_raft::catalog::Catalog;
 use weir_raft::disk::sim::{Fault, SimDisk, Unsynced};
 use weir_raft::host::{Observer, Random};
 use weir_raft::{Group, Groups, NodeId, Retention, Role};
@@ -98,11 +99,11 @@ impl Cluster {
         let mut machines = BTreeMap::new();
         for node in nodes {
             let machine = Rc::new(Machine {
-                config: Config {
+                config: RefCell::new(Config {
                     node,
                     listen: addresses(node),
                     ..config.clone()
-                },
+                }),
                 retention: options.retention,
                 volume: RefCell::new(Volume::empty().expect("a temporary directory")),
                 set_aside: RefCell::default(),
@@ -232,6 +233,33 @@ impl Cluster {
         if let Some(own) = self.machine(node).set_aside.take() {
             self.machine(node).volume.replace(own);
         }
+    }
+
+    /// Kills a node and destroys its data. At its next start it asks the other nodes to let it join.
+    pub fn reinstall(&self, sim: &mut Sim<'_>, node: NodeId) {
+        self.mount_empty_disk(sim, node);
+        self.machine(node).set_aside.take();
+        self.configure(node, |config| {
+            config.members = [(node, addresses(node))].into();
+            let others = self.nodes().filter(|other| *other != node);
+            config.membership.join = others.map(|other| addresses(other).peer).collect();
+        });
+    }
+
+    /// Changes a node's configuration from its next start on; before the simulation's first step, also for the first.
+    pub fn configure(&self, node: NodeId, change: impl FnOnce(&mut Config)) {
+        change(&mut self.machine(node).config.borrow_mut());
+    }
+
+    /// A node's copy of the catalog; `None` unless the node runs and has one.
+    pub fn catalog(&self, node: NodeId) -> Option<Arc<Catalog>> {
+        self.machine(node)
+            .process
+            .borrow()
+            .as_ref()?
+            .groups
+            .catalog()
+            .get()
     }
 
     /// True unless [`Cluster::mount_empty_disk`] has set it aside.

@@ -47,7 +47,7 @@ impl Volume {
 
 /// One node's machine, through all its processes.
 pub(super) struct Machine {
-    pub(super) config: Config,
+    pub(super) config: RefCell<Config>,
     pub(super) retention: Retention,
     pub(super) volume: RefCell<Volume>,
     /// Its own disk, while another is in its place.
@@ -102,10 +102,11 @@ impl Machine {
         let data_dir = self.volume.borrow().dir.path().to_owned();
         // The directory's name differs from run to run.
         let portable = |message: String| message.replace(&*data_dir.to_string_lossy(), "DATA");
+        let config = self.config.borrow().clone();
         let parts = Parts {
             config: Config {
                 data_dir: data_dir.clone(),
-                ..self.config.clone()
+                ..config
             },
             client: net::listen(CLIENT_PORT, self.hardware.clone()).await?,
             connections_max: CONNECTIONS_MAX,

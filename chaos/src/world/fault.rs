@@ -77,6 +77,8 @@ pub enum Fault {
     PolicyChange,
     /// A session floods a leader until it is refused.
     Overload,
+    /// Nodes join, leave and are replaced all the time, and the number of replicas changes.
+    Membership,
 }
 
 /// Where a fault strikes.
@@ -105,12 +107,7 @@ impl Fault {
             "had no effect"
         };
         stage.note(format!("{self} at node {node} ends: it {effect}"));
-        *stage
-            .report
-            .borrow_mut()
-            .faults
-            .entry(self.to_string())
-            .or_default() += u64::from(took_hold);
+        stage.count_fault(self, took_hold);
         took_hold
     }
 
@@ -144,13 +141,16 @@ impl Fault {
             Fault::Transfer => replication::transfer(stage, aim.shard).await,
             Fault::Snapshot => replication::ill_timed_snapshot(stage, aim).await,
             Fault::Purge => replication::purge(stage, aim.node, aim.shard).await,
-            Fault::PolicyChange | Fault::Overload => false,
+            Fault::PolicyChange | Fault::Overload | Fault::Membership => false,
         }
     }
 
-    /// True if callers bring it about, at times that are drawn before the run.
+    /// True if callers or the operator bring it about, at times of their own.
     pub(super) fn is_of_workload(self) -> bool {
-        matches!(self, Fault::PolicyChange | Fault::Overload)
+        matches!(
+            self,
+            Fault::PolicyChange | Fault::Overload | Fault::Membership
+        )
     }
 
     /// True if a node may lose a snapshot to it and yet keep running.

@@ -31,6 +31,7 @@ pub(super) async fn supervise(stage: &Stage, node: NodeId) {
             stage.note(format!("node {node} exits: {exit:?}"));
             match exit {
                 Exit::Stopped => {}
+                Exit::NotStarted(why) if why.contains("was removed") => stage.retire(node),
                 Exit::NotStarted(_) | Exit::Failed(_) if disk.refusals() > refusals => {
                     stage.count("exit-for-disk", 1)
                 }
@@ -84,14 +85,19 @@ pub(super) async fn follow_leaders(stage: &Stage, shard: ShardId) {
 pub(super) async fn check_recovery(stage: &Stage, plan: &Plan, shard: ShardId) {
     let all = || {
         stage
-            .cluster
-            .nodes()
+            .replicas(shard)
             .map(|node| stage.positions(node, shard))
     };
     let shown = || format!("shard {}: {:?}", shard.0, all().collect::<Vec<_>>());
     let agreed = || {
         let leader = stage.cluster.leader(shard);
-        leader.is_some() && all().all(|it| it.is_some_and(|it| it.leader == leader))
+        // A node that is still joining or leaving need not know.
+        let knows = |node| {
+            stage
+                .positions(node, shard)
+                .map_or(plan.changes_members(), |it| it.leader == leader)
+        };
+        leader.is_some() && stage.members().all(knows)
     };
     stage.sleep_until(FAULTS.end).await;
     if !stage.within(LEADER_WITHIN, agreed).await {
@@ -108,7 +114,7 @@ pub(super) async fn check_recovery(stage: &Stage, plan: &Plan, shard: ShardId) {
         );
     }
     let kept_max = plan.retention.snapshot_entries + plan.retention.tail_entries + PURGE_ENTRIES;
-    for node in stage.cluster.nodes() {
+    for node in stage.replicas(shard) {
         let purged = stage
             .cluster
             .inspect(node, shard, Group::status)

@@ -47,7 +47,11 @@ fn aim(stage: &Stage) -> Option<Aim> {
     let cluster = &stage.cluster;
     let shard = stage.shuffled(cluster.shards()).pop()?;
     let any = stage
-        .shuffled(cluster.nodes().filter(|node| cluster.is_running(*node)))
+        .shuffled(
+            stage
+                .replicas(shard)
+                .filter(|node| cluster.is_running(*node)),
+        )
         .pop()?;
     let leader = cluster.leader(shard).filter(|_| stage.chance(AT_LEADERS));
     // From shorter than an election timeout to longer than a client's patience.

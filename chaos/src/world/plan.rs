@@ -1,6 +1,6 @@
 //! What is fixed before a run begins.
 
-use super::{Fault, Scenario};
+use super::{Fault, Scenario, membership};
 use clap::ValueEnum;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -24,7 +24,7 @@ const KINDS: RangeInclusive<usize> = 3..=8;
 pub struct Plan {
     /// Decides all that is left open here.
     pub seed: u64,
-    /// Number of nodes.
+    /// Number of nodes, unless the members change.
     pub nodes: u64,
     /// Number of shards.
     pub shards: u32,
@@ -47,7 +47,7 @@ impl Plan {
     pub fn draw(seed: u64) -> Plan {
         let mut rng = StdRng::seed_from_u64(seed);
         let kinds = rng.random_range(KINDS);
-        Plan {
+        let mut plan = Plan {
             seed,
             nodes: if rng.random_bool(0.7) { 3 } else { 5 },
             shards: rng.random_range(2..=3),
@@ -66,6 +66,24 @@ impl Plan {
                 .collect(),
             overlap: rng.random_range(2..=3),
             scenario: None,
+        };
+        if plan.changes_members() {
+            // It would never take hold.
+            plan.faults.remove(&Fault::EmptyDisk);
+        }
+        plan
+    }
+
+    pub(super) fn changes_members(&self) -> bool {
+        self.faults.contains(&Fault::Membership)
+    }
+
+    /// Number of machines, members or not.
+    pub(super) fn machines(&self) -> u64 {
+        if self.changes_members() {
+            membership::MACHINES
+        } else {
+            self.nodes
         }
     }
 }
@@ -74,13 +92,13 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Plan {
             seed,
-            nodes,
             shards,
             tick,
             latency_max,
             retention,
             ..
         } = self;
+        let nodes = self.machines();
         writeln!(
             f,
             "seed {seed}: {nodes} nodes, {shards} shards, tick {tick:?}, latency up to {latency_max:?}"

@@ -3,11 +3,11 @@
 use super::links::LATENCY_MIN;
 use super::plan::{END, FAULTS};
 use super::stage::Stage;
-use super::{Fault, Plan, Report, Violation, health, nemesis};
+use super::{Fault, Plan, Report, Violation, health, membership, nemesis};
 use crate::judge::{self, Logs};
 use crate::sim::{Cluster, ClusterOptions};
 use crate::workload::{Record, Setting, Workload};
-use futures::future::{join, join_all, join4, select};
+use futures::future::{join_all, join3, join5, select};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::cell::Cell;
@@ -55,7 +55,7 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
     let logs = Logs::default();
     let observed = logs.clone();
     let options = ClusterOptions {
-        nodes: plan.nodes,
+        nodes: plan.machines(),
         shards: plan.shards,
         seed: rng.random(),
         retention: plan.retention,
@@ -70,6 +70,9 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
         .iter()
         .map(|fault| (fault.to_string(), 0))
         .collect();
+    if plan.changes_members() {
+        membership::found_with_few(&stage);
+    }
     play(&stage, plan, set_clocks);
 
     let (record, timeline, mut report) = (
@@ -130,8 +133,9 @@ fn setting(plan: &Plan, cluster: &Cluster, rng: &mut StdRng) -> Setting {
 fn play(stage: &Stage, plan: &Plan, set_clocks: fn(Duration)) {
     let cluster = &stage.cluster;
     // Faults go first in each tick: they may wait for an exit, which the supervisor clears.
-    let mut all = pin!(join4(
+    let mut all = pin!(join5(
         inject_faults(stage, plan),
+        membership::check_settled(stage),
         join_all(cluster.nodes().map(|node| health::supervise(stage, node))),
         join_all(
             cluster
@@ -164,7 +168,12 @@ async fn inject_faults(stage: &Stage, plan: &Plan) {
             unplayed.take();
         }
     };
-    let faults = Box::pin(join(script, nemesis::run(stage, plan)));
+    let operator = async {
+        if plan.changes_members() {
+            membership::change_members(stage).await;
+        }
+    };
+    let faults = Box::pin(join3(script, operator, nemesis::run(stage, plan)));
     // Dropping the faults that are still in force mends them.
     drop(select(pin!(stage.sleep_until(FAULTS.end)), faults).await);
     stage.note("all is mended".into());

@@ -1,7 +1,7 @@
 //! What faults act on and with: the simulation, its cluster, time, dice and the timeline.
 
 use super::links::{Impairment, Link, Links};
-use super::{Plan, Report, Violation};
+use super::{Fault, Plan, Report, Violation};
 use crate::Cluster;
 use crate::judge::{Check, Finding};
 use rand::Rng;
@@ -9,6 +9,7 @@ use rand::distr::uniform::{SampleRange, SampleUniform};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::net::IpAddr;
 use std::ops::Range;
@@ -29,6 +30,10 @@ pub(super) struct Stage {
     links: RefCell<Links>,
     /// A node is listed once for each fault that keeps it down.
     kept_down: RefCell<Vec<NodeId>>,
+    /// Machines that are no members, and do not try to be.
+    spare: RefCell<BTreeSet<NodeId>>,
+    /// When each machine last lost its data for good.
+    enlisted: RefCell<BTreeMap<NodeId, Duration>>,
     rng: RefCell<StdRng>,
 }
 
@@ -69,6 +74,8 @@ impl Stage {
             timeline: RefCell::default(),
             links: RefCell::new(Links::new(plan.latency_max)),
             kept_down: RefCell::default(),
+            spare: RefCell::default(),
+            enlisted: RefCell::default(),
             rng: RefCell::new(rng),
         }
     }
@@ -128,6 +135,16 @@ impl Stage {
             .events
             .entry(event.into())
             .or_default() += times;
+    }
+
+    /// Adds to [`Report::faults`].
+    pub(super) fn count_fault(&self, fault: Fault, took_hold: bool) {
+        *self
+            .report
+            .borrow_mut()
+            .faults
+            .entry(fault.to_string())
+            .or_default() += u64::from(took_hold);
     }
 
     /// Fails the run. Only the first violation of each check is kept, since most repeat every tick.
@@ -237,6 +254,46 @@ impl Stage {
     }
 
     pub(super) fn is_kept_down(&self, node: NodeId) -> bool {
-        self.kept_down.borrow().contains(&node)
+        self.kept_down.borrow().contains(&node) || self.is_spare(node)
+    }
+
+    /// Makes a machine a spare one.
+    pub(super) fn retire(&self, node: NodeId) {
+        self.kill(node);
+        self.spare.borrow_mut().insert(node);
+    }
+
+    /// [`Cluster::reinstall`], also of a spare machine.
+    pub(super) fn enlist(&self, node: NodeId) {
+        self.note(format!("node {node} gets a new disk, and is to join"));
+        self.cluster.reinstall(&mut self.sim.borrow_mut(), node);
+        self.spare.borrow_mut().remove(&node);
+        self.enlisted.borrow_mut().insert(node, self.now());
+    }
+
+    pub(super) fn is_spare(&self, node: NodeId) -> bool {
+        self.spare.borrow().contains(&node)
+    }
+
+    /// True if a node has the data that it had at a time.
+    pub(super) fn has_data_of(&self, node: NodeId, time: Duration) -> bool {
+        self.cluster.has_own_disk(node)
+            && self
+                .enlisted
+                .borrow()
+                .get(&node)
+                .is_none_or(|at| *at < time)
+    }
+
+    /// All machines but the spare ones.
+    pub(super) fn members(&self) -> impl Iterator<Item = NodeId> {
+        self.cluster.nodes().filter(|node| !self.is_spare(*node))
+    }
+
+    /// The members that have a replica of a shard, or are down and may have one.
+    pub(super) fn replicas(&self, shard: ShardId) -> impl Iterator<Item = NodeId> {
+        self.members().filter(move |node| {
+            self.cluster.inspect(*node, shard, Group::is_replica) != Some(false)
+        })
     }
 }

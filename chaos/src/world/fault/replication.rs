@@ -21,7 +21,10 @@ pub(super) async fn transfer(stage: &Stage, shard: ShardId) -> bool {
     let Some(leader) = stage.cluster.leader(shard) else {
         return false;
     };
-    let to = stage.others(leader).pop().unwrap_or(leader);
+    let to = stage
+        .shuffled(stage.replicas(shard).filter(|node| *node != leader))
+        .pop()
+        .unwrap_or(leader);
     let moved = stage.ask(
         leader,
         shard,
@@ -45,6 +48,7 @@ pub(super) async fn crash_after_vote(stage: &Stage, Aim { shard, .. }: Aim) -> b
     let crash = async {
         stage.within(CLUSTER_WITHIN, || voter().is_some()).await;
         let (node, vote) = voter()?;
+        let voted = stage.now();
         stage.crash(node);
         // Its peers would tell it the term.
         let _alone = stage.impair(&network::to_peers(stage, node), Impairment::Drop);
@@ -56,7 +60,7 @@ pub(super) async fn crash_after_vote(stage: &Stage, Aim { shard, .. }: Aim) -> b
                 seam::current_vote(&group).await
             })
             .await??;
-        if now.0 < vote.0 && cluster.has_own_disk(node) {
+        if now.0 < vote.0 && stage.has_data_of(node, voted) {
             stage.fail(
                 Check::OneVotePerTerm,
                 format!(
@@ -105,9 +109,11 @@ pub(in crate::world) async fn leave_behind(
         purge(stage, other, shard).await;
         status(stage, other, shard).is_some_and(|it| it.purged_index > had)
     };
-    !join_all(stage.others(node).into_iter().map(move_on))
-        .await
-        .contains(&false)
+    let others = stage.shuffled(stage.replicas(shard).filter(|other| *other != node));
+    !others.is_empty()
+        && !join_all(others.into_iter().map(move_on))
+            .await
+            .contains(&false)
 }
 
 pub(super) async fn ill_timed_snapshot(stage: &Stage, aim: Aim) -> bool {

@@ -1,6 +1,6 @@
 //! Faults of disks and of their power. What a simulated disk can do wrong is in [`weir_raft::disk::sim`].
 
-use super::{Aim, machine};
+use super::{Aim, Fault, machine};
 use crate::judge::Check;
 use crate::sim::DiskFault;
 use crate::world::stage::{Stage, Undo};
@@ -43,8 +43,14 @@ pub(super) async fn empty_disk(stage: &Stage, Aim { node, shard, lasts }: Aim) -
     let cluster = &stage.cluster;
     // A majority of empty disks that reaches no other node is a new cluster, as far as it can know.
     let is_only = cluster.nodes().all(|node| cluster.has_own_disk(node));
+    // The operator loses disks too, and may be about to replace this one.
+    let members_change = stage
+        .report
+        .borrow()
+        .faults
+        .contains_key(&Fault::Membership.to_string());
     // Another fault may be about to cut the power of the disk that is there.
-    if stage.is_kept_down(node) || !is_only {
+    if stage.is_kept_down(node) || !is_only || members_change {
         return false;
     }
     let _empty = stage.mount_empty_disk(node);
