@@ -13,7 +13,7 @@ use crate::listen::{BindError, bind, tcp};
 use crate::metrics::SpanMetrics;
 use crate::otlp::Exporter;
 use crate::server::{Ended, Parts, Server};
-use crate::{signals, trace};
+use crate::{signals, systemd, trace};
 use clap::ValueEnum as _;
 use std::path::PathBuf;
 use weir_raft::log::OpenError;
@@ -212,6 +212,7 @@ async fn try_serve(
         // A node that joins may wait long for its cluster.
         () = &mut stop, if joins => return Ok(Ended::Stopped),
     };
+    let stop = systemd::report_until(stop, server.readiness());
     let ended = server.run(stop).await;
     if let Some(exporter) = exporter {
         exporter.close().await;

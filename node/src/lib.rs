@@ -39,6 +39,7 @@ pub mod server;
 pub mod service;
 pub mod shards;
 pub mod signals;
+mod systemd;
 pub mod tls;
 pub mod toml_text;
 pub mod trace;

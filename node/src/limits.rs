@@ -175,6 +175,9 @@ pub const IDLE_SCAN_EVERY: Duration = Duration::from_millis(10);
 /// Length of the kernel's accept queue, if `net.core.somaxconn` allows it. Clients that do not fit retry after a
 /// second.
 pub const ACCEPT_QUEUE: u32 = 4096;
+
+/// Longest time between two messages to systemd: `systemctl status` is at most this far behind `/readyz`.
+pub const SYSTEMD_STATUS_EVERY: Duration = Duration::from_secs(1);
 /// Timeout of a call, whatever deadline its client set.
 pub const CALL_DURATION_MAX: Duration = Duration::from_secs(10);
 /// Interval of keepalive pings on idle connections.

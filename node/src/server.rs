@@ -11,7 +11,7 @@ use crate::doors::session::Sessions;
 use crate::doors::unary::Unary;
 use crate::files::peer_connections_max;
 use crate::full_disk::SpaceCollector;
-use crate::health::Health;
+use crate::health::{Health, Readiness};
 use crate::history::History;
 use crate::late_grants;
 use crate::limits::{
@@ -37,6 +37,7 @@ use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
@@ -197,6 +198,11 @@ impl Server {
     /// The shards of this node.
     pub fn shards(&self) -> &Shards {
         &self.shards
+    }
+
+    /// What `/readyz` answers.
+    pub(crate) fn readiness(&self) -> watch::Receiver<Readiness> {
+        self.health.readiness()
     }
 
     /// Serves until `shutdown` resolves or the node is removed, then stops gracefully. Returns early if the node fails.

@@ -1,0 +1,42 @@
+//! What a node tells systemd under `Type=notify`. Without `NOTIFY_SOCKET` nothing is sent.
+
+use crate::health::Readiness;
+use crate::limits::SYSTEMD_STATUS_EVERY;
+use sd_notify::NotifyState;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+/// Reports that the node has started, then its readiness, until `stop` resolves.
+///
+/// A node has started when it listens, with or without a quorum: whoever starts nodes one after another would otherwise
+/// wait for ever for the first.
+pub(crate) async fn report_until(
+    stop: impl Future<Output = ()>,
+    readiness: watch::Receiver<Readiness>,
+) {
+    if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
+        tracing::warn!(%error, "cannot reach systemd at NOTIFY_SOCKET");
+    }
+    tokio::select! {
+        biased;
+        () = stop => notify(NotifyState::Stopping, &Readiness::Stopping),
+        () = keep_alive(readiness) => {}
+    }
+}
+
+/// Feeds the watchdog from the thread that decides, so that a node that hangs is restarted. Never returns.
+async fn keep_alive(readiness: watch::Receiver<Readiness>) {
+    let every = sd_notify::watchdog_enabled().map_or(SYSTEMD_STATUS_EVERY, |timeout| {
+        SYSTEMD_STATUS_EVERY.min(timeout / 2)
+    });
+    loop {
+        notify(NotifyState::Watchdog, &readiness.borrow());
+        sleep(every).await;
+    }
+}
+
+fn notify(state: NotifyState<'_>, readiness: &Readiness) {
+    if let Err(error) = sd_notify::notify(&[state, NotifyState::Status(&readiness.to_string())]) {
+        tracing::debug!(%error, "a message to systemd was lost");
+    }
+}
