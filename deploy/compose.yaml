@@ -3,6 +3,7 @@
 #   docker compose -f deploy/compose.yaml up --build --detach
 #   docker compose -f deploy/compose.yaml exec node1 weir ctl status
 #
+# The dashboard is at http://127.0.0.1:3000, the alerts at http://127.0.0.1:9090/alerts.
 # Run clients in the network `weir` too: nodes send them the addresses below, such as node1:7400.
 x-node: &node
   image: weir
@@ -14,6 +15,10 @@ x-node: &node
   restart: on-failure:5
   # On SIGTERM a node hands over its leaderships, which takes up to 5 s.
   stop_grace_period: 10s
+  healthcheck:
+    test: [CMD, weir, ctl, status]
+    interval: 5s
+    start_period: 30s
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -34,6 +39,26 @@ services:
     hostname: node3
     command: [server, --config, /etc/weir/weir.toml, --insecure]
     volumes: ["./config/node3.toml:/etc/weir/weir.toml:ro", "data3:/var/lib/weir"]
+  prometheus:
+    image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
+    command: [--config.file=/etc/prometheus/prometheus.yaml, --storage.tsdb.path=/prometheus]
+    networks: [weir]
+    ports: ["127.0.0.1:9090:9090"]
+    volumes:
+      - ./compose/prometheus.yaml:/etc/prometheus/prometheus.yaml:ro
+      - ./chart/monitoring/alerts.yaml:/etc/prometheus/alerts.yaml:ro
+      - metrics:/prometheus
+  grafana:
+    image: ${GRAFANA_IMAGE:-grafana/grafana:12.1.0}
+    networks: [weir]
+    ports: ["127.0.0.1:3000:3000"]
+    environment:
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/weir.json
+    volumes:
+      - ./compose/grafana-datasource.yaml:/etc/grafana/provisioning/datasources/weir.yaml:ro
+      - ./compose/grafana-dashboards.yaml:/etc/grafana/provisioning/dashboards/weir.yaml:ro
+      - ./chart/monitoring/dashboard.json:/etc/grafana/dashboards/weir.json:ro
 
 networks:
   weir:
@@ -42,3 +67,4 @@ volumes:
   data1:
   data2:
   data3:
+  metrics:

@@ -1,0 +1,279 @@
+# For `promtool test rules`. Each test has series that must fire, and similar ones that must not.
+rule_files: [../chart/monitoring/alerts.yaml]
+evaluation_interval: 30s
+tests:
+  - name: WeirNodeDown, but not a restart, or another service
+    interval: 30s
+    input_series:
+      - {series: 'up{job="weir",instance="a"}', values: '0x60'}
+      - {series: 'up{job="weir",instance="b"}', values: '1x58 0 0'}
+      - {series: 'up{job="weirdo",instance="c"}', values: '0x60'}
+    alert_rule_test:
+      - alertname: WeirNodeDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: "a does not answer"
+              runbook: deploy/runbook.md#a-node-is-lost
+
+  - name: WeirClusterDown, but not while one node answers
+    interval: 30s
+    input_series:
+      - {series: 'up{job="weir",instance="a"}', values: '0x60'}
+      - {series: 'up{job="weir/2",instance="a"}', values: '0x60'}
+      - {series: 'up{job="weir/2",instance="b"}', values: '1x60'}
+    alert_rule_test:
+      - alertname: WeirClusterDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: weir}
+            exp_annotations:
+              summary: "No node answers"
+              runbook: deploy/runbook.md#the-quorum-is-lost
+
+  - name: WeirNoLeader, counts only shards whose leader no node knows
+    interval: 30s
+    input_series:
+      - {series: 'weir_raft_has_leader{job="weir",instance="a",shard="0"}', values: '0x60'}
+      - {series: 'weir_raft_has_leader{job="weir",instance="a",shard="1"}', values: '0x60'}
+      - {series: 'weir_raft_has_leader{job="weir",instance="b",shard="1"}', values: '1x60'}
+    alert_rule_test:
+      - alertname: WeirNoLeader
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: weir}
+            exp_annotations:
+              summary: "Shards without a leader: 1"
+              runbook: deploy/runbook.md#the-quorum-is-lost
+
+  - name: WeirCallsFindNoQuorum, but not an election
+    interval: 30s
+    input_series:
+      - {series: 'weir_refused_calls_total{job="weir",instance="a",reason="NO_QUORUM"}', values: '0+9x60'}
+      - {series: 'weir_refused_calls_total{job="weir",instance="b",reason="NO_QUORUM"}', values: '0x58 900 900'}
+    alert_rule_test:
+      - alertname: WeirCallsFindNoQuorum
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: weir, instance: a}
+            exp_annotations:
+              summary: "a refuses calls for lack of a quorum"
+              runbook: deploy/runbook.md#the-quorum-is-lost
+
+  - name: WeirUnderReplicated, once for a cluster
+    interval: 30s
+    input_series:
+      - {series: 'weir_shards_under_replicated{job="weir",instance="a"}', values: '1x60'}
+      - {series: 'weir_shards_under_replicated{job="weir",instance="b"}', values: '1x60'}
+      - {series: 'weir_shards_under_replicated{job="weir/2"}', values: '0x60'}
+    alert_rule_test:
+      - alertname: WeirUnderReplicated
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir}
+            exp_annotations:
+              summary: "Shards that lack a replica: 1"
+              runbook: deploy/runbook.md#a-node-is-lost
+
+  - name: WeirMovesStuck, but not slow progress
+    interval: 30s
+    input_series:
+      - {series: 'weir_shards_moving{job="weir",instance="a"}', values: '1x60'}
+      - {series: 'weir_shards_moving{job="weir/2"}', values: '9x15 8x15 7x15 6x15'}
+    alert_rule_test:
+      - alertname: WeirMovesStuck
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir}
+            exp_annotations:
+              summary: "Shards that do not finish moving: 1"
+              runbook: deploy/runbook.md#replicas-do-not-finish-moving
+
+  - name: WeirDiskFull, until space is freed
+    interval: 30s
+    input_series:
+      - {series: 'weir_disk_full{job="weir",instance="a"}', values: '1x60'}
+      - {series: 'weir_disk_full{job="weir",instance="b"}', values: '1x59 0'}
+    alert_rule_test:
+      - alertname: WeirDiskFull
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: weir, instance: a}
+            exp_annotations:
+              summary: "The disk of a is full"
+              runbook: deploy/runbook.md#a-disk-is-full-or-failing
+
+  - name: WeirDiskFilling, but not one that lasts a day
+    interval: 30s
+    input_series:
+      - {series: 'weir_disk_available_bytes{job="weir",instance="a"}', values: '3000-10x60'}
+      - {series: 'weir_disk_available_bytes{job="weir",instance="b"}', values: '3000-1x60'}
+    alert_rule_test:
+      - alertname: WeirDiskFilling
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: "The disk of a will be full within four hours"
+              runbook: deploy/runbook.md#a-disk-is-full-or-failing
+
+  - name: WeirOverloaded, but not redirects
+    interval: 30s
+    input_series:
+      - {series: 'weir_refused_calls_total{job="weir",instance="a",reason="OVERLOADED"}', values: '0+9x60'}
+      - {series: 'weir_refused_calls_total{job="weir",instance="b",reason="NOT_LEADER"}', values: '0+9x60'}
+    alert_rule_test:
+      - alertname: WeirOverloaded
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: "a sheds load"
+              runbook: deploy/runbook.md#a-node-is-overloaded
+
+  - name: WeirConnectionsRefused, but not idle ones
+    interval: 30s
+    input_series:
+      - {series: 'weir_closed_connections_total{job="weir",instance="a",reason="full"}', values: '0+9x60'}
+      - {series: 'weir_closed_connections_total{job="weir",instance="b",reason="idle"}', values: '0+9x60'}
+    alert_rule_test:
+      - alertname: WeirConnectionsRefused
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: "a has no room for connections"
+              runbook: deploy/runbook.md#connections-are-refused
+
+  - name: WeirHistoryFailing, but not after one error
+    interval: 30s
+    input_series:
+      - {series: 'weir_history_store_errors_total{job="weir",instance="a"}', values: '0+3x60'}
+      - {series: 'weir_history_store_errors_total{job="weir",instance="b"}', values: '0x57 1x2'}
+    alert_rule_test:
+      - alertname: WeirHistoryFailing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: "a cannot store its usage history"
+              runbook: deploy/runbook.md#the-usage-history-is-incomplete
+
+  - name: WeirProviderThrottles, at 2 %, not at 0.5 %
+    interval: 30s
+    input_series:
+      - {series: 'weir_upstream_429_total{job="weir",target="t"}', values: '0+4x60'}
+      - {series: 'weir_upstream_429_total{job="weir",target="u"}', values: '0+1x60'}
+      - {series: 'weir_admit_decisions_total{job="weir",target="t",outcome="admitted"}', values: '0+200x60'}
+      - {series: 'weir_admit_decisions_total{job="weir",target="t",outcome="deferred"}', values: '0+900x60'}
+      - {series: 'weir_admit_decisions_total{job="weir",target="u",outcome="admitted"}', values: '0+200x60'}
+    alert_rule_test:
+      - alertname: WeirProviderThrottles
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, target: t}
+            exp_annotations:
+              summary: "Over 1 % of the calls to t get a 429"
+              runbook: deploy/runbook.md#a-policy-is-wrong
+
+  - name: WeirTargetStalled, but not a queue that moves
+    interval: 30s
+    input_series:
+      - {series: 'weir_queue_depth{job="weir",target="t"}', values: '5x60'}
+      - {series: 'weir_queue_depth{job="weir",target="u"}', values: '500x60'}
+      - {series: 'weir_admit_decisions_total{job="weir",target="u",outcome="admitted"}', values: '0+1x60'}
+    alert_rule_test:
+      - alertname: WeirTargetStalled
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, target: t}
+            exp_annotations:
+              summary: "Calls wait for t, and none is admitted"
+              runbook: deploy/runbook.md#a-call-waits-too-long
+
+  - name: WeirGrantsLate, at 20 %, not at 5 %
+    interval: 30s
+    input_series:
+      - {series: 'weir_late_grants_total{job="weir",target="t"}', values: '0+20x60'}
+      - {series: 'weir_late_grants_total{job="weir",target="u"}', values: '0+5x60'}
+      - {series: 'weir_admit_decisions_total{job="weir",target="t",outcome="admitted"}', values: '0+100x60'}
+      - {series: 'weir_admit_decisions_total{job="weir",target="u",outcome="admitted"}', values: '0+100x60'}
+    alert_rule_test:
+      - alertname: WeirGrantsLate
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, target: t}
+            exp_annotations:
+              summary: "Over 10 % of the grants of t come too late"
+              runbook: deploy/runbook.md#grants-come-too-late
+
+  - name: WeirCertificateExpires, in 13 days, not in 15
+    interval: 30s
+    input_series:
+      - {series: 'weir_tls_expiry_timestamp_seconds{job="weir",instance="a",file="ca"}', values: '1123200x60'}
+      - {series: 'weir_tls_expiry_timestamp_seconds{job="weir",instance="b",file="cert"}', values: '1296000x60'}
+    alert_rule_test:
+      - alertname: WeirCertificateExpires
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: "A certificate of a expires within 14 days"
+              runbook: deploy/tls.md#renewal
+
+  - name: WeirCertificateNotLoaded, but not while files are being replaced
+    interval: 30s
+    input_series:
+      - {series: 'weir_tls_reload_failing{job="weir",instance="a"}', values: '1x60'}
+      - {series: 'weir_tls_reload_failing{job="weir",instance="b"}', values: '0x59 1'}
+    alert_rule_test:
+      - alertname: WeirCertificateNotLoaded
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: "a cannot load its new TLS files"
+              runbook: deploy/tls.md#renewal
+
+  - name: WeirCallsDenied, but not one mistake
+    interval: 30s
+    input_series:
+      - {series: 'weir_refused_calls_total{job="weir",reason="FORBIDDEN"}', values: '0+1x60'}
+      - {series: 'weir_refused_calls_total{job="weir/2",reason="FORBIDDEN"}', values: '0x57 1x2'}
+    alert_rule_test:
+      - alertname: WeirCallsDenied
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir}
+            exp_annotations:
+              summary: "Calls keep being denied"
+              runbook: deploy/runbook.md#calls-are-denied
+
+  - name: WeirRegionCutOff, but not an election
+    interval: 30s
+    input_series:
+      - {series: 'weir_branch_cut_off_targets{job="weir",instance="a"}', values: '3x60'}
+      - {series: 'weir_branch_cut_off_targets{job="weir",instance="b"}', values: '0x59 3'}
+    alert_rule_test:
+      - alertname: WeirRegionCutOff
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: weir, instance: a}
+            exp_annotations:
+              summary: "a cannot reach the home of its targets"
+              runbook: deploy/runbook.md#a-region-is-cut-off
+
+  - name: WeirBranchSilent, but not a restart
+    interval: 30s
+    input_series:
+      - {series: 'weir_silent_loans{job="weir",target="t"}', values: '1x60'}
+      - {series: 'weir_silent_loans{job="weir",target="u"}', values: '0x59 1'}
+    alert_rule_test:
+      - alertname: WeirBranchSilent
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, target: t}
+            exp_annotations:
+              summary: "A branch of t holds a block and is not heard"
+              runbook: deploy/runbook.md#a-region-is-cut-off

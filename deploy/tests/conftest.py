@@ -1,0 +1,69 @@
+"""A container engine, and images made of this machine's programs."""
+
+import os
+import re
+import shutil
+import tempfile
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from support import DEPLOY, WEIR, CommandError, run, server, until
+
+
+def engine_answers():
+    with suppress(CommandError):
+        return run("docker", "ps")
+
+
+@pytest.fixture(scope="session")
+def engine():
+    if engine_answers():
+        yield
+        return
+    # Not below pytest's directory: paths of sockets must be short.
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as root, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("DOCKER_HOST", host := f"unix://{root}/socket")
+        paths = [f"--host={host}", f"--data-root={root}/data", f"--exec-root={root}/exec", f"--pidfile={root}/pid"]
+        # The tests' networks are internal, so the machine's firewall and forwarding stay as they are.
+        network = ["--bridge=none", "--iptables=false", "--ip-forward=false", "--ip-masq=false"]
+        with server(Path(root), "dockerd", *paths, *network) as daemon:
+            until(lambda: daemon.poll() is not None or engine_answers())
+            if daemon.poll() is not None:
+                pytest.skip("no container engine starts: " + Path(root, "dockerd.log").read_text()[-300:])
+            yield
+
+
+@contextmanager
+def built(name, programs, dockerfile, *flags):
+    """An image whose build context holds programs, given by their paths in it, and their libraries."""
+    tag = f"weir-test-{name}:p{os.getpid()}"
+    with tempfile.TemporaryDirectory() as context:
+        libraries = {path: path for source in programs.values() for path in re.findall(r"/\S+", run("ldd", source))}
+        for path, source in (programs | libraries).items():
+            Path(context + path).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(source, context + path)
+        run("docker", "build", "--network=none", "--tag", tag, *flags, "--file=-", context, input=dockerfile)
+    try:
+        yield tag
+    finally:
+        run("docker", "rmi", "--force", tag)
+
+
+@pytest.fixture(scope="session")
+def weir_image(engine):
+    """Built by deploy/Dockerfile, on a base whose `cargo` does nothing because the program is already there."""
+    programs = {f"/bin/{name}": shutil.which(name) for name in ("sh", "install", "sleep")}
+    programs |= {"/bin/cargo": shutil.which("true"), "/src/target/release/weir": WEIR}
+    with built("base", programs, "FROM scratch\nCOPY . /") as base:
+        flags = [f"--build-arg={stage}_IMAGE={base}" for stage in ("BUILD", "RUN")]
+        with built("node", {}, (DEPLOY / "Dockerfile").read_text(), *flags) as image:
+            yield image
+
+
+@pytest.fixture(scope="session")
+def prometheus_image(engine):
+    programs = {"/bin/prometheus": shutil.which("prometheus")}
+    with built("prometheus", programs, 'FROM scratch\nCOPY . /\nENTRYPOINT ["/bin/prometheus"]') as image:
+        yield image
