@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use tokio::process::Command;
 use weir_node::exit::Exit;
 
-async fn ends(command: &mut Command, exit: Exit, reason: &str) {
+pub(super) async fn ends(command: &mut Command, exit: Exit, reason: &str) {
     let output = tokio::time::timeout(PATIENCE, command.output()).await;
     let output = output.unwrap().unwrap();
     let errors = String::from_utf8(output.stderr).unwrap();
