@@ -48,9 +48,15 @@ impl Supervisor {
     async fn publish_leaders(&self) {
         let mut server = self.group.raft().server_metrics();
         loop {
+            let is_unconfirmed = server.borrow_watched().current_leader.is_some()
+                && self.group.is_voter()
+                && !self.has_met_leader();
             self.publish(true);
-            if server.changed().await.is_err() {
-                return;
+            tokio::select! {
+                changed = server.changed() => if changed.is_err() {
+                    return;
+                },
+                () = sleep(MOVE_CHECK_EVERY), if is_unconfirmed => {}
             }
         }
     }
@@ -108,6 +114,12 @@ impl Supervisor {
         matches!(heard, Ok(Ok(Some(at))) if at.elapsed() < silence_max)
     }
 
+    /// False after a start, while the core names the leader of its stored vote. A rolling restart must not take that for
+    /// readiness.
+    fn has_met_leader(&self) -> bool {
+        self.group.contact().last_heard().is_some() || self.group.leads()
+    }
+
     fn publish(&self, in_contact: bool) {
         let (id, own, roster) = (
             self.group.id(),
@@ -120,7 +132,7 @@ impl Supervisor {
             leader: metrics
                 .current_leader
                 .map(NodeId)
-                .filter(|_| in_contact && is_voter),
+                .filter(|_| in_contact && is_voter && self.has_met_leader()),
             term: metrics.vote.leader_id.term(),
         };
         roster.set_lead(id, (now.leader == Some(own)).then_some(now.term));
