@@ -223,3 +223,63 @@ fn a_damaged_copy_is_refused() {
         }
     }
 }
+
+/// An entry in which every field and variant is in use.
+fn sample() -> Change {
+    let mut catalog = founded(3, 3);
+    let profile = Profile {
+        client: "c:1".into(),
+        peer: "p:1".into(),
+        admin: "a:1".into(),
+        zone: "z".into(),
+        region: "r".into(),
+        edge: true,
+    };
+    catalog
+        .admit(NodeId(4), DirectoryId::FIRST, &profile)
+        .unwrap();
+    catalog.replace(NodeId(2), NodeId(2)).unwrap();
+    catalog.replace(NodeId(3), NodeId(5)).unwrap();
+    catalog.settings = Settings {
+        replicas: 5,
+        moves: 6,
+        move_mib_per_s: 7,
+        invitation_only: true,
+    };
+    catalog.own.floor = Floor { term: 8, index: 9 };
+    catalog.own.wanted.remove(&NodeId(2));
+    catalog.own.moving = Some(Move {
+        number: 10,
+        to: [NodeId(1)].into(),
+        involved: [NodeId(3)].into(),
+    });
+    for (shard, chosen) in
+        catalog
+            .shards
+            .iter_mut()
+            .zip([Chosen::Demand, Chosen::Policy, Chosen::Operator])
+    {
+        shard.home = Some(Home {
+            place: "eu".into(),
+            pool: "pool".into(),
+            chosen,
+        });
+    }
+    (catalog.access, catalog.restored_at_ms) = ("access".into(), 11);
+    catalog.verbatim_targets.insert("e\u{301}".into());
+    Change {
+        catalog: Some(Box::new(catalog)),
+        at_us: 12,
+        ..change(13, None, "after")
+    }
+}
+
+#[test]
+fn entries_and_snapshots_of_format_1_keep_their_bytes() {
+    let mut ledger = Ledger::default();
+    ledger.apply(sample());
+    let stored = (sample(), ledger);
+    let frozen = include_bytes!("../../tests/fixtures/catalog_v1.bin");
+    assert_eq!(codec::encode(&stored).unwrap(), frozen);
+    assert_eq!(codec::decode::<(Change, Ledger)>(frozen).unwrap(), stored);
+}
