@@ -21,6 +21,11 @@ pub(crate) enum Dismissal {
          directory, or run `weir ctl member replace` and start it on an empty one"
     )]
     OldCopy,
+    #[error(
+        "this node started empty and founded a cluster, but other nodes still run the one that it founded before; run \
+         `weir ctl member replace` there and start it with --join on an empty directory, or stop them to begin anew"
+    )]
+    FoundedAgain,
 }
 
 impl Dismissal {

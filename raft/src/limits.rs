@@ -88,6 +88,9 @@ pub const GREET_EVERY: Duration = Duration::from_millis(500);
 pub const GREET_APART: Duration = Duration::from_millis(10);
 /// How often other addresses are tried while a peer is missing. Each time opens connections.
 pub const SEEK_EVERY: Duration = Duration::from_secs(1);
+/// Time after its start in which a sole founder gives way to the cluster that it founded before: many greetings, and too short
+/// to have stored much.
+pub const FOUNDING_CONTESTED_WITHIN: Duration = Duration::from_secs(10);
 /// Time for which a node tries to join. Then it exits, so that whatever started it shows the trouble.
 pub const JOIN_WITHIN: Duration = Duration::from_secs(60);
 

@@ -116,7 +116,7 @@ impl Standing {
                 tracing::info!("{why}");
                 self.removed.send_replace(true);
             }
-            Dismissal::OldCopy => {
+            Dismissal::OldCopy | Dismissal::FoundedAgain => {
                 let what = self.config.data_dir.display().to_string();
                 self.failure.send_replace(Some(Failure {
                     what,

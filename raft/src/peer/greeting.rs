@@ -9,7 +9,10 @@ use crate::catalog::{Catalog, GroupId, MemberState, Profile};
 use crate::dismissal::Dismissal;
 use crate::known_peers::PeerRefused;
 use crate::leadership_gate::LeadershipGate;
-use crate::limits::{CONTACT_WITHIN, GREET_APART, GREET_EVERY, PEER_RETRY_AFTER, SEEK_EVERY};
+use crate::limits::{
+    CONTACT_WITHIN, FOUNDING_CONTESTED_WITHIN, GREET_APART, GREET_EVERY, PEER_RETRY_AFTER,
+    SEEK_EVERY,
+};
 use crate::roster::{Leads, PeerStatus};
 use crate::{Config, FeatureLevel, NodeId};
 use futures::future::join_all;
@@ -19,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 use weir_proto::peer::v1::Envelope;
 
@@ -53,12 +56,16 @@ pub(crate) struct Greeter {
     /// The node that last named a newer catalog, and its address.
     ahead: watch::Sender<Option<(NodeId, String)>>,
     dismissed: watch::Sender<Option<Dismissal>>,
+    /// When this node started, if it did so empty and as the only founder.
+    founded_alone: Option<Instant>,
 }
 
 impl Greeter {
     /// Also links the members.
     pub(crate) fn new(links: Links, config: Arc<Config>, gate: LeadershipGate) -> Greeter {
+        let founds_alone = config.members.len() == 1 && !links.roster().is_founded();
         let greeter = Greeter {
+            founded_alone: founds_alone.then(Instant::now),
             links,
             config,
             gate,
@@ -121,7 +128,10 @@ impl Greeter {
 
     /// Answers a greeting.
     pub(super) fn welcome(&self, envelope: &Envelope) -> Result<Welcome, Status> {
-        self.links.me().check_cluster(envelope)?;
+        self.links
+            .me()
+            .check_cluster(envelope)
+            .inspect_err(|_| self.give_way(envelope))?;
         if envelope.to != ANY_NODE.0 {
             self.links.me().check_receiver(envelope)?;
         }
@@ -131,6 +141,18 @@ impl Greeter {
             Ok(()) => Ok(Welcome::Member(self.greeting())),
             Err(refused) => verdict(&refused, status, self.links.catalog().get().as_deref())
                 .ok_or_else(|| refused.into()),
+        }
+    }
+
+    /// A sole founder that has lost its directory has nobody to ask, and founds again. It learns of that when the nodes that
+    /// had joined it greet it as one of theirs. It must not stay: their clients come to its address too.
+    fn give_way(&self, foreign: &Envelope) {
+        let me = self.links.me();
+        let is_new = self
+            .founded_alone
+            .is_some_and(|at| at.elapsed() < FOUNDING_CONTESTED_WITHIN);
+        if is_new && foreign.cluster_id == me.lineage && foreign.to == me.node.0 {
+            self.dismissed.send_replace(Some(Dismissal::FoundedAgain));
         }
     }
 

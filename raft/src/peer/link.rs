@@ -151,13 +151,20 @@ impl Link {
             Ok(_) => PeerState::Answers,
             Err(Code::FailedPrecondition | Code::Unauthenticated) => PeerState::Refuses,
             Err(Code::Unavailable | Code::DeadlineExceeded | Code::Unknown) => PeerState::Silent,
+            // This founder was removed. A node that has a catalog may only be ahead of the peer.
+            Err(Code::PermissionDenied) if self.sender.catalog.borrow().is_none() => {
+                PeerState::Refuses
+            }
             // Any other error proves that the peer is up.
             Err(_) => return,
         };
         let why = answer.as_ref().err().map_or("", Status::message);
         if state != PeerState::Silent {
+            let was_removed = answer
+                .as_ref()
+                .is_err_and(|status| status.code() == Code::PermissionDenied);
             self.knew_other_directory
-                .store(why.contains(LOST), Ordering::Relaxed);
+                .store(was_removed || why.contains(LOST), Ordering::Relaxed);
         }
         let last = self.state.swap(state as u8, Ordering::Relaxed);
         if last == state as u8 {

@@ -171,10 +171,24 @@ async fn a_founder_with_an_empty_disk_votes_only_after_it_is_replaced() {
 }
 
 #[tokio::test]
+async fn a_sole_founder_with_an_empty_disk_gives_way_to_the_nodes_that_had_joined_it() {
+    let mut world = World::new(1, 1).await;
+    let [founder, other, ..] = NODES;
+    world.join(other).await;
+    world.kill(founder).await;
+    world.wipe(founder);
+    world.start(founder).await;
+    let failure = timeout(PATIENCE, world.groups(founder).failed())
+        .await
+        .unwrap();
+    assert!(failure.why.contains("founded before"), "{failure}");
+}
+
+#[tokio::test]
 async fn a_move_to_a_node_that_dies_is_turned_back_and_a_slow_one_keeps_to_its_bandwidth() {
     let mut world = World::new(1, 1).await;
     let [one, two, ..] = NODES;
-    // Each ask has an id of 128 bytes or more, and all but the last entries count.
+    // More than a mebibyte without the last entries, which are not held back.
     let (entries, asks) = (400, 64);
     world.fill(&[one], 0, entries, asks).await;
     edit(&world, |catalog| {
