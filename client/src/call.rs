@@ -3,30 +3,33 @@
 use crate::limits::TRACEPARENT_BYTES_MAX;
 use crate::rng::ClientRng;
 use crate::{Error, Ticket};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::fmt::Write;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;
-use weir_admission::{Amounts, DimensionName, NameError, Principal, TargetName};
-use weir_proto::convert::{self, Caller};
+use weir_admission::limits::DIMENSIONS_MAX;
+use weir_admission::{Amounts, DimensionName, NameError, TargetName};
+use weir_proto::convert::Violations;
+use weir_proto::convert::admit::check_call;
+use weir_proto::convert::session::NameCache;
 use weir_proto::v1::{AdmitRequest, CancelRequest};
 
 /// One logical call: target, tenant, priority and cost.
 ///
 /// Its id is its idempotency key and its place in line. It is random unless set. Keep the `Call` (or its id)
 /// over all retries of the same work, and create a new one for new work.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Call {
-    pub(crate) target: String,
-    pub(crate) tenant: String,
-    pub(crate) priority: String,
+    /// Names, costs and labels in their wire form. Attempts share them instead of copying them.
+    terms: Arc<AdmitRequest>,
     id: AdmissionId,
-    pub(crate) cost: BTreeMap<String, u64>,
-    pub(crate) cost_max: BTreeMap<String, u64>,
-    pub(crate) labels: BTreeMap<String, String>,
     pub(crate) deadline: Option<Duration>,
     pub(crate) traceparent: Option<AsciiMetadataValue>,
 }
+
+impl Eq for Call {}
 
 impl Call {
     /// A call with a random id and no cost yet. Names are 1-128 bytes without control characters.
@@ -36,13 +39,13 @@ impl Call {
         priority: impl Into<String>,
     ) -> Call {
         Call {
-            target: target.into(),
-            tenant: tenant.into(),
-            priority: priority.into(),
+            terms: Arc::new(AdmitRequest {
+                target: target.into(),
+                tenant: tenant.into(),
+                priority: priority.into(),
+                ..AdmitRequest::default()
+            }),
             id: AdmissionId::default(),
-            cost: BTreeMap::new(),
-            cost_max: BTreeMap::new(),
-            labels: BTreeMap::new(),
             deadline: None,
             traceparent: None,
         }
@@ -57,20 +60,20 @@ impl Call {
     /// Units the call uses in a dimension; the lower bound if [`Call::cost_max`] is set too. At least one
     /// dimension must be above zero; at most 8 are allowed.
     pub fn cost(mut self, dimension: impl Into<String>, units: u64) -> Call {
-        self.cost.insert(dimension.into(), units);
+        self.terms_mut().cost.insert(dimension.into(), units);
         self
     }
 
     /// Upper bound of the units in a dimension, for example input tokens plus the maximum output tokens. Never
     /// below the cost.
     pub fn cost_max(mut self, dimension: impl Into<String>, units: u64) -> Call {
-        self.cost_max.insert(dimension.into(), units);
+        self.terms_mut().cost_max.insert(dimension.into(), units);
         self
     }
 
     /// Attaches a label, for example the model. At most 8. Reusing an id with different labels is a conflict.
     pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Call {
-        self.labels.insert(name.into(), value.into());
+        self.terms_mut().labels.insert(name.into(), value.into());
         self
     }
 
@@ -96,7 +99,11 @@ impl Call {
 
     /// The name of the target.
     pub fn target(&self) -> &str {
-        &self.target
+        &self.terms.target
+    }
+
+    fn terms_mut(&mut self) -> &mut AdmitRequest {
+        Arc::make_mut(&mut self.terms)
     }
 }
 
@@ -107,8 +114,16 @@ struct AdmissionId(Arc<OnceLock<String>>);
 
 impl AdmissionId {
     fn get_or_draw(&self, draw: impl FnOnce() -> u128) -> &str {
-        self.0.get_or_init(|| format!("{:032x}", draw()))
+        self.0.get_or_init(|| hexadecimal(draw()))
     }
+}
+
+/// All 32 digits. `format!` would grow its buffer while it pads.
+fn hexadecimal(number: u128) -> String {
+    let mut text = String::with_capacity(32);
+    // Writing to a string cannot fail.
+    let _ = write!(text, "{number:032x}");
+    text
 }
 
 impl PartialEq for AdmissionId {
@@ -123,77 +138,71 @@ impl PartialEq for AdmissionId {
 #[derive(Clone, Debug)]
 pub(crate) struct CheckedCall {
     pub(crate) target: TargetName,
-    /// Attempt and ask number are set for each send.
-    pub(crate) ask: AdmitRequest,
-    /// The upper bound in every dimension: the charge of an ungated call until it is settled.
-    pub(crate) bound: BTreeMap<String, u64>,
+    terms: Arc<AdmitRequest>,
+    id: AdmissionId,
     pub(crate) traceparent: Option<AsciiMetadataValue>,
+}
+
+thread_local! {
+    /// The calls of a thread mostly repeat the same names.
+    static NAMES: RefCell<NameCache> = RefCell::default();
 }
 
 impl CheckedCall {
     /// Checks every rule of the protocol that does not depend on a policy, as a node would.
     pub(crate) fn new(call: &Call, rng: &ClientRng) -> Result<CheckedCall, Error> {
-        let ask = AdmitRequest {
-            target: call.target.clone(),
-            tenant: call.tenant.clone(),
-            priority: call.priority.clone(),
-            admission_id: call.id.get_or_draw(|| rng.admission_id()).to_owned(),
-            cost: call.cost.clone(),
-            cost_max: call.cost_max.clone(),
-            labels: call.labels.clone(),
-            ..AdmitRequest::default()
-        };
-        let target = check(&ask)?;
-        let mut bound = call.cost.clone();
-        bound.extend(
-            call.cost_max
-                .iter()
-                .map(|(name, units)| (name.clone(), *units)),
-        );
-        // Together they may name too many dimensions for the report of an ungated call.
-        check_amounts("cost and cost_max together", &bound)?;
-        Ok(CheckedCall {
-            target,
-            ask,
-            bound,
+        let id = call.id.get_or_draw(|| rng.admission_id());
+        let target = NAMES.with_borrow_mut(|names| check_call(names, &call.terms, id));
+        let checked = CheckedCall {
+            target: target.map_err(|violations| invalid(&violations))?,
+            terms: call.terms.clone(),
+            id: call.id.clone(),
             traceparent: call.traceparent.clone(),
-        })
+        };
+        // Together they may name too many dimensions for the report of an ungated call.
+        if call.terms.cost.len() + call.terms.cost_max.len() > DIMENSIONS_MAX {
+            check_amounts("cost and cost_max together", &checked.bound())?;
+        }
+        Ok(checked)
+    }
+
+    /// An ask without attempt and number.
+    pub(crate) fn ask(&self) -> AdmitRequest {
+        AdmitRequest {
+            admission_id: self.admission_id(),
+            ..AdmitRequest::clone(&self.terms)
+        }
+    }
+
+    /// The upper bound in every dimension: the charge of an ungated call until it is settled.
+    pub(crate) fn bound(&self) -> BTreeMap<String, u64> {
+        let mut bound = self.terms.cost.clone();
+        bound.extend(self.terms.cost_max.clone());
+        bound
+    }
+
+    /// The check has drawn it.
+    fn admission_id(&self) -> String {
+        self.id.0.get().cloned().unwrap_or_default()
     }
 
     /// The request to cancel what the attempt got by asks up to the ticket's.
     pub(crate) fn cancel(&self, ticket: Ticket) -> CancelRequest {
         CancelRequest {
-            target: self.ask.target.clone(),
-            tenant: self.ask.tenant.clone(),
-            admission_id: self.ask.admission_id.clone(),
+            target: self.terms.target.clone(),
+            tenant: self.terms.tenant.clone(),
+            admission_id: self.admission_id(),
             attempt: ticket.attempt,
             ask: ticket.ask,
         }
     }
 }
 
-/// Reads the ask as a node would, so that both have the same rules.
-fn check(ask: &AdmitRequest) -> Result<TargetName, Error> {
-    let invalid = |message| Error::Invalid { message };
-    // Nodes know the caller by its credential; no rule depends on the name.
-    let principal = Principal::new("client").map_err(|error| invalid(error.to_string()))?;
-    let caller = Caller {
-        principal: &principal,
-        shards: 1,
-        wakes: false,
-    };
-    let first = AdmitRequest {
-        attempt: 1,
-        ask: 1,
-        ..ask.clone()
-    };
-    match convert::admit::read(first, caller) {
-        Ok(admit) => Ok(admit.target),
-        Err(violations) => {
-            let told = violations.listed().iter();
-            let told = told.map(|it| format!("{} {}", it.field, it.description));
-            Err(invalid(told.collect::<Vec<_>>().join("; ")))
-        }
+fn invalid(violations: &Violations) -> Error {
+    let told = violations.listed().iter();
+    let told = told.map(|it| format!("{} {}", it.field, it.description));
+    Error::Invalid {
+        message: told.collect::<Vec<_>>().join("; "),
     }
 }
 
@@ -239,7 +248,7 @@ mod tests {
     }
 
     fn id_on_the_wire(call: &Call) -> String {
-        checked(call).unwrap().ask.admission_id
+        checked(call).unwrap().ask().admission_id
     }
 
     #[test]
@@ -292,12 +301,20 @@ mod tests {
             .cost("requests", 1)
             .cost_max("tokens", 50)
             .cost_max("images", 2);
-        let bound: Vec<_> = checked(&call).unwrap().bound.into_iter().collect();
+        let bound: Vec<_> = checked(&call).unwrap().bound().into_iter().collect();
         let expected = [("images", 2), ("requests", 1), ("tokens", 50)];
         assert_eq!(
             bound,
             expected.map(|(name, units)| (name.to_owned(), units))
         );
+    }
+
+    #[test]
+    fn changing_a_call_leaves_its_attempts_alone() {
+        let original = call();
+        let before = checked(&original).unwrap();
+        let after = checked(&original.cost("tokens", 11)).unwrap();
+        assert_eq!([before, after].map(|it| it.ask().cost["tokens"]), [10, 11]);
     }
 
     #[test]

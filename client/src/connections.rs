@@ -42,7 +42,8 @@ struct Open {
 }
 
 struct Connection {
-    channel: Channel,
+    /// Shared, since cloning a channel allocates, and only unary calls need one of their own.
+    channel: Arc<Channel>,
     /// No later than the first try that was sent over it.
     created_at: Instant,
     /// How many connections in a row it has replaced since the node last answered.
@@ -114,13 +115,12 @@ impl Connections {
         asked_at: Instant,
         timeout: Duration,
     ) -> Result<Timed<R::Answer>, Failure> {
-        let until = asked_at + timeout;
         let sessions = self.transport == Transport::Session && R::IN_SESSIONS;
         let (channel, path) = {
             let mut open = lock(&self.open);
             let (connection, next_session) = self.connection(&mut open, address, asked_at)?;
             let path = if sessions {
-                self.path(connection, next_session, Instant::now())
+                self.path(connection, next_session, asked_at)
             } else {
                 SendPath::Unary
             };
@@ -132,8 +132,7 @@ impl Connections {
             SendPath::Session(caller) => {
                 // Only a session that is not open yet can turn out to be unsupported.
                 let fallback = (!caller.is_open()).then(|| message.clone());
-                let operation = message.operation().ok_or_else(Failure::invalid_answer)?;
-                match (caller.call(operation, timeout).await, fallback) {
+                match (caller.call(message, asked_at, timeout).await, fallback) {
                     (Ok(TimedAnswer { handed_at, answer }), _) => {
                         let answer = R::read(answer).ok_or_else(Failure::invalid_answer)?;
                         return Ok(Timed { handed_at, answer });
@@ -144,19 +143,8 @@ impl Connections {
                 }
             }
         };
-        let handed_at = Moment::now();
-        let left = until.saturating_duration_since(handed_at.instant());
-        let mut request = Request::new(message);
-        // Lets the node drop the work when the caller has stopped waiting.
-        request.set_timeout(left);
-        match tokio::time::timeout(left, R::send(request, channel)).await {
-            Ok(Ok(response)) => Ok(Timed {
-                handed_at,
-                answer: response.into_inner(),
-            }),
-            Ok(Err(status)) => Err(Failure::of(&status)),
-            Err(_) => Err(Failure::timed_out(timeout)),
-        }
+        // Boxed, or the future of every caller would have room for it, also in a session.
+        Box::pin(send_unary(&channel, message, asked_at, timeout)).await
     }
 
     /// The connection to a node, created if necessary for what is asked at `asked_at`. Fails if the address is
@@ -215,7 +203,7 @@ impl Connections {
         }
         let id = *next_session;
         *next_session += 1;
-        let channel = connection.channel.clone();
+        let channel = Channel::clone(&connection.channel);
         let _inside = self.runtime.enter();
         let session = Session::open(id, channel, self.hello.clone(), self.wakes.clone());
         SendPath::Session(connection.session.insert(session).caller())
@@ -261,10 +249,32 @@ impl Connections {
     }
 }
 
+/// Makes a unary call, and waits for the answer until `timeout` after `asked_at`.
+async fn send_unary<R: Rpc>(
+    channel: &Channel,
+    message: R,
+    asked_at: Instant,
+    timeout: Duration,
+) -> Result<Timed<R::Answer>, Failure> {
+    let handed_at = Moment::now();
+    let left = (asked_at + timeout).saturating_duration_since(handed_at.instant());
+    let mut request = Request::new(message);
+    // Lets the node drop the work when the caller has stopped waiting.
+    request.set_timeout(left);
+    match tokio::time::timeout(left, R::send(request, channel.clone())).await {
+        Ok(Ok(response)) => Ok(Timed {
+            handed_at,
+            answer: response.into_inner(),
+        }),
+        Ok(Err(status)) => Err(Failure::of(&status)),
+        Err(_) => Err(Failure::timed_out(timeout)),
+    }
+}
+
 impl Connection {
     fn new(channel: Channel, now: Instant) -> Connection {
         Connection {
-            channel,
+            channel: Arc::new(channel),
             created_at: now,
             renewals: 0,
             unanswered: 0,

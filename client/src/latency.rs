@@ -13,6 +13,8 @@ use std::time::Duration;
 pub(crate) struct Latency {
     /// Times from an ask to the use of its answer, in microseconds, the newest first.
     samples_us: VecDeque<u32>,
+    /// The same in ascending order, since every ask needs both ends.
+    sorted_us: Vec<u32>,
     /// Samples ever taken.
     taken: u64,
     /// The last timeout since the last answer, or zero. It is no sample: most timeouts mean that a node is gone, and
@@ -53,15 +55,29 @@ impl Latency {
             // The longest delays outlast their samples, and matter most.
             return self.push(took);
         };
-        *sample_us = micros(took).max(*sample_us);
+        let took_us = micros(took);
+        if took_us > *sample_us {
+            let replaced_us = std::mem::replace(sample_us, took_us);
+            self.sort_in(took_us, Some(replaced_us));
+        }
         id
     }
 
     fn push(&mut self, took: Duration) -> SampleId {
-        self.samples_us.truncate(LATENCY_SAMPLES - 1);
+        let is_full = self.samples_us.len() == LATENCY_SAMPLES;
+        let oldest_us = self.samples_us.pop_back_if(|_| is_full);
+        self.sort_in(micros(took), oldest_us);
         self.samples_us.push_front(micros(took));
         self.taken += 1;
         SampleId(self.taken)
+    }
+
+    fn sort_in(&mut self, sample_us: u32, replaced_us: Option<u32>) {
+        if let Some(Ok(rank)) = replaced_us.map(|us| self.sorted_us.binary_search(&us)) {
+            self.sorted_us.remove(rank);
+        }
+        let rank = self.sorted_us.partition_point(|us| *us <= sample_us);
+        self.sorted_us.insert(rank, sample_us);
     }
 
     /// Records that an ask got no answer within `timeout`.
@@ -84,7 +100,7 @@ impl Latency {
 
     /// No recent answer took less than this.
     pub(crate) fn shortest(&self) -> Duration {
-        let shortest_us = self.samples_us.iter().copied().min();
+        let shortest_us = self.sorted_us.first().copied();
         Duration::from_micros(shortest_us.unwrap_or(0).into())
     }
 
@@ -105,15 +121,8 @@ impl Latency {
 
     /// The longest sample, apart from outliers. `None` if there is none.
     fn longest(&self) -> Option<Duration> {
-        self.samples_us.front()?;
-        let mut longest_us = [0; LATENCY_OUTLIERS + 1];
-        for mut sample_us in self.samples_us.iter().copied() {
-            for kept_us in &mut longest_us {
-                (*kept_us, sample_us) = (sample_us.max(*kept_us), sample_us.min(*kept_us));
-            }
-        }
         let outliers = (self.samples_us.len() / LATENCY_SAMPLES_PER_OUTLIER).min(LATENCY_OUTLIERS);
-        let us = longest_us.get(outliers)?;
+        let us = self.sorted_us.iter().nth_back(outliers)?;
         Some(Duration::from_micros((*us).into()))
     }
 }
@@ -168,6 +177,20 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn late_uses_keep_both_orders_in_step(
+            steps in prop::collection::vec((0_u32..50, 0_u64..150, 0_u32..80), 1..250),
+        ) {
+            let mut latency = Latency::default();
+            for (answered_ms, age, used_ms) in steps {
+                let newest = latency.answered(MS * answered_ms);
+                latency.used(SampleId(newest.0.saturating_sub(age)), MS * used_ms);
+                let mut expected = Vec::from(latency.samples_us.clone());
+                expected.sort_unstable();
+                prop_assert_eq!(&latency.sorted_us, &expected);
+            }
+        }
+
         #[test]
         fn the_window_follows_the_third_longest_of_the_last_hundred(
             times_us in prop::collection::vec(0_u64..5_000, 1..250),

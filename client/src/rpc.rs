@@ -49,7 +49,8 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
 /// A request that names its caller's span if it is sent as a unary call.
 #[derive(Clone)]
 pub(crate) struct Traced<R> {
-    pub(crate) message: R,
+    /// Boxed, since every future that it passes through keeps room for it.
+    pub(crate) message: Box<R>,
     pub(crate) traceparent: Option<AsciiMetadataValue>,
 }
 
@@ -66,7 +67,7 @@ impl<R: Rpc> Rpc for Traced<R> {
         if let Some(traceparent) = request.get_mut().traceparent.take() {
             request.metadata_mut().insert("traceparent", traceparent);
         }
-        R::send(request.map(|it| it.message), channel).await
+        R::send(request.map(|it| *it.message), channel).await
     }
 
     fn operation(self) -> Option<Operation> {

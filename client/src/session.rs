@@ -10,15 +10,16 @@ mod queue;
 mod run;
 
 pub(crate) use self::queue::{CallFailure, TimedAnswer};
-use self::queue::{OperationQueue, Stage};
+use self::queue::{OperationQueue, Reply, Stage};
 use crate::Channel;
 use crate::failure::{Cause, Failure, Silence};
 use crate::limits::FAIR_TRY_MIN;
 use crate::lock::lock;
+use crate::rpc::Rpc;
 use crate::wake_registry::WakeRegistry;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use weir_proto::v1::ClientHello;
 use weir_proto::v1::session_operation::Operation;
@@ -118,14 +119,35 @@ impl Caller {
         lock(&self.shared.queue).was_open()
     }
 
-    /// Sends one operation and waits at most `timeout` for its answer.
-    pub(crate) async fn call(
+    /// Sends one operation and waits for its answer until `timeout` after `since`.
+    pub(crate) async fn call<R: Rpc>(
         &self,
-        operation: Operation,
+        message: R,
+        since: Instant,
         timeout: Duration,
     ) -> Result<TimedAnswer, CallFailure> {
-        let since = Instant::now();
         let until = since + timeout;
+        let (sequence, reply, waiter) = self.push(message, until)?;
+        let _call = Call(&self.shared);
+        match tokio::time::timeout_at(until, reply).await {
+            Ok(Ok(result)) => result,
+            // The queue replies to all its operations before it is dropped.
+            Ok(Err(_)) => Err(CallFailure::Failed(Failure::invalid_answer())),
+            Err(_) => {
+                let stage = self.abandoned(sequence, since, waiter);
+                Err(CallFailure::Failed(Caller::unanswered(stage, timeout)))
+            }
+        }
+    }
+
+    /// Queues an operation. Returns its sequence number, the receiver of its reply, and its attempt if that wants wakes.
+    fn push<R: Rpc>(
+        &self,
+        message: R,
+        until: Instant,
+    ) -> Result<(u64, oneshot::Receiver<Reply>, Option<u64>), CallFailure> {
+        let invalid = || CallFailure::Failed(Failure::invalid_answer());
+        let operation = message.operation().ok_or_else(invalid)?;
         let waiter = match &operation {
             Operation::Admit(ask) if ask.wake => Some(ask.attempt),
             Operation::Admit(_)
@@ -142,20 +164,11 @@ impl Caller {
             let pushed = queue.push(operation, until)?;
             (pushed, queue.writer.take())
         };
-        let _call = Call(&self.shared);
         if let Some(writer) = writer {
             writer.wake();
         }
         let (sequence, reply) = pushed;
-        match tokio::time::timeout_at(until, reply).await {
-            Ok(Ok(result)) => result,
-            // The queue replies to all its operations before it is dropped.
-            Ok(Err(_)) => Err(CallFailure::Failed(Failure::invalid_answer())),
-            Err(_) => {
-                let stage = self.abandoned(sequence, since, waiter);
-                Err(CallFailure::Failed(Caller::unanswered(stage, timeout)))
-            }
-        }
+        Ok((sequence, reply, waiter))
     }
 
     /// The stage of an operation that its caller gave up. If the session is not open yet, records that the

@@ -264,6 +264,11 @@ impl ShardTable {
         });
     }
 
+    /// True from [`ShardTable::limit_asks`] until the next answer.
+    pub(crate) fn limits_asks(&self, key: ShardKey) -> bool {
+        self.with(key, |record| record.single_flight.is_some())
+    }
+
     /// Whether a call may ask now; otherwise when it should check again, unless [`ShardTable::recovered`]
     /// resolves first.
     pub(crate) fn may_ask(&self, key: ShardKey, now: Instant) -> Result<(), Instant> {

@@ -35,7 +35,8 @@ impl AttemptDriver {
         decision: &mut DecisionState,
     ) -> Result<Step, Error> {
         let shared = self.owner.shared.clone();
-        let remaining = decision.until.saturating_duration_since(Instant::now());
+        let now = Instant::now();
+        let remaining = decision.until.saturating_duration_since(now);
         if remaining.is_zero() {
             return Ok(Step::Failed(Failure::cut_short(remaining)));
         }
@@ -45,7 +46,7 @@ impl AttemptDriver {
             .options
             .try_timeout
             .given(forecast.per_try.max(window));
-        if shared.shard_table.is_backing_off(shard, Instant::now()) {
+        if shared.shard_table.is_backing_off(shard, now) {
             // This decision has only one try: give a slow node time to answer.
             timeout = timeout.saturating_mul(2);
         }
@@ -54,7 +55,7 @@ impl AttemptDriver {
             shared.shard_table.count_try(shard);
         }
         let sent = match shard {
-            None => match shared.learn_routes(timeout).await {
+            None => match Box::pin(shared.learn_routes(timeout)).await {
                 Ok(()) => {
                     // Now the distance is known.
                     decision.until = self.decide_by(decision.started_at);
@@ -64,7 +65,7 @@ impl AttemptDriver {
             },
             Some(_) => {
                 let request = Traced {
-                    message: self.next_ask(window)?,
+                    message: Box::new(self.next_ask(window)?),
                     traceparent: self.call.traceparent.clone(),
                 };
                 let node = shared.node_for(shard);
@@ -108,7 +109,7 @@ impl AttemptDriver {
             }),
             wake: self.waiting.is_some(),
             answer_within_us: given_us(window),
-            ..self.call.ask.clone()
+            ..self.call.ask()
         })
     }
 

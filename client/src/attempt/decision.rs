@@ -159,6 +159,9 @@ impl AttemptDriver {
     /// until it is time to check again.
     async fn may_ask(&self, shard: ShardKey, decision: &DecisionState) -> bool {
         let shard_table = &self.owner.shared.shard_table;
+        if !shard_table.limits_asks(shard) {
+            return true;
+        }
         let mut recovered = pin!(shard_table.recovered());
         // Subscribe before checking, so that no notification is missed.
         recovered.as_mut().enable();

@@ -125,7 +125,9 @@ impl AttemptDriver {
         // answers are read.
         let earliest = now.checked_sub(shared.answer_within(&self.call.target));
         let since = earliest.map_or(since, |earliest| since.max(earliest));
-        let out = shared.shard_table.missed(shard, since, now, &self.call.ask);
+        let out = shared
+            .shard_table
+            .missed(shard, since, now, &self.call.ask());
         if out {
             // The background task starts probing.
             shared.wake_background.notify_one();
@@ -148,7 +150,7 @@ impl AttemptDriver {
             Mode::Closed => Err(self.refuse("the mode is closed")),
             Mode::Local => {
                 let now = Instant::now();
-                let (target, bound) = (&self.call.target, &self.call.bound);
+                let (target, bound) = (&self.call.target, &self.call.bound());
                 let taken = lock(&shared.shares).take(target, bound, since, now);
                 match taken {
                     Take::Go => {
@@ -181,12 +183,12 @@ impl AttemptDriver {
         self.admitted = true;
         self.keep_if_dropped();
         let shared = &self.owner.shared;
-        let ask = &self.call.ask;
+        let ask = self.call.ask();
         let key = UngatedKey::new(&self.call.target, &ask.admission_id, self.ticket.attempt);
         let call = UngatedUse {
-            tenant: ask.tenant.clone(),
-            priority: ask.priority.clone(),
-            actual: self.call.bound.clone(),
+            tenant: ask.tenant,
+            priority: ask.priority,
+            actual: self.call.bound(),
             sent_at: Instant::now(),
         };
         let kept = lock(&shared.ungated).keep(key.clone(), call);
@@ -199,7 +201,7 @@ impl AttemptDriver {
             );
         }
         let target = self.call.target.clone();
-        let charged = self.call.bound.clone();
+        let charged = self.call.bound();
         Answer::Admitted(Guard::ungated(self.owner.clone(), target, key, charged))
     }
 }

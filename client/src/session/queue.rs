@@ -199,7 +199,7 @@ impl OperationQueue {
         if self.is_room_too_small(limits) {
             return None;
         }
-        let mut operations = Vec::new();
+        let mut operations = Vec::with_capacity(self.queue.len().min(limits.operations));
         let mut bytes = FRAME_BYTES;
         while operations.len() < limits.operations && self.in_flight.len() < limits.in_flight {
             let room = operations.is_empty()

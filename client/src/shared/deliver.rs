@@ -120,7 +120,7 @@ impl Shared {
             Destination::Any | Destination::Shard(_) => {}
             Destination::Target(_) => {
                 if self.shards().is_none() {
-                    self.learn_routes(timeout).await?;
+                    Box::pin(self.learn_routes(timeout)).await?;
                 }
             }
         }

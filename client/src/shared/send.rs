@@ -78,8 +78,11 @@ impl Shared {
         timeout: Duration,
     ) -> Result<Timed<R::Answer>, Failure> {
         let sent_at = Instant::now();
-        let sent = self.connections.send(address, message, sent_at, timeout);
-        let failure = match sent.await {
+        let sent = self
+            .connections
+            .send(address, message, sent_at, timeout)
+            .await;
+        let failure = match sent {
             Ok(timed) => {
                 self.node_answered(address);
                 return Ok(timed);

@@ -7,7 +7,8 @@ use crate::name_cache::NameCache;
 use crate::v1;
 use v1::admit_response::Decision;
 use weir_admission::{
-    Admit, AdmitOutcome, Admitted, Deferred, LimitName, Outcome, Rejected, ShardId, TargetName,
+    Admit, AdmitOutcome, Admitted, Deferred, LimitName, Outcome, PriorityName, Rejected, ShardId,
+    TargetName, TenantName,
 };
 
 /// Reads an ask.
@@ -31,11 +32,7 @@ pub(super) fn read_among(
     let admission_id = fields.admission_id(request.admission_id);
     let attempt = fields.attempt(request.attempt);
     let ask = fields.ask(request.ask);
-    let cost = amounts::read(&mut fields, "cost", &request.cost);
-    let cost_max = amounts::read(&mut fields, "cost_max", &request.cost_max);
-    if let (Some(cost), Some(cost_max)) = (&cost, &cost_max) {
-        amounts::check_cost(&mut fields, cost, cost_max);
-    }
+    let costs = amounts::read_costs(&mut fields, &request.cost, &request.cost_max);
     let labels_digest = labels::read(&mut fields, &request.labels);
     let deadline = fields.optional_duration("deadline_us", request.deadline_us);
     let answer_within = fields.duration("answer_within_us", request.answer_within_us);
@@ -45,6 +42,7 @@ pub(super) fn read_among(
         fields.refuse("wake", "must be false with dry_run");
     }
     let admit = || {
+        let (cost, cost_max) = costs?;
         Some(Admit {
             target: target?,
             tenant: tenant?,
@@ -53,8 +51,8 @@ pub(super) fn read_among(
             admission_id: admission_id?,
             attempt,
             ask,
-            cost: cost?,
-            cost_max: cost_max?,
+            cost,
+            cost_max,
             labels_digest,
             deadline,
             dry_run: request.dry_run,
@@ -63,6 +61,26 @@ pub(super) fn read_among(
         })
     };
     fields.finish(admit())
+}
+
+/// Checks what all asks of a call have in common, as [`read`] would, and returns its target. For clients, which keep the
+/// request and fill in the other fields themselves.
+///
+/// # Errors
+/// Every name, cost or label that breaks a rule, and the id if it does.
+pub fn check_call(
+    names: &mut NameCache,
+    call: &v1::AdmitRequest,
+    admission_id: &str,
+) -> Result<TargetName, Violations> {
+    let mut fields = Fields::among(Some(names));
+    let target = fields.name("target", &call.target);
+    fields.name::<TenantName>("tenant", &call.tenant);
+    fields.name::<PriorityName>("priority", &call.priority);
+    fields.check_admission_id(admission_id);
+    amounts::read_costs(&mut fields, &call.cost, &call.cost_max);
+    labels::read(&mut fields, &call.labels);
+    fields.finish(target)
 }
 
 /// The response to an ask for `target`, decided by `shard`.

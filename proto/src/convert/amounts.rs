@@ -42,6 +42,17 @@ pub(super) fn read(
     Amounts::new(list).ok()
 }
 
+/// Reads a cost and its upper bounds.
+pub(super) fn read_costs(
+    fields: &mut Fields<'_>,
+    cost: &BTreeMap<String, u64>,
+    cost_max: &BTreeMap<String, u64>,
+) -> Option<(Amounts, Amounts)> {
+    let (cost, cost_max) = read(fields, "cost", cost).zip(read(fields, "cost_max", cost_max))?;
+    check_cost(fields, &cost, &cost_max);
+    Some((cost, cost_max))
+}
+
 /// Checks a cost and its upper bounds.
 pub(super) fn check_cost(fields: &mut Fields<'_>, cost: &Amounts, cost_max: &Amounts) {
     if cost.is_zero() {

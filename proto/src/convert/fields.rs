@@ -83,6 +83,12 @@ impl<'a> Fields<'a> {
 
     /// Reads an admission id.
     pub(super) fn admission_id(&mut self, text: String) -> Option<Box<[u8]>> {
+        self.check_admission_id(&text)
+            .then(|| text.into_bytes().into_boxed_slice())
+    }
+
+    /// True if an admission id is valid; otherwise reports it.
+    pub(super) fn check_admission_id(&mut self, text: &str) -> bool {
         let rule = if text.is_empty() {
             "must not be empty".into()
         } else if text.len() > ADMISSION_ID_BYTES_MAX {
@@ -90,13 +96,13 @@ impl<'a> Fields<'a> {
                 "must be at most {ADMISSION_ID_BYTES_MAX} bytes, has {}",
                 text.len()
             )
-        } else if let Some(offset) = first_control(&text) {
+        } else if let Some(offset) = first_control(text) {
             format!("must not contain control characters, has one at byte {offset}")
         } else {
-            return Some(text.into_bytes().into_boxed_slice());
+            return true;
         };
         self.refuse("admission_id", &rule);
-        None
+        false
     }
 
     /// Reads an attempt. 0 means that the caller forgot to choose one, which would make all its attempts the same.
