@@ -18,6 +18,10 @@ pub const LOG_QUEUE_BYTES: usize = 32 * MIB;
 /// that a full queue does not become one long wait.
 pub const LOG_WRITE_BYTES: usize = 4 * MIB;
 
+/// How long the news of a commit waits for the next entry to carry it to a follower. No caller waits for that news, and
+/// heartbeats are far less frequent.
+pub const COMMIT_NOTICE_WAIT: Duration = Duration::from_millis(5);
+
 /// Bytes of log tails cached in memory, all groups together. The state machine and peers that keep up read from the
 /// cache instead of the disk.
 pub const LOG_CACHE_BYTES: usize = 64 * MIB;

@@ -4,6 +4,7 @@ use super::body;
 use super::client::{ForcedPurge, unreachable, within};
 use super::closable::{StreamCloser, closable};
 use super::link::Link;
+use super::piggyback::Piggyback;
 use crate::limits::READY_LAG_ENTRIES;
 use crate::types::{AppendAnswer, AppendRequest, Payload, RpcError};
 use futures::{Stream, StreamExt, stream};
@@ -41,7 +42,7 @@ where
     let Some(first) = input.next().await else {
         return Ok(Box::pin(stream::empty()));
     };
-    let (closer, input) = closable(input);
+    let (closer, input) = closable(Piggyback::new(input));
     let sent = Arc::new(AtomicU64::new(0));
     let requests = requests(&link, session.group, first, input, Arc::clone(&sent));
     let mut client = link.client();

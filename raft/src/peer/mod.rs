@@ -13,6 +13,7 @@ mod greeting;
 pub(crate) mod join;
 mod link;
 mod links;
+mod piggyback;
 pub(crate) mod seam;
 mod server;
 mod service;
