@@ -115,6 +115,11 @@ impl Collector for ShardCollector {
             .map(|(id, depth)| (shard(id), depth as u64));
         let help = "Operations queued for a log entry";
         gauge(&mut encoder, "batch_queue_operations", help, queues)?;
+        if let Some(syncs) = self.0.groups().log_syncs() {
+            let help = "Writes to this node's log, each with one fdatasync";
+            let metric = encoder.encode_descriptor("log_syncs", help, None, MetricType::Counter)?;
+            ConstCounter::new(syncs).encode(metric)?;
+        }
         self.targets(&groups).encode(&mut encoder)
     }
 }

@@ -67,6 +67,13 @@ impl Groups {
         &self.inner.identity
     }
 
+    /// Synced writes of the log, which all groups share, since the start; `None` once it is closed.
+    pub fn log_syncs(&self) -> Option<u64> {
+        let log = self.inner.log.lock();
+        let log = log.unwrap_or_else(PoisonError::into_inner);
+        log.as_ref().map(|log| log.stats().rounds)
+    }
+
     /// The group of a shard; `None` if there is no such shard.
     pub fn group(&self, shard: ShardId) -> Option<&Group> {
         self.inner.groups.get(usize::try_from(shard.0).ok()?)
