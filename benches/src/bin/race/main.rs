@@ -1,0 +1,81 @@
+//! Races Weir against a gate on one Valkey primary, with real processes on loopback. Needs Linux.
+//!
+//! Each command prints Markdown; `benches/RESULTS.md` explains the method. Start at [`speed`].
+
+mod cluster;
+mod counts;
+mod decision;
+mod failover;
+mod load;
+mod process;
+mod report;
+mod scale;
+mod speed;
+mod tools;
+mod valkey;
+mod weir;
+
+use clap::{Parser, Subcommand};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// The same as the nodes'.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Races three nodes of Weir against a gate on one Valkey primary. Without a command, measures their speed.
+///
+/// Builds Weir and installs what else it needs, unless WEIR_BIN, VALKEY_BIN, VALGRIND_BIN or PYTHON_BIN name the
+/// programs. Data goes to TMPDIR, which should be on the disk that is to be measured. A missed target is no error.
+#[derive(Parser)]
+#[command(name = "race", args_conflicts_with_subcommands = true)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    speed: speed::Plan,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Measures just what the targets for speed compare, on an idle and on a busy machine
+    Targets(speed::Rounds),
+    /// Times a decision among few and many tenants, in this process
+    Decision(decision::Plan),
+    /// Kills Weir's leader and Valkey's primary under load
+    Failover(failover::Plan),
+    /// Measures CPU time by shards and leaders, fits a model, and checks it on a larger cluster
+    Scale(scale::Plan),
+    /// Counts instructions, allocations and copied bytes under Valgrind
+    Counts(counts::Plan),
+    /// The client's process of a trial
+    #[command(hide = true)]
+    Load { json: String },
+    /// The process in which decisions are counted
+    #[command(hide = true)]
+    Decide { built: u32, applied: u32 },
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> anyhow::Result<()> {
+    let arguments = Arguments::parse();
+    let mut terminate = signal(SignalKind::terminate())?;
+    // Returning drops the servers, which ends them and removes their data.
+    tokio::select! {
+        result = run(arguments) => result,
+        _ = tokio::signal::ctrl_c() => anyhow::bail!("interrupted"),
+        _ = terminate.recv() => anyhow::bail!("terminated"),
+    }
+}
+
+async fn run(arguments: Arguments) -> anyhow::Result<()> {
+    match arguments.command {
+        None => speed::run(arguments.speed.cases(), &arguments.speed.rounds).await,
+        Some(Command::Targets(rounds)) => speed::run(speed::targets::cases(), &rounds).await,
+        Some(Command::Decision(plan)) => decision::run(&plan),
+        Some(Command::Failover(plan)) => failover::run(&plan).await,
+        Some(Command::Scale(plan)) => scale::run(&plan).await,
+        Some(Command::Counts(plan)) => counts::run(&plan).await,
+        Some(Command::Load { json }) => load::serve(&serde_json::from_str(&json)?).await,
+        Some(Command::Decide { built, applied }) => decision::admit_batches(built, applied),
+    }
+}

@@ -1,0 +1,205 @@
+//! The race itself. Every round runs each case once, so that all systems meet the same moods of the machine.
+
+mod case;
+mod machine;
+mod row;
+pub(crate) mod targets;
+
+use self::case::{Case, Language, System};
+use self::machine::{Floor, Spinners};
+use self::row::Row;
+use crate::cluster::Cluster;
+use crate::load::{self, Gate, Load, Sample, Trial, Work, up_to};
+use crate::process::{Program, Server};
+use crate::valkey::{Durability, Script, Valkey, check_scripts};
+use crate::weir::Path;
+use crate::{report, tools};
+use anyhow::Context;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Every combination of these is a case.
+#[derive(clap::Args)]
+pub(crate) struct Plan {
+    /// Calls in flight
+    #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_parser = up_to(512))]
+    outstanding: Vec<u32>,
+    /// Active tenants
+    #[arg(long, value_delimiter = ',', default_value = "6", value_parser = up_to(10_000))]
+    tenants: Vec<u32>,
+    /// What each caller repeats
+    #[arg(long, value_delimiter = ',', default_value = "admit")]
+    work: Vec<Work>,
+    /// The callers' languages
+    #[arg(long, value_delimiter = ',', default_value = "rust")]
+    clients: Vec<Language>,
+    /// Ways to Weir
+    #[arg(long, value_delimiter = ',', default_value = "session,unary")]
+    paths: Vec<Path>,
+    /// Modes of Valkey
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "none,aof-always,wait,waitaof"
+    )]
+    durability: Vec<Durability>,
+    /// Scripts on Valkey
+    #[arg(long, value_delimiter = ',', default_value = "literal,o1")]
+    scripts: Vec<Script>,
+    /// Also run each case while a thread spins for every core
+    #[arg(long)]
+    busy: bool,
+    #[command(flatten)]
+    pub(crate) rounds: Rounds,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Rounds {
+    /// Trials of each case
+    #[arg(long, default_value = "3", value_parser = up_to(100))]
+    repeats: u32,
+    /// Length of a trial
+    #[arg(long, default_value = "1", value_parser = load::seconds)]
+    seconds: f64,
+    /// Print an array of rows instead of Markdown
+    #[arg(long)]
+    json: bool,
+}
+
+impl Plan {
+    pub(crate) fn cases(&self) -> BTreeSet<Case> {
+        let mut systems = Vec::from_iter(self.paths.iter().copied().map(System::Weir));
+        for durability in &self.durability {
+            systems.extend(
+                self.scripts
+                    .iter()
+                    .map(|script| System::Valkey(*durability, *script)),
+            );
+        }
+        let cases = systems.into_iter().map(|system| system.at(1)).collect();
+        let cases = vary(cases, &self.outstanding, |case| &mut case.outstanding);
+        let cases = vary(cases, &self.tenants, |case| &mut case.tenants);
+        let cases = vary(cases, &self.work, |case| &mut case.work);
+        let cases = vary(cases, &self.clients, |case| &mut case.client);
+        vary(cases, &[false, self.busy], |case| &mut case.busy)
+    }
+}
+
+/// Each case with each value in one of its fields.
+fn vary<T: Copy>(
+    cases: BTreeSet<Case>,
+    values: &[T],
+    field: fn(&mut Case) -> &mut T,
+) -> BTreeSet<Case> {
+    let variants = |mut case| {
+        values.iter().map(move |value| {
+            *field(&mut case) = *value;
+            case
+        })
+    };
+    cases.into_iter().flat_map(variants).collect()
+}
+
+pub(crate) async fn run(cases: BTreeSet<Case>, rounds: &Rounds) -> anyhow::Result<()> {
+    let mut field = Field::start(&cases).await?;
+    let valkey = field
+        .valkeys
+        .values()
+        .next()
+        .context("no case for Valkey")?;
+    check_scripts(valkey).await?;
+    let version = valkey.version().await?;
+    let mut floor = Floor::default();
+    let mut samples: BTreeMap<Case, Vec<Sample>> = BTreeMap::new();
+    for round in 1..=rounds.repeats {
+        eprintln!("round {round} of {}, {} cases", rounds.repeats, cases.len());
+        floor.measure()?;
+        for case in &cases {
+            let sample = field.trial(case, rounds.seconds).await;
+            samples
+                .entry(*case)
+                .or_default()
+                .push(sample.with_context(|| format!("{case:?}"))?);
+        }
+    }
+    let rows = BTreeMap::from_iter(
+        samples
+            .iter()
+            .map(|(case, samples)| (*case, Row::of(case, samples))),
+    );
+    if rounds.json {
+        println!(
+            "{}",
+            serde_json::to_string_pretty(&Vec::from_iter(rows.values()))?
+        );
+    } else {
+        println!(
+            "Medians of {} trials of {} s; Valkey {version}. {floor}",
+            rounds.repeats, rounds.seconds
+        );
+        row::print(&rows);
+        report::verdicts(&targets::judge(&rows, floor.us()));
+    }
+    Ok(())
+}
+
+/// All who take part. Servers idle between their trials.
+struct Field {
+    cluster: Cluster,
+    valkeys: BTreeMap<Durability, Valkey>,
+    clients: BTreeMap<Language, Program>,
+}
+
+impl Field {
+    async fn start(cases: &BTreeSet<Case>) -> anyhow::Result<Field> {
+        let (weir, valkey) = (tools::weir()?, tools::valkey()?);
+        let (mut valkeys, mut clients) = (BTreeMap::new(), BTreeMap::new());
+        for case in cases {
+            if let Entry::Vacant(entry) = clients.entry(case.client) {
+                entry.insert(case.client.program()?);
+            }
+            if let System::Valkey(durability, _) = case.system
+                && let Entry::Vacant(entry) = valkeys.entry(durability)
+            {
+                entry.insert(Valkey::start(&valkey, durability).await?);
+            }
+        }
+        // One shard, so that one node only leads and the others only follow.
+        let cluster = Cluster::start(&weir.into(), 1, "").await?;
+        Ok(Field {
+            cluster,
+            valkeys,
+            clients,
+        })
+    }
+
+    async fn trial(&mut self, case: &Case, seconds: f64) -> anyhow::Result<Sample> {
+        let client = self.clients.get(&case.client).context("no such client")?;
+        let load = |gate| Load {
+            gate,
+            work: case.work,
+            outstanding: case.outstanding,
+            tenants: case.tenants,
+            seconds,
+            rounds: 1,
+        };
+        let _spinners = case.busy.then(Spinners::start);
+        match case.system {
+            System::Weir(path) => {
+                self.cluster.lead_from_first().await?;
+                let sample = self
+                    .cluster
+                    .trial(client, &load(self.cluster.gate(path)))
+                    .await?;
+                self.cluster.clear().await?;
+                Ok(sample)
+            }
+            System::Valkey(durability, script) => {
+                let valkey = self.valkeys.get(&durability).context("no such server")?;
+                let gate = Gate::Valkey(valkey.prepare(script, case.tenants).await?);
+                let pids = Vec::from_iter(valkey.servers.iter().map(Server::pid));
+                Trial::warm_up(client, &load(gate)).await?.run(&pids).await
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Who runs under which load.
+
+use crate::load::{TENANTS, Work};
+use crate::process::Program;
+use crate::tools::{self, ROOT};
+use crate::valkey::{Durability, Script};
+use crate::weir::Path;
+use clap::ValueEnum;
+use std::fmt;
+
+/// Ordered so that cases which are compared run one after another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Case {
+    pub(super) busy: bool,
+    pub(super) client: Language,
+    pub(super) work: Work,
+    pub(super) tenants: u32,
+    pub(super) outstanding: u32,
+    pub(super) system: System,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum System {
+    Weir(Path),
+    Valkey(Durability, Script),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(super) enum Language {
+    Rust,
+    Python,
+}
+
+impl System {
+    /// The usual case with so many calls in flight.
+    pub(super) fn at(self, outstanding: u32) -> Case {
+        Case {
+            busy: false,
+            client: Language::Rust,
+            work: Work::Admit,
+            tenants: TENANTS,
+            outstanding,
+            system: self,
+        }
+    }
+}
+
+impl fmt::Display for System {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            System::Weir(path) => write!(f, "Weir {}", name(path)),
+            System::Valkey(durability, script) => {
+                write!(f, "Valkey {} ({})", name(script), name(durability))
+            }
+        }
+    }
+}
+
+impl Language {
+    pub(super) fn program(self) -> anyhow::Result<Program> {
+        match self {
+            Language::Rust => Program::own("load"),
+            Language::Python => Ok(Program::from(tools::python()?)
+                .arg(format!("{ROOT}/client/python/benches/race_load.py"))),
+        }
+    }
+}
+
+/// As on the command line.
+pub(super) fn name(value: &impl ValueEnum) -> String {
+    value
+        .to_possible_value()
+        .map(|it| it.get_name().to_owned())
+        .unwrap_or_default()
+}

@@ -1,0 +1,134 @@
+//! Weir's side of a trial: its policy, and callers that use the public client.
+
+use crate::load::{self, Load, TOKENS_ESTIMATED, TOKENS_USED, Tenants, Work};
+use anyhow::{bail, ensure};
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
+use std::time::{Duration, Instant};
+use weir_client::wire::{EnforcedBy, InitialUse, Limit, LimitKind, Policy, Priority};
+use weir_client::{Answer, Call, Client, Mode, Options, Outcome, Settlement, Transport};
+
+/// A stall of the machine should show as latency, as it does with Valkey, and not as retries.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The period of the limits: no charge leaves it while it is looked for.
+const PERIOD_US: u64 = 3_600_000_000;
+/// The priority of all calls.
+pub(crate) const PRIORITY: &str = "p1";
+
+/// How calls get to the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Path {
+    /// All callers share one client and its session
+    Session,
+    /// Each caller has a client and a session of its own
+    Sessions,
+    /// All callers share one client, which makes unary calls
+    Unary,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Gate {
+    pub(crate) seeds: Vec<String>,
+    /// Callers are divided among them.
+    pub(crate) targets: Vec<String>,
+    pub(crate) path: Path,
+}
+
+/// Two sliding limits that never bind, and three priorities.
+pub(crate) fn policy() -> Policy {
+    let limit = |dimension: &str| Limit {
+        name: dimension.into(),
+        dimension: dimension.into(),
+        cap: 1 << 40,
+        per_us: PERIOD_US,
+        kind: LimitKind::Sliding.into(),
+        enforced_by: EnforcedBy::Provider.into(),
+        burst_us: Some(PERIOD_US),
+        initial_use: InitialUse::Empty.into(),
+        ..Limit::default()
+    };
+    let priority = |(name, weight): (&str, u32)| Priority {
+        name: name.into(),
+        weight,
+    };
+    Policy {
+        limits: ["requests", "tokens"].map(limit).into(),
+        priorities: [(PRIORITY, 5), ("p2", 3), ("p3", 2)].map(priority).into(),
+        ..Policy::default()
+    }
+}
+
+pub(crate) fn call(target: &str, tenant: String) -> Call {
+    Call::new(target, tenant, PRIORITY)
+        .cost("requests", 1)
+        .cost("tokens", TOKENS_ESTIMATED.into())
+}
+
+impl Gate {
+    pub(crate) fn callers(&self, load: &Load) -> anyhow::Result<Vec<Caller>> {
+        let transport = match self.path {
+            Path::Session | Path::Sessions => Transport::Session,
+            Path::Unary => Transport::Unary,
+        };
+        let options = Options::new(&self.seeds)
+            .mode(Mode::Closed)
+            .transport(transport)
+            .try_timeout(TIMEOUT)
+            .answer_within(TIMEOUT);
+        let shared = Client::new(options.clone())?;
+        let caller = |(slot, target): (u32, &String)| {
+            let client = match self.path {
+                Path::Session | Path::Unary => shared.clone(),
+                Path::Sessions => Client::new(options.clone())?,
+            };
+            Ok(Caller {
+                client,
+                target: target.clone(),
+                tenants: load.tenants_of(slot),
+            })
+        };
+        (0..load.outstanding)
+            .zip(self.targets.iter().cycle())
+            .map(caller)
+            .collect()
+    }
+}
+
+pub(crate) struct Caller {
+    client: Client,
+    target: String,
+    tenants: Tenants,
+}
+
+impl load::Caller for Caller {
+    async fn round(&mut self, work: Work, latencies: &mut Vec<Duration>) -> anyhow::Result<()> {
+        let asked_at = Instant::now();
+        let call = call(&self.target, self.tenants.take());
+        let mut ticket = None;
+        let guard = loop {
+            match self.client.try_admit(&call, ticket).await? {
+                Answer::Admitted(guard) => break guard,
+                // After a stall, grants may have come too late to be used.
+                Answer::Deferred(deferral) if deferral.is_local() => ticket = Some(deferral.ticket),
+                other @ (Answer::Deferred(_) | Answer::Rejected(_)) => {
+                    bail!("not admitted: {other:?}")
+                }
+            }
+        };
+        latencies.push(asked_at.elapsed());
+        match work {
+            Work::Admit => drop(guard.detach()),
+            Work::AdmitRelease => {
+                let settled = guard
+                    .settle(Outcome::Ok, [("tokens", TOKENS_USED.into())])
+                    .await?;
+                ensure!(
+                    matches!(settled, Settlement::Applied | Settlement::Already),
+                    "not released: {settled:?}"
+                );
+            }
+        }
+        Ok(())
+    }
+}
