@@ -4,6 +4,7 @@ use super::progress::Progress;
 use super::show::{self, Applied, Planned, Version};
 use super::{CtlError, Form, confirm};
 use clap::Args;
+use futures::{StreamExt, stream};
 use std::collections::BTreeSet;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,9 @@ use weir_node::toml_text;
 use weir_policy::diff::changes;
 use weir_policy::{FileTarget, in_file_terms, write_span};
 use weir_proto::v1 as wire;
+
+/// Puts in flight. Each waits for three commits, two of them for the audit trail; together they share the syncs.
+const PUTS_AT_ONCE: usize = 16;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ApplyArgs {
@@ -239,9 +243,13 @@ async fn carry_out(
     let _progress = Progress::start("the cluster to apply the policies");
     let mut applied = Vec::new();
     let mut exit = Exit::Success;
-    for planned in planned {
+    let puts = stream::iter(planned).map(|planned| async move {
         let expected = args.expect_version.unwrap_or(planned.in_force);
-        let result = put(client, &planned, expected).await.map_err(|error| {
+        (put(client, &planned, expected).await, planned)
+    });
+    let mut puts = puts.buffered(PUTS_AT_ONCE);
+    while let Some((result, planned)) = puts.next().await {
+        let result = result.map_err(|error| {
             exit = error.exit();
             error.to_string()
         });
