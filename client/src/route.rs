@@ -30,8 +30,33 @@ pub(crate) struct Routes {
 #[derive(Debug)]
 struct Known {
     cluster_id: String,
+    drawn_id: String,
+    restored_at_ms: u64,
     shards: u32,
     nodes: BTreeMap<u64, Address>,
+}
+
+impl Known {
+    /// Accepts a cluster with the same founding configuration and another id, if it was restored since or has most of
+    /// the members' addresses. A founder that lost its directory and began again alone has neither.
+    fn check_successor(&self, routes: &RoutesResponse) -> Result<(), RoutesError> {
+        let is_taken = |address: &&Address| routes.nodes.iter().any(|it| *it.address == ***address);
+        let taken = self.nodes.values().filter(is_taken).count();
+        if routes.restored_at_ms > self.restored_at_ms || 2 * taken > self.nodes.len() {
+            return Ok(());
+        }
+        Err(RoutesError::OtherCluster {
+            ours: self.drawn_id.clone(),
+            other: drawn_id(routes).to_owned(),
+        })
+    }
+}
+
+fn drawn_id(routes: &RoutesResponse) -> &str {
+    match routes.drawn_id.as_str() {
+        "" => &routes.cluster_id,
+        drawn => drawn,
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -120,6 +145,15 @@ impl Routes {
         if nodes.is_empty() {
             return Err(RoutesError::NoNodes);
         }
+        if let Some(known) = self
+            .known
+            .as_ref()
+            .filter(|it| it.drawn_id != drawn_id(routes))
+        {
+            known.check_successor(routes)?;
+            // Its terms say nothing about those of the cluster before.
+            self.guesses.clear();
+        }
         for route in &routes.routes {
             let Some(address) = nodes.get(&route.leader) else {
                 continue;
@@ -145,6 +179,8 @@ impl Routes {
             .retain(|address, _| is_member(address) || self.seeds.contains(address));
         self.known = Some(Known {
             cluster_id: routes.cluster_id.clone(),
+            drawn_id: drawn_id(routes).to_owned(),
+            restored_at_ms: routes.restored_at_ms,
             shards: routes.shards,
             nodes,
         });

@@ -8,6 +8,8 @@ const SHARD: ShardId = ShardId(0);
 fn answer(cluster: &str, nodes: &[(u64, &str)], routes: &[(u32, u64, u64)]) -> RoutesResponse {
     RoutesResponse {
         cluster_id: cluster.into(),
+        drawn_id: String::new(),
+        restored_at_ms: 0,
         shards: 4,
         nodes: nodes
             .iter()
@@ -268,5 +270,25 @@ fn a_leader_that_is_no_known_member_is_asked_for_the_routes() {
         };
         assert!(routes.not_leader(SHARD, &address(from), Some(&hint), Instant::now()));
         assert_eq!(routes.node_for(None), address(asked));
+    }
+}
+
+#[test]
+fn a_cluster_with_a_new_id_is_followed_only_if_it_took_the_place_of_the_old_one() {
+    for (what, founding, nodes, restored_at_ms, followed) in [
+        ("founded anew", "x", &NODES[..], 0, true),
+        ("at most of the addresses", "x", &NODES[1..], 0, true),
+        ("restored", "x", &NODES[2..], 1, true),
+        ("alone at one address", "x", &NODES[2..], 0, false),
+        ("restored from another cluster", "y", &NODES[2..], 1, false),
+    ] {
+        let mut routes = routes();
+        let new = RoutesResponse {
+            drawn_id: "new".into(),
+            restored_at_ms,
+            ..answer(founding, nodes, &[(0, 3, 1)])
+        };
+        assert_eq!(routes.learn(&new).is_ok(), followed, "{what}");
+        assert_eq!(&*routes.node_for(Some(SHARD)) == "c:1", followed, "{what}");
     }
 }

@@ -670,6 +670,7 @@ impl ClusterService for Node {
         });
         Ok(Response::new(RoutesResponse {
             cluster_id: world.cluster_id.clone(),
+drawn_id: String::new(), restored_at_ms: 0,
             shards: SHARDS,
             nodes: nodes.collect(),
             routes: routes.collect(),

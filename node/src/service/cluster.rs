@@ -172,6 +172,13 @@ impl ClusterService for ClusterApi {
             shards: identity.shards,
             nodes: nodes.collect(),
             routes: routes.collect(),
+            drawn_id: self.shards.groups().cluster_id(),
+            restored_at_ms: self
+                .shards
+                .groups()
+                .catalog()
+                .get()
+                .map_or(0, |it| it.restored_at_ms),
         }))
     }
 
