@@ -8,6 +8,7 @@ const FILES: &[&str] = &[
     "weir/v1/access.proto",
     "weir/v1/audit.proto",
     "weir/v1/admission.proto",
+    "weir/v1/backup.proto",
     "weir/v1/targets.proto",
     "weir/v1/loans.proto",
     "weir/v1/cluster.proto",

@@ -5,6 +5,7 @@ mod change;
 mod guard;
 mod meter;
 mod pacer;
+mod restore;
 mod window;
 
 use crate::codec::{canonical, stored_fields};

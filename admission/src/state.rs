@@ -13,7 +13,7 @@ use crate::hash::sip128;
 use crate::limits::{PREFETCH_MAX, TARGETS_MAX};
 use crate::time::Time;
 use crate::{
-    DeletePolicy, GrantId, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal, Renew,
+    DeletePolicy, GrantId, Micros, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal, Renew,
     RenewOutcome, Rules, Settlement, Stamp, TargetName,
 };
 pub use checkpoint::{Checkpoint, CheckpointStep};
@@ -214,6 +214,16 @@ impl State {
             | Operation::Report(_) => return None,
         };
         Some(outcome.map_or_else(Outcome::Refused, Outcome::Policy))
+    }
+
+    /// Makes this copy safe to go on from, whatever its cluster granted after it was taken: every limit with a period of at
+    /// most `per_max` is used up for one period. That cluster must have stopped.
+    ///
+    /// It is no operation of the log, so it is only for a state that has no replicas yet.
+    pub fn assume_spent(&mut self, per_max: Micros) {
+        let now = Time::from(self.now);
+        self.targets
+            .change_each(|target| target.assume_spent(now, per_max));
     }
 
     /// The last stamp applied.

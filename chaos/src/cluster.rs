@@ -99,6 +99,12 @@ impl Cluster {
         self.variables.push((name, value.to_owned()));
     }
 
+    /// Nodes that are started from now on run this program, without the variables set so far.
+    pub fn install(&mut self, program: &Path) {
+        program.clone_into(&mut self.program);
+        self.variables.clear();
+    }
+
     /// Limits the file descriptors of nodes that are started from now on.
     pub fn limit_files(&mut self, files: u32) {
         self.files_max = Some(files);

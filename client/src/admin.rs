@@ -246,7 +246,7 @@ impl Client {
         self.deliver(&Destination::Any, request).await
     }
 
-    async fn learn_routes(&self) -> Result<wire::RoutesResponse, Error> {
+    pub(crate) async fn learn_routes(&self) -> Result<wire::RoutesResponse, Error> {
         let routes = self.routes().await?;
         self.owner
             .shared
@@ -257,7 +257,7 @@ impl Client {
         Ok(routes)
     }
 
-    async fn deliver<R: Rpc>(
+    pub(crate) async fn deliver<R: Rpc>(
         &self,
         destination: &Destination,
         request: R,

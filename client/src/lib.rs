@@ -37,6 +37,7 @@ mod admin;
 mod answer;
 mod attempt;
 mod background;
+mod backup;
 mod breaker;
 mod budget;
 mod call;
@@ -72,6 +73,7 @@ mod wake_registry;
 
 pub use admin::TargetList;
 pub use answer::{Answer, Deferral, Origin, RejectReason, Rejection};
+pub use backup::Backup;
 pub use call::Call;
 pub use client::{Cancellation, Client};
 pub use credentials::Channel;

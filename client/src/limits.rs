@@ -172,6 +172,8 @@ pub const ADMIN_FIRST_TIMEOUTS: [Duration; 3] = [
     Duration::from_secs(1),
     Duration::from_secs(2),
 ];
+/// Timeout for the next bytes of a backup: longer than a node tries to take a snapshot, so that its error is heard.
+pub const BACKUP_CHUNK_WITHIN: Duration = Duration::from_secs(90);
 /// Pages of targets read from one node: enough for 256 full shards. Shards beyond them are reported as missing.
 pub const LIST_PAGES_MAX: usize = 4096;
 /// Nodes asked for their usage history at the same time: all of a cluster, of which none is larger today. Each answer

@@ -1,8 +1,9 @@
 //! `weir server`: a node as a process, with its flags, log, sockets and exit code.
 //!
-//! The other commands are in `bin/weir`. This one is in the library so that `chaos` can build it without them.
+//! The other commands are in `bin/weir`. This one and [`restore`] are in the library, so that `chaos` can build them alone.
 
 mod membership;
+pub mod restore;
 
 use self::membership::MembershipArgs;
 use crate::config::{Config, ConfigError, LogFormat, Overlay, TlsMode, env_overlay, file_overlay};
@@ -156,13 +157,7 @@ async fn try_serve(
     host: Host,
     retention: Retention,
 ) -> Result<Ended, ServeError> {
-    let mut overlays = Vec::new();
-    if let Some(file) = &args.config {
-        overlays.push(file_overlay(file)?);
-    }
-    overlays.push(env_overlay(std::env::vars_os())?);
-    overlays.push(flags(&args)?);
-    let (config, provenance) = Config::with_provenance(overlays)?;
+    let (config, provenance) = Config::with_provenance(overlays(&args)?)?;
     let spans = SpanMetrics::default();
     let exporter = start_tracing(&config, &spans).await;
     let connections_max = connections_max(raise_limit())?;
@@ -218,6 +213,14 @@ async fn try_serve(
         exporter.close().await;
     }
     Ok(ended)
+}
+
+/// File, variables and flags, in this order.
+fn overlays(args: &ServerArgs) -> Result<Vec<Overlay>, ConfigError> {
+    let file = args.config.as_deref().map(file_overlay);
+    file.into_iter()
+        .chain([env_overlay(std::env::vars_os()), flags(args)])
+        .collect()
 }
 
 /// The keys that flags set.

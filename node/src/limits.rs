@@ -293,6 +293,13 @@ pub const HISTORY_COMMANDS_MAX: usize = 16;
 /// Part of [`STOP_WITHIN`] for writing the history.
 pub const HISTORY_CLOSE_WITHIN: Duration = Duration::from_millis(500);
 
+/// Parts of backups that a node sends at once. Each holds the encoded state of a shard in memory.
+pub const BACKUP_PARTS_AT_ONCE: usize = 2;
+/// Bytes of one message of a backup: well below the 4 MiB that gRPC clients accept by default.
+pub const BACKUP_CHUNK_BYTES: usize = 1024 * 1024;
+/// Time for the caller to read one. Below 35 KB/s it is taken for gone.
+pub const BACKUP_CHUNK_WITHIN: Duration = Duration::from_secs(30);
+
 /// Spans queued for the OTLP collector: those of about 400 calls. Further ones are dropped and counted.
 pub const OTLP_QUEUE_MAX: usize = 2_048;
 /// Spans sent in one batch.

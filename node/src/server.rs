@@ -23,6 +23,7 @@ use crate::limits::{
 use crate::listen::{Incoming, TrackCallsLayer};
 use crate::metrics::{Metrics, PortMetrics, SpanMetrics};
 use crate::service::audit::AuditApi;
+use crate::service::backup::BackupApi;
 use crate::service::cluster::ClusterApi;
 use crate::service::history::HistoryApi;
 use crate::service::large_responses::LargeResponses;
@@ -48,6 +49,7 @@ use weir_proto::limits::FRAME_BYTES_MAX;
 use weir_proto::v1::access_service_server::AccessServiceServer;
 use weir_proto::v1::admission_service_server::AdmissionServiceServer;
 use weir_proto::v1::audit_service_server::AuditServiceServer;
+use weir_proto::v1::backup_service_server::BackupServiceServer;
 use weir_proto::v1::cluster_service_server::ClusterServiceServer;
 use weir_proto::v1::history_service_server::HistoryServiceServer;
 use weir_proto::v1::members_service_server::MembersServiceServer;
@@ -372,11 +374,14 @@ fn client_routes(
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let audit = AuditServiceServer::new(AuditApi(shards.groups().clone()))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
+    let backup = BackupServiceServer::new(BackupApi::new(shards.clone()))
+        .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let routes = Routes::new(health)
         .add_service(LargeResponses::new(access, AccessApi::LARGE))
         .add_service(LargeResponses::new(audit, AuditApi::LARGE))
         .add_service(admission)
         .add_service(sessions)
+        .add_service(backup)
         .add_service(LargeResponses::new(targets, Targets::LARGE))
         .add_service(cluster)
         .add_service(members)

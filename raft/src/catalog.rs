@@ -8,7 +8,7 @@
 //! serves from it: shards decide and elect while group 0 has no quorum.
 
 mod audit;
-mod codec;
+pub(crate) mod codec;
 mod copy;
 mod handle;
 mod ledger;
@@ -24,6 +24,7 @@ pub use handle::{CatalogError, CatalogHandle};
 pub use member::{Member, MemberError, MemberState, Profile};
 
 pub(crate) use copy::CatalogCopy;
+pub(crate) use ledger::Ledger;
 pub(crate) use machine::CatalogMachine;
 pub(crate) use request::{Answer, Request};
 

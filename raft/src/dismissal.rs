@@ -34,6 +34,12 @@ impl Dismissal {
         write_whole(disk, &dir.join(NAME), &[format!("{self}\n").as_bytes()])
     }
 
+    /// Marks a directory from which a new cluster was recovered. Blocks.
+    pub(crate) fn write_recovered(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        let text = b"a new cluster was recovered from this directory; start the node with --join on an empty one\n";
+        write_whole(disk, &dir.join(NAME), &[text])
+    }
+
     /// Refuses a directory that is marked.
     pub(crate) fn check(disk: &dyn Disk, dir: &Path) -> Result<(), IdentityError> {
         let path = dir.join(NAME);

@@ -33,7 +33,7 @@ const FORMAT: u32 = 1;
 const SEALED: u32 = 2;
 const TITLE: &str = "weir data directory";
 pub(crate) const NAME: &str = "identity";
-const LOCK: &str = "lock";
+pub(crate) const LOCK: &str = "lock";
 /// Hex digits of a cluster id.
 const CLUSTER_DIGITS: usize = 32;
 
@@ -285,7 +285,7 @@ fn check(disk: &dyn Disk, dir: &Path, expected: &Identity) -> Result<Found, Iden
 
 /// The first file that shows that a directory without identity was in use. A new log does not: a crash may have come
 /// before the identity.
-fn data(disk: &dyn Disk, dir: &Path) -> Result<Option<PathBuf>, IdentityError> {
+pub(crate) fn data(disk: &dyn Disk, dir: &Path) -> Result<Option<PathBuf>, IdentityError> {
     for sub in ["log", "snapshots"] {
         let path = dir.join(sub);
         let names = disk.list(&path).map_err(|source| IdentityError::Io {

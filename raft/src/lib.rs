@@ -9,6 +9,7 @@
     allow(clippy::disallowed_methods, reason = "tests run on this machine")
 )]
 
+pub mod backup;
 mod balance;
 mod bootstrap;
 pub mod catalog;

@@ -66,6 +66,9 @@ pub const SNAPSHOTS_KEPT: usize = 2;
 /// Bytes of a snapshot's state. A million waiting tickets take about 320 MB.
 pub const SNAPSHOT_BYTES: u64 = 1024 * MIB as u64;
 
+/// Time for the snapshot that a backup needs: enough for the largest one, after another that was under way.
+pub const BACKUP_SNAPSHOT_WITHIN: Duration = Duration::from_secs(60);
+
 /// Bytes per read when a new snapshot is verified.
 pub const SNAPSHOT_READ_BYTES: usize = MIB;
 

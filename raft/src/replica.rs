@@ -184,6 +184,10 @@ impl Replica {
         inner.snapshot_bytes = bytes as u64;
     }
 
+    pub(crate) fn into_state(self) -> State {
+        std::mem::take(&mut self.lock().state)
+    }
+
     /// Reads the state.
     pub(crate) fn peek<R>(&self, f: impl FnOnce(&State) -> R) -> R {
         f(&self.lock().state)

@@ -11,7 +11,7 @@ use crate::identity::{self, DataDir, DirectoryId, Identity, IdentityError};
 use crate::keeper::Keeper;
 use crate::known_peers::KnownPeers;
 use crate::leadership_gate::LeadershipGate;
-use crate::limits::{LOG_FILES, SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_GROUP_BYTES_MIN};
+use crate::limits::{SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_GROUP_BYTES_MIN};
 use crate::log::{GroupLog, LogOptions, LogStore, OpenError};
 use crate::machine::{Machine, ShardMachine};
 use crate::old_copies::OldCopies;
@@ -185,11 +185,7 @@ impl Starter {
         let gate = LeadershipGate::default();
         let log = LogStore::open(&LogOptions {
             disk: gate.space().patient_disk(&host),
-            threads: host.threads.clone(),
-            file_bytes: config.retention.file_bytes,
-            files_bytes: config.retention.file_bytes.saturating_mul(LOG_FILES),
-            cache_bytes: config.retention.cache_bytes,
-            ..LogOptions::new(dir, identity.shards + 1)
+            ..LogOptions::of_node(&host, config.retention, dir, identity.shards)
         })?;
         let me = PeerIdentity {
             lineage: identity.cluster_id.clone(),

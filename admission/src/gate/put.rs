@@ -87,6 +87,11 @@ impl Target {
         held_for
     }
 
+    /// See [`State::assume_spent`](crate::State::assume_spent).
+    pub(crate) fn assume_spent(&mut self, now: Time, per_max: Micros) {
+        self.meters.assume_spent(now, per_max);
+    }
+
     /// Goes on under newer rules.
     pub(crate) fn upgrade(&mut self, rules: Rules) {
         self.lines.upgrade(rules);

@@ -18,4 +18,5 @@ mod laws;
 mod make;
 mod near;
 mod pitfalls;
+mod restore;
 mod scripts;

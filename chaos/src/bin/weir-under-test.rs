@@ -2,16 +2,25 @@
 //! tells them its path. A test can make it heed a [trap](weir_chaos::trap).
 
 use clap::Parser;
+use weir_node::cli::restore::{RecoverArgs, RestoreArgs, recover, restore};
 use weir_node::cli::{ServerArgs, serve_on};
 
 #[derive(Parser)]
 enum Command {
     /// Run one node.
     Server(ServerArgs),
+    /// Restore a backup.
+    Restore(RestoreArgs),
+    /// Recover from survivors.
+    Recover(RecoverArgs),
 }
 
 fn main() -> anyhow::Result<std::process::ExitCode> {
-    let Command::Server(args) = Command::parse();
     let (host, retention) = weir_chaos::trap::host_from_env()?;
-    Ok(serve_on(args, host, retention).into())
+    let exit = match Command::parse() {
+        Command::Server(args) => serve_on(args, host, retention),
+        Command::Restore(args) => restore(args),
+        Command::Recover(args) => recover(&args),
+    };
+    Ok(exit.into())
 }

@@ -150,6 +150,18 @@ impl Rig {
         assert_eq!(status.code(), Some(0), "node {id}: {status}");
     }
 
+    /// Waits for a node to exit by itself.
+    pub(crate) async fn exit_code(&mut self, id: u64) -> u8 {
+        let status = self
+            .cluster
+            .take(id)
+            .unwrap()
+            .exit(UNTIL_MAX)
+            .await
+            .unwrap();
+        status.code().unwrap().try_into().unwrap()
+    }
+
     /// Expects that the load has been answered without a long pause since then.
     pub(crate) fn assert_answered_since(&self, since_us: u64) {
         let history = self.recorder.snapshot();

@@ -59,6 +59,7 @@ const METHODS: &[(&str, Need)] = &[
     ("AccessService/GetAccess", CLUSTER_ADMIN),
     ("AccessService/ChangeAccess", CLUSTER_ADMIN),
     ("AuditService/ReadAudit", CLUSTER_ADMIN),
+    ("BackupService/Backup", CLUSTER_ADMIN),
 ];
 
 /// Standard methods: load balancers have no credential, and the schema is published.

@@ -8,7 +8,7 @@
 mod names;
 mod verbatim;
 
-pub(crate) use self::verbatim::verbatim_targets;
+pub(crate) use self::verbatim::{Verbatim, verbatim_targets};
 
 pub(crate) use self::names::Named;
 

@@ -9,6 +9,7 @@
 
 mod access;
 mod admit;
+mod backup;
 mod bad_input;
 mod cluster;
 mod command;

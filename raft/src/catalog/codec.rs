@@ -10,12 +10,12 @@ fn config() -> impl bincode::config::Config {
     bincode::config::standard().with_limit::<LEDGER_BYTES>()
 }
 
-pub(super) fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
+pub(crate) fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
     bincode::serde::encode_to_vec((FORMAT, value), config()).map_err(io::Error::other)
 }
 
 /// Decodes a value that must use all of the bytes.
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     let invalid = |why: String| {
         io::Error::new(
             io::ErrorKind::InvalidData,

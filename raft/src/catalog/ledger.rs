@@ -32,6 +32,20 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
+    /// The ledger of a restored cluster.
+    pub(crate) fn from_parts(catalog: Catalog, trail: Vec<AuditRecord>) -> Ledger {
+        let mut ledger = Ledger {
+            catalog: Some(catalog),
+            ..Ledger::default()
+        };
+        trail.into_iter().for_each(|record| ledger.push(record));
+        ledger
+    }
+
+    pub(crate) fn into_parts(self) -> (Option<Catalog>, Vec<AuditRecord>) {
+        (self.catalog, self.trail.into())
+    }
+
     /// The catalog's version; 0 if there is none.
     pub(super) fn version(&self) -> u64 {
         self.catalog.as_ref().map_or(0, |catalog| catalog.version)
@@ -70,14 +84,19 @@ impl Ledger {
             self.catalog = Some(*catalog);
         }
         for audit in audits {
-            let number = self.trail.back().map_or(1, |last| last.number + 1);
-            self.push(AuditRecord {
-                number,
-                node,
-                at_us,
-                audit,
-            });
+            self.record(node, at_us, audit);
         }
+    }
+
+    /// Adds the next record to the trail.
+    pub(crate) fn record(&mut self, node: NodeId, at_us: u64, audit: Audit) {
+        let number = self.trail.back().map_or(1, |last| last.number + 1);
+        self.push(AuditRecord {
+            number,
+            node,
+            at_us,
+            audit,
+        });
     }
 
     fn push(&mut self, record: AuditRecord) {

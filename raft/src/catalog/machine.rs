@@ -51,7 +51,7 @@ impl CatalogMachine {
         })
     }
 
-    pub(super) fn peek<R>(&self, read: impl FnOnce(&Ledger) -> R) -> R {
+    pub(crate) fn peek<R>(&self, read: impl FnOnce(&Ledger) -> R) -> R {
         read(&self.state.borrow().ledger)
     }
 

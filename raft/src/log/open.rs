@@ -9,7 +9,7 @@ use super::writer::{Command, Counters, SharedGroup, Writer};
 use super::{EngineCell, LogStore, Shared};
 use crate::disk::{Disk, Open, RealDisk};
 use crate::host::Threads;
-use crate::limits;
+use crate::{Host, Retention, limits};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -40,6 +40,18 @@ pub struct LogOptions {
 }
 
 impl LogOptions {
+    /// The log of a node: a group for each shard, and one for the catalog.
+    pub(crate) fn of_node(host: &Host, retention: Retention, dir: &Path, shards: u32) -> Self {
+        Self {
+            disk: Arc::clone(&host.disk),
+            threads: host.threads.clone(),
+            file_bytes: retention.file_bytes,
+            files_bytes: retention.file_bytes.saturating_mul(limits::LOG_FILES),
+            cache_bytes: retention.cache_bytes,
+            ..Self::new(dir, shards + 1)
+        }
+    }
+
     /// The log of a data directory on the real disk, written by a thread, with the defaults of [`limits`].
     pub fn new(dir: impl Into<PathBuf>, shards: u32) -> Self {
         Self {

@@ -7,6 +7,7 @@
     reason = "helpers of tests fail as tests do"
 )]
 
+mod backup;
 mod clock;
 mod cluster;
 mod crash;

@@ -20,7 +20,7 @@ use weir_raft::{DataDir, DirectoryId, Identity, NodeId};
 const SHARDS: u32 = 2;
 
 /// The simulated disk mirrors its file names to this directory; in memory if possible.
-fn names() -> TempDir {
+pub(crate) fn names() -> TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| tempfile::tempdir().unwrap())
 }
 

@@ -6,6 +6,7 @@ mod access;
 mod apply;
 mod args;
 mod audit;
+mod backup;
 mod columns;
 mod confirm;
 mod connect;
@@ -140,6 +141,11 @@ enum Command {
     Access(access::AccessCommand),
     /// Show who changed what, oldest first.
     Audit(audit::AuditArgs),
+    /// Save all shards, the catalog and the audit trail to a file, for `weir restore`.
+    Backup {
+        /// The file. An existing one is replaced once the new one is whole.
+        file: std::path::PathBuf,
+    },
     /// Ask once for admission of a call, as a worker does.
     Admit(AdmitArgs),
     /// Show how a call would be answered, which limit binds and what is ahead. Changes nothing.
@@ -271,6 +277,7 @@ async fn answer(client: Client, args: CtlArgs) -> Result<(String, Exit), CtlErro
             let exit = show::status_exit(&status);
             return Ok((show::status(&status, form), exit));
         }
+        Command::Backup { file } => backup::backup(&client, &file, form).await?,
         Command::History(args) => return history::history(&client, args, form).await,
         Command::Admit(args) => return direct::admit(&client, args, form).await,
         Command::Explain(args) => direct::explain(&client, args, form).await?,

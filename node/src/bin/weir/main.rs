@@ -15,6 +15,7 @@ mod shell;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use weir_node::cli::restore::{RecoverArgs, RestoreArgs, recover, restore};
 use weir_node::cli::{ServerArgs, block_on, serve};
 use weir_node::config::DEFAULT_CONFIG;
 use weir_node::exit::{EXIT_CODES, Exit};
@@ -48,6 +49,10 @@ enum Command {
         #[arg(long)]
         print_default_config: bool,
     },
+    /// Write the data directory of a new cluster from a backup. All nodes of the old one must be stopped for good.
+    Restore(RestoreArgs),
+    /// Write the data directory of a new cluster from the surviving nodes of one that has lost its majority for good.
+    Recover(RecoverArgs),
     /// Inspect and operate a cluster.
     Ctl(ctl::CtlArgs),
     /// Create a certificate authority, and issue certificates for nodes and clients.
@@ -82,6 +87,8 @@ fn main() -> ExitCode {
             ..
         } => report(manual::print(DEFAULT_CONFIG.as_bytes())),
         Command::Server { args, .. } => serve(args),
+        Command::Restore(args) => restore(args),
+        Command::Recover(args) => recover(&args),
         Command::Ctl(args) => block_on(ctl::run(args)),
         Command::Certs(args) => report(certs::run(&args)),
         Command::Completions { shell } => report(manual::completions(Cli::command(), shell)),

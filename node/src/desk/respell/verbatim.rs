@@ -6,7 +6,7 @@
 use crate::desk::error::not_leader;
 use crate::shards::Shards;
 use std::collections::BTreeSet;
-use weir_admission::{TargetName, pool_of};
+use weir_admission::{State, TargetName, pool_of};
 use weir_proto::error::WireError;
 use weir_proto::spelling::Spellings;
 
@@ -15,25 +15,41 @@ use weir_proto::spelling::Spellings;
 /// # Errors
 /// `NOT_LEADER` if the node has just started and cannot tell yet what is stored.
 pub(crate) fn verbatim_targets(shards: &Shards) -> Result<BTreeSet<String>, WireError> {
-    let (mut accented, mut pools) = (Vec::new(), BTreeSet::new());
+    let mut verbatim = Verbatim::default();
     for group in shards.groups().all() {
         if !group.has_caught_up() {
             return Err(not_leader(None, shards));
         }
-        group.peek(|state| {
-            for name in state.target_names() {
-                let Some(pool) = Spellings::of(pool_of(name)) else {
-                    continue;
-                };
-                if pool.given != pool.composed {
-                    pools.insert(pool.composed.clone());
-                }
-                accented.push((pool.composed, name.to_string()));
-            }
-        });
+        group.peek(|state| verbatim.add(state));
     }
-    accented.retain(|(pool, _)| pools.contains(pool));
-    Ok(accented.into_iter().map(|(_, name)| name).collect())
+    Ok(verbatim.into_targets())
+}
+
+/// Collects them from one shard after the other.
+#[derive(Default)]
+pub(crate) struct Verbatim {
+    /// Targets whose pool has several spellings, each after the composed one.
+    accented: Vec<(String, String)>,
+    pools: BTreeSet<String>,
+}
+
+impl Verbatim {
+    pub(crate) fn add(&mut self, state: &State) {
+        for name in state.target_names() {
+            let Some(pool) = Spellings::of(pool_of(name)) else {
+                continue;
+            };
+            if pool.given != pool.composed {
+                self.pools.insert(pool.composed.clone());
+            }
+            self.accented.push((pool.composed, name.to_string()));
+        }
+    }
+
+    pub(crate) fn into_targets(mut self) -> BTreeSet<String> {
+        self.accented.retain(|(pool, _)| self.pools.contains(pool));
+        self.accented.into_iter().map(|(_, name)| name).collect()
+    }
 }
 
 /// The name that a target has or would get, if its pool is among the `listed`.

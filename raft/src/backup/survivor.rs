@@ -1,0 +1,144 @@
+//! Reads the data directory of a stopped node.
+//!
+//! All of a log is applied, not only what the node knew to be committed: the rest may have been answered too.
+
+use super::{Head, RestoreError, at, unfit};
+use crate::catalog::{CatalogCopy, CatalogMachine};
+use crate::dismissal::Dismissal;
+use crate::log::{GroupLog, LogOptions, LogStore};
+use crate::replica::{Replica, SnapshotInterval};
+use crate::snapshot::SnapshotStore;
+use crate::types::{Entry, LogId};
+use crate::{Config, DataDir, DirectoryId, Host, Identity, IdentityError};
+use futures::TryStreamExt;
+use openraft::RaftLogReader;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use weir_admission::ShardId;
+
+/// An open directory, locked against its node.
+pub(super) struct Survivor {
+    pub(super) identity: Identity,
+    /// False if the directory was dismissed: then its node, or a cluster recovered from it, has gone on elsewhere.
+    pub(super) is_current: bool,
+    host: Host,
+    log: LogStore,
+    dir: DataDir,
+}
+
+impl Survivor {
+    pub(super) fn open(
+        config: &Config,
+        host: &Host,
+        path: &Path,
+    ) -> Result<Survivor, RestoreError> {
+        let disk = &*host.disk;
+        let identity =
+            Identity::read(disk, path)?.ok_or_else(|| unfit(path, "not a data directory"))?;
+        Ok(Survivor {
+            dir: DataDir::open(disk, path, &identity, DirectoryId::FIRST)?,
+            log: LogStore::open(&LogOptions::of_node(
+                host,
+                config.retention,
+                path,
+                identity.shards,
+            ))?,
+            is_current: Dismissal::check(disk, path).is_ok(),
+            host: host.clone(),
+            identity,
+        })
+    }
+
+    /// The newer of the node's copy of the catalog and its replica, and the replica's trail.
+    pub(super) async fn head(&self) -> Result<Head, RestoreError> {
+        let path = self.dir.path();
+        let copy = match CatalogCopy::read(&*self.host.disk, path) {
+            // See `retire`.
+            Err(IdentityError::Missing { .. }) if !self.is_current => None,
+            read => read?,
+        };
+        let (log, snapshots) = self.storage(ShardId(self.identity.shards))?;
+        let machine = CatalogMachine::open(snapshots, log.range().start, self.host.threads.clone())
+            .map_err(at(path))?;
+        self.replay(log, machine.position().last_log_id, |entry| {
+            machine.apply(entry)
+        })
+        .await?;
+        let (replica, trail) = machine.peek(|ledger| ledger.clone().into_parts());
+        Ok(Head {
+            lineage: self.identity.cluster_id.clone(),
+            shards: self.identity.shards,
+            taken_at_us: 0,
+            catalog: replica.into_iter().chain(copy).max_by_key(|it| it.version),
+            trail,
+        })
+    }
+
+    /// `None` if the node has no replica of the shard.
+    pub(super) async fn replica(&self, shard: ShardId) -> Result<Option<Replica>, RestoreError> {
+        let (log, snapshots) = self.storage(shard)?;
+        let newest = snapshots.newest(log.range().start)?;
+        let newest = newest.as_ref().map(|it| (&it.meta, &it.state[..]));
+        let never = SnapshotInterval {
+            entries: u64::MAX,
+            bytes: u64::MAX,
+        };
+        let replica =
+            Replica::new(shard, self.host.clone(), never, newest).map_err(at(self.dir.path()))?;
+        self.replay(log, replica.position().0, |entry| {
+            replica.apply(entry).map(drop)
+        })
+        .await?;
+        Ok(replica.position().0.map(|_| replica))
+    }
+
+    /// Keeps any node from starting on the directory, so that it cannot give the old cluster a quorum again.
+    pub(super) async fn retire(self) -> Result<(), RestoreError> {
+        let (disk, path) = (&*self.host.disk, self.dir.path());
+        self.log.close().await.map_err(|why| unfit(path, why))?;
+        Dismissal::write_recovered(disk, path).map_err(at(path))?;
+        // Older programs know no dismissal, but refuse the seal.
+        self.identity.seal(disk, path).map_err(at(path))
+    }
+
+    fn storage(&self, slot: ShardId) -> Result<(GroupLog, SnapshotStore), RestoreError> {
+        let path = self.dir.path();
+        let log = self
+            .log
+            .group(slot)
+            .ok_or_else(|| unfit(path, format!("it has no shard {}", slot.0)))?;
+        Ok((
+            log,
+            SnapshotStore::open(Arc::clone(&self.host.disk), path, slot)?,
+        ))
+    }
+
+    /// Applies the entries that follow a snapshot.
+    async fn replay(
+        &self,
+        mut log: GroupLog,
+        snapshot: Option<LogId>,
+        apply: impl Fn(Entry) -> io::Result<()>,
+    ) -> Result<(), RestoreError> {
+        let (path, range) = (self.dir.path(), log.range());
+        let next = snapshot.map_or(0, |id| id.index + 1);
+        if range.start > next {
+            return Err(unfit(
+                path,
+                format!(
+                    "a log begins at entry {}, and no snapshot reaches it",
+                    range.start
+                ),
+            ));
+        }
+        let entries = log.entries_stream(next..range.end).await;
+        // A crash may have left entries of an earlier term behind a leader's snapshot.
+        let entries =
+            entries.try_take_while(|entry| std::future::ready(Ok(Some(entry.log_id) > snapshot)));
+        entries
+            .try_for_each(|entry| std::future::ready(apply(entry)))
+            .await
+            .map_err(at(path))
+    }
+}
