@@ -24,6 +24,7 @@ mod reconnect;
 mod restore;
 mod retry_storm;
 mod rig;
+mod rolling_upgrade;
 mod runner;
 mod slow_reader;
 mod stop;
