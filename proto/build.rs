@@ -16,6 +16,7 @@ const FILES: &[&str] = &[
     "weir/v1/members.proto",
     "weir/v1/session.proto",
     "weir/peer/v1/peer.proto",
+    "weir/peer/v1/branch.proto",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

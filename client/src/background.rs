@@ -301,10 +301,11 @@ async fn send_probe(shared: Arc<Shared>, probe: Probe) -> Subtask {
             };
             let mut result = ProbeResult::Missed;
             for _ in 0..=HINTS_IN_A_ROW_MAX {
-                let node = shared.node_for(probe.shard);
+                let node = shared.node_serving::<AdmitRequest>(probe.shard);
                 match shared
                     .send_past_breaker(probe.shard, &node, ask.clone(), timeout)
                     .await
+                    .inspect_err(|failure| shared.ask_failed(probe.shard, &node, failure))
                 {
                     Ok(_) => result = ProbeResult::Answered,
                     Err(failure) if matches!(failure.cause, Cause::NotLeader(Some(_))) => continue,

@@ -11,7 +11,10 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::codegen::http::header::AUTHORIZATION;
 use tonic::codegen::http::{HeaderValue, Request, Response};
+use tonic::metadata::BinaryMetadataValue;
 use tonic::transport::{self, Endpoint};
+use weir_admission::RegionName;
+use weir_proto::region::REGION_HEADER;
 use weir_tls::{Files, Tls, Untrusted};
 
 /// The options as they were given.
@@ -105,10 +108,22 @@ impl Token {
     }
 }
 
+fn region_header(region: &str) -> Result<HeaderValue, OptionsError> {
+    let encoded = BinaryMetadataValue::from_bytes(region.as_bytes());
+    HeaderValue::from_bytes(encoded.as_encoded_bytes())
+        .ok()
+        .filter(|_| RegionName::new(region).is_ok())
+        .ok_or(must_be(
+            "region",
+            "1 to 128 bytes without control characters",
+        ))
+}
+
 /// Makes a client's channels.
 pub(crate) struct Dialer {
     path: Path,
     authorization: Option<HeaderValue>,
+    region: Option<HeaderValue>,
 }
 
 enum Path {
@@ -131,6 +146,7 @@ impl Dialer {
                 }
             },
             authorization: token.map(Token::header).transpose()?,
+            region: options.region.as_deref().map(region_header).transpose()?,
         };
         let mut seeds = options.seeds.iter().flat_map(|seed| endpoint_of(seed));
         if seeds.any(|seed| dialer.protect_token(&seed).is_err()) {
@@ -194,6 +210,7 @@ impl Dialer {
         Channel {
             inner,
             authorization,
+            region: self.region.clone(),
         }
     }
 }
@@ -203,6 +220,7 @@ impl Dialer {
 pub struct Channel {
     inner: transport::Channel,
     authorization: Option<HeaderValue>,
+    region: Option<HeaderValue>,
 }
 
 impl Service<Request<Body>> for Channel {
@@ -217,6 +235,9 @@ impl Service<Request<Body>> for Channel {
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         if let Some(value) = &self.authorization {
             request.headers_mut().insert(AUTHORIZATION, value.clone());
+        }
+        if let Some(value) = &self.region {
+            request.headers_mut().insert(REGION_HEADER, value.clone());
         }
         self.inner.call(request)
     }
@@ -256,6 +277,7 @@ mod tests {
             (good().cert("c").key("k"), "ca must be given"),
             (good().ca("missing"), "ca must be a file that exists"),
             (good().ca("."), "ca must be a regular file"),
+            (good().region(""), "region must be"),
             (good().token(" "), "token must be"),
             (good().token("a\r\nb"), "token must be"),
             (

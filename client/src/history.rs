@@ -122,6 +122,12 @@ fn add(sum: &mut wire::HistoryPoint, more: wire::HistoryPoint) {
     ] {
         *count = count.saturating_add(more);
     }
+    if let Some(more) = more.starts {
+        let starts = sum.starts.get_or_insert_default();
+        starts.block = starts.block.saturating_add(more.block);
+        starts.home = starts.home.saturating_add(more.home);
+        starts.alone = starts.alone.saturating_add(more.alone);
+    }
     for (dimension, units) in more.charged {
         let sum = sum.charged.entry(dimension).or_default();
         *sum = sum.saturating_add(units);

@@ -22,6 +22,8 @@ pub(crate) struct Latency {
     timed_out: Duration,
     /// The round trip to a node, if it was measured since the last answer; or zero.
     round_trip: Duration,
+    /// What a branch last said that an ask needs if it goes home; or zero. Answers from its block say nothing of that.
+    home_within: Duration,
 }
 
 /// Identifies a sample of a [`Latency`].
@@ -85,6 +87,11 @@ impl Latency {
         self.timed_out = timeout;
     }
 
+    /// Records what an answer said about the way from a branch to home.
+    pub(crate) fn home_within(&mut self, within: Duration) {
+        self.home_within = within.min(TRY_STRETCH_MAX);
+    }
+
     /// Records the round trip to a node.
     pub(crate) fn measured(&mut self, round_trip: Duration) {
         self.round_trip = round_trip;
@@ -109,7 +116,9 @@ impl Latency {
         let usual = self.longest().map_or(REPLY_WINDOW_FIRST, with_margin);
         // Any try may be the first at a new leader.
         let round_trip = self.round_trip.max(self.shortest());
-        let per_answer = usual.max(round_trip * ROUND_TRIPS_PER_FIRST_ANSWER);
+        let per_answer = usual
+            .max(round_trip * ROUND_TRIPS_PER_FIRST_ANSWER)
+            .max(self.home_within);
         let after_timeout = self.timed_out * 2;
         let window = usual.max(with_margin(self.round_trip)).max(after_timeout);
         Forecast {

@@ -38,6 +38,7 @@ mod answer;
 mod attempt;
 mod background;
 mod backup;
+mod branches;
 mod breaker;
 mod budget;
 mod call;

@@ -69,6 +69,8 @@ pub const DECISION_STRETCH_MAX: Duration = Duration::from_millis(2_500);
 pub const MEASURE_EVERY: Duration = Duration::from_secs(5);
 /// Measurements of one client in that interval: for sixteen shards at each of four nodes.
 pub const MEASUREMENTS_MAX: usize = 64;
+/// How long a branch that cannot reach home is left out. Trying it again costs one round trip within the region.
+pub const BRANCH_BYPASS_FOR: Duration = Duration::from_secs(1);
 
 /// Shortest `retry_in` of a deferral by the client itself, for lack of a usable answer.
 pub const LOCAL_RETRY_MIN: Duration = Duration::from_millis(100);

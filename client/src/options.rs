@@ -66,6 +66,7 @@ impl Timeout {
 #[derive(Clone)]
 pub struct Options {
     pub(crate) seeds: Vec<String>,
+    pub(crate) region: Option<String>,
     pub(crate) mode: Mode,
     pub(crate) ungated_after: Duration,
     pub(crate) try_timeout: Timeout,
@@ -85,6 +86,7 @@ impl Options {
     pub fn new<S: Into<String>>(seeds: impl IntoIterator<Item = S>) -> Options {
         Options {
             seeds: seeds.into_iter().map(Into::into).collect(),
+            region: None,
             mode: Mode::Open,
             ungated_after: Duration::from_secs(3),
             try_timeout: Timeout::AtLeast(Duration::from_millis(250)),
@@ -95,6 +97,14 @@ impl Options {
             credentials: Credentials::default(),
             random_seed: None,
         }
+    }
+
+    /// The region of this client, as its nodes name it. Calls then go to a node there, the *branch*, which starts most
+    /// of them without waiting for another region. While the region has no node that answers, they go to the leaders,
+    /// as they do by default.
+    pub fn region(mut self, region: impl Into<String>) -> Options {
+        self.region = Some(region.into());
+        self
     }
 
     /// What happens to calls in a long outage. Default [`Mode::Open`].
@@ -203,6 +213,7 @@ impl fmt::Debug for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Options")
             .field("seeds", &self.seeds)
+            .field("region", &self.region)
             .field("mode", &self.mode)
             .field("ungated_after", &self.ungated_after)
             .field("try_timeout", &self.try_timeout)

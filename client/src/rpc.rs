@@ -35,6 +35,9 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
     /// True if it can be sent in a session.
     const IN_SESSIONS: bool = false;
 
+    /// True if a branch serves it: all that workers send about their calls.
+    const AT_BRANCH: bool = Self::IN_SESSIONS || Self::MUST_ARRIVE;
+
     /// The request as a session operation.
     fn operation(self) -> Option<Operation> {
         None

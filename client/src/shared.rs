@@ -1,10 +1,12 @@
 //! What all clones of a client share. It sends a request once ([`send`]) or until it is answered ([`deliver`]).
 
 mod deliver;
+mod region;
 mod send;
 
 pub(crate) use self::deliver::Destination;
 use crate::Options;
+use crate::branches::Branches;
 use crate::connections::Connections;
 use crate::credentials::Dialer;
 use crate::distance::Measurements;
@@ -48,6 +50,8 @@ pub(crate) struct Shared {
     pub(crate) wakes: Arc<WakeRegistry>,
     routes: Mutex<Routes>,
     pub(crate) connections: Connections,
+    /// `None` without a region.
+    branches: Option<Mutex<Branches>>,
     /// Held by the call that fetches the routes on behalf of all.
     fetching_routes: tokio::sync::Mutex<()>,
 }
@@ -83,6 +87,7 @@ impl Shared {
             routes_wanted: AtomicBool::new(false),
             rng,
             routes: Mutex::new(routes),
+            branches: options.region.clone().map(Branches::new).map(Mutex::new),
             wakes,
             connections,
             fetching_routes: tokio::sync::Mutex::new(()),

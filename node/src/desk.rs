@@ -4,15 +4,18 @@
 //! 2. [`Desk::submit`] hands them to that shard's batcher, which returns them with their outcomes.
 //! 3. [`conclude`] counts the outcomes, notes who waits to be woken, and makes the answers.
 //!
-//! [`Desk::perform`] takes one request through these steps, a [`Pipeline`] many at a time.
+//! [`Desk::perform`] takes one request through these steps, a [`Pipeline`] many at a time. What workers of this node's
+//! region send goes to its branch after the first: see [`regions`].
 
 mod check;
 mod conclude;
 pub(crate) mod error;
 mod pipeline;
+mod regions;
 mod request;
 pub(crate) mod respell;
 
+pub(crate) use self::conclude::{Answered, answer};
 pub(crate) use self::pipeline::Pipeline;
 pub(crate) use self::request::Request;
 
@@ -20,13 +23,15 @@ use self::check::{Checker, Note, Order};
 use self::error::wire_error;
 use crate::access::Pass;
 use crate::batch::{Accepted, SubmitError};
+use crate::branch::Branches;
 use crate::metrics::Metrics;
 use crate::road;
 use crate::shards::Shards;
 use crate::wakes::Wakes;
+use std::sync::Arc;
 use tokio::time::Instant;
 use tracing::Span;
-use weir_admission::{Operation, ShardId};
+use weir_admission::{Operation, RegionName, ShardId};
 use weir_proto::error::WireError;
 
 /// The desk of one node.
@@ -34,6 +39,7 @@ pub(crate) struct Desk {
     shards: Shards,
     metrics: Metrics,
     wakes: Wakes,
+    branches: Arc<Branches>,
 }
 
 /// What stays at the desk while an order is decided.
@@ -46,11 +52,17 @@ struct Receipt {
 
 impl Desk {
     /// Serves `shards` and records `metrics`. Decisions update the waiters in `wakes`.
-    pub(crate) fn new(shards: Shards, metrics: Metrics, wakes: Wakes) -> Desk {
+    pub(crate) fn new(
+        shards: &Shards,
+        metrics: &Metrics,
+        wakes: &Wakes,
+        branches: &Arc<Branches>,
+    ) -> Desk {
         Desk {
-            shards,
-            metrics,
-            wakes,
+            shards: shards.clone(),
+            metrics: metrics.clone(),
+            wakes: wakes.clone(),
+            branches: branches.clone(),
         }
     }
 
@@ -63,6 +75,7 @@ impl Desk {
     pub(crate) async fn perform<R: Request>(
         &self,
         pass: &Pass,
+        region: Option<&RegionName>,
         request: R,
         deadline: Option<Instant>,
     ) -> Result<R::Response, WireError> {
@@ -72,10 +85,13 @@ impl Desk {
             if let Some(target) = order.operations.first().and_then(Operation::target) {
                 road::about(target, order.shard);
             }
+            if self.branches.serves(region) || order.operations.iter().any(Branches::must_serve) {
+                return R::respond(self.hand_to_branch(order, deadline).await.into_iter());
+            }
             let (receipt, accepted) = self.submit(order, arrived, deadline)?;
             let decided = accepted.await.map_err(|error| self.failure(error))?;
             let _answer = road::answer(&Span::current()).entered();
-            R::respond(self.conclude(receipt, decided, None))
+            R::respond(self.conclude(receipt, decided, None, None))
         };
         performed
             .await

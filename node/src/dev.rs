@@ -1,9 +1,12 @@
 //! A whole cluster in one process, on loopback, for trying things out, demos and tests. Each node has its own thread.
 
 mod members;
+mod network;
 mod node;
+mod regions;
 
 pub use self::members::ChangeError;
+pub use self::network::Network;
 
 use self::node::{NodeError, Running, Sockets};
 use crate::config::{
@@ -101,6 +104,8 @@ pub struct Cluster {
     base_port: Option<u16>,
     /// Removed ones included: ids and directories are not used again.
     nodes_created: u64,
+    /// Between its regions, if they are apart.
+    network: Option<Network>,
     /// Removed when dropped.
     temporary: Option<TempDir>,
 }
@@ -130,6 +135,14 @@ impl Cluster {
     /// Like [`Cluster::start`]; `configure` may change the configuration of each node, such as its zone.
     pub async fn start_with(
         options: ClusterOptions,
+        configure: impl FnMut(&mut Config),
+    ) -> Result<Cluster, ClusterError> {
+        Cluster::found(options, None, configure).await
+    }
+
+    async fn found(
+        options: ClusterOptions,
+        network: Option<Network>,
         mut configure: impl FnMut(&mut Config),
     ) -> Result<Cluster, ClusterError> {
         let temporary = match options.data_dir {
@@ -179,6 +192,7 @@ impl Cluster {
             running: BTreeMap::new(),
             base_port: options.base_port,
             nodes_created: options.nodes as u64,
+            network,
             temporary,
         };
         for (node, sockets) in sockets {
@@ -193,7 +207,7 @@ impl Cluster {
         sockets: Sockets<TcpListener>,
     ) -> Result<(), ClusterError> {
         let config = self.configs.get(&node).ok_or(ClusterError::NoNode(node))?;
-        let running = Running::start(node, config.clone(), sockets)
+        let running = Running::start(node, config.clone(), self.host_of(config), sockets)
             .await
             .map_err(|error| match error {
                 NodeError::Thread(error) => ClusterError::Thread { node, error },

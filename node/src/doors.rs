@@ -4,5 +4,6 @@
 //! API, call [`Desk::perform`](crate::desk::Desk::perform) in a [`road::call`](crate::road::call) span, and translate its
 //! response or error. Then give it a route in `server.rs`.
 
+pub(crate) mod link;
 pub(crate) mod session;
 pub(crate) mod unary;

@@ -1,5 +1,9 @@
 //! The limits of a node, with units and reasons.
 
+mod branch;
+
+pub use self::branch::*;
+
 use std::time::Duration;
 use weir_admission::limits::{BATCH_OPERATIONS_MAX, DIMENSIONS_MAX, RETRY_IN_MAX};
 use weir_proto::limits::FRAME_OPERATIONS_MAX;

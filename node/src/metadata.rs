@@ -1,15 +1,33 @@
 //! What the metadata of a gRPC call says: who calls, and how long they wait.
 
 use crate::access::Pass;
+use crate::desk::error::malformed;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
-use weir_admission::Principal;
+use weir_admission::{Principal, RegionName};
+use weir_proto::error::WireError;
+use weir_proto::region::REGION_HEADER;
 
 /// Whose credential made a call; `anonymous` if it has none.
 pub(crate) fn principal_of<T>(request: &Request<T>) -> Result<Principal, Status> {
     Ok(Pass::of(request)?.name().clone())
+}
+
+/// The region that the caller names.
+pub(crate) fn region_of(metadata: &MetadataMap) -> Result<Option<RegionName>, WireError> {
+    let Some(value) = metadata.get_bin(REGION_HEADER) else {
+        return Ok(None);
+    };
+    let text = value
+        .to_bytes()
+        .ok()
+        .and_then(|it| String::from_utf8(it.into()).ok());
+    let text = text.ok_or_else(|| malformed(REGION_HEADER, "must be UTF-8".into()))?;
+    RegionName::new(&text)
+        .map(Some)
+        .map_err(|rule| malformed(REGION_HEADER, rule.to_string()))
 }
 
 /// The header of the timeout: up to eight digits and a unit.

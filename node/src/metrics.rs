@@ -3,6 +3,7 @@
 //! Names end in the base unit. The tenant is never a label, since there may be very many.
 
 mod batch;
+mod branch;
 mod classic;
 mod connections;
 mod decisions;
@@ -14,6 +15,7 @@ mod sessions;
 mod spans;
 
 pub use self::batch::BatchMetrics;
+pub(crate) use self::branch::BranchMetrics;
 pub use self::connections::{ClosedConnection, PortMetrics};
 pub use self::estimates::EstimateMetrics;
 pub(crate) use self::estimates::Measured;
@@ -40,6 +42,7 @@ pub struct Metrics {
     decisions: DecisionMetrics,
     estimates: EstimateMetrics,
     batch: BatchMetrics,
+    branch: BranchMetrics,
     connections: ConnectionMetrics,
     sessions: SessionMetrics,
     history: HistoryMetrics,
@@ -60,6 +63,7 @@ impl Metrics {
             decisions: DecisionMetrics::default(),
             estimates: EstimateMetrics::default(),
             batch: BatchMetrics::default(),
+            branch: BranchMetrics::default(),
             connections: ConnectionMetrics::default(),
             sessions: SessionMetrics::default(),
             history: HistoryMetrics::default(),
@@ -79,6 +83,7 @@ impl Metrics {
         self.decisions.register(&mut registry);
         self.estimates.register(&mut registry);
         self.batch.register(&mut registry);
+        self.branch.register(&mut registry);
         self.connections.register(&mut registry);
         self.sessions.register(&mut registry);
         self.history.register(&mut registry);
@@ -112,6 +117,11 @@ impl Metrics {
     /// Metrics of batchers.
     pub fn batch(&self) -> BatchMetrics {
         self.batch.clone()
+    }
+
+    /// Metrics of the branch.
+    pub(crate) fn branch(&self) -> BranchMetrics {
+        self.branch.clone()
     }
 
     /// Counts decisions, made this long after their asks arrived.

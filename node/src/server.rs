@@ -4,9 +4,11 @@
 
 use crate::access::{AccessApi, AccessLayer};
 use crate::admin_port::{self, AdminConnections};
+use crate::branch::Branches;
 use crate::collect::ShardCollector;
 use crate::config::Config;
 use crate::desk::Desk;
+use crate::doors::link::Links;
 use crate::doors::session::Sessions;
 use crate::doors::unary::Unary;
 use crate::files::peer_connections_max;
@@ -46,6 +48,7 @@ use tonic::service::Routes;
 use tonic::transport::server::Connected;
 use tonic_health::pb::health_server::HealthServer;
 use weir_proto::limits::FRAME_BYTES_MAX;
+use weir_proto::peer::v1::branch_service_server::BranchServiceServer;
 use weir_proto::v1::access_service_server::AccessServiceServer;
 use weir_proto::v1::admission_service_server::AdmissionServiceServer;
 use weir_proto::v1::audit_service_server::AuditServiceServer;
@@ -108,6 +111,7 @@ pub struct Server {
     shards: Shards,
     health: Health,
     history: History,
+    branches: Arc<Branches>,
     /// The listener for clients.
     client: AbortOnDropHandle<()>,
     /// The listeners for peers and for metrics and probes.
@@ -146,14 +150,14 @@ impl Server {
         let (reporter, health_service) = tonic_health::server::health_reporter();
         let health = Health::new(reporter).await;
 
-        let cut = CancellationToken::new();
-        let closing = CancellationToken::new();
-        let closing_peer = CancellationToken::new();
+        let [cut, closing, closing_peer] = [(); 3].map(|()| CancellationToken::new());
         let wakes = Wakes::default();
+        let branches = Branches::new(&shards, &parts.host, &metrics, &history, &cut);
+        let desk = Arc::new(Desk::new(&shards, &metrics, &wakes, &branches));
         let routes = client_routes(
             health_service,
             &shards,
-            (&metrics, &wakes),
+            (&metrics, desk.clone()),
             &closing,
             parts.host.connector,
             history.clone(),
@@ -174,7 +178,7 @@ impl Server {
         let peer = Incoming::new(peer, peers_max, counters, cut.clone());
         let peer = spawn(serve(
             peer_server(),
-            groups.peer_service(),
+            peer_routes(groups.clone(), desk),
             (PEER_SERVICES, None),
             peer,
             closing_peer.clone(),
@@ -182,14 +186,14 @@ impl Server {
         let counters = metrics.port_metrics("admin");
         let router = admin_port::router(metrics, health.readiness());
         let admin = spawn(serve_admin(parts.admin, router, counters, cut.clone()));
-        let background = background_tasks(&shards, &health, &wakes, &parts.config);
         Ok(Server {
+            _background: background_tasks(&shards, &health, &wakes, &parts.config),
             shards,
             health,
             history,
+            branches,
             client,
             _others: [peer, admin],
-            _background: background,
             _space: spawn(groups.watch_space(parts.config.data_dir)),
             closing,
             closing_peer,
@@ -234,7 +238,9 @@ impl Server {
         let steps = async {
             self.health.stopping().await;
             let groups = self.shards.groups();
-            groups.hand_over(HAND_OVER_WITHIN).await;
+            // Home goes on counting what the branch does not hand in.
+            let handed_in = timeout(HAND_OVER_WITHIN, self.branches.close());
+            let _ = tokio::join!(groups.hand_over(HAND_OVER_WITHIN), handed_in);
             if timeout(DRAIN_WITHIN, self.shards.drain()).await.is_err() {
                 tracing::warn!(
                     "some accepted operations were not decided in time; their callers got an error"
@@ -338,17 +344,25 @@ pub(crate) async fn serve_admin(
     }
 }
 
-/// All services on the client port. Those that decide calls record `metrics` and wake the same waiters; sessions end when
+/// All services on the peer port.
+fn peer_routes(groups: Groups, desk: Arc<Desk>) -> Routes {
+    let raft = groups.peer_service();
+    raft.add_service(
+        BranchServiceServer::new(Links { desk, groups })
+            .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX),
+    )
+}
+
+/// All services on the client port. Those that decide calls record `metrics` and share the `desk`; sessions end when
 /// the port is `closing`.
 fn client_routes(
     health: HealthServer<impl tonic_health::pb::health_server::Health>,
     shards: &Shards,
-    (metrics, wakes): (&Metrics, &Wakes),
+    (metrics, desk): (&Metrics, Arc<Desk>),
     closing: &CancellationToken,
     connector: Connector,
     history: History,
 ) -> Routes {
-    let desk = Arc::new(Desk::new(shards.clone(), metrics.clone(), wakes.clone()));
     let groups = shards.groups().clone();
     let sessions = Sessions::new(
         desk.clone(),

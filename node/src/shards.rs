@@ -2,6 +2,7 @@
 
 use crate::access::Access;
 use crate::batch::{Accepted, Batcher, Completion, Refused, SubmitError};
+use crate::demand::Demand;
 use crate::history::{Counted, Recorder};
 use crate::metrics::Metrics;
 use futures::future::BoxFuture;
@@ -22,6 +23,7 @@ pub struct Shards {
     access: Access,
     groups: Groups,
     batchers: Arc<BTreeMap<ShardId, Batcher>>,
+    demand: Arc<Demand>,
 }
 
 impl Shards {
@@ -42,6 +44,7 @@ impl Shards {
             access: Access::new(groups.clone()),
             groups,
             batchers: Arc::new(batchers),
+            demand: Arc::default(),
         }
     }
 
@@ -68,6 +71,11 @@ impl Shards {
     /// Every node that is in the cluster now, with its addresses.
     pub fn members(&self) -> BTreeMap<NodeId, Profile> {
         self.groups.members()
+    }
+
+    /// Where the asks come from that this node decides.
+    pub fn demand(&self) -> &Demand {
+        &self.demand
     }
 
     /// The shard that serves a target.

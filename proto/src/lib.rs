@@ -8,6 +8,7 @@ pub mod error;
 pub mod limits;
 mod name;
 mod name_cache;
+pub mod region;
 pub mod spelling;
 pub mod stored;
 

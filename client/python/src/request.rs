@@ -17,6 +17,9 @@ pub(crate) fn options(seeds: &[String], given: &Bound<'_, PyAny>) -> PyResult<Op
     let mut options = Options::new(seeds)
         .mode(option("mode")?.choice(&modes)?)
         .transport(option("transport")?.choice(&transports)?);
+    if let Some(region) = option("region")?.given() {
+        options = options.region(region.text()?);
+    }
     if let Some(time) = option("ungated_after")?.given() {
         options = options.ungated_after(time.duration()?);
     }

@@ -63,6 +63,7 @@ def test_of_a_call(weir: Cluster, call: Call, field: str, value: Any, kind: type
         ("ungated_after", 3601),
         ("try_timeout", 0),
         ("answer_within", -1),
+        ("region", ""),
         ("local_share", 2),
         ("local_share", math.nan),
         ("classify", "429"),

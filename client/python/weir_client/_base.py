@@ -32,6 +32,7 @@ class BaseClient:
         self,
         seeds: Sequence[str],
         *,
+        region: str | None = None,
         mode: Mode = "open",
         ungated_after: float | timedelta | None = None,
         local_share: float | None = None,
@@ -48,6 +49,7 @@ class BaseClient:
 
         Args:
             seeds: 1 to 64 addresses of nodes, as `host:port`. The client learns the others from them.
+            region: Where this process runs, as the nodes name it. A node there then starts most calls at once.
             mode: What happens to calls once the cluster has not answered for `ungated_after`.
             ungated_after: Until then calls are deferred. At most an hour; default 3 s, longer than an election.
             local_share: Each process's share of every cap in the mode `local`, 0.000001 to 1; default 0.01.
@@ -65,6 +67,7 @@ class BaseClient:
         """
         files = {"ca": ca, "cert": cert, "key": key}
         self._options: dict[str, object] = {
+            "region": region,
             "mode": mode,
             "ungated_after": ungated_after,
             "local_share": local_share,

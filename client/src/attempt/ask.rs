@@ -17,6 +17,7 @@ use crate::{Answer, Error};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::limits::CALLER_DURATION_MAX;
+use weir_proto::region::next_stride;
 use weir_proto::v1::{self, AdmitRequest, AdmitResponse, admit_response::Decision};
 
 /// The result of one try.
@@ -68,9 +69,10 @@ impl AttemptDriver {
                     message: Box::new(self.next_ask(window)?),
                     traceparent: self.call.traceparent.clone(),
                 };
-                let node = shared.node_for(shard);
+                let node = shared.node_serving::<AdmitRequest>(shard);
                 shared.counters.asks.add(1);
-                shared.send_timed(shard, &node, request, timeout).await
+                let sent = shared.send_timed(shard, &node, request, timeout).await;
+                sent.inspect_err(|failure| shared.ask_failed(shard, &node, failure))
             }
         };
         match sent {
@@ -88,13 +90,16 @@ impl AttemptDriver {
     }
 
     fn next_ask(&mut self, window: Duration) -> Result<AdmitRequest, Error> {
-        let ask = self
-            .ticket
-            .ask
-            .checked_add(1)
-            .ok_or_else(|| Error::Invalid {
-                message: "the ticket has no ask numbers left: start again without it".to_owned(),
-            })?;
+        // Another holder of a ticket would send the same number, which home has to know as a duplicate. It would not
+        // if a branch had asked with a lower one.
+        let next = if self.unshared && self.owner.shared.options.region.is_some() {
+            next_stride(self.ticket.ask)
+        } else {
+            self.ticket.ask.checked_add(1)
+        };
+        let ask = next.ok_or_else(|| Error::Invalid {
+            message: "the ticket has no ask numbers left: start again without it".to_owned(),
+        })?;
         self.ticket.ask = ask;
         let left = self
             .deadline_at
@@ -123,7 +128,10 @@ impl AttemptDriver {
         let received_at = Moment::now();
         let took = received_at.at_most_since(asked_at);
         let shard_table = &self.owner.shared.shard_table;
-        let sample = shard_table.latency(shard, |it| it.answered(took));
+        let sample = shard_table.latency(shard, |it| {
+            it.home_within(Duration::from_micros(answer.home_within_us));
+            it.answered(took)
+        });
         self.owner
             .note_policy(&self.call.target, answer.policy_version);
         match answer.decision {

@@ -16,6 +16,7 @@ fn answer(cluster: &str, nodes: &[(u64, &str)], routes: &[(u32, u64, u64)]) -> R
             .map(|(node_id, address)| NodeAddress {
                 node_id: *node_id,
                 address: (*address).into(),
+                ..NodeAddress::default()
             })
             .collect(),
         routes: routes

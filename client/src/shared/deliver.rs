@@ -125,7 +125,7 @@ impl Shared {
             }
         }
         let shard = self.shard_at(destination);
-        let address = self.node_for(shard);
+        let address = self.node_serving::<R>(shard);
         self.send(shard, &address, message, timeout).await
     }
 }

@@ -25,6 +25,7 @@ impl Shared {
             .connections
             .send(node, RoutesRequest {}, sent_at, TRY_STRETCH_MAX);
         let Ok(routes) = sent.await else { return };
+        self.branch_answered(node);
         self.shard_table
             .latency(shard, |it| it.measured(sent_at.elapsed()));
         if shard.is_none()
@@ -114,6 +115,7 @@ impl Shared {
     fn node_answered(&self, address: &Address) {
         lock(&self.routes).answered(address);
         self.connections.answered(address);
+        self.branch_answered(address);
     }
 
     /// Updates the routes after a failure.
@@ -184,6 +186,7 @@ impl Shared {
         if routes_stale && shard.is_some() {
             self.want_routes();
         }
+        self.branch_failed(address, &failure);
         failure.at(address)
     }
 
@@ -222,6 +225,9 @@ impl Shared {
     /// Applies routes, if they can be from this cluster.
     pub(crate) fn learn(&self, routes: &RoutesResponse) -> Result<(), RoutesError> {
         lock(&self.routes).learn(routes)?;
+        if let Some(branches) = &self.branches {
+            lock(branches).learn(routes);
+        }
         self.shard_table.answered(None, Instant::now());
         Ok(())
     }

@@ -311,6 +311,7 @@ impl World {
             Act::Raw(status) => return Err(status.clone()),
         };
         Ok(AdmitResponse {
+home_within_us: 0,
             decision: Some(decision),
             policy_version: 1,
         })
@@ -409,6 +410,7 @@ impl AdmissionService for Node {
                 world.probes += 1;
                 let admitted = Decision::Admitted(Admitted::default());
                 let answer = AdmitResponse {
+home_within_us: 0,
                     decision: Some(admitted),
                     policy_version: 1,
                 };
@@ -424,6 +426,7 @@ impl AdmissionService for Node {
             let answer = if ask.ask <= highest {
                 let decision = Some(rejected(RejectReason::Stale));
                 Ok(AdmitResponse {
+home_within_us: 0,
                     decision,
                     policy_version: 1,
                 })
@@ -660,6 +663,7 @@ impl ClusterService for Node {
         let leader = world.believed().unwrap_or(0);
         let ids = 1..=world.addresses.len() as u64;
         let nodes = ids.map(|node_id| NodeAddress {
+region: String::new(),
             node_id,
             address: world.address(node_id),
         });

@@ -6,32 +6,33 @@ use super::{Desk, Receipt};
 use crate::batch::Decided;
 use crate::wakes::{Line, TicketRef, Waiters, ask_name};
 use weir_admission::{
-    AdmitOutcome, AskName, CallOutcome, Operation, Outcome, ReleaseOutcome, ShardId,
+    AdmitOutcome, AskName, CallOutcome, Operation, Outcome, RegionName, ReleaseOutcome, ShardId,
 };
 use weir_proto::convert::session::{self, Kind};
 use weir_proto::error::WireError;
 use weir_proto::v1::session_answer::Answer;
 
 /// The answer to one operation.
-pub(super) type Answered = Result<Answer, WireError>;
+pub(crate) type Answered = Result<Answer, WireError>;
 
 impl Desk {
     /// Records the outcomes of an order and returns its answers, in order. `waiters` are those of its caller, if that can be
-    /// woken.
+    /// woken; `branch` is its region if it is a branch.
     pub(super) fn conclude(
         &self,
         receipt: Receipt,
         decided: Decided,
+        branch: Option<&RegionName>,
         waiters: Option<&Waiters>,
     ) -> impl Iterator<Item = Answered> + use<> {
         let shard = receipt.shard;
-        self.count(&receipt, &decided);
+        self.count(&receipt, &decided, branch);
         self.update_waiters(receipt, &decided, waiters);
         let decided = decided.into_iter();
         decided.map(move |(operation, outcome)| answer(&operation, outcome, shard))
     }
 
-    fn count(&self, receipt: &Receipt, decided: &Decided) {
+    fn count(&self, receipt: &Receipt, decided: &Decided, branch: Option<&RegionName>) {
         let decisions = decided.iter().filter_map(|decided| match decided {
             // Clients probe a shard with dry runs: they charge nothing, wait for nothing and are no decisions.
             (Operation::Admit(ask), Outcome::Admit(outcome)) if !ask.dry_run => {
@@ -39,6 +40,9 @@ impl Desk {
             }
             _ => None,
         });
+        self.shards
+            .demand()
+            .count(receipt.shard, branch, decisions.clone().count());
         self.metrics.decided(decisions, receipt.arrived.elapsed());
         for ((operation, outcome), note) in decided.iter().zip(&receipt.notes) {
             if let Operation::Release(release) = operation
@@ -93,7 +97,8 @@ fn ticket_of(outcome: &Outcome) -> Option<u64> {
     deferred.ticket
 }
 
-fn answer(operation: &Operation, outcome: Outcome, shard: ShardId) -> Answered {
+/// The answer that an outcome stands for.
+pub(crate) fn answer(operation: &Operation, outcome: Outcome, shard: ShardId) -> Answered {
     let (kind, target) = match operation {
         Operation::Admit(ask) => (Kind::Admit, &ask.target),
         Operation::Release(release) => (Kind::Release, &release.target),

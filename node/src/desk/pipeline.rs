@@ -6,20 +6,23 @@
 
 use super::check::{Checker, Note, Order};
 use super::conclude::Answered;
+use super::regions::checked;
 use super::{Desk, Receipt};
 use crate::access::Pass;
 use crate::batch::{Accepted, frees_capacity};
+use crate::branch::Branches;
 use crate::limits::{RETRY_HINT_MIN, SESSION_ASKS_MAX, SESSION_OPERATIONS_MAX};
 use crate::road;
 use crate::wakes::{Waiters, Waker};
 use futures::StreamExt;
-use futures::future::{Join, Ready, join, ready};
+use futures::future::{BoxFuture, Join, Ready, join, ready};
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Span;
+use weir_admission::RegionName;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::limits::FRAME_OPERATIONS_MAX;
 use weir_proto::v1::session_answer::Answer;
@@ -30,7 +33,13 @@ use weir_proto::v1::{SessionAnswer, SessionOperation};
 pub(crate) struct Pipeline {
     desk: Arc<Desk>,
     pass: Pass,
+    /// The region that the caller names.
+    region: Option<RegionName>,
     waiters: Waiters,
+    /// The branch refers to it weakly, once for each of the caller's calls that it holds.
+    waker: Arc<dyn Waker>,
+    /// The requests that the branch answers.
+    at_branch: FuturesUnordered<Join<Ready<u64>, BoxFuture<'static, Answered>>>,
     /// By the sequence number of their first request.
     in_flight: BTreeMap<u64, InFlight>,
     /// Each resolves to a key of `in_flight` and the batcher's answer.
@@ -68,9 +77,17 @@ struct InFlight {
 
 impl Pipeline {
     /// `waker` is told when the turn of a deferred call is near.
-    pub(crate) fn new(desk: Arc<Desk>, pass: Pass, waker: Arc<dyn Waker>) -> Pipeline {
+    pub(crate) fn new(
+        desk: Arc<Desk>,
+        pass: Pass,
+        region: Option<RegionName>,
+        waker: Arc<dyn Waker>,
+    ) -> Pipeline {
         Pipeline {
-            waiters: desk.wakes.session(waker),
+            waiters: desk.wakes.session(waker.clone()),
+            waker,
+            region,
+            at_branch: FuturesUnordered::new(),
             desk,
             pass,
             in_flight: BTreeMap::new(),
@@ -95,12 +112,17 @@ impl Pipeline {
 
     /// True if every request is answered.
     pub(crate) fn is_empty(&self) -> bool {
-        self.in_flight.is_empty()
+        self.in_flight.is_empty() && self.at_branch.is_empty()
+    }
+
+    /// True if calls wait for a wake, here or at the branch.
+    pub(crate) fn has_waiters(&self) -> bool {
+        !self.waiters.is_empty() || Arc::weak_count(&self.waker) > 0
     }
 
     /// True if more may be submitted. Otherwise the door stops reading, which holds its caller back.
     pub(crate) fn has_room(&self) -> bool {
-        self.operations + FRAME_OPERATIONS_MAX <= SESSION_OPERATIONS_MAX
+        self.operations + self.at_branch.len() + FRAME_OPERATIONS_MAX <= SESSION_OPERATIONS_MAX
     }
 
     /// Submits at most [`FRAME_OPERATIONS_MAX`] requests, received in the span `receive`, without waiting. Their sequence
@@ -144,7 +166,14 @@ impl Pipeline {
 
     /// The answers to the next order that is decided; `None` if the pipeline is empty. Safe to cancel.
     pub(crate) async fn answers(&mut self) -> Option<Vec<SessionAnswer>> {
-        let (first, decided) = self.decisions.next().await?;
+        let (first, decided) = tokio::select! {
+            biased;
+            Some(decided) = self.decisions.next() => decided,
+            Some((sequence, answer)) = self.at_branch.next() => {
+                return Some(vec![self.numbered(sequence, answer)]);
+            }
+            else => return None,
+        };
         let order = self.in_flight.remove(&first)?;
         self.operations -= order.sequences.len();
         self.asks -= order.asks;
@@ -154,7 +183,7 @@ impl Pipeline {
         Some(match decided {
             Ok(decided) => {
                 let waiters = Some(&self.waiters);
-                let answers = self.desk.conclude(order.receipt, decided, waiters);
+                let answers = self.desk.conclude(order.receipt, decided, None, waiters);
                 sequences.zip(answers).map(numbered).collect()
             }
             Err(error) => {
@@ -164,9 +193,11 @@ impl Pipeline {
         })
     }
 
-    /// Checks requests and sorts the valid ones into parts, in the order in which those are to be submitted.
+    /// Checks requests and sorts the valid ones into parts, in the order in which those are to be submitted. Those for
+    /// the branch are handed over at once.
     fn split(&self, requests: Vec<SessionOperation>, refusals: &mut Refusals) -> Vec<Part> {
         let mut checker = Checker::new(&self.desk.shards, &self.pass).with_wakes();
+        let is_branch = self.desk.branches.serves(self.region.as_ref());
         let mut asks = self.asks;
         let mut parts: Vec<Part> = Vec::new();
         for request in requests {
@@ -184,6 +215,18 @@ impl Pipeline {
                     continue;
                 }
             };
+            if is_branch || Branches::must_serve(&operation) {
+                let timeout =
+                    (request.timeout_us > 0).then(|| Duration::from_micros(request.timeout_us));
+                let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+                let waker = Some(Arc::downgrade(&self.waker));
+                let answer = self
+                    .desk
+                    .branches
+                    .serve(checked(operation, note), deadline, waker);
+                self.at_branch.push(join(ready(request.sequence), answer));
+                continue;
+            }
             let of_asks = !frees_capacity(&operation);
             // A linear search suffices: clients send a node only operations for the few shards that it leads.
             let fits = |part: &&mut Part| part.order.shard == shard && part.of_asks == of_asks;

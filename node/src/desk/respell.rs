@@ -5,9 +5,11 @@
 //! [`verbatim`] targets. A client that computed another shard from its own spelling is redirected like any that asks a
 //! follower.
 
+mod checked;
 mod names;
 mod verbatim;
 
+pub(crate) use self::checked::respell_checked;
 pub(crate) use self::verbatim::{Verbatim, verbatim_targets};
 
 pub(crate) use self::names::Named;

@@ -100,6 +100,7 @@ impl Running {
     pub(super) async fn start(
         node: NodeId,
         config: Config,
+        host: Host,
         sockets: Sockets<TcpListener>,
     ) -> Result<Running, NodeError> {
         let sockets = sockets.detached()?;
@@ -113,7 +114,7 @@ impl Running {
         let thread = std::thread::Builder::new()
             .name(format!("node-{node}"))
             .spawn(move || {
-                let end = node_thread(runtime, config, sockets, serves, ordered);
+                let end = node_thread(runtime, config, host, sockets, serves, ordered);
                 // The receiver may be gone.
                 let _sent = ended_sender.send(end);
             })?;
@@ -169,11 +170,12 @@ impl Drop for Running {
 fn node_thread(
     runtime: tokio::runtime::Runtime,
     config: Config,
+    host: Host,
     sockets: Sockets<std::net::TcpListener>,
     serves: oneshot::Sender<Result<Shards, NodeError>>,
     ordered: oneshot::Receiver<Order>,
 ) -> Ended {
-    let ended = runtime.block_on(run_node(config, sockets, serves, ordered));
+    let ended = runtime.block_on(run_node(config, host, sockets, serves, ordered));
     // Cancels all remaining tasks, as the end of a process would.
     runtime.shutdown_timeout(STOP_WITHIN);
     ended
@@ -182,11 +184,12 @@ fn node_thread(
 /// Runs a node: reports once it serves, and returns when it has ended.
 async fn run_node(
     config: Config,
+    host: Host,
     sockets: Sockets<std::net::TcpListener>,
     serves: oneshot::Sender<Result<Shards, NodeError>>,
     ordered: oneshot::Receiver<Order>,
 ) -> Ended {
-    let server = match open(config, sockets).await {
+    let server = match open(config, host, sockets).await {
         Ok(server) => server,
         Err(error) => {
             // The receiver may be gone.
@@ -230,6 +233,7 @@ async fn run_node(
 
 async fn open(
     config: Config,
+    host: Host,
     sockets: Sockets<std::net::TcpListener>,
 ) -> Result<Server, NodeError> {
     let sockets = sockets.attached()?;
@@ -239,7 +243,7 @@ async fn open(
         connections_max: CONNECTIONS_MAX,
         peer: tcp(sockets.peer),
         admin: Some(sockets.admin),
-        host: Host::real(),
+        host,
         retention: Retention::default(),
         spans: SpanMetrics::default(),
     })

@@ -14,6 +14,7 @@ use crate::access::{Access, Pass};
 use crate::desk::Desk;
 use crate::limits::SESSIONS_MAX;
 use crate::listen::ConnectionHandle;
+use crate::metadata::region_of;
 use crate::metrics::Metrics;
 use crate::traceparent::TraceParent;
 use std::sync::Arc;
@@ -95,6 +96,7 @@ impl SessionService for Sessions {
         request: Request<Streaming<wire::SessionRequest>>,
     ) -> Result<Response<Outgoing>, Status> {
         let pass = Pass::of(&request)?;
+        let region = region_of(request.metadata())?;
         let parent = TraceParent::of(request.metadata());
         let connection = request.extensions().get::<ConnectionHandle>().cloned();
         let permits = self.permits(connection.as_ref()).map_err(|message| {
@@ -105,6 +107,7 @@ impl SessionService for Sessions {
         let session = Session::new(
             self.context.clone(),
             pass,
+            region,
             outbox.clone(),
             parent,
             connection.clone(),

@@ -2,7 +2,7 @@
 
 use crate::access::Pass;
 use crate::desk::{self, Desk};
-use crate::metadata::deadline_of;
+use crate::metadata::{deadline_of, region_of};
 use crate::road;
 use crate::traceparent::TraceParent;
 use std::sync::Arc;
@@ -24,8 +24,11 @@ impl Unary {
     ) -> Reply<R::Response> {
         let span = road::call(rpc, TraceParent::of(request.metadata()));
         let pass = Pass::of(&request)?;
+        let region = region_of(request.metadata())?;
         let deadline = deadline_of(request.metadata());
-        let response = self.0.perform(&pass, request.into_inner(), deadline);
+        let response = self
+            .0
+            .perform(&pass, region.as_ref(), request.into_inner(), deadline);
         Ok(Response::new(response.instrument(span).await?))
     }
 }

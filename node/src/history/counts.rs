@@ -5,6 +5,7 @@ use crate::limits::{
 };
 use std::collections::{BTreeMap, HashMap};
 use weir_admission::{DimensionName, PriorityName, TargetName, TenantName};
+use weir_proto::v1::Starts;
 
 /// What counts belong to. `None` stands for all entries beyond the bounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,6 +56,8 @@ pub(super) struct Counts {
     pub(super) throttled: u64,
     /// Calls reported after they were let through without a decision.
     pub(super) ungated: u64,
+    /// Calls that this node admitted as a branch.
+    pub(super) starts: Starts,
     /// Units by dimension; `None` stands for all dimensions beyond the bound.
     pub(super) units: BTreeMap<Option<DimensionName>, Units>,
 }
@@ -79,6 +82,9 @@ impl Counts {
             (&mut self.rejected, more.rejected),
             (&mut self.throttled, more.throttled),
             (&mut self.ungated, more.ungated),
+            (&mut self.starts.block, more.starts.block),
+            (&mut self.starts.home, more.starts.home),
+            (&mut self.starts.alone, more.starts.alone),
         ] {
             *count = count.saturating_add(more);
         }

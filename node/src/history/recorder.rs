@@ -3,6 +3,7 @@
 use super::counts::{Counts, Key, Minute};
 use super::{Recorder, Shared};
 use crate::batch::Propose;
+use crate::branch::Source;
 use crate::metrics::{EstimateMetrics, Measured};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -66,6 +67,21 @@ fn measured(committed: &Committed) -> impl Iterator<Item = Measured<'_>> {
                 })
             })
     })
+}
+
+impl Recorder {
+    /// Counts a call that this node admitted as a branch.
+    pub(crate) fn started(&self, ask: &Admit, source: Source) {
+        let Some(history) = &self.0 else { return };
+        let key = Key::of(&ask.target, &ask.tenant, &ask.priority);
+        let mut minutes = history.minutes();
+        let starts = &mut minutes.at(history.now()).row(key).starts;
+        match source {
+            Source::Block => starts.block += 1,
+            Source::Home => starts.home += 1,
+            Source::Alone => starts.alone += 1,
+        }
+    }
 }
 
 impl Shared {

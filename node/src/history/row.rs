@@ -3,11 +3,19 @@
 use super::counts::{Counts, Key, Units};
 use serde::{Deserialize, Serialize};
 use weir_admission::{DimensionName, NameError, PriorityName, TargetName, TenantName};
-use weir_proto::stored::{Kind, StoredError, decode_versioned, encode_versioned};
+use weir_proto::stored::{Kind, StoredError, decode_versioned, encode_versioned, format_of};
+use weir_proto::v1::Starts;
 
 const COUNTS: Kind = Kind {
     name: "counts of a minute",
     format: 1,
+};
+
+/// Format 1, then the starts on the block, by home and alone. Only branches write it, and a cluster has none while its
+/// nodes can be rolled back.
+const COUNTS_AND_STARTS: Kind = Kind {
+    format: 2,
+    ..COUNTS
 };
 
 /// Counts in format 1.
@@ -99,18 +107,29 @@ pub(super) fn encode_counts(counts: &Counts) -> Result<Vec<u8>, RowError> {
         ungated: counts.ungated,
         units: units.collect(),
     };
-    Ok(encode_versioned(COUNTS, &stored)?.to_vec())
+    let Starts { block, home, alone } = counts.starts;
+    let bytes = match [block, home, alone] {
+        [0, 0, 0] => encode_versioned(COUNTS, &stored)?,
+        starts => encode_versioned(COUNTS_AND_STARTS, &(stored, starts))?,
+    };
+    Ok(bytes.to_vec())
 }
 
 /// Decodes the result of [`encode_counts`].
 pub(super) fn decode_counts(bytes: &[u8]) -> Result<Counts, RowError> {
-    let stored: CountsV1 = decode_versioned(COUNTS, bytes)?;
+    let (stored, [block, home, alone]): (CountsV1, _) =
+        if format_of(COUNTS, bytes)? <= COUNTS.format {
+            (decode_versioned(COUNTS, bytes)?, [0; 3])
+        } else {
+            decode_versioned(COUNTS_AND_STARTS, bytes)?
+        };
     let mut counts = Counts {
         admitted: stored.admitted,
         deferred: stored.deferred,
         rejected: stored.rejected,
         throttled: stored.throttled,
         ungated: stored.ungated,
+        starts: Starts { block, home, alone },
         units: Default::default(),
     };
     for (name, charged, corrected) in stored.units {
@@ -146,7 +165,8 @@ mod tests {
             any::<(u64, i64)>().prop_map(|(charged, corrected)| Units { charged, corrected }),
             0..5,
         );
-        (any::<[u64; 5]>(), units).prop_map(|(numbers, units)| {
+        (any::<([u64; 5], Option<[u64; 3]>)>(), units).prop_map(|((numbers, starts), units)| {
+            let [block, home, alone] = starts.unwrap_or_default();
             let [admitted, deferred, rejected, throttled, ungated] = numbers;
             Counts {
                 admitted,
@@ -154,6 +174,7 @@ mod tests {
                 rejected,
                 throttled,
                 ungated,
+                starts: Starts { block, home, alone },
                 units,
             }
         })
@@ -183,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_format_1_are_frozen() {
+    fn the_bytes_of_both_formats_are_frozen() {
         let key = Key::of(
             &TargetName::new("a/x").unwrap(),
             &TenantName::new("t").unwrap(),
@@ -200,6 +221,14 @@ mod tests {
         };
         counts.count(&DimensionName::new("rq").unwrap(), 300, -2);
         let frozen = b"\x01\x01\x02\x03\x04\x05\x01\x02rq\xfb\x2c\x01\x03";
+        assert_eq!(encode_counts(&counts).unwrap(), frozen);
+        assert_eq!(decode_counts(frozen).unwrap(), counts);
+        counts.starts = Starts {
+            block: 6,
+            home: 7,
+            alone: 8,
+        };
+        let frozen = b"\x02\x01\x02\x03\x04\x05\x01\x02rq\xfb\x2c\x01\x03\x06\x07\x08";
         assert_eq!(encode_counts(&counts).unwrap(), frozen);
     }
 }

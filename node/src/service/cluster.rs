@@ -158,6 +158,7 @@ impl ClusterService for ClusterApi {
             .map(|(id, member)| wire::NodeAddress {
                 node_id: id.0,
                 address: member.client,
+                region: member.region,
             });
         let routes = self.shards.groups().all().map(|group| {
             let leadership = group.route();

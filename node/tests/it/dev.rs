@@ -160,3 +160,55 @@ weight = 1
     }
     cluster.shutdown().await;
 }
+
+#[tokio::test]
+async fn dev_with_regions_starts_distant_calls_on_a_block() {
+    let port = base_port();
+    let (_child, text) = dev(&[
+        "--port",
+        &port,
+        "--nodes",
+        "1",
+        "--regions",
+        "3",
+        "--delay",
+        "80ms,150ms",
+    ])
+    .await;
+    assert!(text.contains("region ap, 150ms away"), "{text}");
+    let printed = |part| text.lines().find(|line| line.contains(part)).unwrap();
+    let both = format!(
+        "{} >&2 && {} --output json",
+        printed("--region ap"),
+        printed(" history ")
+    );
+    let on_block = async {
+        loop {
+            let output = Command::new("sh")
+                .args(["-c", &both])
+                .output()
+                .await
+                .unwrap();
+            assert!(output.status.success(), "{output:?}");
+            let history: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+            if history["points"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .any(|point| point["starts"]["block"] == 1)
+            {
+                return;
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE, on_block).await.unwrap();
+    for (wrong, named) in [
+        (&["--regions", "6"][..], "--regions"),
+        (&["--delay", "80ms"], "--regions"),
+        (&["--regions", "2", "--delay", "1s"], "--delay"),
+        (&["--regions", "2", "--delay", "1ms,2ms"], "--delay"),
+    ] {
+        let (code, _, stderr) = run(&[&["dev", "--port", &port], wrong].concat()).await;
+        assert!(code == 2 && stderr.contains(named), "{wrong:?}: {stderr}");
+    }
+}

@@ -24,6 +24,7 @@ mod observe;
 mod otlp;
 mod overload;
 mod process;
+mod regions;
 mod road;
 mod session;
 mod spelling;

@@ -27,7 +27,7 @@ async fn health(cluster: &Cluster, node: NodeId, service: &str) -> ServingStatus
     answer.into_inner().status()
 }
 
-async fn http(cluster: &Cluster, node: NodeId, path: &str) -> (u16, String, String) {
+pub(crate) async fn http(cluster: &Cluster, node: NodeId, path: &str) -> (u16, String, String) {
     http_as(cluster, node, path, "*/*").await
 }
 

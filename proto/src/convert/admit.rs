@@ -115,6 +115,7 @@ pub fn answer(
     Ok(v1::AdmitResponse {
         policy_version,
         decision: Some(decision),
+        home_within_us: 0,
     })
 }
 

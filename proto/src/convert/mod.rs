@@ -12,6 +12,7 @@ mod fields;
 mod grant;
 pub mod history;
 mod labels;
+pub mod link;
 mod outcome;
 pub mod page;
 pub mod policy;

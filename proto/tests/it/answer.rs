@@ -37,6 +37,7 @@ fn admitted_is_converted() {
         confirm_after: 0,
     };
     let expected = |grant| v1::AdmitResponse {
+        home_within_us: 0,
         policy_version: 3,
         decision: Some(Decision::Admitted(v1::Admitted {
             start_in_us: 1,
@@ -76,6 +77,7 @@ fn deferred_is_converted() {
         policy_version: 5,
     };
     let expected = |limit: &str| v1::AdmitResponse {
+        home_within_us: 0,
         policy_version: 5,
         decision: Some(Decision::Deferred(v1::Deferred {
             retry_in_us: 1,

@@ -98,6 +98,12 @@ impl Groups {
         introduction: &Envelope,
     ) -> Result<NodeId, Status> {
         check_certificate(extensions, introduction)?;
+        // A node can be the branch of a shard that it leads.
+        let node = self.identity().node;
+        let own = self.introduce(node);
+        if (introduction.from, introduction.directory) == (own.from, own.directory) {
+            return Ok(node);
+        }
         self.inner.links.me().check(introduction)
     }
 }

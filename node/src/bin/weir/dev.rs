@@ -1,5 +1,8 @@
 //! `weir dev`.
 
+mod regions;
+
+use self::regions::RegionArgs;
 use crate::output;
 use crate::shell::quoted;
 use anyhow::Context as _;
@@ -38,6 +41,8 @@ pub(crate) struct DevArgs {
     /// Client port of the first node. Its peer and admin ports follow; the next node's are ten higher.
     #[arg(long, value_name = "BASE", default_value_t = BASE_PORT, value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
     port: u16,
+    #[command(flatten)]
+    regions: RegionArgs,
 }
 
 fn expand_home(path: PathBuf) -> Result<PathBuf, String> {
@@ -53,6 +58,10 @@ fn parse_nodes(text: &str) -> Result<usize, String> {
 
 /// Runs a cluster until it is interrupted or a node fails.
 pub(crate) async fn run(args: DevArgs) -> anyhow::Result<Exit> {
+    if let Err(rule) = args.regions.check() {
+        eprintln!("error: {rule}");
+        return Ok(Exit::Usage);
+    }
     let stop = signals::stop();
     let options = ClusterOptions {
         nodes: args.nodes,
@@ -60,7 +69,9 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<Exit> {
         base_port: Some(args.port),
         ..ClusterOptions::default()
     };
-    let cluster = Cluster::start(options)
+    let cluster = args
+        .regions
+        .start(options)
         .await
         .map_err(|error| explain(error, &args))?;
     let ended = tokio::select! {
@@ -150,7 +161,7 @@ fn command_name() -> String {
 fn greeting(cluster: &Cluster, args: &DevArgs, target: &wire::Target) -> String {
     let mut text = format!(
         "\nWeir is running: {} in this process, 3 shards.\n",
-        counted(args.nodes, "node")
+        counted(cluster.nodes().count(), "node")
     );
     match (&args.data, cluster.temporary_dir()) {
         (Some(dir), _) => text += &format!("Data in {}, kept after exit.\n", dir.display()),
@@ -161,8 +172,10 @@ fn greeting(cluster: &Cluster, args: &DevArgs, target: &wire::Target) -> String 
     for (node, config) in cluster.nodes() {
         let listen = &config.listen;
         text += &format!(
-            "  node {node}   clients {}   metrics http://{}/metrics\n",
-            listen.client, listen.admin
+            "  node {node}   clients {}   metrics http://{}/metrics{}\n",
+            listen.client,
+            listen.admin,
+            args.regions.describe(&config.membership.region)
         );
     }
     let weir = command_name();
@@ -171,11 +184,12 @@ fn greeting(cluster: &Cluster, args: &DevArgs, target: &wire::Target) -> String 
     } else {
         format!("{weir} ctl --server 127.0.0.1:{}", args.port)
     };
-    text + &to_try(target, &ctl) + "\nStop with Ctrl-C."
+    let farthest = args.regions.others().pop().map(|(region, _)| region);
+    text + &to_try(target, &ctl, farthest) + "\nStop with Ctrl-C."
 }
 
 /// What the target allows, and commands to paste.
-fn to_try(target: &wire::Target, ctl: &str) -> String {
+fn to_try(target: &wire::Target, ctl: &str, region: Option<&str>) -> String {
     let policy = target.policy.clone().unwrap_or_default();
     let limits = policy.limits.iter().map(|limit| {
         let per = write_span(limit.per_us);
@@ -199,6 +213,10 @@ fn to_try(target: &wire::Target, ctl: &str) -> String {
         .map(|priority| quoted(&priority.name));
     let priority = priority.unwrap_or_default();
     let name = &target.name;
+    let from_afar = region.map_or_else(String::new, |region| format!(
+        "\nThe first call from {region} waits for the leader; later ones start on the region's block:\n\n  \
+         {ctl} admit {name} --region {region} --cost {costs}\n  {ctl} history {name}\n"
+    ));
     format!(
         r#"
 Target {name} allows {limits}. Try in another terminal:
@@ -207,7 +225,7 @@ Target {name} allows {limits}. Try in another terminal:
   {ctl} admit {name} --priority {priority} --cost {costs}
   {ctl} release {name} "$({ctl} admit {name} --cost {costs} --quiet)"
   {ctl} target {name}
-"#
+{from_afar}"#
     )
 }
 
@@ -243,7 +261,7 @@ weight = 1
             policy: Some(target.policy),
             ..wire::Target::default()
         };
-        let text = to_try(&target, "weir ctl");
+        let text = to_try(&target, "weir ctl", None);
         for part in [
             "demo/chat allows 7 requests per 1m, 600 requests per 1d, 6000 GPU time per 1h.",
             "  weir ctl admit demo/chat --priority 'first class' --cost 'GPU time=100,requests=1'\n",

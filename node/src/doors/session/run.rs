@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, interval_at, sleep_until, timeout};
 use tonic::{Code, Status, Streaming};
-use weir_admission::Violation;
+use weir_admission::{RegionName, Violation};
 use weir_proto::convert::session::{PROTOCOL_VERSION, check_frame, read_hello};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::limits::{FRAME_BYTES_MAX, FRAME_OPERATIONS_MAX};
@@ -74,11 +74,12 @@ impl Session {
     pub(super) fn new(
         context: Arc<Context>,
         pass: Pass,
+        region: Option<RegionName>,
         outbox: Outbox,
         parent: Option<TraceParent>,
         connection: Option<ConnectionHandle>,
     ) -> Session {
-        let pipeline = Pipeline::new(context.desk.clone(), pass, Arc::new(outbox.clone()));
+        let pipeline = Pipeline::new(context.desk.clone(), pass, region, Arc::new(outbox.clone()));
         let open = context.metrics.session();
         Session {
             context,
@@ -224,7 +225,7 @@ impl Session {
 
     /// Marks the connection as idle while nothing is in flight and no call waits, so that it can be evicted.
     fn update_busy(&mut self) {
-        if !self.pipeline.is_empty() || !self.pipeline.waiters().is_empty() {
+        if !self.pipeline.is_empty() || self.pipeline.has_waiters() {
             self.mark_busy();
         } else {
             self.busy = None;

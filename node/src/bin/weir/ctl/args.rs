@@ -38,6 +38,9 @@ pub(super) struct AdmitArgs {
     /// Number of this ask within its attempt.
     #[arg(long, default_value_t = 1)]
     pub(super) ask: u32,
+    /// Ask as a worker of this region does: at its branch.
+    #[arg(long)]
+    pub(super) region: Option<String>,
     /// Reject the call instead of deferring it for longer than this, for example 30s.
     #[arg(long, value_parser = parse_duration)]
     pub(super) deadline: Option<Duration>,

@@ -6,11 +6,13 @@ use super::connect::connect;
 use super::{CtlError, Form, show};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Response, Status};
 use weir_admission::{TargetName, shard_of};
 use weir_client::{Channel, Client};
 use weir_node::exit::Exit;
 use weir_proto::error::{Reason, WireError};
+use weir_proto::region::{ASK_STRIDE, REGION_HEADER, branch_rank};
 use weir_proto::v1 as wire;
 use weir_proto::v1::admission_service_client::AdmissionServiceClient;
 use weir_proto::v1::admit_response::Decision;
@@ -32,6 +34,7 @@ pub(super) async fn admit(
     form: Form,
 ) -> Result<(String, Exit), CtlError> {
     let priority = priority_of(client, &args.call).await?;
+    let may_use_block = args.region.is_some() && args.attempt.is_none();
     let request = wire::AdmitRequest {
         target: args.call.target.clone(),
         tenant: args.call.tenant.clone(),
@@ -40,7 +43,7 @@ pub(super) async fn admit(
             .id
             .unwrap_or_else(|| format!("ctl-{:016x}", rand::random::<u64>())),
         attempt: args.attempt.unwrap_or_else(rand::random),
-        ask: args.ask,
+        ask: if may_use_block { ASK_STRIDE } else { args.ask },
         cost: (*args.call.cost).clone(),
         cost_max: (*args.call.cost_max).clone(),
         labels: Default::default(),
@@ -50,10 +53,15 @@ pub(super) async fn admit(
         wake: false,
         answer_within_us: 0,
     };
-    let answer = at_leader(client, &request.target, |leader| {
-        ask(leader, request.clone())
-    })
-    .await;
+    let answer = match &args.region {
+        Some(region) => at_branch(client, region, request.clone()).await,
+        None => {
+            at_leader(client, &request.target, |leader| {
+                ask(leader, request.clone())
+            })
+            .await
+        }
+    };
     let answer = match answer {
         Ok(answer) => answer,
         Err(error) => {
@@ -75,6 +83,34 @@ pub(super) async fn admit(
         show::decision(&request, &answer, form)
     };
     Ok((text, exit))
+}
+
+/// Asks once at the node that a region's workers prefer.
+async fn at_branch(
+    client: &Client,
+    region: &str,
+    mut ask: wire::AdmitRequest,
+) -> Result<wire::AdmitResponse, CtlError> {
+    let routes = client.routes().await?;
+    let shard = shard_of(&target_name(&ask.target)?, routes.shards);
+    let nodes = routes.nodes.iter().filter(|node| node.region == region);
+    let node = nodes
+        .max_by_key(|node| branch_rank(node.node_id, shard))
+        .ok_or_else(|| CtlError::Usage(format!("--region {region}: no node is in this region")))?;
+    let branch = connect(client, &node.address, "the branch", ANSWER_WITHIN).await?;
+    ask.answer_within_us = micros(WINDOW_MARGIN);
+    let mut request = tonic::Request::new(ask);
+    request
+        .metadata_mut()
+        .insert_bin(REGION_HEADER, MetadataValue::from_bytes(region.as_bytes()));
+    let answer = AdmissionServiceClient::new(branch).admit(request).await;
+    answer
+        .map(Response::into_inner)
+        .map_err(|status| classify(status, &node.address))
+}
+
+fn target_name(target: &str) -> Result<TargetName, CtlError> {
+    TargetName::new(target).map_err(|error| CtlError::Usage(format!("target {target:?} {error}")))
 }
 
 /// Asks with a reply window that suits the distance to this leader.
@@ -292,8 +328,7 @@ async fn at_leader<R, F>(
 where
     F: Future<Output = Result<Response<R>, Status>>,
 {
-    let name = TargetName::new(target)
-        .map_err(|error| CtlError::Usage(format!("target {target:?} {error}")))?;
+    let name = target_name(target)?;
     let mut hint = None;
     let mut tries = 1;
     loop {

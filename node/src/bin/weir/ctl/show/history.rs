@@ -57,7 +57,12 @@ fn text(range: &Range, history: &History) -> String {
         Some(By::Tenant) => Some("TENANT"),
         Some(By::Priority) => Some("PRIORITY"),
     });
-    head.extend(["ADMITTED", "DEFERRED", "REJECTED", "429", "UNGATED", "USED"]);
+    head.extend(["ADMITTED", "DEFERRED", "REJECTED", "429", "UNGATED"]);
+    let has_branches = history.points.iter().any(|point| point.starts.is_some());
+    if has_branches {
+        head.extend(["BLOCK", "HOME", "ALONE"]);
+    }
+    head.push("USED");
     let mut table = table(&head);
     for point in &history.points {
         let mut row = vec![when::minute(point.start_unix_s)];
@@ -74,6 +79,10 @@ fn text(range: &Range, history: &History) -> String {
             point.ungated,
         ];
         row.extend(counts.map(|count| count.to_string()));
+        if has_branches {
+            let wire::Starts { block, home, alone } = point.starts.unwrap_or_default();
+            row.extend([block, home, alone].map(|count| count.to_string()));
+        }
         row.push(units(used(point)));
         table.add_row(row);
     }
@@ -122,6 +131,9 @@ fn json_of(range: &Range, history: &History) -> Value {
             "corrected": point.corrected,
             "used": used(point),
         });
+        if let Some(wire::Starts { block, home, alone }) = point.starts {
+            value["starts"] = json!({ "block": block, "home": home, "alone": alone });
+        }
         match range.by {
             None => {}
             Some(By::Tenant) => value["tenant"] = json!(point.tenant),

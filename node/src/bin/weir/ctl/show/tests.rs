@@ -244,6 +244,7 @@ fn request() -> wire::AdmitRequest {
 
 fn answer(decision: Decision) -> wire::AdmitResponse {
     wire::AdmitResponse {
+        home_within_us: 0,
         decision: Some(decision),
         policy_version: 4,
     }
@@ -285,6 +286,7 @@ fn decisions_show_what_to_do_next() {
     }));
     check_both("rejected", |form| decision(&request(), &rejected, form));
     let late = wire::AdmitResponse {
+        home_within_us: 0,
         decision: Some(Decision::Rejected(wire::Rejected {
             reason: wire::RejectReason::Deadline.into(),
             message: "the earliest start is after the deadline".into(),

@@ -1,0 +1,50 @@
+//! Sends the requests of workers to their region's branch. A client without a region does none of this.
+
+use super::Shared;
+use crate::failure::{Cause, Failure};
+use crate::lock::lock;
+use crate::route::Address;
+use crate::rpc::Rpc;
+use crate::shard_table::ShardKey;
+use tokio::time::Instant;
+
+impl Shared {
+    /// The node to send a request of this kind to now.
+    pub(crate) fn node_serving<R: Rpc>(&self, shard: ShardKey) -> Address {
+        let branch = R::AT_BRANCH.then(|| self.branch_of(shard)).flatten();
+        branch.unwrap_or_else(|| self.node_for(shard))
+    }
+
+    fn branch_of(&self, shard: ShardKey) -> Option<Address> {
+        let branches = lock(self.branches.as_ref()?);
+        let now = Instant::now();
+        for node in branches.down() {
+            if lock(&self.measurements).timed_out(node, shard, now) {
+                self.wake_background.notify_one();
+            }
+        }
+        branches.of(shard?, now).cloned()
+    }
+
+    pub(super) fn branch_answered(&self, node: &Address) {
+        if let Some(branches) = &self.branches {
+            lock(branches).answered(node);
+        }
+    }
+
+    pub(super) fn branch_failed(&self, node: &Address, failure: &Failure) {
+        if let Some(branches) = &self.branches
+            && (failure.is_from_transport()
+                || matches!(failure.cause, Cause::Full | Cause::Untrusted))
+        {
+            lock(branches).unanswered(node);
+        }
+    }
+
+    /// Records that an ask failed. Other requests say less: a branch that decides alone cannot pass them on.
+    pub(crate) fn ask_failed(&self, shard: ShardKey, node: &Address, failure: &Failure) {
+        if let (Some(branches), Some(shard)) = (&self.branches, shard) {
+            lock(branches).undecided(shard, node, &failure.cause, Instant::now());
+        }
+    }
+}
