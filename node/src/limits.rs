@@ -180,6 +180,15 @@ pub const IDLE_SCAN_EVERY: Duration = Duration::from_millis(10);
 /// second.
 pub const ACCEPT_QUEUE: u32 = 4096;
 
+/// How often a leader reviews its shard's home, for which it reads every policy of the shard.
+pub const HOME_ROUND: Duration = Duration::from_secs(10);
+/// Rounds in a row that a region must be ahead to become the home: a move delays calls and may copy a replica.
+pub const HOME_ROUNDS: u32 = 6;
+/// A region is ahead above this many percent of the home's calls, so that regions that are level do not take turns.
+pub const HOME_LEAD_PERCENT: u64 = 150;
+/// Calls of the busiest region below which a round is not judged, since chance would decide it.
+pub const HOME_CALLS_MIN: u64 = 10;
+
 /// Longest time between two messages to systemd: `systemctl status` is at most this far behind `/readyz`.
 pub const SYSTEMD_STATUS_EVERY: Duration = Duration::from_secs(1);
 /// Timeout of a call, whatever deadline its client set.

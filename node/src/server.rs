@@ -15,6 +15,7 @@ use crate::files::peer_connections_max;
 use crate::full_disk::SpaceCollector;
 use crate::health::{Health, Readiness};
 use crate::history::History;
+use crate::homes;
 use crate::late_grants;
 use crate::limits::{
     ANSWER_BYTES_MAX, BROKEN_CALLS_MAX, CALL_DURATION_MAX, CLIENT_MESSAGE_BYTES_MAX, CLOSE_WITHIN,
@@ -116,7 +117,7 @@ pub struct Server {
     client: AbortOnDropHandle<()>,
     /// The listeners for peers and for metrics and probes.
     _others: [AbortOnDropHandle<()>; 2],
-    _background: [AbortOnDropHandle<()>; 7],
+    _background: [AbortOnDropHandle<()>; 8],
     _space: AbortOnDropHandle<()>,
     /// Cancelled to close the client port: clients are asked to disconnect, and no new ones are accepted.
     closing: CancellationToken,
@@ -270,7 +271,7 @@ fn background_tasks(
     health: &Health,
     wakes: &Wakes,
     config: &Config,
-) -> [AbortOnDropHandle<()>; 7] {
+) -> [AbortOnDropHandle<()>; 8] {
     [
         spawn(
             shards
@@ -283,6 +284,10 @@ fn background_tasks(
         spawn(wakes.clone().report_unreachable(shards.clone())),
         spawn(wakes.clone().watch(shards.clone())),
         spawn(wakes.clone().forget_old()),
+        spawn(homes::keep(
+            shards.groups().clone(),
+            shards.demand().clone(),
+        )),
         spawn(late_grants::watch(shards.clone())),
     ]
 }

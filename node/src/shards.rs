@@ -2,8 +2,8 @@
 
 use crate::access::Access;
 use crate::batch::{Accepted, Batcher, Completion, Refused, SubmitError};
-use crate::demand::Demand;
 use crate::history::{Counted, Recorder};
+use crate::homes::Demand;
 use crate::metrics::Metrics;
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,7 @@ pub struct Shards {
     access: Access,
     groups: Groups,
     batchers: Arc<BTreeMap<ShardId, Batcher>>,
-    demand: Arc<Demand>,
+    demand: Demand,
 }
 
 impl Shards {
@@ -44,7 +44,7 @@ impl Shards {
             access: Access::new(groups.clone()),
             groups,
             batchers: Arc::new(batchers),
-            demand: Arc::default(),
+            demand: Demand::default(),
         }
     }
 
@@ -73,8 +73,8 @@ impl Shards {
         self.groups.members()
     }
 
-    /// Where the asks come from that this node decides.
-    pub fn demand(&self) -> &Demand {
+    /// Where the calls come from that this node admits.
+    pub(crate) fn demand(&self) -> &Demand {
         &self.demand
     }
 

@@ -40,9 +40,7 @@ impl Desk {
             }
             _ => None,
         });
-        self.shards
-            .demand()
-            .count(receipt.shard, branch, decisions.clone().count());
+        self.shards.demand().count(receipt.shard, branch, decided);
         self.metrics.decided(decisions, receipt.arrived.elapsed());
         for ((operation, outcome), note) in decided.iter().zip(&receipt.notes) {
             if let Operation::Release(release) = operation

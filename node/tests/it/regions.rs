@@ -10,7 +10,6 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
-use weir_admission::{RegionName, ShardId};
 use weir_client::{Call, Client, Guard, Options, Outcome, Transport};
 use weir_node::dev::{Cluster, ClusterOptions, Network};
 use weir_proto::error::Reason;
@@ -248,9 +247,6 @@ async fn clients_find_their_branch_and_need_no_other_region_to_start() {
         (fleet.starts("block").await, fleet.starts("home").await),
         (block, home)
     );
-    let demand = fleet.cluster.shards(NodeId(1)).unwrap().demand().take();
-    assert!(demand[&(ShardId(0), RegionName::new("eu").ok())] >= 4);
-    assert!(demand[&(ShardId(0), None)] >= 1);
 }
 
 #[tokio::test]
