@@ -19,6 +19,7 @@ pub mod outage;
 pub mod overload;
 pub mod process;
 pub mod recorder;
+pub mod regions;
 pub mod sim;
 pub mod trap;
 pub mod volume;

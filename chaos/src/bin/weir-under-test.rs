@@ -1,5 +1,5 @@
 //! The shipped `weir server` as a binary of this crate, so that cargo builds it together with the tests that run it, and
-//! tells them its path. A test can make it heed a [trap](weir_chaos::trap).
+//! tells them its path. A test can make it heed a [trap](weir_chaos::trap), or put it in a [region](weir_chaos::regions).
 
 use clap::Parser;
 use weir_node::cli::restore::{RecoverArgs, RestoreArgs, recover, restore};
@@ -16,7 +16,10 @@ enum Command {
 }
 
 fn main() -> anyhow::Result<std::process::ExitCode> {
-    let (host, retention) = weir_chaos::trap::host_from_env()?;
+    let (mut host, retention) = weir_chaos::trap::host_from_env()?;
+    if let Some(connector) = weir_chaos::regions::connector_from_env() {
+        host.connector = connector;
+    }
     let exit = match Command::parse() {
         Command::Server(args) => serve_on(args, host, retention),
         Command::Restore(args) => restore(args),

@@ -21,6 +21,7 @@ mod outage;
 mod overload;
 mod pause;
 mod reconnect;
+mod regions;
 mod restore;
 mod retry_storm;
 mod rig;

@@ -1,0 +1,72 @@
+//! Three simulated regions. The bench `regions` runs more seeds, longer loads and real processes.
+
+use std::ops::Range;
+use std::time::Duration;
+use weir_chaos::regions::Region::{Au, Eu, Us};
+use weir_chaos::regions::{Fault, Figures, Layout, Load, Plan, Region, in_simulation};
+
+fn seconds(range: Range<u64>) -> Range<Duration> {
+    Duration::from_secs(range.start)..Duration::from_secs(range.end)
+}
+
+/// Figures and leaders of a run, in which the cap must hold.
+fn play(plan: &Plan, measured: Range<Duration>) -> (Figures, Vec<Region>) {
+    let run = in_simulation(plan).unwrap();
+    let figures = run.starts.figures(plan, measured);
+    println!("{plan:?}\n{figures:?}\nled in {:?}", run.leaders);
+    assert!(figures.worst_window <= 1.0);
+    (figures, run.leaders)
+}
+
+/// 600 calls a minute.
+fn by_the_minute(end_s: u64) -> Plan {
+    Plan {
+        cap: 600,
+        per: Duration::from_secs(60),
+        end: Duration::from_secs(end_s),
+        ..Plan::calm(Layout::Central, Load::Even)
+    }
+}
+
+#[test]
+fn the_first_priority_starts_on_blocks_while_the_others_share_the_rest() {
+    let (figures, _) = play(&by_the_minute(240), seconds(120..240));
+    assert!(figures.first_local >= 0.9);
+    assert!(figures.cap_used >= 0.95);
+    assert!(figures.fairness >= 0.97);
+}
+
+#[test]
+fn the_cap_holds_through_faults_and_is_used_again() {
+    let plan = Plan::stormy(1);
+    let (figures, _) = play(&plan, plan.end - 2 * plan.per..plan.end);
+    assert!(figures.cap_used >= 0.9);
+    assert!(figures.by_region.iter().all(|calls| *calls >= 100));
+}
+
+#[test]
+fn a_region_that_is_cut_off_goes_on_only_if_it_may() {
+    // Connected, it makes about 100 calls in 30 s.
+    for (alone_for, expected) in [(0, 0..3), (60, 60..120)] {
+        let plan = Plan {
+            alone_for: Duration::from_secs(alone_for),
+            faults: vec![(seconds(85..125), Fault::Cut(Au))],
+            ..by_the_minute(140)
+        };
+        let [.., calls] = play(&plan, seconds(95..125)).0.by_region;
+        assert!(expected.contains(&calls));
+    }
+}
+
+#[test]
+fn the_leader_follows_the_policy_or_else_the_demand() {
+    for (home, expected) in [(Some(Eu), [Us, Eu]), (None, [Us, Au])] {
+        let plan = Plan {
+            home,
+            end: Duration::from_secs(110),
+            ..Plan::calm(Layout::Spread, Load::Far)
+        };
+        let (_, leaders) = play(&plan, seconds(20..110));
+        assert!(leaders.ends_with(&expected));
+    }
+}
