@@ -63,15 +63,21 @@ pub(crate) fn raft_config(config: &Config) -> Result<openraft::Config, StartErro
     let Config {
         timing, retention, ..
     } = config;
+    // openraft gives up on a heartbeat when the next is due, so the interval is also the longest round trip to a follower.
+    let heartbeat_ms = if config.profile().region.is_empty() {
+        timing.heartbeat_ms
+    } else {
+        timing.election_min_ms / 2
+    };
     let raft = openraft::Config {
         cluster_name: config.cluster.clone(),
-        heartbeat_interval: timing.heartbeat_ms,
+        heartbeat_interval: heartbeat_ms,
         election_timeout_min: timing.election_min_ms,
         election_timeout_max: timing.election_max_ms,
         // Appends count as heartbeats while a group is busy. A follower may then hear nothing for a little more than
         // two intervals, so the election timeout must have room for three.
-        heartbeat_min_interval: (timing.election_min_ms / 3 >= timing.heartbeat_ms)
-            .then_some(timing.heartbeat_ms),
+        heartbeat_min_interval: (timing.election_min_ms / 3 >= heartbeat_ms)
+            .then_some(heartbeat_ms),
         // A restarted node must not disrupt a working leader.
         enable_pre_vote: Some(true),
         // A leader without a quorum stops sending heartbeats, so that nodes that still hear it can elect another.

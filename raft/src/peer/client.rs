@@ -8,7 +8,8 @@ use super::{Link, Links, Method};
 use crate::NodeId;
 use crate::catalog::GroupId;
 use crate::limits::{
-    CONTACT_WITHIN, PEER_RETRY_AFTER, PEER_SNAPSHOT_WITHIN, PEER_SNAPSHOTS_AT_ONCE,
+    CONTACT_WITHIN, PEER_CONNECT_WITHIN, PEER_RETRY_AFTER, PEER_SNAPSHOT_WITHIN,
+    PEER_SNAPSHOTS_AT_ONCE,
 };
 use crate::types::{
     AppendAnswer, AppendRequest, RpcError, Snapshot, SnapshotResponse, StreamingError,
@@ -229,7 +230,8 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
     {
         let session = append::Session {
             group: self.group.number(),
-            open_within: option.soft_ttl(),
+            // openraft allows less than a heartbeat, which is less than a round trip between regions.
+            open_within: option.soft_ttl().max(PEER_CONNECT_WITHIN),
             answer_within: self.answer_within,
             forced_purge: self.forced_purge.clone(),
         };

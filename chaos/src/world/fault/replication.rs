@@ -9,8 +9,8 @@ use std::time::Duration;
 use weir_admission::ShardId;
 use weir_raft::{Group, GroupStatus, NodeId, seam};
 
-/// Time for a snapshot or a purge on a node that nothing hinders.
-const LOCAL_WITHIN: Duration = Duration::from_millis(500);
+/// Time for a snapshot or a purge on a node that nothing hinders. A leader first waits for its calls to a silent peer.
+const LOCAL_WITHIN: Duration = Duration::from_secs(1);
 /// Time for an election and a few entries, or for a node to start and catch up.
 const CLUSTER_WITHIN: Duration = Duration::from_secs(4);
 /// How often a replica's status is read, which digests its whole state.
