@@ -82,13 +82,16 @@ impl Supervisor {
     /// Checks the group periodically, until its core has ended.
     async fn check_periodically(&self) {
         let mut ticks = ticks(SUPERVISE_EVERY);
-        let (mut balance, mut preferred) = (Balance::new(), None);
+        let (mut balance, mut preferred, mut run) = (Balance::new(), None, None);
         while self.group.metrics().running_state.is_ok() {
             self.publish(self.in_contact().await);
             self.group.update_campaigning();
             let now = self.group.preferred_leader();
-            if std::mem::replace(&mut preferred, now) != now {
-                // A new plan overrules earlier transfers.
+            let run_now = now.and_then(|node| self.group.links().me().old_copies.run_of(node));
+            let has_restarted =
+                std::mem::replace(&mut run, run_now).is_some_and(|before| Some(before) != run_now);
+            if std::mem::replace(&mut preferred, now) != now || has_restarted {
+                // A new plan overrules earlier transfers. So does a restart, which may fall between two checks.
                 balance = Balance::new();
                 self.group.transferred().store(false, Ordering::Relaxed);
             }
