@@ -28,6 +28,8 @@ impl MembersApi {
         change: Change,
     ) -> Result<Option<wire::Membership>, Status> {
         let (principal, groups) = (principal_of(&request)?, self.0.groups());
+        // The operator may have stopped a node a moment ago.
+        drop(timeout(FRESH_MEMBERS_WAIT, groups.greet_peers()).await);
         let updated = groups.catalog().update(|catalog| {
             let answering = answering(groups).into_keys().collect();
             change

@@ -124,7 +124,7 @@ fn merge(head: Head, other: Head) -> Result<Head, String> {
     let (ours, theirs) = (head.cluster_id(), other.cluster_id());
     if ours != theirs {
         return Err(format!(
-            "of cluster {theirs}, but the sources before it are of {ours}"
+            "of cluster {theirs}, but the backup or the sources before it are of {ours}"
         ));
     }
     Ok(Head {

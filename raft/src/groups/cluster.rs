@@ -2,6 +2,7 @@
 
 use super::Groups;
 use crate::catalog::{CatalogHandle, Profile};
+use crate::limits::CONTACT_WITHIN;
 use crate::peer::check_certificate;
 use crate::{FeatureLevel, Group, NodeId, PeerStatus, Raise, RaiseError};
 use bytes::Bytes;
@@ -55,6 +56,11 @@ impl Groups {
     /// The peers that answered this node's last greeting, or have greeted it since.
     pub fn peers(&self) -> BTreeMap<NodeId, PeerStatus> {
         self.inner.links.roster().peers()
+    }
+
+    /// Greets all peers now, so that [`Groups::peers`] knows of a node that has just stopped. Takes up to [`CONTACT_WITHIN`].
+    pub fn greet_peers(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async { drop(self.inner.founder.greeter.greet_all(CONTACT_WITHIN).await) })
     }
 
     /// The level that a program needs to open this node's directory.

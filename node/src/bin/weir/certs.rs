@@ -115,6 +115,10 @@ fn authority(dir: &Path) -> anyhow::Result<Issuer<'static, KeyPair>> {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let key = KeyPair::generate()?;
         write_pair(dir, AUTHORITY, &params.self_signed(&key)?, &key)?;
+        eprintln!(
+            "created a new authority in {}; no running cluster trusts it yet",
+            dir.display()
+        );
     }
     // rcgen would also sign with a key that is not the certificate's.
     let checked = Tls::load(Files {

@@ -61,6 +61,9 @@ pub(super) async fn run(
             )
         }
         MemberCommand::Remove(leave) => {
+            if state(&client.members().await?, leave.node).is_none() {
+                eprintln!("warning: there is no node {} to remove", leave.node);
+            }
             confirm::unless(leave.yes, &format!("remove node {}?", leave.node))?;
             let decided = client.remove_member(leave.node, leave.force).await?;
             (leave.until_gone(client, decided).await?, vec![leave.node])

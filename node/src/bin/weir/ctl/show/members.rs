@@ -68,10 +68,17 @@ pub(in crate::ctl) fn members_changed(all: &Membership, nodes: &[u64], form: For
             }
         };
     }
-    if active().filter(|it| !it.edge).count() == 2 {
-        text += "only two nodes take replicas: the loss of either is an outage\n";
+    either(all, form, text + too_few(all))
+}
+
+/// A line of warning if the cluster cannot lose a node; otherwise empty.
+fn too_few(all: &Membership) -> &'static str {
+    let takes_replicas = |it: &&Member| it.state() == MemberState::Active && !it.edge;
+    match all.members.iter().filter(takes_replicas).count() {
+        1 => "only one node takes replicas: it has the only copy of every shard\n",
+        2 => "only two nodes take replicas: the loss of either is an outage\n",
+        _ => "",
     }
-    either(all, form, text)
 }
 
 /// Settings, progress, and where each group is.
@@ -118,7 +125,12 @@ pub(in crate::ctl) fn placement(all: &Membership, form: Form) -> String {
     either(
         all,
         form,
-        format!("{settings}\n{}\n\n{}", progress(all), lines(&table)),
+        format!(
+            "{settings}\n{}\n{}\n{}",
+            progress(all),
+            too_few(all),
+            lines(&table)
+        ),
     )
 }
 
