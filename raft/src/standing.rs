@@ -62,6 +62,15 @@ impl Standing {
         let mut changes = handle.watch();
         loop {
             let catalog = changes.borrow_and_update().clone();
+            // Not refused: two nodes may swap addresses, and one has to be first.
+            if let Some(catalog) = &catalog
+                && let Err(error) =
+                    catalog.check_addresses(&self.config.profile(), Some(self.config.node))
+            {
+                tracing::error!(
+                    "{error}; unless that node has moved too, this one cannot be reached there"
+                );
+            }
             let mut corrected = catalog.as_deref().cloned();
             corrected.as_mut().and_then(|catalog| self.correct(catalog));
             if corrected.as_ref() == catalog.as_deref() {

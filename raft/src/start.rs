@@ -183,6 +183,7 @@ impl Starter {
             CatalogCopy::read(&**disk, dir)?,
         );
         let gate = LeadershipGate::default();
+        catalog.check_owner(known.own())?;
         let log = LogStore::open(&LogOptions {
             disk: gate.space().patient_disk(&host),
             ..LogOptions::of_node(&host, config.retention, dir, identity.shards)

@@ -53,11 +53,6 @@ impl Survivor {
     /// The newer of the node's copy of the catalog and its replica, and the replica's trail.
     pub(super) async fn head(&self) -> Result<Head, RestoreError> {
         let path = self.dir.path();
-        let copy = match CatalogCopy::read(&*self.host.disk, path) {
-            // See `retire`.
-            Err(IdentityError::Missing { .. }) if !self.is_current => None,
-            read => read?,
-        };
         let (log, snapshots) = self.storage(ShardId(self.identity.shards))?;
         let machine = CatalogMachine::open(snapshots, log.range().start, self.host.threads.clone())
             .map_err(at(path))?;
@@ -66,6 +61,11 @@ impl Survivor {
         })
         .await?;
         let (replica, trail) = machine.peek(|ledger| ledger.clone().into_parts());
+        let copy = match CatalogCopy::read(&*self.host.disk, path) {
+            // The replica stands in for it. And `retire` also seals a directory that never had one.
+            Err(IdentityError::Unreadable { .. }) if replica.is_some() || !self.is_current => None,
+            read => read?,
+        };
         Ok(Head {
             lineage: self.identity.cluster_id.clone(),
             shards: self.identity.shards,

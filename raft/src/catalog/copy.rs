@@ -6,7 +6,7 @@
 use super::{Catalog, Floor, GroupId, Placement, codec};
 use crate::disk::{Disk, read_all, write_whole};
 use crate::limits::CATALOG_BYTES;
-use crate::{Host, Identity, IdentityError};
+use crate::{DirectoryId, Host, Identity, IdentityError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -57,10 +57,7 @@ impl CatalogCopy {
                 return Err(IdentityError::Io { path, source });
             }
             Err(_) if Identity::is_sealed(disk, dir)? => {
-                return Err(IdentityError::Missing {
-                    path,
-                    data: dir.to_path_buf(),
-                });
+                return Err(unusable(dir, "it is missing"));
             }
             Err(_) => return Ok(None),
         };
@@ -70,9 +67,25 @@ impl CatalogCopy {
             }
             Some(_) | None => Err("its checksum does not match".to_owned()),
         };
-        decoded
-            .map(Some)
-            .map_err(|why| IdentityError::Unreadable { path, why })
+        decoded.map(Some).map_err(|why| unusable(dir, &why))
+    }
+
+    /// Refuses a copy in which this node, with this directory, is no member. By another cluster's placement it would
+    /// delete its replicas.
+    pub(crate) fn check_owner(&self, own: DirectoryId) -> Result<(), IdentityError> {
+        let is_member = |catalog: Arc<Catalog>| {
+            let member = catalog.members.get(&self.file.identity.node);
+            member
+                .is_some_and(|it| it.has_joined() && it.directory.is_none_or(|known| known == own))
+        };
+        if self.get().is_none_or(is_member) {
+            return Ok(());
+        }
+        Err(IdentityError::Dismissed {
+            path: self.file.dir.join(NAME),
+            why: "this node was removed from its cluster, or the file is another cluster's"
+                .to_owned(),
+        })
     }
 
     /// Replaces the file of a data directory.
@@ -151,5 +164,14 @@ impl CatalogCopy {
         if let Err(error) = self.store(catalog).await {
             tracing::warn!(%error, "the catalog could not be stored; this node goes on with the version before");
         }
+    }
+}
+
+fn unusable(dir: &Path, why: &str) -> IdentityError {
+    IdentityError::Unreadable {
+        path: dir.join(NAME),
+        why: format!(
+            "{why}; copy it from a running member of this cluster, or if there is none, use `weir recover`"
+        ),
     }
 }

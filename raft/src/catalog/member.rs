@@ -227,25 +227,7 @@ impl Catalog {
             None => None,
         };
         // A successor may stand where the lost node stood.
-        let staying = self.joined().filter(|(other, member)| {
-            Some(*other) != replaces && member.state == MemberState::Active
-        });
-        for (
-            other,
-            Member {
-                profile: theirs, ..
-            },
-        ) in staying
-        {
-            for (own, theirs) in [
-                (&profile.peer, &theirs.peer),
-                (&profile.client, &theirs.client),
-            ] {
-                if own == theirs && !own.is_empty() {
-                    return Err(MemberError::AddressTaken(other, own.clone()));
-                }
-            }
-        }
+        self.check_addresses(profile, replaces)?;
         self.invite(node)?;
         let member = Member {
             profile: profile.clone(),
@@ -255,6 +237,25 @@ impl Catalog {
         };
         self.members.insert(node, member);
         replaces.map_or(Ok(()), |old| self.succeed(old, node))
+    }
+
+    /// Refuses a profile that shares an address with an active member other than `except`.
+    pub(crate) fn check_addresses(
+        &self,
+        own: &Profile,
+        except: Option<NodeId>,
+    ) -> Result<(), MemberError> {
+        let others = self.joined().filter(|(other, member)| {
+            Some(*other) != except && member.state == MemberState::Active
+        });
+        for (other, Member { profile, .. }) in others {
+            for (own, theirs) in [(&own.peer, &profile.peer), (&own.client, &profile.client)] {
+                if own == theirs && !own.is_empty() {
+                    return Err(MemberError::AddressTaken(other, own.clone()));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Removes a member whose replicas have all moved away.

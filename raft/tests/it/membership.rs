@@ -238,6 +238,21 @@ async fn all_nodes_may_change_their_addresses_at_once() {
     .await;
 }
 
+#[tokio::test]
+async fn a_catalog_of_another_cluster_is_refused_and_that_of_a_member_replaces_a_lost_one() {
+    let ((mut world, before), (other, _)) = (with_data(3, 1).await, with_data(1, 1).await);
+    let [one, two, ..] = NODES;
+    let file = |world: &World, node| world.data_dir(node).join("catalog");
+    world.groups(two).shutdown().await;
+    world.kill(two).await;
+    std::fs::copy(file(&other, one), file(&world, two)).unwrap();
+    let refused = world.try_start(two).await.unwrap_err().to_string();
+    assert!(refused.contains("another cluster's"), "{refused}");
+    std::fs::copy(file(&world, one), file(&world, two)).unwrap();
+    world.start(two).await;
+    assert_eq!(world.converge(0).await.1, Some(before[0]));
+}
+
 fn copy_dir(from: &Path, to: &Path) {
     assert!(
         std::process::Command::new("cp")
