@@ -1,13 +1,12 @@
 //! Reads a backup from a running cluster.
 
 use crate::limits::BACKUP_CHUNK_WITHIN;
-use crate::rpc::Rpc;
+use crate::rpc::{Rpc, too_old};
 use crate::shared::Destination;
 use crate::{Channel, Client, Error, wire};
 use std::ops::Range;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 use weir_admission::ShardId;
-use weir_proto::error::{Reason, WireError};
 use weir_proto::v1::backup_service_client::BackupServiceClient;
 
 /// The bytes of a backup file, as they arrive.
@@ -64,12 +63,6 @@ impl Rpc for wire::BackupRequest {
         channel: Channel,
     ) -> Result<Response<Self::Answer>, Status> {
         let answer = BackupServiceClient::new(channel).backup(request).await;
-        answer.map_err(|status| {
-            if status.code() != Code::Unimplemented {
-                return status;
-            }
-            let message = "a node's program is too old for backups; upgrade every node first";
-            WireError::new(Reason::RulesTooOld, message).to_status()
-        })
+        answer.map_err(too_old)
     }
 }

@@ -4,7 +4,8 @@ use crate::Channel;
 use crate::limits::ANSWER_BYTES_MAX;
 use std::future::Future;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
+use weir_proto::error::{Reason, WireError};
 use weir_proto::v1::access_service_client::AccessServiceClient;
 use weir_proto::v1::audit_service_client::AuditServiceClient;
 use weir_proto::v1::session_answer::Answer;
@@ -84,6 +85,7 @@ impl<R: Rpc> Rpc for Traced<R> {
 
 macro_rules! rpc {
     ($($client:ident . $method:ident ( $request:ident ) -> $answer:ident, commits $commits:literal
+        $(, on error $explain:expr)?
         $(, must arrive $must_arrive:literal)?
         $(, in sessions $kind:ident, elsewhere $without:expr)?;)*) => {$(
         impl Rpc for v1::$request {
@@ -97,7 +99,7 @@ macro_rules! rpc {
             ) -> Result<Response<Self::Answer>, Status> {
                 $(let request = request.map($without);)?
                 let client = $client::new(channel);
-                client.max_decoding_message_size(ANSWER_BYTES_MAX).$method(request).await
+                client.max_decoding_message_size(ANSWER_BYTES_MAX).$method(request).await$(.map_err($explain))?
             }
 
             $(
@@ -117,6 +119,15 @@ macro_rules! rpc {
             )?
         }
     )*};
+}
+
+/// For services that older programs lack. Their refusal would otherwise pass for a node that does not answer.
+pub(crate) fn too_old(status: Status) -> Status {
+    if status.code() != Code::Unimplemented {
+        return status;
+    }
+    let message = "a node's program is too old for this; upgrade every node first";
+    WireError::new(Reason::RulesTooOld, message).to_status()
 }
 
 /// After a unary call there is no stream to send a wake on.
@@ -141,17 +152,17 @@ rpc! {
     TargetsServiceClient.resume_target(ResumeTargetRequest) -> ResumeTargetResponse, commits true;
     TargetsServiceClient.list_versions(ListVersionsRequest) -> ListVersionsResponse, commits false;
     TargetsServiceClient.explain(ExplainRequest) -> ExplainResponse, commits true;
-    MembersServiceClient.list_members(ListMembersRequest) -> ListMembersResponse, commits false;
-    MembersServiceClient.add_member(AddMemberRequest) -> AddMemberResponse, commits false;
-    MembersServiceClient.remove_member(RemoveMemberRequest) -> RemoveMemberResponse, commits false;
-    MembersServiceClient.replace_member(ReplaceMemberRequest) -> ReplaceMemberResponse, commits false;
-    MembersServiceClient.set_placement(SetPlacementRequest) -> SetPlacementResponse, commits false;
-    MembersServiceClient.set_home(SetHomeRequest) -> SetHomeResponse, commits false;
-    MembersServiceClient.upgrade(UpgradeRequest) -> UpgradeResponse, commits false;
-    AccessServiceClient.who_am_i(WhoAmIRequest) -> WhoAmIResponse, commits false;
-    AccessServiceClient.get_access(GetAccessRequest) -> GetAccessResponse, commits false;
-    AccessServiceClient.change_access(ChangeAccessRequest) -> ChangeAccessResponse, commits false;
-    AuditServiceClient.read_audit(ReadAuditRequest) -> ReadAuditResponse, commits false;
+    MembersServiceClient.list_members(ListMembersRequest) -> ListMembersResponse, commits false, on error too_old;
+    MembersServiceClient.add_member(AddMemberRequest) -> AddMemberResponse, commits false, on error too_old;
+    MembersServiceClient.remove_member(RemoveMemberRequest) -> RemoveMemberResponse, commits false, on error too_old;
+    MembersServiceClient.replace_member(ReplaceMemberRequest) -> ReplaceMemberResponse, commits false, on error too_old;
+    MembersServiceClient.set_placement(SetPlacementRequest) -> SetPlacementResponse, commits false, on error too_old;
+    MembersServiceClient.set_home(SetHomeRequest) -> SetHomeResponse, commits false, on error too_old;
+    MembersServiceClient.upgrade(UpgradeRequest) -> UpgradeResponse, commits false, on error too_old;
+    AccessServiceClient.who_am_i(WhoAmIRequest) -> WhoAmIResponse, commits false, on error too_old;
+    AccessServiceClient.get_access(GetAccessRequest) -> GetAccessResponse, commits false, on error too_old;
+    AccessServiceClient.change_access(ChangeAccessRequest) -> ChangeAccessResponse, commits false, on error too_old;
+    AuditServiceClient.read_audit(ReadAuditRequest) -> ReadAuditResponse, commits false, on error too_old;
     ClusterServiceClient.routes(RoutesRequest) -> RoutesResponse, commits false;
     ClusterServiceClient.status(StatusRequest) -> StatusResponse, commits false;
     ClusterServiceClient.transfer(TransferRequest) -> TransferResponse, commits false;

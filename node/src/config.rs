@@ -234,7 +234,7 @@ impl Config {
             for (kind, address) in member.iter() {
                 let key = format!("cluster.member[id={id}].{kind}");
                 check_address(&key, address)?;
-                rule(!address.ends_with(":0"), &key, || {
+                rule(names_port(address), &key, || {
                     format!("must name the port, is {address:?}")
                 })?;
                 rule(seen.insert(address), &key, || {
@@ -338,9 +338,15 @@ fn check_address(key: &str, address: &str) -> Result<(), (String, String)> {
 
 /// True for `host:port` with a numeric port.
 fn is_address(address: &str) -> bool {
+    let is_of_host = |it: char| it.is_ascii_alphanumeric() || "-._:[]%".contains(it);
     address.rsplit_once(':').is_some_and(|(host, port)| {
-        !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok()
+        !host.is_empty() && host.chars().all(is_of_host) && port.parse::<u16>().is_ok()
     })
+}
+
+/// False for port 0, which only a listener can have.
+fn names_port(address: &str) -> bool {
+    !address.trim_end_matches('0').ends_with(':')
 }
 
 /// True for a URL that spans can be exported to.

@@ -139,7 +139,7 @@ fn check_reachable(key: &str, address: &str) -> Result<(), (String, String)> {
     let is_any_host = address
         .parse()
         .is_ok_and(|it: SocketAddr| it.ip().is_unspecified());
-    rule(!is_any_host && !address.ends_with(":0"), key, || {
+    rule(!is_any_host && super::names_port(address), key, || {
         format!("must name one host and port, is {address:?}; wildcards belong under [listen]")
     })
 }

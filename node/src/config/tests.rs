@@ -294,3 +294,21 @@ fn a_missing_file_is_named() {
         "{error}"
     );
 }
+
+#[test]
+fn only_what_others_can_dial_is_an_address() {
+    let is_dialable = |address| super::is_address(address) && super::names_port(address);
+    for address in ["weir_1.example:7400", "10.0.0.1:80", "[fe80::1%2]:1000"] {
+        assert!(is_dialable(address), "{address}");
+    }
+    for address in [
+        "127.0.0.1 :7410",
+        "a\"b:7410",
+        "a:00",
+        "a:0",
+        "http://a:1",
+        "a",
+    ] {
+        assert!(!is_dialable(address), "{address}");
+    }
+}

@@ -99,7 +99,7 @@ impl Files {
                 .error("valid for this node")
                 .because(format!("it {error}")));
         }
-        let private = PrivateKeyDer::from_pem_slice(&key.bytes).ok();
+        let private = PrivateKeyDer::from_pem_slice(key.pem()).ok();
         let private = private
             .and_then(|it| CRYPTO.key_provider.load_private_key(it).ok())
             .ok_or_else(|| key.error("a PEM file with an unencrypted ECDSA, Ed25519 or RSA key"))?;
@@ -133,6 +133,13 @@ impl Loaded {
 }
 
 impl File {
+    /// Without the byte order mark that some editors write.
+    fn pem(&self) -> &[u8] {
+        self.bytes
+            .strip_prefix("\u{feff}".as_bytes())
+            .unwrap_or(&self.bytes)
+    }
+
     fn read(option: &'static str, path: &Path) -> Result<File, FileError> {
         let mut file = File {
             option,
@@ -164,7 +171,7 @@ impl File {
     fn certificates(
         &self,
     ) -> Result<(Vec<CertificateDer<'static>>, RangeInclusive<u64>), FileError> {
-        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&self.bytes).collect();
+        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.pem()).collect();
         let all = all.map_err(|_| self.error(CERTIFICATES))?;
         let validity = validity(&all).ok_or_else(|| self.error(CERTIFICATES))?;
         Ok((all, validity))

@@ -40,7 +40,7 @@ impl CredentialArgs {
         // The error leaves out the name, which may be the token by mistake.
         File::open(file)
             .and_then(|file| io::read_to_string(file.take(2 * TOKEN_BYTES_MAX as u64)))
-            .map(Some)
+            .map(|text| Some(text.trim_start_matches('\u{feff}').to_owned()))
             .map_err(|error| CtlError::Usage(format!("--token-file: {error}")))
     }
 }
