@@ -44,6 +44,9 @@ fn time_us(tenants: u32) -> anyhow::Result<f64> {
         (limit.cap, limit.burst_us) = (10_000, Some(0));
     }
     let mut shard = Shard::new(&policy)?;
+    // The pacer lets the first call pass.
+    let first = shard.asks([0])?;
+    shard.apply(&first);
     let waiting = tenants.min(u32::try_from(TICKETS_PER_TARGET_MAX)? - BATCH);
     for first in (waiting..tenants).step_by(BATCH as usize) {
         shard.defer_and_cancel(first..tenants.min(first + BATCH))?;

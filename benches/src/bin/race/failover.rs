@@ -13,6 +13,7 @@ use std::cell::Cell;
 use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
+use weir_client::Client;
 
 const WORKERS: u32 = 64;
 /// A worker's call to its provider.
@@ -26,7 +27,7 @@ const PING_EVERY: Duration = Duration::from_millis(100);
 #[derive(clap::Args)]
 pub(crate) struct Plan {
     /// Kills of each system
-    #[arg(long, default_value = "10", value_parser = up_to(1_000))]
+    #[arg(long, default_value = "10", value_parser = up_to(500))]
     kills: u32,
 }
 
@@ -136,9 +137,9 @@ pub(crate) async fn run(plan: &Plan) -> anyhow::Result<()> {
 /// Nodes and client have their default settings.
 async fn kill_leader(cluster: &mut Cluster) -> anyhow::Result<Kill> {
     cluster.lead_from_first().await?;
-    cluster.clear().await?;
     let client = &cluster.client.clone();
     let target = &cluster.targets.first().context("no target")?.clone();
+    let before = requests_used(client, target).await?;
     let witness = Witness::default();
     let worker = |tenant: String| {
         witness.work(async move || {
@@ -153,13 +154,15 @@ async fn kill_leader(cluster: &mut Cluster) -> anyhow::Result<Kill> {
         .await?;
     // Delivers the reports of ungated calls.
     client.clone().shutdown().await;
-    let limits = client.get_target(target).await?.limits;
-    let requests = limits
-        .iter()
-        .find(|limit| limit.name == "requests")
-        .context("no limit")?;
+    let charged = requests_used(client, target).await? - before;
     cluster.restart(1).await?;
-    Ok(witness.against(requests.used as f64))
+    Ok(witness.against(charged))
+}
+
+async fn requests_used(client: &Client, target: &str) -> anyhow::Result<f64> {
+    let limits = client.get_target(target).await?.limits;
+    let requests = limits.iter().find(|limit| limit.name == "requests");
+    Ok(requests.context("no limit")?.used as f64)
 }
 
 /// The replica follows asynchronously. A worker that gets no answer sends its call anyway.

@@ -120,7 +120,7 @@ pub(crate) trait Caller: Send + 'static {
 pub(crate) async fn serve(load: &Load) -> anyhow::Result<()> {
     match &load.gate {
         Gate::Weir(gate) => serve_with(gate.callers(load)?, load).await,
-        Gate::Valkey(gate) => serve_with(gate.callers(load).await?, load).await,
+        Gate::Valkey(gate) => serve_with(vec![gate.caller(load).await?], load).await,
     }
 }
 

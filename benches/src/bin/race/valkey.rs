@@ -20,8 +20,6 @@ use tempfile::TempDir;
 const TARGET: &str = "race";
 /// Units per second of both dimensions, and the depth of their buckets: never reached.
 const RATE: u64 = 1 << 40;
-/// Pipelines of a client. With two, the server works on one while the other waits for client, disk or replica.
-const CONNECTIONS: u32 = 2;
 
 /// What has happened to a decision when its caller learns of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
@@ -198,17 +196,14 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    pub(crate) async fn callers(&self, load: &Load) -> anyhow::Result<Vec<Caller>> {
-        let mut callers = Vec::new();
-        for first in 0..CONNECTIONS.min(load.outstanding) {
-            let slots = (first..load.outstanding).step_by(CONNECTIONS as usize);
-            callers.push(Caller {
-                gate: self.clone(),
-                connection: Connection::open(self.address).await?,
-                tenants: slots.map(|slot| load.tenants_of(slot)).collect(),
-            });
-        }
-        Ok(callers)
+    /// One pipeline for all calls, as Weir has one session. Several would hold up each other's `WAITAOF`.
+    pub(crate) async fn caller(&self, load: &Load) -> anyhow::Result<Caller> {
+        let slots = 0..load.outstanding;
+        Ok(Caller {
+            gate: self.clone(),
+            connection: Connection::open(self.address).await?,
+            tenants: slots.map(|slot| load.tenants_of(slot)).collect(),
+        })
     }
 
     /// Adds a call of the script to the pipeline.
