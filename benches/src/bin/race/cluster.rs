@@ -169,7 +169,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Forgets all calls, so that a trial does not pay for those before it.
+    /// Deletes and creates the targets, which empties their lines. Use and grants stay.
     pub(crate) async fn clear(&mut self) -> anyhow::Result<()> {
         for target in &self.targets {
             self.client.delete_target(target, None).await?;
