@@ -354,5 +354,7 @@ fn is_collector(endpoint: &str) -> bool {
     let address = endpoint.strip_prefix("http://").unwrap_or_default();
     let address = address.strip_suffix('/').unwrap_or(address);
     let plain = |byte: u8| byte.is_ascii_graphic() && !b"/?#@".contains(&byte);
-    address.bytes().all(plain) && is_address(address)
+    // A host that cannot be dialled is left to the exporter, which only warns.
+    let has_port = |(host, port): (&str, &str)| !host.is_empty() && port.parse::<u16>().is_ok();
+    address.bytes().all(plain) && address.rsplit_once(':').is_some_and(has_port)
 }
