@@ -248,9 +248,15 @@ pub(super) async fn admit(client: &Client) -> Result<(), Error> {
 
 /// Waits until the client is denied for this reason.
 pub(super) async fn denied(client: &Client, reason: &str) {
-    let is_denied = |answer: Result<Answer, Error>| matches!(answer, Err(Error::Denied { message }) if message.contains(reason));
     eventually(reason, async || {
-        is_denied(client.try_admit(&call(), None).await)
+        match client.try_admit(&call(), None).await {
+            Ok(Answer::Admitted(guard)) => {
+                // Five seconds of asking would otherwise use up the cap.
+                drop(guard.settle(Outcome::NotSent, [("requests", 0); 0]).await);
+                false
+            }
+            answer => matches!(answer, Err(Error::Denied { message }) if message.contains(reason)),
+        }
     })
     .await;
 }
