@@ -221,7 +221,14 @@ impl Calls {
         true
     }
 
-    /// Forgets the calls of forgotten grants, unless they hold something else by now.
+    /// Forgets the call of a forgotten grant, unless it holds something else by now.
+    pub(crate) fn forget_holder(&mut self, key: AdmissionKey, id: GrantId) {
+        if self.get(key).and_then(Admission::grant) == Some(id) {
+            self.admissions.remove(key);
+        }
+    }
+
+    /// [`Calls::forget_holder`] for several grants.
     ///
     /// Under load this is one for each new grant, and by then they are no longer in the CPU cache. Each step is a loop
     /// of its own, whose iterations are independent, so that the cache misses overlap.

@@ -84,6 +84,15 @@ impl Grants {
         self.table.get_many(ids).filter_map(GrantRecord::live)
     }
 
+    /// The calls of about the next `most` grants that are forgotten to make room. Only a guess, for prefetching.
+    pub(crate) fn oldest(&self, most: usize) -> impl Iterator<Item = AdmissionKey> {
+        let ended = self.table.get_many(self.ended.iter().map(|(_, id)| *id));
+        let entries = self.expiring.iter().take(most);
+        let live = entries.flat_map(|(_, index)| self.table.live_of(*index));
+        let live = live.map(|(_, grant)| grant.touch().admission);
+        ended.map(GrantRecord::admission).chain(live).take(most)
+    }
+
     pub(crate) fn all_live(&self) -> impl Iterator<Item = &Grant> {
         self.table.iter().filter_map(|(_, record)| record.live())
     }
@@ -210,6 +219,12 @@ impl Grants {
         self.table
             .remove_many(&ids, |id, record| forgotten.push((record.admission(), id)));
         forgotten
+    }
+
+    /// Forgets the grant that ended first, and returns it with its call.
+    pub(crate) fn forget_oldest_ended(&mut self) -> Option<(AdmissionKey, GrantId)> {
+        let (_, id) = self.ended.pop_front()?;
+        Some((self.table.remove(id)?.admission(), id))
     }
 
     /// Bounds the schedule of expiries, in which ended grants leave entries behind until their time comes.

@@ -148,6 +148,8 @@ impl State {
             let target = target_of(group).and_then(|name| self.targets.get(name));
             if let Some(target) = target {
                 prefetch.late(target, now);
+                let asks = group.iter().filter(|it| matches!(it, Operation::Admit(_)));
+                prefetch.evicted(target, asks.count());
                 target.lines().touch(group.len());
             }
             for operation in *group {

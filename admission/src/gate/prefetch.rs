@@ -8,7 +8,7 @@ use super::Target;
 use crate::GrantId;
 use crate::calls::{Admission, AdmissionKey};
 use crate::grants::Grant;
-use crate::limits::PREFETCH_MAX;
+use crate::limits::{IDS_PER_TARGET_MAX, PREFETCH_MAX};
 use crate::lines::QueueKey;
 use crate::ticket::Ticket;
 use crate::time::Time;
@@ -29,7 +29,7 @@ pub(crate) struct Prefetch<'a> {
 impl<'a> Prefetch<'a> {
     pub(crate) fn new() -> Self {
         Prefetch {
-            admissions: Vec::with_capacity(PREFETCH_MAX),
+            admissions: Vec::with_capacity(const { 2 * PREFETCH_MAX }),
             queues: Vec::with_capacity(PREFETCH_MAX),
             grants: Vec::with_capacity(PREFETCH_MAX),
         }
@@ -57,6 +57,17 @@ impl<'a> Prefetch<'a> {
         self.admissions.extend(late);
     }
 
+    /// Adds the calls that are forgotten to make room for so many new ones.
+    pub(crate) fn evicted(&mut self, target: &'a Target, calls: usize) {
+        let excess = target
+            .calls
+            .len()
+            .saturating_add(calls)
+            .saturating_sub(IDS_PER_TARGET_MAX);
+        let oldest = target.grants.oldest(excess.min(calls));
+        self.admissions.extend(oldest.map(|key| (target, key)));
+    }
+
     /// Reads all records.
     pub(crate) fn read(mut self) {
         let mut grants = Vec::with_capacity(self.grants.len());
@@ -73,12 +84,13 @@ impl<'a> Prefetch<'a> {
         let admissions =
             admissions.filter_map(|(target, key)| Some((*target, target.calls.get(*key)?)));
         let admissions = list(self.admissions.len(), admissions);
-        grants.iter().for_each(|(_, grant)| grant.touch());
         let waiting = admissions.iter();
         let waiting =
             waiting.filter_map(|(target, of)| Some((*target, of.queue, of.touch().ticket()?)));
         let waiting = list(admissions.len(), waiting);
-        let of_grants = grants.iter().map(|(target, of)| (*target, of.queue));
+        let of_grants = grants
+            .iter()
+            .map(|(target, of)| (*target, of.touch().queue));
         self.queues.extend(of_grants);
         let of_waiting = waiting.iter().map(|(target, queue, _)| (*target, *queue));
         self.queues.extend(of_waiting);
@@ -101,7 +113,7 @@ fn list<T>(most: usize, items: impl Iterator<Item = T>) -> Vec<T> {
 
 impl Admission {
     fn touch(&self) -> &Admission {
-        black_box(self.forget_at);
+        black_box((self.queue, self.forget_at, self.ask));
         self
     }
 }
@@ -114,8 +126,9 @@ impl Ticket {
 }
 
 impl Grant {
-    fn touch(&self) {
+    pub(crate) fn touch(&self) -> &Grant {
         let [first, .., last] = self.charge.units;
         black_box((self.admission, first, last, self.expires));
+        self
     }
 }

@@ -55,13 +55,21 @@ impl Target {
     pub(super) fn enforce_id_bound(&mut self, now: Time) {
         while self.calls.len().max(self.grants.len()) > IDS_PER_TARGET_MAX {
             let progress = self.calls.forget_next(Time::MAX)
-                || self.forget_ended(Time::MAX, 1) > 0
+                || self.forget_oldest_ended()
                 || self.forget_oldest_grant(now);
             if !progress {
                 return;
             }
         }
         self.trim_schedules();
+    }
+
+    /// False if no ended grant is remembered.
+    fn forget_oldest_ended(&mut self) -> bool {
+        let forgotten = self.grants.forget_oldest_ended();
+        forgotten
+            .map(|(key, id)| self.calls.forget_holder(key, id))
+            .is_some()
     }
 
     /// False if no grant is live.
@@ -72,7 +80,7 @@ impl Target {
         {
             self.lines
                 .end_grant(now, grant.queue, Share::NONE, Ending::Over);
-            self.calls.forget_granted(&[(grant.admission, id)]);
+            self.calls.forget_holder(grant.admission, id);
         }
         !matches!(next, Expiry::None)
     }
