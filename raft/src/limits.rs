@@ -18,9 +18,11 @@ pub const LOG_QUEUE_BYTES: usize = 32 * MIB;
 /// that a full queue does not become one long wait.
 pub const LOG_WRITE_BYTES: usize = 4 * MIB;
 
-/// How long the news of a commit waits for the next entry to carry it to a follower. No caller waits for that news, and
-/// heartbeats are far less frequent.
-pub const COMMIT_NOTICE_WAIT: Duration = Duration::from_millis(5);
+/// How long an append that no commit waits for may be held back, to share a message and an fdatasync with the next ones.
+/// If a follower of the quorum fails, one commit takes this much longer.
+pub const COALESCE_WITHIN: Duration = Duration::from_millis(5);
+/// Bytes of appends that are no longer held back: beside them the cost of a message is small.
+pub const COALESCE_BYTES: usize = 128 * 1024;
 
 /// Bytes of log tails cached in memory, all groups together. The state machine and peers that keep up read from the
 /// cache instead of the disk.
@@ -252,8 +254,10 @@ pub const LEDGER_BYTES: usize = 4 * (TRAIL_BYTES + CATALOG_BYTES);
 
 const AUDIT_BYTES: usize = 2 * (AUDIT_NAME_BYTES + AUDIT_VALUE_BYTES);
 const _: () = assert!(AUDIT_BYTES <= TRAIL_PAGE_BYTES);
-const _: () =
-    assert!(LOG_READ_BYTES + CATALOG_BYTES + AUDITS_AT_ONCE * AUDIT_BYTES <= PEER_MESSAGE_BYTES);
+const _: () = assert!(
+    COALESCE_BYTES + LOG_READ_BYTES + CATALOG_BYTES + AUDITS_AT_ONCE * AUDIT_BYTES
+        <= PEER_MESSAGE_BYTES
+);
 const _: () = assert!(LOG_WRITE_BYTES <= LOG_QUEUE_BYTES);
 const _: () = assert!(LOG_FILES >= 2);
 const _: () = assert!(LOG_READ_BYTES <= LOG_WRITE_BYTES);
@@ -267,6 +271,7 @@ const _: () = assert!(
 );
 const _: () = assert!(PEER_STREAMS >= 4 * SHARDS_MAX);
 const _: () = assert!(PEER_CHUNK_BYTES < PEER_MESSAGE_BYTES);
-// One read of the log, whose last entry may be one of maximum size.
-const _: () = assert!(LOG_READ_BYTES + 2 * STORED_BATCH_BYTES_MAX <= PEER_MESSAGE_BYTES);
+// One read of the log, whose last entry may be one of maximum size, and what was held back.
+const _: () =
+    assert!(COALESCE_BYTES + LOG_READ_BYTES + 2 * STORED_BATCH_BYTES_MAX <= PEER_MESSAGE_BYTES);
 const _: () = assert!(STORED_BATCH_BYTES_MAX <= IN_FLIGHT_BYTES);

@@ -3,10 +3,10 @@
 use super::body;
 use super::client::{ForcedPurge, unreachable, within};
 use super::closable::{StreamCloser, closable};
+use super::coalesce::Coalesce;
 use super::link::Link;
-use super::piggyback::Piggyback;
 use crate::limits::READY_LAG_ENTRIES;
-use crate::types::{AppendAnswer, AppendRequest, Payload, RpcError};
+use crate::types::{AppendAnswer, AppendRequest, RpcError};
 use futures::{Stream, StreamExt, stream};
 use openraft::OptionalSend;
 use openraft::base::BoxStream;
@@ -15,10 +15,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tonic::{Status, Streaming};
 use weir_proto::peer::v1::Envelope;
-
-/// Initial buffer size for a request without its batches, and for each entry besides its batch.
-const REQUEST_BYTES: usize = 64;
-const ENTRY_BYTES: usize = 16;
 
 /// Parameters of a session.
 pub(super) struct Session {
@@ -42,7 +38,8 @@ where
     let Some(first) = input.next().await else {
         return Ok(Box::pin(stream::empty()));
     };
-    let (closer, input) = closable(Piggyback::new(input));
+    let stored = Arc::new(AtomicU64::new(0));
+    let (closer, input) = closable(Coalesce::new(input, Arc::clone(&stored)));
     let sent = Arc::new(AtomicU64::new(0));
     let requests = requests(&link, session.group, first, input, Arc::clone(&sent));
     let mut client = link.client();
@@ -57,6 +54,7 @@ where
         session,
         answers,
         sent,
+        stored,
         answered: 0,
         _closer: closer,
     };
@@ -89,7 +87,7 @@ where
     let (sender, to) = (link.sender.clone(), link.to);
     let encode = |request: &AppendRequest| {
         check(request)?;
-        body::encode(request, capacity(request))
+        body::encode(request, body::append_bytes(request))
     };
     let encoded = move |request: AppendRequest| match encode(&request) {
         Ok(body) => {
@@ -131,15 +129,11 @@ pub(super) fn backlog_bytes(request: &AppendRequest) -> usize {
         .entries
         .last()
         .is_some_and(|last| last.log_id.index + READY_LAG_ENTRIES < committed);
-    if is_old { capacity(request) } else { 0 }
-}
-
-fn capacity(request: &AppendRequest) -> usize {
-    let batches = request.entries.iter().map(|entry| match &entry.payload {
-        Payload::Normal(batch) => batch.0.len() + ENTRY_BYTES,
-        Payload::Blank | Payload::Membership(_) => ENTRY_BYTES,
-    });
-    REQUEST_BYTES + batches.sum::<usize>()
+    if is_old {
+        body::append_bytes(request)
+    } else {
+        0
+    }
 }
 
 /// Reads the answers of a session.
@@ -148,6 +142,8 @@ struct Reader {
     session: Session,
     answers: Streaming<Envelope>,
     sent: Arc<AtomicU64>,
+    /// Index of the last entry that the peer has acknowledged.
+    stored: Arc<AtomicU64>,
     answered: u64,
     /// Closes the requests together with the answers.
     _closer: StreamCloser,
@@ -168,12 +164,13 @@ impl Reader {
             return Err(Status::data_loss(text));
         }
         let answer: AppendAnswer = body::decode(envelope.version, &envelope.body)?;
-        if let Ok(Some(stored)) = &answer
-            && self.session.forced_purge.overtakes(stored.index)
-        {
-            return Err(Status::out_of_range(
-                "the log is purged past what the peer has stored",
-            ));
+        if let Ok(Some(stored)) = &answer {
+            self.stored.store(stored.index, Ordering::Relaxed);
+            if self.session.forced_purge.overtakes(stored.index) {
+                return Err(Status::out_of_range(
+                    "the log is purged past what the peer has stored",
+                ));
+            }
         }
         Ok(Some(answer))
     }

@@ -2,6 +2,7 @@
 
 use super::envelope::BODY_VERSION;
 use crate::limits::PEER_MESSAGE_BYTES;
+use crate::types::{AppendRequest, Payload};
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 use tonic::Status;
@@ -12,6 +13,19 @@ const CONFIG: bincode::config::Configuration<
     bincode::config::Varint,
     bincode::config::Limit<{ 4 * PEER_MESSAGE_BYTES }>,
 > = bincode::config::standard().with_limit::<{ 4 * PEER_MESSAGE_BYTES }>();
+
+/// Bytes of an append without its batches, and of each entry besides its batch.
+const REQUEST_BYTES: usize = 64;
+const ENTRY_BYTES: usize = 16;
+
+/// About the encoded size of an append.
+pub(super) fn append_bytes(request: &AppendRequest) -> usize {
+    let batches = request.entries.iter().map(|entry| match &entry.payload {
+        Payload::Normal(batch) => batch.0.len() + ENTRY_BYTES,
+        Payload::Blank | Payload::Membership(_) => ENTRY_BYTES,
+    });
+    REQUEST_BYTES + batches.sum::<usize>()
+}
 
 /// Encodes a message; `capacity` is the expected size.
 pub(super) fn encode<T: Serialize>(value: &T, capacity: usize) -> Result<Bytes, Status> {
