@@ -11,6 +11,8 @@
 //! - Opening does not notice that an older file is missing, or cut between two records. [`Guard::check_files`] finds
 //!   the cut, and the writer repeats in every file what each group should have.
 //! - Opening trusts what it reads, durable or not. [`Files::settle`] makes it durable first.
+//! - Purging counts live entries too against its threshold, and soon copies them all to free their files.
+//!   [`Engine::purge_files`] lets it run only when there is something to gain.
 //! - A read can race with the removal of old files. [`Engine::read`] retries before it reports an error.
 //! - Blocks are cached per thread under a key that is not unique within the process: see [`on_fresh_thread`].
 //! - It locks its directory and reports a lock that is held only as text ([`LOCKED`]). [`Engine::open`] waits for it.
@@ -60,7 +62,7 @@ pub(super) struct Sizes {
 pub(super) struct Engine {
     inner: raft_engine::Engine<Files>,
     guard: Arc<Guard>,
-    file_bytes: u64,
+    sizes: Sizes,
     /// Held while old files are removed.
     purging: Mutex<()>,
 }
@@ -101,7 +103,7 @@ impl Engine {
             Ok(Ok(inner)) => Ok(Self {
                 inner,
                 guard,
-                file_bytes: sizes.file,
+                sizes,
                 purging: Mutex::new(()),
             }),
             Ok(Err(error)) => Err(locate_error(
@@ -129,7 +131,7 @@ impl Engine {
 
     /// True if the next round begins a new file.
     pub(super) fn file_is_full(&self) -> bool {
-        self.guard.appended() >= self.file_bytes
+        self.guard.appended() >= self.sizes.file
     }
 
     /// Indices of the entries that the engine holds for a group.
@@ -180,8 +182,12 @@ impl Engine {
         }
     }
 
-    /// Reuses or deletes unneeded files. An error is permanent.
-    pub(super) fn purge_files(&self) {
+    /// Reuses or deletes unneeded files, if they take enough room beside `live_bytes` of entries. An error is permanent.
+    pub(super) fn purge_files(&self, live_bytes: u64) {
+        let unneeded = (self.inner.get_used_size() as u64).saturating_sub(live_bytes);
+        if unneeded <= self.sizes.files {
+            return;
+        }
         let _purging = lock(&self.purging);
         match on_fresh_thread(|| self.inner.purge_expired_files()) {
             Ok(Ok(_)) => {}
@@ -496,6 +502,7 @@ impl WriteExt for Cursor {
     }
 
     fn allocate(&mut self, offset: usize, size: usize) -> io::Result<()> {
+        self.handle.guard.check()?;
         self.handle.file.reserve(offset as u64, size as u64)
     }
 }

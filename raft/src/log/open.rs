@@ -5,7 +5,7 @@ use super::group::GroupState;
 use super::guard::Guard;
 use super::mark::Mark;
 use super::record::{self, HardState};
-use super::writer::{Command, Counters, SharedGroup, Writer};
+use super::writer::{Command, Counters, SharedGroup, Writer, live_bytes};
 use super::{EngineCell, LogStore, Shared};
 use crate::disk::{Disk, Open, RealDisk};
 use crate::host::Threads;
@@ -308,11 +308,11 @@ fn start_threads(
     let (stop, stopped) = std::sync::mpsc::channel::<()>();
     let (done, ended) = oneshot::channel();
     let (purge_cell, purge_guard) = (cell.clone(), guard.clone());
-    let purge_every = options.purge_every;
+    let (purge_every, groups) = (options.purge_every, writer.groups.clone());
     let purger = options.threads.spawn("weir-log-purge", move || {
         while stopped.recv_timeout(purge_every) == Err(RecvTimeoutError::Timeout) {
             let Ok(engine) = purge_cell.get() else { break };
-            engine.purge_files();
+            engine.purge_files(live_bytes(&groups));
             purge_guard.sync_mark();
         }
     })?;

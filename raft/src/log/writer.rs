@@ -23,6 +23,11 @@ use weir_admission::planted::Bug;
 /// A group's state, shared with its readers.
 pub(super) type SharedGroup = Arc<Mutex<GroupState>>;
 
+/// Encoded bytes of the entries that these groups still hold.
+pub(super) fn live_bytes(groups: &BTreeMap<u64, SharedGroup>) -> u64 {
+    groups.values().map(|state| lock(state).bytes()).sum()
+}
+
 /// A group's command to the writer. Each group's commands are executed in order.
 pub(super) enum Command {
     Append {
@@ -76,7 +81,7 @@ struct Written {
 pub(super) struct Writer {
     engine: Arc<Engine>,
     guard: Arc<Guard>,
-    groups: BTreeMap<u64, SharedGroup>,
+    pub(super) groups: BTreeMap<u64, SharedGroup>,
     written: BTreeMap<u64, Written>,
     counters: Arc<Counters>,
 }
@@ -208,7 +213,7 @@ impl Writer {
                 Ok(None) => break,
                 Err(_elapsed) => {
                     if !is_full() {
-                        self.engine.purge_files();
+                        self.engine.purge_files(live_bytes(&self.groups));
                     }
                     self.guard.sync_mark();
                     purge_at = tokio::time::Instant::now() + every;

@@ -8,7 +8,9 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader, RaftSnapshotBuilder, StorageError};
 use std::io;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tempfile::TempDir;
+use weir_raft::host::{Scheduler, Threads, Work};
 use weir_raft::log::{GroupLog, LogOptions, LogStore};
 use weir_raft::types::{
     Applied, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
@@ -293,7 +295,7 @@ async fn old_entries_are_read_from_the_files() {
 async fn reads_survive_the_removal_of_old_files() {
     let dir = tempfile::tempdir().unwrap();
     let options = LogOptions {
-        purge_every: std::time::Duration::from_millis(1),
+        purge_every: Duration::from_millis(1),
         cache_bytes: 0,
         ..small_files(dir.path(), 2)
     };
@@ -312,6 +314,42 @@ async fn reads_survive_the_removal_of_old_files() {
     store.close().await.unwrap();
     let store = LogStore::open(&options).unwrap();
     assert_eq!(all(&mut group(&store, 0)).await, entries(1, 0..20, 500));
+    store.close().await.unwrap();
+}
+
+struct NoDelays;
+
+impl Scheduler for NoDelays {
+    fn delay(&self, _: Work) -> Duration {
+        Duration::ZERO
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_log_is_not_copied_and_its_files_go_once_it_is_purged() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = LogOptions {
+        threads: Threads::Simulated(Arc::new(NoDelays)),
+        ..small_files(dir.path(), 1)
+    };
+    let bytes_in = |extension: &str| -> u64 {
+        let files = std::fs::read_dir(dir.path().join("log")).unwrap().flatten();
+        let files = files.filter(|it| it.path().extension().is_some_and(|it| it == extension));
+        files.map(|it| it.metadata().unwrap().len()).sum()
+    };
+    let store = LogStore::open(&options).unwrap();
+    let mut log = group(&store, 0);
+    let unused = bytes_in("rewrite");
+    for piece in entries(1, 0..200, 1000).chunks(4) {
+        append(&mut log, piece.to_vec()).await.unwrap();
+    }
+    tokio::time::sleep(options.purge_every * 20).await;
+    assert!(bytes_in("raftlog") > 8 * options.files_bytes);
+    assert_eq!(bytes_in("rewrite"), unused);
+    log.purge(id(1, 198)).await.unwrap();
+    tokio::time::sleep(options.purge_every * 2).await;
+    // A few are kept for reuse.
+    assert!(bytes_in("raftlog") < 3 * options.files_bytes);
     store.close().await.unwrap();
 }
 
