@@ -57,7 +57,8 @@ pub trait DiskFile: Send + Sync {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Writes all bytes; on error some may have been written.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
-    /// Preallocates space, so that later writes do not change the file's size. May do nothing.
+    /// Extends the file with zeros to the end of this range, so that syncing later writes changes no metadata. On error
+    /// it may have grown by less.
     fn reserve(&self, offset: u64, len: u64) -> io::Result<()>;
     /// Truncates or extends the file.
     fn truncate(&self, len: u64) -> io::Result<()>;

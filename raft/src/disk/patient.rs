@@ -101,7 +101,8 @@ impl DiskFile for Patient<dyn DiskFile> {
     }
 
     fn reserve(&self, offset: u64, len: u64) -> io::Result<()> {
-        self.persist(|file| file.reserve(offset, len))
+        // The log does without.
+        self.inner.reserve(offset, len)
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {

@@ -8,6 +8,9 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
+/// Zeros in one write. Linux may cache them as one unit, which each later write into them has to go through.
+const ZEROS_BYTES: usize = 64 * 1024;
+
 /// The operating system's files.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
@@ -110,7 +113,14 @@ impl DiskFile for RealFile {
         self.0.write_all_at(bytes, offset)
     }
 
-    fn reserve(&self, _offset: u64, _len: u64) -> io::Result<()> {
+    /// Writes zeros. After `fallocate`, each sync would still have to record that further blocks are in use.
+    fn reserve(&self, offset: u64, len: u64) -> io::Result<()> {
+        let zeros = vec![0; ZEROS_BYTES];
+        let end = offset.saturating_add(len);
+        for at in (offset.max(self.size()?)..end).step_by(ZEROS_BYTES) {
+            let (part, _) = zeros.split_at((end - at).min(ZEROS_BYTES as u64) as usize);
+            self.write_at(part, at)?;
+        }
         Ok(())
     }
 

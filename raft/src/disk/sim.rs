@@ -360,8 +360,9 @@ impl DiskFile for SimFile {
         content.change(Change::Write(offset, bytes.to_vec()))
     }
 
-    fn reserve(&self, _offset: u64, _len: u64) -> io::Result<()> {
-        self.powered()?.refuse(&[Fault::Full])
+    fn reserve(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.powered()?.refuse(&[Fault::Full])?;
+        self.truncate(self.size()?.max(offset + len))
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {

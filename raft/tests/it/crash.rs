@@ -175,11 +175,19 @@ fn fault(faults: &Faults, which: usize) -> (&AtomicBool, &'static str) {
 async fn a_disk_error_stops_the_log() {
     for which in 0..3 {
         let dir = tempfile::tempdir().unwrap();
-        let (store, faults) = faulty(dir.path());
+        let (mut store, mut faults) = faulty(dir.path());
+        for shard in 0..2 {
+            append(&mut group(&store, shard), entries(1, 0..4, 100))
+                .await
+                .unwrap();
+        }
+        if std::ptr::eq(fault(&faults, which).0, &faults.full) {
+            // Opening gives back the space that was reserved, so that the next write needs more.
+            store.close().await.unwrap();
+            (store, faults) = faulty(dir.path());
+        }
         let mut failure = store.failure();
         let (mut one, mut two) = (group(&store, 0), group(&store, 1));
-        append(&mut one, entries(1, 0..4, 100)).await.unwrap();
-        append(&mut two, entries(1, 0..4, 100)).await.unwrap();
         let (flag, expected) = fault(&faults, which);
         Faults::set(flag, true);
         let mut queued = Vec::new();
@@ -248,6 +256,21 @@ async fn a_log_opens_on_a_full_disk() {
         .await
         .unwrap();
     assert_eq!(all(&mut group(&store, 1)).await, entries(1, 0..51, 100));
+    store.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn appends_go_into_reserved_space_even_on_a_full_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, faults) = faulty(dir.path());
+    let mut log = group(&store, 0);
+    append(&mut log, entries(1, 0..1, 100)).await.unwrap();
+    // From now on every write fails that would change the size of a file.
+    Faults::set(&faults.full, true);
+    append(&mut log, entries(1, 1..1000, 100)).await.unwrap();
+    store.close().await.unwrap();
+    let store = open(dir.path(), 2);
+    assert_eq!(all(&mut group(&store, 0)).await, entries(1, 0..1000, 100));
     store.close().await.unwrap();
 }
 
