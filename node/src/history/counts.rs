@@ -104,7 +104,7 @@ impl Counts {
 }
 
 /// The counts of one minute.
-pub(super) type Rows = HashMap<Key, Counts>;
+pub(super) type Rows = HashMap<Key, Counts, foldhash::fast::RandomState>;
 
 /// The minutes that are not written yet, with bounded keys and minutes.
 #[derive(Debug, Default)]
