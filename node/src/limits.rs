@@ -20,6 +20,9 @@ pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
 pub const PIPELINED_OPERATIONS_MIN: usize = 32;
 /// An entry that is in flight for longer than this no longer delays the next one.
 pub const PIPELINE_WAIT_MAX: Duration = Duration::from_millis(20);
+/// Submissions of one entry that are answered before the sockets get a turn. Their callers then prepare their next asks
+/// while the rest is answered, instead of taking turns with the node.
+pub const ANSWERS_PER_TURN: usize = 16;
 
 /// Operations of one submission: one frame of a session.
 pub const SUBMISSION_OPERATIONS_MAX: usize = 256;

@@ -3,8 +3,8 @@
 use super::queue::{Submission, Waiter};
 use super::{Propose, Shared, SubmitError};
 use crate::limits::{
-    COMMIT_WAIT_MAX, ENTRIES_IN_FLIGHT_MAX, PIPELINE_WAIT_MAX, PIPELINED_OPERATIONS_MIN,
-    QUEUE_WAIT_MAX, SWEEP_INTERVAL,
+    ANSWERS_PER_TURN, COMMIT_WAIT_MAX, ENTRIES_IN_FLIGHT_MAX, PIPELINE_WAIT_MAX,
+    PIPELINED_OPERATIONS_MIN, QUEUE_WAIT_MAX, SWEEP_INTERVAL,
 };
 use crate::metrics::BatchMetrics;
 use crate::road;
@@ -111,7 +111,7 @@ impl<P: Propose> Pump<P> {
                 biased;
                 accepted = accepted(&mut self.proposing) => self.accepted(accepted),
                 Some(finished) = self.commits.next(), if !self.commits.is_empty() => {
-                    self.finish(finished);
+                    self.finish(finished).await;
                 }
                 () = self.shared.changed.notified() => {}
                 () = &mut sweep_due, if busy => {}
@@ -197,7 +197,7 @@ impl<P: Propose> Pump<P> {
     }
 
     /// Passes an entry's outcomes to the waiting submissions.
-    fn finish(&mut self, (number, result): Finished) {
+    async fn finish(&mut self, (number, result): Finished) {
         let now = Instant::now();
         let Some(entry) = self.in_flight.remove(&number) else {
             return;
@@ -221,7 +221,10 @@ impl<P: Propose> Pump<P> {
             return entry.refuse(&SubmitError::Unknown);
         }
         let mut decided = committed.operations.into_iter().zip(committed.outcomes);
-        for mut waiter in entry.waiters {
+        for (at, mut waiter) in entry.waiters.into_iter().enumerate() {
+            if at > 0 && at % ANSWERS_PER_TURN == 0 {
+                tokio::task::yield_now().await;
+            }
             let own = decided.by_ref().take(waiter.operations).collect();
             waiter.answer(Ok(own));
         }

@@ -193,6 +193,21 @@ async fn the_first_operation_is_proposed_at_once_and_the_next_share_an_entry() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_first_callers_of_a_large_entry_run_before_the_last_are_answered() {
+    let log = Log::default();
+    let batcher = start(&log);
+    let numbers = 0..4 * ANSWERS_PER_TURN as u64;
+    let mut all =
+        Vec::from_iter(numbers.map(|number| batcher.submit(vec![admit(number)], None).unwrap()));
+    all.remove(0).await.unwrap();
+    assert_eq!(log.entries().len(), 1);
+    assert!(all.last_mut().unwrap().now_or_never().is_none());
+    for completion in all {
+        completion.await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_entry_delays_the_next_one_only_briefly() {
     let log = Log::with(&[Fate::Hang]);
     let batcher = start(&log);
