@@ -2,7 +2,9 @@
 
 use prost::Message;
 use std::path::PathBuf;
+use tonic_prost_build::manual::{Builder, Method, Service};
 
+const CODEC: &str = "crate::codec::Codec";
 const SCHEMA: &str = "schema";
 const FILES: &[&str] = &[
     "weir/v1/access.proto",
@@ -28,7 +30,26 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Ordered maps make the encoding deterministic.
         .btree_map(".")
         .bytes(".")
+        .codec_path(CODEC)
         .emit_rerun_if_changed(false)
         .compile_fds(descriptors)?;
+    Builder::new().compile(&[encoded_sessions()]);
     Ok(())
+}
+
+/// `SessionService` a second time, with its messages left encoded; see `src/frame.rs`.
+fn encoded_sessions() -> Service {
+    let method = Method::builder()
+        .name("session")
+        .route_name("Session")
+        .input_type("crate::frame::Encoded<crate::v1::SessionRequest>")
+        .output_type("crate::frame::Encoded<crate::v1::SessionResponse>")
+        .client_streaming()
+        .server_streaming()
+        .codec_path(CODEC);
+    Service::builder()
+        .package("weir.v1")
+        .name("SessionService")
+        .method(method.build())
+        .build()
 }

@@ -188,7 +188,11 @@ impl Client {
                 page_size: PAGE_TARGETS_MAX,
                 page_token,
             };
-            let page = self.owner.shared.send(None, node, request, timeout).await?;
+            let page = self
+                .owner
+                .shared
+                .send(None, node, &request, timeout)
+                .await?;
             list.targets.extend(page.targets);
             list.shards.extend(page.shards);
             page_token = page.next_page_token;
@@ -212,7 +216,7 @@ impl Client {
             let answer = self
                 .owner
                 .shared
-                .send(None, &address, request, ADMIN_TIMEOUT);
+                .send(None, &address, &request, ADMIN_TIMEOUT);
             let Some(status) = answer.await.ok().and_then(|mut all| all.nodes.pop()) else {
                 continue;
             };

@@ -23,6 +23,8 @@ use weir_admission::planted::Bug;
 pub(crate) struct AttemptDriver {
     owner: Arc<Owner>,
     call: Arc<CheckedCall>,
+    /// The shard, if it was known at the start. It never changes.
+    shard: ShardKey,
     ticket: Ticket,
     /// The call's own deadline.
     deadline_at: Option<Instant>,
@@ -82,6 +84,7 @@ impl AttemptDriver {
         let unconfirmed = ticket.is_some();
         let ticket = ticket.unwrap_or_else(|| Ticket::new(&owner.shared.rng));
         AttemptDriver {
+            shard: owner.shared.shard_of(&call.target),
             owner,
             call,
             ticket,

@@ -256,7 +256,7 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, job: BackgroundJob) -> Su
             .err(),
         BackgroundJobKind::CancelOnce(request) => {
             let sent = shared
-                .send_to(&destination, request, shared.try_timeout(shard) * 2)
+                .send_to(&destination, &request, shared.try_timeout(shard) * 2)
                 .await;
             if let Err(failure) = sent {
                 tracing::debug!(?failure, "a late grant was not returned at once");
@@ -303,7 +303,7 @@ async fn send_probe(shared: Arc<Shared>, probe: Probe) -> Subtask {
             for _ in 0..=HINTS_IN_A_ROW_MAX {
                 let node = shared.node_serving::<AdmitRequest>(probe.shard);
                 match shared
-                    .send_past_breaker(probe.shard, &node, ask.clone(), timeout)
+                    .send_past_breaker(probe.shard, &node, &ask, Instant::now(), timeout)
                     .await
                     .inspect_err(|failure| shared.ask_failed(probe.shard, &node, failure))
                 {
@@ -331,7 +331,7 @@ async fn read_policy(shared: Arc<Shared>, target: TargetName) -> Subtask {
     let request = GetTargetRequest {
         target: target.as_str().to_owned(),
     };
-    let until = Instant::now() + shared.answer_within(&target);
+    let until = Instant::now() + shared.answer_within(shared.shard_of(&target));
     let destination = Destination::Target(target.clone());
     match shared.deliver(&destination, request, until).await {
         Ok(answer) => {
@@ -348,7 +348,7 @@ async fn read_policy(shared: Arc<Shared>, target: TargetName) -> Subtask {
 
 async fn send_report(shared: Arc<Shared>, batch: Batch) -> Subtask {
     let sent_at = Instant::now();
-    let answer_by = sent_at + shared.answer_within(&batch.target);
+    let answer_by = sent_at + shared.answer_within(shared.shard_of(&batch.target));
     let until = batch.until.map_or(answer_by, |until| until.min(answer_by));
     let request = ReportRequest { calls: batch.calls };
     let destination = Destination::Target(batch.target.clone());

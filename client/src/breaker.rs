@@ -150,6 +150,11 @@ impl Breaker {
         }
     }
 
+    /// True while the shard is neither silent nor out.
+    pub(crate) fn is_answering(&self) -> bool {
+        matches!(self.state, State::Answering)
+    }
+
     /// True while the shard is out.
     pub(crate) fn is_out(&self) -> bool {
         match self.state {

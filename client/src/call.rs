@@ -5,7 +5,6 @@ use crate::rng::ClientRng;
 use crate::{Error, Ticket};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;
@@ -14,6 +13,7 @@ use weir_admission::{Amounts, DimensionName, NameError, TargetName};
 use weir_proto::convert::Violations;
 use weir_proto::convert::admit::check_call;
 use weir_proto::convert::session::NameCache;
+use weir_proto::frame::{AskNumbers, Operation};
 use weir_proto::v1::{AdmitRequest, CancelRequest};
 
 /// One logical call: target, tenant, priority and cost.
@@ -118,12 +118,13 @@ impl AdmissionId {
     }
 }
 
-/// All 32 digits. `format!` would grow its buffer while it pads.
+/// All 32 digits, in a fraction of the time that `format!` takes.
 fn hexadecimal(number: u128) -> String {
-    let mut text = String::with_capacity(32);
-    // Writing to a string cannot fail.
-    let _ = write!(text, "{number:032x}");
-    text
+    let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
+    let pairs = number
+        .to_be_bytes()
+        .map(|byte| [digit(byte >> 4), digit(byte & 15)]);
+    String::from_utf8(pairs.as_flattened().to_vec()).unwrap_or_default()
 }
 
 impl PartialEq for AdmissionId {
@@ -169,9 +170,14 @@ impl CheckedCall {
     /// An ask without attempt and number.
     pub(crate) fn ask(&self) -> AdmitRequest {
         AdmitRequest {
-            admission_id: self.admission_id(),
+            admission_id: self.admission_id().to_owned(),
             ..AdmitRequest::clone(&self.terms)
         }
+    }
+
+    /// An ask, encoded for a session.
+    pub(crate) fn operation(&self, numbers: AskNumbers) -> Operation {
+        Operation::ask(&self.terms, self.admission_id(), numbers)
     }
 
     /// The upper bound in every dimension: the charge of an ungated call until it is settled.
@@ -182,8 +188,8 @@ impl CheckedCall {
     }
 
     /// The check has drawn it.
-    fn admission_id(&self) -> String {
-        self.id.0.get().cloned().unwrap_or_default()
+    fn admission_id(&self) -> &str {
+        self.id.0.get().map_or("", String::as_str)
     }
 
     /// The request to cancel what the attempt got by asks up to the ticket's.
@@ -191,7 +197,7 @@ impl CheckedCall {
         CancelRequest {
             target: self.terms.target.clone(),
             tenant: self.terms.tenant.clone(),
-            admission_id: self.admission_id(),
+            admission_id: self.admission_id().to_owned(),
             attempt: ticket.attempt,
             ask: ticket.ask,
         }
@@ -206,7 +212,7 @@ fn invalid(violations: &Violations) -> Error {
     }
 }
 
-fn check_name<T>(field: &str, name: Result<T, NameError>) -> Result<T, Error> {
+fn check_name<T>(field: impl std::fmt::Display, name: Result<T, NameError>) -> Result<T, Error> {
     name.map_err(|error| Error::Invalid {
         message: format!("{field} {error}"),
     })
@@ -226,7 +232,7 @@ pub(crate) fn check_amounts(field: &str, units: &BTreeMap<String, u64>) -> Resul
     for (dimension, units) in units {
         let name = DimensionName::new(dimension);
         list.push((
-            check_name(&format!("{field}[{dimension:?}]"), name)?,
+            check_name(format_args!("{field}[{dimension:?}]"), name)?,
             *units,
         ));
     }

@@ -15,9 +15,10 @@ pub(crate) fn is_simulated() -> bool {
 /// True if the timer's clock runs by itself. tokio does not say whether it is paused, but a paused clock moves only
 /// between polls. A coarse clock stands still for a while too, but then together with the system's.
 fn moves_on_from(reading: Instant) -> bool {
+    let has_moved = || Instant::now() != reading;
     let is_coarse =
-        (0..CLOCK_READINGS_MAX).all(|_| std::time::Instant::now() == reading.into_std());
-    is_coarse || (0..CLOCK_READINGS_MAX).any(|_| Instant::now() != reading)
+        || (0..CLOCK_READINGS_MAX).all(|_| std::time::Instant::now() == reading.into_std());
+    has_moved() || is_coarse() || (0..CLOCK_READINGS_MAX).any(|_| has_moved())
 }
 
 /// A point in time, read from all clocks.

@@ -111,7 +111,7 @@ impl Connections {
     pub(crate) async fn send<R: Rpc>(
         &self,
         address: &Address,
-        message: R,
+        message: &R,
         asked_at: Instant,
         timeout: Duration,
     ) -> Result<Timed<R::Answer>, Failure> {
@@ -126,23 +126,18 @@ impl Connections {
             };
             (connection.channel.clone(), path)
         };
-        let message = match path {
-            SendPath::Unary => message,
+        match path {
+            SendPath::Unary => {}
             SendPath::Closed(failure) => return Err(failure),
-            SendPath::Session(caller) => {
-                // Only a session that is not open yet can turn out to be unsupported.
-                let fallback = (!caller.is_open()).then(|| message.clone());
-                match (caller.call(message, asked_at, timeout).await, fallback) {
-                    (Ok(TimedAnswer { handed_at, answer }), _) => {
-                        let answer = R::read(answer).ok_or_else(Failure::invalid_answer)?;
-                        return Ok(Timed { handed_at, answer });
-                    }
-                    (Err(CallFailure::Failed(failure)), _) => return Err(failure),
-                    (Err(CallFailure::Unimplemented), Some(message)) => message,
-                    (Err(CallFailure::Unimplemented), None) => return Err(Failure::not_accepted()),
+            SendPath::Session(caller) => match caller.call(message, asked_at, timeout).await {
+                Ok(TimedAnswer { handed_at, answer }) => {
+                    let answer = R::read(answer).ok_or_else(Failure::invalid_answer)?;
+                    return Ok(Timed { handed_at, answer });
                 }
-            }
-        };
+                Err(CallFailure::Failed(failure)) => return Err(failure),
+                Err(CallFailure::Unimplemented) => {}
+            },
+        }
         // Boxed, or the future of every caller would have room for it, also in a session.
         Box::pin(send_unary(&channel, message, asked_at, timeout)).await
     }
@@ -252,16 +247,18 @@ impl Connections {
 /// Makes a unary call, and waits for the answer until `timeout` after `asked_at`.
 async fn send_unary<R: Rpc>(
     channel: &Channel,
-    message: R,
+    message: &R,
     asked_at: Instant,
     timeout: Duration,
 ) -> Result<Timed<R::Answer>, Failure> {
     let handed_at = Moment::now();
     let left = (asked_at + timeout).saturating_duration_since(handed_at.instant());
-    let mut request = Request::new(message);
-    // Lets the node drop the work when the caller has stopped waiting.
-    request.set_timeout(left);
-    match tokio::time::timeout(left, R::send(request, channel.clone())).await {
+    let mut request = Request::new(message.clone());
+    // Lets the node drop the work when the caller has stopped waiting. In whole milliseconds the header repeats, and
+    // HTTP/2 sends it as an index.
+    let left_ms = u64::try_from(left.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX);
+    request.set_timeout(Duration::from_millis(left_ms));
+    match tokio::time::timeout_at(asked_at + timeout, R::send(request, channel.clone())).await {
         Ok(Ok(response)) => Ok(Timed {
             handed_at,
             answer: response.into_inner(),

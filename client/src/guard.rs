@@ -20,6 +20,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::TargetName;
 use weir_admission::limits::CALLER_DURATION_MAX;
+use weir_proto::frame::{Admitted, Charged};
 use weir_proto::v1::{self, CallOutcome, ExtendStatus, ReleaseRequest, ReleaseStatus};
 
 /// Permission to send one call now, and the obligation to report how it ended.
@@ -32,7 +33,7 @@ pub struct Guard {
     owner: Arc<Owner>,
     target: TargetName,
     right: Right,
-    charged: BTreeMap<String, u64>,
+    charged: Charged,
     /// What to release on drop; `None` when nothing is left to do.
     end: Option<End>,
     /// True once a release was sent.
@@ -197,7 +198,7 @@ impl Client {
 }
 
 impl Guard {
-    pub(crate) fn granted(owner: Arc<Owner>, held: HeldGrant, admitted: v1::Admitted) -> Guard {
+    pub(crate) fn granted(owner: Arc<Owner>, held: HeldGrant, admitted: Admitted) -> Guard {
         let held = Arc::new(held);
         let confirm_after = Duration::from_micros(admitted.confirm_after_us);
         let confirmation = held.confirm_after(confirm_after, &owner.shared);
@@ -228,7 +229,7 @@ impl Guard {
             owner,
             target,
             right: Right::Ungated { key },
-            charged,
+            charged: charged.into(),
             end: None,
             released: false,
             confirmation: None,
@@ -237,7 +238,7 @@ impl Guard {
 
     /// Units charged per dimension: the cluster's estimate, or the upper bound for an ungated call.
     pub fn charged(&self) -> &BTreeMap<String, u64> {
-        &self.charged
+        self.charged.get()
     }
 
     /// True if the call goes out without a decision by the cluster.
@@ -417,11 +418,12 @@ impl Guard {
             return Ok(Settlement::Already);
         };
         let shared = self.owner.shared.clone();
-        if shared.shard_table.is_out(shared.shard_of(&self.target)) {
+        let shard = shared.shard_of(&self.target);
+        if shared.shard_table.is_out(shard) {
             return Ok(Settlement::Pending);
         }
         let destination = Destination::Target(self.target.clone());
-        let until = Instant::now() + shared.answer_within(&self.target);
+        let until = Instant::now() + shared.answer_within(shard);
         self.released = true;
         match shared
             .deliver_on(
@@ -475,7 +477,7 @@ impl fmt::Debug for Guard {
         f.debug_struct("Guard")
             .field("target", &self.target)
             .field("ungated", &self.is_ungated())
-            .field("charged", &self.charged)
+            .field("charged", self.charged())
             .finish_non_exhaustive()
     }
 }

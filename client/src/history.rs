@@ -55,7 +55,7 @@ async fn ask_all(
         let address: Address = Arc::from(node.address.as_str());
         let (shared, request, id) = (shared.clone(), request.clone(), node.node_id);
         asks.spawn(async move {
-            let answer = shared.send(None, &address, request, ADMIN_TIMEOUT).await;
+            let answer = shared.send(None, &address, &request, ADMIN_TIMEOUT).await;
             (place, (id, answer))
         });
     }

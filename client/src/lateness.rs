@@ -12,7 +12,7 @@ use crate::limits::REPLY_WINDOW_MAX;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::planted::Bug;
-use weir_proto::v1;
+use weir_proto::frame::Admitted;
 
 /// See the module.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +35,7 @@ impl Lateness {
         asked_at: Moment,
         took: Duration,
         wanted: Duration,
-        admitted: &v1::Admitted,
+        admitted: &Admitted,
     ) -> Lateness {
         Lateness {
             asked_at,

@@ -1,15 +1,16 @@
 //! The RPCs of the client. tonic's generated clients are used only here, and where sessions are opened.
 
 use crate::Channel;
+use crate::call::CheckedCall;
 use crate::limits::ANSWER_BYTES_MAX;
 use std::future::Future;
-use tonic::metadata::AsciiMetadataValue;
+use std::sync::Arc;
 use tonic::{Code, Request, Response, Status};
 use weir_proto::error::{Reason, WireError};
+use weir_proto::frame::{Answer, AskAnswer, AskNumbers, Operation};
 use weir_proto::v1::access_service_client::AccessServiceClient;
 use weir_proto::v1::audit_service_client::AuditServiceClient;
-use weir_proto::v1::session_answer::Answer;
-use weir_proto::v1::session_operation::Operation;
+use weir_proto::v1::session_answer;
 use weir_proto::v1::{
     self, admission_service_client::AdmissionServiceClient,
     cluster_service_client::ClusterServiceClient, history_service_client::HistoryServiceClient,
@@ -40,7 +41,12 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
     const AT_BRANCH: bool = Self::IN_SESSIONS || Self::MUST_ARRIVE;
 
     /// The request as a session operation.
-    fn operation(self) -> Option<Operation> {
+    fn operation(&self) -> Option<Operation> {
+        None
+    }
+
+    /// The attempt that wants to be woken, if any.
+    fn waiter(&self) -> Option<u64> {
         None
     }
 
@@ -50,36 +56,69 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
     }
 }
 
-/// A request that names its caller's span if it is sent as a unary call.
+/// One ask of a call. In a session it is written straight from the call.
 #[derive(Clone)]
-pub(crate) struct Traced<R> {
-    /// Boxed, since every future that it passes through keeps room for it.
-    pub(crate) message: Box<R>,
-    pub(crate) traceparent: Option<AsciiMetadataValue>,
+pub(crate) struct Ask {
+    pub(crate) call: Arc<CheckedCall>,
+    pub(crate) numbers: AskNumbers,
 }
 
-impl<R: Rpc> Rpc for Traced<R> {
-    type Answer = R::Answer;
-    const COMMITS: bool = R::COMMITS;
-    const MUST_ARRIVE: bool = R::MUST_ARRIVE;
-    const IN_SESSIONS: bool = R::IN_SESSIONS;
+impl Rpc for Ask {
+    type Answer = AskAnswer;
+    const COMMITS: bool = true;
+    const IN_SESSIONS: bool = true;
+
+    fn send(
+        mut request: Request<Self>,
+        channel: Channel,
+    ) -> impl Future<Output = Result<Response<AskAnswer>, Status>> + Send {
+        if let Some(traceparent) = request.get_ref().call.traceparent.clone() {
+            request.metadata_mut().insert("traceparent", traceparent);
+        }
+        Rpc::send(
+            request.map(|it| it.numbers.put_into(it.call.ask())),
+            channel,
+        )
+    }
+
+    fn operation(&self) -> Option<Operation> {
+        Some(self.call.operation(self.numbers))
+    }
+
+    fn waiter(&self) -> Option<u64> {
+        self.numbers.wake.then_some(self.numbers.attempt)
+    }
+
+    fn read(answer: Answer) -> Option<AskAnswer> {
+        v1::AdmitRequest::read(answer)
+    }
+}
+
+impl Rpc for v1::AdmitRequest {
+    type Answer = AskAnswer;
+    const COMMITS: bool = true;
+    const IN_SESSIONS: bool = true;
 
     async fn send(
         mut request: Request<Self>,
         channel: Channel,
-    ) -> Result<Response<R::Answer>, Status> {
-        if let Some(traceparent) = request.get_mut().traceparent.take() {
-            request.metadata_mut().insert("traceparent", traceparent);
+    ) -> Result<Response<AskAnswer>, Status> {
+        // After a unary call there is no stream to send a wake on.
+        request.get_mut().wake = false;
+        let mut client =
+            AdmissionServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        Ok(client.admit(request).await?.map(AskAnswer::from))
+    }
+
+    fn operation(&self) -> Option<Operation> {
+        Some(self.into())
+    }
+
+    fn read(answer: Answer) -> Option<AskAnswer> {
+        match answer {
+            Answer::Ask(answer) => Some(answer),
+            Answer::Other(_) => None,
         }
-        R::send(request.map(|it| *it.message), channel).await
-    }
-
-    fn operation(self) -> Option<Operation> {
-        self.message.operation()
-    }
-
-    fn read(answer: Answer) -> Option<R::Answer> {
-        R::read(answer)
     }
 }
 
@@ -87,7 +126,7 @@ macro_rules! rpc {
     ($($client:ident . $method:ident ( $request:ident ) -> $answer:ident, commits $commits:literal
         $(, on error $explain:expr)?
         $(, must arrive $must_arrive:literal)?
-        $(, in sessions $kind:ident, elsewhere $without:expr)?;)*) => {$(
+        $(, in sessions $kind:ident)?;)*) => {$(
         impl Rpc for v1::$request {
             type Answer = v1::$answer;
             const COMMITS: bool = $commits;
@@ -97,7 +136,6 @@ macro_rules! rpc {
                 request: Request<Self>,
                 channel: Channel,
             ) -> Result<Response<Self::Answer>, Status> {
-                $(let request = request.map($without);)?
                 let client = $client::new(channel);
                 client.max_decoding_message_size(ANSWER_BYTES_MAX).$method(request).await$(.map_err($explain))?
             }
@@ -105,12 +143,12 @@ macro_rules! rpc {
             $(
                 const IN_SESSIONS: bool = true;
 
-                fn operation(self) -> Option<Operation> {
-                    Some(Operation::$kind(self))
+                fn operation(&self) -> Option<Operation> {
+                    Some(self.into())
                 }
 
                 fn read(answer: Answer) -> Option<Self::Answer> {
-                    if let Answer::$kind(answer) = answer {
+                    if let Answer::Other(Some(answer)) = answer && let session_answer::Answer::$kind(answer) = *answer {
                         Some(answer)
                     } else {
                         None
@@ -130,20 +168,10 @@ pub(crate) fn too_old(status: Status) -> Status {
     WireError::new(Reason::RulesTooOld, message).to_status()
 }
 
-/// After a unary call there is no stream to send a wake on.
-fn without_wake(ask: v1::AdmitRequest) -> v1::AdmitRequest {
-    v1::AdmitRequest { wake: false, ..ask }
-}
-
 rpc! {
-    AdmissionServiceClient.admit(AdmitRequest) -> AdmitResponse, commits true,
-        in sessions Admit, elsewhere without_wake;
-    AdmissionServiceClient.release(ReleaseRequest) -> ReleaseResponse, commits true, must arrive true,
-        in sessions Release, elsewhere std::convert::identity;
-    AdmissionServiceClient.cancel(CancelRequest) -> CancelResponse, commits true, must arrive true,
-        in sessions Cancel, elsewhere std::convert::identity;
-    AdmissionServiceClient.extend(ExtendRequest) -> ExtendResponse, commits true,
-        in sessions Extend, elsewhere std::convert::identity;
+    AdmissionServiceClient.release(ReleaseRequest) -> ReleaseResponse, commits true, must arrive true, in sessions Release;
+    AdmissionServiceClient.cancel(CancelRequest) -> CancelResponse, commits true, must arrive true, in sessions Cancel;
+    AdmissionServiceClient.extend(ExtendRequest) -> ExtendResponse, commits true, in sessions Extend;
     AdmissionServiceClient.report(ReportRequest) -> ReportResponse, commits true, must arrive true;
     TargetsServiceClient.put_target(PutTargetRequest) -> PutTargetResponse, commits true;
     TargetsServiceClient.get_target(GetTargetRequest) -> GetTargetResponse, commits false;

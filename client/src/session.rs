@@ -22,7 +22,6 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use weir_proto::v1::ClientHello;
-use weir_proto::v1::session_operation::Operation;
 
 /// A session that accepts calls. Dropping it ends the stream as soon as the calls in it have ended.
 pub(crate) struct Session {
@@ -114,15 +113,10 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// True once the node has sent its hello.
-    pub(crate) fn is_open(&self) -> bool {
-        lock(&self.shared.queue).was_open()
-    }
-
     /// Sends one operation and waits for its answer until `timeout` after `since`.
     pub(crate) async fn call<R: Rpc>(
         &self,
-        message: R,
+        message: &R,
         since: Instant,
         timeout: Duration,
     ) -> Result<TimedAnswer, CallFailure> {
@@ -143,19 +137,12 @@ impl Caller {
     /// Queues an operation. Returns its sequence number, the receiver of its reply, and its attempt if that wants wakes.
     fn push<R: Rpc>(
         &self,
-        message: R,
+        message: &R,
         until: Instant,
     ) -> Result<(u64, oneshot::Receiver<Reply>, Option<u64>), CallFailure> {
         let invalid = || CallFailure::Failed(Failure::invalid_answer());
         let operation = message.operation().ok_or_else(invalid)?;
-        let waiter = match &operation {
-            Operation::Admit(ask) if ask.wake => Some(ask.attempt),
-            Operation::Admit(_)
-            | Operation::Release(_)
-            | Operation::Cancel(_)
-            | Operation::Extend(_)
-            | Operation::Report(_) => None,
-        };
+        let waiter = message.waiter();
         if let Some(attempt) = waiter {
             self.shared.wakes.set_session(attempt, self.shared.id);
         }

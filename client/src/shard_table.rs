@@ -316,10 +316,12 @@ impl ShardTable {
     }
 
     /// Records an answer to a real request.
-    pub(crate) fn answered(&self, key: ShardKey, now: Instant) {
+    pub(crate) fn answered(&self, key: ShardKey) {
         let recovered = self.with(key, |record| {
-            let ended = record.breaker.answered(now);
-            record.ended(key, ended);
+            if !record.breaker.is_answering() {
+                let ended = record.breaker.answered(Instant::now());
+                record.ended(key, ended);
+            }
             record.single_flight.take().is_some()
         });
         if recovered {

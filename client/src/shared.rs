@@ -122,9 +122,9 @@ impl Shared {
         try_timeout.given(forecast.per_try.min(decision))
     }
 
-    /// How long a caller waits for an answer about a target, over all tries.
-    pub(crate) fn answer_within(&self, target: &TargetName) -> Duration {
-        let forecast = self.shard_table.forecast(self.shard_of(target));
+    /// How long a caller waits for an answer from a shard, over all tries.
+    pub(crate) fn answer_within(&self, shard: ShardKey) -> Duration {
+        let forecast = self.shard_table.forecast(shard);
         self.options.answer_within.given(forecast.per_decision)
     }
 

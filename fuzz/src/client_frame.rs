@@ -1,7 +1,7 @@
 //! Messages from clients: session messages and every unary request.
 //!
 //! Decoding never panics and uses memory in proportion to the input. Violations name their fields and fit into an
-//! answer. An accepted operation survives storing and sending it.
+//! answer. An accepted operation survives storing and sending it. The frames of a session are read as prost reads them.
 
 use crate::kind;
 use crate::memory::{self, Memory};
@@ -11,6 +11,7 @@ use weir_admission::{Operation, Principal, Stamp};
 use weir_proto::convert::session::NameCache;
 use weir_proto::convert::{self, Caller, Violations};
 use weir_proto::error::WireError;
+use weir_proto::frame::{self, Encoded, RequestReader, Requested};
 use weir_proto::limits::{VIOLATION_TEXT_BYTES_MAX, VIOLATIONS_MAX};
 use weir_proto::stored::{decode_batch, encode_batch};
 use weir_proto::v1;
@@ -140,20 +141,45 @@ fn only_refused<T>(read: Result<T, Violations>) -> Vec<Answer> {
 
 fn read_session(bytes: &[u8]) -> Vec<Answer> {
     use v1::session_request::Message as Received;
-    decoded(bytes, |request: v1::SessionRequest| match request.message {
-        Some(Received::Hello(hello)) => only_refused(convert::session::read_hello(hello)),
-        Some(Received::Frame(frame)) => match convert::session::check_frame(&frame, 0) {
-            Ok(last) => {
-                assert!(last >= frame.operations.len() as u64, "sequences rise");
-                let operations = frame.operations.into_iter();
-                let mut names = NameCache::default();
-                let read = |it: v1::SessionOperation| read_maybe(&mut names, it.operation, true);
-                operations.map(read).collect()
-            }
-            Err(violations) => vec![Err(violations)],
-        },
-        None => Vec::new(),
-    })
+    let by_prost = v1::SessionRequest::decode(bytes)
+        .ok()
+        .and_then(|it| it.message);
+    let by_prost = by_prost.map(|message| match message {
+        Received::Hello(hello) => frame::Request::Hello(hello),
+        Received::Frame(frame) => {
+            frame::Request::Frame(frame.operations.into_iter().map(Into::into).collect())
+        }
+    });
+    let by_hand = with_caller(true, |caller| {
+        let (names, allows) = (&mut NameCache::default(), &|_: &str, _: &str| true);
+        let message = Encoded::new(bytes.to_vec());
+        RequestReader {
+            names,
+            caller,
+            allows,
+        }
+        .read(&message)
+    });
+    let [by_prost, by_hand] = [by_prost, by_hand.ok().flatten()].map(|it| it.map(check_session));
+    assert!(by_hand == by_prost, "a node reads what prost would");
+    by_hand.unwrap_or_default()
+}
+
+fn check_session(request: frame::Request) -> Vec<Answer> {
+    let operations = match request {
+        frame::Request::Hello(hello) => return only_refused(convert::session::read_hello(hello)),
+        frame::Request::Frame(operations) => operations,
+    };
+    match convert::session::check_frame(&operations, 0) {
+        Ok(last) => assert!(last >= operations.len() as u64, "sequences rise"),
+        Err(violations) => return vec![Err(violations)],
+    }
+    let mut names = NameCache::default();
+    let check = |numbered: frame::Numbered| match numbered.operation {
+        Requested::Checked(ask) => Ok(Operation::Admit(ask)),
+        Requested::Unchecked(wire) => read_maybe(&mut names, wire.map(|it| *it), true),
+    };
+    operations.into_iter().map(check).collect()
 }
 
 fn read_session_operation(operation: Wire, wakes: bool) -> Answer {

@@ -28,10 +28,11 @@ use crate::metrics::Metrics;
 use crate::road;
 use crate::shards::Shards;
 use crate::wakes::Wakes;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 use tracing::Span;
 use weir_admission::{Operation, RegionName, ShardId};
+use weir_proto::convert::session::NameCache;
 use weir_proto::error::WireError;
 
 /// The desk of one node.
@@ -40,6 +41,8 @@ pub(crate) struct Desk {
     metrics: Metrics,
     wakes: Wakes,
     branches: Arc<Branches>,
+    /// Shared by all callers, since many send one operation at a time.
+    names: Mutex<NameCache>,
 }
 
 /// What stays at the desk while an order is decided.
@@ -63,6 +66,7 @@ impl Desk {
             metrics: metrics.clone(),
             wakes: wakes.clone(),
             branches: branches.clone(),
+            names: Mutex::default(),
         }
     }
 
@@ -81,7 +85,7 @@ impl Desk {
     ) -> Result<R::Response, WireError> {
         let performed = async {
             let arrived = Instant::now();
-            let order = request.check(&mut Checker::new(&self.shards, pass))?;
+            let order = request.check(&Checker::new(self, pass))?;
             if let Some(target) = order.operations.first().and_then(Operation::target) {
                 road::about(target, order.shard);
             }

@@ -331,6 +331,8 @@ pub const OTLP_CLOSE_WITHIN: Duration = Duration::from_millis(400);
 
 const _: () = assert!(OTLP_BATCH_MAX <= OTLP_QUEUE_MAX);
 const _: () = assert!(SUBMISSION_OPERATIONS_MAX <= ENTRY_OPERATIONS_MAX);
+// The answers to one frame fit into one.
+const _: () = assert!(FRAME_OPERATIONS_MAX <= SESSION_ANSWERS_MAX);
 // A frame whose operations belong to one shard is one submission.
 const _: () = assert!(FRAME_OPERATIONS_MAX == SUBMISSION_OPERATIONS_MAX);
 const _: () = assert!(SESSION_ASKS_MAX + FRAME_OPERATIONS_MAX <= SESSION_OPERATIONS_MAX);

@@ -48,6 +48,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
 use tonic::transport::server::Connected;
 use tonic_health::pb::health_server::HealthServer;
+use weir_proto::frame::service::session_service_server::SessionServiceServer;
 use weir_proto::limits::FRAME_BYTES_MAX;
 use weir_proto::peer::v1::branch_service_server::BranchServiceServer;
 use weir_proto::v1::access_service_server::AccessServiceServer;
@@ -57,7 +58,6 @@ use weir_proto::v1::backup_service_server::BackupServiceServer;
 use weir_proto::v1::cluster_service_server::ClusterServiceServer;
 use weir_proto::v1::history_service_server::HistoryServiceServer;
 use weir_proto::v1::members_service_server::MembersServiceServer;
-use weir_proto::v1::session_service_server::SessionServiceServer;
 use weir_proto::v1::targets_service_server::TargetsServiceServer;
 use weir_raft::{Connector, Failure, Groups, Host, Retention, StartError, peer_server};
 

@@ -1,10 +1,13 @@
 //! Wire formats and stored formats.
 //!
 //! [`v1`] is the client API and [`peer::v1`] the protocol between nodes, both generated from `schema/`. [`convert`]
-//! checks all requests, [`error`] is the table of errors, and [`stored`] encodes what outlives a process.
+//! checks all requests, [`error`] is the table of errors, [`frame`] writes and reads the frames of sessions, and [`stored`] encodes
+//! what outlives a process.
 
+mod codec;
 pub mod convert;
 pub mod error;
+pub mod frame;
 pub mod limits;
 mod name;
 mod name_cache;

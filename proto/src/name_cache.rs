@@ -14,7 +14,7 @@ use weir_admission::{
 #[derive(Debug, Default)]
 pub struct NameCache {
     pub(crate) targets: Recent<TargetName, 4>,
-    pub(crate) tenants: Recent<TenantName, 2>,
+    pub(crate) tenants: Recent<TenantName, 8>,
     pub(crate) principals: Recent<Principal, 2>,
     pub(crate) priorities: Recent<PriorityName, 4>,
     pub(crate) dimensions: Recent<DimensionName, DIMENSIONS_MAX>,

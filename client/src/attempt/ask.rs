@@ -11,14 +11,15 @@ use crate::clock::Moment;
 use crate::connections::Timed;
 use crate::failure::{Cause, Failure, Silence};
 use crate::lateness::given_us;
-use crate::rpc::Traced;
+use crate::rpc::Ask;
 use crate::shard_table::ShardKey;
 use crate::{Answer, Error};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::limits::CALLER_DURATION_MAX;
+use weir_proto::frame::{AskAnswer, AskNumbers, Decision};
 use weir_proto::region::next_stride;
-use weir_proto::v1::{self, AdmitRequest, AdmitResponse, admit_response::Decision};
+use weir_proto::v1;
 
 /// The result of one try.
 pub(super) enum Step {
@@ -34,9 +35,9 @@ impl AttemptDriver {
         &mut self,
         shard: ShardKey,
         decision: &mut DecisionState,
+        now: Instant,
     ) -> Result<Step, Error> {
         let shared = self.owner.shared.clone();
-        let now = Instant::now();
         let remaining = decision.until.saturating_duration_since(now);
         if remaining.is_zero() {
             return Ok(Step::Failed(Failure::cut_short(remaining)));
@@ -65,13 +66,15 @@ impl AttemptDriver {
                 Err(failure) => Err(failure),
             },
             Some(_) => {
-                let request = Traced {
-                    message: Box::new(self.next_ask(window)?),
-                    traceparent: self.call.traceparent.clone(),
+                let request = Ask {
+                    numbers: self.next_ask(window)?,
+                    call: self.call.clone(),
                 };
-                let node = shared.node_serving::<AdmitRequest>(shard);
+                let node = shared.node_serving::<Ask>(shard);
                 shared.counters.asks.add(1);
-                let sent = shared.send_timed(shard, &node, request, timeout).await;
+                let sent = shared
+                    .send_timed(shard, &node, &request, now, timeout)
+                    .await;
                 sent.inspect_err(|failure| shared.ask_failed(shard, &node, failure))
             }
         };
@@ -89,7 +92,7 @@ impl AttemptDriver {
         }
     }
 
-    fn next_ask(&mut self, window: Duration) -> Result<AdmitRequest, Error> {
+    fn next_ask(&mut self, window: Duration) -> Result<AskNumbers, Error> {
         // Another holder of a ticket would send the same number, which home has to know as a duplicate. It would not
         // if a branch had asked with a lower one.
         let next = if self.unshared && self.owner.shared.options.region.is_some() {
@@ -104,7 +107,7 @@ impl AttemptDriver {
         let left = self
             .deadline_at
             .map(|at| at.saturating_duration_since(Instant::now()).as_micros());
-        Ok(AdmitRequest {
+        Ok(AskNumbers {
             attempt: self.ticket.attempt,
             ask,
             // Zero would mean no deadline.
@@ -114,7 +117,6 @@ impl AttemptDriver {
             }),
             wake: self.waiting.is_some(),
             answer_within_us: given_us(window),
-            ..self.call.ask()
         })
     }
 
@@ -122,7 +124,7 @@ impl AttemptDriver {
         &mut self,
         shard: ShardKey,
         wanted: Duration,
-        timed: Timed<AdmitResponse>,
+        timed: Timed<AskAnswer>,
     ) -> Result<Step, Error> {
         let (asked_at, answer) = (timed.handed_at, timed.answer);
         let received_at = Moment::now();

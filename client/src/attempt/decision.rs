@@ -53,9 +53,7 @@ impl AttemptDriver {
         let answer = self.ask_until(&mut decision).await?;
         if answer.is_usable() {
             let shared = &self.owner.shared;
-            shared
-                .shard_table
-                .usable_answer(shared.shard_of(&self.call.target));
+            shared.shard_table.usable_answer(self.shard());
         }
         let counters = &self.owner.shared.counters;
         match &answer {
@@ -80,20 +78,22 @@ impl AttemptDriver {
         // Set when the next ask follows without a pause, after a hint for example: it need not wait for its
         // turn again.
         let mut ask_at_once = false;
+        let mut started_at = Some(decision.started_at);
         loop {
             let shared = self.owner.shared.clone();
-            let shard = shared.shard_of(&self.call.target);
-            let asked_at = Instant::now();
+            let shard = self.shard();
+            let asked_at = started_at.take().unwrap_or_else(Instant::now);
             if let Verdict::UseMode { since } = shared.shard_table.verdict(shard, asked_at) {
                 return self.decide_by_mode(shard, since);
             }
-            if !ask_at_once && !self.may_ask(shard, decision).await {
+            let takes_turns = !ask_at_once && shared.shard_table.limits_asks(shard);
+            if takes_turns && !self.may_ask(shard, decision).await {
                 if Instant::now() < decision.until {
                     continue;
                 }
                 return self.give_up(shard, decision);
             }
-            let failure = match self.ask(shard, decision).await? {
+            let failure = match self.ask(shard, decision, asked_at).await? {
                 Step::Done(answer) => return Ok(answer),
                 Step::Routed => continue,
                 Step::Failed(failure) => failure,
@@ -159,9 +159,6 @@ impl AttemptDriver {
     /// until it is time to check again.
     async fn may_ask(&self, shard: ShardKey, decision: &DecisionState) -> bool {
         let shard_table = &self.owner.shared.shard_table;
-        if !shard_table.limits_asks(shard) {
-            return true;
-        }
         let mut recovered = pin!(shard_table.recovered());
         // Subscribe before checking, so that no notification is missed.
         recovered.as_mut().enable();
@@ -183,6 +180,11 @@ impl AttemptDriver {
 
     /// When the time of a decision is used up.
     pub(super) fn decide_by(&self, started_at: Instant) -> Instant {
-        self.or_deadline(started_at + self.owner.shared.answer_within(&self.call.target))
+        self.or_deadline(started_at + self.owner.shared.answer_within(self.shard()))
+    }
+
+    fn shard(&self) -> ShardKey {
+        self.shard
+            .or_else(|| self.owner.shared.shard_of(&self.call.target))
     }
 }

@@ -1,7 +1,7 @@
 //! From a grant to its guard, and back if it comes too late.
 //!
-//! The client rule ([`crate::lateness`]) is checked when the answer arrives, to avoid a useless sleep, and again just
-//! before the guard is returned, which also catches a process that stalled while sleeping.
+//! The client rule ([`crate::lateness`]) is checked when the answer arrives, and again after any sleep until the
+//! grant's start, which also catches a process that stalled meanwhile.
 
 use super::AttemptDriver;
 use super::ask::Step;
@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::TargetName;
-use weir_proto::v1;
+use weir_proto::frame::Admitted;
 
 /// An ask that was answered.
 pub(super) struct Exchange {
@@ -67,14 +67,14 @@ impl AttemptDriver {
     pub(super) async fn use_grant(
         &mut self,
         exchange: Exchange,
-        admitted: v1::Admitted,
+        admitted: Admitted,
     ) -> Result<Step, Error> {
         let Exchange {
             shard,
             wanted,
             asked_at,
             received_at,
-            sample,
+            mut sample,
         } = exchange;
         let start_in = Duration::from_micros(admitted.start_in_us);
         let Some(id) = admitted.grant.filter(|_| start_in <= RETRY_IN_MAX) else {
@@ -84,6 +84,7 @@ impl AttemptDriver {
         };
         let took = received_at.at_most_since(asked_at);
         let mut lateness = Lateness::new(asked_at, took, wanted, &admitted);
+        let mut in_time = lateness.check(received_at);
         if lateness.was_in_time() && start_in > Duration::ZERO {
             let cancel_on_drop = self.cancel_on_drop;
             // The next try could not find this grant, and would be charged again. If a ticket names the attempt,
@@ -91,11 +92,11 @@ impl AttemptDriver {
             self.cancel_on_drop |= self.unshared;
             received_at.sleep_for(start_in).await;
             self.cancel_on_drop = cancel_on_drop;
+            in_time = lateness.check(Moment::now());
+            let shard_table = &self.owner.shared.shard_table;
+            sample = shard_table.latency(shard, |it| it.used(sample, lateness.late_by()));
         }
-        // Nothing waits between here and the caller, so this check decides.
-        let in_time = lateness.check(Moment::now());
-        let shard_table = &self.owner.shared.shard_table;
-        let sample = shard_table.latency(shard, |it| it.used(sample, lateness.late_by()));
+        // Nothing waits between the last check and the caller, so it decides.
         if !in_time {
             let cause = if lateness.can_grow() {
                 Cause::WindowTooShort

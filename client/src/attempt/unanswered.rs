@@ -123,7 +123,7 @@ impl AttemptDriver {
         let shared = &self.owner.shared;
         // A decision that seems to wait longer was stopped with its process, and its timeouts are over before the
         // answers are read.
-        let earliest = now.checked_sub(shared.answer_within(&self.call.target));
+        let earliest = now.checked_sub(shared.answer_within(shared.shard_of(&self.call.target)));
         let since = earliest.map_or(since, |earliest| since.max(earliest));
         let out = shared
             .shard_table

@@ -87,7 +87,7 @@ impl HeldGrant {
         let destination = Destination::Target(self.resumption.target().clone());
         let timeout = shared.try_timeout(self.shard);
         if let Err(failure) = shared
-            .send_to(&destination, self.extend_request(), timeout)
+            .send_to(&destination, &self.extend_request(), timeout)
             .await
         {
             tracing::debug!(?failure, "a long call was not confirmed");

@@ -4,15 +4,14 @@
 use crate::clock::Moment;
 use crate::failure::{Cause, Failure, Silence};
 use crate::limits::SESSION_QUEUE_MAX;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::task::Waker;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
+use weir_proto::frame::{Answer, ClientFrame, Encoded, Operation};
 use weir_proto::limits::{FRAME_BYTES_MAX, FRAME_OPERATIONS_MAX};
-use weir_proto::v1::session_answer::Answer;
-use weir_proto::v1::session_operation::Operation;
-use weir_proto::v1::{ClientFrame, SessionAnswer, SessionLimits, SessionOperation};
+use weir_proto::v1::{SessionLimits, SessionRequest, session_answer};
 
 /// Overhead of an operation in bytes: keys, lengths, sequence and timeout.
 const OPERATION_BYTES: usize = 32;
@@ -49,6 +48,7 @@ struct Queued {
 
 /// An operation that waits for its answer.
 struct InFlight {
+    sequence: u64,
     handed_at: Moment,
     reply: oneshot::Sender<Reply>,
 }
@@ -56,7 +56,8 @@ struct InFlight {
 /// See the module.
 pub(super) struct OperationQueue {
     queue: VecDeque<Queued>,
-    in_flight: BTreeMap<u64, InFlight>,
+    /// In order of their sequence numbers, which is mostly that of their answers.
+    in_flight: VecDeque<InFlight>,
     next_sequence: u64,
     /// The node's limits; `None` until its hello has arrived. Nothing is sent before that.
     limits: Option<Limits>,
@@ -107,7 +108,7 @@ impl OperationQueue {
     pub(super) fn new() -> OperationQueue {
         OperationQueue {
             queue: VecDeque::new(),
-            in_flight: BTreeMap::new(),
+            in_flight: VecDeque::new(),
             next_sequence: 1,
             limits: None,
             received_at: None,
@@ -133,7 +134,7 @@ impl OperationQueue {
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         let (reply, answer) = oneshot::channel();
-        let bytes = operation.encoded_len() + OPERATION_BYTES;
+        let bytes = operation.size() + OPERATION_BYTES;
         self.queue.push_back(Queued {
             sequence,
             operation,
@@ -168,13 +169,26 @@ impl OperationQueue {
 
     /// The stage of an operation whose caller, which arrived at `since`, has stopped waiting.
     pub(super) fn stage(&self, sequence: u64, since: Instant) -> Stage {
-        if let Some(in_flight) = self.in_flight.get(&sequence) {
+        if let Some(in_flight) = self
+            .position(sequence)
+            .and_then(|at| self.in_flight.get(at))
+        {
             return Stage::Sent(in_flight.handed_at.instant());
         }
         match self.received_at {
             Some(received_at) if self.limits.is_some() && received_at >= since => Stage::Backlogged,
             Some(_) | None => Stage::Unsent,
         }
+    }
+
+    /// The index of an operation among those in flight.
+    fn position(&self, sequence: u64) -> Option<usize> {
+        if self.in_flight.front()?.sequence == sequence {
+            return Some(0);
+        }
+        self.in_flight
+            .binary_search_by_key(&sequence, |it| it.sequence)
+            .ok()
     }
 
     /// The node has sent its hello.
@@ -194,15 +208,15 @@ impl OperationQueue {
     }
 
     /// The next frame, if operations are queued and the node has room for them.
-    pub(super) fn next_frame(&mut self, now: Moment) -> Option<ClientFrame> {
+    pub(super) fn next_frame(&mut self, now: Moment) -> Option<Encoded<SessionRequest>> {
         let limits = self.limits?;
-        if self.is_room_too_small(limits) {
+        if self.queue.is_empty() || self.is_room_too_small(limits) {
             return None;
         }
-        let mut operations = Vec::with_capacity(self.queue.len().min(limits.operations));
-        let mut bytes = FRAME_BYTES;
-        while operations.len() < limits.operations && self.in_flight.len() < limits.in_flight {
-            let room = operations.is_empty()
+        let mut frame = ClientFrame::with_capacity(self.queue.len().min(limits.operations));
+        let (mut operations, mut bytes) = (0, FRAME_BYTES);
+        while operations < limits.operations && self.in_flight.len() < limits.in_flight {
+            let room = operations == 0
                 || self
                     .queue
                     .front()
@@ -215,18 +229,19 @@ impl OperationQueue {
                 continue;
             }
             bytes += next.bytes;
-            operations.push(SessionOperation {
+            operations += 1;
+            frame.push(
+                next.sequence,
+                micros_left(next.until, now.instant()),
+                &next.operation,
+            );
+            self.in_flight.push_back(InFlight {
                 sequence: next.sequence,
-                timeout_us: micros_left(next.until, now.instant()),
-                operation: Some(next.operation),
-            });
-            let in_flight = InFlight {
                 handed_at: now,
                 reply: next.reply,
-            };
-            self.in_flight.insert(next.sequence, in_flight);
+            });
         }
-        (!operations.is_empty()).then_some(ClientFrame { operations })
+        (operations > 0).then(|| frame.finish())
     }
 
     /// True if the node has too little room to be worth a frame. Otherwise a full session would settle into
@@ -239,18 +254,21 @@ impl OperationQueue {
     }
 
     /// Passes answers to their callers.
-    pub(super) fn answered(&mut self, answers: Vec<SessionAnswer>, now: Instant) {
+    pub(super) fn answered(&mut self, answers: Vec<(u64, Answer)>, now: Instant) {
         self.received_at = Some(now);
-        for SessionAnswer { sequence, answer } in answers {
-            let Some(InFlight { handed_at, reply }) = self.in_flight.remove(&sequence) else {
+        for (sequence, answer) in answers {
+            let in_flight = self
+                .position(sequence)
+                .and_then(|at| self.in_flight.remove(at));
+            let Some(InFlight {
+                handed_at, reply, ..
+            }) = in_flight
+            else {
                 tracing::debug!(sequence, "answer to an unknown operation");
                 continue;
             };
-            let result = match answer {
-                Some(Answer::Error(error)) => Err(CallFailure::Failed(Failure::of_session(error))),
-                Some(answer) => Ok(TimedAnswer { handed_at, answer }),
-                None => Err(CallFailure::Failed(Failure::invalid_answer())),
-            };
+            let result = without_error(answer).map(|answer| TimedAnswer { handed_at, answer });
+            let result = result.map_err(CallFailure::Failed);
             // The caller may have stopped waiting.
             let _ = reply.send(result);
         }
@@ -258,7 +276,8 @@ impl OperationQueue {
 
     /// The node ends the session and has performed nothing after `last`.
     pub(super) fn goodbye(&mut self, last: u64, failure: &Failure) {
-        for (_, in_flight) in self.in_flight.split_off(&last.saturating_add(1)) {
+        let performed = self.in_flight.partition_point(|it| it.sequence <= last);
+        for in_flight in self.in_flight.drain(performed..) {
             let _ = in_flight
                 .reply
                 .send(Err(CallFailure::Failed(failure.clone())));
@@ -279,7 +298,7 @@ impl OperationQueue {
                 CallFailure::Failed(Failure::sent(cause, message.to_owned()))
             }
         };
-        let in_flight = std::mem::take(&mut self.in_flight).into_values();
+        let in_flight = std::mem::take(&mut self.in_flight).into_iter();
         let queued = std::mem::take(&mut self.queue).into_iter();
         let replies = in_flight
             .map(|in_flight| (in_flight.reply, &sent))
@@ -309,6 +328,17 @@ impl CallFailure {
         }
         repeated
     }
+}
+
+fn without_error(answer: Answer) -> Result<Answer, Failure> {
+    let Answer::Other(other) = answer else {
+        return Ok(answer);
+    };
+    let other = other.ok_or_else(Failure::invalid_answer)?;
+    if let session_answer::Answer::Error(error) = *other {
+        return Err(Failure::of_session(error));
+    }
+    Ok(Answer::Other(Some(other)))
 }
 
 /// Zero would mean no timeout.

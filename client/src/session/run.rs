@@ -14,12 +14,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_stream::Stream;
 use tonic::{Code, Status, Streaming};
-use weir_proto::v1::session_request::Message as Out;
-use weir_proto::v1::session_response::Message as In;
-use weir_proto::v1::session_service_client::SessionServiceClient;
-use weir_proto::v1::{
-    ClientHello, Goodbye, GoodbyeReason, ServerFrame, SessionRequest, SessionResponse,
-};
+use weir_proto::frame::service::session_service_client::SessionServiceClient;
+use weir_proto::frame::{Answer, Encoded, Response, unparsable};
+use weir_proto::v1::session_request::Message;
+use weir_proto::v1::{ClientHello, Goodbye, GoodbyeReason, SessionRequest, SessionResponse, Wake};
 
 /// Runs one session until it ends, and then fails the calls that are left in it.
 pub(super) async fn run(shared: Arc<Shared>, channel: Channel, hello: ClientHello) {
@@ -94,7 +92,7 @@ async fn listen(shared: &Shared, channel: Channel, outgoing: Outgoing) -> Ended 
     };
     loop {
         match next(&mut incoming).await {
-            Ok(Some(In::Hello(hello))) => {
+            Ok(Some(Response::Hello(hello))) => {
                 let limits = hello.limits.unwrap_or_default();
                 let mut queue = lock(&shared.queue);
                 queue.opened(&limits, Instant::now());
@@ -105,8 +103,8 @@ async fn listen(shared: &Shared, channel: Channel, outgoing: Outgoing) -> Ended 
                 }
                 shared.wakes.session_opened(shared.id);
             }
-            Ok(Some(In::Frame(frame))) => handle_frame(shared, frame),
-            Ok(Some(In::Goodbye(goodbye))) => return Ended::Goodbye(goodbye),
+            Ok(Some(Response::Frame(answers, wakes))) => handle_frame(shared, answers, wakes),
+            Ok(Some(Response::Goodbye(goodbye))) => return Ended::Goodbye(goodbye),
             Ok(None) => return Ended::Broken(Status::unavailable("the node ended it")),
             Err(status) => return refused(status),
         }
@@ -122,27 +120,28 @@ fn refused(status: Status) -> Ended {
 }
 
 /// The next message. Messages that this client does not know are skipped.
-async fn next(incoming: &mut Streaming<SessionResponse>) -> Result<Option<In>, Status> {
-    loop {
-        match incoming.message().await? {
-            None => return Ok(None),
-            Some(SessionResponse { message: Some(it) }) => return Ok(Some(it)),
-            Some(SessionResponse { message: None }) => {}
+async fn next(
+    incoming: &mut Streaming<Encoded<SessionResponse>>,
+) -> Result<Option<Response>, Status> {
+    while let Some(message) = incoming.message().await? {
+        if let Some(known) = Response::read(&message).map_err(unparsable)? {
+            return Ok(Some(known));
         }
     }
+    Ok(None)
 }
 
-fn handle_frame(shared: &Shared, frame: ServerFrame) {
+fn handle_frame(shared: &Shared, answers: Vec<(u64, Answer)>, wakes: Vec<Wake>) {
     let writer = {
         let mut queue = lock(&shared.queue);
-        queue.answered(frame.answers, Instant::now());
+        queue.answered(answers, Instant::now());
         // Answers make room for queued operations.
         queue.writer.take()
     };
     if let Some(writer) = writer {
         writer.wake();
     }
-    for wake in frame.wakes {
+    for wake in wakes {
         let spread = Duration::from_micros(wake.spread_us);
         shared.wakes.wake(wake.attempt, spread);
     }
@@ -155,18 +154,16 @@ struct Outgoing {
 }
 
 impl Stream for Outgoing {
-    type Item = SessionRequest;
+    type Item = Encoded<SessionRequest>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let request = |message| SessionRequest {
-            message: Some(message),
-        };
         if let Some(hello) = self.hello.take() {
-            return Poll::Ready(Some(request(Out::Hello(hello))));
+            let message = Some(Message::Hello(hello));
+            return Poll::Ready(Some(Encoded::of(&SessionRequest { message })));
         }
         let mut queue = lock(&self.shared.queue);
         if let Some(frame) = queue.next_frame(Moment::now()) {
-            return Poll::Ready(Some(request(Out::Frame(frame))));
+            return Poll::Ready(Some(frame));
         }
         if queue.end_reason().is_some() {
             return Poll::Ready(None);

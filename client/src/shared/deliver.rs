@@ -65,7 +65,7 @@ impl Shared {
             let remaining = until.saturating_duration_since(Instant::now());
             let timeout = self.stretched(try_timeout, shard).saturating_mul(patience);
             let timeout = timeout.min(remaining);
-            let mut failure = match self.send_to(destination, message.clone(), timeout).await {
+            let mut failure = match self.send_to(destination, &message, timeout).await {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
             };
@@ -113,7 +113,7 @@ impl Shared {
     pub(crate) async fn send_to<R: Rpc>(
         &self,
         destination: &Destination,
-        message: R,
+        message: &R,
         timeout: Duration,
     ) -> Result<R::Answer, Failure> {
         match destination {

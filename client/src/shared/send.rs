@@ -23,7 +23,7 @@ impl Shared {
         let sent_at = Instant::now();
         let sent = self
             .connections
-            .send(node, RoutesRequest {}, sent_at, TRY_STRETCH_MAX);
+            .send(node, &RoutesRequest {}, sent_at, TRY_STRETCH_MAX);
         let Ok(routes) = sent.await else { return };
         self.branch_answered(node);
         self.shard_table
@@ -41,23 +41,27 @@ impl Shared {
         &self,
         shard: Option<ShardId>,
         address: &Address,
-        message: R,
+        message: &R,
         timeout: Duration,
     ) -> Result<R::Answer, Failure> {
-        let timed = self.send_timed(shard, address, message, timeout).await;
+        let timed = self
+            .send_timed(shard, address, message, Instant::now(), timeout)
+            .await;
         timed.map(|timed| timed.answer)
     }
 
-    /// Like [`Shared::send`], but also returns when the request was handed to the transport.
+    /// Like [`Shared::send`], but also returns when the request was handed to the transport. The timeout counts
+    /// from `sent_at`.
     pub(crate) async fn send_timed<R: Rpc>(
         &self,
         shard: Option<ShardId>,
         address: &Address,
-        message: R,
+        message: &R,
+        sent_at: Instant,
         timeout: Duration,
     ) -> Result<Timed<R::Answer>, Failure> {
         let sent = self
-            .send_past_breaker(shard, address, message, timeout)
+            .send_past_breaker(shard, address, message, sent_at, timeout)
             .await;
         let answered = match &sent {
             Ok(_) => R::COMMITS,
@@ -65,20 +69,20 @@ impl Shared {
         };
         // A client that is denied never learns the routes, and must not stay in an outage for that.
         if answered && (shard.is_some() || sent.as_ref().is_err_and(Failure::is_denial)) {
-            self.shard_table.answered(shard, Instant::now());
+            self.shard_table.answered(shard);
         }
         sent
     }
 
-    /// Like [`Shared::send`], but an answer does not end an outage.
+    /// Like [`Shared::send_timed`], but an answer does not end an outage.
     pub(crate) async fn send_past_breaker<R: Rpc>(
         &self,
         shard: Option<ShardId>,
         address: &Address,
-        message: R,
+        message: &R,
+        sent_at: Instant,
         timeout: Duration,
     ) -> Result<Timed<R::Answer>, Failure> {
-        let sent_at = Instant::now();
         let sent = self
             .connections
             .send(address, message, sent_at, timeout)
@@ -209,7 +213,7 @@ impl Shared {
         let address = self.node_for(None);
         let sent_at = Instant::now();
         let left = until.saturating_duration_since(sent_at);
-        let routes = self.send(None, &address, RoutesRequest {}, left).await?;
+        let routes = self.send(None, &address, &RoutesRequest {}, left).await?;
         self.shard_table
             .latency(None, |it| it.measured(sent_at.elapsed()));
         let learned = self.learn(&routes);
@@ -228,7 +232,7 @@ impl Shared {
         if let Some(branches) = &self.branches {
             lock(branches).learn(routes);
         }
-        self.shard_table.answered(None, Instant::now());
+        self.shard_table.answered(None);
         Ok(())
     }
 }

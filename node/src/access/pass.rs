@@ -78,6 +78,17 @@ impl Pass {
         Ok(())
     }
 
+    /// True if [`Pass::confine`] would neither refuse nor change a request with these names.
+    pub(crate) fn allows(&self, target: &str, tenant: &str) -> bool {
+        self.rights().is_none_or(|rights| {
+            let is_own = match &rights.tenants {
+                Tenants::Bound(bound) => bound.as_str() == tenant,
+                Tenants::Among(own) => own.contains(tenant),
+            };
+            is_own && rights.targets.contains(target)
+        })
+    }
+
     /// True if a list may show it this target.
     pub(crate) fn sees(&self, target: &str) -> bool {
         self.rights().is_none_or(|it| it.targets.contains(target))

@@ -1,14 +1,18 @@
 //! Turns requests into operations, with every check that needs no decision.
 
+use super::Desk;
 use super::error::internal;
 use super::respell::respell;
 use crate::access::Pass;
 use crate::shards::Shards;
 use crate::wakes::ask_name;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use tonic::Status;
 use weir_admission::{AskName, DimensionName, Operation, ShardId};
 use weir_proto::convert::session::{NameCache, read_operation};
 use weir_proto::convert::{self, Caller};
 use weir_proto::error::WireError;
+use weir_proto::frame::{self, Encoded, RequestReader, Requested, unparsable};
 use weir_proto::v1 as wire;
 use weir_proto::v1::session_operation::Operation as AnyRequest;
 
@@ -30,11 +34,11 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    pub(super) fn new(shard: ShardId) -> Order {
+    pub(super) fn with_capacity(shard: ShardId, operations: usize) -> Order {
         Order {
             shard,
-            operations: Vec::new(),
-            notes: Vec::new(),
+            operations: Vec::with_capacity(operations),
+            notes: Vec::with_capacity(operations),
         }
     }
 
@@ -49,11 +53,12 @@ pub(crate) struct Checker<'a> {
     shards: &'a Shards,
     pass: &'a Pass,
     caller: Caller<'a>,
-    names: NameCache,
+    names: &'a Mutex<NameCache>,
 }
 
 impl<'a> Checker<'a> {
-    pub(super) fn new(shards: &'a Shards, pass: &'a Pass) -> Self {
+    pub(super) fn new(desk: &'a Desk, pass: &'a Pass) -> Self {
+        let shards = &desk.shards;
         let caller = Caller {
             principal: pass.owner(),
             shards: shards.identity().shards,
@@ -63,7 +68,7 @@ impl<'a> Checker<'a> {
             shards,
             pass,
             caller,
-            names: NameCache::default(),
+            names: &desk.names,
         }
     }
 
@@ -73,9 +78,33 @@ impl<'a> Checker<'a> {
         self
     }
 
+    /// Decodes a message of a session, and checks the asks in it that need neither confining nor respelling.
+    pub(super) fn read(
+        &self,
+        message: &Encoded<wire::SessionRequest>,
+    ) -> Result<Option<frame::Request>, Status> {
+        let mut reader = RequestReader {
+            names: &mut self.names(),
+            caller: self.caller,
+            allows: &|target, tenant| self.pass.allows(target, tenant),
+        };
+        reader.read(message).map_err(unparsable)
+    }
+
+    /// Checks what [`Checker::read`] has left unchecked.
+    pub(super) fn requested(
+        &self,
+        requested: Requested,
+    ) -> Result<(ShardId, Operation, Note), WireError> {
+        match requested {
+            Requested::Checked(ask) => self.place(Operation::Admit(ask), None),
+            Requested::Unchecked(request) => self.operation(request.map(|it| *it)),
+        }
+    }
+
     /// Checks a request for one operation; `None` stands for a kind that this node does not know.
     pub(super) fn operation(
-        &mut self,
+        &self,
         mut request: Option<AnyRequest>,
     ) -> Result<(ShardId, Operation, Note), WireError> {
         if let Some(request) = &mut request {
@@ -86,8 +115,21 @@ impl<'a> Checker<'a> {
             Some(AnyRequest::Release(release)) => convert::release::throttled_dimension(release),
             Some(_) | None => None,
         };
-        let operation = read_operation(&mut self.names, request, self.caller)?;
-        let note = match (&operation, dimension) {
+        let operation = read_operation(&mut self.names(), request, self.caller)?;
+        self.place(operation, dimension)
+    }
+
+    fn names(&self) -> MutexGuard<'a, NameCache> {
+        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The shard and the note of a valid operation.
+    fn place(
+        &self,
+        operation: Operation,
+        throttled: Option<DimensionName>,
+    ) -> Result<(ShardId, Operation, Note), WireError> {
+        let note = match (&operation, throttled) {
             (Operation::Admit(ask), _) if ask.wake => Note::Wake(Box::new(ask_name(ask))),
             (_, dimension) => dimension.map_or(Note::Nothing, Note::Throttled),
         };
@@ -103,7 +145,7 @@ impl<'a> Checker<'a> {
         }
         let calls = convert::report::read(request, self.caller)?;
         let first = calls.first().ok_or_else(|| internal("no call"))?;
-        let mut order = Order::new(self.shards.shard_of(&first.target));
+        let mut order = Order::with_capacity(self.shards.shard_of(&first.target), calls.len());
         for call in calls {
             order.push(Operation::Report(Box::new(call)), Note::Nothing);
         }

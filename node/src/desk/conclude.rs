@@ -26,10 +26,21 @@ impl Desk {
         waiters: Option<&Waiters>,
     ) -> impl Iterator<Item = Answered> + use<> {
         let shard = receipt.shard;
-        self.count(&receipt, &decided, branch);
-        self.update_waiters(receipt, &decided, waiters);
+        self.record(receipt, &decided, branch, waiters);
         let decided = decided.into_iter();
         decided.map(move |(operation, outcome)| answer(&operation, outcome, shard))
+    }
+
+    /// Like [`Desk::conclude`], but leaves the answers to the caller.
+    pub(super) fn record(
+        &self,
+        receipt: Receipt,
+        decided: &Decided,
+        branch: Option<&RegionName>,
+        waiters: Option<&Waiters>,
+    ) {
+        self.count(&receipt, decided, branch);
+        self.update_waiters(receipt, decided, waiters);
     }
 
     fn count(&self, receipt: &Receipt, decided: &Decided, branch: Option<&RegionName>) {

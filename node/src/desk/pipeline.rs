@@ -5,7 +5,7 @@
 //! the queue and must not be dropped together with asks that time out.
 
 use super::check::{Checker, Note, Order};
-use super::conclude::Answered;
+use super::conclude::{Answered, answer};
 use super::regions::checked;
 use super::{Desk, Receipt};
 use crate::access::Pass;
@@ -21,13 +21,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use tonic::Status;
 use tracing::Span;
-use weir_admission::RegionName;
+use weir_admission::{AdmitOutcome, Outcome, RegionName};
 use weir_proto::error::{Reason, WireError};
+use weir_proto::frame::{self, Answers, Encoded, Numbered};
 use weir_proto::limits::FRAME_OPERATIONS_MAX;
 use weir_proto::v1::session_answer::Answer;
-use weir_proto::v1::session_operation::Operation as AnyRequest;
-use weir_proto::v1::{SessionAnswer, SessionOperation};
+use weir_proto::v1::{SessionAnswer, SessionRequest};
 
 /// The unanswered requests and the waiting calls of one caller. If it is dropped, the rules learn that nobody wakes them.
 pub(crate) struct Pipeline {
@@ -52,7 +53,7 @@ pub(crate) struct Pipeline {
 /// Requests that were answered at once, with an error.
 #[derive(Default)]
 pub(crate) struct Refusals {
-    pub(crate) answers: Vec<SessionAnswer>,
+    pub(crate) answers: Answers,
     /// True if asks were refused because of overload.
     pub(crate) overloaded: bool,
 }
@@ -125,11 +126,24 @@ impl Pipeline {
         self.operations + self.at_branch.len() + FRAME_OPERATIONS_MAX <= SESSION_OPERATIONS_MAX
     }
 
+    /// Decodes a message of the caller; `None` for a kind that this node does not know. Asks in it may be checked against
+    /// the present pass, so they must be submitted before that changes.
+    pub(crate) fn read(
+        &self,
+        message: &Encoded<SessionRequest>,
+    ) -> Result<Option<frame::Request>, Status> {
+        self.checker().read(message)
+    }
+
+    fn checker(&self) -> Checker<'_> {
+        Checker::new(&self.desk, &self.pass).with_wakes()
+    }
+
     /// Submits at most [`FRAME_OPERATIONS_MAX`] requests, received in the span `receive`, without waiting. Their sequence
     /// numbers must be new. Each is answered once: here, or by [`Pipeline::answers`].
     pub(crate) fn submit(
         &mut self,
-        requests: Vec<SessionOperation>,
+        requests: Vec<Numbered>,
         arrived: Instant,
         receive: &Span,
     ) -> Refusals {
@@ -165,12 +179,14 @@ impl Pipeline {
     }
 
     /// The answers to the next order that is decided; `None` if the pipeline is empty. Safe to cancel.
-    pub(crate) async fn answers(&mut self) -> Option<Vec<SessionAnswer>> {
+    pub(crate) async fn answers(&mut self) -> Option<Answers> {
         let (first, decided) = tokio::select! {
             biased;
             Some(decided) = self.decisions.next() => decided,
             Some((sequence, answer)) = self.at_branch.next() => {
-                return Some(vec![self.numbered(sequence, answer)]);
+                let mut answers = Answers::with_capacity(1);
+                answers.push(&self.numbered(sequence, answer));
+                return Some(answers);
             }
             else => return None,
         };
@@ -178,37 +194,47 @@ impl Pipeline {
         self.operations -= order.sequences.len();
         self.asks -= order.asks;
         let _answer = road::answer(&order.receive).entered();
-        let sequences = order.sequences.into_iter();
-        let numbered = |(sequence, answer)| self.numbered(sequence, answer);
-        Some(match decided {
+        let mut answers = Answers::with_capacity(order.sequences.len());
+        match decided {
             Ok(decided) => {
-                let waiters = Some(&self.waiters);
-                let answers = self.desk.conclude(order.receipt, decided, None, waiters);
-                sequences.zip(answers).map(numbered).collect()
+                let shard = order.receipt.shard;
+                self.desk
+                    .record(order.receipt, &decided, None, Some(&self.waiters));
+                for (sequence, (operation, outcome)) in order.sequences.into_iter().zip(decided) {
+                    if let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = &outcome {
+                        answers.push_admitted(sequence, admitted, shard);
+                    } else {
+                        answers.push(&self.numbered(sequence, answer(&operation, outcome, shard)));
+                    }
+                }
             }
             Err(error) => {
-                let errors = std::iter::repeat(Err(self.desk.failure(error)));
-                sequences.zip(errors).map(numbered).collect()
+                let error = self.desk.failure(error);
+                for sequence in order.sequences {
+                    answers.push(&self.numbered(sequence, Err(error.clone())));
+                }
             }
-        })
+        }
+        Some(answers)
     }
 
     /// Checks requests and sorts the valid ones into parts, in the order in which those are to be submitted. Those for
     /// the branch are handed over at once.
-    fn split(&self, requests: Vec<SessionOperation>, refusals: &mut Refusals) -> Vec<Part> {
-        let mut checker = Checker::new(&self.desk.shards, &self.pass).with_wakes();
+    fn split(&self, requests: Vec<Numbered>, refusals: &mut Refusals) -> Vec<Part> {
+        let checker = self.checker();
         let is_branch = self.desk.branches.serves(self.region.as_ref());
         let mut asks = self.asks;
         let mut parts: Vec<Part> = Vec::new();
+        let count = requests.len();
         for request in requests {
-            let is_ask = matches!(request.operation, Some(AnyRequest::Admit(_)));
+            let is_ask = request.operation.is_ask();
             asks += usize::from(is_ask);
             // Before the checks, so that refusing under overload is cheap.
             if is_ask && asks > SESSION_ASKS_MAX {
                 self.refuse(request.sequence, too_many_asks(), refusals);
                 continue;
             }
-            let (shard, operation, note) = match checker.operation(request.operation) {
+            let (shard, operation, note) = match checker.requested(request.operation) {
                 Ok(checked) => checked,
                 Err(error) => {
                     self.refuse(request.sequence, error, refusals);
@@ -232,12 +258,16 @@ impl Pipeline {
             let fits = |part: &&mut Part| part.order.shard == shard && part.of_asks == of_asks;
             let part = match parts.iter_mut().find(fits) {
                 Some(part) => part,
-                None => parts.push_mut(Part {
-                    order: Order::new(shard),
-                    of_asks,
-                    sequences: Vec::new(),
-                    timeout_us: Some(0),
-                }),
+                None => {
+                    // Most frames have only one part.
+                    let room = if parts.is_empty() { count } else { 0 };
+                    parts.push_mut(Part {
+                        order: Order::with_capacity(shard, room),
+                        of_asks,
+                        sequences: Vec::with_capacity(room),
+                        timeout_us: Some(0),
+                    })
+                }
             };
             part.order.push(operation, note);
             part.sequences.push(request.sequence);
@@ -251,7 +281,7 @@ impl Pipeline {
 
     fn refuse(&self, sequence: u64, error: WireError, refusals: &mut Refusals) {
         refusals.overloaded |= error.reason == Reason::Overloaded;
-        refusals.answers.push(self.numbered(sequence, Err(error)));
+        refusals.answers.push(&self.numbered(sequence, Err(error)));
     }
 
     /// Gives an answer the number of its request, and counts it if it is an error.

@@ -15,7 +15,7 @@ pub(crate) trait Request {
     type Response;
 
     /// Its operations, if all are valid.
-    fn check(self, checker: &mut Checker<'_>) -> Result<Order, WireError>;
+    fn check(self, checker: &Checker<'_>) -> Result<Order, WireError>;
 
     /// The response, from one answer for each operation.
     fn respond(answers: impl Iterator<Item = Answered>) -> Result<Self::Response, WireError>;
@@ -26,9 +26,9 @@ macro_rules! one_operation {
         impl Request for wire::$request {
             type Response = wire::$response;
 
-            fn check(self, checker: &mut Checker<'_>) -> Result<Order, WireError> {
+            fn check(self, checker: &Checker<'_>) -> Result<Order, WireError> {
                 let (shard, operation, note) = checker.operation(Some(AnyRequest::$kind(self)))?;
-                let mut order = Order::new(shard);
+                let mut order = Order::with_capacity(shard, 1);
                 order.push(operation, note);
                 Ok(order)
             }
@@ -53,7 +53,7 @@ one_operation! {
 impl Request for wire::ReportRequest {
     type Response = wire::ReportResponse;
 
-    fn check(self, checker: &mut Checker<'_>) -> Result<Order, WireError> {
+    fn check(self, checker: &Checker<'_>) -> Result<Order, WireError> {
         checker.report(self)
     }
 

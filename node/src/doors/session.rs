@@ -22,8 +22,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 use weir_proto::error::{Reason, WireError};
+use weir_proto::frame::Encoded;
+use weir_proto::frame::service::session_service_server::SessionService;
 use weir_proto::v1 as wire;
-use weir_proto::v1::session_service_server::SessionService;
 use weir_raft::Groups;
 
 /// The name by which log filters know this module.
@@ -93,7 +94,7 @@ impl SessionService for Sessions {
 
     async fn session(
         &self,
-        request: Request<Streaming<wire::SessionRequest>>,
+        request: Request<Streaming<Encoded<wire::SessionRequest>>>,
     ) -> Result<Response<Outgoing>, Status> {
         let pass = Pass::of(&request)?;
         let region = region_of(request.metadata())?;

@@ -1,8 +1,9 @@
 //! Conversion of asks.
 
 use super::fields::Fields;
-use super::{Caller, Violations, amounts, grant, labels, outcome};
+use super::{Caller, Map, Violations, amounts, grant, labels, outcome};
 use crate::error::WireError;
+use crate::frame::AskNumbers;
 use crate::name_cache::NameCache;
 use crate::v1;
 use v1::admit_response::Decision;
@@ -16,29 +17,64 @@ use weir_admission::{
 /// # Errors
 /// Every field that breaks a rule.
 pub fn read(request: v1::AdmitRequest, caller: Caller<'_>) -> Result<Admit, Violations> {
-    read_among(None, request, caller)
+    read_among(None, &request, caller)
 }
 
 /// Reads an ask that is one of several messages.
 pub(super) fn read_among(
     names: Option<&mut NameCache>,
-    request: v1::AdmitRequest,
+    request: &v1::AdmitRequest,
     caller: Caller<'_>,
 ) -> Result<Admit, Violations> {
+    let ask = AskFields {
+        target: &request.target,
+        tenant: &request.tenant,
+        priority: &request.priority,
+        admission_id: &request.admission_id,
+        cost: &request.cost,
+        cost_max: &request.cost_max,
+        labels: &request.labels,
+        numbers: AskNumbers::of(request),
+        dry_run: request.dry_run,
+    };
+    read_fields(names, &ask, caller)
+}
+
+/// A [`v1::AdmitRequest`], however it was decoded.
+pub(crate) struct AskFields<'a, Units, Labels> {
+    pub(crate) target: &'a str,
+    pub(crate) tenant: &'a str,
+    pub(crate) priority: &'a str,
+    pub(crate) admission_id: &'a str,
+    pub(crate) cost: &'a Units,
+    pub(crate) cost_max: &'a Units,
+    pub(crate) labels: &'a Labels,
+    pub(crate) numbers: AskNumbers,
+    pub(crate) dry_run: bool,
+}
+
+pub(crate) fn read_fields(
+    names: Option<&mut NameCache>,
+    request: &AskFields<'_, impl Map<u64>, impl Map<str>>,
+    caller: Caller<'_>,
+) -> Result<Admit, Violations> {
+    let AskFields {
+        numbers, dry_run, ..
+    } = *request;
     let mut fields = Fields::among(names);
-    let target = fields.name("target", &request.target);
-    let tenant = fields.name("tenant", &request.tenant);
-    let priority = fields.name("priority", &request.priority);
-    let admission_id = fields.admission_id(request.admission_id);
-    let attempt = fields.attempt(request.attempt);
-    let ask = fields.ask(request.ask);
-    let costs = amounts::read_costs(&mut fields, &request.cost, &request.cost_max);
-    let labels_digest = labels::read(&mut fields, &request.labels);
-    let deadline = fields.optional_duration("deadline_us", request.deadline_us);
-    let answer_within = fields.duration("answer_within_us", request.answer_within_us);
-    if request.wake && !caller.wakes {
+    let target = fields.name("target", request.target);
+    let tenant = fields.name("tenant", request.tenant);
+    let priority = fields.name("priority", request.priority);
+    fields.check_admission_id(request.admission_id);
+    let attempt = fields.attempt(numbers.attempt);
+    let ask = fields.ask(numbers.ask);
+    let costs = amounts::read_costs(&mut fields, request.cost, request.cost_max);
+    let labels_digest = labels::read(&mut fields, request.labels);
+    let deadline = fields.optional_duration("deadline_us", numbers.deadline_us);
+    let answer_within = fields.duration("answer_within_us", numbers.answer_within_us);
+    if numbers.wake && !caller.wakes {
         fields.refuse("wake", "must be false outside of a session");
-    } else if request.wake && request.dry_run {
+    } else if numbers.wake && dry_run {
         fields.refuse("wake", "must be false with dry_run");
     }
     let admit = || {
@@ -48,15 +84,15 @@ pub(super) fn read_among(
             tenant: tenant?,
             principal: caller.principal.clone(),
             priority: priority?,
-            admission_id: admission_id?,
+            admission_id: request.admission_id.as_bytes().into(),
             attempt,
             ask,
             cost,
             cost_max,
             labels_digest,
             deadline,
-            dry_run: request.dry_run,
-            wake: request.wake,
+            dry_run,
+            wake: numbers.wake,
             answer_within,
         })
     };

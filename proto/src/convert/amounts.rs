@@ -1,29 +1,24 @@
 //! Conversion of amounts: units per dimension.
 
+use super::Map;
 use super::fields::{Fields, entry};
 use std::collections::BTreeMap;
 use weir_admission::limits::{DIMENSIONS_MAX, UNITS_MAX};
 use weir_admission::{Amounts, DimensionName};
 
 /// Reads a map of dimension to units.
-pub(super) fn read(
-    fields: &mut Fields<'_>,
-    field: &str,
-    map: &BTreeMap<String, u64>,
-) -> Option<Amounts> {
-    if map.is_empty() {
+pub(super) fn read(fields: &mut Fields<'_>, field: &str, map: &impl Map<u64>) -> Option<Amounts> {
+    let count = map.entries().len();
+    if count == 0 {
         return Some(Amounts::default());
     }
-    if map.len() > DIMENSIONS_MAX {
-        let rule = format!(
-            "must have at most {DIMENSIONS_MAX} dimensions, has {}",
-            map.len()
-        );
+    if count > DIMENSIONS_MAX {
+        let rule = format!("must have at most {DIMENSIONS_MAX} dimensions, has {count}");
         fields.refuse(field, &rule);
         return None;
     }
-    let mut list = Vec::with_capacity(map.len());
-    for (key, units) in map {
+    let mut list = Vec::with_capacity(count);
+    for (key, units) in map.entries() {
         if *units > UNITS_MAX {
             fields.refuse(
                 &entry(field, key),
@@ -36,7 +31,7 @@ pub(super) fn read(
             Err(rule) => fields.refuse(&entry(field, key), &rule.to_string()),
         }
     }
-    if list.len() < map.len() {
+    if list.len() < count {
         return None;
     }
     Amounts::new(list).ok()
@@ -45,8 +40,8 @@ pub(super) fn read(
 /// Reads a cost and its upper bounds.
 pub(super) fn read_costs(
     fields: &mut Fields<'_>,
-    cost: &BTreeMap<String, u64>,
-    cost_max: &BTreeMap<String, u64>,
+    cost: &impl Map<u64>,
+    cost_max: &impl Map<u64>,
 ) -> Option<(Amounts, Amounts)> {
     let (cost, cost_max) = read(fields, "cost", cost).zip(read(fields, "cost_max", cost_max))?;
     check_cost(fields, &cost, &cost_max);

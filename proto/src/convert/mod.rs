@@ -13,6 +13,7 @@ mod grant;
 pub mod history;
 mod labels;
 pub mod link;
+mod map;
 mod outcome;
 pub mod page;
 pub mod policy;
@@ -25,6 +26,7 @@ mod violations;
 mod weights;
 
 pub use labels::labels_digest;
+pub(crate) use map::Map;
 pub use violations::Violations;
 
 use weir_admission::Principal;

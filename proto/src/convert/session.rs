@@ -5,6 +5,7 @@
 use super::fields::Fields;
 use super::{Caller, Violations, admit, cancel, extend, release, report};
 use crate::error::WireError;
+use crate::frame::Numbered;
 use crate::limits::{FEATURES_MAX, FRAME_OPERATIONS_MAX};
 pub use crate::name_cache::NameCache;
 use crate::v1;
@@ -74,16 +75,16 @@ pub fn read_hello(hello: v1::ClientHello) -> Result<Hello, Violations> {
 ///
 /// # Errors
 /// Every field that breaks a rule.
-pub fn check_frame(frame: &v1::ClientFrame, last: u64) -> Result<u64, Violations> {
+pub fn check_frame(operations: &[Numbered], last: u64) -> Result<u64, Violations> {
     let mut fields = Fields::new();
     fields.enter("frame.".into());
-    let count = frame.operations.len();
+    let count = operations.len();
     if !(1..=FRAME_OPERATIONS_MAX).contains(&count) {
         let rule = format!("must be 1 to {FRAME_OPERATIONS_MAX}, are {count}");
         fields.refuse("operations", &rule);
     }
     let mut highest = last;
-    for (at, operation) in frame.operations.iter().enumerate() {
+    for (at, operation) in operations.iter().enumerate() {
         if operation.sequence <= highest {
             fields.refuse(
                 &format!("operations[{at}].sequence"),
@@ -108,7 +109,7 @@ pub fn read_operation(
     use v1::session_operation::Operation as Wire;
     match operation {
         Some(Wire::Admit(ask)) => {
-            let ask = admit::read_among(Some(names), ask, caller);
+            let ask = admit::read_among(Some(names), &ask, caller);
             ask.map(|it| Operation::Admit(Box::new(it)))
         }
         Some(Wire::Release(request)) => {

@@ -9,6 +9,8 @@ mod answer;
 mod convert;
 mod errors;
 mod fixtures;
+mod frame;
+mod frame_reading;
 mod generate;
 mod golden;
 mod page;

@@ -9,6 +9,7 @@ use weir_admission::{
 use weir_proto::convert::session::{self, Kind, NameCache};
 use weir_proto::convert::{self, Caller, Violations};
 use weir_proto::error::{Reason, WireError};
+use weir_proto::frame::Numbered;
 use weir_proto::limits::FRAME_OPERATIONS_MAX;
 use weir_proto::v1;
 use weir_proto::v1::session_answer::Answer;
@@ -83,14 +84,16 @@ fn hellos_are_checked() {
     }
 }
 
-fn frame(sequences: &[u64]) -> v1::ClientFrame {
+fn frame(sequences: &[u64]) -> Vec<Numbered> {
     let operation = |sequence: &u64| v1::SessionOperation {
         sequence: *sequence,
         ..v1::SessionOperation::default()
     };
-    v1::ClientFrame {
-        operations: sequences.iter().map(operation).collect(),
-    }
+    sequences
+        .iter()
+        .map(operation)
+        .map(Numbered::from)
+        .collect()
 }
 
 #[test]

@@ -174,7 +174,8 @@ fn read_session(request: v1::SessionRequest, caller: Caller<'_>) {
             let _ = convert::session::read_hello(hello);
         }
         Some(v1::session_request::Message::Frame(frame)) => {
-            let _ = convert::session::check_frame(&frame, 7);
+            let numbered = frame.operations.iter().cloned().map(Into::into);
+            let _ = convert::session::check_frame(&Vec::from_iter(numbered), 7);
             let names = &mut convert::session::NameCache::default();
             for operation in frame.operations {
                 let _ = convert::session::read_operation(names, operation.operation, caller);

@@ -2,11 +2,13 @@
 
 use super::*;
 use proptest::prelude::*;
+use prost::Message;
 use weir_proto::error::{Reason, WireError};
+use weir_proto::v1::session_request::Message::Frame;
 use weir_proto::v1::{CancelRequest, CancelResponse, ExtendRequest};
 
 fn operation(bytes: usize) -> Operation {
-    Operation::Cancel(CancelRequest {
+    Operation::from(&CancelRequest {
         admission_id: "x".repeat(bytes),
         ..CancelRequest::default()
     })
@@ -36,16 +38,18 @@ fn push(queue: &mut OperationQueue, count: usize) -> Vec<(u64, Answered)> {
 }
 
 fn frame(queue: &mut OperationQueue) -> Vec<u64> {
-    let frame = queue.next_frame(Moment::now());
-    let operations = frame.map_or_else(Vec::new, |frame| frame.operations);
-    operations.iter().map(|it| it.sequence).collect()
+    let Some(request) = queue.next_frame(Moment::now()) else {
+        return Vec::new();
+    };
+    let Some(Frame(frame)) = SessionRequest::decode(request.bytes()).unwrap().message else {
+        panic!("no frame")
+    };
+    frame.operations.iter().map(|it| it.sequence).collect()
 }
 
-fn answer(sequence: u64) -> SessionAnswer {
-    SessionAnswer {
-        sequence,
-        answer: Some(Answer::Cancel(CancelResponse::default())),
-    }
+fn answer(sequence: u64) -> (u64, Answer) {
+    let cancelled = session_answer::Answer::Cancel(CancelResponse::default());
+    (sequence, Some(cancelled).into())
 }
 
 fn failure(answered: &mut Answered) -> Failure {
@@ -150,11 +154,8 @@ fn errors_mean_the_same_as_in_unary_calls() {
     let (_, mut answered) = queue.push(operation(1), until()).unwrap();
     frame(&mut queue);
     let error = WireError::new(Reason::Overloaded, "x").retry_after(Duration::from_millis(9));
-    let error_answer = SessionAnswer {
-        sequence: 1,
-        answer: Some(Answer::Error(error.clone().to_session())),
-    };
-    queue.answered(vec![error_answer], Instant::now());
+    let refusal = session_answer::Answer::Error(error.clone().to_session());
+    queue.answered(vec![(1, Some(refusal).into())], Instant::now());
     assert_eq!(failure(&mut answered), Failure::of(&error.to_status()));
 }
 
@@ -265,7 +266,7 @@ proptest! {
         let (mut sent, mut answered) = (Vec::new(), 0);
         for step in steps {
             match step {
-                0 | 1 => waiting.push(queue.push(Operation::Extend(ExtendRequest::default()), until()).unwrap()),
+                0 | 1 => waiting.push(queue.push(Operation::from(&ExtendRequest::default()), until()).unwrap()),
                 2 => sent.extend(frame(&mut queue)),
                 3 if answered < sent.len() => {
                     queue.answered(vec![answer(sent[answered])], Instant::now());

@@ -14,10 +14,11 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::Status;
 use weir_proto::error::{Reason, WireError};
+use weir_proto::frame::{Answers, Encoded, server_frame};
 use weir_proto::v1::session_response::Message;
-use weir_proto::v1::{Goodbye, ServerFrame, ServerHello, SessionAnswer, SessionResponse, Wake};
+use weir_proto::v1::{Goodbye, ServerHello, SessionResponse, Wake};
 
-/// Bytes of the field key and length that precede an answer in a frame.
+/// Bytes of the field key and length that precede a wake in a frame.
 const PREFIX_BYTES: usize = 4;
 
 /// The writing end. Cheap to clone.
@@ -40,7 +41,8 @@ struct Shared(Mutex<Buffer>);
 #[derive(Default)]
 struct Buffer {
     hello: Option<ServerHello>,
-    answers: VecDeque<SessionAnswer>,
+    /// The answers of each frame.
+    answers: VecDeque<Answers>,
     wakes: Vec<Wake>,
     bytes: usize,
     /// Since when messages, or the end of the stream, are waiting and none was read.
@@ -89,24 +91,21 @@ impl Shared {
 
 impl Buffer {
     /// The next message, if there is one.
-    fn next(&mut self) -> Option<Message> {
+    fn next(&mut self) -> Option<Encoded<SessionResponse>> {
+        let encoded = |message| {
+            Encoded::of(&SessionResponse {
+                message: Some(message),
+            })
+        };
         if let Some(hello) = self.hello.take() {
-            return Some(Message::Hello(hello));
+            return Some(encoded(Message::Hello(hello)));
         }
         if self.answers.is_empty() && self.wakes.is_empty() {
-            return self.goodbye.take().map(Message::Goodbye);
+            return self.goodbye.take().map(Message::Goodbye).map(encoded);
         }
-        let count = self.answers.len().min(SESSION_ANSWERS_MAX);
-        let frame = ServerFrame {
-            answers: self.answers.drain(..count).collect(),
-            wakes: std::mem::take(&mut self.wakes),
-        };
-        self.bytes = if self.answers.is_empty() {
-            0
-        } else {
-            self.bytes.saturating_sub(frame.encoded_len())
-        };
-        Some(Message::Frame(frame))
+        let answers = self.answers.pop_front().unwrap_or_default();
+        self.bytes = self.answers.iter().map(Answers::size).sum();
+        Some(server_frame(&answers, &std::mem::take(&mut self.wakes)))
     }
 
     fn has_unread(&self) -> bool {
@@ -134,13 +133,10 @@ impl Outbox {
         self.shared.add(|buffer| buffer.hello = Some(hello));
     }
 
-    /// Queues answers. Returns false if the buffer is full, which closes the session.
+    /// Queues at most [`SESSION_ANSWERS_MAX`] answers. Returns false if the buffer is full, which closes the session.
     #[must_use]
-    pub(super) fn answers(&self, answers: Vec<SessionAnswer>) -> bool {
-        let more: usize = answers
-            .iter()
-            .map(|answer| answer.encoded_len() + PREFIX_BYTES)
-            .sum();
+    pub(super) fn answers(&self, answers: Answers) -> bool {
+        let more = answers.size();
         let mut fits = true;
         self.shared.add(|buffer| {
             if buffer.bytes + more > SESSION_OUTGOING_BYTES_MAX {
@@ -149,7 +145,12 @@ impl Outbox {
                 return;
             }
             buffer.bytes += more;
-            buffer.answers.extend(answers);
+            match buffer.answers.back_mut() {
+                Some(last) if last.count() + answers.count() <= SESSION_ANSWERS_MAX => {
+                    last.append(&answers)
+                }
+                Some(_) | None => buffer.answers.push_back(answers),
+            }
         });
         fits
     }
@@ -225,15 +226,13 @@ impl Waker for Outbox {
 }
 
 impl Stream for Outgoing {
-    type Item = Result<SessionResponse, Status>;
+    type Item = Result<Encoded<SessionResponse>, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let mut buffer = self.shared.buffer();
         if let Some(message) = buffer.next() {
             buffer.unread_since = buffer.has_unread().then(Instant::now);
-            return Poll::Ready(Some(Ok(SessionResponse {
-                message: Some(message),
-            })));
+            return Poll::Ready(Some(Ok(message)));
         }
         match &mut buffer.end {
             Some(end) => {
@@ -252,6 +251,16 @@ impl Stream for Outgoing {
 mod tests {
     use super::*;
     use futures::{FutureExt, StreamExt};
+    use weir_proto::v1::SessionAnswer;
+
+    /// Queues answers one by one; true if all fit.
+    fn queue(outbox: &Outbox, answers: impl IntoIterator<Item = SessionAnswer>) -> bool {
+        answers.into_iter().all(|answer| {
+            let mut one = Answers::default();
+            one.push(&answer);
+            outbox.answers(one)
+        })
+    }
 
     fn answer(sequence: u64, message_bytes: usize) -> SessionAnswer {
         let error = WireError::new(Reason::Internal, "x".repeat(message_bytes));
@@ -265,7 +274,14 @@ mod tests {
 
     fn next(outgoing: &mut Outgoing) -> Option<Option<Result<Message, Status>>> {
         let next = outgoing.next().now_or_never()?;
-        Some(next.map(|it| it.map(|response| response.message.unwrap())))
+        Some(next.map(|it| {
+            it.map(|response| {
+                SessionResponse::decode(response.bytes())
+                    .unwrap()
+                    .message
+                    .unwrap()
+            })
+        }))
     }
 
     fn sequences(message: Message) -> Vec<u64> {
@@ -280,12 +296,12 @@ mod tests {
         let (outbox, mut outgoing) = outbox();
         assert!(next(&mut outgoing).is_none());
         outbox.hello(ServerHello::default());
-        assert!(outbox.answers(vec![answer(1, 1), answer(2, 1)]));
-        assert!(outbox.answers(vec![answer(3, 1)]));
+        assert!(queue(&outbox, [answer(1, 1), answer(2, 1)]));
+        assert!(queue(&outbox, [answer(3, 1)]));
         outbox.wake(9, Duration::from_millis(2));
         outbox.goodbye(Goodbye::default());
         // Nothing is sent after a goodbye.
-        assert!(outbox.answers(vec![answer(4, 1)]));
+        assert!(queue(&outbox, [answer(4, 1)]));
         let hello = next(&mut outgoing).unwrap().unwrap().unwrap();
         assert!(matches!(hello, Message::Hello(_)));
         let frame = next(&mut outgoing).unwrap().unwrap().unwrap();
@@ -303,7 +319,7 @@ mod tests {
     fn a_session_is_closed_if_too_many_answers_accumulate() {
         let (outbox, mut outgoing) = outbox();
         let large = SESSION_OUTGOING_BYTES_MAX / 8;
-        let fitting = (1..).take_while(|n| outbox.answers(vec![answer(*n, large)]));
+        let fitting = (1..).take_while(|n| queue(&outbox, [answer(*n, large)]));
         assert_eq!(fitting.count(), 7);
         let status = next(&mut outgoing).unwrap().unwrap().unwrap_err();
         let error = WireError::from_status(&status).unwrap();
@@ -317,13 +333,13 @@ mod tests {
         let almost = SESSION_READ_TIMEOUT - Duration::from_millis(1);
         tokio::time::advance(SESSION_READ_TIMEOUT * 2).await;
         assert!(!outbox.close_if_unread(), "there was nothing to read");
-        assert!(outbox.answers(vec![answer(1, 1)]));
+        assert!(queue(&outbox, [answer(1, 1)]));
         tokio::time::advance(almost).await;
-        assert!(outbox.answers(vec![answer(2, 1)]));
+        assert!(queue(&outbox, [answer(2, 1)]));
         assert!(!outbox.close_if_unread());
         next(&mut outgoing).unwrap().unwrap().unwrap();
         tokio::time::advance(almost).await;
-        assert!(outbox.answers(vec![answer(3, 1)]));
+        assert!(queue(&outbox, [answer(3, 1)]));
         assert!(!outbox.close_if_unread(), "everything was read in between");
         tokio::time::advance(SESSION_READ_TIMEOUT).await;
         assert!(outbox.close_if_unread());
@@ -337,7 +353,7 @@ mod tests {
     async fn an_unread_end_is_discarded_after_the_timeout() {
         let (outbox, mut outgoing) = outbox();
         let many = (1..=2 * SESSION_ANSWERS_MAX as u64).map(|n| answer(n, 1));
-        assert!(outbox.answers(many.collect()));
+        assert!(queue(&outbox, many));
         outbox.end(Ok(()));
         let begun = Instant::now();
         let mut drained = Box::pin(outbox.drained());
@@ -356,7 +372,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_end_that_was_read_causes_no_wait() {
         let (outbox, mut outgoing) = outbox();
-        assert!(outbox.answers(vec![answer(1, 1)]));
+        assert!(queue(&outbox, [answer(1, 1)]));
         outbox.end(Ok(()));
         let begun = Instant::now();
         while next(&mut outgoing).unwrap().is_some() {}
@@ -376,7 +392,7 @@ mod tests {
         let (outbox, mut outgoing) = outbox();
         for round in 0..100 {
             let many = (1..=SESSION_ANSWERS_MAX as u64 + 1).map(|n| answer(n, 100));
-            assert!(outbox.answers(many.collect()), "round {round}");
+            assert!(queue(&outbox, many), "round {round}");
             let first = next(&mut outgoing).unwrap().unwrap().unwrap();
             assert_eq!(sequences(first).len(), SESSION_ANSWERS_MAX);
             let second = next(&mut outgoing).unwrap().unwrap().unwrap();

@@ -21,9 +21,9 @@ use tonic::{Code, Status, Streaming};
 use weir_admission::{RegionName, Violation};
 use weir_proto::convert::session::{PROTOCOL_VERSION, check_frame, read_hello};
 use weir_proto::error::{Reason, WireError};
+use weir_proto::frame::{Encoded, Request};
 use weir_proto::limits::{FRAME_BYTES_MAX, FRAME_OPERATIONS_MAX};
 use weir_proto::v1 as wire;
-use weir_proto::v1::session_request::Message;
 
 /// The name by which log filters know this module.
 const LOG: &str = "weir_node::service::session::run";
@@ -95,7 +95,7 @@ impl Session {
     }
 
     /// Runs the session and tells the client why it ended.
-    pub(super) async fn run(mut self, mut incoming: Streaming<wire::SessionRequest>) {
+    pub(super) async fn run(mut self, mut incoming: Streaming<Message>) {
         let end = match self.greet(&mut incoming).await {
             Ok(()) => self.serve(incoming).await,
             Err(end) => end,
@@ -119,7 +119,7 @@ impl Session {
     }
 
     /// Waits for the client's hello and answers it.
-    async fn greet(&mut self, incoming: &mut Streaming<wire::SessionRequest>) -> Result<(), End> {
+    async fn greet(&mut self, incoming: &mut Streaming<Message>) -> Result<(), End> {
         let closing = self.context.closing.clone();
         let first = tokio::select! {
             biased;
@@ -131,9 +131,9 @@ impl Session {
             let within = SESSION_HELLO_WITHIN.as_secs();
             refused("hello", format!("must arrive within {within} s"))
         })?;
-        let hello = match received(first)? {
-            Some(Message::Hello(hello)) => hello,
-            Some(Message::Frame(_)) | None => {
+        let hello = match self.received(first)? {
+            Some(Request::Hello(hello)) => hello,
+            Some(Request::Frame(_)) | None => {
                 return Err(refused("hello", "must be the first message".into()));
             }
         };
@@ -158,7 +158,7 @@ impl Session {
         Ok(())
     }
 
-    async fn serve(&mut self, mut incoming: Streaming<wire::SessionRequest>) -> End {
+    async fn serve(&mut self, mut incoming: Streaming<Message>) -> End {
         let (outbox, closing) = (self.outbox.clone(), self.context.closing.clone());
         let mut gone = pin!(outbox.gone());
         let mut closing = pin!(closing.cancelled());
@@ -246,9 +246,9 @@ impl Session {
     fn receive(&mut self, message: Incoming, arrived: Instant) -> Result<(), End> {
         let frame = match message {
             None => return Err(End::Done),
-            Some(_) => match received(message)? {
-                Some(Message::Frame(frame)) => frame,
-                Some(Message::Hello(_)) => {
+            Some(_) => match self.received(message)? {
+                Some(Request::Frame(frame)) => frame,
+                Some(Request::Hello(_)) => {
                     return Err(refused("hello", "must be sent once".into()));
                 }
                 None => {
@@ -262,37 +262,38 @@ impl Session {
         self.mark_busy();
         self.last = check_frame(&frame, self.last)
             .map_err(|violations| End::Refused(WireError::from(violations).into()))?;
-        self.context.metrics.session_frame(frame.operations.len());
-        let receive = road::frame(self.last, frame.operations.len(), self.parent);
-        let refusals = self.pipeline.submit(frame.operations, arrived, &receive);
+        self.context.metrics.session_frame(frame.len());
+        let receive = road::frame(self.last, frame.len(), self.parent);
+        let refusals = self.pipeline.submit(frame, arrived, &receive);
         if refusals.overloaded {
             let now = Instant::now();
             self.pause = Some(self.context.read_throttle.pause(now, now - arrived));
         }
-        if refusals.answers.is_empty() || self.outbox.answers(refusals.answers) {
+        if refusals.answers.count() == 0 || self.outbox.answers(refusals.answers) {
             Ok(())
         } else {
             Err(End::CutOff)
         }
     }
-}
 
-/// An item of the stream of messages.
-type Incoming = Option<Result<wire::SessionRequest, Status>>;
-
-/// The received message, or why the session ends.
-fn received(message: Incoming) -> Result<Option<Message>, End> {
-    match message {
-        Some(Ok(request)) => Ok(request.message),
-        // tonic's status for a message that is too large.
-        Some(Err(status)) if status.code() == Code::OutOfRange => Err(refused(
-            "frame",
-            format!("must be at most {FRAME_BYTES_MAX} bytes"),
-        )),
-        Some(Err(status)) => Err(End::Refused(status)),
-        None => Err(End::Gone),
+    /// The received message, or why the session ends.
+    fn received(&self, message: Incoming) -> Result<Option<Request>, End> {
+        match message {
+            Some(Ok(message)) => self.pipeline.read(&message).map_err(End::Refused),
+            // tonic's status for a message that is too large.
+            Some(Err(status)) if status.code() == Code::OutOfRange => Err(refused(
+                "frame",
+                format!("must be at most {FRAME_BYTES_MAX} bytes"),
+            )),
+            Some(Err(status)) => Err(End::Refused(status)),
+            None => Err(End::Gone),
+        }
     }
 }
+
+type Message = Encoded<wire::SessionRequest>;
+/// An item of the stream of messages.
+type Incoming = Option<Result<Message, Status>>;
 
 fn limits() -> wire::SessionLimits {
     let number = |bound: usize| u32::try_from(bound).unwrap_or(u32::MAX);

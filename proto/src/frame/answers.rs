@@ -1,0 +1,92 @@
+//! What a node sends.
+
+use super::Encoded;
+use super::writer::Writer;
+use crate::v1;
+use weir_admission::{Admitted, ShardId};
+
+/// Initial room for an answer: that of a typical grant.
+const ANSWER_BYTES: usize = 64;
+
+/// Encoded answers for a [`v1::ServerFrame`].
+#[derive(Debug, Default)]
+pub struct Answers {
+    fields: Writer,
+    count: usize,
+}
+
+impl Answers {
+    /// None yet, with room for about so many.
+    pub fn with_capacity(answers: usize) -> Answers {
+        let fields = Writer::with_capacity(answers.saturating_mul(ANSWER_BYTES));
+        Answers { fields, count: 0 }
+    }
+
+    /// Their number.
+    pub fn count(&self) -> usize {
+        self.count
+    }
+
+    /// Their length in bytes.
+    pub fn size(&self) -> usize {
+        self.fields.0.len()
+    }
+
+    /// Appends any answer.
+    pub fn push(&mut self, answer: &v1::SessionAnswer) {
+        self.count += 1;
+        self.fields.message(1, answer);
+    }
+
+    /// Appends what [`convert::admit::answer`](crate::convert::admit::answer) makes of an admission.
+    pub fn push_admitted(&mut self, sequence: u64, admitted: &Admitted, shard: ShardId) {
+        // Every field is named, so that a new one cannot be forgotten.
+        let Admitted {
+            grant,
+            start_in,
+            reply_window,
+            confirm_after,
+            charged,
+            policy_version,
+        } = admitted;
+        let decision = |admitted: &mut Writer| {
+            admitted.number(1, *start_in);
+            admitted.number(2, *reply_window);
+            if let Some(id) = grant {
+                admitted.nested(3, |grant| {
+                    grant.number(1, shard.0);
+                    grant.number(2, id.index);
+                    grant.number(3, id.offset);
+                });
+            }
+            for (dimension, units) in charged.iter() {
+                admitted.units(4, dimension.as_str(), units);
+            }
+            admitted.number(5, *confirm_after);
+        };
+        self.count += 1;
+        self.fields.nested(1, |answer| {
+            answer.number(1, sequence);
+            answer.nested(2, |response| {
+                response.nested(1, decision);
+                response.number(4, *policy_version);
+            });
+        });
+    }
+
+    /// Appends further answers.
+    pub fn append(&mut self, more: &Answers) {
+        self.count += more.count;
+        self.fields.raw(&more.fields.0);
+    }
+}
+
+/// The message that carries a frame of answers and wakes.
+pub fn server_frame(answers: &Answers, wakes: &[v1::Wake]) -> Encoded<v1::SessionResponse> {
+    let mut response = Writer::with_capacity(answers.size() + ANSWER_BYTES);
+    response.nested(2, |frame| {
+        frame.raw(&answers.fields.0);
+        wakes.iter().for_each(|wake| frame.message(2, wake));
+    });
+    Encoded::new(response.0)
+}

@@ -1,0 +1,233 @@
+//! How a client reads what a node sends.
+
+use super::Encoded;
+use super::reader::{Value, fields, once, only, units};
+use crate::v1::{self, admit_response, session_answer, session_response};
+use prost::{DecodeError, Message};
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+/// A [`v1::SessionResponse`].
+#[derive(Debug, PartialEq)]
+pub enum Response {
+    /// The first message.
+    Hello(v1::ServerHello),
+    /// Answers, each with the sequence number of its operation, and wakes.
+    Frame(Vec<(u64, Answer)>, Vec<v1::Wake>),
+    /// The last message.
+    Goodbye(v1::Goodbye),
+}
+
+/// The answer to an operation.
+#[derive(Debug, PartialEq)]
+pub enum Answer {
+    /// An ask was decided.
+    Ask(AskAnswer),
+    /// Anything else; `None` for a kind that this client does not know.
+    Other(Option<Box<session_answer::Answer>>),
+}
+
+/// A [`v1::AdmitResponse`].
+#[derive(Debug, Default, PartialEq)]
+#[expect(missing_docs, reason = "the schema describes them")]
+pub struct AskAnswer {
+    pub decision: Option<Decision>,
+    pub policy_version: u64,
+    pub home_within_us: u64,
+}
+
+/// An [`admit_response::Decision`].
+#[derive(Debug, PartialEq)]
+#[expect(missing_docs, reason = "the schema describes them")]
+pub enum Decision {
+    Admitted(Admitted),
+    Deferred(v1::Deferred),
+    Rejected(v1::Rejected),
+}
+
+/// A [`v1::Admitted`].
+#[derive(Debug, Default, PartialEq)]
+#[expect(missing_docs, reason = "the schema describes them")]
+pub struct Admitted {
+    pub start_in_us: u64,
+    pub reply_window_us: u64,
+    pub grant: Option<v1::Grant>,
+    pub charged: Charged,
+    pub confirm_after_us: u64,
+}
+
+/// Units per dimension. Few callers look at them, so their map is built on first use.
+#[derive(Debug, Default)]
+pub struct Charged {
+    /// A valid [`v1::Admitted`], unless there has been a map from the start.
+    encoded: Box<[u8]>,
+    map: OnceLock<BTreeMap<String, u64>>,
+}
+
+impl Charged {
+    /// The map.
+    pub fn get(&self) -> &BTreeMap<String, u64> {
+        let decode = || v1::Admitted::decode(&*self.encoded).unwrap_or_default();
+        self.map.get_or_init(|| decode().charged)
+    }
+}
+
+impl PartialEq for Charged {
+    fn eq(&self, other: &Charged) -> bool {
+        self.get() == other.get()
+    }
+}
+
+impl From<BTreeMap<String, u64>> for Charged {
+    fn from(map: BTreeMap<String, u64>) -> Charged {
+        Charged {
+            encoded: Box::default(),
+            map: map.into(),
+        }
+    }
+}
+
+impl From<v1::AdmitResponse> for AskAnswer {
+    fn from(response: v1::AdmitResponse) -> AskAnswer {
+        // Every field is named, so that a new one cannot be forgotten.
+        let v1::AdmitResponse {
+            decision,
+            policy_version,
+            home_within_us,
+        } = response;
+        let decision = decision.map(|decision| match decision {
+            admit_response::Decision::Admitted(v1::Admitted {
+                start_in_us,
+                reply_window_us,
+                grant,
+                charged,
+                confirm_after_us,
+            }) => Decision::Admitted(Admitted {
+                start_in_us,
+                reply_window_us,
+                grant,
+                charged: charged.into(),
+                confirm_after_us,
+            }),
+            admit_response::Decision::Deferred(deferred) => Decision::Deferred(deferred),
+            admit_response::Decision::Rejected(rejected) => Decision::Rejected(rejected),
+        });
+        AskAnswer {
+            decision,
+            policy_version,
+            home_within_us,
+        }
+    }
+}
+
+impl From<Option<session_answer::Answer>> for Answer {
+    fn from(answer: Option<session_answer::Answer>) -> Answer {
+        if let Some(session_answer::Answer::Admit(response)) = answer {
+            return Answer::Ask(response.into());
+        }
+        Answer::Other(answer.map(Box::new))
+    }
+}
+
+impl From<session_response::Message> for Response {
+    fn from(message: session_response::Message) -> Response {
+        match message {
+            session_response::Message::Hello(hello) => Response::Hello(hello),
+            session_response::Message::Frame(v1::ServerFrame { answers, wakes }) => {
+                Response::Frame(answers.into_iter().map(numbered).collect(), wakes)
+            }
+            session_response::Message::Goodbye(goodbye) => Response::Goodbye(goodbye),
+        }
+    }
+}
+
+impl Response {
+    /// Reads a message; `None` for a kind that this client does not know.
+    ///
+    /// # Errors
+    /// Those of prost, for bytes that are no [`v1::SessionResponse`].
+    pub fn read(message: &Encoded<v1::SessionResponse>) -> Result<Option<Response>, DecodeError> {
+        match only(2, message.bytes()).and_then(frame) {
+            Some(frame) => Ok(Some(frame)),
+            None => Ok(v1::SessionResponse::decode(message.bytes())?
+                .message
+                .map(Response::from)),
+        }
+    }
+}
+
+fn numbered(message: v1::SessionAnswer) -> (u64, Answer) {
+    (message.sequence, message.answer.into())
+}
+
+fn frame(frame: &[u8]) -> Option<Response> {
+    let (mut answers, mut wakes) = (Vec::new(), Vec::new());
+    fields(frame, |field, value| {
+        match (field, value) {
+            (1, Value::Bytes(bytes)) => {
+                let decoded = || v1::SessionAnswer::decode(bytes).ok().map(numbered);
+                answers.push(numbered_admission(bytes).or_else(decoded)?);
+            }
+            (2, Value::Bytes(bytes)) => wakes.push(v1::Wake::decode(bytes).ok()?),
+            _ => return None,
+        }
+        Some(())
+    })?;
+    Some(Response::Frame(answers, wakes))
+}
+
+fn numbered_admission(answer: &[u8]) -> Option<(u64, Answer)> {
+    let (mut sequence, mut response) = (0, None);
+    fields(answer, |field, value| {
+        match (field, value) {
+            (1, Value::Number(number)) => sequence = number,
+            (2, Value::Bytes(bytes)) => once(&mut response, bytes)?,
+            _ => return None,
+        }
+        Some(())
+    })?;
+    let (mut answer, mut decision) = (AskAnswer::default(), None);
+    fields(response?, |field, value| {
+        match (field, value) {
+            (1, Value::Bytes(bytes)) => once(&mut decision, bytes)?,
+            (4, Value::Number(version)) => answer.policy_version = version,
+            (5, Value::Number(us)) => answer.home_within_us = us,
+            _ => return None,
+        }
+        Some(())
+    })?;
+    answer.decision = Some(Decision::Admitted(admitted(decision?)?));
+    Some((sequence, Answer::Ask(answer)))
+}
+
+fn admitted(message: &[u8]) -> Option<Admitted> {
+    let mut admitted = Admitted::default();
+    fields(message, |field, value| {
+        match (field, value) {
+            (1, Value::Number(us)) => admitted.start_in_us = us,
+            (2, Value::Number(us)) => admitted.reply_window_us = us,
+            (3, Value::Bytes(bytes)) => once(&mut admitted.grant, grant(bytes)?)?,
+            (4, Value::Bytes(entry)) => _ = units(entry)?,
+            (5, Value::Number(us)) => admitted.confirm_after_us = us,
+            _ => return None,
+        }
+        Some(())
+    })?;
+    // A copy: a guard may live for hours, and must not keep the connection's buffer.
+    admitted.charged.encoded = message.into();
+    Some(admitted)
+}
+
+fn grant(message: &[u8]) -> Option<v1::Grant> {
+    let mut grant = v1::Grant::default();
+    fields(message, |field, value| {
+        match (field, value) {
+            (1, Value::Number(shard)) => grant.shard = shard.try_into().ok()?,
+            (2, Value::Number(index)) => grant.index = index,
+            (3, Value::Number(offset)) => grant.offset = offset.try_into().ok()?,
+            _ => return None,
+        }
+        Some(())
+    })?;
+    Some(grant)
+}
