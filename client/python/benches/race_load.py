@@ -31,6 +31,7 @@ class Weir:
         self.client = Client(
             gate["seeds"],
             mode="closed",
+            region=gate["region"],
             transport="unary" if gate["path"] == "unary" else "session",
             try_timeout=TIMEOUT_S,
             answer_within=TIMEOUT_S,

@@ -1,11 +1,12 @@
 //! A cluster of Weir in real processes.
 
 use crate::load::{Gate, Load, LogWrites, Sample, Trial};
-use crate::process::{Program, Server, eventually, free_address};
+use crate::process::{Program, Server, cpu_us, eventually, free_address};
 use crate::weir::{self, Path};
 use anyhow::{Context, ensure};
 use rustix::process::Signal;
 use std::net::SocketAddr;
+use std::time::Duration;
 use tempfile::TempDir;
 use weir_admission::{TargetName, shard_of};
 use weir_client::wire::{GroupRole, StatusResponse};
@@ -13,6 +14,11 @@ use weir_client::{Client, Options};
 
 /// Nodes that found a cluster, and replicas of each shard.
 pub(crate) const REPLICAS: u32 = 3;
+/// The region of the branch and its callers. Other nodes have none.
+const REGION: &str = "near";
+/// Nodes are at rest if in this time they use at most so much CPU time, which is the least that can be read.
+const REST: Duration = Duration::from_millis(200);
+const RESTING_CPU_US: f64 = 10_000.0;
 
 struct Member {
     id: u64,
@@ -90,16 +96,26 @@ impl Cluster {
 
     /// Lets nodes join until there are `nodes`, and waits until they have their share of the replicas.
     pub(crate) async fn grow(&mut self, nodes: u32) -> anyhow::Result<()> {
-        let seed = self.members.first().context("no founder")?.peer;
         for id in REPLICAS + 1..=nodes {
-            let member = Member::new(id)?;
-            self.add(
-                member.id,
-                &format!("{}[cluster]\njoin = ['{seed}']\n", member.toml()),
-            )?;
-            self.members.push(member);
+            self.join(id, "")?;
         }
         self.settle().await
+    }
+
+    /// Adds the node for [`Path::Branch`] to a cluster of three.
+    pub(crate) async fn add_branch(&mut self) -> anyhow::Result<()> {
+        self.join(REPLICAS + 1, &format!("region = '{REGION}'\nedge = true\n"))?;
+        self.settle().await
+    }
+
+    /// `settings` belong to the section `node`.
+    fn join(&mut self, id: u32, settings: &str) -> anyhow::Result<()> {
+        let seed = self.members.first().context("no founder")?.peer;
+        let member = Member::new(id)?;
+        let text = format!("{}{settings}[cluster]\njoin = ['{seed}']\n", member.toml());
+        self.add(member.id, &text)?;
+        self.members.push(member);
+        Ok(())
     }
 
     /// Starts a node whose configuration goes on with `text` in the section `node`.
@@ -169,12 +185,25 @@ impl Cluster {
         Ok(())
     }
 
-    /// Deletes and creates the targets, which empties their lines. Use and grants stay.
-    pub(crate) async fn clear(&mut self) -> anyhow::Result<()> {
-        for target in &self.targets {
-            self.client.delete_target(target, None).await?;
-        }
-        self.put_targets().await
+    /// Waits for what the nodes still do after a trial, such as a snapshot, which would slow the next system's.
+    pub(crate) async fn rest(&mut self) -> anyhow::Result<()> {
+        let pids = self.pids();
+        let spent_us = || {
+            pids.iter()
+                .copied()
+                .map(cpu_us)
+                .sum::<anyhow::Result<f64>>()
+        };
+        eventually(&mut self.nodes, async || {
+            let before = spent_us()?;
+            tokio::time::sleep(REST).await;
+            ensure!(
+                spent_us()? - before <= RESTING_CPU_US,
+                "the nodes stay busy"
+            );
+            Ok(())
+        })
+        .await
     }
 
     pub(crate) fn gate(&self, path: Path) -> Gate {
@@ -186,6 +215,7 @@ impl Cluster {
                 .collect(),
             targets: self.targets.clone(),
             path,
+            region: (path == Path::Branch).then(|| REGION.to_owned()),
         })
     }
 
@@ -223,8 +253,7 @@ impl Cluster {
             };
             writes.entries += sum("weir_batch_operations_count").unwrap_or(0.0);
             // The first versions do not count them.
-            writes.syncs +=
-                sum("weir_log_syncs_total").unwrap_or(f64::NAN) / self.members.len() as f64;
+            writes.syncs += sum("weir_log_syncs_total").unwrap_or(f64::NAN);
         }
         Ok(writes)
     }

@@ -187,7 +187,7 @@ pub(crate) struct Sample {
 pub(crate) struct LogWrites {
     /// Of all shards.
     pub(crate) entries: f64,
-    /// Of the average node.
+    /// Of all nodes.
     pub(crate) syncs: f64,
 }
 

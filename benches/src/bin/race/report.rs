@@ -5,9 +5,11 @@ use std::fmt::Display;
 /// The smallest value that `percent` of them do not exceed; NaN if there are none.
 pub(crate) fn percentile(values: impl IntoIterator<Item = f64>, percent: usize) -> f64 {
     let mut values = Vec::from_iter(values);
-    values.sort_unstable_by(f64::total_cmp);
     let rank = (values.len() * percent).div_ceil(100).saturating_sub(1);
-    values.get(rank).copied().unwrap_or(f64::NAN)
+    if rank >= values.len() {
+        return f64::NAN;
+    }
+    *values.select_nth_unstable_by(rank, f64::total_cmp).1
 }
 
 pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {

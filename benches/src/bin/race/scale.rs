@@ -6,15 +6,16 @@
 use crate::cluster::{Cluster, REPLICAS};
 use crate::load::{self, Load, Sample, TENANTS, Work, up_to};
 use crate::process::Program;
-use crate::report::{mean, percentile, table};
+use crate::report::{percentile, table};
 use crate::tools;
 use crate::weir::Path;
 use anyhow::{Context, ensure};
 
 const OUTSTANDING: u32 = 256;
+/// One more run has so few, and one shard: then small entries share no message or sync, as among many nodes.
+const OUTSTANDING_FEW: u32 = 16;
 /// Of so many trials, the one with the median CPU time counts.
 const TRIALS: usize = 3;
-const FOLLOWERS: f64 = (REPLICAS - 1) as f64;
 
 #[derive(clap::Args)]
 pub(crate) struct Plan {
@@ -29,42 +30,61 @@ pub(crate) struct Plan {
     seconds: f64,
 }
 
-/// A replica's CPU time.
+/// What the nodes do for one operation, on average: itself, its part of an entry, its part of their syncs.
+type Terms = [f64; 3];
+
+/// The CPU time of all nodes for each of the [`Terms`].
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Cost {
-    operation_us: f64,
-    entry_us: f64,
+struct Model {
+    costs_us: Terms,
 }
 
-impl Cost {
-    /// Least squares through pairs of operations per entry and microseconds per operation.
-    fn fit(points: impl Iterator<Item = (f64, f64)>) -> Option<Cost> {
-        let (xs, ys): (Vec<_>, Vec<_>) = points.map(|(batch, us)| (batch.recip(), us)).unzip();
-        let (x_mean, y_mean) = (mean(&xs)?, mean(&ys)?);
-        let covariance: f64 = xs
+impl Model {
+    /// Least squares through pairs of terms and microseconds per operation: Cramer's rule on the normal equations.
+    fn fit(points: &[(Terms, f64)]) -> Option<Model> {
+        let moments = |factor: &dyn Fn(&(Terms, f64)) -> f64| -> Terms {
+            [0, 1, 2].map(|term| points.iter().map(|it| it.0[term] * factor(it)).sum())
+        };
+        let columns = [0, 1, 2].map(|term| moments(&|it| it.0[term]));
+        let costs_us = [0, 1, 2].map(|term| {
+            let mut replaced = columns;
+            replaced[term] = moments(&|it| it.1);
+            determinant(replaced) / determinant(columns)
+        });
+        costs_us
             .iter()
-            .zip(ys)
-            .map(|(x, y)| (x - x_mean) * (y - y_mean))
-            .sum();
-        let entry_us = covariance / xs.iter().map(|x| (x - x_mean).powi(2)).sum::<f64>();
-        entry_us.is_finite().then_some(Cost {
-            operation_us: y_mean - entry_us * x_mean,
-            entry_us,
-        })
+            .all(|us| us.is_finite())
+            .then_some(Model { costs_us })
     }
 
-    /// Per operation, with `batch` of them in an entry.
-    fn us(self, batch: f64) -> f64 {
-        self.operation_us + self.entry_us / batch
+    /// Per operation.
+    fn us(self, terms: Terms) -> f64 {
+        terms
+            .iter()
+            .zip(self.costs_us)
+            .map(|(count, us)| count * us)
+            .sum()
     }
+}
+
+fn determinant([[a, b, c], [d, e, f], [g, h, i]]: [Terms; 3]) -> f64 {
+    a * (e * i - f * h) - b * (d * i - f * g) + c * (d * h - e * g)
+}
+
+/// With `batch` operations in an entry, and so many syncs on all nodes for each entry.
+fn terms(batch: f64, syncs: f64) -> Terms {
+    [1.0, 1.0 / batch, syncs / batch]
 }
 
 struct Run {
     shards: usize,
     is_spread: bool,
+    outstanding: u32,
     ops_s: f64,
     /// Operations per entry.
     batch: f64,
+    /// Of all nodes, per entry. Entries that reach a node together share one.
+    syncs: f64,
     /// CPU time of each node per operation of the cluster.
     nodes_us: Vec<f64>,
 }
@@ -79,23 +99,30 @@ pub(crate) async fn run(plan: &Plan) -> anyhow::Result<()> {
     for shards in &plan.shards {
         let mut cluster = Cluster::start(&program, *shards, "").await?;
         if *shards > 1 {
-            runs.push(measure(&cluster, true, plan.seconds).await?);
-            cluster.clear().await?;
+            runs.push(measure(&cluster, true, OUTSTANDING, plan.seconds).await?);
         }
         cluster.lead_from_first().await?;
-        runs.push(measure(&cluster, false, plan.seconds).await?);
+        runs.push(measure(&cluster, false, OUTSTANDING, plan.seconds).await?);
+        if *shards == 1 {
+            runs.push(measure(&cluster, false, OUTSTANDING_FEW, plan.seconds).await?);
+        }
     }
     let mut cluster = Cluster::start(&program, plan.nodes, "").await?;
     cluster.grow(plan.nodes).await?;
-    runs.push(measure(&cluster, true, plan.seconds).await?);
+    runs.push(measure(&cluster, true, OUTSTANDING, plan.seconds).await?);
     print(&runs).context("the trials do not determine a model")
 }
 
-async fn measure(cluster: &Cluster, is_spread: bool, seconds: f64) -> anyhow::Result<Run> {
+async fn measure(
+    cluster: &Cluster,
+    is_spread: bool,
+    outstanding: u32,
+    seconds: f64,
+) -> anyhow::Result<Run> {
     let load = Load {
         gate: cluster.gate(Path::Session),
         work: Work::Admit,
-        outstanding: OUTSTANDING,
+        outstanding,
         tenants: TENANTS,
         seconds,
         rounds: 1,
@@ -107,56 +134,59 @@ async fn measure(cluster: &Cluster, is_spread: bool, seconds: f64) -> anyhow::Re
     let cpu_us = |sample: &Sample| sample.servers_us.iter().sum::<f64>();
     samples.sort_by(|a, b| cpu_us(a).total_cmp(&cpu_us(b)));
     let sample = samples.swap_remove(TRIALS / 2);
+    let log = sample.log.context("no entries")?;
     Ok(Run {
         shards: cluster.targets.len(),
         is_spread,
+        outstanding,
         ops_s: sample.ops_s(),
-        batch: sample.tally.operations / sample.log.context("no entries")?.entries,
+        batch: sample.tally.operations / log.entries,
+        syncs: log.syncs / log.entries,
         nodes_us: sample.servers_us,
     })
 }
 
+impl Run {
+    fn point(&self) -> (Terms, f64) {
+        (terms(self.batch, self.syncs), self.nodes_us.iter().sum())
+    }
+}
+
+/// The last run is left out of the model, to check it.
 fn print(runs: &[Run]) -> Option<()> {
-    // Only where one node leads all shards can the two roles be told apart.
-    let fitted = || runs.iter().filter(|run| !run.is_spread);
-    let leader = Cost::fit(fitted().filter_map(|run| Some((run.batch, *run.nodes_us.first()?))))?;
-    let follower =
-        Cost::fit(fitted().filter_map(|run| Some((run.batch, mean(run.nodes_us.get(1..)?)?))))?;
-    let model_us = |batch| leader.us(batch) + FOLLOWERS * follower.us(batch);
+    let (_, fitted) = runs.split_last()?;
+    let model = Model::fit(&Vec::from_iter(fitted.iter().map(Run::point)))?;
     table(
-        "nodes | shards | leaders | operations/s | per entry | CPU us per operation: idlest, busiest node | \
-         all nodes | model | measured / model",
+        "nodes | shards | leaders | outstanding | operations/s | per entry | syncs per entry | \
+         CPU us per operation: idlest, busiest node | all nodes | model | measured / model",
     );
-    for Run {
-        shards,
-        is_spread,
-        ops_s,
-        batch,
-        nodes_us,
-    } in runs
-    {
+    for run in runs {
+        let Run {
+            shards,
+            is_spread,
+            outstanding,
+            ops_s,
+            batch,
+            syncs,
+            nodes_us,
+        } = run;
         let leaders = if *is_spread { "spread" } else { "on one node" };
         let [least, most] = [0, 100].map(|percent| percentile(nodes_us.iter().copied(), percent));
-        let (nodes, all, model) = (
-            nodes_us.len(),
-            nodes_us.iter().sum::<f64>(),
-            model_us(*batch),
-        );
+        let (nodes, (terms, all)) = (nodes_us.len(), run.point());
+        let predicted = model.us(terms);
         println!(
-            "| {nodes} | {shards} | {leaders} | {ops_s:.0} | {batch:.0} | {least:.1}, {most:.1} | {all:.1} | {model:.1} | {:.2} |",
-            all / model
+            "| {nodes} | {shards} | {leaders} | {outstanding} | {ops_s:.0} | {batch:.0} | {syncs:.1} | {least:.1}, {most:.1} | {all:.1} | \
+             {predicted:.1} | {:.2} |",
+            all / predicted
         );
     }
-    table("model | us per operation | us per entry");
-    for (role, cost) in [("leader", leader), ("each follower", follower)] {
-        println!(
-            "| {role} | {:.1} | {:.0} |",
-            cost.operation_us, cost.entry_us
-        );
-    }
+    let [operation, entry, sync] = model.costs_us;
+    table("CPU us of all nodes: per operation | per entry | per sync");
+    println!("| {operation:.1} | {entry:.0} | {sync:.0} |");
     table("operations per entry | predicted operations/s of N nodes with one core each");
     for batch in [16.0, 64.0, 256.0] {
-        println!("| {batch} | N x {:.0} |", 1e6 / model_us(batch));
+        let us = model.us(terms(batch, REPLICAS.into()));
+        println!("| {batch} | N x {:.0} |", 1e6 / us);
     }
     Some(())
 }
@@ -167,13 +197,17 @@ mod tests {
 
     #[test]
     fn a_fit_finds_the_costs_behind_its_points() {
-        let cost = Cost {
-            operation_us: 3.0,
-            entry_us: 320.0,
+        let model = Model {
+            costs_us: [3.0, 320.0, 96.0],
         };
-        let fit =
-            |batches: &[f64]| Cost::fit(batches.iter().map(|batch| (*batch, cost.us(*batch))));
-        assert_eq!(fit(&[16.0, 64.0, 256.0]), Some(cost));
-        assert_eq!(fit(&[64.0, 64.0]), None);
+        let fit = |runs: &[(f64, f64)]| {
+            let terms = runs.iter().map(|(batch, syncs)| terms(*batch, *syncs));
+            Model::fit(&Vec::from_iter(terms.map(|terms| (terms, model.us(terms)))))
+        };
+        assert_eq!(
+            fit(&[(16.0, 1.0), (16.0, 3.0), (64.0, 2.0), (256.0, 3.0)]),
+            Some(model)
+        );
+        assert_eq!(fit(&[(16.0, 2.0), (64.0, 2.0), (256.0, 2.0)]), None);
     }
 }

@@ -18,6 +18,9 @@ use anyhow::Context;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Seconds from a branch's first call until it has a block.
+const BLOCK_WITHIN_S: f64 = 1.2;
+
 /// Every combination of these is a case.
 #[derive(clap::Args)]
 pub(crate) struct Plan {
@@ -146,6 +149,8 @@ pub(crate) async fn run(cases: BTreeSet<Case>, rounds: &Rounds) -> anyhow::Resul
 /// All who take part. Servers idle between their trials.
 struct Field {
     cluster: Cluster,
+    /// A second one for [`Path::Branch`], so that its fourth node costs the other paths nothing.
+    with_branch: Option<Cluster>,
     valkeys: BTreeMap<Durability, Valkey>,
     clients: BTreeMap<Language, Program>,
 }
@@ -165,9 +170,21 @@ impl Field {
             }
         }
         // One shard, so that one node only leads and the others only follow.
-        let cluster = Cluster::start(&weir.into(), 1, "").await?;
+        let weir = weir.into();
+        let cluster = Cluster::start(&weir, 1, "").await?;
+        let mut with_branch = None;
+        if cases
+            .iter()
+            .any(|case| case.system == System::Weir(Path::Branch))
+        {
+            with_branch
+                .insert(Cluster::start(&weir, 1, "").await?)
+                .add_branch()
+                .await?;
+        }
         Ok(Field {
             cluster,
+            with_branch,
             valkeys,
             clients,
         })
@@ -186,12 +203,19 @@ impl Field {
         let _spinners = case.busy.then(Spinners::start);
         match case.system {
             System::Weir(path) => {
-                self.cluster.lead_from_first().await?;
-                let sample = self
-                    .cluster
-                    .trial(client, &load(self.cluster.gate(path)))
-                    .await?;
-                self.cluster.clear().await?;
+                let with_branch = self.with_branch.as_mut().filter(|_| path == Path::Branch);
+                let cluster = with_branch.unwrap_or(&mut self.cluster);
+                cluster.lead_from_first().await?;
+                if path == Path::Branch {
+                    let first = Load {
+                        outstanding: 1,
+                        seconds: BLOCK_WITHIN_S,
+                        ..load(cluster.gate(path))
+                    };
+                    cluster.trial(client, &first).await?;
+                }
+                let sample = cluster.trial(client, &load(cluster.gate(path))).await?;
+                cluster.rest().await?;
                 Ok(sample)
             }
             System::Valkey(durability, script) => {

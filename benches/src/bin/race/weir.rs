@@ -25,6 +25,8 @@ pub(crate) enum Path {
     Sessions,
     /// All callers share one client, which makes unary calls
     Unary,
+    /// All callers share a session with a fourth node, which admits on its block and commits afterwards
+    Branch,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -33,6 +35,8 @@ pub(crate) struct Gate {
     /// Callers are divided among them.
     pub(crate) targets: Vec<String>,
     pub(crate) path: Path,
+    /// That of the branch, if callers use it.
+    pub(crate) region: Option<String>,
 }
 
 /// Two sliding limits that never bind, and three priorities.
@@ -68,18 +72,21 @@ pub(crate) fn call(target: &str, tenant: String) -> Call {
 impl Gate {
     pub(crate) fn callers(&self, load: &Load) -> anyhow::Result<Vec<Caller>> {
         let transport = match self.path {
-            Path::Session | Path::Sessions => Transport::Session,
+            Path::Session | Path::Sessions | Path::Branch => Transport::Session,
             Path::Unary => Transport::Unary,
         };
-        let options = Options::new(&self.seeds)
+        let mut options = Options::new(&self.seeds)
             .mode(Mode::Closed)
             .transport(transport)
             .try_timeout(TIMEOUT)
             .answer_within(TIMEOUT);
+        if let Some(region) = &self.region {
+            options = options.region(region);
+        }
         let shared = Client::new(options.clone())?;
         let caller = |(slot, target): (u32, &String)| {
             let client = match self.path {
-                Path::Session | Path::Unary => shared.clone(),
+                Path::Session | Path::Unary | Path::Branch => shared.clone(),
                 Path::Sessions => Client::new(options.clone())?,
             };
             Ok(Caller {

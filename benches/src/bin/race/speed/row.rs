@@ -1,6 +1,7 @@
 //! The result of a case, as JSON and as Markdown.
 
 use super::case::{Case, System, name};
+use crate::cluster::REPLICAS;
 use crate::load::Sample;
 use crate::report::{mean, median, percentile, table};
 use serde::Serialize;
@@ -23,14 +24,15 @@ pub(super) struct Row {
     ops_s_max: f64,
     pub(super) p50_us: f64,
     pub(super) p99_us: f64,
-    /// Per operation: of all processes, the leader or primary, each follower or the replica, and the client.
+    /// Per operation: of all processes, the leader or primary, each follower or the replica, the branch, and the client.
     cpu_us: f64,
     leader_cpu_us: Option<f64>,
     follower_cpu_us: Option<f64>,
+    branch_cpu_us: Option<f64>,
     client_cpu_us: f64,
     entries_s: Option<f64>,
     ops_per_entry: Option<f64>,
-    /// Per node.
+    /// Per replica.
     fdatasyncs_s: Option<f64>,
 }
 
@@ -63,11 +65,17 @@ impl Row {
             p99_us: typical(|it| it.tally.p99_us),
             cpu_us: typical(|it| it.client_us + it.servers_us.iter().sum::<f64>()),
             leader_cpu_us: if_any(|it| it.servers_us.first().copied()),
-            follower_cpu_us: if_any(|it| mean(it.servers_us.get(1..)?)),
+            follower_cpu_us: if_any(|it| {
+                mean(
+                    it.servers_us
+                        .get(1..it.servers_us.len().min(REPLICAS as usize))?,
+                )
+            }),
+            branch_cpu_us: if_any(|it| it.servers_us.get(REPLICAS as usize).copied()),
             client_cpu_us: typical(|it| it.client_us),
             entries_s: if_any(|it| Some(it.log?.entries / it.tally.seconds)),
             ops_per_entry: if_any(|it| Some(it.tally.operations / it.log?.entries)),
-            fdatasyncs_s: if_any(|it| Some(it.log?.syncs / it.tally.seconds)),
+            fdatasyncs_s: if_any(|it| Some(it.log?.syncs / f64::from(REPLICAS) / it.tally.seconds)),
         }
     }
 }
@@ -85,8 +93,12 @@ pub(super) fn print(rows: &BTreeMap<Case, Row>) {
                  CPU us: leader, follower, client | operations per entry, entries/s, fdatasyncs/s",
             );
         }
+        let branch = row
+            .branch_cpu_us
+            .map(|us| format!("; branch {us:.1}"))
+            .unwrap_or_default();
         println!(
-            "| {} | {} | {} | {:.0} ({:.0}-{:.0}) | {:.2} / {:.2} | {} | {} |",
+            "| {} | {} | {} | {:.0} ({:.0}-{:.0}) | {:.2} / {:.2} | {}{branch} | {} |",
             case.tenants,
             case.outstanding,
             case.system,
