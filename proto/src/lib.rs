@@ -1,8 +1,8 @@
 //! Wire formats and stored formats.
 //!
 //! [`v1`] is the client API and [`peer::v1`] the protocol between nodes, both generated from `schema/`. [`convert`]
-//! checks all requests, [`error`] is the table of errors, [`frame`] writes and reads the frames of sessions, and [`stored`] encodes
-//! what outlives a process.
+//! checks all requests, [`error`] is the table of errors, [`frame`] writes and reads the frames of sessions, and
+//! [`stored`] encodes what outlives a process.
 
 mod codec;
 pub mod convert;
