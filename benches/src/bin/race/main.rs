@@ -59,11 +59,13 @@ enum Command {
 async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     let mut terminate = signal(SignalKind::terminate())?;
+    let mut hangup = signal(SignalKind::hangup())?;
     // Returning drops the servers, which ends them and removes their data.
     tokio::select! {
         result = run(arguments) => result,
         _ = tokio::signal::ctrl_c() => anyhow::bail!("interrupted"),
         _ = terminate.recv() => anyhow::bail!("terminated"),
+        _ = hangup.recv() => anyhow::bail!("hung up"),
     }
 }
 

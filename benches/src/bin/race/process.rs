@@ -54,6 +54,7 @@ impl Program {
 /// A running server. Dropping it kills it.
 pub(crate) struct Server {
     child: Child,
+    program: String,
     log: PathBuf,
 }
 
@@ -61,9 +62,10 @@ impl Server {
     pub(crate) fn start(command: &mut Command, log: &Path) -> anyhow::Result<Server> {
         let output = File::create(log)?;
         let child = command.stdout(output.try_clone()?).stderr(output).spawn();
+        let program = command.get_program().display().to_string();
         Ok(Server {
-            child: child
-                .with_context(|| format!("starting {}", command.get_program().display()))?,
+            child: child.with_context(|| format!("starting {program}"))?,
+            program,
             log: log.to_owned(),
         })
     }
@@ -88,7 +90,7 @@ impl Server {
         let output = std::fs::read_to_string(&self.log)?;
         let before = output.lines().count().saturating_sub(LINES_SHOWN);
         let last = Vec::from_iter(output.lines().skip(before));
-        anyhow::bail!("a server ended with {status}\n{}", last.join("\n"))
+        anyhow::bail!("{} ended with {status}\n{}", self.program, last.join("\n"))
     }
 }
 

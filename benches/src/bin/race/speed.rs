@@ -157,7 +157,7 @@ struct Field {
 
 impl Field {
     async fn start(cases: &BTreeSet<Case>) -> anyhow::Result<Field> {
-        let (weir, valkey) = (tools::weir()?, tools::valkey()?);
+        let (weir, valkey) = (tools::weir()?.into(), tools::valkey()?);
         let (mut valkeys, mut clients) = (BTreeMap::new(), BTreeMap::new());
         for case in cases {
             if let Entry::Vacant(entry) = clients.entry(case.client) {
@@ -170,17 +170,12 @@ impl Field {
             }
         }
         // One shard, so that one node only leads and the others only follow.
-        let weir = weir.into();
         let cluster = Cluster::start(&weir, 1, "").await?;
         let mut with_branch = None;
-        if cases
-            .iter()
-            .any(|case| case.system == System::Weir(Path::Branch))
-        {
-            with_branch
-                .insert(Cluster::start(&weir, 1, "").await?)
-                .add_branch()
-                .await?;
+        let branch = System::Weir(Path::Branch);
+        if cases.iter().any(|case| case.system == branch) {
+            let cluster = with_branch.insert(Cluster::start(&weir, 1, "").await?);
+            cluster.add_branch().await?;
         }
         Ok(Field {
             cluster,
