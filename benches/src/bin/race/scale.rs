@@ -6,7 +6,7 @@
 use crate::cluster::{Cluster, REPLICAS};
 use crate::load::{self, Load, Sample, TENANTS, Work, up_to};
 use crate::process::Program;
-use crate::report::{percentile, table};
+use crate::report::{mean, percentile, table};
 use crate::tools;
 use crate::weir::Path;
 use anyhow::{Context, ensure};
@@ -30,50 +30,34 @@ pub(crate) struct Plan {
     seconds: f64,
 }
 
-/// What the nodes do for one operation, on average: itself, its part of an entry, its part of their syncs.
-type Terms = [f64; 3];
-
-/// The CPU time of all nodes for each of the [`Terms`].
+/// The CPU time of all nodes. A sync also stands for the messages and wake-ups around it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Model {
-    costs_us: Terms,
+    operation_us: f64,
+    sync_us: f64,
 }
 
 impl Model {
-    /// Least squares through pairs of terms and microseconds per operation: Cramer's rule on the normal equations.
-    fn fit(points: &[(Terms, f64)]) -> Option<Model> {
-        let moments = |factor: &dyn Fn(&(Terms, f64)) -> f64| -> Terms {
-            [0, 1, 2].map(|term| points.iter().map(|it| it.0[term] * factor(it)).sum())
-        };
-        let columns = [0, 1, 2].map(|term| moments(&|it| it.0[term]));
-        let costs_us = [0, 1, 2].map(|term| {
-            let mut replaced = columns;
-            replaced[term] = moments(&|it| it.1);
-            determinant(replaced) / determinant(columns)
-        });
-        costs_us
+    /// Least squares through pairs of syncs and microseconds, both per operation.
+    fn fit(points: impl Iterator<Item = (f64, f64)>) -> Option<Model> {
+        let (xs, ys): (Vec<_>, Vec<_>) = points.unzip();
+        let (x_mean, y_mean) = (mean(&xs)?, mean(&ys)?);
+        let covariance: f64 = xs
             .iter()
-            .all(|us| us.is_finite())
-            .then_some(Model { costs_us })
+            .zip(ys)
+            .map(|(x, y)| (x - x_mean) * (y - y_mean))
+            .sum();
+        let sync_us = covariance / xs.iter().map(|x| (x - x_mean).powi(2)).sum::<f64>();
+        sync_us.is_finite().then_some(Model {
+            operation_us: y_mean - sync_us * x_mean,
+            sync_us,
+        })
     }
 
-    /// Per operation.
-    fn us(self, terms: Terms) -> f64 {
-        terms
-            .iter()
-            .zip(self.costs_us)
-            .map(|(count, us)| count * us)
-            .sum()
+    /// Of an operation that has this part of a sync.
+    fn us(self, syncs: f64) -> f64 {
+        self.operation_us + self.sync_us * syncs
     }
-}
-
-fn determinant([[a, b, c], [d, e, f], [g, h, i]]: [Terms; 3]) -> f64 {
-    a * (e * i - f * h) - b * (d * i - f * g) + c * (d * h - e * g)
-}
-
-/// With `batch` operations in an entry, and so many syncs on all nodes for each entry.
-fn terms(batch: f64, syncs: f64) -> Terms {
-    [1.0, 1.0 / batch, syncs / batch]
 }
 
 struct Run {
@@ -147,15 +131,16 @@ async fn measure(
 }
 
 impl Run {
-    fn point(&self) -> (Terms, f64) {
-        (terms(self.batch, self.syncs), self.nodes_us.iter().sum())
+    /// Syncs and microseconds of all nodes, per operation.
+    fn point(&self) -> (f64, f64) {
+        (self.syncs / self.batch, self.nodes_us.iter().sum())
     }
 }
 
 /// The last run is left out of the model, to check it.
 fn print(runs: &[Run]) -> Option<()> {
     let (_, fitted) = runs.split_last()?;
-    let model = Model::fit(&Vec::from_iter(fitted.iter().map(Run::point)))?;
+    let model = Model::fit(fitted.iter().map(Run::point))?;
     table(
         "nodes | shards | leaders | outstanding | operations/s | per entry | syncs per entry | \
          CPU us per operation: idlest, busiest node | all nodes | model | measured / model",
@@ -172,20 +157,19 @@ fn print(runs: &[Run]) -> Option<()> {
         } = run;
         let leaders = if *is_spread { "spread" } else { "on one node" };
         let [least, most] = [0, 100].map(|percent| percentile(nodes_us.iter().copied(), percent));
-        let (nodes, (terms, all)) = (nodes_us.len(), run.point());
-        let predicted = model.us(terms);
+        let (nodes, (its_syncs, all)) = (nodes_us.len(), run.point());
+        let predicted = model.us(its_syncs);
         println!(
             "| {nodes} | {shards} | {leaders} | {outstanding} | {ops_s:.0} | {batch:.0} | {syncs:.1} | {least:.1}, {most:.1} | {all:.1} | \
              {predicted:.1} | {:.2} |",
             all / predicted
         );
     }
-    let [operation, entry, sync] = model.costs_us;
-    table("CPU us of all nodes: per operation | per entry | per sync");
-    println!("| {operation:.1} | {entry:.0} | {sync:.0} |");
+    table("CPU us of all nodes: per operation | per sync");
+    println!("| {:.1} | {:.0} |", model.operation_us, model.sync_us);
     table("operations per entry | predicted operations/s of N nodes with one core each");
     for batch in [16.0, 64.0, 256.0] {
-        let us = model.us(terms(batch, REPLICAS.into()));
+        let us = model.us(f64::from(REPLICAS) / batch);
         println!("| {batch} | N x {:.0} |", 1e6 / us);
     }
     Some(())
@@ -198,16 +182,11 @@ mod tests {
     #[test]
     fn a_fit_finds_the_costs_behind_its_points() {
         let model = Model {
-            costs_us: [3.0, 320.0, 96.0],
+            operation_us: 3.0,
+            sync_us: 320.0,
         };
-        let fit = |runs: &[(f64, f64)]| {
-            let terms = runs.iter().map(|(batch, syncs)| terms(*batch, *syncs));
-            Model::fit(&Vec::from_iter(terms.map(|terms| (terms, model.us(terms)))))
-        };
-        assert_eq!(
-            fit(&[(16.0, 1.0), (16.0, 3.0), (64.0, 2.0), (256.0, 3.0)]),
-            Some(model)
-        );
-        assert_eq!(fit(&[(16.0, 2.0), (64.0, 2.0), (256.0, 2.0)]), None);
+        let fit = |syncs: &[f64]| Model::fit(syncs.iter().map(|syncs| (*syncs, model.us(*syncs))));
+        assert_eq!(fit(&[0.125, 0.25, 0.375]), Some(model));
+        assert_eq!(fit(&[0.25, 0.25]), None);
     }
 }
