@@ -3,7 +3,8 @@
 //! Those own their texts and maps, and prost measures each again for every message around it. That costs more than to
 //! decide an ask. So frames, asks and grants are handled here, in one pass. Everything else is left to prost, and so is
 //! whatever is unusual about those three, such as a field that is not known here. Field numbers are those of
-//! `session.proto` and `admission.proto`; `tests/it/frame.rs` compares with prost, and so does the fuzzer.
+//! `session.proto` and `admission.proto`; the tests `frame` and `frame_reading` compare with prost, and for what a node
+//! reads, so does the fuzzer.
 
 mod answers;
 mod operations;
