@@ -10,6 +10,7 @@
 //!   were durable.
 //! - Opening does not notice that an older file is missing, or cut between two records. [`Guard::check_files`] finds
 //!   the cut, and the writer repeats in every file what each group should have.
+//! - Opening ignores the files before a gap, and nothing deletes them later: see [`super::orphans`].
 //! - Opening trusts what it reads, durable or not. [`Files::settle`] makes it durable first.
 //! - Purging counts live entries too against its threshold, and soon copies them all to free their files.
 //!   [`Engine::purge_files`] lets it run only when there is something to gain.

@@ -21,6 +21,7 @@ mod group;
 mod guard;
 mod mark;
 mod open;
+mod orphans;
 mod record;
 pub(crate) mod seam;
 mod storage;

@@ -183,6 +183,7 @@ impl LogStore {
             .measured(&*options.disk, &dir)
             .map_err(at)?;
         let (groups, hard_states) = load(&engine, &guard, &dir, options)?;
+        super::orphans::delete(&*options.disk, &dir);
         let counters = Arc::new(Counters::default());
         let writer = Writer::new(
             engine.clone(),

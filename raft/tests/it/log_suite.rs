@@ -1,6 +1,8 @@
 //! openraft's test suite for log stores, plus restarts, which it does not cover.
 
-use crate::store::{all, append, entries, entry, group, id, open, queue, small_files, vote};
+use crate::store::{
+    all, append, entries, entry, group, id, open, queue, small_files, vote, without_threads,
+};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftLogStorage, RaftStateMachine};
@@ -10,7 +12,6 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
-use weir_raft::host::{Scheduler, Threads, Work};
 use weir_raft::log::{GroupLog, LogOptions, LogStore};
 use weir_raft::types::{
     Applied, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
@@ -317,21 +318,10 @@ async fn reads_survive_the_removal_of_old_files() {
     store.close().await.unwrap();
 }
 
-struct NoDelays;
-
-impl Scheduler for NoDelays {
-    fn delay(&self, _: Work) -> Duration {
-        Duration::ZERO
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_long_log_is_not_copied_and_its_files_go_once_it_is_purged() {
     let dir = tempfile::tempdir().unwrap();
-    let options = LogOptions {
-        threads: Threads::Simulated(Arc::new(NoDelays)),
-        ..small_files(dir.path(), 1)
-    };
+    let options = without_threads(dir.path());
     let bytes_in = |extension: &str| -> u64 {
         let files = std::fs::read_dir(dir.path().join("log")).unwrap().flatten();
         let files = files.filter(|it| it.path().extension().is_some_and(|it| it == extension));

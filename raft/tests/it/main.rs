@@ -18,6 +18,7 @@ mod identity;
 mod log_suite;
 mod membership;
 mod network;
+mod orphans;
 mod released;
 mod simulated;
 mod snapshots;

@@ -6,7 +6,10 @@ use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::OneshotReceiverOf;
 use openraft::{EntryPayload, RaftLogReader};
 use std::io;
+use std::sync::Arc;
+use std::time::Duration;
 use weir_admission::ShardId;
+use weir_raft::host::{Scheduler, Threads, Work};
 use weir_raft::log::{GroupLog, LogOptions, LogStore};
 use weir_raft::types::{Batch, Entry, LogId, TypeConfig, Vote};
 
@@ -80,5 +83,21 @@ pub(crate) fn small_files(dir: &std::path::Path, shards: u32) -> LogOptions {
         files_bytes: 24 * 1024,
         cache_bytes: 32 * 1024,
         ..LogOptions::new(dir, shards)
+    }
+}
+
+struct NoDelays;
+
+impl Scheduler for NoDelays {
+    fn delay(&self, _: Work) -> Duration {
+        Duration::ZERO
+    }
+}
+
+/// Options for one shard with [`small_files`], whose writer and purges follow the runtime's clock.
+pub(crate) fn without_threads(dir: &std::path::Path) -> LogOptions {
+    LogOptions {
+        threads: Threads::Simulated(Arc::new(NoDelays)),
+        ..small_files(dir, 1)
     }
 }
