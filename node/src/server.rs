@@ -405,15 +405,5 @@ fn client_routes(
         .add_service(cluster)
         .add_service(members)
         .add_service(LargeResponses::new(history, HistoryApi::LARGE));
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(weir_proto::FILE_DESCRIPTOR_SET)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1();
-    match reflection {
-        Ok(reflection) => routes.add_service(reflection),
-        Err(error) => {
-            tracing::error!(%error, "gRPC reflection is unavailable");
-            routes
-        }
-    }
+    crate::service::reflection::add_to(routes)
 }

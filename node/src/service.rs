@@ -6,4 +6,5 @@ pub mod cluster;
 pub mod history;
 pub mod large_responses;
 pub(crate) mod members;
+pub(crate) mod reflection;
 pub mod targets;

@@ -8,4 +8,4 @@ mod session;
 mod status;
 
 pub use reason::{Reason, Retry};
-pub use status::{DOMAIN, LeaderHint, Resource, WireError};
+pub use status::{DETAILS_DESCRIPTOR_SET, DOMAIN, LeaderHint, Resource, WireError};

@@ -12,6 +12,9 @@ use weir_admission::Violation;
 /// Domain of the reasons in `google.rpc.ErrorInfo`.
 pub const DOMAIN: &str = "weir.dev";
 
+/// The encoded descriptors of the `google.rpc` messages that errors carry as details, for gRPC reflection.
+pub const DETAILS_DESCRIPTOR_SET: &[u8] = pb::FILE_DESCRIPTOR_SET;
+
 const LEADER_ID: &str = "leader_id";
 const LEADER_ADDRESS: &str = "leader_address";
 const VERSION: &str = "version";
