@@ -32,7 +32,8 @@ pub struct Call {
 impl Eq for Call {}
 
 impl Call {
-    /// A call with a random id and no cost yet. Names are 1-128 bytes without control characters.
+    /// A call with a random id and no cost yet. Names are 1-128 bytes without control characters. The priority may be
+    /// `""` if the target has only one.
     pub fn new(
         target: impl Into<String>,
         tenant: impl Into<String>,

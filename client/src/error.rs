@@ -12,7 +12,7 @@ pub enum Error {
         message: String,
     },
     /// No target has this name. Never retried.
-    #[error("unknown target {target:?}")]
+    #[error("unknown target {target:?}; `weir ctl targets` lists those that exist")]
     TargetUnknown {
         /// The requested name.
         target: String,

@@ -8,9 +8,11 @@
 //! region send goes to its branch after the first: see [`regions`].
 
 mod check;
+pub(crate) mod choices;
 mod conclude;
 pub(crate) mod error;
 mod pipeline;
+pub(crate) mod priority;
 mod regions;
 mod request;
 pub(crate) mod respell;
@@ -99,6 +101,7 @@ impl Desk {
         };
         performed
             .await
+            .map_err(|error| choices::list_targets(&self.shards, pass, error))
             .inspect_err(|error| self.count_refusal(error))
     }
 

@@ -24,6 +24,11 @@ pub const PIPELINE_WAIT_MAX: Duration = Duration::from_millis(20);
 /// while the rest is answered, instead of taking turns with the node.
 pub const ANSWERS_PER_TURN: usize = 16;
 
+/// Targets that the refusal of an unknown one names: enough to spot a slip, and still one line.
+pub const TARGETS_NAMED_MAX: usize = 8;
+/// Targets among which they are chosen. A whole fleet may have the wrong name, so a refusal must stay cheap.
+pub const TARGETS_SEARCHED_MAX: usize = 128;
+
 /// Operations of one submission: one frame of a session.
 pub const SUBMISSION_OPERATIONS_MAX: usize = 256;
 /// Operations queued for one shard: an eighth of a second at a leader's full throughput.

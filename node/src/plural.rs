@@ -15,6 +15,11 @@ pub fn named(thing: &str, names: &[impl Display]) -> String {
     format!("{thing} {}", names.join(", "))
 }
 
+/// `"high", "low"`: names that people chose, which may contain commas.
+pub fn quoted<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    Vec::from_iter(names.into_iter().map(|it| format!("{it:?}"))).join(", ")
+}
+
 fn numbered(one: bool, thing: &str) -> String {
     let ending = if one { "" } else { "s" };
     format!("{thing}{ending}")

@@ -108,8 +108,11 @@ impl Office {
         }
     }
 
-    fn visit(&mut self, visit: Visit) {
+    fn visit(&mut self, mut visit: Visit) {
         self.visited_at = Instant::now();
+        if let Some(policy) = self.rules.policy() {
+            crate::desk::priority::resolve_by(policy, &mut visit.request.operation);
+        }
         let request = &visit.request;
         let outcome = match &request.operation {
             // Nobody could use its grant.

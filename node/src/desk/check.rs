@@ -2,6 +2,7 @@
 
 use super::Desk;
 use super::error::internal;
+use super::priority;
 use super::respell::respell;
 use crate::access::Pass;
 use crate::shards::Shards;
@@ -110,6 +111,7 @@ impl<'a> Checker<'a> {
         if let Some(request) = &mut request {
             self.pass.confine(request)?;
             respell(self.shards, request)?;
+            priority::fill_in_request(self.shards, request)?;
         }
         let dimension = match &request {
             Some(AnyRequest::Release(release)) => convert::release::throttled_dimension(release),
@@ -142,6 +144,12 @@ impl<'a> Checker<'a> {
         for call in &mut request.calls {
             self.pass.confine(call)?;
             respell(self.shards, call)?;
+            priority::fill_in(
+                self.shards,
+                &call.target,
+                &mut call.priority,
+                priority::lowest,
+            )?;
         }
         let calls = convert::report::read(request, self.caller)?;
         let first = calls.first().ok_or_else(|| internal("no call"))?;

@@ -1,6 +1,7 @@
 //! What follows from outcomes: metrics, who waits to be woken, and the answers.
 
 use super::check::Note;
+use super::choices::list_in_policy;
 use super::error::internal;
 use super::{Desk, Receipt};
 use crate::batch::Decided;
@@ -24,11 +25,26 @@ impl Desk {
         decided: Decided,
         branch: Option<&RegionName>,
         waiters: Option<&Waiters>,
-    ) -> impl Iterator<Item = Answered> + use<> {
+    ) -> impl Iterator<Item = Answered> + use<'_> {
         let shard = receipt.shard;
         self.record(receipt, &decided, branch, waiters);
         let decided = decided.into_iter();
-        decided.map(move |(operation, outcome)| answer(&operation, outcome, shard))
+        decided.map(move |(operation, outcome)| self.answer(&operation, outcome, shard))
+    }
+
+    /// The [`answer`] that an outcome stands for, with the valid names if it refuses one.
+    pub(super) fn answer(
+        &self,
+        operation: &Operation,
+        outcome: Outcome,
+        shard: ShardId,
+    ) -> Answered {
+        answer(operation, outcome, shard).map_err(|error| {
+            let Operation::Admit(ask) = operation else {
+                return error;
+            };
+            list_in_policy(&self.shards, ask, error)
+        })
     }
 
     /// Like [`Desk::conclude`], but leaves the answers to the caller.

@@ -5,7 +5,8 @@
 //! the queue and must not be dropped together with asks that time out.
 
 use super::check::{Checker, Note, Order};
-use super::conclude::{Answered, answer};
+use super::choices::list_targets;
+use super::conclude::Answered;
 use super::regions::checked;
 use super::{Desk, Receipt};
 use crate::access::Pass;
@@ -204,7 +205,8 @@ impl Pipeline {
                     if let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = &outcome {
                         answers.push_admitted(sequence, admitted, shard);
                     } else {
-                        answers.push(&self.numbered(sequence, answer(&operation, outcome, shard)));
+                        let answer = self.desk.answer(&operation, outcome, shard);
+                        answers.push(&self.numbered(sequence, answer));
                     }
                 }
             }
@@ -288,7 +290,7 @@ impl Pipeline {
     fn numbered(&self, sequence: u64, answer: Answered) -> SessionAnswer {
         let answer = Some(answer.unwrap_or_else(|error| {
             self.desk.count_refusal(&error);
-            Answer::Error(error.to_session())
+            Answer::Error(list_targets(&self.desk.shards, &self.pass, error).to_session())
         }));
         SessionAnswer { sequence, answer }
     }

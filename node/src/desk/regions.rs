@@ -3,7 +3,7 @@
 
 use super::check::{Note, Order};
 use super::respell::respell_checked;
-use super::{Answered, Desk};
+use super::{Answered, Desk, priority};
 use crate::branch::Branches;
 use crate::branch::message::{Checked, write_answer};
 use crate::wakes::{Waiters, Waker, ask_name};
@@ -59,6 +59,7 @@ impl Desk {
     ) -> impl Future<Output = Reply> + use<'a> {
         let submitted = Checked::read(message).and_then(|mut request| {
             respell_checked(&self.shards, &mut request.operation)?;
+            priority::resolve_at_home(&self.shards, &mut request.operation)?;
             let mut order = Order::with_capacity(self.shards.shard_of(request.target()?), 1);
             // It would take the other operations of its entry with it.
             let group = self.shards.replica(order.shard);

@@ -87,7 +87,7 @@ fn find_target(
 ///
 /// It may lag by recent changes: a target that is not found gets the name that it was just created with. Names that are
 /// stored in another spelling are older than this process, so the replica must have got that far.
-fn peek<R: Default>(
+pub(super) fn peek<R: Default>(
     shards: &Shards,
     target: &TargetName,
     read: impl FnOnce(&State) -> R,

@@ -4,7 +4,9 @@ use crate::access::Pass;
 use crate::audit::targets::TargetChange;
 use crate::audit::{Described, audited, record};
 use crate::batch::SubmitError;
+use crate::desk::choices::{list_in_policy, list_targets};
 use crate::desk::error::{upgrade_error, wire_error};
+use crate::desk::priority;
 use crate::desk::respell::{Named, respell};
 use crate::limits::TARGET_CHANGES_MAX;
 use crate::metadata::deadline_of;
@@ -50,6 +52,14 @@ impl Targets {
         pass.confine(request.get_mut())?;
         respell(&self.shards, request.get_mut())?;
         Ok(pass)
+    }
+
+    fn unknown(&self, pass: &Pass, target: &TargetName) -> WireError {
+        list_targets(
+            &self.shards,
+            pass,
+            WireError::target_unknown(target.as_str()),
+        )
     }
 
     fn caller<'a>(&self, principal: &'a Principal) -> Caller<'a> {
@@ -194,7 +204,7 @@ impl TargetsService for Targets {
             })
             .await
             .map_err(|error| wire_error(error, &self.shards))?
-            .ok_or_else(|| WireError::target_unknown(target.as_str()))?;
+            .ok_or_else(|| self.unknown(&pass, &target))?;
         let target = Some(view);
         Ok(Response::new(wire::GetTargetResponse { target }))
     }
@@ -275,7 +285,7 @@ impl TargetsService for Targets {
             .read(shard, |state| state.versions(&target, now))
             .await
             .map_err(|error| wire_error(error, &self.shards))?
-            .ok_or_else(|| WireError::target_unknown(target.as_str()))?;
+            .ok_or_else(|| self.unknown(&pass, &target))?;
         let mut answer = convert::target::write_versions(&versions);
         for version in &mut answer.versions {
             pass.redact(&mut version.policy);
@@ -287,7 +297,15 @@ impl TargetsService for Targets {
         &self,
         mut request: Request<wire::ExplainRequest>,
     ) -> Result<Response<wire::ExplainResponse>, Status> {
-        let principal = self.open(&mut request)?.viewer()?;
+        let pass = self.open(&mut request)?;
+        let principal = pass.viewer()?;
+        let call = request.get_mut();
+        priority::fill_in(
+            &self.shards,
+            &call.target,
+            &mut call.priority,
+            priority::only,
+        )?;
         let deadline = deadline_of(request.metadata());
         let random = &self.shards.groups().host().random;
         let new_id = || format!("explain-{:032x}", random.draw::<u128>());
@@ -296,11 +314,10 @@ impl TargetsService for Targets {
         let (target, shard) = (ask.target.clone(), self.shards.shard_of(&ask.target));
         // The dry run first advances the target to the current time, and rejects invalid requests.
         let dry_run = Operation::Admit(Box::new(ask.clone()));
-        convert::admit::answer(
-            self.submit(&target, dry_run, deadline).await?,
-            &target,
-            shard,
-        )?;
+        let outcome = self.submit(&target, dry_run, deadline).await?;
+        convert::admit::answer(outcome, &target, shard)
+            .map_err(|error| list_in_policy(&self.shards, &ask, error))
+            .map_err(|error| list_targets(&self.shards, &pass, error))?;
         let (explanation, rules) = self
             .shards
             .read(shard, |state| Ok((state.explain(&ask)?, state.rules())))

@@ -112,7 +112,10 @@ pub fn check_call(
     let mut fields = Fields::among(Some(names));
     let target = fields.name("target", &call.target);
     fields.name::<TenantName>("tenant", &call.tenant);
-    fields.name::<PriorityName>("priority", &call.priority);
+    // The node fills in one that is left out.
+    if !call.priority.is_empty() {
+        fields.name::<PriorityName>("priority", &call.priority);
+    }
     fields.check_admission_id(admission_id);
     amounts::read_costs(&mut fields, &call.cost, &call.cost_max);
     labels::read(&mut fields, &call.labels);

@@ -153,3 +153,18 @@ async fn also_under_an_id_that_home_knows_for_another_call() {
         .await;
     fleet.await_use([2, 11]).await;
 }
+
+#[tokio::test]
+async fn also_if_they_leave_out_the_only_priority() {
+    let mut policy = policy();
+    policy.priorities.truncate(1);
+    let fleet = Fleet::start(1, policy).await;
+    let unnamed = |id: &str, dry_run| wire::AdmitRequest {
+        priority: String::new(),
+        dry_run,
+        ..nth_ask(id, 1)
+    };
+    fleet.on_block(unnamed("a", false)).await;
+    fleet.await_use([1, 10]).await;
+    admitted(&fleet.ask(unnamed("b", true)).await.unwrap());
+}

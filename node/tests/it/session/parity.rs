@@ -93,8 +93,9 @@ impl Script {
     async fn call(&mut self, operation: Operation) -> Result<Answer, WireError> {
         let answer = self.way.call(operation).await;
         let plain = answer.as_ref().map(plain);
-        self.answers
-            .push(format!("{plain:?}").replace(self.target, "the target"));
+        // The refusal of an unknown target lists those of both scripts.
+        let plain = format!("{plain:?}").replace(r#"demo/one\", \"demo/two"#, "both targets");
+        self.answers.push(plain.replace(self.target, "the target"));
         answer
     }
 
