@@ -22,6 +22,8 @@ pub(crate) struct Branches {
     down: BTreeSet<Address>,
     /// Nodes that run but could not get a decision from a shard, and until when another way is tried.
     bypassed: BTreeMap<(ShardId, Address), Instant>,
+    /// True once the user was told that no node is in the region.
+    has_warned: bool,
 }
 
 impl Branches {
@@ -31,11 +33,21 @@ impl Branches {
             nodes: BTreeMap::new(),
             down: BTreeSet::new(),
             bypassed: BTreeMap::new(),
+            has_warned: false,
         }
     }
 
     pub(crate) fn learn(&mut self, routes: &RoutesResponse) {
         let nodes = routes.nodes.iter().take(NODES_MAX);
+        let regions = BTreeSet::from_iter(nodes.clone().map(|node| node.region.as_str()));
+        if !regions.contains(self.region.as_str()) && !std::mem::replace(&mut self.has_warned, true)
+        {
+            tracing::warn!(
+                region = self.region,
+                known = ?Vec::from_iter(regions.into_iter().filter(|it| !it.is_empty())),
+                "no node is in this client's region, so it asks the leaders directly"
+            );
+        }
         let spans_regions = nodes.clone().any(|node| node.region != self.region);
         self.nodes = nodes
             .filter(|node| spans_regions && node.region == self.region)

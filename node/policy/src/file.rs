@@ -53,6 +53,11 @@ impl FileTarget {
         }
     }
 
+    /// What is valid, but has no effect or is probably a slip; a sentence for each.
+    pub fn warnings(&self) -> Vec<String> {
+        crate::doubts::of(&self.name, &self.policy)
+    }
+
     /// The policy with every default filled in, as the cluster returns it; `None` if it is invalid.
     pub fn spelt_out(&self) -> Option<wire::Policy> {
         let policy = convert::policy::read(&self.policy).ok()?;

@@ -46,7 +46,7 @@ const TARGET: &[Key<Target>] = &[
         field: Field::Priorities(|it| &mut it.policy.priorities),
         range: "1 to 8, highest first",
         default: None,
-        what: "The priorities. Each call names one of them.",
+        what: "The priorities. Each call names one of them, unless there is only one.",
     },
     Key {
         name: "tenant_weights",

@@ -8,6 +8,7 @@
 )]
 
 pub mod diff;
+mod doubts;
 mod file;
 mod key;
 mod keys;

@@ -20,6 +20,7 @@ mod dev;
 mod distant;
 mod history;
 mod members;
+mod names;
 mod observe;
 mod otlp;
 mod overload;

@@ -21,6 +21,7 @@ mod placement;
 mod progress;
 mod settle;
 mod show;
+mod unknown;
 mod upgrade;
 mod watch;
 mod when;
@@ -34,6 +35,7 @@ use self::leadership::DrainArgs;
 use self::member::MemberCommand;
 use self::placement::PlacementArgs;
 use self::progress::Progress;
+use self::unknown::Reference;
 use self::upgrade::UpgradeArgs;
 use self::watch::WatchArgs;
 use crate::output;
@@ -172,6 +174,21 @@ enum Command {
 }
 
 impl Command {
+    /// The names in it that the cluster accepts whether they exist or not.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the other commands refuse what does not exist"
+    )]
+    fn references(&self) -> Vec<Reference> {
+        match self {
+            Command::Access(command) => command.references(),
+            Command::History(args) => vec![args.reference()],
+            Command::Placement(args) => Vec::from_iter(args.reference()),
+            Command::Release(args) => Vec::from_iter(args.reference()),
+            _ => Vec::new(),
+        }
+    }
+
     /// True if it asks questions or reports its own progress, which a [`Progress`] would write over.
     fn uses_terminal(&self) -> bool {
         matches!(
@@ -194,7 +211,12 @@ pub(crate) async fn run(args: CtlArgs) -> Exit {
         Ok(client) => client,
         Err(error) => return failed(&error),
     };
-    match answer(client.clone(), args).await {
+    let references = args.command.references();
+    let answered = answer(client.clone(), args).await;
+    if answered.is_ok() {
+        unknown::warn(&client, &references).await;
+    }
+    match answered {
         Ok((text, exit)) => match output::print(text) {
             Ok(()) => exit,
             Err(error) => {
@@ -206,7 +228,13 @@ pub(crate) async fn run(args: CtlArgs) -> Exit {
             eprint!("{}", outage::explain(&client, &error, &servers).await);
             Exit::Unavailable
         }
-        Err(error) => failed(&error),
+        Err(error) => {
+            let exit = failed(&error);
+            if let Some(choices) = unknown::similar_targets(&client, &error).await {
+                eprintln!("note: {choices}");
+            }
+            exit
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! `access`: principals, their tokens, and whether they are enforced.
 
+use super::unknown::Reference;
 use super::{CtlError, Form, confirm, show};
 use clap::{Args, Subcommand, ValueEnum};
 use std::fs::Permissions;
@@ -54,6 +55,17 @@ pub(super) enum AccessCommand {
         /// That node's data directory.
         data_dir: PathBuf,
     },
+}
+
+impl AccessCommand {
+    /// The targets that it gives to a principal.
+    pub(super) fn references(&self) -> Vec<Reference> {
+        let AccessCommand::Set(set) = self else {
+            return Vec::new();
+        };
+        let patterns = set.targets.iter().flat_map(|list| &list.names);
+        patterns.cloned().map(Reference::Targets).collect()
+    }
 }
 
 #[derive(Clone, Debug, Args)]

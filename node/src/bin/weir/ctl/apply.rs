@@ -2,6 +2,7 @@
 
 use super::progress::Progress;
 use super::show::{self, Applied, Planned, Version};
+use super::unknown::{self, Reference};
 use super::{CtlError, Form, confirm};
 use clap::Args;
 use futures::{StreamExt, stream};
@@ -113,6 +114,11 @@ pub(super) async fn apply(
     form: Form,
 ) -> Result<(String, Exit), CtlError> {
     let targets = read(&args.file)?;
+    for target in &targets {
+        for warning in target.warnings() {
+            eprintln!("warning: {}: {warning}", target.name);
+        }
+    }
     if args.check {
         let text = format!(
             "{}: {}, no errors found",
@@ -228,6 +234,11 @@ async fn carry_out(
     args: &ChangeArgs,
     form: Form,
 ) -> Result<(String, Exit), CtlError> {
+    let homes = planned.iter().filter_map(|one| {
+        let (target, place) = (one.target.clone(), one.policy.home.clone()?);
+        Some(Reference::Home { target, place })
+    });
+    unknown::warn(client, &Vec::from_iter(homes)).await;
     if args.dry_run {
         return Ok((show::planned(&planned, args.defaults, form), Exit::Success));
     }

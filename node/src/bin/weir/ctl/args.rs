@@ -1,5 +1,6 @@
 //! Flags shared by several commands, and their parsers.
 
+use super::unknown::Reference;
 use clap::{Args, ValueEnum};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,6 +77,16 @@ pub(super) struct ReleaseArgs {
         hide_default_value = true
     )]
     pub(super) dimension: String,
+}
+
+impl ReleaseArgs {
+    /// The dimensions that it names, if any.
+    pub(super) fn reference(&self) -> Option<Reference> {
+        let named = self.actual.keys().chain([&self.dimension]);
+        let dimensions = Vec::from_iter(named.filter(|it| !it.is_empty()).cloned());
+        let target = self.target.clone();
+        (!dimensions.is_empty()).then_some(Reference::Dimensions { target, dimensions })
+    }
 }
 
 #[derive(Clone, Debug, Args)]

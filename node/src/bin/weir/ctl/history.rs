@@ -2,6 +2,7 @@
 
 use super::args::parse_duration;
 use super::show::{self, By, Range};
+use super::unknown::Reference;
 use super::when::{self, When};
 use super::{CtlError, Form};
 use clap::Args;
@@ -49,6 +50,16 @@ pub(super) struct HistoryArgs {
     /// Draw the use of this dimension instead of calls.
     #[arg(long, requires = "plot")]
     dimension: Option<String>,
+}
+
+impl HistoryArgs {
+    /// Its target and priority, which may have existed only in the past.
+    pub(super) fn reference(&self) -> Reference {
+        Reference::Priority {
+            target: self.target.clone(),
+            priority: self.priority.clone(),
+        }
+    }
 }
 
 pub(super) async fn history(

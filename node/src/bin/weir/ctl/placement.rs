@@ -2,6 +2,7 @@
 
 use super::args::parse_duration;
 use super::settle::{self, WaitArgs};
+use super::unknown::Reference;
 use super::{CtlError, Form, show};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
@@ -19,6 +20,18 @@ pub(super) struct PlacementArgs {
     timeout: Duration,
     #[command(subcommand)]
     change: Option<Change>,
+}
+
+impl PlacementArgs {
+    /// The pool that it gives a home.
+    pub(super) fn reference(&self) -> Option<Reference> {
+        match self.change.as_ref()? {
+            Change::Home { pool, place, .. } => {
+                place.is_some().then(|| Reference::Pool(pool.clone()))
+            }
+            Change::Set { .. } => None,
+        }
+    }
 }
 
 #[derive(Clone, Debug, Subcommand)]
