@@ -6,7 +6,7 @@ use crate::listen::{Connection, Incoming, tcp};
 use crate::metrics::{Metrics, PortMetrics};
 use axum::Router;
 use axum::extract::State;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::Listener;
@@ -70,15 +70,25 @@ impl Listener for AdminConnections {
 struct Parts {
     metrics: Metrics,
     readiness: watch::Receiver<Readiness>,
+    shards: u32,
 }
 
-/// `/metrics` for Prometheus; `/livez`: the process runs; `/readyz`: every shard has a known leader.
-pub(crate) fn router(metrics: Metrics, readiness: watch::Receiver<Readiness>) -> Router {
+/// `/metrics` for Prometheus; `/livez`: the process runs; `/readyz`: every shard has a known leader;
+/// `/readyz?shards=any`: one of the cluster's `shards` has.
+pub(crate) fn router(
+    metrics: Metrics,
+    readiness: watch::Receiver<Readiness>,
+    shards: u32,
+) -> Router {
     Router::new()
         .route("/metrics", get(serve_metrics))
         .route("/livez", get(async || "alive\n"))
         .route("/readyz", get(serve_readiness))
-        .with_state(Parts { metrics, readiness })
+        .with_state(Parts {
+            metrics,
+            readiness,
+            shards,
+        })
 }
 
 /// Serves OpenMetrics to clients that accept it, such as Prometheus.
@@ -97,9 +107,11 @@ async fn serve_metrics(State(parts): State<Parts>, headers: HeaderMap) -> Respon
     }
 }
 
-async fn serve_readiness(State(parts): State<Parts>) -> Response {
+async fn serve_readiness(State(parts): State<Parts>, uri: Uri) -> Response {
     let readiness = parts.readiness.borrow().clone();
-    let status = if readiness == Readiness::Ready {
+    // A query and not a path, so that the same probe works on releases that do not know it.
+    let any = uri.query() == Some("shards=any") && readiness.serves_any(parts.shards);
+    let status = if any || readiness == Readiness::Ready {
         StatusCode::OK
     } else {
         StatusCode::SERVICE_UNAVAILABLE

@@ -72,7 +72,7 @@ impl<'a> FullDisk<'a> {
         let metrics = Metrics::default();
         metrics.collect(Box::new(SpaceCollector(self.space.clone())));
         let counters = metrics.port_metrics("admin");
-        let router = admin_port::router(metrics, watch::channel(Readiness::DiskFull).1);
+        let router = admin_port::router(metrics, watch::channel(Readiness::DiskFull).1, 0);
         let cut = CancellationToken::new();
         let _cut_when_done = cut.clone().drop_guard();
         let freed = async {

@@ -30,6 +30,19 @@ pub enum Readiness {
     Stopping,
 }
 
+impl Readiness {
+    /// True if calls can be decided for at least one of the cluster's `shards`. A load balancer should keep such a node:
+    /// a shard without a leader has none on any node, so dropping them all would cut off the shards that work.
+    pub(crate) fn serves_any(&self, shards: u32) -> bool {
+        match self {
+            Readiness::Ready => true,
+            // None are listed before the first look at the shards.
+            Readiness::Leaderless(leaderless) => (1..shards as usize).contains(&leaderless.len()),
+            Readiness::ShutOut(_) | Readiness::DiskFull | Readiness::Stopping => false,
+        }
+    }
+}
+
 impl std::fmt::Display for Readiness {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -268,6 +281,15 @@ mod tests {
         assert_eq!(warn_at(None, start), Some(due));
         assert_eq!(warn_at(None, due), None, "warned once");
         assert_eq!(warn_at(None, due), None);
+    }
+
+    #[test]
+    fn a_node_serves_while_any_shard_has_a_leader() {
+        let without = |count: u32| Readiness::Leaderless((0..count).map(ShardId).collect());
+        let serves = [0, 1, 3, 4].map(|count| without(count).serves_any(4));
+        assert_eq!(serves, [false, true, true, false]);
+        assert!(Readiness::Ready.serves_any(1));
+        assert!(!Readiness::DiskFull.serves_any(4) && !Readiness::Stopping.serves_any(4));
     }
 
     #[test]

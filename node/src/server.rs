@@ -185,7 +185,7 @@ impl Server {
             closing_peer.clone(),
         ));
         let counters = metrics.port_metrics("admin");
-        let router = admin_port::router(metrics, health.readiness());
+        let router = admin_port::router(metrics, health.readiness(), shards.identity().shards);
         let admin = spawn(serve_admin(parts.admin, router, counters, cut.clone()));
         Ok(Server {
             _background: background_tasks(&shards, &health, &wakes, &parts.config),

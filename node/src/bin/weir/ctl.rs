@@ -16,6 +16,7 @@ mod error;
 mod history;
 mod leadership;
 mod member;
+mod ok_to_stop;
 mod outage;
 mod placement;
 mod progress;
@@ -164,6 +165,8 @@ enum Command {
         /// The new leader.
         node: u64,
     },
+    /// Check that every shard keeps its majority without a node, before you stop it.
+    OkToStop(ok_to_stop::OkToStopArgs),
     /// Move all leaderships off a node and keep them off, for maintenance.
     Drain(DrainArgs),
     /// Allow a drained node to lead again.
@@ -198,6 +201,7 @@ impl Command {
                 | Command::Rollback(_)
                 | Command::Watch(_)
                 | Command::Member(_)
+                | Command::OkToStop(_)
                 | Command::Placement(_)
                 | Command::Upgrade(_)
         )
@@ -314,6 +318,7 @@ async fn answer(client: Client, args: CtlArgs) -> Result<(String, Exit), CtlErro
         Command::Transfer { shard, node } => {
             leadership::transfer(&client, shard, node, form).await?
         }
+        Command::OkToStop(args) => ok_to_stop::run(&client, args, form).await?,
         Command::Drain(args) => leadership::drain(&client, args, form).await?,
         Command::Undrain { node } => leadership::undrain(&client, node, form).await?,
     };

@@ -73,7 +73,10 @@ pub(super) async fn undrain(client: &Client, node: u64, form: Form) -> Result<St
     Ok(show::done(form, &text))
 }
 
-fn find(status: &wire::StatusResponse, node: u64) -> Result<&wire::NodeStatus, CtlError> {
+pub(super) fn find(
+    status: &wire::StatusResponse,
+    node: u64,
+) -> Result<&wire::NodeStatus, CtlError> {
     let found = status.nodes.iter().find(|one| one.node_id == node);
     found.ok_or_else(|| {
         let nodes: Vec<u64> = status.nodes.iter().map(|n| n.node_id).collect();
