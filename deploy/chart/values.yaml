@@ -21,11 +21,17 @@ removed: []
 # Founders that have lost their volume, and so must join like any other node.
 rejoin: []
 
-# Set exactly one of these two.
+# Where the nodes' certificates come from. Name a source, or set `insecure`.
 tls:
-  # A secret with ca.crt, and node-N.crt and node-N.key for every node.
+  # One secret with ca.crt, and node-N.crt and node-N.key for every node.
   secretName: ""
-# No encryption: the network must be trusted.
+  # Or a secret PREFIX-N for each node, with tls.crt, tls.key and ca.crt, as cert-manager writes them.
+  secretPrefix: ""
+  # Has cert-manager issue those secrets, such as {name: weir-ca, kind: Issuer}. The prefix is then optional.
+  issuerRef: {}
+  # A ConfigMap whose ca.crt holds the trusted authorities, in place of the secrets' ca.crt.
+  caConfigMap: ""
+# Allows plain text: the network must be trusted.
 insecure: false
 
 zones:
@@ -44,6 +50,7 @@ config: {}
 env: []
 
 storage:
+  # To change size or class later, see the manual.
   size: 10Gi
   # Every decision waits for a sync, so choose fast disks. Empty: the default class.
   className: ""
@@ -52,8 +59,14 @@ resources:
   requests: {cpu: "1", memory: 1Gi}
 # How long a restarted pod must be ready before the next one is stopped, so that it can catch up.
 minReadySeconds: 15
+# RollingUpdate restarts the pods after a change. With OnDelete, each changes when you delete it.
+updateStrategy: RollingUpdate
+# The longest that a deleted pod goes on running while a shard's majority depends on it. Others stop within seconds.
+terminationGracePeriodSeconds: 86400
 
 clusterDomain: cluster.local
+# Listen on IPv6 as well as IPv4. Needed where a pod's first address is IPv6.
+ipv6: false
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""

@@ -1,4 +1,4 @@
-"""A container engine, and images made of this machine's programs."""
+"""A container engine, images made of this machine's programs, and a Kubernetes control plane."""
 
 import os
 import re
@@ -9,7 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from control_plane import control_plane
 from support import DEPLOY, WEIR, CommandError, run, server, until
+
+RELEASED = "0c2d0f9"
 
 
 def engine_answers():
@@ -27,12 +30,31 @@ def engine():
         patch.setenv("DOCKER_HOST", host := f"unix://{root}/socket")
         paths = [f"--host={host}", f"--data-root={root}/data", f"--exec-root={root}/exec", f"--pidfile={root}/pid"]
         # The tests' networks are internal, so the machine's firewall and forwarding stay as they are.
-        network = ["--bridge=none", "--iptables=false", "--ip-forward=false", "--ip-masq=false"]
+        network = ["--bridge=none", "--iptables=false", "--ip6tables=false", "--ip-forward=false", "--ip-masq=false"]
         with server(Path(root), "dockerd", *paths, *network) as daemon:
             until(lambda: daemon.poll() is not None or engine_answers())
             if daemon.poll() is not None:
                 pytest.skip("no container engine starts: " + Path(root, "dockerd.log").read_text()[-300:])
             yield
+
+
+@pytest.fixture(scope="session")
+def api(tmp_path_factory):
+    """One control plane for all tests, each of which names its release differently."""
+    with control_plane(tmp_path_factory.mktemp("kubernetes")) as api:
+        yield api
+
+
+@pytest.fixture(scope="session")
+def released_chart(tmp_path_factory):
+    """The chart as last released."""
+    directory = tmp_path_factory.mktemp("released")
+    try:
+        run("git", "archive", "--output", directory / "chart.tar", RELEASED, "deploy/chart", cwd=DEPLOY.parent)
+    except CommandError:
+        pytest.skip(f"the git history does not reach back to {RELEASED}")
+    run("tar", "-xf", "chart.tar", cwd=directory)
+    return directory / "deploy/chart"
 
 
 @contextmanager

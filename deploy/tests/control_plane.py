@@ -5,6 +5,7 @@ import secrets
 import ssl
 import urllib.request
 from contextlib import ExitStack, contextmanager
+from datetime import UTC, datetime
 
 from support import fetch, free_ports, run, server, until
 
@@ -12,7 +13,9 @@ NAMESPACE = "gate"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
 ZONE = "topology.kubernetes.io/zone"
 # Not the one for nodes, which would miss their heartbeats.
-CONTROLLERS = "statefulset,disruption,endpointslice,serviceaccount,persistentvolume-binder,pvc-protection"
+CONTROLLERS = (
+    "statefulset,garbagecollector,disruption,endpointslice,serviceaccount,persistentvolume-binder,pvc-protection"
+)
 
 
 class Api:
@@ -36,18 +39,30 @@ class Api:
     def create(self, path, name, labels=None, **fields):
         return self.call("POST", path, {"metadata": {"name": name, "labels": labels}, **fields})
 
-    def pods(self):
-        return {pod["metadata"]["name"]: pod for pod in self.call("GET", f"{CORE}/pods")["items"]}
+    def pods(self, release):
+        pods = self.call("GET", f"{CORE}/pods?labelSelector=app.kubernetes.io/instance={release}")["items"]
+        return {pod["metadata"]["name"]: pod for pod in pods}
+
+    def report(self, pod, ready, **status):
+        """Writes a pod's status as its kubelet would, if that changes anything."""
+        known = {it["type"]: it["status"] for it in pod["status"].get("conditions", [])}
+        if known.get("Ready") == str(ready) and status.items() <= pod["status"].items():
+            return
+        condition = {"type": "Ready", "status": str(ready), "lastTransitionTime": f"{datetime.now(UTC):%FT%TZ}"}
+        patch = {"metadata": {"uid": pod["metadata"]["uid"]}}
+        patch["status"] = {"phase": "Running", "conditions": [condition], **status}
+        self.call("PATCH", f"{CORE}/pods/{pod['metadata']['name']}/status", patch)
 
     def helm(self, *arguments):
         return run("helm", "--kubeconfig", self.config, "--namespace", NAMESPACE, *arguments)
 
     def add_machine(self, name, zone):
-        """A machine, and a volume that any pod can claim."""
+        """A machine, and volumes that any pod can claim."""
         room = {"cpu": "8", "memory": "16Gi", "pods": "10"}
         self.create("/api/v1/nodes", name, {ZONE: zone, "kubernetes.io/hostname": name}, status={"capacity": room})
         volume = {"capacity": {"storage": "10Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/unused"}}
-        self.create("/api/v1/persistentvolumes", name, spec=volume)
+        for number in range(3):
+            self.create("/api/v1/persistentvolumes", f"{name}-{number}", spec=volume)
 
 
 @contextmanager

@@ -3,12 +3,13 @@
 It follows a pod's image, arguments, environment, user, volumes, DNS name, probes and preStop hook.
 """
 
-import base64
 import os
 import re
+import subprocess
 
 from control_plane import CORE, NAMESPACE
 from support import address_of, fetch, run
+from volumes import files_of, publish
 
 
 def expand(text, variables):
@@ -27,15 +28,23 @@ def environment(pod):
 
 
 class Kubelet:
-    def __init__(self, api, directory):
-        self.api, self.directory = api, directory
+    def __init__(self, api, directory, release, domain="cluster.local", ipv6=False):
+        self.api, self.directory, self.release, self.domain = api, directory, release, domain
         self.network = f"weir-test-pods-{os.getpid()}"
         # Containers are named by the uids of their pods.
         self.addresses = {}
         self.volumes = set()
+        # The preStop hooks that run.
+        self.hooks = {}
         # Name, the hook's output and exit code of each pod that was stopped while it ran.
         self.stopped = []
-        run("docker", "network", "create", "--internal", self.network)
+        # The names of pods whose machines are off.
+        self.down = set()
+        flags = ["--ipv6", f"--subnet=fd00:7400:{os.getpid() % 0x10000:x}::/64"] if ipv6 else []
+        # Before Docker 28, containers keep an IPv4 address too. The probes still use IPv6.
+        if ipv6 and "--ipv4" in run("docker", "network", "create", "--help"):
+            flags.append("--ipv4=false")
+        run("docker", "network", "create", "--internal", *flags, self.network)
 
     def close(self):
         for uid in list(self.addresses):
@@ -46,18 +55,28 @@ class Kubelet:
 
     def sync(self):
         """Brings containers in line with pods, and the pods' status with their probes."""
-        for name, pod in self.api.pods().items():
+        for name, pod in self.api.pods(self.release).items():
             uid = pod["metadata"]["uid"]
-            if "deletionTimestamp" in pod["metadata"]:
+            if name in self.down:
                 if uid in self.addresses:
-                    self._stop(uid, pod)
-                self.api.call("DELETE", f"{CORE}/pods/{name}", {"gracePeriodSeconds": 0, "preconditions": {"uid": uid}})
+                    self._remove(uid)
+                self.api.report(pod, ready=False)
+            elif "deletionTimestamp" in pod["metadata"]:
+                if uid not in self.addresses or self._stop(uid, pod):
+                    options = {"gracePeriodSeconds": 0, "preconditions": {"uid": uid}}
+                    self.api.call("DELETE", f"{CORE}/pods/{name}", options)
             elif uid in self.addresses:
                 if not self._probe(self.addresses[uid], pod) and not address_of(uid):
                     # It has exited. The next round starts it again.
                     self._remove(uid)
             elif "nodeName" in pod["spec"]:
                 self._start(uid, pod)
+
+    def update_files(self):
+        """Brings changed Secrets and ConfigMaps into the running pods."""
+        for pod in self.api.pods(self.release).values():
+            for volume in pod["spec"]["volumes"]:
+                self._volume(pod["metadata"]["uid"], volume)
 
     def _start(self, uid, pod):
         spec, variables = pod["spec"], environment(pod)
@@ -68,7 +87,7 @@ class Kubelet:
             f"--network={self.network}",
             # The name of a pod that is gone fails at once, and is not looked up elsewhere.
             "--dns=127.0.0.1",
-            f"--network-alias={spec['hostname']}.{spec['subdomain']}.{NAMESPACE}.svc.cluster.local",
+            f"--network-alias={spec['hostname']}.{spec['subdomain']}.{NAMESPACE}.svc.{self.domain}",
             "--user={runAsUser}:{runAsGroup}".format(**spec["securityContext"]),
             f"--read-only={container['securityContext']['readOnlyRootFilesystem']}",
             *(f"--cap-drop={name}" for name in container["securityContext"]["capabilities"]["drop"]),
@@ -84,44 +103,52 @@ class Kubelet:
             name = self.api.call("GET", f"{CORE}/persistentvolumeclaims/{claim['claimName']}")["metadata"]["uid"]
             self.volumes.add(name)
             return name
-        if secret := volume.get("secret"):
-            encoded = self.api.call("GET", f"{CORE}/secrets/{secret['secretName']}")["data"]
-            files = {name: base64.b64decode(text).decode() for name, text in encoded.items()}
-        else:
-            files = self.api.call("GET", f"{CORE}/configmaps/{volume['configMap']['name']}")["data"]
         directory = self.directory / uid / volume["name"]
-        directory.mkdir(parents=True, exist_ok=True)
-        for name, text in files.items():
-            (directory / name).write_text(text)
+        publish(directory, files_of(self.api, volume))
         return directory
 
+    def fetch(self, uid, path, port=7402, timeout=30):
+        address = self.addresses[uid]
+        host = f"[{address}]" if ":" in address else address
+        return fetch(f"http://{host}:{port}{path}", timeout=timeout)
+
     def _probe(self, address, pod):
-        name, (container,) = pod["metadata"]["name"], pod["spec"]["containers"]
+        (container,) = pod["spec"]["containers"]
         if not address:
             return False
         ports = {port["name"]: port["containerPort"] for port in container["ports"]}
         try:
             for kind in ("startupProbe", "livenessProbe", "readinessProbe"):
-                probe = container[kind]["httpGet"]
-                fetch(
-                    f"http://{address}:{ports[probe['port']]}{probe['path']}", timeout=container[kind]["timeoutSeconds"]
-                )
-            ready = "True"
+                probe, timeout = container[kind]["httpGet"], container[kind]["timeoutSeconds"]
+                self.fetch(pod["metadata"]["uid"], probe["path"], ports[probe["port"]], timeout)
+            ready = True
         except OSError:
-            ready = "False"
-        status = {"phase": "Running", "podIP": address, "conditions": [{"type": "Ready", "status": ready}]}
-        self.api.call("PATCH", f"{CORE}/pods/{name}/status", {"status": status})
-        return ready == "True"
+            ready = False
+        # The control plane's Services are IPv4, and would pass over a pod without such an address.
+        self.api.report(pod, ready, podIP="192.0.2.1" if ":" in address else address)
+        return ready
 
     def _stop(self, uid, pod):
-        if address_of(uid):
-            hook = run("docker", "exec", uid, *pod["spec"]["containers"][0]["lifecycle"]["preStop"]["exec"]["command"])
-            run("docker", "stop", "-t", pod["spec"]["terminationGracePeriodSeconds"], uid)
-            self.stopped.append((pod["metadata"]["name"], hook, int(run("docker", "wait", uid))))
+        """Takes the next step of a pod's termination. True once its container is gone."""
+        if uid not in self.hooks and address_of(uid):
+            command = ["docker", "exec", uid, *pod["spec"]["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]]
+            with open(self.directory / f"{uid}.hook", "w") as log:
+                self.hooks[uid] = subprocess.Popen(command, stdout=log, stderr=log)
+        if uid in self.hooks:
+            if self.hooks[uid].poll() is None:
+                return False
+            run("docker", "stop", "-t", 30, uid)
+            self.stopped.append((pod["metadata"]["name"], self.hook_output(uid), int(run("docker", "wait", uid))))
         self._remove(uid)
+        return True
+
+    def hook_output(self, uid):
+        return (self.directory / f"{uid}.hook").read_text()
 
     def _remove(self, uid):
         # pytest shows this if the test fails.
         print(run("sh", "-c", 'docker logs --tail=15 "$0" 2>&1', uid))
         run("docker", "rm", "--force", uid)
         del self.addresses[uid]
+        if hook := self.hooks.pop(uid, None):
+            hook.wait()

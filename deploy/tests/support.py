@@ -68,4 +68,6 @@ def fetch(request, tls=None, timeout=30):
 
 
 def address_of(container):
-    return run("docker", "inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", container).strip()
+    """Empty unless it runs."""
+    address = "{{range .NetworkSettings.Networks}}{{or .GlobalIPv6Address .IPAddress}}{{end}}"
+    return run("docker", "inspect", "-f", address, container).strip()

@@ -9,11 +9,12 @@ import yaml
 from support import CHART, CommandError, run
 
 REQUIRED = {"image": {"repository": "weir"}, "insecure": True}
+ISSUED = {"insecure": False, "tls": {"issuerRef": {"name": "authority"}}}
 MONITORED = {"monitoring": {"podMonitor": True, "alerts": True, "dashboard": True, "labels": {"release": "main"}}}
 
 
-def render(values):
-    text = run("helm", "template", "weir", CHART, "--values=-", input=json.dumps(REQUIRED | values))
+def render(values, *flags):
+    text = run("helm", "template", "weir", CHART, *flags, "--values=-", input=json.dumps(REQUIRED | values))
     return {(item["kind"], item["metadata"]["name"]): item for item in yaml.safe_load_all(text) if item}
 
 
@@ -32,6 +33,17 @@ def test_helm_finds_nothing():
         ({"tls": {"secretName": "both"}}, "tls.secretName"),
         ({"image": {}}, "image.repository"),
         ({"nodes": 1, "founders": 1, "rejoin": [1]}, "rejoin"),
+        ({"image": {"repository": "registry:5000/weir:1"}}, "image.tag"),
+        ({"tls": {"caConfigMap": "alone"}}, "tls.secretName"),
+        ({"insecure": False, "tls": {"secretName": "one", "secretPrefix": "each"}}, "cannot be combined"),
+        (ISSUED | {"config": {"tls": {"mode": "allow"}}}, "set insecure"),
+        ({"config": {"tls": {"mode": "allow"}}}, "needs certificates"),
+        ({"config": {"node": {"id": 1}}}, "config.node.id"),
+        ({"config": {"node": {"data_dir": "/data"}}}, "config.node.data_dir"),
+        ({"config": {"listen": {"admin": "127.0.0.1:7402"}}}, "config.listen.admin"),
+        ({"env": [{"name": "NODE_ID", "value": "1"}]}, "NODE_ID"),
+        ({"zones": {"ofNodes": ["eu west"]}}, "ofNodes"),
+        ({"clusterDomain": ".local"}, "clusterDomain"),
     ],
 )
 def test_a_wrong_value_is_named(values, field):
@@ -62,3 +74,70 @@ def test_alerts_and_dashboard_arrive_whole():
     assert rules["metadata"]["labels"]["release"] == "main"
     assert rules["spec"] == yaml.safe_load((CHART / "monitoring/alerts.yaml").read_text())
     assert dashboard["data"]["weir.json"] == (CHART / "monitoring/dashboard.json").read_text()
+
+
+def pod_of(values, *flags):
+    return render(values, *flags)["StatefulSet", "weir"]["spec"]["template"]["spec"]
+
+
+@pytest.mark.parametrize("name", ["7-weir", "eu.weir", "weir".ljust(53, "x")])
+def test_a_name_that_kubernetes_would_refuse_later_is_refused_now(name):
+    with pytest.raises(CommandError, match="release name"):
+        run("helm", "template", name, CHART, "--values=-", input=json.dumps(REQUIRED))
+
+
+@pytest.mark.parametrize(
+    ("values", "warning"),
+    [
+        ({"removed": [3]}, "removed: node 3"),
+        ({"nodes": 4, "rejoin": [4]}, "rejoin: node 4"),
+        ({"zones": {"ofNodes": ["a"]}}, "zones.ofNodes"),
+        ({"zones": {"ofNodes": ["a", "b", "c"], "podLabel": "rack"}}, "zones.podLabel"),
+        ({"config": {"cluster": {"shards": 4}}}, "shards: WEIR__CLUSTER__SHARDS"),
+        ({"config": {"log": {"filter": "warn"}}, "env": [{"name": "WEIR__LOG__FILTER"}]}, "config: WEIR__LOG__FILTER"),
+        ({"networkPolicy": {"enabled": False, "clients": [{"podSelector": {}}]}}, "networkPolicy"),
+        ({"monitoring": {"labels": {"a": "b"}}}, "monitoring.labels"),
+    ],
+)
+def test_a_value_without_effect_draws_a_warning(values, warning):
+    notes = run("helm", "install", "--dry-run=client", "weir", CHART, "--values=-", input=json.dumps(REQUIRED | values))
+    assert f"WARNING: {warning}" in notes
+
+
+def test_no_variable_is_set_twice():
+    config = {"node": {"zone": "a"}, "log": {"filter": "warn"}, "listen": {"admin": "0.0.0.0:7402"}}
+    env = [{"name": "WEIR__LOG__FILTER", "value": "debug"}, {"name": "WEIR_CA", "value": "/ca"}]
+    (container,) = pod_of(ISSUED | {"ipv6": True, "config": config, "env": env})["containers"]
+    variables = {it["name"]: it.get("value") for it in container["env"]}
+    assert len(variables) == len(container["env"])
+    assert [variables[name] for name in ("WEIR__NODE__ZONE", "WEIR__LOG__FILTER", "WEIR_CA")] == ["a", "debug", "/ca"]
+
+
+@pytest.mark.parametrize(("version", "successes"), [("1.28.0", 9), ("1.33.4-eks-1", 9), ("1.34.0-gke.1", 1)])
+def test_the_probe_stands_in_where_min_ready_seconds_is_ignored(version, successes):
+    (container,) = pod_of({}, f"--kube-version={version}")["containers"]
+    assert container["readinessProbe"].get("successThreshold", 1) == successes
+
+
+@pytest.mark.parametrize("trusted", ["", "bundle"])
+def test_each_node_finds_the_certificate_issued_for_it(trusted):
+    values = {"insecure": False, "nodes": 9, "tls": ISSUED["tls"] | {"caConfigMap": trusted}}
+    rendered, pod = render(values), pod_of(values)
+    sources = [source for it in pod["volumes"][-1]["projected"]["sources"] for source in it.values()]
+    files = {item["path"]: (source["name"], item["key"]) for source in sources for item in source["items"]}
+    paths = {it["name"]: it.get("value", "").removeprefix("/etc/weir/tls/") for it in pod["containers"][0]["env"]}
+    for node in range(1, 10):
+        certificate = rendered["Certificate", f"weir-{node}"]["spec"]
+        assert [name for name in certificate["dnsNames"] if name.endswith(".weir")] == [f"node-{node}.weir"]
+        secret = certificate["secretName"]
+        found = [files[paths[f"WEIR__TLS__{key}"].replace("$(NODE_ID)", str(node))] for key in ("CA", "CERT", "KEY")]
+        assert found == [(trusted or secret, "ca.crt"), (secret, "tls.crt"), (secret, "tls.key")]
+    assert pod == pod_of(values | {"nodes": 16}), "scaling restarts no pod"
+
+
+def test_the_peer_port_is_open_only_to_the_release():
+    workers = [{"podSelector": {"matchLabels": {"app": "worker"}}}]
+    policy = render({"networkPolicy": {"clients": workers}})["NetworkPolicy", "weir"]["spec"]
+    own = [{"podSelector": policy["podSelector"]}]
+    rules = [([port["port"] for port in rule["ports"]], rule["from"]) for rule in policy["ingress"]]
+    assert rules == [([7400, 7401], own), ([7400], workers), ([7402], [])]

@@ -6,11 +6,14 @@
 {{- if gt (len $name) 52 }}
   {{- fail (printf "release name: %q is longer than 52 characters" $name) }}
 {{- end }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]*$" $name) }}
+  {{- fail (printf "release name: %q cannot name a Service: begin with a letter, and use no dots" $name) }}
+{{- end }}
 {{- if not .Values.image.repository }}
   {{- fail "image.repository: name an image built from deploy/Dockerfile" }}
 {{- end }}
-{{- if eq (empty .Values.tls.secretName) (not .Values.insecure) }}
-  {{- fail "tls.secretName, insecure: set exactly one" }}
+{{- if regexMatch "[:@][^/]*$" (trimSuffix "@sha256" .Values.image.repository) }}
+  {{- fail "image.repository: leave out the tag, which belongs in image.tag" }}
 {{- end }}
 {{- if lt $nodes (int .Values.founders) }}
   {{- fail (printf "nodes: must be at least founders (%v), is %d" .Values.founders $nodes) }}
@@ -19,15 +22,41 @@
   {{- fail "rejoin: there is no other node to join" }}
 {{- end }}
 
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-  {{- range $key, $was := fromJson (get .metadata.annotations "weir/founded-with") }}
-    {{- if ne (toString $was) (toString (get $.Values $key)) }}
-      {{- fail (printf "%s: cannot be changed, the cluster was founded with %v" $key $was) }}
+{{- $mode := include "weir.tlsMode" . }}
+{{- if and .Values.tls.secretName (or .Values.tls.secretPrefix .Values.tls.issuerRef) }}
+  {{- fail "tls.secretName: cannot be combined with tls.secretPrefix or tls.issuerRef" }}
+{{- end }}
+{{- if and (eq $mode "off") (or .Values.tls.caConfigMap (not .Values.insecure)) }}
+  {{- fail "tls.secretName, tls.secretPrefix, tls.issuerRef: set one, or set insecure and nothing under tls" }}
+{{- end }}
+{{- if and (eq $mode "off") (ne (dig "tls" "mode" "require" (.Values.config | default dict)) "require") }}
+  {{- fail "config.tls.mode: needs certificates; set tls.secretName, tls.secretPrefix or tls.issuerRef" }}
+{{- end }}
+{{- if and (eq $mode "require") .Values.insecure }}
+  {{- fail "insecure: with tls.secretName, tls.secretPrefix or tls.issuerRef, only for config.tls.mode allow or prefer" }}
+{{- end }}
+{{- if and (has $mode (list "allow" "prefer")) (not .Values.insecure) }}
+  {{- fail (printf "config.tls.mode: %s accepts plain text, so set insecure as well" $mode) }}
+{{- end }}
+
+{{- $config := .Values.config | default dict }}
+{{- range $key := list "id" "client" "peer" "admin" }}
+  {{- if and (gt $nodes 1) (dig "node" $key "" $config) }}
+    {{- fail (printf "config.node.%s: would be the same on every node; leave it out, or use env with $(NODE_ID)" $key) }}
+  {{- end }}
+{{- end }}
+{{- if not (regexMatch "^/var/lib/weir(/|$)" (dig "node" "data_dir" "/var/lib/weir" $config | toString)) }}
+  {{- fail "config.node.data_dir: must be on the volume, /var/lib/weir" }}
+{{- end }}
+{{- range $key, $port := dict "client" 7400 "peer" 7401 "admin" 7402 }}
+  {{- with dig "listen" $key "" $config | toString }}
+    {{- if not (regexMatch (printf `^(0\.0\.0\.0|\[[0:]+\]):%d$` $port) .) }}
+      {{- fail (printf "config.listen.%s: services and probes need port %d on every address; see ipv6 and networkPolicy" $key $port) }}
     {{- end }}
   {{- end }}
-  {{- range $id := untilStep (int .spec.replicas) $nodes -1 }}
-    {{- if not (has (toString $id) (toStrings $.Values.removed)) }}
-      {{- fail (printf "nodes: first run `weir ctl member remove %d`, then list %d in `removed`" $id $id) }}
-    {{- end }}
+{{- end }}
+{{- range .Values.env }}
+  {{- if eq .name "NODE_ID" }}
+    {{- fail "env: NODE_ID is the pod's number, which the chart sets" }}
   {{- end }}
 {{- end }}

@@ -6,5 +6,7 @@ metadata:
 spec:
   # However many nodes there are, any two may hold the majority of a shard.
   maxUnavailable: 1
+  # Otherwise pods that serve nothing would block every drain once the majority is lost.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {{- include "weir.selector" . | nindent 6 }}
