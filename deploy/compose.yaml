@@ -4,7 +4,15 @@
 #   docker compose -f deploy/compose.yaml exec node1 weir ctl status
 #
 # The dashboard is at http://127.0.0.1:3000, the alerts at http://127.0.0.1:9090/alerts.
-# Run clients in the network `weir` too: nodes send them the addresses below, such as node1:7400.
+# Run clients in the network `deploy_weir` too: nodes send them the addresses below, such as node1:7400.
+#
+# A plain `up` after a new build restarts all nodes at once. To go on serving, take one after the other:
+#
+#   docker compose -f deploy/compose.yaml exec node1 weir ctl ok-to-stop 1 --wait
+#   docker compose -f deploy/compose.yaml up --force-recreate --wait node1
+#
+# That also applies a changed file in config/, which a plain `up` does not notice. If the volume of node 2 is lost, stop the
+# node, run `weir ctl member replace 2` on another, add `join = ["node1:7401"]` under [cluster] in its file, and start it.
 x-node: &node
   image: weir
   build:

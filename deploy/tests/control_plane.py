@@ -88,8 +88,9 @@ def control_plane(directory):
             --feature-gates=PodTopologyLabelsAdmission=true""")
         until(lambda: api.call("GET", "/api/v1/namespaces/default"))
         common = "--kubeconfig=kubeconfig --leader-elect=false --secure-port=0"
-        start(f"kube-controller-manager {common} --controllers={CONTROLLERS}")
-        start(f"kube-scheduler {common}")
+        start(f"kube-controller-manager {common} --controllers={CONTROLLERS} --pvclaimbinder-sync-period=2s")
+        # It can miss that a pod's claim is bound, and would then try again only after five minutes.
+        start(f"kube-scheduler {common} --pod-max-in-unschedulable-pods-duration=1s")
         api.create("/api/v1/namespaces", NAMESPACE, {"pod-security.kubernetes.io/enforce": "restricted"})
         for number, zone in enumerate("aabbcc"):
             api.add_machine(f"machine-{number}", zone)

@@ -92,7 +92,9 @@ def test_a_bad_image_stops_at_one_pod_and_is_corrected(api):
     release.until(release.is_rolled_out)
 
     release.take_down(1, 2, 3)
-    assert "kubectl delete pods" in release.set("image.tag=better")
+    notes = release.set("image.tag=better,clusterDomain=k8s.example")
+    assert "kubectl delete pods" in notes
+    assert "delete the volume claims" in notes
     assert release.evict(1), "pods that serve nothing block no drain"
 
 

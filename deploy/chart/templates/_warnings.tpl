@@ -54,6 +54,9 @@ updateStrategy: with OnDelete, a pod changes only when you delete it.
     {{- if and (eq $id 1) $was.cluster.replicas (ne (int $was.cluster.replicas) (int $.Values.replicasPerShard)) }}
 replicasPerShard: counts only at the founding. Run `weir ctl placement set --replicas {{ $.Values.replicasPerShard }}`.
     {{- end }}
+    {{- if and (eq $id 1) (ne $was.node.peer (print (include "weir.host" (list $ 1)) ":7401")) }}
+clusterDomain: if no pod was ever ready, the volumes hold only the old domain, and no node starts on them. Then uninstall, delete the volume claims, and install again.
+    {{- end }}
     {{- $zones := $.Values.zones.ofNodes | default list }}
     {{- if and (lt $index (len $zones)) (ne (index $zones $index) ($was.node.zone | default "")) (not (include "weir.restartsPods" $)) }}
 zones.ofNodes: node {{ $id }} reads its new zone when it starts. Run `kubectl delete pod {{ $name }}-{{ $id }}`.
