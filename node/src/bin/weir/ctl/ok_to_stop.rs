@@ -5,6 +5,7 @@ use super::{CtlError, Form, show};
 use clap::Args;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep};
 use weir_client::Client;
 use weir_node::health::is_shut_out;
@@ -16,12 +17,15 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long a shard must be down before a stop counts as harmless to it: longer than an election, or a failure of DNS
 /// that passes.
 const DOWN_FOR: Duration = Duration::from_secs(10);
+/// How long the node's name must be unknown before the wait for a majority ends. After `helm uninstall` the last two of three
+/// pods would otherwise wait for each other, on their old connections. Longer than a restart of the name servers.
+const NAMELESS_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct OkToStopArgs {
     /// The node.
     node: u64,
-    /// Wait until the node can be stopped, however long that takes.
+    /// Wait until the node can be stopped, or until its host name has not resolved for a minute.
     #[arg(long)]
     wait: bool,
 }
@@ -44,10 +48,12 @@ pub(super) async fn run(
 ) -> Result<String, CtlError> {
     let mut earlier = client.status().await?;
     let (mut last_up, mut told) = (Instant::now(), String::new());
+    let mut last_named = Instant::now();
     loop {
         sleep(LOOK_EVERY).await;
         let now = client.status().await?;
-        let groups = find(&now, node)?.groups.iter();
+        let own = find(&now, node)?;
+        let groups = own.groups.iter();
         let effects: Vec<Effect> = groups.map(|it| effect(&earlier, &now, node, it)).collect();
         match effects.iter().max() {
             None | Some(Effect::Harmless) => {
@@ -63,6 +69,12 @@ pub(super) async fn run(
                 if !wait {
                     let remedy = "bring that back first, or add --wait";
                     return Err(CtlError::Refused(format!("{objection}; {remedy}")));
+                }
+                if lookup_host(&own.peer_address).await.is_ok() {
+                    last_named = Instant::now();
+                } else if last_named.elapsed() >= NAMELESS_FOR {
+                    let text = format!("node {node} can be stopped: its host name is gone");
+                    return Ok(show::done(form, &text));
                 }
                 if objection != told {
                     eprintln!("waiting: {objection}");
