@@ -53,6 +53,8 @@ pub(crate) struct AttemptDriver {
     waiting: Option<Waiting>,
     /// Set if the client chose the last pause itself, for lack of a usable answer.
     local_pause: Option<LocalPause>,
+    /// When this process first lacked the resources to ask, since the last usable answer.
+    shortage_since: Option<Instant>,
     /// Set once the last pause was cut short: when it ends now.
     woken_until: Mutex<Option<Instant>>,
 }
@@ -101,6 +103,7 @@ impl AttemptDriver {
             is_new,
             waiting: None,
             local_pause: None,
+            shortage_since: None,
             woken_until: Mutex::new(None),
         }
     }

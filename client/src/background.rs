@@ -81,10 +81,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Backgroun
     };
     // Aborted when it is dropped.
     let mut reload = JoinSet::new();
-    if let Some(tls) = shared.connections.dialer.tls() {
-        let shared = shared.clone();
-        reload.spawn(tls.clone().follow(move || shared.connections.renew()));
-    }
+    follow_certificates(&shared, &mut reload);
     let mut refresh = interval_at(Instant::now() + REFRESH_MAX, REFRESH_MAX);
     refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -99,10 +96,19 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Backgroun
             },
             () = shared.wake_background.notified() => {}
             () = tokio::time::sleep(TICK), if busy => {}
+            // It ends only by tokio's panic when no thread can be started to read the files.
+            Some(_) = reload.join_next() => follow_certificates(&shared, &mut reload),
             _ = refresh.tick() => background.refresh_routes(),
         }
     }
     background.drain().await;
+}
+
+fn follow_certificates(shared: &Arc<Shared>, tasks: &mut JoinSet<()>) {
+    if let Some(tls) = shared.connections.dialer.tls() {
+        let shared = shared.clone();
+        tasks.spawn(tls.clone().follow(move || shared.connections.renew()));
+    }
 }
 
 impl Background {

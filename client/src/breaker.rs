@@ -1,6 +1,6 @@
 //! The circuit breaker of one shard. No socket, no clock.
 
-use crate::limits::{PROBE_IDLE, PROBES_TO_CLOSE};
+use crate::limits::{PROBE_IDLE, PROBES_TO_CLOSE, SHORTAGE_MEMORY};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -9,12 +9,14 @@ use tokio::time::Instant;
 /// *Answering* until an ask goes unanswered. Then *silent*: calls still ask, and become local deferrals. After
 /// `ungated_after` without any answer, *out*: the mode decides calls at once, and probes in the background
 /// detect when the shard is back. An outage is measured from the sending of the first unanswered ask; idle time
-/// does not count.
+/// does not count, nor does time in which this process lacks the resources to ask.
 #[derive(Debug)]
 pub(crate) struct Breaker {
     state: State,
     /// When a call last needed the shard.
     last_call_at: Instant,
+    /// Asks that were sent before this do not count as unanswered.
+    shortage_until: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -57,6 +59,7 @@ impl Breaker {
         Breaker {
             state: State::Answering,
             last_call_at: now,
+            shortage_until: None,
         }
     }
 
@@ -77,6 +80,9 @@ impl Breaker {
         now: Instant,
         ungated_after: Duration,
     ) -> Option<Instant> {
+        if self.shortage_until.is_some_and(|until| asked_at < until) {
+            return None;
+        }
         let since = match self.state {
             State::Answering => asked_at,
             State::Silent { last, .. }
@@ -109,6 +115,13 @@ impl Breaker {
                 ungated,
             }),
         }
+    }
+
+    /// Records that this process lacked the resources to ask. That ends a silence, and an outage too: the shard may be
+    /// back, and no probe could tell.
+    pub(crate) fn shortage(&mut self, now: Instant) {
+        self.state = State::Answering;
+        self.shortage_until = Some(now + SHORTAGE_MEMORY);
     }
 
     /// Records an answered probe. Several in a row end an outage.

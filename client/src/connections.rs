@@ -14,13 +14,16 @@ use crate::rng::ClientRng;
 use crate::route::Address;
 use crate::rpc::Rpc;
 use crate::session::{CallFailure, Caller, Session, SessionEnd, TimedAnswer};
+use crate::shortage;
 use crate::wake_registry::WakeRegistry;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tonic::Request;
+use tonic::codegen::Service as _;
 use weir_proto::convert::session::PROTOCOL_VERSION;
 use weir_proto::v1::ClientHello;
 
@@ -126,20 +129,53 @@ impl Connections {
             };
             (connection.channel.clone(), path)
         };
+        let explained = |failure| self.explain(failure, address, &channel);
         match path {
             SendPath::Unary => {}
-            SendPath::Closed(failure) => return Err(failure),
+            SendPath::Closed(failure) => return Err(explained(failure)),
             SendPath::Session(caller) => match caller.call(message, asked_at, timeout).await {
                 Ok(TimedAnswer { handed_at, answer }) => {
                     let answer = R::read(answer).ok_or_else(Failure::invalid_answer)?;
                     return Ok(Timed { handed_at, answer });
                 }
-                Err(CallFailure::Failed(failure)) => return Err(failure),
+                Err(CallFailure::Failed(failure)) => return Err(explained(failure)),
                 Err(CallFailure::Unimplemented) => {}
             },
         }
         // Boxed, or the future of every caller would have room for it, also in a session.
-        Box::pin(send_unary(&channel, message, asked_at, timeout)).await
+        let sent = Box::pin(send_unary(&channel, message, asked_at, timeout)).await;
+        sent.map_err(explained)
+    }
+
+    /// Tells a channel that has ended from a node that does not answer.
+    ///
+    /// Host names are resolved on a thread. If none can be started, tokio panics in the task that runs the channel,
+    /// which then fails every request. It is replaced as soon as a thread can be started.
+    fn explain(&self, failure: Failure, address: &Address, channel: &Arc<Channel>) -> Failure {
+        if !failure.is_from_transport() || !has_ended(channel) || self.has_lost_runtime() {
+            return failure;
+        }
+        if shortage::can_start_thread() {
+            let nodes = &mut lock(&self.open).nodes;
+            if nodes
+                .get(address)
+                .is_some_and(|it| Arc::ptr_eq(&it.channel, channel))
+            {
+                nodes.remove(address);
+            }
+        }
+        Failure {
+            may_have_happened: failure.may_have_happened,
+            ..Failure::shortage("no thread could be started to resolve a host name")
+        }
+    }
+
+    /// True if the runtime has shut down, which ends all channels too. It then cancels new tasks at once.
+    fn has_lost_runtime(&self) -> bool {
+        let task = self.runtime.spawn(std::future::pending::<()>());
+        let is_cancelled = task.is_finished();
+        task.abort();
+        is_cancelled
     }
 
     /// The connection to a node, created if necessary for what is asked at `asked_at`. Fails if the address is
@@ -242,6 +278,14 @@ impl Connections {
             }
         }
     }
+}
+
+/// True if the channel will never take a request again. One that merely cannot connect stays ready.
+fn has_ended(channel: &Channel) -> bool {
+    let ready = channel
+        .clone()
+        .poll_ready(&mut Context::from_waker(Waker::noop()));
+    matches!(ready, Poll::Ready(Err(_)))
 }
 
 /// Makes a unary call, and waits for the answer until `timeout` after `asked_at`.

@@ -31,6 +31,8 @@ pub(crate) enum Cause {
     /// The node has no room for the connection, and said so. Connecting is what costs it most, so it must not be
     /// repeated soon.
     Full,
+    /// This process lacks the resources for a connection, see [`crate::shortage`].
+    Shortage,
     /// The node is overloaded.
     Overloaded,
     /// A grant came after the reply window that was asked for. The next ask undoes it, keeps the place in line, and
@@ -116,6 +118,12 @@ impl Failure {
         Failure::new(Cause::Silent(Silence::Node), message)
     }
 
+    /// The request was not sent, for lack of something in this process.
+    pub(crate) fn shortage(lack: &str) -> Failure {
+        let message = format!("this process lacks the resources to connect: {lack}");
+        Failure::new(Cause::Shortage, message)
+    }
+
     /// The node did not accept it, through no fault of its own: the same request may be sent again at once.
     pub(crate) fn not_accepted() -> Failure {
         Failure::new(Cause::CutShort, "the session was full or had ended")
@@ -165,7 +173,11 @@ impl Failure {
             // Nothing was read, but it must not count towards an outage.
             Cause::Untrusted => true,
             Cause::Fault(error) => !matches!(**error, Error::Internal { .. }),
-            Cause::NotLeader(_) | Cause::Silent(_) | Cause::CutShort | Cause::Full => false,
+            Cause::NotLeader(_)
+            | Cause::Silent(_)
+            | Cause::CutShort
+            | Cause::Full
+            | Cause::Shortage => false,
         }
     }
 
@@ -179,6 +191,7 @@ impl Failure {
             // Nodes drop the asks of ended sessions, and the first call to learn of the end has counted for all.
             Cause::Silent(Silence::Session) => false,
             Cause::NotLeader(_)
+            | Cause::Shortage
             | Cause::WindowTooShort
             | Cause::Stale
             | Cause::Untrusted

@@ -25,7 +25,8 @@
 //!
 //! **If the cluster does not answer**, calls are deferred locally for [`Options::ungated_after`]; after that
 //! [`Options::mode`] decides. Calls that go out without a decision are counted ([`Stats`]), and reported once,
-//! when the cluster answers again.
+//! when the cluster answers again. A lack of file descriptors, memory or threads in this process is no outage: calls
+//! are deferred in every mode, and one that has waited [`limits::SHORTAGE_WAIT`] for that reason fails.
 //!
 //! **The cap holds** only if calls are sent in time. Each grant has a *reply window*, which limits how old it may be
 //! when its call is sent. The client measures how long answers take and asks for a window that fits, so a slow or
@@ -66,6 +67,7 @@ mod session;
 mod shard_backoff;
 mod shard_table;
 mod shared;
+mod shortage;
 mod stats;
 mod ticket;
 mod turn;

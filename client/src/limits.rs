@@ -116,6 +116,14 @@ pub const FULL_TRIES_OTHER_NODE: u32 = 256;
 pub const PROBE_IDLE_SLOWDOWN: u32 = 8;
 /// Shortest interval between two warnings about late answers of one shard.
 pub const LATE_WARNING_EVERY: Duration = Duration::from_secs(60);
+/// Shortest interval between two warnings that this process lacks the resources to reach one shard.
+pub const SHORTAGE_WARNING_EVERY: Duration = Duration::from_secs(60);
+/// How long after a lack of resources in this process missing answers are blamed on it, and not on the shard. Longer
+/// than a waiting call's usual pause, so that no outage begins between two of its tries.
+pub const SHORTAGE_MEMORY: Duration = Duration::from_secs(1);
+/// How long a call waits for this process to have the resources for a connection, or [`crate::Options::ungated_after`]
+/// if that is longer. It then fails, because the waiting callers may themselves hold what is lacking.
+pub const SHORTAGE_WAIT: Duration = Duration::from_secs(30);
 /// How often the background task checks for due work while a shard is out, reports are pending or routes are
 /// needed. Otherwise it sleeps until notified.
 pub const TICK: Duration = Duration::from_millis(50);
@@ -225,6 +233,7 @@ const _: () = assert!(BACKOFF_MIN.as_micros() < BACKOFF_MAX.as_micros());
 const _: () = assert!(TRY_STRETCH_MAX.as_micros() < DECISION_STRETCH_MAX.as_micros());
 const _: () = assert!(DECISION_STRETCH_MAX.as_micros() < OUTAGE_NEAR.as_micros());
 const _: () = assert!(TRY_STRETCH_MAX.as_micros() < MEASURE_EVERY.as_micros());
+const _: () = assert!(LOCAL_RETRY_MAX.as_micros() < SHORTAGE_MEMORY.as_micros());
 const _: () = assert!(RETRY_RESERVE <= RETRY_SAVED_MAX);
 const _: () = assert!(PROBE_MIN.as_micros() < PROBE_MAX.as_micros());
 // An outage is over within five seconds: the connection is replaced, then the probes are answered.

@@ -82,7 +82,7 @@ impl RetryState {
                 }
                 Duration::ZERO
             }
-            Cause::Overloaded | Cause::Full => match self.purpose {
+            Cause::Overloaded | Cause::Full | Cause::Shortage => match self.purpose {
                 Purpose::Decision => return Next::Stop,
                 Purpose::Delivery => self.pause(failure.retry_in, jitter),
             },

@@ -7,6 +7,7 @@ use crate::latency::{Forecast, Latency};
 use crate::limits::{
     LATE_WARNING_EVERY, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, OUTAGE_NEAR, PROBE_DOUBLINGS_MAX,
     PROBE_IDLE, PROBE_IDLE_SLOWDOWN, PROBE_MAX, PROBE_MIN, RESUMED_PER_ANSWER,
+    SHORTAGE_WARNING_EVERY,
 };
 use crate::lock::lock;
 use crate::retry::backoff;
@@ -56,6 +57,7 @@ struct ShardRecord {
     /// No report is sent before this.
     report_at: Instant,
     late_warned_at: Option<Instant>,
+    shortage_warned_at: Option<Instant>,
     dropped_warned: bool,
 }
 
@@ -113,6 +115,7 @@ impl ShardRecord {
             probes_full: 0,
             report_at: now,
             late_warned_at: None,
+            shortage_warned_at: None,
             dropped_warned: false,
         }
     }
@@ -140,6 +143,15 @@ impl ShardRecord {
 /// The shard in log messages: -1 is the cluster as a whole.
 fn shard_number(key: ShardKey) -> i64 {
     key.map_or(-1, |shard| i64::from(shard.0))
+}
+
+/// True if a warning that was last given at `warned_at` may be given again. It then counts as given.
+fn is_due(warned_at: &mut Option<Instant>, every: Duration, now: Instant) -> bool {
+    let due = warned_at.is_none_or(|at| now.saturating_duration_since(at) >= every);
+    if due {
+        *warned_at = Some(now);
+    }
+    due
 }
 
 impl ShardTable {
@@ -315,6 +327,19 @@ impl ShardTable {
         })
     }
 
+    /// Records that this process lacked the resources to reach the shard.
+    pub(crate) fn shortage(&self, key: ShardKey, message: &str, now: Instant) {
+        self.with(key, |record| {
+            record.breaker.shortage(now);
+            if is_due(&mut record.shortage_warned_at, SHORTAGE_WARNING_EVERY, now) {
+                tracing::warn!(
+                    shard = shard_number(key),
+                    "{message}; calls wait until it can, so raise its limits or run fewer at once"
+                );
+            }
+        });
+    }
+
     /// Records an answer to a real request.
     pub(crate) fn answered(&self, key: ShardKey) {
         let recovered = self.with(key, |record| {
@@ -371,13 +396,7 @@ impl ShardTable {
     /// True if late answers of this shard should be logged now.
     pub(crate) fn should_warn_late(&self, key: ShardKey, now: Instant) -> bool {
         self.with(key, |record| {
-            let due = record
-                .late_warned_at
-                .is_none_or(|at| now.saturating_duration_since(at) >= LATE_WARNING_EVERY);
-            if due {
-                record.late_warned_at = Some(now);
-            }
-            due
+            is_due(&mut record.late_warned_at, LATE_WARNING_EVERY, now)
         })
     }
 

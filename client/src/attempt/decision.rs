@@ -52,6 +52,7 @@ impl AttemptDriver {
         }
         let answer = self.ask_until(&mut decision).await?;
         if answer.is_usable() {
+            self.shortage_since = None;
             let shared = &self.owner.shared;
             shared.shard_table.usable_answer(self.shard());
         }
@@ -121,6 +122,7 @@ impl AttemptDriver {
                 | Cause::Late
                 | Cause::Stale
                 | Cause::Overloaded
+                | Cause::Shortage
                 | Cause::Untrusted
                 | Cause::Fault(_) => None,
             };

@@ -4,9 +4,9 @@ use super::decision::DecisionState;
 use super::{AttemptDriver, LocalPause};
 use crate::answer::{Deferral, Origin, Rejection};
 use crate::breaker::Verdict;
-use crate::failure::Cause;
+use crate::failure::{Cause, Failure};
 use crate::guard::Guard;
-use crate::limits::{BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN};
+use crate::limits::{BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, SHORTAGE_WAIT};
 use crate::local::Take;
 use crate::lock::lock;
 use crate::shard_table::ShardKey;
@@ -48,6 +48,7 @@ impl AttemptDriver {
                 let longest = rng.between(FULL_PAUSE_MAX / 4, FULL_PAUSE_MAX);
                 Ok(self.back_off_within(shard, Origin::Overloaded, Duration::ZERO, longest))
             }
+            Cause::Shortage => self.wait_out_shortage(shard, failure, now),
             Cause::Stale => {
                 self.keep_if_dropped();
                 Ok(Answer::Rejected(Rejection::taken_over()))
@@ -78,6 +79,21 @@ impl AttemptDriver {
                 Ok(self.back_off(shard, Origin::NoAnswer, Duration::ZERO))
             }
         }
+    }
+
+    /// Defers the call whatever the mode, or refuses it if that has gone on for too long.
+    fn wait_out_shortage(
+        &mut self,
+        shard: ShardKey,
+        failure: &Failure,
+        now: Instant,
+    ) -> Result<Answer, Error> {
+        let waited = now.saturating_duration_since(*self.shortage_since.get_or_insert(now));
+        if waited >= SHORTAGE_WAIT.max(self.owner.shared.options.ungated_after) {
+            self.shortage_since = None;
+            return Err(self.refuse(&failure.message));
+        }
+        Ok(self.back_off(shard, Origin::NoAnswer, Duration::ZERO))
     }
 
     /// Defers the call by the shard's current backoff.

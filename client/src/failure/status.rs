@@ -6,8 +6,8 @@
 //! may let calls through.
 
 use super::{Cause, Failure, Silence};
-use crate::Error;
 use crate::route::Hint;
+use crate::{Error, shortage};
 use std::error::Error as _;
 use tonic::{Code, ConnectError, Status};
 use weir_proto::error::{Reason, WireError};
@@ -84,6 +84,11 @@ impl Failure {
             return Failure::new(Cause::Untrusted, why.to_string());
         }
         let unconnected = connect_error(status);
+        if unconnected.is_some()
+            && let Some(lack) = shortage::behind(status)
+        {
+            return Failure::shortage(&lack);
+        }
         let message = || match (&unconnected, status.code().description(), status.message()) {
             (Some(cause), ..) => format!("cannot connect: {cause}"),
             (None, code, "") => code.to_owned(),

@@ -35,7 +35,10 @@ impl Shared {
     pub(super) fn branch_failed(&self, node: &Address, failure: &Failure) {
         if let Some(branches) = &self.branches
             && (failure.is_from_transport()
-                || matches!(failure.cause, Cause::Full | Cause::Untrusted))
+                || matches!(
+                    failure.cause,
+                    Cause::Full | Cause::Untrusted | Cause::Shortage
+                ))
         {
             lock(branches).unanswered(node);
         }

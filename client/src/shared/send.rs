@@ -177,6 +177,12 @@ impl Shared {
                 lock(&self.routes).unanswered(shard, address, 0, now);
                 true
             }
+            Cause::Shortage => {
+                self.shard_table.shortage(shard, &failure.message, now);
+                // The next node may be connected already, and may lead by now.
+                lock(&self.routes).unanswered(shard, address, 0, now);
+                false
+            }
             Cause::CutShort => false,
             Cause::Overloaded
             | Cause::WindowTooShort

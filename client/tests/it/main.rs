@@ -38,6 +38,7 @@ mod session {
         retries;
         routing;
         sessions;
+        shortage;
         storm;
         tcp;
         wakes;
@@ -61,6 +62,7 @@ mod unary {
         replies;
         retries;
         routing;
+        shortage;
         storm;
         tcp;
     }

@@ -26,6 +26,8 @@ pub(crate) enum Link {
     Dead,
     /// The process has no room for connections: new ones get a GOAWAY and are closed, open ones stay.
     Full,
+    /// The client's own process cannot open a connection, and gets this error number. Open ones stay.
+    Lacking(i32),
 }
 
 /// What a full node sends: empty settings, and GOAWAY with ENHANCE_YOUR_CALM.
@@ -106,6 +108,9 @@ impl Net {
             .map_err(|_| refused())?;
         if now == Link::Dead {
             return Err(refused());
+        }
+        if let Link::Lacking(errno) = now {
+            return Err(io::Error::from_raw_os_error(errno));
         }
         let (ours, mut near) = tokio::io::duplex(64 * 1024);
         if now == Link::Full {
