@@ -2,8 +2,9 @@
 
 use crate::error;
 use crate::limits::SECONDS_MAX;
+use pyo3::exceptions::PyOverflowError;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyDelta, PyInt, PyMapping, PyString};
+use pyo3::types::{PyBool, PyDelta, PyMapping, PyString};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -54,6 +55,14 @@ impl<'py> Argument<'py> {
             .map_err(|_| self.invalid("valid Unicode"))
     }
 
+    /// A tenant or an id. `Call` has turned integers and UUIDs into text.
+    pub(crate) fn name(&self) -> PyResult<String> {
+        if !self.value.is_instance_of::<PyString>() {
+            return Err(self.wrong_type("a str, an int or a UUID"));
+        }
+        self.text()
+    }
+
     pub(crate) fn file(&self) -> PyResult<PathBuf> {
         self.value.extract().map_err(|_| self.wrong_type("a path"))
     }
@@ -79,9 +88,9 @@ impl<'py> Argument<'py> {
     }
 
     pub(crate) fn units(&self) -> PyResult<u64> {
-        match self.value.extract() {
+        match self.value.extract::<u64>() {
             Ok(units) if !self.value.is_instance_of::<PyBool>() => Ok(units),
-            Err(_) if self.value.is_instance_of::<PyInt>() => {
+            Err(why) if why.is_instance_of::<PyOverflowError>(self.value.py()) => {
                 Err(self.invalid("at least 0 and below 2**64"))
             }
             Ok(_) | Err(_) => Err(self.wrong_type("an int")),

@@ -4,7 +4,7 @@ use crate::answer::{self, Decision};
 use crate::argument::Argument;
 use crate::guard::Guard;
 use crate::operation::Operation;
-use crate::runtime::{ProcessLocal, Runtime, tracker};
+use crate::runtime::{ProcessLocal, Runtime, spare_descriptors, tracker};
 use crate::{error, request};
 use pyo3::prelude::*;
 use std::sync::Arc;
@@ -23,6 +23,8 @@ pub(crate) struct Owner {
     seeds: Arc<str>,
     /// Releases on their way. After `answer_within` they move to the Rust client's bounded queue.
     pub(crate) releases: TaskTracker,
+    /// Checks of dimensions, whose warnings a short program must not miss.
+    checks: TaskTracker,
 }
 
 impl Owner {
@@ -54,6 +56,7 @@ impl Owner {
     async fn flush(self) {
         let delivered = async {
             self.releases.wait().await;
+            self.checks.wait().await;
             // Other clones of the client continue to work.
             self.client.shutdown().await
         };
@@ -67,7 +70,22 @@ pub(crate) fn check_options(seeds: Bound<'_, PyAny>, options: &Bound<'_, PyAny>)
     let seeds = Argument::new("seeds", seeds).texts()?;
     match weir_client::Client::new(request::options(&seeds, options)?) {
         Ok(_) | Err(OptionsError::NoRuntime) => Ok(()),
-        Err(wrong) => Err(error::of_options(options.py(), &wrong)),
+        Err(wrong) => Err(refusal(options.py(), &wrong)),
+    }
+}
+
+/// Why no client was made: `OSError` if the files of its options could not be read for lack of a file descriptor.
+fn refusal(py: Python<'_>, wrong: &OptionsError) -> PyErr {
+    let is_of_a_file = matches!(
+        wrong,
+        OptionsError::Range {
+            option: "ca" | "cert" | "key",
+            ..
+        }
+    );
+    match spare_descriptors(usize::from(is_of_a_file)) {
+        Ok(()) => error::of_options(py, wrong),
+        Err(shortage) => shortage.into(),
     }
 }
 
@@ -88,9 +106,10 @@ impl Client {
         let client = runtime.enter(|| weir_client::Client::new(options));
         let owner = Owner {
             runtime: *runtime,
-            client: client.map_err(|wrong| error::of_options(py, &wrong))?,
+            client: client.map_err(|wrong| refusal(py, &wrong))?,
             seeds: seeds.join(", ").into(),
             releases: tracker(),
+            checks: tracker(),
         };
         Ok(Client(ProcessLocal::new(*runtime, owner)))
     }
@@ -182,6 +201,16 @@ impl Client {
                 policy.priorities.into_iter().map(|it| it.name),
             ))
         }))
+    }
+
+    /// Logs a warning if no limit of the target counts a dimension in any of these spellings. Does not wait.
+    fn check_dimension(&self, target: String, spellings: Vec<String>) -> PyResult<()> {
+        let owner = self.0.get()?;
+        let dimensions = owner.runtime.dimensions();
+        if let Some(check) = dimensions.check(&owner.client, target, spellings) {
+            owner.runtime.spawn(owner.checks.track_future(check));
+        }
+        Ok(())
     }
 
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {

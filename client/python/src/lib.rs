@@ -8,6 +8,7 @@
 mod answer;
 mod argument;
 mod client;
+mod dimensions;
 mod error;
 mod guard;
 mod limits;

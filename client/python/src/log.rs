@@ -4,24 +4,23 @@ use crate::limits::LOG_RECORDS_MAX;
 use crate::lock;
 use std::fmt::Debug;
 use std::sync::Mutex;
-use std::task::Waker;
+use tokio::sync::Notify;
 use tracing::field::Field;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
 /// A level of `logging`, and a message.
 pub(crate) type Record = (u8, String);
 
+#[derive(Default)]
 pub(crate) struct Log {
     records: Mutex<Vec<Record>>,
-    reader: Waker,
+    added: Notify,
 }
 
 impl Log {
-    pub(crate) fn new(reader: Waker) -> Log {
-        Log {
-            records: Mutex::default(),
-            reader,
-        }
+    /// Resolves if a record was added since it last did. For one reader.
+    pub(crate) async fn added(&self) {
+        self.added.notified().await;
     }
 
     pub(crate) fn take(&self) -> Vec<Record> {
@@ -49,7 +48,7 @@ impl Subscriber for Log {
         let mut records = lock(&self.records);
         if records.len() < LOG_RECORDS_MAX {
             records.push((level, text));
-            self.reader.wake_by_ref();
+            self.added.notify_one();
         }
     }
 

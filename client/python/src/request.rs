@@ -53,8 +53,10 @@ pub(crate) fn call(
 ) -> PyResult<(Call, Option<Duration>)> {
     let given = Argument::new("call", given);
     let field = |name| given.attribute(name, "a Call");
-    let text = |name| field(name)?.text();
-    let mut call = Call::new(text("target")?, text("tenant")?, text("priority")?).id(text("id")?);
+    let (target, tenant) = (field("target")?.text()?, field("tenant")?.name()?);
+    // The cluster takes an empty name for the target's only priority.
+    let priority = field("priority")?.given().map(|it| it.text()).transpose()?;
+    let mut call = Call::new(target, tenant, priority.unwrap_or_default()).id(field("id")?.name()?);
     for (dimension, units) in field("cost")?.items(Argument::units)? {
         call = call.cost(dimension, units);
     }

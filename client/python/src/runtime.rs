@@ -1,10 +1,13 @@
 //! The tokio runtime of a process, and values that must not leave that process.
 
+use crate::dimensions::Dimensions;
+use crate::limits::RUNTIME_DESCRIPTORS;
 use crate::log::{Log, Record};
 use crate::operation::Operation;
-use crate::wakeups::Wakeups;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
+use std::io;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::task::TaskTracker;
@@ -24,25 +27,37 @@ struct Parts {
     /// Not the global one, which a forked child could not replace.
     dispatch: Dispatch,
     before_exit: TaskTracker,
+    dimensions: Dimensions,
 }
 
 #[pymethods]
 impl Runtime {
+    /// Raises `OSError` if the process lacks file descriptors or threads, and then leaves nothing behind.
     #[new]
-    fn new(log_wakeups: &Wakeups) -> std::io::Result<Runtime> {
+    fn new() -> io::Result<Runtime> {
+        // Tokio would panic for lack of some of them.
+        spare_descriptors(RUNTIME_DESCRIPTORS)?;
         let tokio = Builder::new_current_thread().enable_all().build()?;
-        let log = Arc::new(Log::new(log_wakeups.waker(0)));
-        let parts: &Parts = Box::leak(Box::new(Parts {
+        let log = Arc::new(Log::default());
+        let parts = Parts {
             process: std::process::id(),
             handle: tokio.handle().clone(),
             dispatch: Dispatch::new(log.clone()),
             log,
             before_exit: tracker(),
-        }));
+            dimensions: Dimensions::default(),
+        };
+        let dispatch = parts.dispatch.clone();
         let run = move || tokio.block_on(std::future::pending::<()>());
         let thread = std::thread::Builder::new().name("weir".into());
-        thread.spawn(|| with_default(&parts.dispatch, run))?;
-        Ok(Runtime(parts))
+        thread.spawn(move || with_default(&dispatch, run))?;
+        Ok(Runtime(Box::leak(Box::new(parts))))
+    }
+
+    /// Waits until there may be logs to take.
+    fn logged(&self) -> Operation {
+        let parts = self.0;
+        Operation::unit(*self, parts.log.added())
     }
 
     fn take_logs(&self) -> Vec<Record> {
@@ -70,9 +85,19 @@ impl Runtime {
         self.0.before_exit.spawn_on(task, &self.0.handle);
     }
 
+    pub(crate) fn dimensions(self) -> &'static Dimensions {
+        &self.0.dimensions
+    }
+
     fn is_inherited(self) -> bool {
         self.0.process != std::process::id()
     }
+}
+
+/// Fails unless this many file descriptors, rounded up to pairs, can be opened now.
+pub(crate) fn spare_descriptors(count: usize) -> io::Result<()> {
+    let pairs = (0..count.div_ceil(2)).map(|_| UnixStream::pair());
+    pairs.collect::<io::Result<Vec<_>>>().map(drop)
 }
 
 /// A tracker whose `wait` ends whenever it is empty. Being closed, it still accepts tasks.

@@ -21,6 +21,9 @@ from weir_client.sync import Client
         ("target", b"x", WrongType, "target must be a str, not bytes"),
         ("tenant", "a\nb", Invalid, "tenant"),
         ("tenant", "\ud800", Invalid, "tenant must be valid Unicode"),
+        ("tenant", 1.0, WrongType, "tenant must be a str, an int or a UUID, not float"),
+        ("tenant", True, WrongType, "not bool"),
+        ("id", None, WrongType, "id must be a str, an int or a UUID, not NoneType"),
         ("priority", "urgent", Invalid, "urgent"),
         ("priority", 1, WrongType, "priority must be a str, not int"),
         ("id", "x" * 129, Invalid, "128"),
@@ -85,7 +88,6 @@ def test_of_other_arguments(weir: Cluster, call: Call) -> None:
             ("ticket", client.cancel, [call, None]),
             ("grant", client.release, [call.target, "1.2"]),
             ("outcome", grant.release, ["ok"]),
-            ("actual", lambda: grant.settle(tokens=None), []),
             ("tenant", lambda: client.admit(call, tenant="acme"), []),
         ]
         for field, method, arguments in cases:

@@ -2,12 +2,19 @@
 
 A worker asks before each call to a rate-limited target, and reports afterwards what the call used::
 
-    client = Client(["127.0.0.1:7400"])
-    async with client.admit("openai/gpt-5", priority="interactive", cost={"requests": 1, "tokens": 800}) as grant:
-        response = await call_the_provider()
-        grant.settle(tokens=response.usage.total_tokens)
+    import asyncio
+    from weir_client import Client
 
-`weir_client.sync` has the same for threads. All times are in seconds.
+    client = Client(["127.0.0.1:7400"])
+
+    async def main():
+        async with client.admit("demo/chat", priority="interactive", cost={"requests": 1, "tokens": 800}) as grant:
+            print("admitted:", grant.charged)  # call the provider here
+            grant.settle(tokens=640)  # what its answer says was used
+
+    asyncio.run(main())
+
+`weir_client.sync` has the same for threads, gevent and eventlet. All times are in seconds.
 """
 
 from ._answers import Cancellation, Deferral, Origin, Settlement, Stats

@@ -64,7 +64,7 @@ class Stats:
     ungated_local: int
     """Calls let through without a decision in the mode `local`."""
     refused: int
-    """Calls refused because the cluster did not answer."""
+    """Calls refused because the cluster did not answer, or this process lacked the resources to ask."""
     outages: int
     """How often a shard did not answer for `ungated_after`."""
     shards_out: int

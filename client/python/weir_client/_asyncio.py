@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+import asyncio
+from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, overload
@@ -13,6 +14,7 @@ from ._call import Call, CallFields, call_of
 from ._native import Ticket
 from ._outcome import Outcome
 from ._trace import AskSpan, current_span, traceparent
+from ._use import Use
 from ._wait import in_task
 
 if TYPE_CHECKING:
@@ -48,7 +50,9 @@ class Client(BaseClient):
     @asynccontextmanager
     async def _admit(self, call: Call) -> AsyncIterator[Grant]:
         with AskSpan(call) as span:
-            grant = Grant(self, await in_task(self._rust.admit(call, span.traceparent)), span)
+            for pause in self._pauses_until_started(call):
+                await asyncio.sleep(pause)
+            grant = Grant(self, call, await in_task(self._rust.admit(call, span.traceparent)), span)
         with grant:
             yield grant
 
@@ -64,7 +68,7 @@ class Client(BaseClient):
         """
         with AskSpan(call) as span:
             answer = await in_task(self._rust.try_admit(call, ticket, wait, span.traceparent))
-            return Grant._or_deferral(self, answer, span)
+            return Grant._or_deferral(self, call, answer, span)
 
     def turn(self, call: Call, ticket: Ticket | str | None = None) -> Turn:
         """Like `try_admit`, for workers that can be notified when the call's turn is near. That saves asks."""
@@ -74,11 +78,12 @@ class Client(BaseClient):
         """Gives up the place of a deferred call. Raises `Unavailable` after ten seconds without an answer."""
         return await in_task(self._rust.cancel(call, ticket))
 
-    async def release(
-        self, target: str, grant: str, outcome: Outcome = OK, actual: Mapping[str, int] | None = None
-    ) -> Settlement:
-        """Ends a grant from `Grant.detach`. Raises `Unavailable` after ten seconds without an answer."""
-        return await in_task(self._rust.release(target, grant, outcome, actual))
+    async def release(self, target: str, grant: str, outcome: Outcome = OK, actual: Use | None = None) -> Settlement:
+        """Ends a grant from `Grant.detach`. Raises `Unavailable` after ten seconds without an answer.
+
+        `actual` is read as by `Grant.settle`.
+        """
+        return await in_task(self._release(target, grant, outcome, actual))
 
     async def priorities(self, target: str) -> list[str]:
         """Reads the names of a target's priorities, highest first. Raises `TargetUnknown` or `Unavailable`."""
@@ -126,7 +131,7 @@ class Turn:
     async def try_admit(self) -> Grant | Deferral:
         """Asks once. A deferral's `retry_in` is only a fallback for a lost wake, and longer than the wait."""
         with AskSpan(self._call) as span:
-            return Grant._or_deferral(self._client, await in_task(self._turn.try_admit()), span)
+            return Grant._or_deferral(self._client, self._call, await in_task(self._turn.try_admit()), span)
 
     async def near(self) -> None:
         """Returns when it is time to ask again. It may be interrupted and called again: no wake is lost."""

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+import time
+from collections.abc import Callable, Iterator, Sequence
 from datetime import timedelta
 from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 from . import _native, _process
-from ._answers import Deferral, Stats
+from ._answers import Deferral, Settlement, Stats
+from ._call import Call
+from ._limits import SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
 from ._outcome import Outcome, outcome_of
 from ._trace import AskSpan
+from ._use import Use, sendable, use_of
 from .errors import WrongType
 
 if TYPE_CHECKING:
@@ -92,6 +96,26 @@ class BaseClient:
     def _rust(self) -> _native.Client:
         return _process.client_of(self, self._seeds, self._options)
 
+    def _pauses_until_started(self, call: Call) -> Iterator[float]:
+        """Seconds to sleep, for as long as the Rust client cannot be started. Raises if that goes on for too long."""
+        begun = time.monotonic()
+        while True:
+            try:
+                _ = self._rust
+                return
+            except _process.Shortage:
+                deadline = call.deadline.total_seconds() if isinstance(call.deadline, timedelta) else call.deadline
+                longest = min(SHORTAGE_WAIT_S, deadline) if isinstance(deadline, int | float) else SHORTAGE_WAIT_S
+                if time.monotonic() - begun + SHORTAGE_PAUSE_S > longest:
+                    raise
+            yield SHORTAGE_PAUSE_S
+
+    def _release(self, target: str, grant: str, outcome: Outcome, actual: Use | None) -> _native.Operation[Settlement]:
+        rust = self._rust
+        if not isinstance(target, str):
+            raise WrongType(f"target must be a str, not {type(target).__name__}", field="target")
+        return rust.release(target, grant, sendable(target, outcome), use_of(rust, target, actual))
+
     def stats(self) -> Stats:
         """The counters of this client in this process."""
         return self._rust.stats()
@@ -101,14 +125,17 @@ class BaseGrant:
     outcome: Outcome | None = None
     """How the call ended, once the grant is released."""
 
-    def __init__(self, client: BaseClient, guard: _native.Guard, span: AskSpan) -> None:
+    def __init__(self, client: BaseClient, call: Call, guard: _native.Guard, span: AskSpan) -> None:
         self._client = client
+        self._target = call.target
         self._guard = guard
         self._end_span = span.admitted(guard)
 
     @classmethod
-    def _or_deferral(cls, client: BaseClient, answer: _native.Guard | Deferral, span: AskSpan) -> Self | Deferral:
-        return span.deferred(answer) if isinstance(answer, Deferral) else cls(client, answer, span)
+    def _or_deferral(
+        cls, client: BaseClient, call: Call, answer: _native.Guard | Deferral, span: AskSpan
+    ) -> Self | Deferral:
+        return span.deferred(answer) if isinstance(answer, Deferral) else cls(client, call, answer, span)
 
     def __repr__(self) -> str:
         return f"<Grant charged={self.charged} ungated={self.ungated} outcome={self.outcome}>"
@@ -144,22 +171,31 @@ class BaseGrant:
         """
         return self._guard.is_current()
 
-    def settle(self, /, **actual: int) -> None:
-        """The call was served and used these units. Dimensions that are not given keep their estimate."""
+    def settle(self, /, **actual: object) -> None:
+        """The call was served and used these units. Dimensions that are not given keep their estimate.
+
+        It never raises over a value. Numbers of any type count, rounded up. With `None`, or anything else that cannot
+        be a number of units, the estimate stays. A dimension that no limit counts is ignored. Each mistake is logged
+        once for each target.
+        """
         self.release(OK, actual)
 
     def not_sent(self) -> None:
         """The call was certainly not sent: its whole charge is refunded."""
         self.release(Outcome("not_sent"))
 
-    def release(self, outcome: Outcome, actual: Mapping[str, int] | None = None) -> None:
+    def release(self, outcome: Outcome, actual: Use | None = None) -> None:
         """Ends the grant. Only the first release counts. It does not wait: delivery is retried in the background.
 
+        `actual` is read as by `settle`.
+
         Raises:
-            Invalid: An argument is malformed. The estimate stays.
+            Invalid: `outcome` is not an `Outcome` of a known kind.
         """
         if not self._guard.released:
-            self._guard.release(outcome, actual)
+            outcome = sendable(self._target, outcome)
+            used = None if actual is None else use_of(self._client._rust, self._target, actual, self.charged)
+            self._guard.release(outcome, used)
             self.outcome = outcome
             self._ended()
 

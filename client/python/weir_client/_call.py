@@ -2,25 +2,28 @@
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
-from typing import Any, TypedDict
+from typing import TYPE_CHECKING, Any, SupportsIndex, TypedDict
 
-from .errors import WrongType
+from ._names import Name, name_of
+from .errors import Invalid, WrongType
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
     """One logical call. Keep it, or its id, over all retries of the same work; make a new one for new work.
 
-    Names are 1 to 128 bytes without control characters. The fields are checked when the call is asked for.
+    Names are 1 to 128 bytes without control characters. A tenant or an id may also be given as an integer or a UUID,
+    and is then kept as its text. Units are integers of any kind. The fields are checked when the call is asked for.
     """
 
     target: str
     """The name of a target in the cluster's policies."""
     _: KW_ONLY
-    priority: str
-    """One of the target's priorities."""
+    priority: str | None = None
+    """One of the target's priorities. It may be left out if the target has only one."""
     cost: Mapping[str, int]
     """Units in up to 8 dimensions, at least one above zero. The lower bound where `cost_max` is given too."""
     tenant: str = "default"
@@ -35,20 +38,41 @@ class Call:
     id: str = field(default_factory=lambda: os.urandom(16).hex())
     """The call's idempotency key and its place in line. Random unless given."""
 
+    if TYPE_CHECKING:
+        # It takes more types than the fields have afterwards.
+        def __init__(
+            self,
+            target: str,
+            *,
+            priority: str | None = None,
+            cost: Mapping[str, SupportsIndex],
+            tenant: Name = "default",
+            cost_max: Mapping[str, SupportsIndex] | None = None,
+            labels: Mapping[str, str] | None = None,
+            deadline: float | timedelta | None = None,
+            id: Name = ...,
+        ) -> None: ...
+
+    def __post_init__(self) -> None:
+        for name in ("tenant", "id"):
+            if not isinstance(value := getattr(self, name), str):
+                with suppress(Invalid):
+                    object.__setattr__(self, name, name_of(value, name))
+
 
 class _RequiredFields(TypedDict):
-    priority: str
-    cost: Mapping[str, int]
+    cost: Mapping[str, SupportsIndex]
 
 
 class CallFields(_RequiredFields, total=False):
     """The keyword arguments of `Call`."""
 
-    tenant: str
-    cost_max: Mapping[str, int] | None
+    priority: str | None
+    tenant: Name
+    cost_max: Mapping[str, SupportsIndex] | None
     labels: Mapping[str, str] | None
     deadline: float | timedelta | None
-    id: str
+    id: Name
 
 
 def call_of(call: Call | str, fields: Mapping[str, Any]) -> Call:

@@ -8,14 +8,14 @@ from dataclasses import dataclass
 from email.utils import mktime_tz, parsedate_tz
 from typing import Any, Literal
 
+from ._limits import RETRY_AFTER_MAX_S
+
 # 529 is how some providers say that they are overloaded.
 _THROTTLED = (429, 529)
 # Of httpx, requests, urllib3 and aiohttp. By name, so that none of them has to be installed.
 _NOT_CONNECTED = {"ConnectError", "ConnectTimeout", "PoolTimeout", "NewConnectionError", "ClientConnectorError"}
 # Exceptions looked at in one chain, which may be circular. An SDK over an HTTP library makes about five.
 _CAUSES_MAX = 16
-# Seconds of a Retry-After that are believed: the longest period of a limit.
-_RETRY_AFTER_MAX = 31 * 86_400.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ def _retry_after(headers: Any) -> float:
         except (KeyError, ValueError, OverflowError):
             continue
         if math.isfinite(seconds):
-            return min(max(seconds, 0.0), _RETRY_AFTER_MAX)
+            return min(max(seconds, 0.0), RETRY_AFTER_MAX_S)
     return 0.0
 
 

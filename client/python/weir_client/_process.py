@@ -9,27 +9,39 @@ import os
 import threading
 import weakref
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 
 from . import _native, _wait
+from .errors import Unavailable
 
 _log = logging.getLogger("weir_client")
 
 
+class Shortage(Unavailable, OSError):
+    """This process lacks the file descriptors, memory or threads to start a client."""
+
+    retryable = True
+
+
 class _Process:
     def __init__(self) -> None:
-        self._log_wakeups = _native.Wakeups()
-        self.runtime = _native.Runtime(self._log_wakeups)
+        self.runtime = _native.Runtime()
         self.clients: weakref.WeakKeyDictionary[object, _native.Client] = weakref.WeakKeyDictionary()
-        # No thread can be started in an exit handler; `flush` writes the log then.
-        with suppress(RuntimeError):
-            threading.Thread(target=self._forward_logs, name="weir-log", daemon=True).start()
+        self.has_log_thread = False
         # Unlike `atexit`, this also runs when a child of `multiprocessing` ends.
         multiprocessing.util.Finalize(None, flush, exitpriority=0)
 
+    def start_log_thread(self) -> None:
+        self.has_log_thread = True
+        try:
+            threading.Thread(target=self._forward_logs, name="weir-log", daemon=True).start()
+        except RuntimeError:
+            # In an exit handler, or for lack of resources. Until there is one, callers and `flush` write the log.
+            self.has_log_thread = False
+            self.write_logs()
+
     def _forward_logs(self) -> None:
         while True:
-            _wait.block_on(self._log_wakeups)
+            _wait.in_thread(self.runtime.logged(), daemon=True)
             self.write_logs()
 
     def write_logs(self) -> None:
@@ -42,16 +54,27 @@ _process: _Process | None = None
 
 
 def client_of(owner: object, seeds: Sequence[str], options: Mapping[str, object]) -> _native.Client:
-    """The Rust client of `owner` in this process. It lives as long as its owner."""
+    """The Rust client of `owner` in this process. It lives as long as its owner. Raises `Shortage`."""
+    process = _process
+    if process is None or (client := process.clients.get(owner)) is None:
+        try:
+            process, client = _start(owner, seeds, options)
+        except OSError as error:
+            raise Shortage(f"this process lacks the resources to start a client: {error}") from error
+    # Not under the lock, which does not keep other greenlets out: starting a thread lets them run.
+    if not process.has_log_thread:
+        process.start_log_thread()
+    return client
+
+
+def _start(owner: object, seeds: Sequence[str], options: Mapping[str, object]) -> tuple[_Process, _native.Client]:
     global _process
-    if _process is not None and (client := _process.clients.get(owner)) is not None:
-        return client
     with _lock:
         if _process is None:
             _process = _Process()
         if owner not in _process.clients:
             _process.clients[owner] = _native.Client(_process.runtime, seeds, options)
-        return _process.clients[owner]
+        return _process, _process.clients[owner]
 
 
 def flush() -> None:

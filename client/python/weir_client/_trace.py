@@ -41,7 +41,8 @@ class AskSpan:
         if current_span() is not None and isinstance(call, Call):
             from opentelemetry.trace import SpanKind, get_tracer
 
-            attributes = {f"weir.{name}": getattr(call, name) for name in ("target", "tenant", "priority", "id")}
+            names = ("target", "tenant", "priority", "id")
+            attributes = {f"weir.{name}": value for name in names if (value := getattr(call, name)) is not None}
             tracer = get_tracer("weir_client", __version__)
             self._span = tracer.start_span("weir.admit", kind=SpanKind.CLIENT, attributes=attributes)
         self.traceparent = traceparent(self._span)

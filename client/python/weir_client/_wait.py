@@ -1,85 +1,93 @@
-"""Runs the Rust client's futures in the task or thread that waits for them.
+"""Runs the Rust client's futures in the task, thread or greenlet that waits for them.
 
 A grant must not be used late, and the Rust client checks that as the last step of its future. Because the caller
 polls that future itself, holding the interpreter lock, a busy event loop or a wait for the lock counts as lateness.
-Rust's own thread never enters the interpreter: it only makes a file descriptor readable.
+Rust's own thread never enters the interpreter: it only wakes a thread, or makes a file descriptor readable. No waiter
+has a descriptor of its own.
 """
 
 import asyncio
 import contextvars
 import os
-import select
 import threading
-import weakref
+import time
+from functools import partial
 from typing import TypeVar
 
+from ._dispatch import Callback, dispatcher_of
+from ._green import Hub, current_hub
+from ._limits import MAIN_THREAD_WAIT_MS, THREAD_WAIT_MS
 from ._native import Operation, Wakeups
 
 T = TypeVar("T")
 
 
-class _Dispatcher:
-    """Resumes the tasks of one event loop, which keeps it alive until it is closed."""
+class _Asyncio:
+    """A `Loop`. Its callbacks get an empty context, or they would keep the context variables of the first caller."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self.loop = loop
-        self.wakeups = Wakeups()
-        self.waiting: dict[int, asyncio.Future[None]] = {}
-        # The reader would otherwise keep the context variables of the first caller.
-        contextvars.Context().run(loop.add_reader, self.wakeups.fileno(), self._dispatch)
+        self._loop = loop
 
-    def _dispatch(self) -> None:
-        for token in self.wakeups.take():
-            woken = self.waiting.get(token)
-            if woken is not None and not woken.done():
-                woken.set_result(None)
+    def watch(self, descriptor: int, callback: Callback) -> Callback:
+        contextvars.Context().run(self._loop.add_reader, descriptor, callback)
+        # A forked child does not go on with its parent's loop.
+        return lambda: None
 
-
-_dispatchers: weakref.WeakValueDictionary[int, _Dispatcher] = weakref.WeakValueDictionary()
-_thread = threading.local()
+    def later(self, seconds: float, callback: Callback) -> Callback:
+        return self._loop.call_later(seconds, callback, context=contextvars.Context()).cancel
 
 
 async def in_task(operation: Operation[T]) -> T:
     """The result of an operation. Cancelling the task drops it."""
     loop = asyncio.get_running_loop()
-    dispatcher = _dispatchers.get(id(loop))
-    if dispatcher is None:
-        dispatcher = _dispatchers[id(loop)] = _Dispatcher(loop)
-    token = id(operation)
+    dispatcher, token = dispatcher_of(loop, partial(_Asyncio, loop)), id(operation)
     try:
         while (ready := operation.poll(dispatcher.wakeups, token)) is None:
-            woken = dispatcher.waiting[token] = loop.create_future()
+            woken = loop.create_future()
+            dispatcher.add(token, partial(_resolve, woken))
             await woken
         return ready[0]
     finally:
-        dispatcher.waiting.pop(token, None)
+        dispatcher.remove(token)
         operation.close()
 
 
-def in_thread(operation: Operation[T]) -> T:
-    """The result of an operation. An exception from a signal handler, as on Ctrl-C, drops it."""
-    # Taken out while in use: a signal handler that uses a client must not consume this operation's wakeups.
-    wakeups = vars(_thread).pop("wakeups", None) or Wakeups()
+def _resolve(woken: asyncio.Future[None]) -> None:
+    if not woken.done():
+        woken.set_result(None)
+
+
+def in_thread(operation: Operation[T], *, daemon: bool = False) -> T:
+    """The result of an operation. An exception from a signal handler, or one that is thrown into a greenlet, drops it.
+
+    Args:
+        operation: What to wait for.
+        daemon: If true, `gevent.wait()` does not wait for it.
+    """
     try:
-        while (ready := operation.poll(wakeups, 0)) is None:
-            block_on(wakeups)
-        return ready[0]
+        hub = current_hub()
+        return _blocking(operation) if hub is None else _yielding(operation, hub, daemon)
     finally:
-        _thread.wakeups = wakeups
         operation.close()
 
 
-def block_on(wakeups: Wakeups) -> None:
-    """Waits for a wakeup, without the interpreter lock."""
-    readable = select.poll()
-    readable.register(wakeups.fileno(), select.POLLIN)
-    readable.poll()
-    wakeups.take()
+def sleep(seconds: float) -> None:
+    """As `time.sleep`, but other greenlets run meanwhile even if that is not monkey-patched."""
+    (current_hub() or time).sleep(seconds)
 
 
-def _forget_parent() -> None:
-    _dispatchers.clear()
-    vars(_thread).clear()
+def _blocking(operation: Operation[T]) -> T:
+    wakeups = Wakeups()
+    while (ready := operation.poll(wakeups, 0)) is None:
+        # By the system's id, which monkey-patching leaves alone.
+        is_main = threading.get_native_id() == os.getpid()
+        while not wakeups.wait(MAIN_THREAD_WAIT_MS if is_main else THREAD_WAIT_MS):
+            pass
+    return ready[0]
 
 
-os.register_at_fork(after_in_child=_forget_parent)
+def _yielding(operation: Operation[T], hub: Hub, daemon: bool) -> T:
+    dispatcher, token = dispatcher_of(hub.hub, lambda: hub), id(operation)
+    while (ready := operation.poll(dispatcher.wakeups, token)) is None:
+        hub.wait(dispatcher, token, daemon=daemon)
+    return ready[0]

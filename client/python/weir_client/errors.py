@@ -64,7 +64,7 @@ class DeadlinePassed(WeirError, TimeoutError):
 
 
 class Unavailable(WeirError):
-    """The cluster does not answer, and the client's mode does not let the call through."""
+    """The cluster does not answer and the mode refuses the call, or this process lacks the resources to ask."""
 
     reason = "unavailable"
 

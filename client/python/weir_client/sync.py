@@ -1,8 +1,8 @@
-"""The client for threads. It waits without the interpreter lock."""
+"""The client for threads, gevent and eventlet. Other threads and greenlets run while it waits."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, overload
@@ -13,7 +13,8 @@ from ._call import Call, CallFields, call_of
 from ._native import Ticket
 from ._outcome import Outcome
 from ._trace import AskSpan, current_span, traceparent
-from ._wait import in_thread
+from ._use import Use
+from ._wait import in_thread, sleep
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -22,7 +23,7 @@ __all__ = ["Client", "Grant", "Turn"]
 
 
 class Client(BaseClient):
-    """A client of one cluster. One serves all threads and forked children of a program.
+    """A client of one cluster. One serves all threads, greenlets and forked children of a program.
 
     It needs no closing. As a context manager it calls `flush` at the end.
     """
@@ -50,7 +51,9 @@ class Client(BaseClient):
     @contextmanager
     def _admit(self, call: Call) -> Iterator[Grant]:
         with AskSpan(call) as span:
-            grant = Grant(self, in_thread(self._rust.admit(call, span.traceparent)), span)
+            for pause in self._pauses_until_started(call):
+                sleep(pause)
+            grant = Grant(self, call, in_thread(self._rust.admit(call, span.traceparent)), span)
         with grant:
             yield grant
 
@@ -66,7 +69,7 @@ class Client(BaseClient):
         """
         with AskSpan(call) as span:
             answer = in_thread(self._rust.try_admit(call, ticket, wait, span.traceparent))
-            return Grant._or_deferral(self, answer, span)
+            return Grant._or_deferral(self, call, answer, span)
 
     def turn(self, call: Call, ticket: Ticket | str | None = None) -> Turn:
         """Like `try_admit`, for workers that can be notified when the call's turn is near. That saves asks."""
@@ -76,11 +79,12 @@ class Client(BaseClient):
         """Gives up the place of a deferred call. Raises `Unavailable` after ten seconds without an answer."""
         return in_thread(self._rust.cancel(call, ticket))
 
-    def release(
-        self, target: str, grant: str, outcome: Outcome = OK, actual: Mapping[str, int] | None = None
-    ) -> Settlement:
-        """Ends a grant from `Grant.detach`. Raises `Unavailable` after ten seconds without an answer."""
-        return in_thread(self._rust.release(target, grant, outcome, actual))
+    def release(self, target: str, grant: str, outcome: Outcome = OK, actual: Use | None = None) -> Settlement:
+        """Ends a grant from `Grant.detach`. Raises `Unavailable` after ten seconds without an answer.
+
+        `actual` is read as by `Grant.settle`.
+        """
+        return in_thread(self._release(target, grant, outcome, actual))
 
     def priorities(self, target: str) -> list[str]:
         """Reads the names of a target's priorities, highest first. Raises `TargetUnknown` or `Unavailable`."""
@@ -122,7 +126,7 @@ class Turn:
     def try_admit(self) -> Grant | Deferral:
         """Asks once. A deferral's `retry_in` is only a fallback for a lost wake, and longer than the wait."""
         with AskSpan(self._call) as span:
-            return Grant._or_deferral(self._client, in_thread(self._turn.try_admit()), span)
+            return Grant._or_deferral(self._client, self._call, in_thread(self._turn.try_admit()), span)
 
     def near(self) -> None:
         """Returns when it is time to ask again. It may be interrupted and called again: no wake is lost."""

@@ -1,0 +1,88 @@
+//! Finds misspelt dimensions in reported use, which the cluster ignores.
+//!
+//! Only the policy tells one from a dimension that is limited but was not asked for, so it is read, once for each.
+
+use crate::limits::{DIMENSION_CHECKS_MAX, DIMENSIONS_REMEMBERED_MAX};
+use crate::lock;
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use weir_client::Client;
+
+/// A target and a dimension.
+type Key = (String, String);
+
+/// What a process has found out, with whichever of its clients.
+#[derive(Default)]
+pub(crate) struct Dimensions(Mutex<Known>);
+
+#[derive(Default)]
+struct Known {
+    checking: BTreeSet<Key>,
+    /// Emptied when it is full, which costs only more reads.
+    harmless: BTreeSet<Key>,
+    /// Checking ends when it is full, so that no warning is repeated.
+    warned: BTreeSet<Key>,
+}
+
+impl Dimensions {
+    /// The work of checking a dimension, unless that is needless. The first of the spellings is the caller's.
+    pub(crate) fn check(
+        &'static self,
+        client: &Client,
+        target: String,
+        spellings: Vec<String>,
+    ) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let key = (target, spellings.first()?.clone());
+        if !lock(&self.0).begin(&key) {
+            return None;
+        }
+        let client = client.clone();
+        Some(async move {
+            let read = client.get_target(&key.0).await;
+            let mut known = lock(&self.0);
+            known.checking.remove(&key);
+            match read {
+                Ok(target) => {
+                    let limits = target.policy.unwrap_or_default().limits;
+                    let counted = BTreeSet::from_iter(limits.into_iter().map(|it| it.dimension));
+                    if spellings.iter().any(|it| counted.contains(it)) {
+                        known.pass(key);
+                    } else {
+                        known.warn(key, &counted);
+                    }
+                }
+                // It is checked when it comes again.
+                Err(error) if error.is_retryable() => {}
+                Err(_) => known.pass(key),
+            }
+        })
+    }
+}
+
+impl Known {
+    fn begin(&mut self, key: &Key) -> bool {
+        self.checking.len() < DIMENSION_CHECKS_MAX
+            && self.warned.len() < DIMENSIONS_REMEMBERED_MAX
+            && !self.harmless.contains(key)
+            && !self.warned.contains(key)
+            && self.checking.insert(key.clone())
+    }
+
+    fn pass(&mut self, key: Key) {
+        if self.harmless.len() >= DIMENSIONS_REMEMBERED_MAX {
+            self.harmless.clear();
+        }
+        self.harmless.insert(key);
+    }
+
+    fn warn(&mut self, key: Key, counted: &BTreeSet<String>) {
+        let ((target, dimension), counted) = (&key, Vec::from_iter(counted));
+        tracing::warn!(
+            "the use of {target}: no limit counts {dimension:?}, so it is ignored; its limits count {counted:?}"
+        );
+        self.warned.insert(key);
+        if self.warned.len() == DIMENSIONS_REMEMBERED_MAX {
+            tracing::warn!("further dimensions that no limit counts are ignored without a warning");
+        }
+    }
+}
