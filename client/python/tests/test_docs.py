@@ -1,0 +1,108 @@
+"""Every Python snippet in the docs runs as it is written, and every example policy is right for its provider."""
+
+import ast
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from textwrap import dedent
+
+import pytest
+import tomllib
+from servers import PACKAGE, WEIR, Cluster
+
+from weir_client import sync
+
+ROOT = PACKAGE.parents[1]
+# What is built or installed, and what only tests read.
+SKIPPED = {"target", "node_modules", "site-packages", "tests", "fuzz"}
+# Snippets that need an engine's server: their page, a text that they contain, and the test that runs them.
+RUN_ELSEWHERE = [
+    ("README.md", "temporalio", "temporal/test_readme.py"),
+    ("client/python/temporal.md", "", "temporal/test_manual.py"),
+    ("client/python/engines.md", "", "test_engines.py"),
+]
+# What the providers that examples name count against their token limits: see "Use or reservation?" in policy.md.
+PROVIDER_COUNTS = {"openai": "reservation", "azure": "reservation", "anthropic": "use", "bedrock": "use"}
+MADE_UP_PROVIDERS = {"demo", "payments", "search"}
+
+
+def files(suffix: str) -> Iterator[tuple[str, str]]:
+    """Their names from the root, and their texts."""
+    for directory, children, names in os.walk(ROOT):
+        children[:] = sorted(it for it in children if it not in SKIPPED and not it.startswith("."))
+        for file in (Path(directory, name) for name in sorted(names) if name.endswith(suffix)):
+            yield str(file.relative_to(ROOT)), file.read_text()
+
+
+def fenced(text: str, language: str) -> list[str]:
+    blocks = re.findall(rf"^ *(```|~~~) *(?:{language})\b.*\n((?:.*\n)*?) *\1", text, re.MULTILINE | re.IGNORECASE)
+    return [dedent(block) for _, block in blocks]
+
+
+def in_docstrings(source: str) -> Iterator[str]:
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant) and isinstance(node.value.value, str):
+            text = node.value.value + "\n"
+            assert ">>>" not in text, "write the example as a block after `::`, which can be pasted"
+            yield from fenced(text, "python3?|py")
+            yield from (dedent(block) for block, _ in re.findall(r"::\n\n(( +).*\n(?:\2.*\n|\n)*)", text))
+
+
+SNIPPETS = [(page, it) for page, text in files(".md") for it in fenced(text, "python3?|py|pycon")]
+SNIPPETS += [(module, it) for module, source in files(".py") for it in in_docstrings(source)]
+POLICIES = [(page, it) for page, text in files(".md") for it in fenced(text, "toml")] + list(files(".toml"))
+POLICIES = [(name, text) for name, text in POLICIES if re.search(r"^\[\[target\]\]", text, re.MULTILINE)]
+
+
+def test_the_known_examples_are_found() -> None:
+    pages = {"README.md", "client/python/README.md", "client/python/weir_client/__init__.py", "deploy/regions.md"}
+    assert dict(SNIPPETS).keys() >= pages
+    assert dict(POLICIES).keys() >= {"README.md", "deploy/policy.md", "deploy/config/policy.toml"}
+
+
+@pytest.mark.parametrize(("page", "snippet"), SNIPPETS, ids=[page for page, _ in SNIPPETS])
+def test_a_snippet_runs_as_written_but_for_its_addresses(
+    weir: Cluster, tmp_path: Path, page: str, snippet: str
+) -> None:
+    compile(snippet, page, "exec")
+    for other_page, text, test in RUN_ELSEWHERE:
+        if page == other_page and text in snippet:
+            assert Path(page).name in (PACKAGE / "tests" / test).read_text(), f"{test} should run it"
+            return
+    weir.apply((ROOT / "node/src/bin/weir/dev/sample.toml").read_text())
+    program = tmp_path / "snippet.py"
+    program.write_text(re.sub(r'"[\w.-]+:7400"', f'"{weir.seeds[0]}"', snippet))
+
+    def decided() -> int:
+        return weir.count("demo/chat", "admitted") + weir.count("demo/chat", "deferred")
+
+    before = decided()
+    done = subprocess.run([sys.executable, program], capture_output=True, text=True, timeout=100, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    if ".admit(" in snippet:
+        assert decided() > before
+
+
+@pytest.mark.parametrize(("file", "policy"), POLICIES, ids=[file for file, _ in POLICIES])
+def test_a_policy_counts_as_its_provider_does(tmp_path: Path, file: str, policy: str) -> None:
+    (tmp_path / "policy.toml").write_text(policy)
+    subprocess.run([WEIR, "ctl", "apply", "--check", "--file", tmp_path / "policy.toml"], check=True)
+    for target in tomllib.loads(policy)["target"]:
+        provider = target["name"].split("/")[0]
+        if provider in MADE_UP_PROVIDERS:
+            continue
+        assert provider in PROVIDER_COUNTS, f"{file} names a new provider: add what it counts"
+        for limit in target["limit"]:
+            is_theirs = "tokens" in limit["dimension"] and limit.get("enforced_by") != "us"
+            assert limit.get("provider_counts", "use") == (PROVIDER_COUNTS[provider] if is_theirs else "use"), limit
+
+
+def test_the_readmes_policy_counts_what_openai_counts_on_arrival(weir: Cluster) -> None:
+    weir.apply(dict(POLICIES)["README.md"])
+    client, cost = sync.Client(weir.seeds), {"requests": 1, "tokens": 100}
+    with client, client.admit("openai/gpt-5", priority="batch", cost=cost, cost_max={"tokens": 2100}) as grant:
+        grant.settle(tokens=140)
+    assert weir.used("openai/gpt-5")["tokens per minute"] == 2100
