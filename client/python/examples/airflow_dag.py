@@ -3,6 +3,7 @@
 airflow dags test chat --conf '{"prompt": "hello"}'
 """
 
+from datetime import timedelta
 from typing import Any
 
 import chat
@@ -12,7 +13,7 @@ from weir_client.airflow import gated
 from weir_client.sync import Client
 
 
-@task(retries=3)
+@task(retries=3, retry_delay=timedelta(seconds=1))  # after a 429, Weir holds the retry back for the Retry-After
 @gated(Client(chat.SEEDS), chat.describe, actual=chat.used, wait=2)
 def ask(prompt: str) -> dict[str, Any]:
     return chat.complete(prompt)

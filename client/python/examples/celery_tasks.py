@@ -18,6 +18,7 @@ broker = os.environ.get("BROKER", "redis://127.0.0.1:6379")
 app = Celery(broker=broker, backend=broker)
 
 
+# Under `gated`, `Throttled` stands for the 429 of any SDK. Turn the SDK's own retries off, with max_retries=0.
 @app.task(autoretry_for=(Throttled,), max_retries=3, default_retry_delay=1)
 @gated(Client(chat.SEEDS), chat.describe, actual=chat.used)
 def ask(prompt: str) -> dict[str, Any]:

@@ -1,6 +1,8 @@
 """Replaces examples/chat.py in the engines' tests. A prompt is a target and what is to happen to the call."""
 
+import importlib
 import os
+import uuid
 from pathlib import Path
 from typing import Any
 
@@ -8,6 +10,8 @@ from weir_client import Call, Outcome, Throttled, sync
 
 SEEDS = os.environ["WEIR_SERVER"].split(",")
 HERE = Path(__file__).parent
+# Seconds for which the target closes just before the first ask.
+HOLDS = {"held": float(os.environ.get("HELD_FOR", 6)), "brief": 0.9, "revoked": 300, "stamped": 300, "expired": 300}
 
 
 def is_first(case: str) -> bool:
@@ -18,10 +22,12 @@ def is_first(case: str) -> bool:
 
 def describe(prompt: str) -> Call:
     target, case = prompt.split()
-    if case == "held" and is_first(case):
+    if case == "plain":
+        return Call(target, tenant=uuid.UUID(int=7), cost={"tokens": importlib.import_module("numpy").int64(100)})
+    if case in HOLDS and is_first(case):
         # From here, so that it does not matter how long the engine takes to start the task.
         with sync.Client(SEEDS) as client, client.admit(target, priority="batch", cost={"requests": 1}) as grant:
-            grant.release(Outcome("throttled", float(os.environ.get("HELD_FOR", 6))))
+            grant.release(Outcome("throttled", HOLDS[case]))
     return Call(target, priority="batch", cost={"tokens": 5000 if case == "huge" else 100})
 
 
@@ -31,7 +37,17 @@ def complete(prompt: str) -> dict[str, Any]:
         print(case, file=calls)
     if case == "429" and is_first(case):
         raise Throttled(0.1)
+    if case == "broke" or (case in ("openai", "anthropic") and is_first(case)):
+        refused_by_sdk(case)
     return {"text": case} if case == "unmeasured" else {"text": case, "tokens": 7}
+
+
+def refused_by_sdk(case: str) -> None:
+    """Raises the SDK's own error for the 429 of the test's provider."""
+    sdk = importlib.import_module("anthropic" if case == "anthropic" else "openai")
+    options = {"base_url": os.environ["PROVIDER"], "api_key": "unused", "max_retries": 0}
+    api = sdk.Anthropic(**options).messages if case == "anthropic" else sdk.OpenAI(**options).chat.completions
+    api.create(model="any", max_tokens=1, messages=[{"role": "user", "content": "hello"}])
 
 
 def used(response: dict[str, Any]) -> dict[str, int]:

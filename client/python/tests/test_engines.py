@@ -1,22 +1,32 @@
 """The example of each engine on the real engine, with one slot."""
 
+import functools
 import json
+import os
 import runpy
 import shutil
 import sqlite3
 import sys
+import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import httpx
 import pytest
 from celery import Celery
+from celery.result import AsyncResult
 from dbos import DBOS
+from pasted import blocks, dev_cluster
+from rabbitmq import rabbitmq
 from servers import PACKAGE, Cluster, cluster, eventually, free_port, listens, running, valkey
 
-from weir_client import Call, Client, Outcome, WrongType, celery, dbos, sync
+from weir_client import Call, Client, Deferral, Outcome, Throttled, WrongType, celery, dbos, sync
+
+T = TypeVar("T")
+SDKS = ["openai", "anthropic"]
 
 Submit = Callable[[str], Callable[[], Any]]
 """Starts a task with a prompt, and returns what waits for its result."""
@@ -64,12 +74,59 @@ class App:
         assert (self.weir.count(free, "throttled"), self.weir.count(free, "rejected")) == (1, 1)
         assert self.calls() == ["free", "held", "429", "429", "unmeasured"]
 
+        refused = self.target()
+        assert [submit(f"{refused} {sdk}")()["text"] for sdk in SDKS] == SDKS
+        assert self.weir.count(refused, "throttled") == len(SDKS)
+        self.expect_tokens(refused, len(SDKS) * (100 + 7))
+
+    def check_plain_values(self, submit: Submit) -> None:
+        """A UUID as tenant, numpy's integer as cost, and no priority."""
+        target = self.weir.target({"requests": 10, "tokens": 1000}, "10m", priorities={"only": 1})
+        assert submit(f"{target} plain")()["text"] == "plain"
+        self.expect_tokens(target, 7)
+
+    def check_cancel(self, case: str, start: Callable[[str], T], cancel: Callable[[T], object]) -> None:
+        """The place goes in less time than it would take to lapse."""
+        target = self.target()
+        task = start(f"{target} {case}")
+        eventually(lambda: self.weir.count(target, "deferred"), "a deferral")
+        cancel(task)
+        eventually(lambda: not self.weir.count(target, "waiting"), f"the {case} task leaves the line", within=30)
+        assert case not in self.calls()
+
+
+class Refusal(Exception):
+    status_code = 429
+
+
+class Refusing(BaseHTTPRequestHandler):
+    """A provider that answers 429, in a form that both SDKs read."""
+
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["content-length"]))
+        body = json.dumps({"type": "error", "error": {"type": "rate_limit_error", "message": "slow down"}}).encode()
+        self.send_response(429)
+        for name, value in {"content-type": "application/json", "retry-after-ms": "100"}.items():
+            self.send_header(name, value)
+        self.send_header("content-length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+
+@contextmanager
+def provider() -> Iterator[str]:
+    with ThreadingHTTPServer(("127.0.0.1", 0), Refusing) as server:
+        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
 
 @pytest.fixture
 def app(weir: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[App]:
     monkeypatch.setenv("WEIR_SERVER", ",".join(weir.seeds))
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     with ExitStack() as stack:
+        monkeypatch.setenv("PROVIDER", stack.enter_context(provider()))
         yield App(weir, tmp_path, stack)
 
 
@@ -80,7 +137,106 @@ def test_celery(app: App) -> None:
     app.start("celery", "--app", "celery_tasks", "worker", *flags, BROKER=broker)
     with Celery(broker=broker, backend=broker) as sender:
         # The deferred task has no retries left.
-        app.check(lambda prompt: sender.send_task("celery_tasks.ask", [prompt], retries=3 * ("held" in prompt)).get)
+        send: Any = functools.partial(sender.send_task, "celery_tasks.ask")
+        app.check(lambda prompt: send([prompt], retries=3 * ("held" in prompt)).get)
+
+        app.check_cancel("revoked", lambda prompt: send([prompt]), AsyncResult.revoke)
+        app.check_cancel("expired", lambda prompt: send([prompt], expires=4), lambda _: None)
+        app.check_cancel(
+            "stamped",
+            lambda prompt: send([prompt], stamped_headers=["job"], job="bulk"),
+            lambda _: sender.control.revoke_by_stamped_headers({"job": "bulk"}),
+        )
+
+        # As on quorum queues, where a worker learns of a sleeper only when it discards it.
+        client, call = sync.Client(app.weir.seeds), Call(app.target(), priority="batch", cost={"requests": 1})
+        with client.admit(call) as grant:
+            grant.release(Outcome("throttled", 300))
+        client.flush()
+        deferral = client.try_admit(call)
+        assert isinstance(deferral, Deferral)
+        place = json.dumps([call.target, call.tenant, call.id, str(deferral.ticket)])
+        send(["never run"], headers={"weir_place": place}, expires=0)
+        eventually(lambda: not app.weir.count(call.target, "waiting"), "the discarded task leaves the line", within=30)
+
+        broke = app.target()
+        with pytest.raises(Throttled):
+            send([f"{broke} broke"], retries=2).get()
+        assert app.calls().count("broke") == 2
+        app.check_plain_values(lambda prompt: send([prompt]).get)
+
+
+QUORUM_TASKS = """
+from kombu import Exchange, Queue
+
+from celery_tasks import *
+
+app.conf.update(
+    result_backend=os.environ["BACKEND"],
+    task_queues=[Queue("chat", Exchange("chat", "topic"), "chat", queue_arguments={"x-queue-type": "quorum"})],
+    task_default_queue="chat",
+    task_default_exchange="chat",
+    task_default_exchange_type="topic",
+    task_default_routing_key="chat",
+    broker_transport_options={"confirm_publish": True},
+)
+
+
+@app.task
+@gated(Client(chat.SEEDS), chat.describe, actual=chat.used, wait=0)
+def never_in_place(prompt):
+    return chat.complete(prompt)
+"""
+
+
+@pytest.mark.timeout(300)
+def test_celery_on_quorum_queues(app: App, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("BACKEND", app.stack.enter_context(valkey(app.directory)))
+    monkeypatch.setenv("BROKER", app.stack.enter_context(rabbitmq(app.directory)))
+    (app.directory / "quorum.py").write_text(QUORUM_TASKS)
+    app.start("celery", "--app", "quorum", "worker", "--concurrency=1", "--without-mingle", "--loglevel=info")
+    log = app.directory / "celery.log"
+    eventually(lambda: " ready." in log.read_text(), "the worker has declared its queues", within=120)
+
+    def submit(task: str, prompt: str, **options: Any) -> Any:
+        return sender.send_task(task, [prompt], exchange="chat", routing_key="chat", declare=[], **options)
+
+    with Celery(broker=os.environ["BROKER"], backend=os.environ["BACKEND"]) as sender:
+        brief, refused = app.target(), app.target()
+        assert submit("quorum.never_in_place", f"{brief} brief").get(60) == {"text": "brief", "tokens": 7}
+        assert "deferred by Weir for 1.000 s" in log.read_text()
+        app.expect_tokens(brief, 7)
+        assert submit("celery_tasks.ask", f"{refused} 429").get(60)["text"] == "429"
+
+
+@pytest.mark.parametrize(
+    ("options", "calls", "raised"),
+    [
+        ({"autoretry_for": (Throttled,)}, 2, Throttled),
+        ({"autoretry_for": (Throttled, Refusal)}, 2, Refusal),
+        ({"autoretry_for": (Exception,)}, 2, Refusal),
+        ({"autoretry_for": (Throttled,), "dont_autoretry_for": (Refusal,)}, 1, Refusal),
+        ({}, 1, Refusal),
+    ],
+)
+def test_celery_renames_a_429_only_for_a_task_that_needs_it(
+    weir: Cluster, call: Call, options: dict[str, Any], calls: int, raised: type[Exception]
+) -> None:
+    made = []
+
+    @Celery(broker="memory://").task(max_retries=1, shared=False, **options)
+    @celery.gated(sync.Client(weir.seeds), Call(call.target, priority="batch", cost={"requests": 1}))
+    def refused() -> None:
+        made.append("call")
+        raise Refusal
+
+    assert (type(refused.apply().result), len(made)) == (raised, calls)
+
+
+def test_the_manual_runs_as_written_but_for_its_port(tmp_path: Path) -> None:
+    [(language, program)] = blocks(PACKAGE / "engines.md")
+    with dev_cluster(tmp_path) as weir:
+        assert (language, "Hello!" in weir.python(program), weir.admitted()) == ("python", True, 1)
 
 
 def test_celery_waits_in_place_outside_a_worker(weir: Cluster, call: Call) -> None:
@@ -141,13 +297,23 @@ def test_restate(app: App) -> None:
         return result
 
     def kill_the_service() -> None:
+        nonlocal worker
         query = {"query": "select id from sys_invocation where status = 'suspended'"}
         eventually(lambda: http.post(f"http://{admin}/query", json=query).json()["rows"], "suspended")
         worker.kill()
         worker.wait()
-        app.start(*serve)
+        worker = app.start(*serve)
+
+    def send(prompt: str) -> str:
+        return str(http.post(f"http://{ingress}/Chat/ask/send", json=prompt).raise_for_status().json()["invocationId"])
+
+    def cancel_in_another_process(invocation: str) -> None:
+        kill_the_service()
+        http.patch(f"http://{admin}/invocations/{invocation}/cancel").raise_for_status()
 
     app.check(submit, kill_the_service)
+    app.check_cancel("revoked", send, cancel_in_another_process)
+    app.check_plain_values(submit)
 
 
 @pytest.mark.parametrize("asynchronous", [False, True])
@@ -160,15 +326,23 @@ def test_dbos(app: App, monkeypatch: pytest.MonkeyPatch, asynchronous: bool) -> 
     async def ask(prompt: str) -> Any:
         return chat.complete(prompt)
 
+    @dbos.gated(sync.Client(chat.SEEDS), chat.describe, queue="chat")
+    def once(prompt: str) -> Any:
+        return chat.complete(prompt)
+
     DBOS(config={"name": "chat", "system_database_url": f"sqlite:///{app.directory}/dbos.sqlite"})
     app.stack.callback(DBOS.destroy, destroy_registry=True)
     DBOS.launch()
     DBOS.register_queue("chat", global_concurrency=1, polling_interval_sec=0.1)
     DBOS.register_queue("unlimited", polling_interval_sec=0.1)
     # Enqueueing is the one way to start both kinds of workflow from here.
-    app.check(
-        lambda prompt: DBOS.enqueue_workflow("unlimited", ask if asynchronous else example["ask"], prompt).get_result
-    )
+    workflow: Any = ask if asynchronous else example["ask"]
+    start: Any = functools.partial(DBOS.enqueue_workflow, "unlimited", workflow)
+    app.check(lambda prompt: start(prompt).get_result)
+    with pytest.raises(Throttled):
+        once(f"{app.target()} broke")
+    app.check_cancel("revoked", start, lambda handle: DBOS.cancel_workflow(handle.workflow_id))
+    app.check_plain_values(lambda prompt: start(prompt).get_result)
 
 
 def test_the_dbos_example_as_it_is(tmp_path: Path) -> None:
@@ -193,11 +367,11 @@ def test_airflow(app: App) -> None:
         "AIRFLOW__CORE__LOAD_EXAMPLES": "false",
         "AIRFLOW__CORE__PARALLELISM": "1",
     }
-    held, free = app.target(), app.target()
+    held, free, refused = app.target(), app.target(), app.target()
     assert app.start("airflow", "db", "migrate", **env).wait() == 0
     app.start("airflow", "api-server", "--apps=execution", "--host=127.0.0.1", f"--port={port}", **env)
     assert app.start("airflow", "dags", "reserialize", **env).wait() == 0
-    for target, case in [(held, "held"), (free, "free"), (free, "huge")]:
+    for target, case in [(held, "held"), (free, "free"), (free, "huge"), (refused, "openai")]:
         flags = ["--run-id", case, "--conf", json.dumps({"prompt": f"{target} {case}"})]
         assert app.start("airflow", "dags", "trigger", "chat", *flags, **env).wait() == 0
     eventually(lambda: listens(port), "the API server listens")
@@ -205,13 +379,15 @@ def test_airflow(app: App) -> None:
 
     with closing(sqlite3.connect(app.directory / "home/airflow.db", timeout=30)) as database:
         ended = "select run_id, state, try_number from task_instance where state in ('success', 'failed')"
-        eventually(lambda: len(database.execute(ended).fetchall()) == 3, "all tasks ended", within=120)
+        eventually(lambda: len(database.execute(ended).fetchall()) == 4, "all tasks ended", within=180)
         assert sorted(database.execute(ended)) == [
             ("free", "success", 1),
             ("held", "success", 1),
             ("huge", "failed", 1),
+            ("openai", "success", 2),
         ]
         assert database.execute("select * from task_reschedule").fetchall()
-    assert app.calls() == ["free", "held"]
+    assert [call for call in app.calls() if call != "openai"] == ["free", "held"]
+    app.expect_tokens(refused, 100 + 7)
     app.expect_tokens(held, 7)
     app.expect_tokens(free, 7)

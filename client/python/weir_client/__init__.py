@@ -16,6 +16,7 @@ from ._base import Mode, Transport
 from ._call import Call
 from ._native import Ticket, __version__
 from ._outcome import Outcome, Throttled, outcome_of
+from ._tokens import usage_of
 from .errors import (
     Conflict,
     DeadlinePassed,
@@ -60,4 +61,5 @@ __all__ = [
     "WrongType",
     "__version__",
     "outcome_of",
+    "usage_of",
 ]

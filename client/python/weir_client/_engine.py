@@ -3,20 +3,29 @@
 import hashlib
 import inspect
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
 from . import Call, Client, Deferral, WrongType, sync
-from ._base import OK, BaseGrant
+from ._base import BaseGrant
+from ._measure import Measure, settle_with
+from ._place import Place
 
 _log = logging.getLogger("weir_client")
 
 Describe = Call | Callable[..., Call]
 """A call, or a function that makes one from the gated function's arguments. Its id is replaced by the engine's."""
 
-Measure = Callable[[Any], Mapping[str, int]]
-"""Reads the units that a call used from the gated function's result."""
+
+@dataclass(frozen=True)
+class Deferred:
+    """The function did not run."""
+
+    retry_in: float
+    """Seconds until the next ask."""
+    place: Place | None
+    """`None` if the cluster did not answer."""
 
 
 @dataclass(frozen=True)
@@ -39,18 +48,20 @@ class Gated:
             raise WrongType(f"client must be a weir_client.{name} for {self.function.__name__}", field="client")
 
     def try_run(self, key: object, /, *args: Any, **kwargs: Any) -> Any:
-        """The function's result, or a `Deferral`. Equal keys have the same place in line, in any process."""
-        answer = self.client.try_admit(self._describe(key, args, kwargs), wait=self.wait)
+        """The function's result, or `Deferred`. Equal keys have the same place in line, in any process."""
+        call = self._describe(key, args, kwargs)
+        answer = self.client.try_admit(call, wait=self.wait)
         if isinstance(answer, Deferral):
-            return answer
+            return Deferred(answer.retry_in, Place.of(call, answer))
         with answer:
             return self._settle(answer, self.function(*args, **kwargs))
 
     async def try_run_async(self, key: object, /, *args: Any, **kwargs: Any) -> Any:
         """As `try_run`."""
-        answer = await self.client.try_admit(self._describe(key, args, kwargs), wait=self.wait)
+        call = self._describe(key, args, kwargs)
+        answer = await self.client.try_admit(call, wait=self.wait)
         if isinstance(answer, Deferral):
-            return answer
+            return Deferred(answer.retry_in, Place.of(call, answer))
         with answer:
             return self._settle(answer, await self.function(*args, **kwargs))
 
@@ -62,9 +73,6 @@ class Gated:
         return replace(call, id=hashlib.blake2b(ascii(key).encode(), digest_size=16).hexdigest())
 
     def _settle(self, grant: BaseGrant, result: object) -> object:
-        try:
-            grant.release(OK, self.actual(result) if self.actual else None)
-        except Exception:
-            # The call was served and paid for. If the task failed now, its engine would make it again.
-            _log.exception("cannot read what %s used, so the estimate stays", self.function.__name__)
+        if self.actual is not None:
+            settle_with(grant, self.actual, result, _log)
         return result

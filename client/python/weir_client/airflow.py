@@ -8,8 +8,9 @@ from typing import ParamSpec, TypeVar, cast
 from airflow.sdk import get_current_context
 from airflow.sdk.exceptions import AirflowFailException, AirflowRescheduleException
 
-from . import Deferral, WeirError, sync
-from ._engine import Describe, Gated, Measure
+from . import WeirError, sync
+from ._engine import Deferred, Describe, Gated
+from ._measure import Measure
 
 __all__ = ["gated"]
 
@@ -48,7 +49,7 @@ def gated(
             finally:
                 # The task's process may end without running exit handlers.
                 client.flush()
-            if isinstance(result, Deferral):
+            if isinstance(result, Deferred):
                 retry_at = datetime.now(timezone.utc) + timedelta(seconds=result.retry_in)
                 raise AirflowRescheduleException(retry_at)  # type: ignore[no-untyped-call]
             return cast(T, result)

@@ -2,22 +2,39 @@
 
 import functools
 import inspect
+import math
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from typing import Any, ParamSpec, TypeVar, cast
 
 from celery import current_task
-from celery.exceptions import Retry
-from celery.signals import worker_process_shutdown
+from celery.exceptions import Retry, TaskPredicate
+from celery.signals import task_received, task_revoked, worker_process_shutdown
+from celery.utils.functional import maybe_list
+from celery.utils.quorum_queues import detect_quorum_queues
+from celery.worker import state
 
-from . import Deferral, _process, sync
-from ._engine import Describe, Gated, Measure
+from . import Throttled, _process, sync
+from ._engine import Deferred, Describe, Gated
+from ._measure import Measure
+from ._place import Place
+from ._sleepers import Sleepers
 
 __all__ = ["gated"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+# The header of a deferred task's message that holds its place. Brokers store it: it must not change.
+_PLACE = "weir_place"
+# The attribute of a gated function that holds its client.
+_CLIENT = "_weir_client"
+# The shortest countdown of Celery's delayed delivery on quorum queues, which counts in whole seconds.
+_QUORUM_COUNTDOWN_MIN_S = 1.0
+# Seconds between two looks for revoked sleepers, which stay in the worker's memory.
+_LOOK_EVERY_S = 0.25
 
 
 def gated(
@@ -26,6 +43,7 @@ def gated(
     """Runs a task when Weir admits it. Put it directly below `@app.task`.
 
     Deferrals do not count against `max_retries`. A task that is called directly or eagerly waits in place.
+    With `autoretry_for=(Throttled,)` it is retried after every 429, whichever library raised it.
 
     Args:
         client: It may be made before the worker forks.
@@ -41,27 +59,114 @@ def gated(
         @functools.wraps(function)
         def run(*args: P.args, **kwargs: P.kwargs) -> T:
             task = _task_of(function)
-            key = (task.request.id, task.request.retries) if task else uuid.uuid4()
-            while isinstance(result := gate.try_run(key, *args, **kwargs), Deferral):
-                if task:
-                    # What `Task.retry` does, without counting a retry.
-                    again = task.signature_from_request(countdown=result.retry_in, retries=task.request.retries)
-                    again.apply_async()
-                    raise Retry(f"deferred by Weir for {result.retry_in:.3f} s", sig=again)
-                time.sleep(result.retry_in)
+            try:
+                if task is None or task.request.is_eager:
+                    return cast(T, _run_in_place(gate, args, kwargs))
+                result = gate.try_run((task.request.id, task.request.retries), *args, **kwargs)
+            except Exception as error:
+                if task is not None and (throttled := _as_throttled(task, client, error)):
+                    raise throttled from error
+                raise
+            if isinstance(result, Deferred):
+                raise _send_again(task, client, result)
             return cast(T, result)
 
+        setattr(run, _CLIENT, client)
         return run
 
     return decorate
 
 
 def _task_of(function: Callable[..., object]) -> Any:
-    """The task that a worker is running, if it is this function. Sending another again would repeat its work."""
+    """The task that Celery is running, if it is this function. Sending another again would repeat its work."""
     task: Any = current_task
-    if not task or task.request.called_directly or task.request.is_eager:
+    if not task or task.request.called_directly:
         return None
     return task if inspect.unwrap(task.run) is inspect.unwrap(function) else None
+
+
+def _run_in_place(gate: Gated, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    key = uuid.uuid4()
+    while isinstance(result := gate.try_run(key, *args, **kwargs), Deferred):
+        try:
+            time.sleep(result.retry_in)
+        except BaseException:
+            if result.place is not None:
+                result.place.give_up(gate.client)
+            raise
+    return result
+
+
+def _send_again(task: Any, client: sync.Client, deferred: Deferred) -> Retry:
+    """What `Task.retry` does, without counting a retry."""
+    countdown = deferred.retry_in
+    if detect_quorum_queues(task.app, task.app.producer_pool.connections.connection.transport.driver_type)[0]:
+        countdown = max(countdown, _QUORUM_COUNTDOWN_MIN_S)
+    again = task.signature_from_request(countdown=countdown, retries=task.request.retries)
+    if deferred.place is not None:
+        again.set(headers={**(again.options.get("headers") or {}), _PLACE: deferred.place.text()})
+    try:
+        again.apply_async()
+    except Exception:
+        if deferred.place is not None:
+            deferred.place.give_up(client)
+        raise
+    return Retry(f"deferred by Weir for {countdown:.3f} s", sig=again)
+
+
+def _as_throttled(task: Any, client: sync.Client, error: Exception) -> Throttled | None:
+    """A library's 429 as `Throttled`, if the task is retried for that and says nothing about the library's error."""
+    retried, final = (tuple(getattr(task, name, ())) for name in ("autoretry_for", "dont_autoretry_for"))
+    if not issubclass(Throttled, retried) or isinstance(error, (TaskPredicate, *retried, *final)):
+        return None
+    outcome = client._classify(error)
+    return Throttled(outcome.retry_after, outcome.dimension) if outcome.kind == "throttled" else None
+
+
+@dataclass(frozen=True)
+class _Sleeper:
+    """What decides whether a worker discards a task. Its request would keep the whole message in memory."""
+
+    id: str
+    expires_at: float = field(compare=False)
+    """Seconds since the epoch."""
+    stamps: Mapping[str, Any] = field(compare=False)
+
+    def is_revoked(self) -> bool:
+        """As `Request.revoked`, which the worker calls only when the countdown ends, but without its effects."""
+        return (
+            self.id in state.revoked
+            or self.expires_at < time.time()
+            or any(
+                stamp in (maybe_list(state.revoked_stamps.get(name)) or ())
+                for name, stamps in self.stamps.items()
+                for stamp in maybe_list(stamps) or ()
+            )
+        )
+
+
+_sleepers: Sleepers[_Sleeper] = Sleepers(lambda sleepers: filter(_Sleeper.is_revoked, sleepers), _LOOK_EVERY_S)
+
+
+def _watch(task: Any, header: object, sleeper: _Sleeper) -> None:
+    """Runs in the worker's event loop, which must not wait for the cluster."""
+    client, place = getattr(task.run, _CLIENT, None), Place.read(header)
+    if client is not None and place is not None:
+        _sleepers.add(sleeper, client, place)
+
+
+@task_received.connect
+def _received(request: Any, **_: object) -> None:
+    if header := request.request_dict.get(_PLACE):
+        expires_at = request.expires.timestamp() if request.expires else math.inf
+        _watch(request.task, header, _Sleeper(request.id, expires_at, request.stamps or {}))
+
+
+@task_revoked.connect
+def _discarded(sender: Any, request: Any, **_: object) -> None:
+    # A task that was revoked while the broker held it is discarded without being received.
+    if header := getattr(request, _PLACE, None):
+        _watch(sender, header, _Sleeper(request.id, 0, {}))
 
 
 @worker_process_shutdown.connect

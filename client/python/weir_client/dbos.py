@@ -5,17 +5,26 @@ A workflow that sleeps keeps its slot in a queue, so the one that sleeps must no
 
 import functools
 import inspect
-from collections.abc import Callable
+import pickle
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, TypeVar, cast
 
 from dbos import DBOS
 
-from . import Client, Deferral, WeirError, sync
-from ._engine import Describe, Gated, Measure
+from . import Client, Throttled, WeirError, sync
+from ._engine import Deferred, Describe, Gated
+from ._measure import Measure
+from ._sleepers import Sleepers
 
 __all__ = ["gated"]
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+# Seconds between two queries for cancelled sleepers: as often as DBOS polls a queue by default.
+_QUERY_EVERY_S = 1.0
+# Workflows in one query: below the 999 parameters that SQLite may be limited to.
+_QUERY_IDS_MAX = 500
 
 
 def gated(
@@ -55,13 +64,55 @@ def gated(
     return decorate
 
 
-def _stored(result: object) -> dict[str, Any]:
+def _ended(ids: list[str]) -> Iterator[str]:
+    """The workflows that were cancelled, timed out or were deleted. DBOS tells a sleeping one only when it wakes."""
+    for at in range(0, len(ids), _QUERY_IDS_MAX):
+        asked = ids[at : at + _QUERY_IDS_MAX]
+        live = DBOS.list_workflows(
+            workflow_ids=asked, status=["PENDING", "ENQUEUED"], load_input=False, load_output=False
+        )
+        yield from set(asked) - {workflow.workflow_id for workflow in live}
+
+
+_sleepers = Sleepers(_ended, _QUERY_EVERY_S)
+
+
+def _stored(gate: Gated, workflow_id: str, result: object) -> dict[str, Any]:
     """What the database keeps of an ask. It holds no class of this package, and so outlasts its versions."""
-    return {"retry_in": result.retry_in} if isinstance(result, Deferral) else {"result": result}
+    if not isinstance(result, Deferred):
+        _sleepers.forget(workflow_id)
+        return {"result": result}
+    if result.place is not None:
+        _sleepers.add(workflow_id, gate.client, result.place)
+    return {"retry_in": result.retry_in}
 
 
+@contextmanager
+def _storable_errors(gate: Gated) -> Iterator[None]:
+    """Replaces an error that cannot be unpickled, as those of OpenAI's and Anthropic's SDKs cannot.
+
+    It reaches the caller through the database, and would arrive as a `TypeError` about its constructor.
+    """
+    try:
+        yield
+    except Exception as error:
+        try:
+            pickle.loads(pickle.dumps(error))
+        except Exception:
+            outcome = gate.client._classify(error)
+            if outcome.kind == "throttled":
+                raise Throttled(outcome.retry_after, outcome.dimension) from error
+            raise RuntimeError(f"{type(error).__name__}: {error}") from error
+        raise
+
+
+# DBOS makes an application's version from the source of its workflows, and recovers only those of the same version.
+# So the text of the two functions `ask` must not change.
 def _in_threads(gate: Gated, queue: str, as_workflow: Callable[[Any], Any], as_step: Callable[[Any], Any]) -> Any:
-    step = as_step(lambda key, args, kwargs: _stored(gate.try_run(key, *args, **kwargs)))
+    @as_step
+    def step(key: str, args: Any, kwargs: Any) -> Any:
+        with _storable_errors(gate):
+            return _stored(gate, key, gate.try_run(key, *args, **kwargs))
 
     @as_workflow
     def ask(*arguments: Any) -> Any:
@@ -80,7 +131,8 @@ def _in_threads(gate: Gated, queue: str, as_workflow: Callable[[Any], Any], as_s
 def _in_tasks(gate: Gated, queue: str, as_workflow: Callable[[Any], Any], as_step: Callable[[Any], Any]) -> Any:
     @as_step
     async def step(key: str, args: Any, kwargs: Any) -> Any:
-        return _stored(await gate.try_run_async(key, *args, **kwargs))
+        with _storable_errors(gate):
+            return _stored(gate, key, await gate.try_run_async(key, *args, **kwargs))
 
     @as_workflow
     async def ask(*arguments: Any) -> Any:

@@ -1,22 +1,25 @@
 """Restate: a deferred call sleeps on the server's timer, so that its invocation can suspend."""
 
 import functools
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from datetime import timedelta
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from restate import Context, RunOptions, TerminalError
 
-from . import Client, Deferral, WeirError
-from ._engine import Describe, Gated, Measure
+from . import Client, WeirError
+from ._engine import Deferred, Describe, Gated
+from ._measure import Measure
+from ._place import Place
 
 __all__ = ["gated"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
-# Journals hold this text: it must not change.
+# Journals hold these texts: they must not change.
 _DEFERRED = "deferred by Weir, seconds: "
+_PLACE = "weir_place"
 
 
 def gated(
@@ -55,23 +58,37 @@ def gated(
                 if error.retryable:
                     raise
                 raise TerminalError(str(error), status_code=422) from error
-            if isinstance(result, Deferral):
+            if isinstance(result, Deferred):
                 # As a failure, so that results keep their own type and serialization.
-                raise TerminalError(f"{_DEFERRED}{result.retry_in}", status_code=429)
+                metadata = {_PLACE: result.place.text()} if result.place else None
+                raise TerminalError(f"{_DEFERRED}{result.retry_in}", status_code=429, metadata=metadata)
             return result
 
         async def run(ctx: Context, /, *args: P.args, **kwargs: P.kwargs) -> T:
             key = (ctx.request().id, str(ctx.uuid()))
-            while True:
-                try:
-                    result = await ctx.run_typed(function.__name__, step, options or RunOptions(), key, *args, **kwargs)
-                    return cast(T, result)
-                except TerminalError as error:
-                    if not error.message.startswith(_DEFERRED):
-                        raise
-                    retry_in = float(error.message.removeprefix(_DEFERRED))
-                await ctx.sleep(timedelta(seconds=retry_in))
+            ask = functools.partial(ctx.run_typed, function.__name__, step, options or RunOptions(), key)
+            return cast(T, await _until_served(ctx, client, lambda: ask(*args, **kwargs)))
 
         return run
 
     return decorate
+
+
+async def _until_served(ctx: Context, client: Client, ask: Callable[[], Awaitable[Any]]) -> Any:
+    place = None
+    try:
+        while True:
+            try:
+                return await ask()
+            except TerminalError as error:
+                if not error.message.startswith(_DEFERRED):
+                    raise
+                retry_in = float(error.message.removeprefix(_DEFERRED))
+                place = Place.read((error.metadata or {}).get(_PLACE)) or place
+            await ctx.sleep(timedelta(seconds=retry_in))
+    except TerminalError:
+        # That is how a cancel arrives; a suspension is no `TerminalError`. Giving up a place twice does no harm, so it
+        # needs no entry in the journal, which stays as earlier versions wrote it.
+        if place is not None:
+            await place.give_up_async(client)
+        raise

@@ -1,8 +1,9 @@
 """Workflows, which run in Temporal's sandbox."""
 
 import asyncio
+import uuid
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any
 
@@ -26,6 +27,7 @@ class Job:
     priority_key: int | None = None
     awaits_cancel: bool = False
     final_errors: list[str] = field(default_factory=list)
+    abandons: bool = False
 
     def start(self, prompt: object) -> Any:
         timeouts = {"start_to_close": 600, **self.timeouts}
@@ -35,6 +37,8 @@ class Job:
             options["priority"] = Priority(self.priority_key)
         if self.awaits_cancel:
             options["cancellation_type"] = workflow.ActivityCancellationType.WAIT_CANCELLATION_COMPLETED
+        if self.abandons:
+            options["cancellation_type"] = workflow.ActivityCancellationType.ABANDON
         if self.gate is not None:
             return gated(self.activity, prompt, local=self.local, **options | self.gate)
         start: Any = workflow.start_local_activity if self.local else workflow.start_activity
@@ -76,3 +80,41 @@ class Builds:
         }
         job.gate = {**(job.gate or {}), option: kinds[option](**fields)}
         return await job.start("hello")
+
+
+@workflow.defn
+class Impatient:
+    """Cancels its call on a signal, and runs on."""
+
+    def __init__(self) -> None:
+        self.told = self.given_up = False
+
+    @workflow.run
+    async def run(self, job: Job) -> None:
+        call = asyncio.ensure_future(job.start("hello"))
+        await workflow.wait_condition(lambda: self.told)
+        call.cancel()
+        await asyncio.gather(call, return_exceptions=True)
+        self.given_up = True
+        await workflow.sleep(3600)
+
+    @workflow.signal
+    def give_up(self) -> None:
+        self.told = True
+
+    @workflow.query
+    def has_given_up(self) -> bool:
+        return self.given_up
+
+
+@workflow.defn
+class OwnTenant:
+    """Calls for a UUID that it makes and returns, for a number, and without `gated`."""
+
+    @workflow.run
+    async def run(self, job: Job) -> str:
+        made = workflow.uuid4()
+        for tenant in (uuid.UUID(str(made)), 42):
+            await replace(job, gate={**(job.gate or {}), "tenant": tenant}).start("hello")
+        await Job(None).start("hello")
+        return str(made)

@@ -168,14 +168,14 @@ async def test_without_a_cluster_the_open_mode_lets_calls_through(rig: Rig) -> N
     assert rig.client.stats().ungated_open == 1
 
 
-async def test_calls_that_cannot_be_charged_are_warned_of_once(rig: Rig, caplog: pytest.LogCaptureFixture) -> None:
+async def test_calls_whose_priority_is_unknown_are_warned_of_once(rig: Rig, caplog: pytest.LogCaptureFixture) -> None:
     rig.client = Client([f"127.0.0.1:{free_port()}"], ungated_after=0)
     async with rig.worker():
         await rig.run(rig.job({"priority": "batch"}))
         assert not warnings(caplog)
         await rig.run(rig.job({"priority": None}, prompts=["a", "b"]))
     [warning] = warnings(caplog)
-    assert f"{rig.target!r} go out ungated and will never be charged" in warning
+    assert f"{rig.target!r} go out ungated and will be charged to its lowest priority" in warning
 
 
 @pytest.mark.parametrize(("reason", "retryable"), [("queue_full", True), ("stale", False)])

@@ -2,23 +2,12 @@
 
 import json
 import re
-import socket
 import subprocess
 import sys
-from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from servers import PACKAGE, WEIR, eventually, free_port, running
-
-
-def dev_port() -> int:
-    """The first of the nine ports that `weir dev` takes."""
-    while True:
-        base = free_port()
-        with suppress(OSError), ExitStack() as probes:
-            for offset in (0, 1, 2, 10, 11, 12, 20, 21, 22):
-                probes.enter_context(socket.socket()).bind(("127.0.0.1", base + offset))
-            return base
+from pasted import dev_port
+from servers import PACKAGE, WEIR, eventually, running
 
 
 def test_the_readme_runs_as_written_but_for_its_ports(temporal: str, tmp_path: Path) -> None:

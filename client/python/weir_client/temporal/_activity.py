@@ -7,6 +7,7 @@ from temporalio import activity
 from temporalio.exceptions import ApplicationError
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput
 
+from .._measure import Measure
 from ..errors import Invalid, WeirError, WrongType
 from ._attempt import Attempt
 from ._failure import failure_of
@@ -14,14 +15,16 @@ from ._gate import Gate
 from ._limits import PAUSE_S, THROTTLES_MAX
 from ._line import Line
 from ._messages import Header
-from ._usage import Usage, holding, settle_by
+from ._usage import holding, settle_by
 
 GateOf = Gate | Callable[..., Gate]
 """A gate, or a function that makes it from the activity's arguments."""
 
 
 class ActivityInbound(ActivityInboundInterceptor):
-    def __init__(self, next: ActivityInboundInterceptor, line: Line, gates: Mapping[str, GateOf], usage: Usage) -> None:
+    def __init__(
+        self, next: ActivityInboundInterceptor, line: Line, gates: Mapping[str, GateOf], usage: Measure
+    ) -> None:
         super().__init__(next)
         self._line, self._gates, self._usage = line, gates, usage
 

@@ -4,14 +4,17 @@ import hashlib
 import json
 import math
 import time
+from collections.abc import Mapping
 from dataclasses import asdict
 from datetime import timedelta
+from typing import cast
 from urllib.parse import quote
 
 from temporalio import activity
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from .._call import Call
+from .._place import Place, tenant_name
 from ._gate import Gate
 from ._limits import ID_PART_CHARS, SLEEP_MIN_S
 from ._messages import DEFERRED, Header, Sleep
@@ -26,6 +29,8 @@ class Attempt:
     def __init__(self, gate: Gate, header: Header) -> None:
         self.gate, self.header = gate, header
         self.info = activity.info()
+        self.place: Place | None = None
+        """Its place in line, once it has one."""
         self._began = time.monotonic()
 
     @property
@@ -47,10 +52,10 @@ class Attempt:
         digest = hashlib.sha256(json.dumps([ids, asdict(gate), priority], sort_keys=True).encode()).hexdigest()
         return Call(
             gate.target,
-            tenant=fairness_key if gate.tenant is None else gate.tenant,
+            tenant=fairness_key if gate.tenant is None else tenant_name(gate.tenant),
             priority=priority,
-            cost=gate.cost,
-            cost_max=gate.cost_max,
+            cost=cast(Mapping[str, int], gate.cost),
+            cost_max=cast(Mapping[str, int] | None, gate.cost_max),
             labels=gate.labels,
             id="/".join([*(quote(part)[:ID_PART_CHARS] for part in ids), digest[:16]]),
         )
@@ -78,9 +83,10 @@ class Attempt:
     def sleep(self, seconds: float, why: str, *, throttled: bool = False) -> ApplicationError:
         """The failure that frees the slot, and brings the activity back after this time."""
         seconds = max(seconds, SLEEP_MIN_S)
+        place = self.place.text() if self.place else None
         return ApplicationError(
             f"waits {seconds:.2f} s for {self.gate.target}: {why}",
-            Sleep(seconds, self.info.activity_id, self.info.attempt - 1, throttled).detail(),
+            Sleep(seconds, self.info.activity_id, self.info.attempt - 1, throttled, place).detail(),
             type=DEFERRED,
             non_retryable=self.header.workflow_sleeps,
             next_retry_delay=None if self.header.workflow_sleeps else timedelta(seconds=seconds),

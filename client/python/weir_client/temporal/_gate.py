@@ -1,10 +1,14 @@
 """What an activity asks Weir for."""
 
+import operator
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass
+from typing import Any, SupportsIndex
+from uuid import UUID
 
 from temporalio import workflow
 
+from .._place import tenant_name
 from ..errors import WrongType
 from ._failure import failure_of
 
@@ -20,10 +24,10 @@ class Gate:
 
     target: str
     _: KW_ONLY
-    cost: Mapping[str, int]
-    cost_max: Mapping[str, int] | None = None
-    tenant: str | None = None
-    """By default the task's fairness key, or else `default`."""
+    cost: Mapping[str, SupportsIndex]
+    cost_max: Mapping[str, SupportsIndex] | None = None
+    tenant: str | SupportsIndex | UUID | None = None
+    """An integer or a UUID stands for its text. By default the task's fairness key, or else `default`."""
     priority: str | None = None
     """By default the task's priority key n chooses the target's n-th highest priority, or its lowest."""
     labels: Mapping[str, str] | None = None
@@ -38,19 +42,46 @@ class Gate:
 
     def _check_and_copy(self) -> None:
         expect("target", self.target, str)
-        for field in ("tenant", "priority"):
-            if (name := getattr(self, field)) is not None:
-                expect(field, name, str)
-        for field, kind in (("cost", int), ("cost_max", int), ("labels", str)):
+        if self.tenant is not None:
+            object.__setattr__(self, "tenant", _tenant(self.tenant))
+        if self.priority is not None:
+            expect("priority", self.priority, str)
+            object.__setattr__(self, "priority", self.priority or None)
+        for field, read in (("cost", _units), ("cost_max", _units), ("labels", _label)):
             mapping = getattr(self, field)
             if mapping is None and field != "cost":
                 continue
             expect(field, mapping, Mapping)
-            for key, value in mapping.items():
+            for key in mapping:
                 expect(field, key, str, f"a key of {field}")
-                expect(field, value, kind, f"{field}[{key!r}]")
             # A plain copy can be written as JSON, and does not change while the call waits.
-            object.__setattr__(self, field, dict(mapping))
+            object.__setattr__(self, field, {key: read(field, key, value) for key, value in mapping.items()})
+
+
+def _tenant(value: object) -> str:
+    if not isinstance(value, str | UUID) and _integer(value) is None:
+        raise WrongType(f"tenant must be str, int or UUID, not {type(value).__name__}", field="tenant")
+    return tenant_name(value)
+
+
+def _units(field: str, dimension: str, value: object) -> int:
+    if (units := _integer(value)) is None:
+        raise WrongType(f"{field}[{dimension!r}] must be int, not {type(value).__name__}", field=field)
+    return units
+
+
+def _label(field: str, name: str, value: object) -> object:
+    expect(field, value, str, f"{field}[{name!r}]")
+    return value
+
+
+def _integer(value: Any) -> int | None:
+    """Any kind of integer, such as numpy's, as a plain one."""
+    try:
+        # Before numpy 2.3, its bool passes for an integer too.
+        return None if type(value).__name__ in ("bool", "bool_") else int(operator.index(value))
+    except TypeError:
+        return None
 
 
 def expect(field: str, value: object, kind: type, what: str | None = None) -> None:

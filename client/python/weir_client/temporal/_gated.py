@@ -2,12 +2,14 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
-from typing import Any, Required, TypedDict, TypeVar, Unpack, overload
+from typing import Any, SupportsIndex, TypeVar, overload
+from uuid import UUID
 
 from temporalio import workflow
 from temporalio.api.common.v1 import Priority as PriorityProto
 from temporalio.api.common.v1 import RetryPolicy as RetryPolicyProto
 from temporalio.common import Priority, RetryPolicy
+from typing_extensions import Required, TypedDict, Unpack
 
 from ..errors import Invalid, WeirError
 from ._failure import failure_of
@@ -30,9 +32,9 @@ class Options(TypedDict, total=False):
     """The fields of `Gate`, and the options of Temporal's activities."""
 
     target: Required[str]
-    cost: Required[Mapping[str, int]]
-    cost_max: Mapping[str, int] | None
-    tenant: str | None
+    cost: Required[Mapping[str, SupportsIndex]]
+    cost_max: Mapping[str, SupportsIndex] | None
+    tenant: str | SupportsIndex | UUID | None
     priority: str | Priority | None
     labels: Mapping[str, str] | None
     local: bool

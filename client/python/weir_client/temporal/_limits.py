@@ -34,6 +34,19 @@ EXTEND_EVERY_S = 180.0
 OPTION_MAX_S = 31 * 86_400.0
 """Longest time in an option: the longest period of a limit."""
 
+DESCRIBE_EVERY_S = 0.2
+"""Pause between a worker's questions whether a run with sleepers has ended. They count against Temporal's limits."""
+DESCRIBE_RUN_EVERY_S = 0.5
+"""Shortest time between two such questions about one run."""
+DESCRIBE_MAX_S = 5.0
+"""How long one such question may hold up the others."""
+CHECKS_AFTER_FIND = 20
+"""Questions without a pause after one that freed a place: enough to find all of a batch that is a tenth of a line."""
+WATCH_AFTER_DUE_S = 10.0
+"""How long a sleeper is watched beyond its sleep. By then it has returned to some worker, or its place has lapsed."""
+SLEEPING_RUNS_MAX = 100_000
+"""Runs with sleepers that a worker remembers, at about a kilobyte each. The places of others lapse by themselves."""
+
 TARGETS_MAX = 10_000
 """Targets that a worker remembers: those of a full shard."""
 PRIORITIES_FRESH_S = 30.0

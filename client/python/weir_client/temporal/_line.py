@@ -15,9 +15,11 @@ from .._answers import Deferral
 from .._asyncio import Client, Grant, Turn
 from .._call import Call
 from .._native import Ticket
+from .._place import Place
 from ..errors import DeadlinePassed, Invalid, Rejected, Unavailable, WeirError
 from . import _limits as limits
 from ._attempt import Attempt
+from ._sleepers import Sleepers
 from ._target import Target
 
 # Origins of deferrals that are no decision, with their cause.
@@ -43,6 +45,7 @@ class Line:
         self.client, self.patience = client, patience
         # Slots that may still wait in place, by `is_local`. The other half is for calls and for other activities.
         self.room = Counter({False: slots // 2, True: local_slots // 2})
+        self.sleepers = Sleepers(client)
         self._target = lru_cache(limits.TARGETS_MAX)(partial(Target, client))
 
     async def admit(self, attempt: Attempt) -> Grant:
@@ -69,15 +72,24 @@ class _Wait:
     def __init__(self, line: Line, target: Target, attempt: Attempt, call: Call) -> None:
         self._line, self._target, self._attempt, self._call = line, target, attempt, call
         self._ticket: Ticket | None = None
+        self._watch_s = 0.0
 
     async def run(self) -> Grant:
+        attempt, sleepers = self._attempt, self._line.sleepers
         try:
-            return await self._grant_or_sleep()
+            grant = await self._grant_or_sleep()
         except (asyncio.CancelledError, DeadlinePassed):
             if self._ticket is not None and not _is_handed_over():
-                with suppress(WeirError, TimeoutError):
+                with suppress(WeirError, asyncio.TimeoutError):
                     await asyncio.wait_for(self._line.client.cancel(self._call, self._ticket), limits.CANCEL_MAX_S)
             raise
+        except (ApplicationError, WeirError):
+            if attempt.place is not None:
+                sleepers.add(attempt.info, attempt.place, self._watch_s, is_retry=not attempt.header.workflow_sleeps)
+            raise
+        attempt.place = None
+        sleepers.admitted(attempt.info, self._call.id)
+        return grant
 
     async def _grant_or_sleep(self) -> Grant:
         if self._attempt.time_left() <= 0:
@@ -121,15 +133,19 @@ class _Wait:
             self._line.room[self._attempt.info.is_local] += 1
 
     async def _is_woken(self, turn: Turn, total_max: float) -> bool:
-        while (left := total_max - self._attempt.in_slot()) > 0:
-            if activity.is_cancelled() or activity.is_worker_shutdown():
-                raise asyncio.CancelledError
-            self._attempt.heartbeat()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(min(left, limits.CHECK_EVERY_S)):
-                    await turn.near()
-                return True
-        return False
+        near = asyncio.create_task(turn.near())
+        try:
+            while (left := total_max - self._attempt.in_slot()) > 0:
+                if activity.is_cancelled() or activity.is_worker_shutdown():
+                    raise asyncio.CancelledError
+                self._attempt.heartbeat()
+                await asyncio.wait([near], timeout=min(left, limits.CHECK_EVERY_S))
+                if near.done():
+                    near.result()
+                    return True
+            return False
+        finally:
+            near.cancel()
 
     async def _ask(self, turn: Turn | None = None) -> Grant | Deferral:
         try:
@@ -138,6 +154,8 @@ class _Wait:
             raise self._after(error) from None
         if isinstance(answer, Deferral):
             self._ticket = answer.ticket
+            if place := Place.of(self._call, answer):
+                self._attempt.place, self._watch_s = place, answer.retry_in + limits.WATCH_AFTER_DUE_S
         if isinstance(answer, Grant) or answer.origin not in _UNDECIDED:
             self._target.decided()
         return answer
@@ -170,7 +188,8 @@ class _Wait:
 
 def _explain_command(call: Call) -> str:
     """For a POSIX shell. With the cost, because the command's default has a dimension that the target may lack."""
-    options = [f"--tenant={call.tenant}", f"--priority={call.priority}", f"--id={call.id}"]
+    priority = [f"--priority={call.priority}"] if call.priority else []
+    options = [f"--tenant={call.tenant}", *priority, f"--id={call.id}"]
     for flag, cost in (("--cost", call.cost), ("--cost-max", call.cost_max)):
         if cost:
             options.append(f"{flag}=" + ",".join(f"{dimension}={units}" for dimension, units in cost.items()))

@@ -4,10 +4,12 @@ Both messages are stored in workflow histories: a field may be added with a defa
 whatever the worker's data converter is.
 """
 
+from __future__ import annotations
+
 import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields
-from typing import Any, Self
+from typing import Any
 
 from temporalio.api.common.v1 import Payload
 from temporalio.exceptions import ActivityError, ApplicationError
@@ -40,7 +42,7 @@ class Header:
         return {**headers, HEADER: Payload(metadata={"encoding": b"json/plain"}, data=data)}
 
     @classmethod
-    def read(cls, headers: Mapping[str, Payload]) -> Self:
+    def read(cls, headers: Mapping[str, Payload]) -> Header:
         if HEADER not in headers:
             return cls()
         try:
@@ -60,12 +62,14 @@ class Sleep:
     failures: int
     """Attempts that failed for other reasons since the activity was last scheduled."""
     throttled: bool
+    place: str | None = None
+    """From `Place.text`, if the call was put in line."""
 
     def detail(self) -> str:
         return json.dumps(asdict(self))
 
     @classmethod
-    def read(cls, error: BaseException) -> Self | None:
+    def read(cls, error: BaseException) -> Sleep | None:
         # The failure of a local activity comes without an `ActivityError` around it.
         cause = error.cause if isinstance(error, ActivityError) else error
         if isinstance(cause, ApplicationError) and cause.type == DEFERRED and cause.details:

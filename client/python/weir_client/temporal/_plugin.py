@@ -1,6 +1,7 @@
 """Checks the options, and installs the interceptors."""
 
 import logging
+import numbers
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -21,14 +22,15 @@ from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
 
 from .. import sync
 from .._asyncio import Client
+from .._measure import Measure
 from .._native import __version__
+from .._tokens import usage_of
 from ..errors import Invalid, WrongType
 from ._activity import ActivityInbound, GateOf
 from ._gate import Gate
 from ._limits import OPTION_MAX_S, OUTAGE_MAX_S, SLOTS_DEFAULT, WAIT_IN_PLACE_S
 from ._line import Line, Patience
-from ._usage import Usage, usage_of
-from ._workflow import IS_NAMED, WorkflowInbound
+from ._workflow import ENDED, IS_NAMED, WorkflowInbound
 
 _log = logging.getLogger("weir_client.temporal")
 
@@ -44,7 +46,7 @@ class WeirPlugin(SimplePlugin):
         cluster: Sequence[str] | Client,
         *,
         activities: Mapping[Any, GateOf] | None = None,
-        usage: Usage = usage_of,
+        usage: Measure = usage_of,
         wait_in_place: float | timedelta = WAIT_IN_PLACE_S,
         outage_max: float | timedelta = OUTAGE_MAX_S,
     ) -> None:
@@ -62,7 +64,7 @@ class WeirPlugin(SimplePlugin):
         Raises:
             Invalid: An option is wrong.
         """
-        super().__init__("weir", version=__version__, workflow_runner=_passing_through)
+        super().__init__("weir", workflow_runner=_passing_through)
         if not callable(usage):
             raise WrongType(f"usage must be a function, not {type(usage).__name__}", field="usage")
         if isinstance(cluster, sync.Client):
@@ -72,6 +74,10 @@ class WeirPlugin(SimplePlugin):
         self._gates = {} if activities is None else _by_name(activities)
         self._usage = usage
         self._patience = Patience(_seconds("wait_in_place", wait_in_place), _seconds("outage_max", outage_max))
+
+    def version(self) -> str:
+        """Called by Temporal, in the versions of its SDK that report those of plugins."""
+        return __version__
 
     def configure_worker(self, config: WorkerConfig) -> WorkerConfig:
         """Called by Temporal."""
@@ -84,9 +90,10 @@ class WeirPlugin(SimplePlugin):
         return super().configure_replayer(config)
 
     async def run_worker(self, worker: Worker, next: Callable[[Worker], Awaitable[None]]) -> None:
-        """Called by Temporal. Delivers the last releases when the worker ends."""
+        """Called by Temporal. Watches the sleepers, and delivers the last releases when the worker ends."""
         self._warn_of_unknown_names(worker)
-        async with self.client:
+        [own] = [it for it in worker.config(active_config=True)["interceptors"] if isinstance(it, _Interceptor)]
+        async with self.client, own.line.sleepers.watching(lambda: worker.client):
             await next(worker)
 
     def _warn_of_unknown_names(self, worker: Worker) -> None:
@@ -116,13 +123,14 @@ class WeirPlugin(SimplePlugin):
 class _Interceptor(Interceptor):
     line: Line
     gates: Mapping[str, GateOf]
-    usage: Usage
+    usage: Measure
 
     def intercept_activity(self, next: ActivityInboundInterceptor) -> ActivityInboundInterceptor:
         return ActivityInbound(next, self.line, self.gates, self.usage)
 
     def workflow_interceptor_class(self, input: WorkflowInterceptorClassInput) -> type[WorkflowInbound]:
         input.unsafe_extern_functions[IS_NAMED] = self.gates.__contains__
+        input.unsafe_extern_functions[ENDED] = self.line.sleepers.ended
         return WorkflowInbound
 
 
@@ -154,9 +162,9 @@ def _name_of(function: Callable[..., Any]) -> str | None:
 
 
 def _seconds(field: str, time: float | timedelta) -> float:
-    seconds = time.total_seconds() if isinstance(time, timedelta) else time
-    if not isinstance(seconds, int | float):
+    seconds: Any = time.total_seconds() if isinstance(time, timedelta) else time
+    if not isinstance(seconds, numbers.Real):
         raise WrongType(f"{field} must be seconds or a timedelta, not {type(time).__name__}", field=field)
-    if not 0 <= seconds <= OPTION_MAX_S:
+    if seconds < 0 or not seconds <= OPTION_MAX_S:
         raise Invalid(f"{field} must be 0 to 31 days, not {time}", field=field)
-    return seconds
+    return float(seconds)

@@ -3,17 +3,12 @@
 import asyncio
 import logging
 import time
-from contextlib import suppress
 
 from .._asyncio import Client
-from ..errors import WeirError
+from ..errors import TargetUnknown, WeirError
 from ._limits import PRIORITIES_FRESH_S, PRIORITIES_WAIT_S
 
 _log = logging.getLogger("weir_client.temporal")
-
-
-class _StandIn(str):
-    """In place of a priority whose name is not known."""
 
 
 class Target:
@@ -26,12 +21,13 @@ class Target:
         self._fresh_until = 0.0
         self._wait_until = time.monotonic() + PRIORITIES_WAIT_S
         self._undecided_since: float | None = None
-        self._warned = False
+        self._is_unknown = self._warned = False
 
     async def priority(self, key: int) -> str:
         """The name for a priority key, from 1.
 
-        While the policy cannot be read it is a stand-in: the ask then finds the cause, or the client's mode decides.
+        While the policy cannot be read it is empty, which means the only one. If there are several, the ask finds the
+        cause, or the client's mode decides.
         """
         now = time.monotonic()
         if self._reading is None or (self._reading.done() and now >= self._fresh_until):
@@ -39,7 +35,8 @@ class Target:
         if not self._priorities and now < self._wait_until:
             await asyncio.wait([self._reading], timeout=self._wait_until - now)
         if not self._priorities:
-            return _StandIn(f"priority key {key}")
+            # Older nodes refuse an empty name before they look for the target, which would hide the cause.
+            return f"priority key {key}" if self._is_unknown else ""
         return self._priorities[min(key, len(self._priorities)) - 1]
 
     def refresh_priorities(self) -> None:
@@ -48,13 +45,13 @@ class Target:
         if self._reading is None or self._reading.done():
             self._reading = asyncio.create_task(self._read())
 
-    def sent_ungated(self, priority: str) -> None:
-        """Warns, once, of a call under a stand-in: the cluster drops reports with a priority that it does not know."""
-        if isinstance(priority, _StandIn) and not self._warned:
+    def sent_ungated(self, priority: str | None) -> None:
+        """Warns, once, of a call without a priority: its report cannot say what its key meant."""
+        if not priority and not self._warned:
             self._warned = True
             _log.warning(
-                "calls to %r go out ungated and will never be charged, because this worker has not yet been able to "
-                'read the names of its priorities. Name a priority in the gate, or use mode="closed"',
+                "calls to %r go out ungated and will be charged to its lowest priority, because this worker has not "
+                'yet been able to read the names of its priorities. Name a priority in the gate, or use mode="closed"',
                 self._name,
             )
 
@@ -69,6 +66,9 @@ class Target:
         return time.monotonic() - self._undecided_since
 
     async def _read(self) -> None:
-        with suppress(WeirError):
+        try:
             self._priorities = await self._client.priorities(self._name)
+        except WeirError as error:
+            self._is_unknown = isinstance(error, TargetUnknown)
+        else:
             self._fresh_until = time.monotonic() + PRIORITIES_FRESH_S

@@ -1,0 +1,60 @@
+"""Runs the snippets of the engines' manuals against `weir dev`."""
+
+import json
+import os
+import re
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from servers import WEIR, eventually, free_port, running
+
+
+def blocks(page: Path) -> list[tuple[str, str]]:
+    """The language and the text of each block of code."""
+    return re.findall(r"^```(\w*)\n(.*?)^```", page.read_text(), re.DOTALL | re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class DevCluster:
+    directory: Path
+    address: str
+
+    def python(self, text: str) -> str:
+        """What a program prints."""
+        assert "127.0.0.1:7400" in text
+        program = self.directory / "pasted_program.py"
+        program.write_text(text.replace("127.0.0.1:7400", self.address))
+        return subprocess.check_output([sys.executable, program], text=True, timeout=100)
+
+    def shell(self, text: str) -> str:
+        env = os.environ | {"WEIR_SERVER": self.address, "PATH": f"{self.directory}:{os.environ['PATH']}"}
+        return subprocess.check_output(["sh", "-ec", text], text=True, timeout=100, env=env)
+
+    def admitted(self) -> int:
+        """Calls to demo/chat."""
+        target = json.loads(self.shell("weir ctl --output=json target demo/chat"))
+        return sum(priority["admitted"] for priority in target["priorities"])
+
+
+@contextmanager
+def dev_cluster(directory: Path) -> Iterator[DevCluster]:
+    (directory / "weir").symlink_to(Path(WEIR).resolve())
+    port, log = dev_port(), directory / "weir.log"
+    with running([WEIR, "dev", "--port", port, "--data", "data"], log):
+        eventually(lambda: "admit" in log.read_text(), "weir dev prints its commands")
+        yield DevCluster(directory, f"127.0.0.1:{port}")
+
+
+def dev_port() -> int:
+    """The first of the nine ports that `weir dev` takes."""
+    while True:
+        base = free_port()
+        with suppress(OSError), ExitStack() as probes:
+            for offset in (0, 1, 2, 10, 11, 12, 20, 21, 22):
+                probes.enter_context(socket.socket()).bind(("127.0.0.1", base + offset))
+            return base

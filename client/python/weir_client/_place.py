@@ -1,0 +1,75 @@
+"""The place in line of a call that sleeps on its engine's timer, and how to give it up if the call will not return."""
+
+from __future__ import annotations
+
+import json
+import logging
+import operator
+from contextlib import suppress
+from dataclasses import astuple, dataclass
+from typing import Any
+
+from . import sync
+from ._answers import Deferral
+from ._asyncio import Client
+from ._call import Call
+from .errors import WeirError
+
+_log = logging.getLogger("weir_client")
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """All that a cancel needs. Giving it up is always safe: if the call has asked again since, nothing happens."""
+
+    target: str
+    tenant: str
+    id: str
+    ticket: str
+
+    @classmethod
+    def of(cls, call: Call, deferral: Deferral) -> Place | None:
+        """`None` unless the cluster has put the call in line."""
+        if deferral.origin != "cluster":
+            return None
+        return cls(call.target, tenant_name(call.tenant), call.id, str(deferral.ticket))
+
+    def text(self) -> str:
+        """For messages, journals and histories, which outlast this version: fields may only be appended."""
+        return json.dumps(astuple(self))
+
+    @classmethod
+    def read(cls, text: Any) -> Place | None:
+        """`None` for anything but the result of `text`."""
+        with suppress(TypeError, ValueError, KeyError):
+            return cls(*json.loads(text)[:4])
+        return None
+
+    def give_up(self, client: sync.Client) -> bool:
+        """True if the place was still held. Never raises a `WeirError`, because the place lapses by itself too."""
+        try:
+            return client.cancel(self._call(), self.ticket) == "place_dropped"
+        except WeirError as error:
+            return self._kept(error)
+
+    async def give_up_async(self, client: Client) -> bool:
+        """As `give_up`."""
+        try:
+            return await client.cancel(self._call(), self.ticket) == "place_dropped"
+        except WeirError as error:
+            return self._kept(error)
+
+    def _call(self) -> Call:
+        # A cancel sends neither priority nor cost.
+        return Call(self.target, tenant=self.tenant, id=self.id, priority="any", cost={"any": 1})
+
+    def _kept(self, error: WeirError) -> bool:
+        _log.info("the place of %s at %s was not given up, and will lapse: %s", self.id, self.target, error)
+        return False
+
+
+def tenant_name(tenant: Any) -> str:
+    """The name under which the cluster knows a tenant that is a string, an integer of any kind or a UUID."""
+    if isinstance(tenant, str):
+        return tenant
+    return str(operator.index(tenant) if hasattr(tenant, "__index__") else tenant)
