@@ -36,22 +36,23 @@ impl fmt::Debug for Token {
 }
 
 impl Options {
-    /// Turns TLS on: nodes must have a certificate from an authority in this PEM file. Default: plain text.
+    /// Turns TLS on: nodes must have a certificate from an authority in this file (PEM or DER). Default: plain text.
     ///
     /// This file, `cert` and `key` are read again every second; contents that cannot be used are logged and ignored.
+    /// A pipe is read once, and [`crate::Client::new`] waits for its end.
     /// A certificate that either side refuses is an [`Error::Denied`], not an outage.
     pub fn ca(mut self, file: impl Into<PathBuf>) -> Options {
         self.credentials.ca = Some(pinned(file.into()));
         self
     }
 
-    /// The PEM file of this client's certificate, followed by any intermediates. Needs `ca` and `key`.
+    /// The file of this client's certificate and any intermediates, in any order. Needs `ca` and `key`.
     pub fn cert(mut self, file: impl Into<PathBuf>) -> Options {
         self.credentials.cert = Some(pinned(file.into()));
         self
     }
 
-    /// The PEM file of the certificate's private key, unencrypted.
+    /// The file of the certificate's private key, unencrypted. It may be the same as `cert`.
     pub fn key(mut self, file: impl Into<PathBuf>) -> Options {
         self.credentials.key = Some(pinned(file.into()));
         self

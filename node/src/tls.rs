@@ -117,12 +117,14 @@ impl Secured {
         self.metrics.count(port, Some(&verdict));
         if let Err(why) = &verdict {
             if let Some(missed) = self.log_due() {
-                tracing::warn!(port = port.name(), from, %why, missed, "a caller was refused");
+                let claims = connection.claimed().map(tracing::field::display);
+                tracing::warn!(port = port.name(), from, claims, %why, missed, "a caller was refused");
             }
             if port == Port::Peer {
                 connection = connection.until(tokio::time::sleep(REFUSED_PEER_FOR));
             }
         }
+        let verdict = verdict.map_err(|why| self.metrics.refused(port, why));
         Ok((connection, verdict))
     }
 

@@ -33,7 +33,10 @@ impl Credential {
         let message = match (&self.token, &self.connection) {
             (Some(token), _) => format!("token {} is unknown or revoked", token.id()),
             (None, Presented::Client(name)) => {
-                format!("certificate {name:?} belongs to no principal")
+                format!(
+                    "certificate {name:?} belongs to no principal; \
+                     an admin can name it in `weir ctl access set PRINCIPAL --certificates`"
+                )
             }
             (None, Presented::Node(_)) => {
                 "a node's certificate may only read the status and drain that node".into()

@@ -4,13 +4,13 @@ use super::{home, rule};
 use serde::Deserialize;
 use std::path::PathBuf;
 
-/// A node's PEM files, and where it uses TLS.
+/// A node's files in PEM or DER, and where it uses TLS.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default, expecting = "a table")]
 pub struct TlsConfig {
     /// The trusted authorities.
     pub ca: PathBuf,
-    /// This node's certificate, followed by any intermediates.
+    /// This node's certificate, with any intermediates.
     pub cert: PathBuf,
     /// Its private key.
     pub key: PathBuf,
@@ -47,6 +47,7 @@ impl TlsConfig {
             })?;
             // Its warning is about directories.
             *file = home::expand(file, drop).map_err(|rule| (key.to_owned(), rule))?;
+            *file = weir_tls::stdin_if_dash(file);
         }
         Ok(Some(self))
     }

@@ -53,7 +53,10 @@ fn present(extensions: &mut Extensions) -> Result<(), String> {
         .remove::<(ConnectionHandle, Arc<OnceLock<Verdict>>)>()
         .and_then(|(connection, verdict)| Some((connection, verdict.get()?.clone())))
         .ok_or("the connection was not verified")?;
-    let presented = verdict.map_err(|why| why.to_string())?;
+    let presented = verdict.map_err(|refused| {
+        refused.calls.inc();
+        refused.why.to_string()
+    })?;
     if let Presented::Node(node) = presented {
         extensions.insert(Certified(node));
     }

@@ -2,6 +2,7 @@
 
 use super::Presented;
 use crate::config::TlsMode;
+use prometheus_client::metrics::counter::Counter;
 use weir_raft::NodeId;
 use weir_tls::{Caller, CertificateError, Holder};
 
@@ -13,7 +14,15 @@ pub(crate) enum Port {
 }
 
 /// What holds for all requests of a connection.
-pub(crate) type Verdict = Result<Presented, Refusal>;
+pub(crate) type Verdict = Result<Presented, Refused>;
+
+/// A connection that may make no request.
+#[derive(Clone, Debug)]
+pub(crate) struct Refused {
+    pub(super) why: Refusal,
+    /// Counts its requests. A caller keeps its connection, so a count of connections would soon stand still.
+    pub(super) calls: Counter,
+}
 
 /// Why a connection may make no request. Its caller is told.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,7 +43,7 @@ impl Port {
         }
     }
 
-    pub(super) fn judge(self, caller: Caller, mode: TlsMode) -> Verdict {
+    pub(super) fn judge(self, caller: Caller, mode: TlsMode) -> Result<Presented, Refusal> {
         match (caller, self) {
             (Caller::Refused(error), _) => Err(Refusal::Certificate(error)),
             (Caller::Plain, _) if mode == TlsMode::Require => Err(Refusal::Plain),

@@ -3,7 +3,11 @@
 mod access;
 mod changes;
 mod commands;
+mod files;
 mod handshake;
+mod issuing;
+mod mistakes;
+mod openssl;
 mod peers;
 mod rig;
 
@@ -67,6 +71,12 @@ async fn a_refusal_gives_its_reason_and_never_opens_the_gate() {
     always_denied(rig.plain().ca(foreign.path("ca.crt")), "compare `ca`").await;
     assert!(rig.log(1).contains(r#""from":"127."#));
     assert!(!rig.log(1).contains("made-up"));
+    for reason in ["expired", "not_yet_valid", "untrusted", "invalid", "plain"] {
+        let sample = |port| format!("refused_calls_total{{port=\"{port}\",reason=\"{reason}\"}}");
+        // Two clients have each asked five times.
+        assert!(rig.metric(1, &sample("client")).await > Some(2), "{reason}");
+        assert_eq!(rig.metric(1, &sample("peer")).await, Some(0), "{reason}");
+    }
     rig.restart(1, None).await;
     always_denied(anonymous, "does not use TLS").await;
 }

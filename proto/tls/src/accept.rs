@@ -1,11 +1,12 @@
 //! A node's side of a handshake.
 
-use crate::authorities::CRYPTO;
-use crate::certificate::validity;
+use crate::authorities::{CRYPTO, Verified};
+use crate::callers::{Callers, Noted};
+use crate::certificate::{Validity, parse};
 use crate::files::Loaded;
 use crate::limits::{CHAIN_MAX, HANDSHAKE_WITHIN, READ_BYTES, VERIFY_EVERY};
 use crate::verifier::HasKey;
-use crate::{CertificateError, Established, H2, Holder, Tls};
+use crate::{CertificateError, Established, H2, Holder, Tls, explain};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
@@ -47,16 +48,23 @@ impl Tls {
                 return Ok((Established::new(io), Caller::Plain));
             }
             self.wait_for_turn().await;
-            let io = self.acceptor()?.accept(io).await?;
+            let io = self.acceptor()?.accept(io).await.map_err(explained)?;
             let chain = io.get_ref().1.peer_certificates().unwrap_or_default();
             let mut watched = Watched {
                 chain: chain.iter().take(CHAIN_MAX).cloned().collect(),
                 changes: self.loaded.subscribe(),
                 judged_at: UnixTime::now(),
+                callers: self.callers.clone(),
+                noted: Vec::new(),
+                overdue_from: None,
             };
             let caller = watched.judge();
+            let mut connection = Established::new(io);
+            if let (Caller::Refused(_), Some(own)) = (&caller, watched.chain.first()) {
+                connection.claimed = Holder::of(own).ok();
+            }
             let end = watched.differs(self.clone(), caller.clone());
-            Ok((Established::new(io).until(end), caller))
+            Ok((connection.until(end), caller))
         };
         timeout(HANDSHAKE_WITHIN, handshake).await?
     }
@@ -82,11 +90,24 @@ impl Tls {
     }
 }
 
+/// The error of a failed handshake, in an operator's words.
+fn explained(error: io::Error) -> io::Error {
+    let cause = error.get_ref().and_then(|it| it.downcast_ref());
+    match cause.map(explain::handshake) {
+        Some(why) => io::Error::new(error.kind(), why),
+        None => error,
+    }
+}
+
 /// The certificates that a caller has shown, if any.
 struct Watched {
     chain: Vec<CertificateDer<'static>>,
     changes: watch::Receiver<Arc<Loaded>>,
     judged_at: UnixTime,
+    callers: Callers,
+    noted: Vec<Noted>,
+    /// The Unix second from which the renewal of a valid certificate is overdue.
+    overdue_from: Option<u64>,
 }
 
 impl Watched {
@@ -97,7 +118,10 @@ impl Watched {
         }
         let loaded = self.changes.borrow_and_update().clone();
         let verified = loaded.authorities.verify(&self.chain, self.judged_at);
-        verified.map_or_else(Caller::Refused, Caller::Verified)
+        let valid = verified.as_ref().ok();
+        self.overdue_from = valid.map(Verified::overdue_from);
+        self.noted = valid.map_or_else(Vec::new, |it| self.callers.note(it, self.judged_at));
+        verified.map_or_else(Caller::Refused, |it| Caller::Verified(it.holder))
     }
 
     /// Resolves when the caller is no longer what it `was`. Also when the node's own certificate expires: its peers
@@ -112,13 +136,15 @@ impl Watched {
         }
     }
 
-    /// Time until a certificate of either side becomes valid or expires, at most [`VERIFY_EVERY`].
+    /// Time until a certificate of either side becomes valid, is overdue or expires, at most [`VERIFY_EVERY`].
     fn next_date_in(&self, tls: &Tls) -> Duration {
         // One by one: a caller could append an expired certificate that its chain does not need.
-        let theirs = self.chain.chunks(1).filter_map(validity);
+        let theirs = self.chain.iter().filter_map(|it| parse(it).ok());
         theirs
-            .chain(tls.cert_until().map(|until| 0..=until))
-            .flat_map(|valid| [*valid.start(), valid.end().saturating_add(1)])
+            .map(|it| Validity::of(&it))
+            .chain(tls.cert_until().map(|until| Validity { from: 0, until }))
+            .flat_map(|valid| [valid.from, valid.until.saturating_add(1)])
+            .chain(self.overdue_from)
             .filter(|date| *date > self.judged_at.as_secs())
             .map(|date| Duration::from_secs(date.saturating_sub(UnixTime::now().as_secs())))
             .fold(VERIFY_EVERY, Duration::min)

@@ -4,7 +4,7 @@ use crate::authorities::CRYPTO;
 use crate::files::Loaded;
 use crate::limits::{HANDSHAKE_WITHIN, UNTRUSTED_FOR};
 use crate::verifier::IsNode;
-use crate::{Established, H2, Stream, Tls};
+use crate::{Established, H2, Stream, Tls, explain};
 use futures::future::BoxFuture;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
@@ -45,7 +45,10 @@ impl Untrusted {
         } else if let rustls::Error::InvalidMessage(_) = error {
             format!("{address} does not use TLS, but `ca` is set")
         } else {
-            format!("the TLS handshake with {address} failed: {error}")
+            format!(
+                "the TLS handshake with {address} failed: {}",
+                explain::handshake(error)
+            )
         };
         Some(Untrusted(message))
     }

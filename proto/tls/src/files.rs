@@ -1,37 +1,26 @@
-//! Reads and checks the PEM files.
+//! Reads and checks the files of a node or client, at its start and at each reload.
 
-use crate::authorities::{Authorities, CRYPTO};
-use crate::certificate::validity;
-use crate::limits::FILE_BYTES_MAX;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use crate::authorities::Authorities;
+use crate::certificate::{Certificate, Validity, date};
+use crate::file::File;
+use crate::limits::WARNINGS_MAX;
+use crate::own::Pair;
+use crate::{CertificateError, FileError};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::sign::CertifiedKey;
-use std::io::{self, Read};
-use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
+use webpki::EndEntityCert;
 
-/// The PEM files of a node or client.
+/// The files of a node or client, in PEM or DER. A pipe is read once in a process, and never reloaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
     /// The trusted authorities, one or more.
     pub ca: PathBuf,
-    /// Its own certificate followed by any intermediates, and its private key.
+    /// Its own certificate with any intermediates, and its private key. They may be one file.
     pub cert_and_key: Option<(PathBuf, PathBuf)>,
     /// The node to which one of the authorities must have issued that certificate; `None` for a client.
     pub node: Option<u64>,
-}
-
-/// Why a file cannot be used. It never quotes the file, which may hold a key.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{option} {path:?} must be {must_be}{}", cause.as_ref().map(|it| format!(": {it}")).unwrap_or_default())]
-pub struct FileError {
-    /// `ca`, `cert` or `key`.
-    pub option: &'static str,
-    /// What is required of it.
-    pub must_be: &'static str,
-    path: PathBuf,
-    cause: Option<String>,
 }
 
 /// The bytes of all files at one time.
@@ -41,155 +30,169 @@ pub(crate) struct Contents {
     cert_and_key: Option<(File, File)>,
 }
 
-#[derive(PartialEq, Eq)]
-struct File {
-    option: &'static str,
-    path: PathBuf,
-    bytes: Vec<u8>,
-}
-
 /// Contents that fit together.
 pub(crate) struct Loaded {
     pub(crate) contents: Contents,
     pub(crate) authorities: Authorities,
-    /// The Unix second after which the first authority expires.
-    pub(crate) ca_until: u64,
     pub(crate) own: Option<Own>,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// This side's certificate.
 pub(crate) struct Own {
     pub(crate) key: Arc<CertifiedKey>,
-    /// In Unix seconds.
-    pub(crate) validity: RangeInclusive<u64>,
+    /// With the intermediates that it needs, as far as this side can tell.
+    pub(crate) validity: Validity,
+    /// That of the authority in `ca` that vouches for it. A client's may be missing there.
+    pub(crate) authority: Option<Validity>,
 }
 
-const CERTIFICATES: &str = "a PEM file of certificates";
-
 impl Files {
-    pub(crate) fn read(&self) -> Result<Contents, FileError> {
-        let ca = File::read("ca", &self.ca)?;
+    /// `earlier` is what is in force, if this is a reload.
+    pub(crate) fn read(&self, earlier: Option<&Contents>) -> Result<Contents, FileError> {
+        let ca = File::read("ca", &self.ca, earlier.map(|it| &it.ca))?;
+        let earlier = earlier.and_then(|it| it.cert_and_key.as_ref());
         let cert_and_key = match &self.cert_and_key {
-            Some((cert, key)) => Some((File::read("cert", cert)?, File::read("key", key)?)),
+            Some((cert, key)) => Some((
+                File::read("cert", cert, earlier.map(|it| &it.0))?,
+                File::read("key", key, earlier.map(|it| &it.1))?,
+            )),
             None => None,
         };
         Ok(Contents { ca, cert_and_key })
     }
 
     pub(crate) fn parse(&self, contents: Contents) -> Result<Loaded, FileError> {
-        let (roots, ca_validity) = contents.ca.certificates()?;
-        let authorities = Authorities::new(roots).ok_or_else(|| contents.ca.error(CERTIFICATES))?;
+        let (now, mut warnings) = (UnixTime::now(), Vec::new());
+        let authorities = Authorities::read(&contents.ca, now, &mut warnings)?;
         let own = contents.cert_and_key.as_ref();
-        let own = own.map(|(cert, key)| self.own(cert, key, &authorities));
+        let own = own.map(|files| self.own(files, &authorities, now, &mut warnings));
+        let own = own.transpose()?;
+        if warnings.len() > WARNINGS_MAX {
+            // The last are about this side's own certificate, and matter most.
+            let more = warnings.drain(..warnings.len() - WARNINGS_MAX).count();
+            let summary =
+                format!("{more} more warnings about it and the other files are not shown");
+            warnings.push(contents.ca.warning(summary));
+        }
         Ok(Loaded {
-            own: own.transpose()?,
             contents,
             authorities,
-            ca_until: *ca_validity.end(),
+            own,
+            warnings,
         })
     }
 
-    fn own(&self, cert: &File, key: &File, authorities: &Authorities) -> Result<Own, FileError> {
-        let (chain, validity) = cert.certificates()?;
-        // A client's certificate is for nodes to judge: they may trust other authorities than it does.
-        if self.node.is_some()
-            && let Err(error) = authorities.verify_node(&chain, self.node, UnixTime::now())
-        {
-            return Err(cert
-                .error("valid for this node")
-                .because(format!("it {error}")));
-        }
-        let private = PrivateKeyDer::from_pem_slice(key.pem()).ok();
-        let private = private
-            .and_then(|it| CRYPTO.key_provider.load_private_key(it).ok())
-            .ok_or_else(|| key.error("a PEM file with an unencrypted ECDSA, Ed25519 or RSA key"))?;
-        let certified = CertifiedKey::new(chain, private);
-        match certified.keys_match() {
-            Ok(()) => Ok(Own {
-                key: Arc::new(certified),
-                validity,
-            }),
-            Err(rustls::Error::InconsistentKeys(_)) => {
-                Err(key.error("the key of the first certificate in cert"))
+    fn own(
+        &self,
+        (cert, key): &(File, File),
+        authorities: &Authorities,
+        now: UnixTime,
+        warnings: &mut Vec<String>,
+    ) -> Result<Own, FileError> {
+        let mut pair = Pair::find(cert, key, now, warnings)?;
+        let verified = match self.node {
+            Some(node) => authorities.verify_node(&chain(&pair), Some(node), now),
+            None => authorities.verify(&chain(&pair), now),
+        };
+        match &verified {
+            Err(error) if self.node.is_some() => {
+                let cause = own_fault(error, &pair);
+                return Err(cert.error("valid for this node").because(cause));
             }
-            Err(error) => Err(cert
-                .error("an X.509 certificate of version 3")
-                .because(error)),
+            // A client's certificate is for nodes to judge: they may trust other authorities than it does.
+            Err(error) => {
+                check_form(&pair.certificate).map_err(|must_be| cert.error(must_be))?;
+                let fault =
+                    Some(error.clone()).filter(|it| *it != CertificateError::UnknownAuthority);
+                let fault = fault.or(pair.certificate.validity.check(now).err());
+                warnings.extend(fault.map(|it| cert.warning(own_fault(&it, &pair))));
+            }
+            // Other implementations fail on an expired certificate even if there is a way around it.
+            Ok(_) => {
+                let is_expired = |it: &mut Certificate| it.validity.until < now.as_secs();
+                warnings.extend(pair.issuers.extract_if(.., is_expired).map(|it| {
+                    let (name, until) = (it.subject, date(it.validity.until));
+                    cert.warning(format!(
+                        "ignoring {name}, which expired on {until} and is not needed; remove it"
+                    ))
+                }));
+            }
         }
+        warnings.extend(pair.unrelated.iter().map(|it| {
+            let (name, own) = (&it.subject, &pair.certificate.subject);
+            cert.warning(format!(
+                "ignoring a certificate of {name}, which is not in the chain of {own}; remove it"
+            ))
+        }));
+        let own = pair.certificate.validity;
+        Ok(Own {
+            validity: match &verified {
+                Ok(verified) => verified.validity,
+                Err(CertificateError::Expired(until)) => Validity {
+                    until: *until,
+                    ..own
+                },
+                Err(CertificateError::NotYetValid(from)) => Validity { from: *from, ..own },
+                Err(_) => own,
+            },
+            authority: verified.ok().map(|it| it.authority),
+            key: Arc::new(CertifiedKey::new(chain(&pair), pair.key)),
+        })
+    }
+}
+
+fn chain(pair: &Pair) -> Vec<CertificateDer<'static>> {
+    let all = std::iter::once(&pair.certificate).chain(&pair.issuers);
+    all.map(|it| it.der.clone()).collect()
+}
+
+/// Fails with what it must be if no node could parse it, whichever authorities it trusts.
+fn check_form(certificate: &Certificate) -> Result<(), &'static str> {
+    match EndEntityCert::try_from(&certificate.der) {
+        Ok(_) => Ok(()),
+        Err(webpki::Error::UnsupportedCertVersion) => Err(
+            "an X.509 certificate of version 3, but was signed without extensions; \
+             sign it again with `-extfile` and extendedKeyUsage=clientAuth",
+        ),
+        Err(webpki::Error::UnsupportedCriticalExtension) => Err(
+            "a certificate without critical extensions that Weir does not know; \
+             issue it with such extensions not marked critical",
+        ),
+        Err(_) => Err("a well-formed certificate; issue it again"),
+    }
+}
+
+/// What is wrong with this side's certificate. Unlike a caller, its owner can be told which link of the chain fails.
+fn own_fault(error: &CertificateError, pair: &Pair) -> String {
+    let own = &pair.certificate;
+    let expired = |it: &&Certificate| *error == CertificateError::Expired(it.validity.until);
+    if *error == CertificateError::UnknownAuthority {
+        let top = pair.issuers.last().unwrap_or(own);
+        format!("it {error} (the issuer that is missing is {})", top.issuer)
+    } else if !expired(&own)
+        && let Some(issuer) = pair.issuers.iter().find(expired)
+    {
+        let (name, until) = (&issuer.subject, date(issuer.validity.until));
+        format!("its intermediate {name} expired on {until}; replace that with the current one")
+    } else {
+        format!("it {error}")
     }
 }
 
 impl Loaded {
     /// Fails if this side's certificate has expired, or is not valid yet.
     pub(crate) fn check_dates(&self) -> Result<(), FileError> {
-        let now = UnixTime::now().as_secs();
-        match (&self.own, &self.contents.cert_and_key) {
-            (Some(own), Some((cert, _))) if !own.validity.contains(&now) => {
-                Err(cert.error("valid now"))
-            }
-            _ => Ok(()),
-        }
-    }
-}
-
-impl File {
-    /// Without the byte order mark that some editors write.
-    fn pem(&self) -> &[u8] {
-        self.bytes
-            .strip_prefix("\u{feff}".as_bytes())
-            .unwrap_or(&self.bytes)
-    }
-
-    fn read(option: &'static str, path: &Path) -> Result<File, FileError> {
-        let mut file = File {
-            option,
-            path: path.to_owned(),
-            bytes: Vec::new(),
+        let (Some(own), Some((cert, _))) = (&self.own, &self.contents.cert_and_key) else {
+            return Ok(());
         };
-        match file.fill() {
-            Ok(bytes) if bytes as u64 <= FILE_BYTES_MAX => Ok(file),
-            Ok(_) => Err(file.error("at most 1 MiB")),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                Err(file.error("a file that exists"))
-            }
-            Err(error) => Err(file
-                .error("a regular file that this user may read")
-                .because(error)),
+        let checked = own.validity.check(UnixTime::now());
+        checked.map_err(|why| cert.error("valid now").because(format!("it {why}")))
+    }
+
+    pub(crate) fn log_warnings(&self) {
+        for warning in &self.warnings {
+            tracing::warn!("{warning}");
         }
-    }
-
-    fn fill(&mut self) -> io::Result<usize> {
-        // A pipe could block for ever, and cannot be read twice.
-        if !std::fs::metadata(&self.path)?.is_file() {
-            return Err(io::Error::other("it is a directory, pipe or device"));
-        }
-        let file = std::fs::File::open(&self.path)?;
-        file.take(FILE_BYTES_MAX + 1).read_to_end(&mut self.bytes)
-    }
-
-    /// At least one certificate, and their [`validity`].
-    fn certificates(
-        &self,
-    ) -> Result<(Vec<CertificateDer<'static>>, RangeInclusive<u64>), FileError> {
-        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.pem()).collect();
-        let all = all.map_err(|_| self.error(CERTIFICATES))?;
-        let validity = validity(&all).ok_or_else(|| self.error(CERTIFICATES))?;
-        Ok((all, validity))
-    }
-
-    fn error(&self, must_be: &'static str) -> FileError {
-        FileError {
-            option: self.option,
-            must_be,
-            path: self.path.clone(),
-            cause: None,
-        }
-    }
-}
-
-impl FileError {
-    fn because(self, cause: impl ToString) -> FileError {
-        let cause = Some(cause.to_string());
-        FileError { cause, ..self }
     }
 }

@@ -3,13 +3,27 @@
 //! A certificate names its [`Holder`], not an address, so nodes can move. [`Tls`] holds the contents of the [`Files`]
 //! and follows their changes; it [dials](Tls::channel) and [accepts](Tls::accept). Sessions are never resumed: each
 //! connection is verified against the authorities in force, and again when they change.
+//!
+//! Every key and certificate is read the same way: `file` gets the bytes, `pem` and `der` find the items in them, `own`
+//! pairs a key with its chain, and `authorities` judges a chain.
 
 mod accept;
 mod authorities;
+mod callers;
 mod certificate;
+mod constraints;
+mod der;
 mod dial;
+mod explain;
+mod file;
 mod files;
+mod issuer;
+mod item;
+mod key;
 pub mod limits;
+mod own;
+mod pem;
+mod pipe;
 mod reload;
 mod stream;
 mod verifier;
@@ -17,7 +31,10 @@ mod verifier;
 pub use accept::Caller;
 pub use certificate::{CertificateError, Holder, node_name};
 pub use dial::Untrusted;
-pub use files::{FileError, Files};
+pub use file::FileError;
+pub use files::Files;
+pub use issuer::{AltName, Issued, Issuer};
+pub use pipe::stdin_if_dash;
 pub use reload::Tls;
 pub use stream::{Established, Stream};
 

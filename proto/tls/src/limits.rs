@@ -4,6 +4,23 @@ use std::time::Duration;
 
 /// Size of a PEM file: room for hundreds of authorities, and little enough to read every second.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
+/// Times that a file may be wrapped in base64: by a Kubernetes Secret, and once more by whoever filled it.
+pub const BASE64_LAYERS_MAX: usize = 2;
+/// Warnings about one set of files that are spelled out. A system's bundle of authorities could cause dozens.
+pub const WARNINGS_MAX: usize = 8;
+/// Pipes whose contents a process remembers: the three files of twenty clients.
+pub const PIPES_MAX: usize = 60;
+/// Time for a named pipe to get a writer, which is usually started first.
+pub const PIPE_OPENS_WITHIN: Duration = Duration::from_secs(5);
+/// Time for a pipe's writer to finish. It may ask a person for a passphrase.
+pub const PIPE_ENDS_WITHIN: Duration = Duration::from_secs(120);
+/// A renewal is overdue no earlier than this before the expiry: time for a person to react.
+pub const OVERDUE_WITHIN: Duration = Duration::from_secs(14 * 86_400);
+/// Nor is it overdue while more than the lifetime divided by this is left. cert-manager renews with a third left, and
+/// SPIRE with half.
+pub const OVERDUE_DIVISOR: u64 = 5;
+/// The same for an authority. SPIRE signs with one until a sixth is left.
+pub const AUTHORITY_OVERDUE_DIVISOR: u64 = 10;
 /// Length of a client's name, like that of all names in Weir.
 pub const NAME_BYTES_MAX: usize = 256;
 /// Certificates of a caller that are kept and looked at. No longer chain can be verified.

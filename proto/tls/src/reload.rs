@@ -1,7 +1,10 @@
 //! The certificates in force.
 
+use crate::callers::Callers;
 use crate::files::Loaded;
-use crate::limits::{HANDSHAKES_PER_TURN, RELOAD_EVERY};
+use crate::limits::{
+    AUTHORITY_OVERDUE_DIVISOR, HANDSHAKES_PER_TURN, OVERDUE_DIVISOR, RELOAD_EVERY,
+};
 use crate::{FileError, Files};
 use std::fmt;
 use std::sync::Arc;
@@ -16,17 +19,22 @@ pub struct Tls {
     is_failing: Arc<AtomicBool>,
     /// See [`HANDSHAKES_PER_TURN`].
     pub(crate) turns: Arc<Semaphore>,
+    pub(crate) callers: Callers,
 }
 
 impl Tls {
-    /// Reads the files, which blocks.
+    /// Reads the files, which blocks, and logs their [warnings](Tls::warnings).
+    ///
+    /// A client's certificate that is out of date is only a warning: nodes refuse it until it is renewed.
     pub fn load(files: Files) -> Result<Tls, FileError> {
-        let loaded = files.parse(files.read()?)?;
+        let loaded = files.parse(files.read(None)?)?;
+        loaded.log_warnings();
         Ok(Tls {
             files: Arc::new(files),
             loaded: watch::Sender::new(Arc::new(loaded)),
             is_failing: Arc::default(),
             turns: Arc::new(Semaphore::new(HANDSHAKES_PER_TURN)),
+            callers: Callers::default(),
         })
     }
 
@@ -56,12 +64,19 @@ impl Tls {
 
     /// Takes all files or none, since a certificate may be replaced before its key. True if they have changed.
     fn reload(&self) -> Result<bool, FileError> {
-        let contents = self.files.read()?;
-        if contents == self.current().contents {
+        let current = self.current();
+        let contents = self.files.read(Some(&current.contents))?;
+        let is_same = contents == current.contents;
+        let is_in_date = current.check_dates().is_ok();
+        if is_same && is_in_date {
             return Ok(false);
         }
         let loaded = self.files.parse(contents)?;
-        loaded.check_dates()?;
+        // A client keeps a certificate that works. If it has none, it takes the new files, as it would at its start.
+        if is_same || is_in_date {
+            loaded.check_dates()?;
+        }
+        loaded.log_warnings();
         self.loaded.send_replace(Arc::new(loaded));
         Ok(true)
     }
@@ -75,14 +90,38 @@ impl Tls {
         self.is_failing.load(Ordering::Relaxed)
     }
 
-    /// The last Unix second in which this side's certificate and its intermediates are valid, if it has one.
+    /// The last Unix second in which this side's certificate and the intermediates that it needs are valid, if it
+    /// has one.
     pub fn cert_until(&self) -> Option<u64> {
-        self.current().own.as_ref().map(|own| *own.validity.end())
+        self.current().own.as_ref().map(|own| own.validity.until)
+    }
+
+    /// The Unix second from which the renewal of that certificate is overdue; see [`OVERDUE_DIVISOR`].
+    pub fn cert_overdue_from(&self) -> Option<u64> {
+        let validity = self.current().own.as_ref()?.validity;
+        Some(validity.overdue_from(OVERDUE_DIVISOR))
+    }
+
+    /// The same for the authority in `ca` that vouches for that certificate, if one does. The others may be on their
+    /// way out.
+    pub fn ca_overdue_from(&self) -> Option<u64> {
+        let validity = self.current().own.as_ref()?.authority?;
+        Some(validity.overdue_from(AUTHORITY_OVERDUE_DIVISOR))
+    }
+
+    /// How many connected clients, counted by name, have a certificate whose renewal is overdue.
+    pub fn overdue_clients(&self) -> usize {
+        self.callers.overdue()
+    }
+
+    /// What the files in force hold that is left out or may cause trouble. Each begins with `ca`, `cert` or `key`.
+    pub fn warnings(&self) -> Vec<String> {
+        self.current().warnings.clone()
     }
 
     /// The last Unix second in which all authorities are valid.
     pub fn ca_until(&self) -> u64 {
-        self.current().ca_until
+        self.current().authorities.until()
     }
 }
 

@@ -1,5 +1,6 @@
 //! A connection that shakes hands on first use, and fails when it is no longer trusted.
 
+use crate::Holder;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::io;
@@ -17,6 +18,7 @@ impl<T: AsyncRead + AsyncWrite + Send> Io for T {}
 pub struct Established {
     io: Pin<Box<dyn Io>>,
     end: BoxFuture<'static, ()>,
+    pub(crate) claimed: Option<Holder>,
 }
 
 impl Established {
@@ -25,7 +27,13 @@ impl Established {
         Established {
             io: Box::pin(io),
             end: std::future::pending().boxed(),
+            claimed: None,
         }
+    }
+
+    /// Whom the certificate of a refused caller names, for the log. Nobody vouches for it.
+    pub fn claimed(&self) -> Option<&Holder> {
+        self.claimed.as_ref()
     }
 
     /// Makes it fail when `end` resolves, in place of an earlier condition.

@@ -1,33 +1,58 @@
 //! What rustls checks during a handshake.
 
 use crate::authorities::{Authorities, CRYPTO};
+use crate::certificate::parse;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::crypto::{verify_tls13_signature, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
 use std::sync::Arc;
+use webpki::EndEntityCert;
 
 /// The methods, alike in both traits, which check that the other side has the key of its certificate.
 macro_rules! verify_signatures {
     () => {
-        verify_signatures!(verify_tls12_signature);
-        verify_signatures!(verify_tls13_signature);
-
-        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            CRYPTO.signature_verification_algorithms.supported_schemes()
-        }
-    };
-    ($verify:ident) => {
-        fn $verify(
+        fn verify_tls12_signature(
             &self,
             message: &[u8],
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
             let algorithms = &CRYPTO.signature_verification_algorithms;
-            rustls::crypto::$verify(message, certificate, signature, algorithms)
+            rustls::crypto::verify_tls12_signature(message, certificate, signature, algorithms)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            has_key(message, certificate, signature)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            CRYPTO.signature_verification_algorithms.supported_schemes()
         }
     };
+}
+
+fn has_key(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signature: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let algorithms = &CRYPTO.signature_verification_algorithms;
+    // A certificate that webpki cannot parse, such as one of version 1, is certain to be refused. The handshake has
+    // to finish for its holder to learn why.
+    if EndEntityCert::try_from(certificate).is_err()
+        && let Ok(parsed) = parse(certificate)
+    {
+        let key = SubjectPublicKeyInfoDer::from(parsed.public_key().raw);
+        return verify_tls13_signature_with_raw_key(message, &key, signature, algorithms);
+    }
+    verify_tls13_signature(message, certificate, signature, algorithms)
 }
 
 /// Requires the server to be a node, whatever its address.
@@ -49,7 +74,7 @@ impl ServerCertVerifier for IsNode {
     ) -> Result<ServerCertVerified, Error> {
         let chain = [std::slice::from_ref(own), issuers].concat();
         match self.authorities.verify_node(&chain, self.meant, now) {
-            Ok(()) => Ok(ServerCertVerified::assertion()),
+            Ok(_) => Ok(ServerCertVerified::assertion()),
             Err(error) => Err(rustls::CertificateError::Other(OtherError(Arc::new(error))).into()),
         }
     }

@@ -35,6 +35,10 @@ async fn an_authority_is_replaced_without_a_restart_and_bad_files_change_nothing
     eventually("it recovers", async || !failing().await).await;
     let earlier_s = before - rig.metric(1, EXPIRY).await.unwrap();
     assert_eq!(earlier_s.div_ceil(86_400), 364);
+    let overdue = "renewal_overdue_timestamp_seconds{file=\"cert\"}";
+    let overdue = rig.metric(1, overdue).await.unwrap();
+    // A fifth of a day and the hour by which it is backdated.
+    assert_eq!(before - earlier_s - overdue, 5 * 3_600);
     admit(&of_old).await.unwrap();
 
     rig.install(1, &[&new], new.pair("node-1"));
@@ -51,8 +55,12 @@ async fn a_session_ends_with_the_clients_certificate_and_returns_with_the_next()
     let client = rig.worker();
     admit(&client).await.unwrap();
     denied(&client, "the caller's certificate expired").await;
+    let log = rig.log(1);
+    assert!(log.contains("expires soon"), "{log}");
+    assert!(log.contains(r#""claims":"client \"worker\"""#), "{log}");
     rig.authority.certs(&["--client", "worker"]).await;
     eventually("it is renewed", async || admit(&client).await.is_ok()).await;
+    assert_eq!(rig.metric(1, "overdue_clients").await, Some(0));
 }
 
 #[tokio::test]

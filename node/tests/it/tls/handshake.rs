@@ -14,10 +14,13 @@ use tokio_rustls::TlsConnector;
 use weir_tls::limits::HANDSHAKE_WITHIN;
 use weir_tls::{Caller, Holder};
 
-const HOST: &str = "weir.test";
+pub(super) const HOST: &str = "weir.test";
 
 /// What node 1 makes of a caller who shows `cert` and signs with `key`.
-async fn caller(authority: &Authority, (cert, key): (String, String)) -> io::Result<Caller> {
+pub(super) async fn caller(
+    authority: &Authority,
+    (cert, key): (String, String),
+) -> io::Result<Caller> {
     let read = |file| CertificateDer::from_pem_file(file).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(read(authority.path("ca.crt"))).unwrap();
@@ -58,7 +61,12 @@ async fn a_certificate_names_only_a_caller_who_has_its_key() {
     }
     let mismatched = (ours.path("node-3.crt"), ours.path("node-2.key"));
     let error = caller(&ours, mismatched).await.unwrap_err();
-    assert!(error.to_string().contains("BadSignature"), "{error}");
+    assert!(
+        error
+            .to_string()
+            .contains("did not sign with the key of its certificate"),
+        "{error}"
+    );
 }
 
 #[tokio::test]

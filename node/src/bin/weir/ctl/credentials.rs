@@ -25,9 +25,14 @@ pub(super) struct CredentialArgs {
 
 impl CredentialArgs {
     pub(super) fn add_to(&self, mut options: Options) -> Result<Options, CtlError> {
-        options = self.ca.iter().fold(options, Options::ca);
-        options = self.cert.iter().fold(options, Options::cert);
-        options = self.key.iter().fold(options, Options::key);
+        let [ca, cert, key] =
+            [&self.ca, &self.cert, &self.key].map(|it| it.as_deref().map(weir_tls::stdin_if_dash));
+        options = ca.iter().fold(options, Options::ca);
+        options = cert.iter().fold(options, Options::cert);
+        options = key.iter().fold(options, Options::key);
+        if let Some(ca) = ca {
+            check_files(ca, cert.zip(key))?;
+        }
         Ok(self.token()?.into_iter().fold(options, Options::token))
     }
 
@@ -43,4 +48,27 @@ impl CredentialArgs {
             .map(|text| Some(text.trim_start_matches('\u{feff}').to_owned()))
             .map_err(|error| CtlError::Usage(format!("--token-file: {error}")))
     }
+}
+
+/// The client reads the same files, but cannot name a file or line in its error, and only logs its warnings.
+fn check_files(ca: PathBuf, cert_and_key: Option<(PathBuf, PathBuf)>) -> Result<(), CtlError> {
+    // The names by which the client will ask for a pipe that has been read.
+    let absolute = |file: PathBuf| std::path::absolute(&file).unwrap_or(file);
+    let files = weir_tls::Files {
+        ca: absolute(ca),
+        cert_and_key: cert_and_key.map(|(cert, key)| (absolute(cert), absolute(key))),
+        node: None,
+    };
+    let tls = weir_tls::Tls::load(files).map_err(|it| {
+        CtlError::Usage(format!(
+            "--{} must be {}; the file is {}",
+            it.option,
+            it.must_be,
+            it.detail()
+        ))
+    })?;
+    for warning in tls.warnings() {
+        eprintln!("warning: --{warning}");
+    }
+    Ok(())
 }
