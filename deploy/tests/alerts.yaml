@@ -17,6 +17,108 @@ tests:
               summary: "a does not answer"
               runbook: deploy/runbook.md#a-node-is-lost
 
+  - name: WeirMemberMissing, though never scraped, but not a restart, or a node that is known to be down
+    interval: 30s
+    input_series:
+      - {series: 'up{job="weir",instance="a"}', values: '1x60'}
+      - {series: 'weir_members_unreachable{job="weir",instance="a"}', values: '1x60'}
+      - {series: 'up{job="weir/2",instance="a"}', values: '1x60'}
+      - {series: 'weir_members_unreachable{job="weir/2",instance="a"}', values: '0x56 1x3'}
+      - {series: 'up{job="weir/3",instance="a"}', values: '1x60'}
+      - {series: 'up{job="weir/3",instance="b"}', values: '0x60'}
+      - {series: 'weir_members_unreachable{job="weir/3",instance="a"}', values: '1x60'}
+    alert_rule_test:
+      - alertname: WeirMemberMissing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir}
+            exp_annotations:
+              summary: "Members that do not answer the others: 1"
+              runbook: deploy/runbook.md#a-member-does-not-come-up
+
+  - name: WeirMemberNotJoined, but not one that takes ten minutes
+    interval: 30s
+    input_series:
+      - {series: 'weir_members{job="weir",instance="a",state="invited"}', values: '1x80'}
+      - {series: 'weir_members{job="weir/2",instance="a",state="invited"}', values: '0x59 1x20'}
+      - {series: 'weir_members{job="weir/2",instance="a",state="active"}', values: '3x80'}
+    alert_rule_test:
+      - alertname: WeirMemberNotJoined
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir}
+            exp_annotations:
+              summary: "Members that were invited and have not joined: 1"
+              runbook: deploy/runbook.md#a-member-does-not-come-up
+
+  - name: WeirPodPending, but not one that starts, or another service's
+    interval: 30s
+    input_series:
+      - {series: 'kube_pod_status_phase{namespace="n",pod="weir-4",phase="Pending"}', values: '1x60'}
+      - {series: 'kube_pod_container_resource_requests{namespace="n",pod="weir-4",container="weir"}', values: '1x60'}
+      - {series: 'kube_pod_status_phase{namespace="n",pod="weir-5",phase="Pending"}', values: '1x55 0x4'}
+      - {series: 'kube_pod_container_resource_requests{namespace="n",pod="weir-5",container="weir"}', values: '1x60'}
+      - {series: 'kube_pod_status_phase{namespace="n",pod="web",phase="Pending"}', values: '1x60'}
+      - {series: 'kube_pod_container_resource_requests{namespace="n",pod="web",container="web"}', values: '1x60'}
+    alert_rule_test:
+      - alertname: WeirPodPending
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: "n", pod: weir-4}
+            exp_annotations:
+              summary: "The pod n/weir-4 does not start"
+              runbook: deploy/runbook.md#a-member-does-not-come-up
+
+  - name: WeirMemberNotScraped, but not one that is missing
+    interval: 30s
+    input_series:
+      - {series: 'up{job="weir",instance="a"}', values: '1x60'}
+      - {series: 'weir_members{job="weir",instance="a",state="active"}', values: '3x60'}
+      - {series: 'weir_members_unreachable{job="weir",instance="a"}', values: '0x60'}
+      - {series: 'up{job="weir/2",instance="a"}', values: '1x60'}
+      - {series: 'weir_members{job="weir/2",instance="a",state="active"}', values: '2x60'}
+      - {series: 'weir_members_unreachable{job="weir/2",instance="a"}', values: '1x60'}
+      - {series: 'up{job="weir/3",instance="a"}', values: '1x60'}
+      - {series: 'weir_members{job="weir/3",instance="a",state="active"}', values: '1x60'}
+    alert_rule_test:
+      - alertname: WeirMemberNotScraped
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir}
+            exp_annotations:
+              summary: "Members that run and are not scraped: 2"
+              runbook: deploy/runbook.md#a-member-is-not-scraped
+
+  - name: WeirClusterDown, when its targets vanish and another cluster runs
+    interval: 30s
+    input_series:
+      - {series: 'up{job="weir",instance="a"}', values: '1x50 stale'}
+      - {series: 'up{job="weir/2",instance="a"}', values: '1x60'}
+    alert_rule_test:
+      - alertname: WeirClusterDown
+        eval_time: 25m
+        exp_alerts: []
+      - alertname: WeirClusterDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: weir}
+            exp_annotations:
+              summary: "No node answers"
+              runbook: deploy/runbook.md#the-quorum-is-lost
+
+  - name: WeirClusterDown, when no node was ever scraped
+    interval: 30s
+    input_series:
+      - {series: 'up{job="other"}', values: '1x60'}
+    alert_rule_test:
+      - alertname: WeirClusterDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: "No node answers"
+              runbook: deploy/runbook.md#the-quorum-is-lost
+
   - name: WeirClusterDown, but not while one node answers
     interval: 30s
     input_series:
@@ -208,7 +310,55 @@ tests:
               summary: "Over 10 % of the grants of t come too late"
               runbook: deploy/runbook.md#grants-come-too-late
 
-  - name: WeirCertificateExpires, in 13 days, not in 15
+  - name: WeirCertificateExpires, with certificates of an hour only if a renewal is missed
+    interval: 30s
+    input_series:
+      - {series: 'weir_tls_expiry_timestamp_seconds{job="weir",instance="a",file="cert"}', values: '3600x130'}
+      - {series: 'weir_tls_renewal_overdue_timestamp_seconds{job="weir",instance="a",file="cert"}', values: '2880x130'}
+      - {series: 'weir_tls_expiry_timestamp_seconds{job="weir",instance="b",file="cert"}', values: '3600x79 6000x50'}
+      - {series: 'weir_tls_renewal_overdue_timestamp_seconds{job="weir",instance="b",file="cert"}', values: '2880x79 5280x50'}
+    alert_rule_test:
+      - alertname: WeirCertificateExpires
+        eval_time: 39m
+        exp_alerts: []
+      - alertname: WeirCertificateExpires
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: "The certificate of a, or its authority, is overdue for renewal"
+              runbook: deploy/runbook.md#a-nodes-certificate-expires
+      - alertname: WeirCertificateExpired
+        eval_time: 59m
+        exp_alerts: []
+      - alertname: WeirCertificateExpired
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: weir, instance: a}
+            exp_annotations:
+              summary: "The certificate of a has expired"
+              runbook: deploy/runbook.md#a-nodes-certificate-expires
+
+  - name: WeirCertificateExpires, for the node's authority, not for a retired one
+    interval: 30s
+    input_series:
+      - {series: 'weir_tls_renewal_overdue_timestamp_seconds{job="weir",instance="a",file="cert"}', values: '9000000x60'}
+      - {series: 'weir_tls_renewal_overdue_timestamp_seconds{job="weir",instance="a",file="ca"}', values: '600x60'}
+      - {series: 'weir_tls_renewal_overdue_timestamp_seconds{job="weir",instance="b",file="ca"}', values: '9000000x60'}
+      - {series: 'weir_tls_expiry_timestamp_seconds{job="weir",instance="b",file="ca"}', values: '600x60'}
+    alert_rule_test:
+      - alertname: WeirCertificateExpires
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: "The certificate of a, or its authority, is overdue for renewal"
+              runbook: deploy/runbook.md#a-nodes-certificate-expires
+      - alertname: WeirCertificateExpired
+        eval_time: 30m
+        exp_alerts: []
+
+  - name: WeirCertificateExpires, on an older node in 13 days, not in 15
     interval: 30s
     input_series:
       - {series: 'weir_tls_expiry_timestamp_seconds{job="weir",instance="a",file="ca"}', values: '1123200x60'}
@@ -219,8 +369,40 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: weir, instance: a}
             exp_annotations:
-              summary: "A certificate of a expires within 14 days"
-              runbook: deploy/tls.md#renewal
+              summary: "The certificate of a, or its authority, is overdue for renewal"
+              runbook: deploy/runbook.md#a-nodes-certificate-expires
+
+  - name: WeirClientCertificateExpired, from the first refusal until ten minutes after the last
+    interval: 30s
+    input_series:
+      - {series: 'weir_tls_refused_calls_total{job="weir",port="client",reason="expired"}', values: '0x55 1x30'}
+      - {series: 'weir_tls_refused_calls_total{job="weir/2",port="client",reason="untrusted"}', values: '0+9x86'}
+      - {series: 'weir_tls_refused_calls_total{job="weir/2",port="peer",reason="expired"}', values: '0+9x86'}
+    alert_rule_test:
+      - alertname: WeirClientCertificateExpired
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: weir}
+            exp_annotations:
+              summary: "Calls are refused because a client's certificate has expired"
+              runbook: deploy/runbook.md#a-workers-certificate-expires
+      - alertname: WeirClientCertificateExpired
+        eval_time: 40m
+        exp_alerts: []
+
+  - name: WeirCallsFailTls, but not one mistake
+    interval: 30s
+    input_series:
+      - {series: 'weir_tls_refused_calls_total{job="weir",port="peer",reason="untrusted"}', values: '0+1x60'}
+      - {series: 'weir_tls_refused_calls_total{job="weir",port="client",reason="plain"}', values: '0x57 1x2'}
+    alert_rule_test:
+      - alertname: WeirCallsFailTls
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, port: peer, reason: untrusted}
+            exp_annotations:
+              summary: "Calls to the peer port keep being refused as untrusted"
+              runbook: deploy/tls.md#refusals
 
   - name: WeirCertificateNotLoaded, but not while files are being replaced
     interval: 30s

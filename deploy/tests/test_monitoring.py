@@ -11,7 +11,7 @@ import yaml
 from support import CHART, DEPLOY, address_of, fetch, run, until
 
 ROOT = DEPLOY.parent
-RULES, RULE_TESTS = CHART / "monitoring/alerts.yaml", DEPLOY / "tests/alerts.yaml"
+RULES, RULE_TESTS = CHART / "monitoring/alerts.yaml", sorted(DEPLOY.glob("tests/alerts*.yaml"))
 DASHBOARD = CHART / "monitoring/dashboard.json"
 ALERTS = [rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]]
 # Panels about what this test's cluster does not have.
@@ -20,8 +20,9 @@ MAY_BE_EMPTY = {"Errors", "Starts in regions, by source", "Certificates expire i
 
 def test_every_alert_passes_a_test():
     run("promtool", "check", "rules", RULES)
-    run("promtool", "test", "rules", RULE_TESTS)
-    assert set(re.findall(r"alertname: (\w+)", RULE_TESTS.read_text())) == {rule["alert"] for rule in ALERTS}
+    run("promtool", "test", "rules", *RULE_TESTS)
+    tested = {name for file in RULE_TESTS for name in re.findall(r"alertname: (\w+)", file.read_text())}
+    assert tested == {rule["alert"] for rule in ALERTS}
 
 
 @pytest.mark.parametrize("rule", ALERTS, ids=lambda rule: rule["alert"])

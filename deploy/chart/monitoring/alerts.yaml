@@ -11,8 +11,53 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           runbook: deploy/runbook.md#a-node-is-lost
 
+      # A pod without an address is no target of Prometheus, so `up` says nothing about it. The other nodes do.
+      - alert: WeirMemberMissing
+        expr: |
+          max by (job) (weir_members_unreachable) > 0
+          unless max by (job) (weir_members_unreachable) <= sum by (job) (1 - up{job=~"weir(/.+)?"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Members that do not answer the others: {{ $value }}"
+          runbook: deploy/runbook.md#a-member-does-not-come-up
+
+      - alert: WeirMemberNotJoined
+        expr: min by (job) (weir_members{state="invited"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Members that were invited and have not joined: {{ $value }}"
+          runbook: deploy/runbook.md#a-member-does-not-come-up
+
+      # For a pod that no node knows of yet. It needs kube-state-metrics, which names the containers of a pod that is
+      # not scheduled only by their requests.
+      - alert: WeirPodPending
+        expr: |
+          max by (namespace, pod) (kube_pod_status_phase{phase="Pending"}) == 1
+          and on (namespace, pod)
+          (kube_pod_container_resource_requests{container="weir"} or kube_pod_container_info{container="weir"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The pod {{ $labels.namespace }}/{{ $labels.pod }} does not start"
+          runbook: deploy/runbook.md#a-member-does-not-come-up
+
+      - alert: WeirMemberNotScraped
+        expr: |
+          min by (job) (weir_members{state="active"}) - count by (job) (up{job=~"weir(/.+)?"}) > 0
+          unless max by (job) (weir_members_unreachable) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Members that run and are not scraped: {{ $value }}"
+          runbook: deploy/runbook.md#a-member-is-not-scraped
+
+      # A cluster whose targets have all vanished is remembered for an hour.
       - alert: WeirClusterDown
-        expr: max by (job) (up{job=~"weir(/.+)?"}) == 0 or absent(up{job=~"weir(/.+)?"})
+        expr: |
+          max by (job) (max_over_time(up{job=~"weir(/.+)?"}[1h])) unless max by (job) (up{job=~"weir(/.+)?"}) == 1
+          or absent_over_time(up{job=~"weir(/.+)?"}[1h])
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -121,13 +166,55 @@ groups:
           summary: "Over 10 % of the grants of {{ $labels.target }} come too late"
           runbook: deploy/runbook.md#grants-come-too-late
 
+      # A node says when a renewal is overdue, by the certificate's lifetime. The second part is for older nodes.
       - alert: WeirCertificateExpires
-        expr: min by (job, instance) (weir_tls_expiry_timestamp_seconds) - time() < 14 * 86400
-        for: 5m
+        expr: |
+          min by (job, instance) (weir_tls_renewal_overdue_timestamp_seconds) < time()
+          or (
+            min by (job, instance) (weir_tls_expiry_timestamp_seconds) - time() < 14 * 86400
+            unless on (job, instance) weir_tls_renewal_overdue_timestamp_seconds
+          )
+        for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} expires within 14 days"
-          runbook: deploy/tls.md#renewal
+          summary: "The certificate of {{ $labels.instance }}, or its authority, is overdue for renewal"
+          runbook: deploy/runbook.md#a-nodes-certificate-expires
+
+      - alert: WeirCertificateExpired
+        expr: min by (job, instance) (weir_tls_expiry_timestamp_seconds{file="cert"}) < time()
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} has expired"
+          runbook: deploy/runbook.md#a-nodes-certificate-expires
+
+      # Other clients than Weir's keep a connection after a renewal, so a shorter wait would fire with every short-lived
+      # certificate.
+      - alert: WeirClientCertificateExpires
+        expr: max by (job) (weir_tls_overdue_clients) > 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients whose certificates are overdue for renewal: {{ $value }}"
+          runbook: deploy/runbook.md#a-workers-certificate-expires
+
+      # One refusal is enough: a worker may crash on it, or call only now and then.
+      - alert: WeirClientCertificateExpired
+        expr: sum by (job) (increase(weir_tls_refused_calls_total{port="client",reason="expired"}[10m])) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Calls are refused because a client's certificate has expired"
+          runbook: deploy/runbook.md#a-workers-certificate-expires
+
+      # These calls are refused before they are read, so WeirCallsDenied does not count them.
+      - alert: WeirCallsFailTls
+        expr: sum by (job, port, reason) (rate(weir_tls_refused_calls_total{reason!="expired"}[2m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Calls to the {{ $labels.port }} port keep being refused as {{ $labels.reason }}"
+          runbook: deploy/tls.md#refusals
 
       - alert: WeirCertificateNotLoaded
         expr: weir_tls_reload_failing == 1
