@@ -40,15 +40,8 @@ async fn a_mistake_is_explained_alike_at_the_start_and_to_both_sides() {
     ssl.issue("deep", "last", AUTHORITY, "");
     ssl.issue("team", "root", &constrained("DNS:team.test"), "");
     ssl.issue("spiffe", "root", &constrained("URI:team.test"), "");
-    ssl.issue(
-        "units",
-        "root",
-        &constrained("dirName:unit\n[unit]\nO=Team"),
-        "",
-    );
-    let node = ssl
-        .node("root.crt", "node.crt middle.crt", "node.key")
-        .unwrap();
+    ssl.issue("units", "root", &constrained("dirName:unit\n[unit]\nO=Team"), "");
+    let node = ssl.node("root.crt", "node.crt middle.crt", "node.key").unwrap();
     let with = |more| format!("{NODE}{more}");
     let early = "-startdate 21000101000000Z -enddate 21010101000000Z";
     for (issuers, extensions, flags, words) in [
@@ -66,17 +59,9 @@ async fn a_mistake_is_explained_alike_at_the_start_and_to_both_sides() {
         ("spiffe", with(",URI:spiffe://team.test/a"), "", "constraints on URIs"),
         ("units", with(""), "", "constraints on directory names"),
     ] {
-        ssl.issue(
-            "odd",
-            issuers.split(' ').next().unwrap(),
-            &extensions,
-            flags,
-        );
+        ssl.issue("odd", issuers.split(' ').next().unwrap(), &extensions, flags);
         let chain = format!("odd.crt {}.crt", issuers.replace(' ', ".crt "));
-        let error = ssl
-            .node("root.crt", &chain, "odd.key")
-            .expect_err(words)
-            .to_string();
+        let error = ssl.node("root.crt", &chain, "odd.key").expect_err(words).to_string();
         says(error.split_once("must be").unwrap().1, words);
         let odd = client(&ssl, &chain, "odd.key");
         assert!(odd.warnings().concat().contains(words), "{words}");
@@ -88,15 +73,9 @@ async fn a_mistake_is_explained_alike_at_the_start_and_to_both_sides() {
         assert!(connection.claimed().is_some());
         let (accepted, why) = meet(&odd, &node).await;
         says(why.unwrap(), words);
-        says(
-            accepted.err().unwrap(),
-            "does not accept this side's certificate",
-        );
+        says(accepted.err().unwrap(), "does not accept this side's certificate");
     }
-    let missing = ssl
-        .node("root.crt", "node.crt", "node.key")
-        .unwrap_err()
-        .to_string();
+    let missing = ssl.node("root.crt", "node.crt", "node.key").unwrap_err().to_string();
     assert!(
         missing.contains("the issuer that is missing is \"CN=middle\""),
         "{missing}"
