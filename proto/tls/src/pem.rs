@@ -115,10 +115,11 @@ fn blocks(text: &str) -> Vec<Found> {
 fn block(text: &str) -> Option<(Vec<Item>, &str)> {
     let (label, rest) = text.split_once(DASHES)?;
     let (body, rest) = rest.split_once(END)?;
+    let (closing, after) = rest.split_once(DASHES)?;
     // If the END line is cut off, the next dashes are another block's.
-    let (_, after) = rest
-        .split_once(DASHES)
-        .filter(|(it, _)| !has_fragment(it))?;
+    if !closing.split_whitespace().eq(label.split_whitespace()) {
+        return None;
+    }
     let label = label.split_whitespace().collect::<Vec<_>>().join(" ");
     let other = |kind| vec![Item::Other(kind)];
     let der = || base64(body).filter(|it| !it.is_empty());

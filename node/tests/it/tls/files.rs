@@ -113,7 +113,7 @@ async fn a_file_that_cannot_be_used_is_named_with_its_remedy_to_nodes_and_client
         (ca, b"<html>404</html>".to_vec(), "no line that begins with"),
         (ca, format!("{root}{}", &root[..200]).into(), "cut off or damaged"),
         (ca, format!("{}\n{root}", &root[..200]).into(), "cut off or damaged"),
-        (ca, format!("{}{headless}", &root[..root.len() - 9]).into(), "cut off or damaged"),
+        (ca, format!("{}{}", &root[..root.len() - 9], &root[200..]).into(), "cut off or damaged"),
         (ca, format!("{root}{headless}").into(), "without a BEGIN line"),
         (ca, [cat("root.crt"), ssl.run("x509 -outform DER -in middle.crt")].concat(), "without a BEGIN line"),
         (ca, format!("# {}", root.replace('\n', "\n# ")).into(), "commented out"),
