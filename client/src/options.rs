@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::transport::{Channel, Endpoint};
+use weir_proto::address::{Address, AddressError, url};
 
 /// Makes the connection to one node. Tests and simulations supply their own. It must not block, so connect
 /// lazily.
@@ -177,7 +178,7 @@ impl Options {
                 seed: seed.clone(),
                 reason,
             };
-            check_seed(seed).map_err(|reason| wrong(reason.to_owned()))?;
+            check_seed(seed).map_err(wrong)?;
             endpoint_of(seed).map_err(|reason| wrong(reason.to_string()))?;
         }
         let tries = TRY_TIMEOUT_MIN..=TRY_TIMEOUT_MAX;
@@ -230,25 +231,17 @@ pub(crate) fn endpoint_of(address: &str) -> Result<Endpoint, tonic::transport::E
     if address.contains("://") {
         Endpoint::from_shared(address.to_owned())
     } else {
-        Endpoint::from_shared(format!("http://{address}"))
+        Endpoint::from_shared(url(address))
     }
 }
 
-fn check_seed(seed: &str) -> Result<(), &'static str> {
-    let address = match seed.split_once("://") {
-        None => seed,
-        Some(("http", address)) => address,
-        Some(_) => {
-            return Err("only http:// is supported; for TLS, leave out the scheme and set `ca`");
-        }
-    };
-    let (host, port) = address.rsplit_once(':').ok_or("it has no port")?;
-    if host.is_empty() || host.contains('/') {
-        return Err("it has no host");
-    }
-    match port.parse::<u16>() {
-        Ok(0) | Err(_) => Err("its port is not a number from 1 to 65535"),
+fn check_seed(seed: &str) -> Result<(), String> {
+    match Address::parse(seed.strip_prefix("http://").unwrap_or(seed)) {
         Ok(_) => Ok(()),
+        Err(AddressError::Scheme) => {
+            Err("only http:// is supported; for TLS, leave out the scheme and set `ca`".to_owned())
+        }
+        Err(error) => Err(error.to_string()),
     }
 }
 
@@ -316,6 +309,9 @@ mod tests {
             "a:65536",
             "http://a/b:1",
             "https://a:1",
+            "::1:7400",
+            "10.0.0.256:7400",
+            "weir-0..svc:7400",
         ] {
             let checked = Options::new([seed]).check();
             assert!(matches!(checked, Err(OptionsError::Seed { .. })), "{seed}");

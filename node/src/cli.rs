@@ -6,7 +6,9 @@ mod membership;
 pub mod restore;
 
 use self::membership::MembershipArgs;
-use crate::config::{Config, ConfigError, LogFormat, Overlay, TlsMode, env_overlay, file_overlay};
+use crate::config::{
+    Config, ConfigError, LogFormat, Overlay, Stated, TlsMode, env_overlay, file_overlay,
+};
 use crate::exit::Exit;
 use crate::files::{TooFewFiles, connections_max, raise_limit};
 use crate::full_disk::FullDisk;
@@ -191,6 +193,7 @@ async fn try_serve(
     let peer = bind("listen.peer", &listen.peer, may_expose).await?;
     let admin = bind("listen.admin", &listen.admin, may_expose).await?;
     let joins = !config.membership.join.is_empty();
+    let stated = Stated::new(&config, &provenance);
     let starting = Server::start(Parts {
         config,
         client: tcp(client),
@@ -207,6 +210,7 @@ async fn try_serve(
         // A node that joins may wait long for its cluster.
         () = &mut stop, if joins => return Ok(Ended::Stopped),
     };
+    tokio::spawn(stated.warn_of_overruled(server.shards().groups().clone()));
     let stop = systemd::report_until(stop, server.readiness());
     let ended = server.run(stop).await;
     if let Some(exporter) = exporter {

@@ -1,9 +1,12 @@
 //! A node's configuration: defaults, overridden by a file, then the environment, then flags.
 
+mod address;
+mod founding;
 pub mod home;
 mod membership;
 mod otel;
 mod overlay;
+mod overruled;
 mod provenance;
 mod settings;
 #[cfg(test)]
@@ -15,9 +18,12 @@ pub use self::overlay::{ConfigError, Overlay, env_overlay, file_overlay};
 pub use self::provenance::Provenance;
 pub use self::tls::{TlsConfig, TlsMode};
 
+pub(crate) use self::founding::Purpose;
+pub(crate) use self::overruled::Stated;
+
 use crate::trace::filter;
 use serde::Deserialize;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use weir_admission::limits::NAME_BYTES_MAX;
 use weir_raft::limits::SHARDS_MAX;
@@ -26,8 +32,6 @@ use weir_raft::{FeatureLevel, NodeId, Retention, Timing};
 /// The documented example that `weir server --print-default-config` prints. It is also the source of the defaults.
 pub const DEFAULT_CONFIG: &str = include_str!("config/default.toml");
 
-/// Allowed numbers of founders. An even one would tolerate no more failures than one node fewer.
-const MEMBER_COUNTS: [usize; 3] = [1, 3, 5];
 /// Range of `raft.heartbeat_ms`.
 const HEARTBEAT_MS: std::ops::RangeInclusive<u64> = 10..=10_000;
 /// Longest `raft.election_max_ms`.
@@ -138,7 +142,8 @@ pub enum LogFormat {
 }
 
 impl Config {
-    /// Merges overlays over the defaults, later ones over earlier ones, and validates the result.
+    /// Merges overlays over the defaults, later ones over earlier ones, and validates the result. The rules for
+    /// founding a cluster apply unless the node joins, or its data directory belongs to a cluster that keeps its members.
     pub fn from_overlays(
         overlays: impl IntoIterator<Item = Overlay>,
     ) -> Result<Config, ConfigError> {
@@ -149,11 +154,19 @@ impl Config {
     pub fn with_provenance(
         overlays: impl IntoIterator<Item = Overlay>,
     ) -> Result<(Config, Provenance), ConfigError> {
+        Config::read(overlays, Purpose::Serve)
+    }
+
+    /// Like [`Config::with_provenance`], for any command.
+    pub(crate) fn read(
+        overlays: impl IntoIterator<Item = Overlay>,
+        purpose: Purpose,
+    ) -> Result<(Config, Provenance), ConfigError> {
         let mut all = Overlay::default();
         for overlay in overlays {
             all.merge(overlay);
         }
-        all.into_config()
+        all.into_config(purpose)
     }
 
     /// The part of the configuration that replication needs.
@@ -182,7 +195,6 @@ impl Config {
     /// The first rule that is violated, as key and message.
     fn check(&self) -> Result<(), (String, String)> {
         self.check_cluster()?;
-        self.check_members()?;
         self.check_membership()?;
         self.check_raft()?;
         self.check_history()?;
@@ -213,39 +225,6 @@ impl Config {
             "node.data_dir",
             || "must not be empty".into(),
         )
-    }
-
-    fn check_members(&self) -> Result<(), (String, String)> {
-        rule(
-            MEMBER_COUNTS.contains(&self.members.len()),
-            "cluster.member",
-            || format!("must be 1, 3 or 5 members, has {}", self.members.len()),
-        )?;
-        rule(self.members.contains_key(&self.node), "node.id", || {
-            let known: Vec<String> = self.members.keys().map(NodeId::to_string).collect();
-            format!(
-                "must be one of the members ({}), is {}; other nodes need --join",
-                known.join(", "),
-                self.node
-            )
-        })?;
-        let mut seen = BTreeSet::new();
-        for (id, member) in &self.members {
-            for (kind, address) in member.iter() {
-                let key = format!("cluster.member[id={id}].{kind}");
-                check_address(&key, address)?;
-                rule(names_port(address), &key, || {
-                    format!("must name the port, is {address:?}")
-                })?;
-                rule(seen.insert(address), &key, || {
-                    format!("{address:?} is used twice")
-                })?;
-            }
-        }
-        for (kind, address) in self.listen.iter() {
-            check_address(&format!("listen.{kind}"), address)?;
-        }
-        Ok(())
     }
 
     fn check_history(&self) -> Result<(), (String, String)> {
@@ -320,6 +299,15 @@ impl Member {
             ("admin", &self.admin),
         ]
     }
+
+    /// See [`Member::iter`].
+    fn iter_mut(&mut self) -> [(&'static str, &mut String); 3] {
+        [
+            ("client", &mut self.client),
+            ("peer", &mut self.peer),
+            ("admin", &mut self.admin),
+        ]
+    }
 }
 
 fn rule(holds: bool, key: &str, sentence: impl FnOnce() -> String) -> Result<(), (String, String)> {
@@ -328,25 +316,6 @@ fn rule(holds: bool, key: &str, sentence: impl FnOnce() -> String) -> Result<(),
     } else {
         Err((key.to_owned(), sentence()))
     }
-}
-
-fn check_address(key: &str, address: &str) -> Result<(), (String, String)> {
-    rule(is_address(address), key, || {
-        format!("must be host:port, is {address:?}")
-    })
-}
-
-/// True for `host:port` with a numeric port.
-fn is_address(address: &str) -> bool {
-    let is_of_host = |it: char| it.is_ascii_alphanumeric() || "-._:[]%".contains(it);
-    address.rsplit_once(':').is_some_and(|(host, port)| {
-        !host.is_empty() && host.chars().all(is_of_host) && port.parse::<u16>().is_ok()
-    })
-}
-
-/// False for port 0, which only a listener can have.
-fn names_port(address: &str) -> bool {
-    !address.trim_end_matches('0').ends_with(':')
 }
 
 /// True for a URL that spans can be exported to.

@@ -4,6 +4,7 @@
 //! checks all requests, [`error`] is the table of errors, [`frame`] writes and reads the frames of sessions, and
 //! [`stored`] encodes what outlives a process.
 
+pub mod address;
 mod codec;
 pub mod convert;
 pub mod error;

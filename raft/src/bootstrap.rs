@@ -137,24 +137,29 @@ fn check_members(Config { node, members, .. }: &Config) -> Result<(), String> {
     if !members.contains_key(node) {
         return Err(format!("node {node} is not among the members"));
     }
-    if members.len() > FOUNDERS_MAX {
-        return Err(format!(
-            "{} members are too many, at most {FOUNDERS_MAX}",
-            members.len()
-        ));
-    }
     if let Some(zero) = members.keys().find(|member| member.0 == 0) {
         return Err(format!("node numbers start at 1, not {zero}"));
+    }
+    members
+        .values()
+        .try_for_each(Profile::check)
+        .map_err(|error| error.to_string())
+}
+
+/// Validates the list of founders. Once there is a catalog, that has the members, and these rules no longer apply.
+pub(crate) fn check_founders(Config { members, .. }: &Config) -> Result<(), String> {
+    if members.len() > FOUNDERS_MAX {
+        return Err(format!(
+            "{} founders are too many, at most {FOUNDERS_MAX}; start the others with --join",
+            members.len()
+        ));
     }
     let mut addresses: Vec<&String> = members.values().map(|profile| &profile.peer).collect();
     addresses.sort_unstable();
     if let Some([address, _]) = addresses.array_windows().find(|[one, other]| one == other) {
         return Err(format!("two members have the address {address}"));
     }
-    members
-        .values()
-        .try_for_each(Profile::check)
-        .map_err(|error| error.to_string())
+    Ok(())
 }
 
 #[cfg(test)]
@@ -266,13 +271,6 @@ mod tests {
             ),
             (
                 Config {
-                    members: members(8),
-                    ..config()
-                },
-                "too many",
-            ),
-            (
-                Config {
                     shards: 0,
                     ..config()
                 },
@@ -298,10 +296,21 @@ mod tests {
             let error = check(&config).unwrap_err();
             assert!(error.contains(word), "{error}");
         }
+    }
+
+    #[test]
+    fn rules_for_founders_apply_only_at_the_founding() {
+        let many = Config {
+            members: members(8),
+            ..config()
+        };
         let mut twice = config();
         twice
             .members
             .insert(NodeId(3), Profile::at("10.0.0.1:7401"));
-        assert!(check(&twice).unwrap_err().contains("address"));
+        for (config, word) in [(many, "too many"), (twice, "address")] {
+            assert_eq!(check(&config), Ok(()));
+            assert!(check_founders(&config).unwrap_err().contains(word));
+        }
     }
 }

@@ -67,6 +67,11 @@ impl Config {
         }
     }
 
+    /// The [lineage](crate::Identity::cluster_id) of the cluster that this configuration founds.
+    pub fn lineage(&self) -> String {
+        crate::bootstrap::cluster_id(self)
+    }
+
     /// What this node says about itself.
     pub(crate) fn profile(&self) -> Profile {
         self.members.get(&self.node).cloned().unwrap_or_default()

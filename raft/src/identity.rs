@@ -36,6 +36,9 @@ pub(crate) const NAME: &str = "identity";
 pub(crate) const LOCK: &str = "lock";
 /// Hex digits of a cluster id.
 const CLUSTER_DIGITS: usize = 32;
+/// What to do with a node whose directory is of no use.
+const REPLACE: &str = "treat it as lost, as deploy/runbook.md describes: run `weir ctl member replace` with its id, and \
+                       start it with --join on an empty directory";
 
 /// The identity of a node: cluster, number and shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,13 +101,22 @@ pub enum IdentityError {
         source: io::Error,
     },
     /// Another process has the directory open.
-    #[error("{path}: another process uses this data directory", path = path.display())]
+    #[error(
+        "{path}: another process uses this data directory; stop it first, or give each node a directory of its own with \
+         --data-dir",
+        path = path.display()
+    )]
     Locked {
         /// The lock file.
         path: PathBuf,
     },
     /// The directory has data but no identity file.
-    #[error("{path} is missing, but there is {data}", path = path.display(), data = data.display())]
+    #[error(
+        "{path} is missing, but there is {data}; check --data-dir. If `weir restore` or `weir recover` was interrupted \
+         here, empty the directory and run it again. Otherwise {REPLACE}",
+        path = path.display(),
+        data = data.display()
+    )]
     Missing {
         /// The identity file.
         path: PathBuf,
@@ -114,7 +126,7 @@ pub enum IdentityError {
     /// The directory was in use, but its log is gone. Treat the node as lost: see `deploy/runbook.md`.
     #[error(
         "{path} and the log are missing: the node has lost its votes and acknowledged entries and must not vote again; \
-         treat it as lost, as deploy/runbook.md describes",
+         {REPLACE}",
         path = path.display()
     )]
     LogMissing {
@@ -138,7 +150,10 @@ pub enum IdentityError {
         why: String,
     },
     /// The directory was written by a newer version.
-    #[error("{path}: format {found}; this version reads {newest}", path = path.display())]
+    #[error(
+        "{path}: format {found}; this version reads {newest}; start the node with the newer program that wrote it",
+        path = path.display()
+    )]
     Format {
         /// The identity file.
         path: PathBuf,
@@ -148,7 +163,11 @@ pub enum IdentityError {
         newest: u32,
     },
     /// The directory belongs to another node or cluster.
-    #[error("{path}: of {what} {found}, expected {expected}", path = path.display())]
+    #[error(
+        "{path}: of {what} {found}, expected {expected}; {remedy}, or name another directory with --data-dir",
+        path = path.display(),
+        remedy = remedy_for_other(what, found)
+    )]
     Other {
         /// The identity file.
         path: PathBuf,
@@ -159,6 +178,15 @@ pub enum IdentityError {
         /// The configured value.
         expected: String,
     },
+}
+
+/// What lets a node start on a directory in which `what` is `found`.
+fn remedy_for_other(what: &str, found: &str) -> String {
+    if what == "node" {
+        return format!("start it with --node-id {found}");
+    }
+    "start it with the cluster.name, cluster.shards and cluster.member of the founding, or with --join if it was joining"
+        .to_owned()
 }
 
 /// This node's data directory, locked against other processes until dropped.
@@ -241,7 +269,10 @@ fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<(Identity, u32)>, Identity
             found,
             newest: SEALED,
         }),
-        Ok(Err(ParseError::Damaged(why))) => Err(IdentityError::Unreadable { path, why }),
+        Ok(Err(ParseError::Damaged(why))) => Err(IdentityError::Unreadable {
+            path,
+            why: format!("{why}; {REPLACE}"),
+        }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(IdentityError::Io { path, source }),
     }

@@ -16,6 +16,7 @@ pub mod catalog;
 mod cluster_time;
 mod config;
 mod consensus;
+mod contents;
 mod cores;
 pub mod disk;
 mod dismissal;
@@ -34,6 +35,7 @@ pub mod limits;
 pub mod log;
 mod machine;
 mod old_copies;
+mod other_clusters;
 mod peer;
 mod placement;
 mod proposals;
@@ -63,6 +65,7 @@ pub mod seam {
 }
 
 pub use config::{Config, NodeId, Retention, Timing};
+pub use contents::Contents;
 pub use failure::Failure;
 pub use founding::{Raise, RaiseError};
 pub use group::{Group, UpgradeError};

@@ -100,6 +100,11 @@ pub const SEEK_EVERY: Duration = Duration::from_secs(1);
 /// Time after its start in which a sole founder gives way to the cluster that it founded before: many greetings, and too short
 /// to have stored much.
 pub const FOUNDING_CONTESTED_WITHIN: Duration = Duration::from_secs(10);
+/// Time for which a restored node waits for a later copy of its cluster to stop, before it stops itself: several rounds in
+/// which that copy asks for others.
+pub const RESTORED_COPY_STOPS_WITHIN: Duration = Duration::from_secs(8);
+/// Time for a node to say which cluster it belongs to. A restored node's start may wait this long.
+pub const INQUIRY_WITHIN: Duration = Duration::from_secs(2);
 /// Time for which a node tries to join. Then it exits, so that whatever started it shows the trouble.
 pub const JOIN_WITHIN: Duration = Duration::from_secs(60);
 

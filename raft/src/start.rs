@@ -15,6 +15,7 @@ use crate::limits::{SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_GROUP_BYTES_MIN};
 use crate::log::{GroupLog, LogOptions, LogStore, OpenError};
 use crate::machine::{Machine, ShardMachine};
 use crate::old_copies::OldCopies;
+use crate::other_clusters::OtherClusters;
 use crate::peer::{ForcedPurge, Greeter, Links, PeerIdentity, endpoint, join};
 use crate::placement::schedule;
 use crate::replica::{Replica, SnapshotInterval};
@@ -108,6 +109,13 @@ async fn identify(config: &Config, host: &Host) -> Result<(Identity, bool), Star
         ));
     }
     if config.join.is_empty() || found.as_ref() == Some(&as_founder) {
+        bootstrap::check_founders(config).map_err(StartError::Config)?;
+        if !config.join.is_empty() {
+            tracing::warn!(
+                "cluster.join is not used: this data directory was begun with the founders in cluster.member, and stays \
+                 with them; to join another cluster, start the node on an empty directory"
+            );
+        }
         return Ok((as_founder, false));
     }
     // A join that was interrupted.
@@ -131,15 +139,9 @@ fn check_founder(
     found: &Identity,
     catalog: &Catalog,
 ) -> Result<(), IdentityError> {
-    if !catalog
-        .members
-        .get(&found.node)
-        .is_some_and(|member| member.founder)
-    {
-        return Ok(());
-    }
-    if !config.join.is_empty() {
-        tracing::warn!(cluster = %catalog.id, "this directory has founded a cluster, and stays in it; only an empty one joins another");
+    let member = catalog.members.get(&found.node);
+    // The configuration of a node that joins need not describe its cluster.
+    if !member.is_some_and(|member| member.founder) || !config.join.is_empty() {
         return Ok(());
     }
     let describe = |name: &str, shards: u32| format!("{name:?} with {shards} shards");
@@ -226,10 +228,19 @@ impl Starter {
             .clone()
             .filter_map(|shard| self.log.group(shard))
             .any(|log| log.range().end > 0);
+        let others = OtherClusters {
+            config: Arc::clone(&config),
+            connector: host.connector.clone(),
+            lineage: self.identity.cluster_id.clone(),
+            catalog: links.catalog().clone(),
+        };
+        others.check().await.map_err(StartError::Config)?;
         if joins {
             if has_data {
                 return Err(StartError::Config(
-                    "only an empty data directory can join a cluster".to_owned(),
+                    "cluster.join: only an empty data directory can join a cluster; start the node without --join to \
+                     keep its data, or name an empty directory with --data-dir"
+                        .to_owned(),
                 ));
             }
             let accepted =
@@ -248,6 +259,9 @@ impl Starter {
         let mut groups = Vec::new();
         for shard in shards {
             groups.push(self.start_shard(shard, &catalog).await?);
+        }
+        if !joins {
+            self.spawn(others.run(self.failure.clone()));
         }
         Ok((
             Founder {

@@ -3,22 +3,23 @@
 //! Both read everything and print what they found before they write anything.
 
 mod findings;
+mod source;
 
 use self::findings::Findings;
 use super::{ServerArgs, block_on, overlays};
-use crate::config::{Config, ConfigError};
+use crate::config::{Config, ConfigError, Purpose, Stated};
 use crate::exit::Exit;
 use crate::plural::named;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use weir_admission::{Micros, Rules, ShardId, State};
-use weir_raft::Host;
 use weir_raft::backup::{NewCluster, Remains, RestoreError};
+use weir_raft::{Host, IdentityError};
 
 /// Arguments of `weir restore`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RestoreArgs {
-    /// A file written by `weir ctl backup`.
+    /// A file written by `weir ctl backup`, a pipe, or - for standard input.
     file: PathBuf,
     /// Check the file and show what would be restored, without writing anything.
     #[arg(long)]
@@ -33,7 +34,7 @@ pub struct RecoverArgs {
     /// The data directories of all surviving nodes, as they were when the nodes stopped.
     #[arg(value_name = "DIR", required = true)]
     survivors: Vec<PathBuf>,
-    /// A backup, for shards of which no survivor has a newer copy.
+    /// A backup, for shards of which no survivor has a newer copy; - for standard input.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
     /// Shards of which there is no copy, and which begin empty: their targets and use are lost. Separate with commas.
@@ -80,9 +81,15 @@ enum Error {
     Config(#[from] ConfigError),
     #[error(transparent)]
     Restore(#[from] RestoreError),
+    #[error(transparent)]
+    Source(#[from] source::Error),
+    #[error("{0}; a directory that cannot be read can be left out of `weir recover`")]
+    Survivor(RestoreError),
     #[error("there is no copy of {}: name more directories, or use --backup or --abandon", named("shard", .0))]
     NoCopy(Vec<u32>),
-    #[error("--abandon: shard {0} is not among those without a copy")]
+    #[error(
+        "--abandon: shard {0} is not among those without a copy; name only those that have lost \"everything\""
+    )]
     NotLost(u32),
     #[error(
         "nothing was written; stop every node of the old cluster for good, then run this again with --yes"
@@ -95,12 +102,28 @@ enum Error {
 impl Error {
     fn exit(&self) -> Exit {
         match self {
+            Error::Source(error) => error.exit(),
             Error::Config(_)
             | Error::NotLost(_)
             | Error::Restore(RestoreError::Unfit { .. } | RestoreError::Setup(_)) => Exit::Usage,
-            Error::Restore(_) | Error::NoCopy(_) | Error::NotConfirmed | Error::Output(_) => {
-                Exit::Failed
-            }
+            Error::Restore(_)
+            | Error::Survivor(_)
+            | Error::NoCopy(_)
+            | Error::NotConfirmed
+            | Error::Output(_) => Exit::Failed,
+        }
+    }
+
+    /// An error from reading the survivors. Those about damage were worded for a node that starts.
+    fn of_survivor(error: RestoreError) -> Error {
+        match error {
+            RestoreError::Identity(IdentityError::Locked { .. })
+            | RestoreError::Unfit { .. }
+            | RestoreError::Setup(_) => Error::Restore(error),
+            RestoreError::Identity(_)
+            | RestoreError::Io { .. }
+            | RestoreError::Log(_)
+            | RestoreError::Snapshot(_) => Error::Survivor(error),
         }
     }
 }
@@ -116,17 +139,34 @@ fn run(command: &str, args: &RecoverArgs) -> Exit {
 }
 
 async fn try_run(command: &str, args: &RecoverArgs) -> Result<(), Error> {
-    let (config, _) = Config::with_provenance(overlays(&args.common.node)?)?;
+    let (config, provenance) = Config::read(overlays(&args.common.node)?, Purpose::Restore)?;
+    let stated = Stated::new(&config, &provenance);
     let (config, host) = (config.raft(), Host::real());
     let per_max = args.common.trust_above.unwrap_or(Micros::MAX);
-    let remains = Remains::open(&config, &host, args.backup.as_deref(), &args.survivors).await?;
+    let open = |path| source::open(path, &config.data_dir);
+    let backup = args.backup.as_deref().map(open).transpose()?;
+    let remains = Remains::with_backup(&config, &host, backup, &args.survivors)
+        .await
+        .map_err(Error::of_survivor)?;
     let shards = (0..remains.head().shards).map(ShardId);
 
     let mut findings = Findings::new(remains.head(), (host.wall)(), per_max);
     for shard in shards.clone() {
-        findings.add(shard, remains.newest(shard).await?.as_ref());
+        let copy = remains.newest(shard).await.map_err(Error::of_survivor)?;
+        findings.add(shard, copy.as_ref());
     }
     writeln!(io::stdout(), "{findings}")?;
+    let mut warnings = provenance.warnings().to_vec();
+    warnings.extend(stated.overruled_by_backup(remains.head()));
+    warnings.extend(unused_flags(&args.common.node));
+    if !args.yes
+        && let Err(error) = NewCluster::check(&config, &host, remains.head())
+    {
+        warnings.push(format!("writing the new cluster would fail: {error}"));
+    }
+    for warning in warnings {
+        eprintln!("warning: {warning}");
+    }
     check_abandoned(&findings.lost, &args.abandon)?;
     match (args.yes, args.survivors.is_empty()) {
         (true, _) => {}
@@ -152,8 +192,23 @@ async fn try_run(command: &str, args: &RecoverArgs) -> Result<(), Error> {
     let (node, dir) = (config.node, config.data_dir.display());
     Ok(writeln!(
         io::stdout(),
-        "wrote node {node} of the new cluster {id} to {dir}\nstart it, then the others on empty directories with --join"
+        "wrote node {node} of the new cluster {id} to {dir}\n\
+         start it, then the others on empty directories with --join\n\
+         do not {command} on them too: each would be a cluster of its own, and grant every cap in full"
     )?)
+}
+
+/// Warnings of flags that concern only a running node. They are accepted, so that one set of flags serves both commands.
+fn unused_flags(node: &ServerArgs) -> impl Iterator<Item = String> + use<> {
+    let given = [
+        ("--log-format", node.log_format.is_some()),
+        ("--otlp-endpoint", node.otlp_endpoint.is_some()),
+        ("--insecure", node.insecure),
+    ];
+    let given = given.into_iter().filter(|(_, is_given)| *is_given);
+    given.map(|(flag, _)| {
+        format!("{flag} is not stored in the data directory; give it to `weir server`")
+    })
 }
 
 /// The operator must name exactly the shards that are lost.

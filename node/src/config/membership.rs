@@ -1,8 +1,7 @@
 //! How a node comes into its cluster, and what it tells the others about itself.
 
-use super::{Config, Member, check_address, rule};
+use super::{Config, Member, rule};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use weir_admission::limits::NAME_BYTES_MAX;
 use weir_raft::catalog::Profile;
 use weir_raft::limits::{MEMBERS_MAX, REPLICAS};
@@ -59,7 +58,7 @@ impl Config {
             join,
             zone,
             region,
-            edge,
+            edge: _,
             replicas,
             feature_level_max,
         } = &self.membership;
@@ -70,17 +69,15 @@ impl Config {
                 join.len()
             )
         })?;
-        for address in join {
-            check_reachable("cluster.join", address)?;
-        }
+        rule(self.members.len() <= MEMBERS_MAX, "cluster.member", || {
+            format!(
+                "must be at most {MEMBERS_MAX} members, has {}",
+                self.members.len()
+            )
+        })?;
         for (key, place) in [("node.zone", zone), ("node.region", region)] {
             check_place(place).map_err(|rule| (key.to_owned(), rule))?;
         }
-        rule(
-            !edge || !join.is_empty() || self.members.len() > 1,
-            "node.edge",
-            || "needs cluster.join: a node without replicas cannot found a cluster".into(),
-        )?;
         if let Some(replicas) = replicas {
             rule(REPLICAS.contains(replicas), "cluster.replicas", || {
                 format!("must be 1, 3 or 5, is {replicas}")
@@ -110,36 +107,4 @@ fn check_place(place: &str) -> Result<(), String> {
             "must be printable ASCII without spaces, is {place:?}"
         ))
     }
-}
-
-/// A node's addresses: those that it `advertises`, and for the rest its entry among the founders.
-pub(super) fn own_addresses(
-    advertises: Member,
-    listed: Member,
-) -> Result<Member, (String, String)> {
-    let choose = |kind: &str, advertised: String, listed: String| {
-        let key = format!("node.{kind}");
-        if advertised.is_empty() {
-            let missing = || format!("must be set, as by --{kind}-address HOST:PORT");
-            rule(!listed.is_empty(), &key, missing).map(|()| listed)
-        } else {
-            check_reachable(&key, &advertised).map(|()| advertised)
-        }
-    };
-    Ok(Member {
-        client: choose("client", advertises.client, listed.client)?,
-        peer: choose("peer", advertises.peer, listed.peer)?,
-        admin: choose("admin", advertises.admin, listed.admin)?,
-    })
-}
-
-/// Refuses what one can listen on, but not connect to.
-fn check_reachable(key: &str, address: &str) -> Result<(), (String, String)> {
-    check_address(key, address)?;
-    let is_any_host = address
-        .parse()
-        .is_ok_and(|it: SocketAddr| it.ip().is_unspecified());
-    rule(!is_any_host && super::names_port(address), key, || {
-        format!("must name one host and port, is {address:?}; wildcards belong under [listen]")
-    })
 }

@@ -1,7 +1,7 @@
 //! The sources of a configuration. Each file, variable and flag becomes a TOML document; their tables are merged key by key.
 
 use super::settings::Settings;
-use super::{Config, DEFAULT_CONFIG, Provenance, otel};
+use super::{Config, DEFAULT_CONFIG, Provenance, Purpose, otel};
 use crate::toml_text;
 use serde::Deserialize as _;
 use serde::de::{IgnoredAny, IntoDeserializer as _};
@@ -15,7 +15,7 @@ use toml::de::{DeTable, DeValue, Error};
 /// Prefix of environment variables that configure a node.
 const ENV_PREFIX: &str = "WEIR__";
 /// The source of what nobody has set.
-const DEFAULTS: &str = "defaults";
+pub(super) const DEFAULTS: &str = "defaults";
 /// The key that OpenTelemetry's variables have a say in.
 const COLLECTOR: &str = "trace.otlp_endpoint";
 
@@ -221,7 +221,7 @@ impl Overlay {
     }
 
     /// The configuration, if every rule holds.
-    pub(super) fn into_config(self) -> Result<(Config, Provenance), ConfigError> {
+    pub(super) fn into_config(self, purpose: Purpose) -> Result<(Config, Provenance), ConfigError> {
         // The other sources were checked when they were read.
         let (mut settings, mut origins) =
             self.over_defaults().map_err(|error| ConfigError::File {
@@ -239,7 +239,7 @@ impl Overlay {
         }
         let sources = Vec::from_iter(self.sources.into_iter().map(|it| it.name)).join(", ");
         let config = settings
-            .into_config(|warning| warnings.push(warning))
+            .into_config(purpose, |warning| warnings.push(warning))
             .map_err(|(key, rule)| ConfigError::Rule { key, rule, sources })?;
         Ok((config, Provenance { origins, warnings }))
     }

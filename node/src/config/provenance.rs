@@ -1,5 +1,6 @@
 //! Where a configuration came from. It is read before there is a log, so this is kept until there is one.
 
+use super::overlay::DEFAULTS;
 use std::collections::BTreeMap;
 
 /// The source of each setting, and what was odd about the sources.
@@ -11,6 +12,18 @@ pub struct Provenance {
 }
 
 impl Provenance {
+    /// True if a file, variable or flag sets `section.key`, even to its default.
+    pub(crate) fn is_set(&self, key: &str) -> bool {
+        self.origins
+            .get(key)
+            .is_some_and(|source| source != DEFAULTS)
+    }
+
+    /// What was odd, for commands that have no log.
+    pub(crate) fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
     /// Logs one line for each source with the keys that it decided, then the warnings.
     pub fn log(&self) {
         let mut by_source: BTreeMap<&str, Vec<&str>> = BTreeMap::new();

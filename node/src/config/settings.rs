@@ -3,12 +3,17 @@
 //! Any key may be missing, so that each source can be checked by itself. The zeros that stand in for missing keys are never
 //! used: `default.toml` sets them all.
 
-use super::membership::{MembershipConfig, own_addresses};
-use super::{Config, HistoryConfig, LogConfig, Member, TlsConfig, TraceConfig, home};
+use super::address::Addresses;
+use super::founding::{self, Purpose};
+use super::membership::MembershipConfig;
+use super::{
+    Config, DEFAULT_CONFIG, HistoryConfig, LogConfig, Member, TlsConfig, TraceConfig, home, rule,
+};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use weir_raft::{FeatureLevel, NodeId};
+use weir_raft::disk::RealDisk;
+use weir_raft::{Contents, FeatureLevel, NodeId};
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -47,7 +52,7 @@ struct ClusterSection {
     member: Vec<MemberSection>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 struct MemberSection {
     id: u64,
@@ -66,27 +71,28 @@ struct RaftSection {
 
 impl Settings {
     /// The configuration, or the first rule that is violated, as key and message.
-    pub(super) fn into_config(self, warn: impl FnOnce(String)) -> Result<Config, (String, String)> {
+    pub(super) fn into_config(
+        mut self,
+        purpose: Purpose,
+        mut warn: impl FnMut(String),
+    ) -> Result<Config, (String, String)> {
         let node = NodeId(self.node.id);
-        let mut members = members(self.cluster.member)?;
-        if !self.cluster.join.is_empty() && !members.contains_key(&node) {
-            members = [(node, Member::default())].into();
-        }
-        if let Some(own) = members.get_mut(&node) {
-            let advertises = Member {
-                client: self.node.client,
-                peer: self.node.peer,
-                admin: self.node.admin,
-            };
-            *own = own_addresses(advertises, own.clone())?;
-        }
-        let if_set = |number: u32| (number > 0).then_some(number);
+        let data_dir = home::expand(&self.node.data_dir, &mut warn)
+            .map_err(|rule| ("node.data_dir".to_owned(), rule))?;
+        let contents = match purpose {
+            Purpose::Serve => Contents::read(&RealDisk, &data_dir),
+            Purpose::Restore => Contents::Empty,
+        };
+        let founds = self.cluster.join.is_empty() && purpose.may_found(&contents);
+        let members = self.take_members(founds, &contents, &mut warn)?;
+        let mut addresses = Addresses::new(node, &contents, &mut warn);
+        addresses.check_seeds(&mut self.cluster.join)?;
         let own = members.get(&node).cloned().unwrap_or_default();
-        let or = |set: String, own| if set.is_empty() { own } else { set };
+        let listen = addresses.listen(self.listen, own)?;
+        let if_set = |number: u32| (number > 0).then_some(number);
         let config = Config {
             node,
-            data_dir: home::expand(&self.node.data_dir, warn)
-                .map_err(|rule| ("node.data_dir".to_owned(), rule))?,
+            data_dir,
             cluster: self.cluster.name,
             shards: self.cluster.shards,
             members,
@@ -98,11 +104,7 @@ impl Settings {
                 replicas: if_set(self.cluster.replicas),
                 feature_level_max: if_set(self.cluster.feature_level_max).map(FeatureLevel),
             },
-            listen: Member {
-                client: or(self.listen.client, own.client),
-                peer: or(self.listen.peer, own.peer),
-                admin: or(self.listen.admin, own.admin),
-            },
+            listen,
             heartbeat_ms: self.raft.heartbeat_ms,
             election_min_ms: self.raft.election_min_ms,
             election_max_ms: self.raft.election_max_ms,
@@ -114,7 +116,58 @@ impl Settings {
             },
         };
         config.check()?;
+        if founds {
+            founding::check(&config)?;
+        }
+        founding::check_edge(&config, &contents)?;
         Ok(config)
+    }
+
+    /// The listed members, with this node at the addresses that it advertises. One that is not listed stands alone.
+    fn take_members(
+        &mut self,
+        founds: bool,
+        contents: &Contents,
+        warn: &mut dyn FnMut(String),
+    ) -> Result<BTreeMap<NodeId, Member>, (String, String)> {
+        let node = NodeId(self.node.id);
+        let list = std::mem::take(&mut self.cluster.member);
+        let defaults = toml::from_str::<Settings>(DEFAULT_CONFIG);
+        let is_default = defaults.is_ok_and(|it| it.cluster.member == list);
+        let mut members = members(list)?;
+        let advertises = Member {
+            client: std::mem::take(&mut self.node.client),
+            peer: std::mem::take(&mut self.node.peer),
+            admin: std::mem::take(&mut self.node.admin),
+        };
+        if !members.contains_key(&node) {
+            let has_addresses = advertises != Member::default();
+            let stands_alone = !self.cluster.join.is_empty() || (!founds && has_addresses);
+            rule(stands_alone, "node.id", || {
+                let known: Vec<String> = members.keys().map(NodeId::to_string).collect();
+                let remedy = if founds {
+                    "other nodes need --join"
+                } else {
+                    "other nodes need --client-address, --peer-address and --admin-address"
+                };
+                format!(
+                    "must be one of the members ({}), is {node}; {remedy}",
+                    known.join(", ")
+                )
+            })?;
+            if !is_default && !members.is_empty() {
+                warn(format!(
+                    "cluster.member is not used, since it does not list node {node}; the cluster keeps its members itself, \
+                     and `weir ctl member list` shows them"
+                ));
+            }
+            members.clear();
+        }
+        let listed_peer = members.get(&node).map(|own| own.peer.clone());
+        if founds && members.len() > 1 && matches!(contents, Contents::Empty) {
+            founding::warn_of_other_peer(&advertises.peer, &listed_peer.unwrap_or_default(), warn);
+        }
+        Addresses::new(node, contents, warn).members(members, advertises)
     }
 }
 

@@ -1,4 +1,5 @@
 use super::*;
+use std::collections::BTreeSet;
 use std::io::Write;
 
 fn config(file: &str, env: &[(&str, &str)]) -> Result<Config, String> {
@@ -172,6 +173,12 @@ const MISTAKES: &[Mistake] = &[
     ("node.id = 9\ncluster.join = ['a:1']", &[], &["node.client: must be set, as by --client-address"]),
     ("cluster.join = ['a']", &[], &["cluster.join: must be host:port"]),
     ("node.peer = '0.0.0.0:7401'", &[], &["node.peer: must name one host and port"]),
+    ("node.client = '::1:7400'", &[], &["node.client: must be host:port", "needs brackets"]),
+    ("node.peer = '[::ffff:0.0.0.0]:7401'", &[], &["node.peer: must name one host and port"]),
+    ("node.client = '127.0.0.1:07401'", &[], &["node.client: ", "is used twice"]),
+    ("", &[("WEIR__NODE__ADMIN", "10.0.0.256:1")], &["node.admin: must be host:port"]),
+    ("cluster.join = ['weir-0..svc:1']", &[], &["cluster.join: must be host:port"]),
+    ("[[cluster.member]]\nid = 1\nclient = '[a]:1'\npeer = 'a:2'\nadmin = 'a:3'", &[], &["cluster.member[id=1].client: must be host:port"]),
     ("node.zone = 'a b'", &[], &["node.zone: must be printable ASCII without spaces"]),
     ("node.edge = true", &[], &["node.edge: needs cluster.join"]),
     ("cluster.replicas = 2", &[], &["cluster.replicas: must be 1, 3 or 5, is 2"]),
@@ -293,22 +300,4 @@ fn a_missing_file_is_named() {
         error.starts_with("/nowhere/weir.toml: No such file"),
         "{error}"
     );
-}
-
-#[test]
-fn only_what_others_can_dial_is_an_address() {
-    let is_dialable = |address| super::is_address(address) && super::names_port(address);
-    for address in ["weir_1.example:7400", "10.0.0.1:80", "[fe80::1%2]:1000"] {
-        assert!(is_dialable(address), "{address}");
-    }
-    for address in [
-        "127.0.0.1 :7410",
-        "a\"b:7410",
-        "a:00",
-        "a:0",
-        "http://a:1",
-        "a",
-    ] {
-        assert!(!is_dialable(address), "{address}");
-    }
 }

@@ -94,7 +94,7 @@ impl ClusterApi {
     /// node.
     async fn query(&self, node: NodeId) -> Option<wire::NodeStatus> {
         let address = self.shards.client_address(node)?;
-        let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
+        let endpoint = Endpoint::from_shared(weir_proto::address::url(&address)).ok()?;
         let channel = (self.connector)(endpoint.connect_timeout(STATUS_WAIT), Some(node));
         let mut client = ClusterServiceClient::new(channel);
         let request = self

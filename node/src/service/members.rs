@@ -15,7 +15,8 @@ use weir_admission::{TargetName, pool_of};
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
 use weir_proto::v1::members_service_server::MembersService;
-use weir_raft::{FeatureLevel, NodeId, Raise, RaiseError};
+use weir_raft::catalog::MemberState;
+use weir_raft::{FeatureLevel, Groups, NodeId, Raise, RaiseError};
 
 /// Serves `MembersService`.
 pub(crate) struct MembersApi(pub(crate) Shards);
@@ -66,6 +67,15 @@ fn node(field: &str, id: u64) -> Result<NodeId, WireError> {
         0 => Err(malformed(field, "must be at least 1".into())),
         id => Ok(NodeId(id)),
     }
+}
+
+/// The first of the nodes called `lost` that is an active member and does not answer. An upgrade that is repeated finds none.
+fn still_members(groups: &Groups, lost: &[u64]) -> Option<NodeId> {
+    let (catalog, answering) = (groups.catalog().get()?, answering(groups));
+    lost.iter().copied().map(NodeId).find(|node| {
+        let state = catalog.members.get(node).map(|member| member.state);
+        state == Some(MemberState::Active) && !answering.contains_key(node)
+    })
 }
 
 fn raise_error(error: RaiseError) -> WireError {
@@ -162,6 +172,13 @@ impl MembersService for MembersApi {
             };
             groups.raise_level(raise).await.map_err(raise_error)?;
             tracing::info!(%principal, level = groups.feature_level().0, "feature level raised");
+        } else if let Some(lost) = still_members(groups, &request.get_ref().lost) {
+            return Err(refused(format!(
+                "the cluster has feature level {} already, so no upgrade removes node {lost}; run \
+                 `weir ctl member remove {lost}` or `weir ctl member replace {lost}`",
+                FeatureLevel::NEWEST
+            ))
+            .into());
         }
         let membership = Some(view(groups));
         Ok(Response::new(wire::UpgradeResponse { membership }))

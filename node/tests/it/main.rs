@@ -27,6 +27,7 @@ mod process;
 mod regions;
 mod road;
 mod session;
+mod settings;
 mod spelling;
 mod start;
 mod stop;

@@ -4,6 +4,7 @@ mod access;
 mod changes;
 mod commands;
 mod handshake;
+mod join;
 mod peers;
 mod rig;
 

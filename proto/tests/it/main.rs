@@ -5,6 +5,7 @@
     reason = "a test that cannot go on has failed; its helpers fail like it"
 )]
 
+mod address;
 mod answer;
 mod convert;
 mod errors;

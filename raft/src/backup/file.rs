@@ -18,6 +18,7 @@ use crate::catalog::{Floor, GroupId, codec};
 use crate::disk::{Disk, DiskFile, Open};
 use crate::limits::{SHARDS_MAX, SNAPSHOT_BYTES};
 use bytes::{Buf, BufMut, Bytes};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use weir_admission::{ShardId, State};
@@ -25,6 +26,8 @@ use weir_admission::{ShardId, State};
 const MAGIC: &[u8] = b"WEIRBACK";
 const FORMAT: u32 = 1;
 const HEADER_BYTES: usize = 60;
+/// Where in a header the length of the body is.
+const LENGTH_AT: usize = 48;
 
 /// The head or one shard.
 #[derive(Debug)]
@@ -121,7 +124,39 @@ impl BackupFile {
     /// # Errors
     /// `Io`, or `Unfit` if it is damaged, incomplete or of a newer format.
     pub fn open(disk: &dyn Disk, path: &Path) -> Result<BackupFile, RestoreError> {
-        let file = disk.open(path, Open::Read).map_err(at(path))?;
+        BackupFile::read(disk.open(path, Open::Read).map_err(at(path))?, path)
+    }
+
+    /// Copies a backup from a stream, which can be read only once, so that [`BackupFile::read`] can check the copy. It stops
+    /// after the first bytes that cannot belong to a backup, so that an endless stream does not fill the disk.
+    ///
+    /// # Errors
+    /// An I/O error.
+    pub fn copy(stream: &mut impl Read, to: &mut impl Write) -> io::Result<()> {
+        // The head, every shard, and what must not follow them.
+        for _ in 0..SHARDS_MAX + 2 {
+            let mut header = Vec::new();
+            stream
+                .by_ref()
+                .take(HEADER_BYTES as u64)
+                .read_to_end(&mut header)?;
+            to.write_all(&header)?;
+            let length = header.get(LENGTH_AT..).and_then(|rest| rest.first_chunk());
+            match length.copied().map(u64::from_le_bytes) {
+                Some(length) if header.starts_with(MAGIC) && length <= SNAPSHOT_BYTES => {
+                    io::copy(&mut stream.by_ref().take(length), to)?;
+                }
+                Some(_) | None => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// Like [`BackupFile::open`], for a file that is open already. Errors call it `path`.
+    ///
+    /// # Errors
+    /// See [`BackupFile::open`].
+    pub fn read(file: Arc<dyn DiskFile>, path: &Path) -> Result<BackupFile, RestoreError> {
         file.drop_cache();
         let mut offset = 0;
         let first = Part::read(&*file, path, &mut offset, GroupId::Catalog)?;

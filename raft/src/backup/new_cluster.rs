@@ -33,21 +33,39 @@ pub struct NewCluster<'a> {
 }
 
 impl<'a> NewCluster<'a> {
+    /// Tells whether [`NewCluster::begin`] would refuse, without writing anything.
+    ///
+    /// # Errors
+    /// See there.
+    pub fn check(config: &Config, host: &Host, old: &Head) -> Result<(), RestoreError> {
+        let (disk, dir) = (&*host.disk, &config.data_dir);
+        check(config, old, wall_us(host)).map_err(RestoreError::Setup)?;
+        let names = disk.list(dir).map_err(at(dir))?;
+        let found = names.first().map(|name| dir.join(name));
+        match found.or(identity::data(disk, dir)?) {
+            Some(file) => Err(unfit(
+                dir,
+                format!(
+                    "node.data_dir must be empty, but there is {}; move its contents aside, or name another directory with \
+                     --data-dir",
+                    file.display()
+                ),
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// Begins the directory of the node of `config`.
     ///
     /// # Errors
     /// The directory is not empty, the node cannot carry a cluster, or its clock is behind the old cluster's.
     pub fn begin(config: &'a Config, host: &'a Host, old: Head) -> Result<Self, RestoreError> {
         let (disk, dir, now_us) = (&*host.disk, &config.data_dir, wall_us(host));
-        check(config, &old, now_us).map_err(RestoreError::Setup)?;
-        let names = disk.list(dir).map_err(at(dir))?;
-        if !names.is_empty() || identity::data(disk, dir)?.is_some() {
-            return Err(unfit(dir, "node.data_dir must be empty"));
-        }
+        NewCluster::check(config, host, &old)?;
         disk.create_dir(dir).map_err(at(dir))?;
         let lock = disk.lock(&dir.join(identity::LOCK)).map_err(at(dir))?;
         Ok(NewCluster {
-            _lock: lock.ok_or_else(|| unfit(dir, "another process uses it"))?,
+            _lock: lock.ok_or_else(|| unfit(dir, "another process uses it; stop that first"))?,
             log: LogStore::open(&LogOptions::of_node(
                 host,
                 config.retention,
@@ -186,7 +204,10 @@ impl<'a> NewCluster<'a> {
 fn check(config: &Config, old: &Head, now_us: u64) -> Result<(), String> {
     bootstrap::check(config)?;
     if config.profile().edge {
-        return Err("node.edge: the first node of a cluster must carry replicas".to_owned());
+        return Err(
+            "node.edge: the first node of a cluster must carry replicas; leave out --edge"
+                .to_owned(),
+        );
     }
     let level = old
         .catalog
@@ -194,7 +215,7 @@ fn check(config: &Config, old: &Head, now_us: u64) -> Result<(), String> {
         .map_or(FeatureLevel::CATALOG, |it| it.level);
     if config.feature_level_max < level {
         return Err(format!(
-            "cluster.feature_level_max: the new cluster has feature level {level}"
+            "cluster.feature_level_max: the new cluster has feature level {level}; leave the key out"
         ));
     }
     let restored_at_us = old

@@ -51,6 +51,19 @@ impl Remains {
         let backup = backup
             .map(|path| BackupFile::open(&*host.disk, path))
             .transpose()?;
+        Remains::with_backup(config, host, backup, directories).await
+    }
+
+    /// Like [`Remains::open`], with a backup that is open already.
+    ///
+    /// # Errors
+    /// See [`Remains::open`].
+    pub async fn with_backup(
+        config: &Config,
+        host: &Host,
+        backup: Option<BackupFile>,
+        directories: &[PathBuf],
+    ) -> Result<Remains, RestoreError> {
         let mut head = backup.as_ref().map(|backup| backup.head().clone());
         let mut survivors = BTreeMap::new();
         for path in directories {
@@ -61,7 +74,12 @@ impl Remains {
                 None => found,
             });
             if survivors.insert(node, survivor).is_some() {
-                return Err(unfit(path, format!("a second directory of node {node}")));
+                return Err(unfit(
+                    path,
+                    format!(
+                        "a second directory of node {node}; name only the one that it ran on last"
+                    ),
+                ));
             }
         }
         let head = head.ok_or_else(|| {
@@ -124,7 +142,7 @@ fn merge(head: Head, other: Head) -> Result<Head, String> {
     let (ours, theirs) = (head.cluster_id(), other.cluster_id());
     if ours != theirs {
         return Err(format!(
-            "of cluster {theirs}, but the backup or the sources before it are of {ours}"
+            "of cluster {theirs}, but the backup or the sources before it are of {ours}; name only those of one cluster"
         ));
     }
     Ok(Head {

@@ -35,7 +35,8 @@ impl Survivor {
     ) -> Result<Survivor, RestoreError> {
         let disk = &*host.disk;
         let identity =
-            Identity::read(disk, path)?.ok_or_else(|| unfit(path, "not a data directory"))?;
+            Identity::read(disk, path)?.ok_or_else(|| unfit(path, "not a data directory; name the node.data_dir of each survivor, which holds the file `identity`, and a \
+             backup with --backup"))?;
         Ok(Survivor {
             dir: DataDir::open(disk, path, &identity, DirectoryId::FIRST)?,
             log: LogStore::open(&LogOptions::of_node(

@@ -83,7 +83,8 @@ impl CatalogCopy {
         }
         Err(IdentityError::Dismissed {
             path: self.file.dir.join(NAME),
-            why: "this node was removed from its cluster, or the file is another cluster's"
+            why: "this node was removed from its cluster, or the file is another cluster's; to bring it back, start it \
+                  with --join on an empty directory"
                 .to_owned(),
         })
     }

@@ -4,6 +4,7 @@ use super::Catalog;
 use crate::limits::{MEMBERS_MAX, PROFILE_TEXT_BYTES};
 use crate::{DirectoryId, NodeId};
 use serde::{Deserialize, Serialize};
+use weir_proto::address::{Address, is_same};
 
 /// What a node says about itself when it starts. All of it may change from one start to the next.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +44,29 @@ impl Profile {
             |text: &str| text.len() > PROFILE_TEXT_BYTES || text.contains(char::is_control);
         let bad = texts.into_iter().find(|(_, text)| is_bad(text));
         bad.map_or(Ok(()), |(field, _)| Err(MemberError::Text(field)))
+    }
+
+    /// Refuses a new member that could not be dialled; its own program may be older, and check less. Profiles that are in a
+    /// catalog already are never held to this.
+    pub(crate) fn check_dialable(&self) -> Result<(), String> {
+        let named = [("client", &self.client), ("peer", &self.peer)];
+        // A node may serve no clients.
+        let named = named
+            .into_iter()
+            .filter(|(kind, text)| *kind == "peer" || !text.is_empty());
+        for (kind, text) in named {
+            let why = match Address::parse(text) {
+                Ok(address) if address.is_wildcard() => {
+                    "wildcards belong under [listen]".to_owned()
+                }
+                Ok(_) => continue,
+                Err(error) => error.to_string(),
+            };
+            return Err(format!(
+                "others cannot dial the {kind} address {text:?}: {why}; set it with --{kind}-address HOST:PORT"
+            ));
+        }
+        Ok(())
     }
 }
 
@@ -111,16 +135,18 @@ impl Member {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
     /// The id is 0.
-    #[error("node ids start at 1")]
+    #[error("node ids start at 1; choose another with --node-id")]
     ZeroId,
     /// This field of a profile is invalid.
     #[error("the {0} must have at most {PROFILE_TEXT_BYTES} bytes, and no control character")]
     Text(&'static str),
     /// There is no room for another member.
-    #[error("a cluster has at most {MEMBERS_MAX} members, invited ones included")]
+    #[error(
+        "a cluster has at most {MEMBERS_MAX} members, invited ones included; make room with `weir ctl member remove`"
+    )]
     Full,
     /// No such member has joined.
-    #[error("node {0} is not a member")]
+    #[error("node {0} is not a member; `weir ctl member list` shows the members")]
     Unknown(NodeId),
     /// The id belongs to another data directory.
     #[error(
@@ -129,7 +155,7 @@ pub enum MemberError {
     )]
     Taken(NodeId),
     /// The id is free once its replicas have moved away.
-    #[error("node {0} is still leaving")]
+    #[error("node {0} is still leaving; `weir ctl placement` shows what has yet to move")]
     Leaving(NodeId),
     /// The cluster lets only invited nodes join.
     #[error("node {0} is not invited; run `weir ctl member add {0}`")]
@@ -138,7 +164,10 @@ pub enum MemberError {
     #[error("node {0} already has the address {1}")]
     AddressTaken(NodeId, String),
     /// The replicas would have nowhere to go.
-    #[error("node {0} is the last one that takes replicas")]
+    #[error(
+        "node {0} is the last one that takes replicas; first start another with --join, or if its data is lost, use \
+         `weir restore`"
+    )]
     Last(NodeId),
 }
 
@@ -249,8 +278,9 @@ impl Catalog {
             Some(*other) != except && member.state == MemberState::Active
         });
         for (other, Member { profile, .. }) in others {
-            for (own, theirs) in [(&own.peer, &profile.peer), (&own.client, &profile.client)] {
-                if own == theirs && !own.is_empty() {
+            for own in [&own.peer, &own.client] {
+                if !own.is_empty() && (is_same(own, &profile.peer) || is_same(own, &profile.client))
+                {
                     return Err(MemberError::AddressTaken(other, own.clone()));
                 }
             }

@@ -15,6 +15,13 @@ const ZEROS_BYTES: usize = 64 * 1024;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
+impl RealDisk {
+    /// A file that is open already, such as one without a name.
+    pub fn adopt(file: File) -> Arc<dyn DiskFile> {
+        Arc::new(RealFile(file))
+    }
+}
+
 impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: Open) -> io::Result<Arc<dyn DiskFile>> {
         let mut options = OpenOptions::new();

@@ -95,7 +95,8 @@ impl PeerIdentity {
     pub(crate) fn check_cluster(&self, envelope: &Envelope) -> Result<(), Status> {
         if envelope.cluster_id != self.lineage {
             let text = format!(
-                "this is cluster {}, not {}",
+                "this is cluster {}, not {}; founders need the same cluster.name, cluster.shards and cluster.member, and any \
+                 other node needs --join and an empty data directory",
                 self.lineage, envelope.cluster_id
             );
             return Err(Status::failed_precondition(text));
@@ -103,7 +104,8 @@ impl PeerIdentity {
         let tag = self.tag();
         if tag != envelope.cluster_tag && tag != 0 && envelope.cluster_tag != 0 {
             return Err(Status::failed_precondition(
-                "this is another cluster: one of the two was founded anew, restored or recovered",
+                "this is another cluster: one of the two was founded anew, restored or recovered; start the nodes that do \
+                 not belong with --join on empty data directories",
             ));
         }
         Ok(())

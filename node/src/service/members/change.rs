@@ -127,7 +127,8 @@ fn replace(
     // Otherwise a command that is repeated would remove the new node.
     if node == successor && is_active && answering.contains(&node) {
         return Err(refused(format!(
-            "node {node} answers; stop it first, or name a successor with another id"
+            "node {node} answers; stop it first, or name a successor with another id: \
+             `weir ctl member replace {node} NEW_ID`"
         )));
     }
     let is_done = is_active && !catalog.members.contains_key(&node);
@@ -175,8 +176,9 @@ fn set_home(
         (_, true) => {}
         (Some(other), false) if other.pool != pool && other.place != place => {
             return Err(refused(format!(
-                "{group} also serves pool {:?}, whose home is {:?}; clear that first",
-                other.pool, other.place
+                "{group} also serves pool {:?}, whose home is {:?}; clear that first with \
+                 `weir ctl placement home {} --clear`",
+                other.pool, other.place, other.pool
             )));
         }
         (_, false) => {
@@ -205,7 +207,9 @@ fn check_quorums(
                     named("node", &silent),
                 );
                 return Err(refused(format!(
-                    "{group} {verb} no quorum on {voters}: no answer from {silent}; nothing was changed"
+                    "{group} {verb} no quorum on {voters}: no answer from {silent}; nothing was changed. Start what is down, \
+                     or first replace what is lost with `weir ctl member replace`; a majority that is lost for good takes \
+                     `weir recover`"
                 )));
             }
         }

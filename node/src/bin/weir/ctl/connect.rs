@@ -18,7 +18,7 @@ pub(super) async fn connect(
     who: &str,
     answer_within: Duration,
 ) -> Result<Channel, CtlError> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+    let endpoint = Endpoint::from_shared(weir_proto::address::url(address))
         .map_err(CtlError::usage)?
         .connect_timeout(CONNECT_WITHIN)
         .timeout(answer_within);
