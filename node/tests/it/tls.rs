@@ -8,6 +8,7 @@ mod handshake;
 mod issuing;
 mod mistakes;
 mod openssl;
+mod join;
 mod peers;
 mod rig;
 
