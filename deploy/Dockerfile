@@ -6,6 +6,8 @@ ARG RUN_IMAGE=debian:bookworm-slim
 FROM ${BUILD_IMAGE} AS build
 WORKDIR /src
 COPY . .
+# The commit that `weir --version` shows. Needed only if the context is neither a plain checkout nor from `git archive`.
+ARG WEIR_BUILD_COMMIT
 RUN cargo build --release --locked --package weir-node --bin weir
 
 FROM ${RUN_IMAGE}

@@ -82,10 +82,11 @@ impl Options {
     /// Default options with these seeds.
     ///
     /// A seed is the client address of any node, `host:port` or `http://host:port`; the client learns the other
-    /// nodes from it. 1-64 seeds.
+    /// nodes from it. 1-64 seeds. One text may hold several with commas between them, as `WEIR_SERVER` does; white
+    /// space around a seed and empty seeds do not count.
     pub fn new<S: Into<String>>(seeds: impl IntoIterator<Item = S>) -> Options {
         Options {
-            seeds: seeds.into_iter().map(Into::into).collect(),
+            seeds: split_seeds(seeds.into_iter().map(Into::into).collect()),
             region: None,
             mode: Mode::Open,
             ungated_after: Duration::from_secs(3),
@@ -232,6 +233,13 @@ pub(crate) fn endpoint_of(address: &str) -> Result<Endpoint, tonic::transport::E
     } else {
         Endpoint::from_shared(format!("http://{address}"))
     }
+}
+
+/// The seeds in these lists. If there is none, the lists stay as they are, for the error to quote.
+fn split_seeds(lists: Vec<String>) -> Vec<String> {
+    let seeds = lists.iter().flat_map(|list| list.split(',')).map(str::trim);
+    let seeds = Vec::from_iter(seeds.filter(|seed| !seed.is_empty()).map(str::to_owned));
+    if seeds.is_empty() { lists } else { seeds }
 }
 
 fn check_seed(seed: &str) -> Result<(), &'static str> {

@@ -44,6 +44,20 @@ impl AdminConnections {
             address,
         })
     }
+
+    /// Accepts connections from `listener` until `enough` is cancelled. Those that are open then stay so.
+    pub(crate) fn until(
+        listener: TcpListener,
+        port_metrics: PortMetrics,
+        enough: CancellationToken,
+    ) -> io::Result<Self> {
+        let (address, never) = (listener.local_addr()?, CancellationToken::new());
+        let accepted = tcp(listener).take_until(enough.cancelled_owned()).boxed();
+        Ok(Self {
+            incoming: Incoming::new(accepted, ADMIN_CONNECTIONS_MAX, port_metrics, never),
+            address,
+        })
+    }
 }
 
 impl Listener for AdminConnections {
@@ -81,15 +95,19 @@ pub(crate) fn router(metrics: Metrics, readiness: watch::Receiver<Readiness>) ->
         .with_state(Parts { metrics, readiness })
 }
 
-/// Serves OpenMetrics to clients that accept it, such as Prometheus.
 async fn serve_metrics(State(parts): State<Parts>, headers: HeaderMap) -> Response {
+    scrape(&parts.metrics, &headers)
+}
+
+/// Answers with OpenMetrics to clients that accept it, such as Prometheus.
+pub(crate) fn scrape(metrics: &Metrics, headers: &HeaderMap) -> Response {
     let accepts = headers.get_all(header::ACCEPT).iter();
     let mut accepts = accepts.filter_map(|accept| accept.to_str().ok());
     let open = accepts.any(|accept| accept.contains("application/openmetrics-text"));
     let (media, text) = if open {
-        (OPEN_METRICS, parts.metrics.render())
+        (OPEN_METRICS, metrics.render())
     } else {
-        (CLASSIC, parts.metrics.render_classic())
+        (CLASSIC, metrics.render_classic())
     };
     match text {
         Ok(text) => ([(header::CONTENT_TYPE, media)], text).into_response(),

@@ -6,6 +6,7 @@ mod membership;
 pub mod restore;
 
 use self::membership::MembershipArgs;
+use crate::build_info::{COMMIT, VERSION};
 use crate::config::{Config, ConfigError, LogFormat, Overlay, TlsMode, env_overlay, file_overlay};
 use crate::exit::Exit;
 use crate::files::{TooFewFiles, connections_max, raise_limit};
@@ -13,17 +14,23 @@ use crate::full_disk::FullDisk;
 use crate::listen::{BindError, bind, tcp};
 use crate::metrics::SpanMetrics;
 use crate::otlp::Exporter;
+use crate::reload::{self, Reloader};
 use crate::server::{Ended, Parts, Server};
+use crate::starting::{Starting, Step};
+use crate::tls::Transport;
 use crate::{signals, systemd, trace};
 use clap::ValueEnum as _;
+use futures::FutureExt as _;
 use std::path::PathBuf;
+use tokio::net::TcpListener;
 use weir_raft::log::OpenError;
 use weir_raft::{Host, IdentityError, JoinError, Retention, StartError};
 
 /// Arguments of `weir server`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ServerArgs {
-    /// Configuration file. Environment variables WEIR__SECTION__KEY override it, and flags override both.
+    /// Configuration file; - reads standard input. Environment variables WEIR__SECTION__KEY override it, and flags
+    /// override both. SIGHUP reads it again.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Id of this node (node.id).
@@ -98,6 +105,8 @@ enum ServeError {
     Files(#[from] TooFewFiles),
     #[error(transparent)]
     Start(#[from] StartError),
+    #[error("cannot start a thread: {0}")]
+    Thread(#[from] std::io::Error),
 }
 
 impl ServeError {
@@ -115,6 +124,7 @@ impl ServeError {
             ServeError::Start(StartError::Identity(error)) => identity_exit(error),
             ServeError::Start(StartError::Log(error)) => log_exit(error),
             ServeError::Bind(BindError::Resolve { .. } | BindError::Bind { .. })
+            | ServeError::Thread(_)
             | ServeError::Start(
                 StartError::Snapshot(_)
                 | StartError::State(_)
@@ -154,15 +164,61 @@ fn log_exit(error: &OpenError) -> Exit {
 
 async fn try_serve(
     args: ServerArgs,
-    host: Host,
+    mut host: Host,
     retention: Retention,
 ) -> Result<Ended, ServeError> {
-    let (config, provenance) = Config::with_provenance(overlays(&args)?)?;
+    // Installed first: until then, each of these signals kills the process.
+    let stop = signals::stop().boxed().shared();
+    let (hangups, user_signals) = (signals::hangups(), signals::ignore_user_signals());
+    let sources = args.clone();
+    // A pipe may keep it waiting.
+    let overlays = tokio::select! {
+        biased;
+        read = reload::off_thread(move || overlays(&sources)) => read??,
+        () = stop.clone() => return Ok(Ended::Stopped),
+    };
+    let (config, provenance) = Config::with_provenance(overlays.clone())?;
     let spans = SpanMetrics::default();
     let exporter = start_tracing(&config, &spans).await;
     let connections_max = connections_max(raise_limit())?;
-    // Installed first: a signal during startup then stops the node cleanly right after it.
-    let mut stop = std::pin::pin!(signals::stop());
+    log_start(&config, connections_max);
+    provenance.log();
+    tokio::spawn(user_signals);
+    tokio::spawn(Reloader::new(args.config.clone(), overlays).run(hangups));
+
+    let starting = Starting::new(stop.clone());
+    let listeners = listen(&config, args.insecure, &host, &starting, stop.clone());
+    let Some([client, peer, admin]) = listeners.await? else {
+        return Ok(Ended::Stopped);
+    };
+    let transport = Transport::start(&config, &mut host)?;
+    tokio::spawn(reload::certificates(transport.clone()));
+    let joins = !config.membership.join.is_empty();
+    let parts = Parts {
+        config,
+        client: tcp(client),
+        connections_max,
+        peer: tcp(peer),
+        admin: Some(admin),
+        host,
+        retention,
+        spans,
+    };
+    let server = tokio::select! {
+        biased;
+        started = starting.follow(Server::start_with(parts, &transport)) => started?,
+        // A node that joins may wait long for its cluster. Any other stops cleanly right after its start.
+        () = stop.clone(), if joins => return Ok(Ended::Stopped),
+    };
+    let stop = systemd::report_until(stop, server.readiness());
+    let ended = server.run(stop).await;
+    if let Some(exporter) = exporter {
+        exporter.close().await;
+    }
+    Ok(ended)
+}
+
+fn log_start(config: &Config, connections_max: usize) {
     let listen = &config.listen;
     let data_dir = std::path::absolute(&config.data_dir);
     tracing::info!(
@@ -172,47 +228,46 @@ async fn try_serve(
         peer = listen.peer,
         admin = listen.admin,
         data_dir = %data_dir.as_ref().unwrap_or(&config.data_dir).display(),
-        version = env!("CARGO_PKG_VERSION"),
+        version = VERSION,
+        commit = COMMIT,
         connections_max,
         otlp_endpoint = config.trace.otlp_endpoint,
         "starting node"
     );
-    provenance.log();
+}
+
+/// The listeners for clients, peers and probes; `starting` answers on the last. While the disk is full only that one is
+/// open, so that callers are refused at once; `None` if `stop` resolves meanwhile.
+async fn listen(
+    config: &Config,
+    insecure: bool,
+    host: &Host,
+    starting: &Starting,
+    stop: impl Future<Output = ()>,
+) -> Result<Option<[TcpListener; 3]>, ServeError> {
+    let listen = &config.listen;
     let mode = config.tls.as_ref().map(|tls| tls.mode);
-    let may_expose = args.insecure || mode == Some(TlsMode::Require);
-    if let Some(full) = FullDisk::find(&host, &config.data_dir) {
-        let admin = bind("listen.admin", &listen.admin, may_expose).await?;
+    let may_expose = insecure || mode == Some(TlsMode::Require);
+    let open_admin = async || -> Result<TcpListener, ServeError> {
+        Ok(starting.serve(bind("listen.admin", &listen.admin, may_expose).await?)?)
+    };
+    let mut admin = None;
+    if let Some(full) = FullDisk::find(host, &config.data_dir, starting.space()) {
+        starting.enter(Step::DiskFull);
+        admin = Some(open_admin().await?);
         tokio::select! {
-            () = full.wait(admin) => {}
-            () = &mut stop => return Ok(Ended::Stopped),
+            () = full.wait() => {}
+            () = stop => return Ok(None),
         }
+        starting.enter(Step::Reading);
     }
     let client = bind("listen.client", &listen.client, may_expose).await?;
     let peer = bind("listen.peer", &listen.peer, may_expose).await?;
-    let admin = bind("listen.admin", &listen.admin, may_expose).await?;
-    let joins = !config.membership.join.is_empty();
-    let starting = Server::start(Parts {
-        config,
-        client: tcp(client),
-        connections_max,
-        peer: tcp(peer),
-        admin: Some(admin),
-        host,
-        retention,
-        spans,
-    });
-    let server = tokio::select! {
-        biased;
-        started = starting => started?,
-        // A node that joins may wait long for its cluster.
-        () = &mut stop, if joins => return Ok(Ended::Stopped),
+    let admin = match admin {
+        Some(admin) => admin,
+        None => open_admin().await?,
     };
-    let stop = systemd::report_until(stop, server.readiness());
-    let ended = server.run(stop).await;
-    if let Some(exporter) = exporter {
-        exporter.close().await;
-    }
-    Ok(ended)
+    Ok(Some([client, peer, admin]))
 }
 
 /// File, variables and flags, in this order.

@@ -9,11 +9,13 @@ mod settings;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod values;
 
 pub use self::membership::MembershipConfig;
 pub use self::overlay::{ConfigError, Overlay, env_overlay, file_overlay};
 pub use self::provenance::Provenance;
 pub use self::tls::{TlsConfig, TlsMode};
+pub(crate) use self::values::Values;
 
 use crate::trace::filter;
 use serde::Deserialize;

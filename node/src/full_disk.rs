@@ -1,18 +1,11 @@
 //! What a node shows of its disk's space, and how it starts without any.
 
-use crate::admin_port;
-use crate::health::Readiness;
-use crate::metrics::Metrics;
-use crate::server::serve_admin;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use std::fmt;
 use std::path::Path;
-use tokio::net::TcpListener;
-use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 use weir_raft::Host;
 use weir_raft::disk::{Room, Space};
 use weir_raft::limits::DISK_CHECK_EVERY;
@@ -44,9 +37,8 @@ pub(crate) struct FullDisk<'a> {
 }
 
 impl<'a> FullDisk<'a> {
-    /// `None` if there is room to start.
-    pub(crate) fn find(host: &'a Host, data_dir: &'a Path) -> Option<Self> {
-        let space = Space::default();
+    /// `None` if there is room to start. Measurements go to `space`.
+    pub(crate) fn find(host: &'a Host, data_dir: &'a Path, space: Space) -> Option<Self> {
         Some(FullDisk {
             host,
             data_dir,
@@ -66,23 +58,11 @@ impl<'a> FullDisk<'a> {
             })
     }
 
-    /// Serves probes and metrics until there is room.
-    pub(crate) async fn wait(self, admin: TcpListener) {
+    /// Resolves when there is room.
+    pub(crate) async fn wait(self) {
         tracing::error!("the disk is full: this node starts when space is freed");
-        let metrics = Metrics::default();
-        metrics.collect(Box::new(SpaceCollector(self.space.clone())));
-        let counters = metrics.port_metrics("admin");
-        let router = admin_port::router(metrics, watch::channel(Readiness::DiskFull).1);
-        let cut = CancellationToken::new();
-        let _cut_when_done = cut.clone().drop_guard();
-        let freed = async {
-            while self.is_exhausted() {
-                tokio::time::sleep(DISK_CHECK_EVERY).await;
-            }
-        };
-        tokio::select! {
-            () = serve_admin(Some(admin), router, counters, cut) => {}
-            () = freed => {}
+        while self.is_exhausted() {
+            tokio::time::sleep(DISK_CHECK_EVERY).await;
         }
     }
 }

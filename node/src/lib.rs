@@ -11,11 +11,15 @@
     allow(clippy::disallowed_methods, reason = "tests run on this machine")
 )]
 
+#[macro_use]
+mod stderr;
+
 pub mod access;
 mod admin_port;
 mod audit;
 pub mod batch;
 mod branch;
+pub mod build_info;
 pub mod cli;
 mod collect;
 pub mod config;
@@ -23,6 +27,7 @@ mod desk;
 pub mod dev;
 mod doors;
 pub mod exit;
+pub mod file_arg;
 pub mod files;
 mod full_disk;
 pub mod health;
@@ -30,17 +35,20 @@ pub mod history;
 mod homes;
 mod late_grants;
 pub mod limits;
+pub mod list;
 pub mod listen;
 pub mod membership;
 mod metadata;
 pub mod metrics;
 pub mod otlp;
 pub mod plural;
+mod reload;
 mod road;
 pub mod server;
 pub mod service;
 pub mod shards;
 pub mod signals;
+mod starting;
 mod systemd;
 pub mod tls;
 pub mod toml_text;

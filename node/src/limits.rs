@@ -192,6 +192,13 @@ pub const HOME_LEAD_PERCENT: u64 = 150;
 /// Calls of the busiest region below which a round is not judged, since chance would decide it.
 pub const HOME_CALLS_MIN: u64 = 10;
 
+/// Time that a start has to end by itself after a stop signal. Then the process exits, which is as safe as a crash.
+pub const START_ABANDONED_AFTER: Duration = Duration::from_secs(4);
+const _: () = assert!(START_ABANDONED_AFTER.as_millis() < STOP_WITHIN.as_millis());
+/// Time for a probe that connected during the start to send its request: the default timeout of Kubernetes' probes.
+pub const START_PROBES_LINGER: Duration = Duration::from_secs(1);
+/// Bytes of a configuration or policy file. Far beyond any real one; it ends the reading of an endless pipe.
+pub const TOML_FILE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Longest time between two messages to systemd: `systemctl status` is at most this far behind `/readyz`.
 pub const SYSTEMD_STATUS_EVERY: Duration = Duration::from_secs(1);
 /// Timeout of a call, whatever deadline its client set.

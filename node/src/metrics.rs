@@ -27,6 +27,7 @@ pub use self::spans::SpanMetrics;
 use self::connections::ConnectionMetrics;
 use self::decisions::DecisionMetrics;
 use self::sessions::SessionMetrics;
+use crate::build_info::{COMMIT, VERSION};
 use prometheus_client::collector::Collector;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
@@ -78,7 +79,7 @@ impl Metrics {
         registry.register(
             "build",
             "Version of this program",
-            Info::new([("version", env!("CARGO_PKG_VERSION"))]),
+            Info::new([("version", VERSION), ("commit", COMMIT)]),
         );
         self.decisions.register(&mut registry);
         self.estimates.register(&mut registry);

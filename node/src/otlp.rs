@@ -4,6 +4,7 @@
 //! collector causes dropped spans, which are counted, but no delay. OpenTelemetry's own batching drops spans without
 //! telling, and blocks its caller at the end.
 
+mod headers;
 mod send;
 #[cfg(test)]
 mod tests;
@@ -128,6 +129,7 @@ fn exporter(endpoint: String, resource: &Resource) -> Result<SpanExporter, Strin
         .with_timeout(OTLP_EXPORT_WITHIN)
         // No retries: a failing batch must not delay the next ones.
         .with_retry_policy(RetryPolicy::disabled())
+        .with_metadata(headers::hidden(|name| std::env::var(name).ok()))
         .build();
     let mut exporter = exporter.map_err(|error| error.to_string())?;
     opentelemetry_sdk::trace::SpanExporter::set_resource(&mut exporter, resource);
@@ -138,7 +140,7 @@ fn exporter(endpoint: String, resource: &Resource) -> Result<SpanExporter, Strin
 fn resource(config: &Config) -> Resource {
     let named = std::env::var("OTEL_SERVICE_NAME")
         .ok()
-        .filter(|name| !name.is_empty())
+        .filter(|name| !name.trim().is_empty())
         .map(|name| KeyValue::new("service.name", name));
     Resource::builder_empty()
         .with_attributes([

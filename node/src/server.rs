@@ -132,6 +132,14 @@ impl Server {
         mut parts: Parts<C, P>,
     ) -> Result<Server, StartError> {
         let transport = Transport::start(&parts.config, &mut parts.host)?;
+        Server::start_with(parts, &transport).await
+    }
+
+    /// Like [`Server::start`], with the transport that was started for the parts' host.
+    pub(crate) async fn start_with<C: Connections, P: Connections>(
+        parts: Parts<C, P>,
+        transport: &Transport,
+    ) -> Result<Server, StartError> {
         let replication = weir_raft::Config {
             retention: parts.retention,
             ..parts.config.raft()
@@ -335,7 +343,7 @@ fn spawn(task: impl Future<Output = ()> + Send + 'static) -> AbortOnDropHandle<(
     AbortOnDropHandle::new(tokio::spawn(task))
 }
 
-pub(crate) async fn serve_admin(
+async fn serve_admin(
     listener: Option<TcpListener>,
     router: axum::Router,
     port_metrics: PortMetrics,

@@ -24,6 +24,11 @@ pub(crate) async fn report_until(
     }
 }
 
+/// Reports what the start of the node waits for.
+pub(crate) fn report_starting(status: &str) {
+    send(&[NotifyState::Status(status)]);
+}
+
 /// Feeds the watchdog from the thread that decides, so that a node that hangs is restarted. Never returns.
 async fn keep_alive(readiness: watch::Receiver<Readiness>) {
     let every = sd_notify::watchdog_enabled().map_or(SYSTEMD_STATUS_EVERY, |timeout| {
@@ -36,7 +41,11 @@ async fn keep_alive(readiness: watch::Receiver<Readiness>) {
 }
 
 fn notify(state: NotifyState<'_>, readiness: &Readiness) {
-    if let Err(error) = sd_notify::notify(&[state, NotifyState::Status(&readiness.to_string())]) {
+    send(&[state, NotifyState::Status(&readiness.to_string())]);
+}
+
+fn send(message: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(message) {
         tracing::debug!(%error, "a message to systemd was lost");
     }
 }

@@ -30,6 +30,7 @@ use weir_raft::{Host, StartError};
 use weir_tls::{Established, Files, Stream, Tls};
 
 /// A node's TLS, or its absence. The files are reloaded while it or a port that it secures exists.
+#[derive(Clone)]
 pub(crate) struct Transport(Option<Arc<Secured>>);
 
 struct Secured {
@@ -73,6 +74,13 @@ impl Transport {
             _reload: AbortOnDropHandle::new(tokio::spawn(tls.clone().follow(|| ()))),
             tls,
         }))))
+    }
+
+    /// Has the files read at once, if TLS is on.
+    pub(crate) fn reload_now(&self) {
+        if let Some(secured) = &self.0 {
+            secured.tls.reload_now();
+        }
     }
 
     /// Adds the metrics of TLS, if it is on.

@@ -9,6 +9,7 @@ use crate::otlp::Exporter;
 use crate::road;
 use opentelemetry_sdk::trace::SdkTracer;
 use std::io::IsTerminal;
+use std::sync::OnceLock;
 use tracing::Subscriber;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
@@ -16,7 +17,10 @@ use tracing_subscriber::fmt::format::FmtSpan;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{EnvFilter, Layer, fmt, registry};
+use tracing_subscriber::{EnvFilter, Layer, fmt, registry, reload};
+
+/// Replaces the filter of the process's subscriber.
+static SET_FILTER: OnceLock<Box<dyn Fn(EnvFilter) + Send + Sync>> = OnceLock::new();
 
 /// Logs to stderr, and exports the spans of requests to `spans`. Only the first call in a process has an effect.
 /// Requires a tokio runtime.
@@ -28,20 +32,37 @@ pub fn init(log: &LogConfig, spans: Option<&Exporter>) {
     // Fails only if a subscriber is already set, for example by a test harness.
     let _ = match spans {
         None => registry()
-            .with(filter)
+            .with(replaceable(filter))
             .with(lines(log, &repeats))
             .try_init(),
         // The log filter does not apply to exported spans.
         Some(exporter) => registry()
             .with(exported(exporter.tracer()))
-            .with(lines(log, &repeats).with_filter(filter))
+            .with(lines(log, &repeats).with_filter(replaceable(filter)))
             .try_init(),
     };
 }
 
+/// Lets [`set_filter`] replace `filter`.
+fn replaceable<S: 'static>(filter: EnvFilter) -> reload::Layer<EnvFilter, S> {
+    let (layer, handle) = reload::Layer::new(filter);
+    // Fails only if the layer is in no subscriber, because another was set first.
+    SET_FILTER.get_or_init(|| Box::new(move |filter| drop(handle.reload(filter))));
+    layer
+}
+
+/// Puts the filter of a valid configuration in force.
+pub(crate) fn set_filter(log: &LogConfig) {
+    if let (Some(set), Ok(filter)) = (SET_FILTER.get(), filter::parse(&log.filter)) {
+        set(filter);
+    }
+}
+
 /// Initializes logging for commands without a configuration, with the filter from RUST_LOG or this default.
 pub fn init_from_env(default: &str) {
-    let mut filter = std::env::var("RUST_LOG").unwrap_or_else(|_| default.to_owned());
+    let given = std::env::var("RUST_LOG").ok();
+    let given = given.filter(|filter| !filter.trim().is_empty());
+    let mut filter = given.unwrap_or_else(|| default.to_owned());
     // No error, since the variable may be meant for another program.
     if let Err(error) = filter::parse(&filter) {
         eprintln!("warning: RUST_LOG is ignored; it {error}");

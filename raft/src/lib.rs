@@ -25,6 +25,7 @@ mod group;
 mod groups;
 pub mod host;
 mod identity;
+pub mod join_progress;
 mod keeper;
 mod known_peers;
 mod leader_contact;

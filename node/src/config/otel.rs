@@ -39,8 +39,8 @@ pub(super) fn collector(
     Some((variable, url))
 }
 
-/// OpenTelemetry specifies that an empty variable counts as unset.
+/// OpenTelemetry specifies that an empty variable counts as unset. White space around a value does not count.
 fn get(variables: &[(OsString, OsString)], wanted: &str) -> Option<String> {
     let (_, value) = variables.iter().find(|(name, _)| name == wanted)?;
-    (!value.is_empty()).then(|| value.to_string_lossy().into_owned())
+    Some(value.to_string_lossy().trim().to_owned()).filter(|value| !value.is_empty())
 }

@@ -2,7 +2,8 @@
 
 use super::settings::Settings;
 use super::{Config, DEFAULT_CONFIG, Provenance, otel};
-use crate::toml_text;
+use crate::limits::TOML_FILE_BYTES_MAX;
+use crate::{file_arg, list, toml_text};
 use serde::Deserialize as _;
 use serde::de::{IgnoredAny, IntoDeserializer as _};
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use toml::de::{DeTable, DeValue, Error};
 /// Prefix of environment variables that configure a node.
 const ENV_PREFIX: &str = "WEIR__";
 /// The source of what nobody has set.
-const DEFAULTS: &str = "defaults";
+pub(super) const DEFAULTS: &str = "defaults";
 /// The key that OpenTelemetry's variables have a say in.
 const COLLECTOR: &str = "trace.otlp_endpoint";
 
@@ -65,6 +66,8 @@ pub struct Overlay {
     sources: Vec<Source>,
     /// True if the environment forbids the export of spans.
     export_disabled: bool,
+    /// Variables that count as unset because they are empty, each with its key.
+    empty: Vec<(String, String)>,
     /// What an operator may not have intended.
     warnings: Vec<String>,
 }
@@ -95,10 +98,9 @@ impl Source {
     }
 }
 
-/// Reads a file.
-#[expect(clippy::disallowed_methods, reason = "before a node starts")]
+/// Reads a file or a pipe; `-` is standard input.
 pub fn file_overlay(file: &Path) -> Result<Overlay, ConfigError> {
-    let bytes = std::fs::read(file).map_err(|error| ConfigError::Read {
+    let bytes = file_arg::read(file, TOML_FILE_BYTES_MAX).map_err(|error| ConfigError::Read {
         file: file.to_owned(),
         error,
     })?;
@@ -107,7 +109,9 @@ pub fn file_overlay(file: &Path) -> Result<Overlay, ConfigError> {
         message: message.trim_end().to_owned(),
     };
     let text = toml_text::decode(&bytes).map_err(wrong)?;
-    let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+    let absolute = std::path::absolute(file).ok();
+    let absolute = absolute.filter(|_| !file_arg::is_read_once(file));
+    let file = absolute.as_deref().unwrap_or(file);
     let source =
         Source::read(&file.to_string_lossy(), text).map_err(|error| wrong(error.to_string()))?;
     let mut overlay = Overlay::default();
@@ -121,7 +125,7 @@ pub fn file_overlay(file: &Path) -> Result<Overlay, ConfigError> {
     Ok(overlay)
 }
 
-/// Reads the variables that start with `WEIR__`, and OpenTelemetry's. Others are ignored.
+/// Reads the variables that start with `WEIR__`, and OpenTelemetry's. Others are ignored, and empty ones count as unset.
 pub fn env_overlay(
     variables: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Overlay, ConfigError> {
@@ -140,6 +144,12 @@ pub fn env_overlay(
         let value = value
             .to_str()
             .ok_or_else(|| wrong("must be UTF-8".into()))?;
+        let key = path.replacen("__", ".", 1).to_lowercase();
+        // Empty, the collector's variable turns the export off. A misspelt one is refused whatever its value.
+        if value.trim().is_empty() && key != COLLECTOR && path.contains("__") && is_key(&key) {
+            all.empty.push((variable.to_string(), key));
+            continue;
+        }
         let source = read_variable(&variable, path, value).map_err(wrong)?;
         all.sources.push(source);
     }
@@ -154,7 +164,12 @@ pub fn env_overlay(
     Ok(all)
 }
 
-/// Reads a variable as if its value were in a file: as TOML, or as plain text if that fails.
+/// True if `section.key` exists.
+fn is_key(key: &str) -> bool {
+    Source::read(DEFAULTS, DEFAULT_CONFIG).is_ok_and(|all| all.keys.iter().any(|it| it == key))
+}
+
+/// Reads a variable as if its value were in a file: as TOML, or else as plain text, or else as a list with commas.
 fn read_variable(name: &str, path: &str, value: &str) -> Result<Source, String> {
     let (section, key) = path
         .split_once("__")
@@ -170,7 +185,10 @@ fn read_variable(name: &str, path: &str, value: &str) -> Result<Source, String> 
     let as_toml = document(value);
     let as_text = document(&Value::from(value).to_string());
     let well_formed = toml::from_str::<toml::Table>(&as_toml).is_ok();
-    match (Source::read(name, &as_toml), Source::read(name, &as_text)) {
+    let as_list = document(&Value::from(Vec::from_iter(list::items(value))).to_string());
+    let plain = Source::read(name, &as_text);
+    let plain = plain.or_else(|error| Source::read(name, &as_list).map_err(|_| error));
+    match (Source::read(name, &as_toml), plain) {
         (Ok(source), _) | (Err(_), Ok(source)) => Ok(source),
         (Err(error), Err(_)) if well_formed => Err(error.message().to_owned()),
         (Err(_), Err(error)) => Err(error.message().to_owned()),
@@ -196,7 +214,14 @@ impl Overlay {
     pub(super) fn merge(&mut self, over: Overlay) {
         self.sources.extend(over.sources);
         self.export_disabled |= over.export_disabled;
+        self.empty.extend(over.empty);
         self.warnings.extend(over.warnings);
+    }
+
+    /// The name and the TOML of each source, in rising precedence.
+    pub(super) fn documents(&self) -> impl Iterator<Item = (&str, &str)> {
+        let sources = self.sources.iter();
+        sources.map(|it| (it.name.as_str(), it.document.as_str()))
     }
 
     /// The value of every key, and the source that decided it.
@@ -229,6 +254,16 @@ impl Overlay {
                 message: error.to_string(),
             })?;
         let mut warnings = self.warnings;
+        for (variable, key) in &self.empty {
+            match origins.get_mut(key) {
+                Some(origin) if origin == DEFAULTS => *origin += &format!(" ({variable} is empty)"),
+                Some(origin) => warnings.push(format!(
+                    "{variable} is empty and counts as unset, so {key} comes from {origin}; to set empty text, give it \
+                     the value \"\" with the quotes"
+                )),
+                None => {}
+            }
+        }
         if self.export_disabled {
             let variable = otel::DISABLED;
             origins.insert(COLLECTOR.into(), variable.into());

@@ -1,6 +1,7 @@
 //! The API for cluster status, routes and leadership.
 
 use crate::audit::{audited, record};
+use crate::build_info::{COMMIT, VERSION};
 use crate::desk::error::{malformed, not_leader};
 use crate::limits::{DRAIN_LEADS_WITHIN, STATUS_WAIT};
 use crate::metadata::principal_of;
@@ -69,7 +70,8 @@ impl ClusterApi {
                 .iter()
                 .map(|node| node.0)
                 .collect(),
-            version: env!("CARGO_PKG_VERSION").into(),
+            version: VERSION.into(),
+            commit: COMMIT.into(),
             uptime_us: u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX),
             groups,
             newest_rules: level_max.rules().number(),

@@ -54,8 +54,7 @@ pub(crate) struct FilterError(String);
 /// # Errors
 /// A directive is malformed, or was evidently meant as the overall level and is none.
 pub(crate) fn parse(text: &str) -> Result<EnvFilter, FilterError> {
-    let mut given: Vec<&str> = text.split(',').map(str::trim).collect();
-    given.retain(|directive| !directive.is_empty());
+    let mut given: Vec<&str> = crate::list::items(text).collect();
     if given.is_empty() {
         given.push("error");
     }

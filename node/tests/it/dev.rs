@@ -35,7 +35,7 @@ async fn dev(arguments: &[&str]) -> (Child, String) {
 
 /// The first of as many free ports as `weir dev` needs. Below the range from which the system assigns ports, also to
 /// other tests.
-fn base_port() -> String {
+pub(crate) fn base_port() -> String {
     const PORTS: u16 = 23;
     // Tests of this process run side by side, and must not find the same ports free.
     static TAKEN: AtomicU16 = AtomicU16::new(0);

@@ -15,6 +15,7 @@ mod cluster;
 mod command;
 mod connection_limit;
 mod ctl;
+mod daemon;
 mod data_dir;
 mod dev;
 mod distant;

@@ -10,6 +10,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 use weir_client::{Call, Client, Options, Outcome, Settlement};
+use weir_node::build_info::COMMIT;
 use weir_node::dev::Cluster;
 use weir_node::health::ADMISSION_SERVICE;
 use weir_node::limits::{FIRST_CALL_GRACE, PEER_CONNECTIONS_MAX};
@@ -140,7 +141,7 @@ async fn metrics_count_what_happened() {
         r#"weir_upstream_429_total{target="demo/chat",dimension="other"} 1"#,
         r#"weir_upstream_429_total{target="demo/chat",dimension=""} 2"#,
         r#"weir_refused_calls_total{reason="MALFORMED"} 1"#,
-        r#"weir_build_info{version="0.1.0"} 1"#,
+        &format!(r#"weir_build_info{{version="0.1.0",commit="{COMMIT}"}} 1"#),
         r#"weir_queue_depth{target="demo/chat",priority="high"} 0"#,
         &format!("weir_admit_decisions_total{granted} {grants}"),
         &format!("weir_admit_duration_seconds_count {grants}"),

@@ -6,7 +6,7 @@ use crate::{FileError, Files};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
 /// The last usable contents of some [`Files`]. Clones share them.
 #[derive(Clone)]
@@ -14,6 +14,7 @@ pub struct Tls {
     files: Arc<Files>,
     pub(crate) loaded: watch::Sender<Arc<Loaded>>,
     is_failing: Arc<AtomicBool>,
+    asked: Arc<Notify>,
     /// See [`HANDSHAKES_PER_TURN`].
     pub(crate) turns: Arc<Semaphore>,
 }
@@ -26,15 +27,24 @@ impl Tls {
             files: Arc::new(files),
             loaded: watch::Sender::new(Arc::new(loaded)),
             is_failing: Arc::default(),
+            asked: Arc::default(),
             turns: Arc::new(Semaphore::new(HANDSHAKES_PER_TURN)),
         })
+    }
+
+    /// Makes [`Tls::follow`] read the files at once, and report what is wrong with them even if it has before.
+    pub fn reload_now(&self) {
+        self.asked.notify_one();
     }
 
     /// Keeps reading the files, and calls `changed` when new contents are in force. Never returns.
     pub async fn follow(self, changed: impl Fn()) {
         let mut logged = None;
         loop {
-            tokio::time::sleep(RELOAD_EVERY).await;
+            let asked = tokio::time::timeout(RELOAD_EVERY, self.asked.notified());
+            if asked.await.is_ok() {
+                logged = None;
+            }
             let tls = self.clone();
             let Ok(reloaded) = tokio::task::spawn_blocking(move || tls.reload()).await else {
                 continue;

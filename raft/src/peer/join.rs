@@ -63,6 +63,7 @@ pub(crate) async fn apply(
 ) -> Result<Accepted, JoinError> {
     let deadline = Instant::now() + JOIN_WITHIN;
     let mut last = (String::new(), String::new());
+    let waiting = crate::join_progress::Waiting::begin(members);
     while Instant::now() < deadline {
         for address in members {
             let status = match within(
@@ -81,6 +82,7 @@ pub(crate) async fn apply(
             if why != last.1 {
                 tracing::info!(address, why, "waiting to join");
             }
+            waiting.answered(&address, &why);
             last = (address, why);
         }
         sleep(CONTACT_EVERY).await;

@@ -38,7 +38,6 @@ use self::upgrade::UpgradeArgs;
 use self::watch::WatchArgs;
 use crate::output;
 use clap::{Args, Subcommand, ValueEnum};
-use std::convert::Infallible;
 use weir_client::{Client, Options, OptionsError};
 use weir_node::exit::{EXIT_CODES, Exit};
 
@@ -55,7 +54,6 @@ pub(crate) struct CtlArgs {
         env = "WEIR_SERVER",
         default_value = "127.0.0.1:7400",
         value_delimiter = ',',
-        value_parser = trimmed,
         global = true,
         display_order = LAST
     )]
@@ -67,11 +65,6 @@ pub(crate) struct CtlArgs {
     output: Form,
     #[command(subcommand)]
     command: Command,
-}
-
-/// One address of a list, which may have spaces after its commas.
-fn trimmed(address: &str) -> Result<String, Infallible> {
-    Ok(address.trim().to_owned())
 }
 
 /// Output format.
@@ -143,7 +136,7 @@ enum Command {
     Audit(audit::AuditArgs),
     /// Save all shards, the catalog and the audit trail to a file, for `weir restore`.
     Backup {
-        /// The file. An existing one is replaced once the new one is whole.
+        /// The file or pipe; - for standard output. An existing file is replaced once the new one is whole.
         file: std::path::PathBuf,
     },
     /// Ask once for admission of a call, as a worker does.

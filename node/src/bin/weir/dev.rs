@@ -62,7 +62,7 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<Exit> {
         eprintln!("error: {rule}");
         return Ok(Exit::Usage);
     }
-    let stop = signals::stop();
+    let stop = signals::stop_or_hangup();
     let options = ClusterOptions {
         nodes: args.nodes,
         data_dir: args.data.clone(),

@@ -4,7 +4,12 @@
     reason = "commands are not part of a node, and have no host"
 )]
 
+#[macro_use]
+#[path = "../../stderr.rs"]
+mod stderr;
+
 mod certs;
+mod command_line;
 mod ctl;
 mod demo;
 mod dev;
@@ -15,6 +20,7 @@ mod shell;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use weir_node::build_info::FULL_VERSION;
 use weir_node::cli::restore::{RecoverArgs, RestoreArgs, recover, restore};
 use weir_node::cli::{ServerArgs, block_on, serve};
 use weir_node::config::DEFAULT_CONFIG;
@@ -28,7 +34,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Distributed admission for fleets of workers that call rate-limited APIs.
 #[derive(Debug, Parser)]
-#[command(name = "weir", version, after_help = EXIT_CODES)]
+#[command(name = "weir", version = FULL_VERSION, after_help = EXIT_CODES)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -71,7 +77,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let exit = match Cli::parse().command {
+    let exit = match command_line::parse::<Cli>().command {
         Command::Dev(args) => block_on(async {
             // All nodes start and stop together, so replication's messages about lost peers are noise.
             trace::init_from_env("warn,weir_raft=error");

@@ -178,7 +178,8 @@ impl Rig {
             TcpStream::connect(&address).await.is_ok()
         })
         .await;
-        self.get(node, "livez").await;
+        let has_started = async || !self.get(node, "readyz").await.starts_with("starting");
+        eventually("it has started", has_started).await;
     }
 
     pub(super) fn log(&self, node: u64) -> String {

@@ -6,10 +6,11 @@ use super::{CtlError, Form, confirm};
 use clap::Args;
 use futures::{StreamExt, stream};
 use std::collections::BTreeSet;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use weir_client::{Client, Error};
 use weir_node::exit::Exit;
+use weir_node::file_arg;
+use weir_node::limits::TOML_FILE_BYTES_MAX;
 use weir_node::plural::counted;
 use weir_node::toml_text;
 use weir_policy::diff::changes;
@@ -284,11 +285,7 @@ async fn put(client: &Client, planned: &Planned, expected: u64) -> Result<Versio
 /// Reads a file and lists all its errors by line.
 fn read(file: &Path) -> Result<Vec<FileTarget>, CtlError> {
     let name = file.display();
-    let bytes = if file == Path::new("-") {
-        std::io::stdin().lock().bytes().collect()
-    } else {
-        std::fs::read(file)
-    };
+    let bytes = file_arg::read(file, TOML_FILE_BYTES_MAX);
     let bytes = bytes.map_err(|error| CtlError::Usage(format!("{name}: {error}")))?;
     let targets = toml_text::decode(&bytes)
         .and_then(weir_policy::parse)

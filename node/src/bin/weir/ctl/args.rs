@@ -136,11 +136,7 @@ pub(super) type Units = Arc<BTreeMap<String, u64>>;
 
 fn parse_units(text: &str) -> Result<Units, String> {
     let mut units = BTreeMap::new();
-    for part in text
-        .split(',')
-        .map(str::trim)
-        .filter(|part| !part.is_empty())
-    {
+    for part in weir_node::list::items(text) {
         let wrong = || format!("{part:?} is not dimension=units");
         let (dimension, number) = part.split_once('=').ok_or_else(wrong)?;
         let (dimension, number) = (dimension.trim(), number.trim());

@@ -8,7 +8,7 @@ later ones with the feature level, which `upgrade` raises.
 Columns of nodes:
     CLIENTS, PEERS  addresses for clients and for the other nodes
     STATE           up, drained, no answer, or `refused by` nodes that reject it because it lost its data directory
-    VERSION, UP     release, and time since start
+    VERSION, UP     release with its commit, and time since start
     LEADS           number of shards that it leads with a quorum
 
 Columns of shards:

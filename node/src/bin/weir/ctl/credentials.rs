@@ -1,11 +1,11 @@
 //! The flags that say whom to trust, and who the operator is.
 
 use super::{CtlError, LAST};
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::PathBuf;
 use weir_client::Options;
 use weir_client::limits::TOKEN_BYTES_MAX;
+use weir_node::file_arg;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct CredentialArgs {
@@ -18,7 +18,7 @@ pub(super) struct CredentialArgs {
     /// Your certificate's private key, as a PEM file.
     #[arg(long, env = "WEIR_KEY", hide_env_values = true, value_name = "FILE", global = true, display_order = LAST)]
     key: Option<PathBuf>,
-    /// A file with your token. Default: the token in the variable WEIR_TOKEN.
+    /// A file with your token; - reads standard input. Default: the token in the variable WEIR_TOKEN.
     #[arg(long, value_name = "FILE", global = true, display_order = LAST)]
     token_file: Option<PathBuf>,
 }
@@ -34,12 +34,14 @@ impl CredentialArgs {
     /// No flag takes the token itself: other users can see a command line.
     fn token(&self) -> Result<Option<String>, CtlError> {
         let Some(file) = &self.token_file else {
-            let token = std::env::var_os("WEIR_TOKEN").filter(|it| !it.is_empty());
-            return Ok(token.map(|it| it.to_string_lossy().into_owned()));
+            let token = std::env::var_os("WEIR_TOKEN").unwrap_or_default();
+            return Ok(
+                Some(token.to_string_lossy().into_owned()).filter(|it| !it.trim().is_empty())
+            );
         };
         // The error leaves out the name, which may be the token by mistake.
-        File::open(file)
-            .and_then(|file| io::read_to_string(file.take(2 * TOKEN_BYTES_MAX as u64)))
+        file_arg::read(file, 2 * TOKEN_BYTES_MAX)
+            .and_then(|bytes| io::read_to_string(&bytes[..]))
             .map(|text| Some(text.trim_start_matches('\u{feff}').to_owned()))
             .map_err(|error| CtlError::Usage(format!("--token-file: {error}")))
     }

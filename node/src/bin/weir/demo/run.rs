@@ -25,7 +25,7 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<Exit> {
     eprintln!("{}\n", wrapped(&plan.words()));
     let report = tokio::select! {
         biased;
-        () = signals::stop() => anyhow::bail!("interrupted"),
+        () = signals::stop_or_hangup() => anyhow::bail!("interrupted"),
         report = run_both(&args, &plan) => report?,
     };
     let overruns = report.fleets().map(|(_, fleet)| fleet.counts.overruns);

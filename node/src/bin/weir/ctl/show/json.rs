@@ -14,6 +14,7 @@ pub(super) fn node(node: &wire::NodeStatus) -> Value {
         "drained": node.drained,
         "refused_by": node.refused_by,
         "version": node.version,
+        "commit": (!node.commit.is_empty()).then_some(&node.commit),
         "newest_rules": (node.newest_rules != 0).then_some(node.newest_rules),
         "feature_level_max": (node.feature_level_max != 0).then_some(node.feature_level_max),
         "uptime_us": node.uptime_us,

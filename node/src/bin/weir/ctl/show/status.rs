@@ -135,24 +135,33 @@ fn nodes_table(status: &wire::StatusResponse) -> String {
         let (state, version, up, leads) = if node.reachable {
             (
                 node_state(node),
-                node.version.as_str(),
+                version(node),
                 span(node.uptime_us),
                 leads.to_string(),
             )
         } else {
-            ("no answer".into(), "-", "-".into(), "-".into())
+            ("no answer".into(), "-".into(), "-".into(), "-".into())
         };
         table.add_row([
             &id,
             &node.address,
             &node.peer_address,
             &state,
-            version,
+            &version,
             &up,
             &leads,
         ]);
     }
     lines(&table)
+}
+
+/// As `--version` prints it. Older programs tell no commit.
+fn version(node: &wire::NodeStatus) -> String {
+    if node.commit.is_empty() {
+        node.version.clone()
+    } else {
+        format!("{} ({})", node.version, node.commit)
+    }
 }
 
 fn node_state(node: &wire::NodeStatus) -> String {

@@ -51,6 +51,7 @@ fn node(node_id: u64, groups: Vec<wire::GroupStatus>) -> wire::NodeStatus {
         } else {
             "0.1.0".into()
         },
+        commit: if node_id == 1 { "5d41402abc4b" } else { "" }.into(),
         uptime_us: if groups.is_empty() { 0 } else { 7_384_000_001 },
         drained: node_id == 2,
         refused_by: Vec::new(),
