@@ -209,6 +209,16 @@ impl Connections {
         lock(&self.open).nodes.clear();
     }
 
+    /// Records that another node answered than the one that has this address. The connection is dropped, so that the name is
+    /// resolved again: it was made while the name led elsewhere, and would last as long as that node runs.
+    pub(crate) fn misdirected(&self, address: &Address) {
+        let nodes = &mut lock(&self.open).nodes;
+        let is_due = |connection: &Connection| connection.created_at.elapsed() >= RENEW_MIN;
+        if nodes.get(address).is_some_and(is_due) {
+            nodes.remove(address);
+        }
+    }
+
     /// Records that the node answered.
     pub(crate) fn answered(&self, address: &Address) {
         if let Some(connection) = lock(&self.open).nodes.get_mut(address) {

@@ -24,6 +24,8 @@ pub enum Readiness {
     Leaderless(Vec<ShardId>),
     /// Too many peers refuse this node for it to be part of a quorum. What it knows about leaders is unreliable.
     ShutOut(BTreeSet<NodeId>),
+    /// No peer can connect to this node, so it gets no entries and no shards.
+    Unreachable,
     /// The node takes no requests until space is freed on its disk.
     DiskFull,
     /// The node is stopping.
@@ -55,6 +57,9 @@ impl std::fmt::Display for Readiness {
                     named("node", &peers)
                 )
             }
+            Readiness::Unreachable => f.write_str(
+                "no peer can connect to this node: open its peer address in the firewall, or correct node.peer or listen.peer",
+            ),
             Readiness::DiskFull => f.write_str("the disk is full"),
             Readiness::Stopping => f.write_str("stopping"),
         }
@@ -112,6 +117,7 @@ impl Health {
         let own = shards.identity().node;
         let mut catalog = shards.groups().catalog().watch();
         let mut refusing = shards.groups().refused_by();
+        let mut reachability = shards.groups().reachability();
         let mut space = shards.groups().space().watch();
         let groups = shards.groups().all();
         let mut watched: Vec<Watched> = groups
@@ -129,8 +135,14 @@ impl Health {
             let members = shards.members().len();
             let refused_by = refusing.borrow_and_update().clone();
             let is_full = space.borrow_and_update().is_full();
+            // An edge node and a leader serve their callers over connections that they open themselves.
+            let is_unreachable = reachability.borrow_and_update().is_unreachable
+                && shards.members().get(&own).is_some_and(|it| !it.edge)
+                && watched.iter().all(|it| it.known.leader != Some(own));
             self.update(if is_shut_out(refused_by.len(), members) {
                 Readiness::ShutOut(refused_by)
+            } else if is_unreachable {
+                Readiness::Unreachable
             } else if is_full {
                 Readiness::DiskFull
             } else if leaderless.is_empty() {
@@ -149,6 +161,7 @@ impl Health {
             let changed = tokio::select! {
                 (changed, _, _) = futures::future::select_all(changes) => changed,
                 changed = refusing.changed() => changed,
+                changed = reachability.changed() => changed,
                 changed = space.changed() => changed,
                 changed = catalog.changed() => changed,
                 () = sleep_until(warn_at.unwrap_or_else(Instant::now)), if warn_at.is_some() => Ok(()),

@@ -22,11 +22,18 @@ pub(crate) fn view(groups: &Groups) -> wire::Membership {
         None => of_founders(&groups.members(), groups.identity().shards),
     };
     view.feature_level = groups.feature_level().0;
-    let answering = answering(groups);
+    let (own, answering) = (groups.identity().node, answering(groups));
+    let reachability = groups.reachability().borrow().clone();
     for member in &mut view.members {
         let level = answering.get(&NodeId(member.node_id));
         member.reachable = level.is_some();
         member.feature_level_max = level.map_or(0, |level| level.0);
+        if member.node_id == own.0 {
+            member.reachable = !reachability.is_unreachable;
+            member.unreachable_from = reachability.blocked_from.iter().map(|it| it.0).collect();
+        } else if reachability.blocked_to.contains(&NodeId(member.node_id)) {
+            member.unreachable_from = vec![own.0];
+        }
     }
     for (placement, group) in view.shards.iter_mut().zip(groups.all()) {
         placement.leader = number(group.route().leader);

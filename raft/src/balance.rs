@@ -2,8 +2,8 @@
 //!
 //! Each shard has a preferred leader, so that leaders are spread over the nodes. After a failover another node
 //! leads. Once the preferred node has kept up for a few checks in a row, leadership is transferred back. Failed
-//! transfers are retried with backoff. A deliberate transfer, by an operator or a stopping node, is left alone for
-//! a while, or until the preferred node has been down and is back.
+//! transfers are retried with backoff. A deliberate transfer, by an operator, is left alone for a while, or until
+//! the preferred node has been away and is back.
 
 use crate::limits::{
     DELIBERATE_TRANSFER_CHECKS, READY_CHECKS, TRANSFER_RETRY_CHECKS, TRANSFER_RETRY_CHECKS_MAX,
@@ -14,9 +14,9 @@ use crate::limits::{
 pub(crate) struct Check {
     /// This node leads, but is not the preferred leader.
     pub(crate) misplaced: bool,
-    /// The preferred leader answers and keeps up.
+    /// The preferred leader would lead, keeps up, and reaches this node.
     pub(crate) ready: bool,
-    /// Leadership was transferred to this node since the last check.
+    /// Leadership was deliberately transferred to this node since the last check.
     pub(crate) transferred: bool,
 }
 

@@ -13,7 +13,6 @@ use crate::types::{ForwardToLeader, Metrics, Raft, StoredMembership};
 use crate::{Config, Leadership, NodeId, ProposeError, bootstrap};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ForwardReason;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -33,7 +32,6 @@ struct Inner {
     gate: LeadershipGate,
     leadership: watch::Receiver<Leadership>,
     contact: LeaderContact,
-    transferred: AtomicBool,
 }
 
 impl Consensus {
@@ -53,7 +51,6 @@ impl Consensus {
             gate,
             leadership,
             contact: LeaderContact::default(),
-            transferred: AtomicBool::new(false),
         };
         Consensus {
             inner: Arc::new(inner),
@@ -83,11 +80,6 @@ impl Consensus {
 
     pub(crate) fn contact(&self) -> &LeaderContact {
         &self.inner.contact
-    }
-
-    /// Set when leadership was transferred to this node.
-    pub(crate) fn transferred(&self) -> &AtomicBool {
-        &self.inner.transferred
     }
 
     pub(crate) fn raft(&self) -> Raft {
@@ -190,6 +182,22 @@ impl Consensus {
 
     fn may_campaign(&self) -> bool {
         self.gate().accepts_leadership() && self.reaches_floor()
+    }
+
+    /// False if this node cannot connect to enough voters to win an election. It may follow a leader all the same.
+    pub(crate) fn reaches_quorum(&self) -> bool {
+        let (membership, roster) = (self.membership(), self.links().roster());
+        let voters = || membership.voter_ids().map(NodeId);
+        let missing = voters().filter(|voter| roster.is_missing(*voter)).count();
+        missing == 0 || 2 * missing < voters().count()
+    }
+
+    /// True if a majority of the voters cannot connect to this node, although it connects to them.
+    pub(crate) fn is_blocked_from_quorum(&self) -> bool {
+        let (membership, reachability) = (self.membership(), self.links().roster().reachability());
+        let blocked = &reachability.borrow().blocked_from;
+        let voters = || membership.voter_ids().map(NodeId);
+        2 * voters().filter(|voter| blocked.contains(voter)).count() > voters().count()
     }
 
     /// The leader's lease, which is also the longest election timeout.

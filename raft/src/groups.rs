@@ -146,7 +146,7 @@ impl Groups {
     /// Peers that refuse this node, as a watch. They do if either side lost its data directory or if the nodes have
     /// different cluster configurations.
     pub fn refused_by(&self) -> watch::Receiver<BTreeSet<NodeId>> {
-        self.inner.links.refusing()
+        self.inner.links.roster().refusing()
     }
 
     /// True while this node is drained.
@@ -159,6 +159,8 @@ impl Groups {
             .consensus
             .iter()
             .for_each(Consensus::update_campaigning);
+        // Peers tell by it whether a transfer from this node is meant to last.
+        self.inner.links.roster().announce();
     }
 
     /// Transfers all leaderships, the catalog's too, and returns the shards that no other node has taken over.

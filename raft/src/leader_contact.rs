@@ -1,5 +1,6 @@
 //! When a follower last heard from a leader, and of a transfer.
 
+use crate::NodeId;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -10,6 +11,14 @@ use tokio::time::Instant;
 pub(crate) struct LeaderContact {
     last: Arc<Mutex<Option<Instant>>>,
     transfer: Arc<Mutex<Option<(Instant, u64)>>>,
+    handover: Arc<Mutex<Option<Handover>>>,
+}
+
+/// A transfer of leadership to this node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Handover {
+    pub(crate) from: NodeId,
+    pub(crate) at: Instant,
 }
 
 impl LeaderContact {
@@ -33,7 +42,21 @@ impl LeaderContact {
             Some((Instant::now(), term));
     }
 
-    /// When that last happened, and in which term.
+    /// A leader hands over to this node.
+    pub(crate) fn handed_over(&self, from: NodeId) {
+        let at = Instant::now();
+        *self.handover.lock().unwrap_or_else(PoisonError::into_inner) = Some(Handover { from, at });
+    }
+
+    /// The last handover, unless it was taken before.
+    pub(crate) fn take_handover(&self) -> Option<Handover> {
+        self.handover
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take()
+    }
+
+    /// When a transfer last began, and in which term.
     pub(crate) fn last_transfer(&self) -> Option<(Instant, u64)> {
         *self.transfer.lock().unwrap_or_else(PoisonError::into_inner)
     }

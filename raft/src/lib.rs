@@ -73,6 +73,6 @@ pub use level::FeatureLevel;
 pub use peer::join::JoinError;
 pub use peer::peer_server;
 pub use propose::{Committed, Pending, ProposeError};
-pub use roster::PeerStatus;
+pub use roster::{PeerStatus, Reachability};
 pub use start::StartError;
 pub use status::{GroupStatus, Leadership, Positions, Role, TransferError};

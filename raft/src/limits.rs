@@ -95,7 +95,13 @@ pub const SEEN_SAVE_EVERY: Duration = Duration::from_secs(10);
 pub const GREET_EVERY: Duration = Duration::from_millis(500);
 /// ... and the shortest pause when it has news, so that many new leaders share one greeting.
 pub const GREET_APART: Duration = Duration::from_millis(10);
-/// How often other addresses are tried while a peer is missing. Each time opens connections.
+/// The longest time between two greetings of a peer that reaches this node: one that times out, and two pauses.
+pub const GREETED_WITHIN: Duration = Duration::from_secs(2);
+/// Time for which greetings must fail in one direction before it counts as blocked. A peer that has just died looks so for
+/// [`GREETED_WITHIN`].
+pub const BLOCKED_AFTER: Duration = Duration::from_millis(2500);
+/// How often other addresses are tried while a peer is missing, and a connection is replaced on which something else than the
+/// peer answers. Each time opens connections.
 pub const SEEK_EVERY: Duration = Duration::from_secs(1);
 /// Time after its start in which a sole founder gives way to the cluster that it founded before: many greetings, and too short
 /// to have stored much.
@@ -194,7 +200,7 @@ pub const READY_CHECKS: u32 = 3;
 pub const TRANSFER_RETRY_CHECKS: u32 = 4;
 /// ... up to this many.
 pub const TRANSFER_RETRY_CHECKS_MAX: u32 = 64;
-/// Checks for which a deliberate transfer is left alone, unless the preferred leader goes down in between.
+/// Checks for which a deliberate transfer is left alone, unless the preferred leader is away in between.
 pub const DELIBERATE_TRANSFER_CHECKS: u32 = 600;
 /// Entries by which a peer may lag and still get leadership: what is in flight at full load.
 pub const READY_LAG_ENTRIES: u64 = 2 * IN_FLIGHT_ENTRIES as u64;
@@ -259,6 +265,9 @@ const _: () = assert!(
         <= PEER_MESSAGE_BYTES
 );
 const _: () = assert!(LOG_WRITE_BYTES <= LOG_QUEUE_BYTES);
+const _: () =
+    assert!(CONTACT_WITHIN.as_millis() + GREET_EVERY.as_millis() < GREETED_WITHIN.as_millis());
+const _: () = assert!(GREETED_WITHIN.as_millis() < BLOCKED_AFTER.as_millis());
 const _: () = assert!(LOG_FILES >= 2);
 const _: () = assert!(LOG_READ_BYTES <= LOG_WRITE_BYTES);
 // Permits of the queue's semaphore are counted in u32.

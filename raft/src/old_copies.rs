@@ -73,11 +73,6 @@ impl OldCopies {
         false
     }
 
-    /// The peer's last start that has written anything; `None` if none is known.
-    pub(crate) fn run_of(&self, peer: NodeId) -> Option<u64> {
-        lock(&self.seen).get(&peer).map(|seen| seen.run)
-    }
-
     /// Forgets all but these peers, and writes the file if anything has changed. Blocks.
     pub(crate) fn save(&self, disk: &dyn Disk, dir: &Path, peers: &[NodeId]) -> io::Result<()> {
         let mut saved = lock(&self.saved);

@@ -1,7 +1,12 @@
 //! What this node has heard from the others, and what it tells them. Hints only: nothing here is replicated or stored.
 
+mod contact;
+
+pub(crate) use contact::Miss;
+
 use crate::catalog::GroupId;
 use crate::{FeatureLevel, Leadership, NodeId};
+use contact::{Contact, Direction};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,6 +27,28 @@ pub struct PeerStatus {
     pub founded: bool,
 }
 
+/// The connections between this node and its peers that have failed for some seconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reachability {
+    /// Peers that this node does not get through to. They may be down.
+    pub silent: BTreeSet<NodeId>,
+    /// Peers that reach this node, while it does not reach them.
+    pub blocked_to: BTreeSet<NodeId>,
+    /// Peers that this node reaches, while they do not reach it.
+    pub blocked_from: BTreeSet<NodeId>,
+    /// True if this node reaches peers, but none reaches it.
+    pub is_unreachable: bool,
+}
+
+/// What a peer says in a greeting, or in its answer to one.
+pub(crate) struct Said {
+    pub(crate) status: PeerStatus,
+    /// Random for each start of the peer; 0 from a program that does not tell.
+    pub(crate) run: u64,
+    pub(crate) leads: Leads,
+}
+
 /// The numbers of the groups that a node leads, each with its term.
 pub(crate) type Leads = BTreeMap<u32, u64>;
 
@@ -35,18 +62,17 @@ struct Inner {
     own: NodeId,
     heard: Mutex<Heard>,
     leaders: watch::Sender<BTreeMap<GroupId, Leadership>>,
+    refusing: watch::Sender<BTreeSet<NodeId>>,
+    reachability: watch::Sender<Reachability>,
     news: watch::Sender<()>,
     founded: watch::Sender<bool>,
 }
 
 #[derive(Default)]
 struct Heard {
-    /// The peers that answer.
-    status: BTreeMap<NodeId, PeerStatus>,
-    /// Theirs, and this node's.
+    contacts: BTreeMap<NodeId, Contact>,
+    /// Those of the peers, and this node's.
     leads: BTreeMap<NodeId, Leads>,
-    /// When each peer was last heard.
-    at: BTreeMap<NodeId, Instant>,
 }
 
 impl Roster {
@@ -55,6 +81,8 @@ impl Roster {
             own,
             heard: Mutex::default(),
             leaders: watch::Sender::default(),
+            refusing: watch::Sender::default(),
+            reachability: watch::Sender::default(),
             news: watch::Sender::default(),
             founded: watch::Sender::default(),
         };
@@ -63,41 +91,80 @@ impl Roster {
         }
     }
 
-    /// A peer has greeted or answered.
-    pub(crate) fn heard(&self, peer: NodeId, status: PeerStatus, leads: Leads) {
+    /// A peer has greeted this node. That does not show that this node reaches it.
+    pub(crate) fn greeted(&self, peer: NodeId, said: Said) {
         let mut heard = self.lock();
-        heard.status.insert(peer, status);
-        heard.at.insert(peer, Instant::now());
-        if heard.leads.get(&peer) != Some(&leads) {
-            heard.leads.insert(peer, leads);
-            self.publish_leaders(&heard);
-        }
+        self.note(&mut heard, peer, said).greeted(Instant::now());
+        self.publish_contacts(&heard);
     }
 
-    /// A peer did not answer.
-    pub(crate) fn missed(&self, peer: NodeId) {
+    /// A peer has answered a greeting.
+    pub(crate) fn answered(&self, peer: NodeId, said: Said) {
         let mut heard = self.lock();
-        heard.status.remove(&peer);
-        if heard.leads.remove(&peer).is_some() {
+        self.note(&mut heard, peer, said)
+            .concluded(Ok(()), Instant::now());
+        self.publish_contacts(&heard);
+    }
+
+    /// A peer has not answered a greeting.
+    pub(crate) fn missed(&self, peer: NodeId, miss: Miss) {
+        let (mut heard, now) = (self.lock(), Instant::now());
+        let contact = heard.contacts.entry(peer).or_default();
+        contact.concluded(Err(miss), now);
+        if !contact.only_greets(now) && heard.leads.remove(&peer).is_some() {
             self.publish_leaders(&heard);
         }
+        self.publish_contacts(&heard);
     }
 
     /// A node is no longer a peer.
     pub(crate) fn forget(&self, peer: NodeId) {
-        self.missed(peer);
-        self.lock().at.remove(&peer);
+        let mut heard = self.lock();
+        heard.contacts.remove(&peer);
+        heard.leads.remove(&peer);
+        self.publish_leaders(&heard);
+        self.publish_contacts(&heard);
     }
 
-    /// The peers that answer.
+    /// The peers that answered this node's last greeting.
     pub(crate) fn peers(&self) -> BTreeMap<NodeId, PeerStatus> {
-        self.lock().status.clone()
+        let status = |(peer, contact): (&NodeId, &Contact)| Some((*peer, contact.status()?));
+        self.lock().contacts.iter().filter_map(status).collect()
     }
 
-    /// The peers that were heard less than `silence` ago.
-    pub(crate) fn heard_within(&self, silence: Duration) -> BTreeSet<NodeId> {
-        let is_recent = |(peer, at): (&NodeId, &Instant)| (at.elapsed() < silence).then_some(*peer);
-        self.lock().at.iter().filter_map(is_recent).collect()
+    /// True if a peer is among [`Roster::peers`].
+    pub(crate) fn answers(&self, peer: NodeId) -> bool {
+        self.look(peer, Contact::status).flatten().is_some()
+    }
+
+    /// True while a peer's greetings arrive.
+    pub(crate) fn greets(&self, peer: NodeId) -> bool {
+        self.look(peer, |it| it.greets(Instant::now())) == Some(true)
+    }
+
+    /// True if a peer has missed more than a single greeting.
+    pub(crate) fn is_missing(&self, peer: NodeId) -> bool {
+        self.look(peer, |it| it.is_missing(Instant::now())) == Some(true)
+    }
+
+    /// The peers that answered less than `silence` ago, and with which no direction is blocked.
+    pub(crate) fn up(&self, silence: Duration) -> BTreeSet<NodeId> {
+        let now = Instant::now();
+        self.lock().those(|it| it.is_up(silence, now))
+    }
+
+    /// Since when a peer has accepted leadership, without a restart; `None` if it last said that it does not.
+    pub(crate) fn available_since(&self, peer: NodeId) -> Option<Instant> {
+        self.look(peer, Contact::available_since).flatten()
+    }
+
+    /// Follows the peers that refused this node's last greeting.
+    pub(crate) fn refusing(&self) -> watch::Receiver<BTreeSet<NodeId>> {
+        self.inner.refusing.subscribe()
+    }
+
+    pub(crate) fn reachability(&self) -> watch::Receiver<Reachability> {
+        self.inner.reachability.subscribe()
     }
 
     /// Follows who says that it leads each group.
@@ -157,6 +224,35 @@ impl Roster {
         );
     }
 
+    fn look<T>(&self, peer: NodeId, look: impl FnOnce(&Contact) -> T) -> Option<T> {
+        self.lock().contacts.get(&peer).map(look)
+    }
+
+    fn note<'h>(&self, heard: &'h mut Heard, peer: NodeId, said: Said) -> &'h mut Contact {
+        if heard.leads.get(&peer) != Some(&said.leads) {
+            heard.leads.insert(peer, said.leads);
+            self.publish_leaders(heard);
+        }
+        let contact = heard.contacts.entry(peer).or_default();
+        contact.said(said.status, said.run, Instant::now());
+        contact
+    }
+
+    /// Derives all anew, so that nothing outlives its cause.
+    fn publish_contacts(&self, heard: &Heard) {
+        let now = Instant::now();
+        let blocked_from = heard.those(|it| it.blocked() == Some(Direction::Inbound));
+        let reachability = Reachability {
+            silent: heard.those(|it| it.is_silent(now)),
+            blocked_to: heard.those(|it| it.blocked() == Some(Direction::Outbound)),
+            is_unreachable: !blocked_from.is_empty()
+                && !heard.contacts.values().any(|it| it.greets(now)),
+            blocked_from,
+        };
+        publish(&self.inner.reachability, reachability);
+        publish(&self.inner.refusing, heard.those(Contact::refuses));
+    }
+
     fn publish_leaders(&self, heard: &Heard) {
         let mut leaders = BTreeMap::<GroupId, Leadership>::new();
         for (node, leads) in &heard.leads {
@@ -179,4 +275,16 @@ impl Roster {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+impl Heard {
+    fn those(&self, holds: impl Fn(&Contact) -> bool) -> BTreeSet<NodeId> {
+        let found = self.contacts.iter().filter(|(_, contact)| holds(contact));
+        found.map(|(peer, _)| *peer).collect()
+    }
+}
+
+/// Wakes the receivers only if the value is new.
+fn publish<T: PartialEq>(sender: &watch::Sender<T>, now: T) {
+    sender.send_if_modified(|known| std::mem::replace(known, now) != *known);
 }

@@ -9,7 +9,6 @@ use crate::{Failure, Leadership, NodeId};
 use openraft::Instant;
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::RaftLeaderId;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, sleep};
@@ -82,20 +81,21 @@ impl Supervisor {
     /// Checks the group periodically, until its core has ended.
     async fn check_periodically(&self) {
         let mut ticks = ticks(SUPERVISE_EVERY);
-        let (mut balance, mut preferred, mut run) = (Balance::new(), None, None);
+        let (mut balance, mut preferred, mut available) = (Balance::new(), None, None);
         while self.group.metrics().running_state.is_ok() {
             self.publish(self.in_contact().await);
             self.group.update_campaigning();
             let now = self.group.preferred_leader();
-            let run_now = now.and_then(|node| self.group.links().me().old_copies.run_of(node));
-            let has_restarted =
-                std::mem::replace(&mut run, run_now).is_some_and(|before| Some(before) != run_now);
-            if std::mem::replace(&mut preferred, now) != now || has_restarted {
-                // A new plan overrules earlier transfers. So does a restart, which may fall between two checks.
+            let roster = self.group.links().roster();
+            let available_now = now.and_then(|node| roster.available_since(node));
+            let has_returned = std::mem::replace(&mut available, available_now) != available_now;
+            let is_new_plan = std::mem::replace(&mut preferred, now) != now;
+            // A new plan overrules earlier transfers. So does a restart or a drain, which may fall between two checks.
+            if is_new_plan || has_returned {
                 balance = Balance::new();
-                self.group.transferred().store(false, Ordering::Relaxed);
             }
-            self.rebalance(&mut balance, preferred).await;
+            let is_deliberate = self.take_deliberate_transfer(preferred) && !is_new_plan;
+            self.rebalance(&mut balance, preferred, is_deliberate).await;
             ticks.tick().await;
         }
     }
@@ -146,18 +146,40 @@ impl Supervisor {
             .send_if_modified(|current| std::mem::replace(current, now) != now);
     }
 
-    async fn rebalance(&self, balance: &mut Balance, preferred: Option<NodeId>) {
+    /// True if this node was given the lead since the last check by choice: both the giver and the preferred leader could have
+    /// led from before the transfer until now.
+    fn take_deliberate_transfer(&self, preferred: Option<NodeId>) -> bool {
+        let Some(handover) = self.group.contact().take_handover() else {
+            return false;
+        };
+        let roster = self.group.links().roster();
+        let mut nodes = preferred.into_iter().chain([handover.from]);
+        nodes.all(|node| {
+            roster
+                .available_since(node)
+                .is_some_and(|since| since <= handover.at)
+        })
+    }
+
+    async fn rebalance(&self, balance: &mut Balance, preferred: Option<NodeId>, transferred: bool) {
         let (group, gate) = (&self.group, self.group.gate());
-        if gate.is_drained() && group.leads() {
-            // An election that began before the drain was won after it.
+        // An election that began before a drain may be won after it. And a leader that nothing can connect to keeps its
+        // quorum over its own connections, while branches, changes of the catalog and perhaps all clients fail to reach it.
+        if group.leads() && (gate.is_drained() || group.is_blocked_from_quorum()) {
             group.hand_over().await;
         }
         let elsewhere = preferred
             .filter(|to| *to != group.node() && gate.accepts_leadership() && group.leads());
+        let is_ready = |to| {
+            let roster = group.links().roster();
+            group.ready_peers().contains(&to)
+                && roster.available_since(to).is_some()
+                && roster.greets(to)
+        };
         let check = Check {
             misplaced: elsewhere.is_some(),
-            ready: elsewhere.is_some_and(|to| group.ready_peers().contains(&to)),
-            transferred: group.transferred().swap(false, Ordering::Relaxed),
+            ready: elsewhere.is_some_and(is_ready),
+            transferred,
         };
         if let (true, Some(to)) = (balance.check(check), elsewhere)
             && let Err(error) = group.transfer(to).await

@@ -133,6 +133,9 @@ impl Shared {
         let routes_stale = match &mut failure.cause {
             Cause::NotLeader(hint) => {
                 self.node_answered(address);
+                if hint.as_ref().is_some_and(|hint| hint.address == *address) {
+                    self.connections.misdirected(address);
+                }
                 if let Some(shard) = shard
                     && !lock(&self.routes).not_leader(shard, address, hint.as_ref(), now)
                 {
@@ -221,6 +224,7 @@ impl Shared {
         drop(turn);
         learned.map_err(|error| {
             tracing::warn!(node = %address, %error, "routes refused");
+            self.connections.misdirected(&address);
             lock(&self.routes).unanswered(None, &address, PENALTY_BROKEN, Instant::now());
             Failure::unsendable(format!("{address}: {error}"))
         })

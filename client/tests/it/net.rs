@@ -46,6 +46,8 @@ pub(crate) struct Net {
     /// Connection attempts.
     connection_attempts: Arc<AtomicUsize>,
     round_trip: Arc<Mutex<Duration>>,
+    /// Where the next connection to an address ends instead.
+    misdirected: Arc<Mutex<BTreeMap<String, String>>>,
 }
 
 impl Net {
@@ -68,6 +70,12 @@ impl Net {
         for (node, _) in self.nodes.lock().unwrap().values() {
             node.send_replace(link);
         }
+    }
+
+    /// Leads the next connection to an address to another, as a stale name does.
+    pub(crate) fn misdirect_once(&self, address: &str, to: &str) {
+        let mut misdirected = self.misdirected.lock().unwrap();
+        misdirected.insert(address.to_owned(), to.to_owned());
     }
 
     /// Sets the distance to all nodes, for new connections.
@@ -95,6 +103,8 @@ impl Net {
     async fn connect(&self, uri: &Uri) -> io::Result<DuplexStream> {
         self.connection_attempts.fetch_add(1, Ordering::Relaxed);
         let address = uri.authority().map(ToString::to_string).unwrap_or_default();
+        let instead = self.misdirected.lock().unwrap().remove(&address);
+        let address = instead.unwrap_or(address);
         let node = self.nodes.lock().unwrap().get(&address).cloned();
         let Some((link, incoming)) = node else {
             return Err(refused());

@@ -183,3 +183,17 @@ async fn an_idle_client_follows_the_members_until_none_that_it_knew_is_left() {
     fake.elect(3);
     admitted(&client).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_made_while_the_leaders_name_led_to_another_node_is_given_up() {
+    let fake = Fake::start();
+    fake.net.misdirect_once(address(1), address(2));
+    let client = Client::new(fake.options().mode(weir_client::Mode::Closed)).unwrap();
+    let served = async {
+        while !matches!(client.try_admit(&call(), None).await, Ok(Answer::Admitted(_))) {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let served = tokio::time::timeout(Duration::from_secs(5), served).await;
+    assert!(served.is_ok() && fake.world().redirected > 0);
+}

@@ -5,14 +5,14 @@ use super::message::{Checked, read_answer};
 use crate::desk::Answered;
 use crate::limits::{HOME_WAIT_MAX, LINK_REQUESTS_MAX};
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryFutureExt};
+use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Status};
 use weir_admission::GrantId;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::peer::v1::branch_service_client::BranchServiceClient;
@@ -25,9 +25,11 @@ use weir_raft::{Connector, Groups, NodeId};
 pub(super) struct Peers {
     groups: Groups,
     connector: Connector,
-    /// With the address that each was made for.
-    channels: Mutex<BTreeMap<NodeId, (String, Channel)>>,
+    channels: Arc<Channels>,
 }
+
+/// With the address that each was made for.
+type Channels = Mutex<BTreeMap<NodeId, (String, Channel)>>;
 
 /// The stream of one office to the node that it takes for home. It opens when `responses` is polled.
 pub(super) struct Link {
@@ -41,7 +43,7 @@ impl Peers {
         Peers {
             groups,
             connector,
-            channels: Mutex::default(),
+            channels: Arc::default(),
         }
     }
 
@@ -74,10 +76,12 @@ impl Peers {
         };
         let all = tokio_stream::once(first).chain(ReceiverStream::new(queued));
         let opened = async move { Ok::<_, Status>(client.link(all).await?.into_inner()) };
+        let channels = Arc::clone(&self.channels);
+        let failed = move |status: &Status| forget_if_refused(&channels, node, status);
         Some(Link {
             node,
             requests,
-            responses: opened.try_flatten_stream().boxed(),
+            responses: opened.try_flatten_stream().inspect_err(failed).boxed(),
         })
     }
 
@@ -98,12 +102,24 @@ impl Peers {
                 .client(node)?
                 .settle(SettleRequest { sender, operation })
                 .await;
+            let settled = settled.inspect_err(|it| forget_if_refused(&self.channels, node, it));
             settled.ok()?.into_inner().answer
         };
         match timeout(HOME_WAIT_MAX, answer).await {
             Ok(Some(answer)) => read_answer(answer),
             Ok(None) | Err(_) => Ok(grant::unknown(&request.operation)),
         }
+    }
+}
+
+/// Drops a connection on which something else than the node may have answered, so that its name is resolved again.
+fn forget_if_refused(channels: &Channels, node: NodeId, status: &Status) {
+    if matches!(
+        status.code(),
+        Code::FailedPrecondition | Code::Unauthenticated | Code::Unimplemented
+    ) {
+        let mut channels = channels.lock().unwrap_or_else(PoisonError::into_inner);
+        channels.remove(&node);
     }
 }
 

@@ -1,5 +1,7 @@
 //! The API for cluster status, routes and leadership.
 
+mod reachability;
+
 use crate::audit::{audited, record};
 use crate::desk::error::{malformed, not_leader};
 use crate::limits::{DRAIN_LEADS_WITHIN, STATUS_WAIT};
@@ -58,8 +60,11 @@ impl ClusterApi {
         }
         let own = self.shards.identity().node;
         let level_max = self.shards.groups().feature_level_max();
+        let reachability = self.shards.groups().reachability().borrow().clone();
         wire::NodeStatus {
             reachable: true,
+            unreachable_from: reachability.blocked_from.iter().map(|it| it.0).collect(),
+            cannot_reach: reachability.silent.iter().map(|it| it.0).collect(),
             drained: self.shards.groups().is_drained(),
             refused_by: self
                 .shards
@@ -196,7 +201,16 @@ impl ClusterService for ClusterApi {
                 .lock()
                 .await
                 .retain(|node, _| members.contains_key(node));
-            join_all(members.keys().map(|node| self.status_of(*node))).await
+            let mut nodes = join_all(members.keys().map(|node| self.status_of(*node))).await;
+            let blocked_to = self
+                .shards
+                .groups()
+                .reachability()
+                .borrow()
+                .blocked_to
+                .clone();
+            reachability::combine(&mut nodes, identity.node, &blocked_to);
+            nodes
         };
         Ok(Response::new(wire::StatusResponse {
             cluster_id: self.shards.groups().cluster_id(),
@@ -319,7 +333,7 @@ impl ClusterApi {
             TransferError::NotReady(node) => WireError::new(
                 Reason::NoQuorum,
                 format!(
-                    "node {node} does not answer or its log is too far behind; nothing happened"
+                    "node {node} does not answer or its log is too far behind, or it cannot connect to its peers; nothing happened"
                 ),
             ),
             TransferError::Declined(node) => malformed(

@@ -35,10 +35,17 @@ impl Consensus {
             .links()
             .to(to)
             .map_err(|_| TransferError::NotReady(to))?;
-        match link.takes_lead(self.election_min()).await.ok() {
+        match link
+            .takes_lead_of(self.id(), self.election_min())
+            .await
+            .ok()
+        {
             Some(true) => {}
-            Some(false) => return Err(TransferError::Declined(to)),
-            None => return Err(TransferError::NotReady(to)),
+            Some(false) if self.links().roster().greets(to) => {
+                return Err(TransferError::Declined(to));
+            }
+            // One whose greetings do not arrive has declined because it could not ask for votes.
+            Some(false) | None => return Err(TransferError::NotReady(to)),
         }
         let term = self.metrics().current_term;
         self.contact().transfer_begins(term);

@@ -4,10 +4,11 @@ use super::Groups;
 use crate::catalog::{CatalogHandle, Profile};
 use crate::limits::CONTACT_WITHIN;
 use crate::peer::check_certificate;
-use crate::{FeatureLevel, Group, NodeId, PeerStatus, Raise, RaiseError};
+use crate::{FeatureLevel, Group, NodeId, PeerStatus, Raise, RaiseError, Reachability};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
+use tokio::sync::watch;
 use tonic::{Extensions, Status};
 use weir_proto::peer::v1::Envelope;
 
@@ -53,9 +54,14 @@ impl Groups {
         self.inner.founder.greeter.members()
     }
 
-    /// The peers that answered this node's last greeting, or have greeted it since.
+    /// The peers that answered this node's last greeting.
     pub fn peers(&self) -> BTreeMap<NodeId, PeerStatus> {
         self.inner.links.roster().peers()
+    }
+
+    /// Follows the connections with peers that fail, in each direction.
+    pub fn reachability(&self) -> watch::Receiver<Reachability> {
+        self.inner.links.roster().reachability()
     }
 
     /// Greets all peers now, so that [`Groups::peers`] knows of a node that has just stopped. Takes up to [`CONTACT_WITHIN`].

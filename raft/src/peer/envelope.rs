@@ -19,6 +19,9 @@ pub(super) const BODY_VERSION: u32 = 1;
 /// The receiver of a greeting that is for whichever member has an address.
 pub(crate) const ANY_NODE: NodeId = NodeId(0);
 
+/// The words by which a node knows that it has reached another node than it meant, also one of an older version.
+pub(super) const OTHER_NODE: &str = "this is node ";
+
 /// This node's identity, sent with every message, and what it checks that of others against.
 pub(crate) struct PeerIdentity {
     /// See [`Identity::cluster_id`](crate::Identity::cluster_id).
@@ -111,7 +114,7 @@ impl PeerIdentity {
 
     pub(crate) fn check_receiver(&self, envelope: &Envelope) -> Result<(), Status> {
         if envelope.to != self.node.0 {
-            let text = format!("this is node {}, not {}", self.node, envelope.to);
+            let text = format!("{OTHER_NODE}{}, not {}", self.node, envelope.to);
             return Err(Status::failed_precondition(text));
         }
         Ok(())

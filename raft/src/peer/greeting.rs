@@ -3,7 +3,9 @@
 //! Greetings carry what must spread without a quorum: who is up, who leads the groups of which a node has no replica, new
 //! addresses, and that there is a newer catalog, which the receiver then fetches.
 
+use super::contact_log::{MissLog, log_blocks};
 use super::envelope::ANY_NODE;
+use super::link::is_from_transport;
 use super::{Link, Links, Method, body};
 use crate::catalog::{Catalog, GroupId, MemberState, Profile};
 use crate::dismissal::Dismissal;
@@ -13,16 +15,16 @@ use crate::limits::{
     CONTACT_WITHIN, FOUNDING_CONTESTED_WITHIN, GREET_APART, GREET_EVERY, PEER_RETRY_AFTER,
     SEEK_EVERY,
 };
-use crate::roster::{Leads, PeerStatus};
+use crate::roster::{Leads, Miss, PeerStatus, Said};
 use crate::{Config, FeatureLevel, NodeId};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 use weir_proto::peer::v1::Envelope;
 
@@ -45,6 +47,13 @@ pub(crate) enum Welcome {
     /// The greeter has an empty directory, and its id is invited: it should join.
     Invited,
     Dismissed(Dismissal),
+}
+
+/// A [`Welcome`] that this node has taken in.
+enum Reply {
+    Member(Said),
+    Invited,
+    Dismissed,
 }
 
 /// Greets, and answers greetings. Cheap to clone.
@@ -108,16 +117,16 @@ impl Greeter {
         tokio::join!(
             self.follow_members(),
             self.fetch_catalogs(),
-            self.seek_peers()
+            self.seek_peers(),
+            log_blocks(&self.links, self.config.profile().peer)
         );
     }
 
     /// Greets all peers now. Returns the addresses of those that say that this node is invited.
     pub(crate) async fn greet_all(&self, within: Duration) -> Vec<String> {
         let greet = async |link: Link| {
-            self.greet(&link, within)
-                .await
-                .then(|| link.address.to_string())
+            let is_invited = matches!(self.greet(&link, within).await, Ok(true));
+            is_invited.then(|| link.address.to_string())
         };
         join_all(self.links.all().into_iter().map(greet))
             .await
@@ -138,9 +147,26 @@ impl Greeter {
         let greeting: Greeting = body::decode(envelope.version, &envelope.body)?;
         let status = greeting.status;
         match self.hear(envelope, greeting) {
-            Ok(()) => Ok(Welcome::Member(self.greeting())),
+            Ok(said) => {
+                self.greeted(envelope, said);
+                Ok(Welcome::Member(self.greeting()))
+            }
             Err(refused) => verdict(&refused, status, self.links.catalog().get().as_deref())
                 .ok_or_else(|| refused.into()),
+        }
+    }
+
+    /// Notes a member's greeting. If it did not answer before, it may have just started, and is greeted back at once.
+    fn greeted(&self, envelope: &Envelope, said: Said) {
+        let (peer, roster) = (NodeId(envelope.from), self.links.roster());
+        // One that seeks has found this node, but not at the address that it has for it.
+        if envelope.to != ANY_NODE.0 {
+            roster.greeted(peer, said);
+        }
+        if let Ok(link) = self.links.to(peer)
+            && !roster.answers(peer)
+        {
+            link.greet_now();
         }
     }
 
@@ -194,8 +220,8 @@ impl Greeter {
         }
     }
 
-    /// Takes in a greeting from this cluster.
-    fn hear(&self, envelope: &Envelope, greeting: Greeting) -> Result<(), PeerRefused> {
+    /// Follows the addresses and the catalog that a greeting from this cluster names, and returns the rest.
+    fn hear(&self, envelope: &Envelope, greeting: Greeting) -> Result<Said, PeerRefused> {
         let checked = self.links.me().check_sender(envelope);
         let version = self.links.catalog().version();
         // A node that was away may know none of today's members. The drawn id, which it has if it has any version, tells it
@@ -206,55 +232,79 @@ impl Greeter {
         }
         let peer = checked?;
         self.links.set(peer, &greeting.address);
-        self.links
-            .roster()
-            .heard(peer, greeting.status, greeting.leads);
         for (other, address) in greeting.moved {
-            if self.links.to(other).is_ok() && !self.links.roster().peers().contains_key(&other) {
+            if self.links.to(other).is_ok() && !self.links.roster().answers(other) {
                 self.links.set(other, &address);
             }
         }
-        Ok(())
+        Ok(Said {
+            status: greeting.status,
+            run: envelope.run,
+            leads: greeting.leads,
+        })
     }
 
-    /// Greets one peer; true if it says that this node is invited.
-    async fn greet(&self, link: &Link, within: Duration) -> bool {
+    /// Greets one peer, and notes the result; true if it says that this node is invited.
+    async fn greet(&self, link: &Link, within: Duration) -> Result<bool, Status> {
         let answer = link
             .send(Method::Greet, GroupId::Catalog, &self.greeting(), within)
             .await;
         link.heard(&answer);
-        let welcomed = match answer {
-            Ok(envelope) => self.take_answer(&envelope),
+        let reply = match answer {
+            // As in `check_answer`, so that a refusal by this node is not mistaken for one by the peer.
+            Ok(envelope) => self
+                .take_answer(&envelope)
+                .map_err(|status| Status::aborted(status.message())),
             Err(status) if status.code() == Code::Unimplemented => {
-                self.greet_older(link, within).await.map(|()| false)
+                self.greet_older(link, within).await
             }
             Err(status) => Err(status),
         };
-        welcomed
-            .inspect_err(|_| self.links.roster().missed(link.to))
-            .unwrap_or(false)
+        let (roster, is_invited) = (self.links.roster(), matches!(reply, Ok(Reply::Invited)));
+        match reply {
+            _ if !self.links.is_current(link) => {}
+            Ok(Reply::Member(said)) => roster.answered(link.to, said),
+            Ok(Reply::Invited | Reply::Dismissed) => roster.missed(link.to, Miss::Unusable),
+            Err(status) => {
+                roster.missed(link.to, link.miss(&status));
+                // Whatever answers keeps the connection alive, also when the address has long led elsewhere.
+                if !is_from_transport(&status) {
+                    self.links.reconnect(link.to);
+                }
+                return Err(status);
+            }
+        }
+        Ok(is_invited)
     }
 
-    fn take_answer(&self, envelope: &Envelope) -> Result<bool, Status> {
+    fn take_answer(&self, envelope: &Envelope) -> Result<Reply, Status> {
         self.links.me().check_cluster(envelope)?;
-        match body::decode(envelope.version, &envelope.body)? {
-            Welcome::Member(greeting) => self.hear(envelope, greeting)?,
-            Welcome::Invited => return Ok(true),
-            Welcome::Dismissed(why) => drop(self.dismissed.send_replace(Some(why))),
-        }
-        Ok(false)
+        Ok(match body::decode(envelope.version, &envelope.body)? {
+            Welcome::Member(greeting) => Reply::Member(self.hear(envelope, greeting)?),
+            Welcome::Invited => Reply::Invited,
+            Welcome::Dismissed(why) => {
+                self.dismissed.send_replace(Some(why));
+                Reply::Dismissed
+            }
+        })
     }
 
     /// Asks a program that knows no greetings what it can tell.
-    async fn greet_older(&self, link: &Link, within: Duration) -> Result<(), Status> {
+    async fn greet_older(&self, link: &Link, within: Duration) -> Result<Reply, Status> {
         let status = PeerStatus {
             accepts_leadership: link.takes_lead(within).await?,
             level_max: FeatureLevel(link.newest_rules(within).await?),
             catalog_version: 0,
             founded: true,
         };
-        self.links.roster().heard(link.to, status, Leads::new());
-        Ok(())
+        let said = || Said {
+            status,
+            run: 0,
+            leads: Leads::new(),
+        };
+        // That it sends none says nothing about its way to this node.
+        self.links.roster().greeted(link.to, said());
+        Ok(Reply::Member(said()))
     }
 
     /// Keeps a link and a task for each peer.
@@ -289,12 +339,18 @@ impl Greeter {
     }
 
     async fn keep_greeting(self, peer: NodeId) {
-        let mut news = self.links.roster().news();
+        let (mut news, mut log) = (self.links.roster().news(), MissLog::default());
         while let Ok(link) = self.links.to(peer) {
             news.mark_unchanged();
-            self.greet(&link, CONTACT_WITHIN).await;
+            let greeted = self.greet(&link, CONTACT_WITHIN).await;
+            log.note(&link, greeted.err());
             sleep(GREET_APART).await;
-            drop(timeout(GREET_EVERY - GREET_APART, news.changed()).await);
+            tokio::select! {
+                biased;
+                () = link.greeting_due() => {}
+                _ = news.changed() => {}
+                () = sleep(GREET_EVERY - GREET_APART) => {}
+            }
         }
     }
 
@@ -335,7 +391,8 @@ impl Greeter {
         Some(())
     }
 
-    /// While a peer is missing, greets whoever is at the other addresses of the configuration.
+    /// While a peer is missing, greets whoever is at the other addresses of the configuration, and after a move at
+    /// those of the catalog.
     async fn seek_peers(&self) {
         let own = self.config.profile().peer;
         loop {
@@ -357,16 +414,28 @@ impl Greeter {
                     .iter()
                     .filter(has_moved)
                     .map(|(_, profile)| &profile.peer);
-                let seeds = moved
-                    .chain(&self.config.join)
-                    .filter(|address| **address != own && !is_reached(address));
-                join_all(seeds.map(|address| self.seek(address))).await;
+                let mut seeds = self.addresses_before_move();
+                seeds.extend(moved.chain(&self.config.join).cloned());
+                seeds.retain(|address| *address != own && !is_reached(address));
+                join_all(seeds.iter().map(|address| self.seek(address))).await;
             }
             sleep(SEEK_EVERY).await;
         }
     }
 
-    async fn seek(&self, address: &str) -> Option<bool> {
+    /// All addresses in the catalog, if this node's own is out of date there: the members may have swapped them.
+    fn addresses_before_move(&self) -> BTreeSet<String> {
+        let own = self.config.profile().peer;
+        let catalog = self.links.catalog().get().filter(|catalog| {
+            let entry = catalog.members.get(&self.config.node);
+            entry.is_some_and(|entry| entry.profile.peer != own)
+        });
+        let members = catalog.iter().flat_map(|catalog| catalog.joined());
+        members.map(|(_, it)| it.profile.peer.clone()).collect()
+    }
+
+    /// Whoever answers tells its address, at which it is then greeted like any peer.
+    async fn seek(&self, address: &str) -> Option<Reply> {
         let link = self.links.to_stranger(ANY_NODE, address)?;
         let answer = link
             .send(

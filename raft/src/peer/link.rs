@@ -2,7 +2,7 @@
 
 use super::body;
 use super::client::within;
-use super::envelope::PeerIdentity;
+use super::envelope::{OTHER_NODE, PeerIdentity};
 use crate::NodeId;
 use crate::catalog::GroupId;
 use crate::known_peers::LOST;
@@ -10,12 +10,13 @@ use crate::limits::{
     PEER_CONNECT_WITHIN, PEER_CONNECTION_WINDOW_BYTES, PEER_KEEP_ALIVE_EVERY,
     PEER_KEEP_ALIVE_WITHIN, PEER_MESSAGE_BYTES, PEER_STREAM_WINDOW_BYTES,
 };
+use crate::roster::Miss;
 use serde::{Serialize, de::DeserializeOwned};
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::Notify;
+use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use weir_admission::{Rules, ShardId};
@@ -48,47 +49,50 @@ pub(crate) struct Link {
     pub(super) address: Arc<str>,
     pub(super) sender: Arc<PeerIdentity>,
     channel: Channel,
-    /// The peer's last known [`PeerState`].
-    state: Arc<AtomicU8>,
-    /// The peer has said that it knew this node with another directory. Silence does not take that back.
-    knew_other_directory: Arc<AtomicBool>,
-    /// Peers that refuse this node; shared by all links.
-    refusing: watch::Sender<BTreeSet<NodeId>>,
+    pub(super) created_at: Instant,
+    peer: Arc<Peer>,
 }
 
-/// Whether a peer answers. Only changes are logged, not every failed call of every group.
-#[derive(Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
-enum PeerState {
-    Answers = 0,
-    /// It cannot be reached.
-    Silent = 1,
-    /// It refuses this node.
-    Refuses = 2,
+/// What outlives a connection to a peer, and its address.
+#[derive(Default)]
+struct Peer {
+    /// It has said that it knew this node with another directory. Silence does not take that back.
+    knew_other_directory: AtomicBool,
+    /// Notified when it should be greeted out of turn.
+    greet_now: Notify,
 }
 
 impl Link {
+    /// A link to a peer, in place of the `former` one to it.
     pub(super) fn new(
         sender: Arc<PeerIdentity>,
         to: NodeId,
         address: &str,
         channel: Channel,
-        refusing: watch::Sender<BTreeSet<NodeId>>,
+        former: Option<&Link>,
     ) -> Link {
         Link {
             to,
             address: address.into(),
             sender,
             channel,
-            state: Arc::default(),
-            knew_other_directory: Arc::default(),
-            refusing,
+            created_at: Instant::now(),
+            peer: former.map_or_else(Arc::default, |former| Arc::clone(&former.peer)),
         }
     }
 
     /// Whether the peer would lead: the cheapest call that every version answers.
     pub(crate) async fn takes_lead(&self, timeout: Duration) -> Result<bool, Status> {
-        self.call(Method::TakesLead, ANY_GROUP, &(), timeout).await
+        self.takes_lead_of(ANY_GROUP, timeout).await
+    }
+
+    /// Whether the peer would lead this group.
+    pub(crate) async fn takes_lead_of(
+        &self,
+        group: GroupId,
+        timeout: Duration,
+    ) -> Result<bool, Status> {
+        self.call(Method::TakesLead, group, &(), timeout).await
     }
 
     /// The number of the newest rules that the peer allows without a catalog.
@@ -145,54 +149,45 @@ impl Link {
         Ok(answer?.into_inner())
     }
 
-    /// Updates the peer's state after a call.
+    /// Notes what any call shows of this node's directory. That cannot wait for the next greeting: votes depend on it.
     pub(super) fn heard<T>(&self, answer: &Result<T, Status>) {
-        let state = match answer.as_ref().map_err(Status::code) {
-            Ok(_) => PeerState::Answers,
-            Err(Code::FailedPrecondition | Code::Unauthenticated) => PeerState::Refuses,
-            Err(Code::Unavailable | Code::DeadlineExceeded | Code::Unknown) => PeerState::Silent,
-            // This founder was removed. A node that has a catalog may only be ahead of the peer.
-            Err(Code::PermissionDenied) if self.sender.catalog.borrow().is_none() => {
-                PeerState::Refuses
+        let knew_other = match answer {
+            Ok(_) => false,
+            Err(status) if self.miss(status) == Miss::Refused => {
+                status.code() == Code::PermissionDenied || status.message().contains(LOST)
             }
-            // Any other error proves that the peer is up.
             Err(_) => return,
         };
-        let why = answer.as_ref().err().map_or("", Status::message);
-        if state != PeerState::Silent {
-            let was_removed = answer
-                .as_ref()
-                .is_err_and(|status| status.code() == Code::PermissionDenied);
-            self.knew_other_directory
-                .store(was_removed || why.contains(LOST), Ordering::Relaxed);
+        self.peer
+            .knew_other_directory
+            .store(knew_other, Ordering::Relaxed);
+    }
+
+    /// What a failed call says about the peer.
+    pub(super) fn miss(&self, status: &Status) -> Miss {
+        match status.code() {
+            Code::FailedPrecondition if status.message().starts_with(OTHER_NODE) => Miss::OtherNode,
+            Code::FailedPrecondition | Code::Unauthenticated => Miss::Refused,
+            Code::Unavailable | Code::DeadlineExceeded | Code::Unknown => Miss::Silent,
+            // This founder was removed. A node that has a catalog may only be ahead of the peer.
+            Code::PermissionDenied if self.sender.catalog.borrow().is_none() => Miss::Refused,
+            _ if is_from_transport(status) => Miss::Silent,
+            _ => Miss::Unusable,
         }
-        let last = self.state.swap(state as u8, Ordering::Relaxed);
-        if last == state as u8 {
-            return;
-        }
-        match state {
-            PeerState::Answers => tracing::info!(peer = %self.to, "a peer answers again"),
-            PeerState::Silent => tracing::warn!(peer = %self.to, why, "a peer does not answer"),
-            PeerState::Refuses => {
-                tracing::error!(peer = %self.to, "a peer refuses this node: {why}")
-            }
-        }
-        self.refusing.send_if_modified(|refusing| {
-            // Read again: a concurrent call may have changed the state.
-            if self.refuses() {
-                refusing.insert(self.to)
-            } else {
-                refusing.remove(&self.to)
-            }
-        });
     }
 
     pub(crate) fn knew_other_directory(&self) -> bool {
-        self.knew_other_directory.load(Ordering::Relaxed)
+        self.peer.knew_other_directory.load(Ordering::Relaxed)
     }
 
-    fn refuses(&self) -> bool {
-        self.state.load(Ordering::Relaxed) == PeerState::Refuses as u8
+    /// Has the peer greeted now, or as soon as the greeting that is under way has ended.
+    pub(super) fn greet_now(&self) {
+        self.peer.greet_now.notify_one();
+    }
+
+    /// Resolves after [`Link::greet_now`].
+    pub(super) async fn greeting_due(&self) {
+        self.peer.greet_now.notified().await;
     }
 
     pub(super) fn client(&self) -> PeerServiceClient<Channel> {
@@ -200,6 +195,11 @@ impl Link {
             .max_decoding_message_size(PEER_MESSAGE_BYTES)
             .max_encoding_message_size(PEER_MESSAGE_BYTES)
     }
+}
+
+/// True if nothing answered a call. Such a connection ends by itself, or by its keep-alive pings.
+pub(super) fn is_from_transport(status: &Status) -> bool {
+    status.code() == Code::DeadlineExceeded || std::error::Error::source(status).is_some()
 }
 
 /// How a peer is dialled.

@@ -4,12 +4,12 @@ use super::envelope::{ANY_NODE, PeerIdentity};
 use super::link::{Link, endpoint};
 use super::throttle::Throttle;
 use crate::catalog::{CatalogCopy, GroupId};
-use crate::limits::PEER_SNAPSHOTS_AT_ONCE;
+use crate::limits::{PEER_SNAPSHOTS_AT_ONCE, SEEK_EVERY};
 use crate::roster::Roster;
 use crate::{Connector, NodeId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tonic::Status;
 
 /// See the module. Nothing is dialled before the first request. Cheap to clone.
@@ -24,7 +24,6 @@ struct Inner {
     roster: Roster,
     connector: Connector,
     by_node: Mutex<BTreeMap<NodeId, Link>>,
-    refusing: watch::Sender<BTreeSet<NodeId>>,
     snapshots: Arc<Semaphore>,
     throttle: Throttle,
 }
@@ -39,7 +38,6 @@ impl Links {
             catalog,
             connector,
             by_node: Mutex::default(),
-            refusing: watch::Sender::default(),
             snapshots: Arc::new(Semaphore::new(PEER_SNAPSHOTS_AT_ONCE)),
         };
         Links {
@@ -72,11 +70,6 @@ impl Links {
         is_new.then(|| self.inner.throttle.clone())
     }
 
-    /// Peers that refuse this node, as a watch.
-    pub(crate) fn refusing(&self) -> watch::Receiver<BTreeSet<NodeId>> {
-        self.inner.refusing.subscribe()
-    }
-
     /// The links to all peers.
     pub(crate) fn all(&self) -> Vec<Link> {
         self.lock().values().cloned().collect()
@@ -90,43 +83,48 @@ impl Links {
     /// Reaches a peer at this address from now on.
     pub(crate) fn set(&self, node: NodeId, address: &str) {
         let mut by_node = self.lock();
-        if by_node
-            .get(&node)
-            .is_some_and(|link| *link.address == *address)
-        {
+        let former = by_node.get(&node);
+        if former.is_some_and(|link| *link.address == *address) {
             return;
         }
-        let Some(link) = self.link(node, address, self.inner.refusing.clone()) else {
+        let Some(link) = self.link(node, address, former) else {
             return;
         };
-        if by_node.insert(node, link).is_some() {
+        if let Some(former) = by_node.insert(node, link) {
             tracing::info!(peer = %node, address, "a peer has a new address");
+            former.greet_now();
         }
-        self.inner
-            .refusing
-            .send_if_modified(|refusing| refusing.remove(&node));
+    }
+
+    /// True if a link's peer is still reached at its address. Otherwise what came of a call on it says nothing.
+    pub(super) fn is_current(&self, link: &Link) -> bool {
+        let now = self.to(link.to);
+        now.is_ok_and(|now| now.address == link.address)
+    }
+
+    /// Makes further calls to a peer use a new connection, unless the present one is new. The name in its address is then
+    /// resolved again, and certificates are checked again.
+    pub(super) fn reconnect(&self, node: NodeId) {
+        if let Some(link) = self.lock().get_mut(&node)
+            && link.created_at.elapsed() >= SEEK_EVERY
+            && let Some(new) = self.link(node, &link.address, Some(link))
+        {
+            *link = new;
+        }
     }
 
     /// A node is no longer a member.
     pub(crate) fn remove(&self, node: NodeId) {
         self.lock().remove(&node);
-        self.inner
-            .refusing
-            .send_if_modified(|refusing| refusing.remove(&node));
         self.inner.roster.forget(node);
     }
 
     /// A link beside those to the peers: to a node that is not known yet, or to [`ANY_NODE`].
     pub(crate) fn to_stranger(&self, node: NodeId, address: &str) -> Option<Link> {
-        self.link(node, address, watch::Sender::default())
+        self.link(node, address, None)
     }
 
-    fn link(
-        &self,
-        node: NodeId,
-        address: &str,
-        refusing: watch::Sender<BTreeSet<NodeId>>,
-    ) -> Option<Link> {
+    fn link(&self, node: NodeId, address: &str, former: Option<&Link>) -> Option<Link> {
         let endpoint = endpoint(address).inspect_err(
             |error| tracing::warn!(peer = %node, address, %error, "a peer's address is invalid"),
         );
@@ -136,7 +134,7 @@ impl Links {
             node,
             address,
             channel,
-            refusing,
+            former,
         ))
     }
 

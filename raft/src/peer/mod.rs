@@ -9,6 +9,7 @@ mod body;
 mod client;
 mod closable;
 mod coalesce;
+mod contact_log;
 mod envelope;
 mod greeting;
 pub(crate) mod join;

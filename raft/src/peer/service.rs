@@ -10,7 +10,6 @@ use crate::{FeatureLevel, NodeId};
 use futures::{Stream, StreamExt, stream};
 use serde::de::DeserializeOwned;
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
@@ -190,7 +189,8 @@ impl PeerService for PeerHandler {
 
     async fn takes_lead(&self, request: Request<Envelope>) -> Answer {
         let (group, ()) = self.open(&request)?;
-        self.answer(request.get_ref(), &group.gate().accepts_leadership())
+        let takes_lead = group.gate().accepts_leadership() && group.reaches_quorum();
+        self.answer(request.get_ref(), &takes_lead)
     }
 
     async fn newest_rules(&self, request: Request<Envelope>) -> Answer {
@@ -212,7 +212,7 @@ impl PeerService for PeerHandler {
             if !group.gate().accepts_leadership() {
                 return Err(Status::unavailable("this node accepts no leadership"));
             }
-            group.transferred().store(true, Ordering::Relaxed);
+            group.contact().handed_over(NodeId(request.get_ref().from));
         }
         let answer = group
             .raft()

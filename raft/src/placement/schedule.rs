@@ -10,7 +10,7 @@ use std::convert::Infallible;
 
 /// What the scheduling node sees of the cluster.
 pub(crate) struct View {
-    /// Nodes that were heard recently.
+    /// Nodes that answered recently, and that reach this one.
     pub(crate) up: BTreeSet<NodeId>,
     /// Groups with a leader. The others cannot move, so they must not keep any from moving.
     pub(crate) led: BTreeSet<GroupId>,
@@ -27,7 +27,7 @@ pub(crate) async fn run(handle: CatalogHandle, roster: Roster) {
             continue;
         }
         let scheduled = handle.update(|catalog| {
-            let mut up = roster.heard_within(MOVE_SILENCE_MAX);
+            let mut up = roster.up(MOVE_SILENCE_MAX);
             up.insert(own);
             let led = roster.leaders().borrow().keys().copied().collect();
             schedule(catalog, &View { up, led });

@@ -21,6 +21,8 @@ pub(crate) struct Gate {
 #[derive(Default)]
 struct Inner {
     cut: BTreeSet<(NodeId, NodeId)>,
+    /// Pairs of which the first cannot connect to the second.
+    blocked: BTreeSet<(NodeId, NodeId)>,
     waiting: Vec<Waker>,
 }
 
@@ -34,10 +36,16 @@ impl Gate {
         }
     }
 
-    /// Ends all partitions.
+    /// Breaks the connections that one node opens to another, but not those that the other opens.
+    pub(crate) fn block(&self, from: NodeId, to: NodeId) {
+        self.inner.lock().unwrap().blocked.insert((from, to));
+    }
+
+    /// Ends all partitions and blocks.
     pub(crate) fn heal(&self) {
         let mut inner = self.inner.lock().unwrap();
         inner.cut.clear();
+        inner.blocked.clear();
         inner.waiting.drain(..).for_each(Waker::wake);
     }
 
@@ -101,6 +109,10 @@ impl AsyncWrite for Gated {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        let pair = (self.from, self.to);
+        if self.gate.inner.lock().unwrap().blocked.contains(&pair) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
         match self.gate.poll_open(self.from, self.to, cx) {
             Poll::Ready(()) => Pin::new(&mut self.stream).poll_write(cx, bytes),
             Poll::Pending => Poll::Pending,

@@ -10,6 +10,7 @@
 mod backup;
 mod clock;
 mod cluster;
+mod contact;
 mod crash;
 mod damage;
 mod faulty;

@@ -36,6 +36,8 @@ pub(crate) struct World {
     pub(crate) disks: BTreeMap<NodeId, Arc<Faults>>,
     /// Nodes that, from their next start, answer peers as a program does that knows only the first rules.
     pub(crate) older: BTreeSet<NodeId>,
+    /// How many addresses of others a node that has joined is started with.
+    pub(crate) seeds: usize,
     /// The nodes of the configuration that are no founders.
     joined: BTreeSet<NodeId>,
     nodes: BTreeMap<NodeId, Node>,
@@ -76,6 +78,7 @@ impl World {
             gate: Arc::new(Gate::default()),
             clocks: clocks.collect(),
             config: Config::founder("".into(), NodeId(1), members, shards),
+            seeds: 1,
             joined: BTreeSet::new(),
             disks,
             older: BTreeSet::new(),
@@ -138,7 +141,7 @@ impl World {
         };
         if self.joined.contains(&node) {
             let others = config.members.extract_if(.., |other, _| *other != node);
-            config.join = others.map(|(_, profile)| profile.peer).take(1).collect();
+            config.join = others.map(|(_, profile)| profile.peer).take(self.seeds).collect();
         } else {
             config
                 .members

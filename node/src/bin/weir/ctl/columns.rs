@@ -7,7 +7,8 @@ later ones with the feature level, which `upgrade` raises.
 
 Columns of nodes:
     CLIENTS, PEERS  addresses for clients and for the other nodes
-    STATE           up, drained, no answer, or `refused by` nodes that reject it because it lost its data directory
+    STATE           up, drained, no answer, `unreachable from` nodes that cannot connect to its peer address, or
+                    `refused by` nodes that reject it because it lost its data directory
     VERSION, UP     release, and time since start
     LEADS           number of shards that it leads with a quorum
 
@@ -26,7 +27,8 @@ Columns:
     LEVEL           highest feature level that it allows
     REPLICAS        number of shards in which it votes, as NOW/WANTED
     LEADS           number of shards that it leads
-    STATE           invited (it may join), active, or leaving (its replicas move away); edge if it takes no replicas";
+    STATE           invited (it may join), active, or leaving (its replicas move away); edge if it takes no replicas;
+                    no answer, or `unreachable from` nodes that cannot connect to its peer address";
 
 /// For `placement`.
 pub(super) const PLACEMENT: &str = "\

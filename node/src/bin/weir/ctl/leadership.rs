@@ -101,6 +101,8 @@ fn objection(status: &wire::StatusResponse, node: u64) -> Option<String> {
             Some("does not answer")
         } else if is_shut_out(other.refused_by.len(), status.nodes.len()) {
             Some("is refused by its peers")
+        } else if other.unreachable_from.contains(&node) {
+            Some("is unreachable at its peer address")
         } else {
             other.drained.then_some("is drained")
         }
@@ -176,5 +178,10 @@ mod tests {
         refused.nodes[2].refused_by = Vec::new();
         refused.nodes[1].refused_by = vec![3];
         assert_eq!(super::objection(&refused, 1), None);
+        refused.nodes[2].unreachable_from = vec![1, 2];
+        assert_eq!(
+            super::objection(&refused, 1).unwrap(),
+            "node 3 is unreachable at its peer address"
+        );
     }
 }

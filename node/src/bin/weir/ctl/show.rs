@@ -1,6 +1,7 @@
 //! Formats answers as tables and JSON.
 
 mod access;
+mod blocked;
 mod decision;
 mod explain;
 mod history;

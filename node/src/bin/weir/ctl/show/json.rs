@@ -13,6 +13,7 @@ pub(super) fn node(node: &wire::NodeStatus) -> Value {
         "reachable": node.reachable,
         "drained": node.drained,
         "refused_by": node.refused_by,
+        "unreachable_from": node.unreachable_from,
         "version": node.version,
         "newest_rules": (node.newest_rules != 0).then_some(node.newest_rules),
         "feature_level_max": (node.feature_level_max != 0).then_some(node.feature_level_max),

@@ -1,6 +1,6 @@
 //! The output of `member`, `placement` and `upgrade`. As JSON, all of them show the same whole.
 
-use super::{json_text, lines, table, word};
+use super::{blocked, json_text, lines, table, word};
 use crate::ctl::Form;
 use crate::shell;
 use serde_json::{Value, json};
@@ -32,10 +32,11 @@ pub(in crate::ctl) fn members(all: &Membership, form: Form) -> String {
         table.add_row(cells.map(or_dash));
     }
     let text = format!(
-        "feature level {}; {}\n\n{}",
+        "feature level {}; {}\n\n{}{}",
         all.feature_level,
-        progress(all),
-        lines(&table)
+        moves(all),
+        lines(&table),
+        blocked::among_members(&all.members)
     );
     either(all, form, text)
 }
@@ -126,10 +127,11 @@ pub(in crate::ctl) fn placement(all: &Membership, form: Form) -> String {
         all,
         form,
         format!(
-            "{settings}\n{}\n{}\n{}",
-            progress(all),
+            "{settings}\n{}\n{}\n{}{}",
+            moves(all),
             too_few(all),
-            lines(&table)
+            lines(&table),
+            blocked::among_members(&all.members)
         ),
     )
 }
@@ -145,6 +147,12 @@ pub(in crate::ctl) fn upgraded(all: &Membership, form: Form) -> String {
 
 /// How far the moves are, and what may hold them up.
 pub(in crate::ctl) fn progress(all: &Membership) -> String {
+    let remedies = blocked::remedies_among(&all.members);
+    Vec::from_iter([moves(all)].into_iter().chain(remedies)).join("; ")
+}
+
+/// [`progress`] without the remedies, which a table has below it.
+fn moves(all: &Membership) -> String {
     let placed = all.shards.iter().filter(|it| !has_to_move(it)).count();
     let mut text = format!(
         "{placed} of {} in place",
@@ -194,7 +202,9 @@ fn member_state(member: &Member) -> String {
     if member.edge {
         text += ", edge";
     }
-    if is_silent(member) {
+    if !member.unreachable_from.is_empty() {
+        text += &format!(", {}", blocked::state(&member.unreachable_from));
+    } else if is_silent(member) {
         text += ", no answer";
     }
     text
@@ -247,6 +257,7 @@ fn member_json(all: &Membership, member: &Member) -> Value {
         "region": member.region,
         "edge": member.edge,
         "reachable": member.reachable,
+        "unreachable_from": member.unreachable_from,
         "feature_level_max": if_set(member.feature_level_max.into()),
         "replicas": share.replicas,
         "wanted_replicas": share.wanted,

@@ -1,6 +1,6 @@
 //! The output of `status`.
 
-use super::{json, json_text, lines, span, table};
+use super::{blocked, json, json_text, lines, span, table};
 use crate::ctl::Form;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_node::exit::Exit;
@@ -35,7 +35,7 @@ pub(in crate::ctl) fn status(status: &wire::StatusResponse, form: Form) -> Strin
                 level_line(status),
                 nodes_table(status),
                 shards_table(status)
-            )
+            ) + &blocked::among_nodes(&status.nodes)
         }
     }
 }
@@ -158,6 +158,7 @@ fn nodes_table(status: &wire::StatusResponse) -> String {
 fn node_state(node: &wire::NodeStatus) -> String {
     match (node.refused_by.is_empty(), node.drained) {
         (false, _) => format!("refused by {}", named("node", &node.refused_by)),
+        (true, _) if !node.unreachable_from.is_empty() => blocked::state(&node.unreachable_from),
         (true, true) => "drained".to_owned(),
         (true, false) => "up".to_owned(),
     }
@@ -261,7 +262,11 @@ impl ShardView {
                 .iter()
                 .map(|(_, group)| group.rules)
                 .fold(1, u32::max),
-            degraded: voters.any(|voter| !answered(voter) || is_refused(status, *voter)),
+            degraded: voters.any(|voter| {
+                !answered(voter)
+                    || is_refused(status, *voter)
+                    || blocked::is_cut_off(status, *voter, leader)
+            }),
             diverged: digests.values().any(|digests| digests.len() > 1),
         }
     }

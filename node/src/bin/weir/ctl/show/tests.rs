@@ -54,6 +54,8 @@ fn node(node_id: u64, groups: Vec<wire::GroupStatus>) -> wire::NodeStatus {
         uptime_us: if groups.is_empty() { 0 } else { 7_384_000_001 },
         drained: node_id == 2,
         refused_by: Vec::new(),
+        unreachable_from: Vec::new(),
+        cannot_reach: Vec::new(),
         groups,
         newest_rules: if node_id == 1 { 3 } else { 0 },
         feature_level: u32::from(node_id == 1),

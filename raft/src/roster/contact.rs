@@ -1,0 +1,140 @@
+//! What the greetings between this node and one peer show, in each direction.
+//!
+//! Each node opens its own connection to the other, so a firewall or a wrong address can block one direction alone. An answer
+//! to this node's greeting proves the outbound direction, a greeting from the peer the inbound one, and neither says anything
+//! about the other. Greetings never pause, so all of this is renewed whether or not there is traffic.
+
+use super::PeerStatus;
+use crate::limits::{BLOCKED_AFTER, GREET_EVERY, GREETED_WITHIN};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Why a greeting got no answer from its peer that this node accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Miss {
+    /// Nothing answers at its address.
+    Silent,
+    /// Another node does.
+    OtherNode,
+    /// It refuses this node.
+    Refused,
+    /// Anything else: for instance, one of the two does not count the other as a member.
+    Unusable,
+}
+
+/// A direction, seen from this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Direction {
+    /// From the peer to this node.
+    Inbound,
+    /// From this node to the peer.
+    Outbound,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Contact {
+    /// What it last said, and the id of the run that said it.
+    said: Option<(PeerStatus, u64)>,
+    /// Since when that run has accepted leadership.
+    available_since: Option<Instant>,
+    answered_at: Option<Instant>,
+    greeted_at: Option<Instant>,
+    /// Why this node's last greeting failed, and since when all have.
+    missed: Option<(Miss, Instant)>,
+    /// The direction that fails while the other works, and since when.
+    failing: Option<(Direction, Instant)>,
+    /// That direction, once it has failed for longer than a start or a stop explains.
+    blocked: Option<Direction>,
+}
+
+impl Contact {
+    /// The peer has told its status, in a greeting or an answer.
+    pub(super) fn said(&mut self, status: PeerStatus, run: u64, now: Instant) {
+        let is_same_run = self.said.is_some_and(|(_, before)| before == run);
+        let since = self.available_since.filter(|_| is_same_run);
+        self.available_since = status.accepts_leadership.then(|| since.unwrap_or(now));
+        self.said = Some((status, run));
+    }
+
+    /// The peer has greeted this node.
+    pub(super) fn greeted(&mut self, now: Instant) {
+        self.greeted_at = Some(now);
+        if self.failing.is_some_and(|(it, _)| it == Direction::Inbound) {
+            (self.failing, self.blocked) = (None, None);
+        }
+    }
+
+    /// A greeting of this node has ended.
+    pub(super) fn concluded(&mut self, result: Result<(), Miss>, now: Instant) {
+        let since = self.missed.map_or(now, |(_, since)| since);
+        self.missed = result.err().map(|miss| (miss, since));
+        if result.is_ok() {
+            self.answered_at = Some(now);
+        }
+        let failing = match (result, self.greets(now)) {
+            (Ok(()), false) => Some(Direction::Inbound),
+            (Err(Miss::Silent | Miss::OtherNode | Miss::Unusable), true) => {
+                Some(Direction::Outbound)
+            }
+            (Ok(()), true) | (Err(_), false) | (Err(Miss::Refused), true) => None,
+        };
+        if self.failing.map(|(direction, _)| direction) != failing {
+            self.failing = failing.map(|direction| (direction, now));
+        }
+        let lasting = self
+            .failing
+            .filter(|(_, since)| now - *since >= BLOCKED_AFTER);
+        self.blocked = lasting.map(|(direction, _)| direction);
+    }
+
+    /// What the peer last said, if it answered this node's last greeting.
+    pub(super) fn status(&self) -> Option<PeerStatus> {
+        let answers = self.answered_at.is_some() && self.missed.is_none();
+        self.said.filter(|_| answers).map(|(status, _)| status)
+    }
+
+    pub(super) fn available_since(&self) -> Option<Instant> {
+        self.available_since
+    }
+
+    pub(super) fn blocked(&self) -> Option<Direction> {
+        self.blocked
+    }
+
+    /// True while the peer's greetings arrive.
+    pub(super) fn greets(&self, now: Instant) -> bool {
+        self.greeted_at.is_some_and(|at| now - at < GREETED_WITHIN)
+    }
+
+    /// True if it has gone on greeting since it stopped answering: it is not dead.
+    pub(super) fn only_greets(&self, now: Instant) -> bool {
+        let missed_since = self.missed.map(|(_, since)| since);
+        missed_since.is_some() && self.greeted_at > missed_since && self.greets(now)
+    }
+
+    /// True if it answered less than `silence` ago, and no direction is blocked.
+    pub(super) fn is_up(&self, silence: Duration, now: Instant) -> bool {
+        self.blocked.is_none() && self.answered_at.is_some_and(|at| now - at < silence)
+    }
+
+    /// True if more than a single greeting has failed.
+    pub(super) fn is_missing(&self, now: Instant) -> bool {
+        self.missed
+            .is_some_and(|(_, since)| now - since >= GREET_EVERY)
+    }
+
+    /// True if this node has not got through to it for [`BLOCKED_AFTER`].
+    pub(super) fn is_silent(&self, now: Instant) -> bool {
+        self.missed.is_some_and(|(miss, since)| {
+            matches!(miss, Miss::Silent | Miss::OtherNode) && now - since >= BLOCKED_AFTER
+        })
+    }
+
+    pub(super) fn refuses(&self) -> bool {
+        self.missed.is_some_and(|(miss, _)| miss == Miss::Refused)
+    }
+}
+
+#[cfg(test)]
+mod tests;
