@@ -2,6 +2,7 @@
 
 mod cluster;
 mod hardware;
+pub(crate) mod names;
 mod net;
 mod process;
 

@@ -93,6 +93,10 @@ checks! {
     OneLeader, "one-leader", Liveness;
     /// In the end all replicas have caught up. The world checks this.
     Converged, "converged", Liveness;
+    /// What a node says of its peers is what holds now, in both directions. The world checks this.
+    PeersKnown, "peers-known", Liveness;
+    /// A node that has restarted leads its shards again, also without traffic. The world checks this.
+    LeadersReturn, "leaders-return", Liveness;
     /// Logs are purged. The world checks this.
     LogBounded, "log-bounded", Liveness;
 }

@@ -5,7 +5,7 @@
 )]
 
 use super::process::{CLIENT_PORT, Machine, PEER_PORT, Volume};
-use super::{Exit, Hardware, connector};
+use super::{Exit, Hardware, connector, names};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -90,6 +90,7 @@ impl Cluster {
             (1..=SHARDS_MAX).contains(&shards),
             "shards must be 1 to {SHARDS_MAX}, not {shards}"
         );
+        names::reset();
         let nodes = (1..=nodes).map(NodeId);
         let mut config = Config::from_overlays([]).expect("the defaults are valid");
         config.shards = shards;
@@ -239,11 +240,58 @@ impl Cluster {
     pub fn reinstall(&self, sim: &mut Sim<'_>, node: NodeId) {
         self.mount_empty_disk(sim, node);
         self.machine(node).set_aside.take();
+        let own = self.advertised(node);
+        let others = self.nodes().filter(|other| *other != node);
+        let join = others.map(|other| self.advertised(other).peer).collect();
         self.configure(node, |config| {
-            config.members = [(node, addresses(node))].into();
-            let others = self.nodes().filter(|other| *other != node);
-            config.membership.join = others.map(|other| addresses(other).peer).collect();
+            config.members = [(node, own)].into();
+            config.membership.join = join;
         });
+    }
+
+    /// Kills these nodes and gives each the addresses of the next one, in all configurations too.
+    pub(crate) fn swap_addresses(&self, sim: &mut Sim<'_>, nodes: &[NodeId]) {
+        let next = nodes.iter().cycle().skip(1);
+        let moves = nodes.iter().zip(next);
+        let moves =
+            moves.map(|(node, next)| (*node, self.advertised(*node), self.advertised(*next)));
+        let moves: Vec<(NodeId, Member, Member)> = moves.collect();
+        for (node, _, new) in &moves {
+            self.kill(sim, *node);
+            let name = new.peer.split(':').next().unwrap_or_default();
+            names::assign(name, Cluster::host(*node));
+        }
+        let moved = |peer: &str| moves.iter().find(|(_, old, _)| old.peer == peer);
+        for machine in self.machines.values() {
+            let config = &mut *machine.config.borrow_mut();
+            for member in config.members.values_mut() {
+                if let Some((_, _, new)) = moved(&member.peer) {
+                    member.clone_from(new);
+                }
+            }
+            for seed in &mut config.membership.join {
+                if let Some((_, _, new)) = moved(seed) {
+                    seed.clone_from(&new.peer);
+                }
+            }
+        }
+    }
+
+    /// The addresses that a node names as its own.
+    pub(crate) fn advertised(&self, node: NodeId) -> Member {
+        let config = self.machine(node).config.borrow();
+        let own = config.members.get(&node).cloned();
+        own.unwrap_or_else(|| addresses(node))
+    }
+
+    /// Like [`Cluster::inspect`], for all of a node.
+    pub(crate) fn inspect_node<R>(
+        &self,
+        node: NodeId,
+        look: impl FnOnce(&Groups) -> R,
+    ) -> Option<R> {
+        let process = self.machine(node).process.borrow();
+        process.as_ref().map(|process| look(&process.groups))
     }
 
     /// Changes a node's configuration from its next start on; before the simulation's first step, also for the first.

@@ -56,6 +56,8 @@ struct State {
     read_at: Duration,
     /// Writes to sockets and attempts to connect, by the other end.
     sent: BTreeMap<IpAddr, u64>,
+    /// While the peer port is closed, the connections to it that were ended.
+    turned_away: Option<u64>,
 }
 
 impl Hardware {
@@ -69,6 +71,7 @@ impl Hardware {
             read_at: Duration::ZERO,
             rng,
             sent: BTreeMap::new(),
+            turned_away: None,
         }))
     }
 
@@ -89,6 +92,23 @@ impl Hardware {
 
     pub(super) fn note_sent(&self, peer: IpAddr) {
         *self.lock().sent.entry(peer).or_default() += 1;
+    }
+
+    /// Has a firewall end all connections to the peer port, or let them pass again. Those that the node opens are spared.
+    pub(crate) fn set_peer_port_closed(&self, closed: bool) {
+        self.lock().turned_away = closed.then_some(0);
+    }
+
+    /// The connections that were ended since the peer port was closed; `None` while it is open.
+    pub(crate) fn turned_away(&self) -> Option<u64> {
+        self.lock().turned_away
+    }
+
+    /// True if a connection to the peer port must end, which is then counted.
+    pub(super) fn turns_peer_away(&self) -> bool {
+        let turned_away = &mut self.lock().turned_away;
+        *turned_away = turned_away.map(|count| count + 1);
+        turned_away.is_some()
     }
 
     /// Time since 1970 by the wall clock.

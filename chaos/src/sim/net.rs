@@ -1,6 +1,7 @@
 //! gRPC over turmoil's TCP.
 
-use super::Hardware;
+use super::process::PEER_PORT;
+use super::{Hardware, names};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use hyper_util::rt::TokioIo;
@@ -35,9 +36,13 @@ async fn dial(uri: Uri, hardware: Arc<Hardware>) -> io::Result<TokioIo<Socket>> 
     let address = uri.host().zip(uri.port_u16());
     let (host, port) =
         address.ok_or_else(|| io::Error::other(format!("{uri} is not host:port")))?;
+    let (host, is_stale) = names::resolve(host);
     let peer = turmoil::lookup(host);
     hardware.note_sent(peer);
     let stream = TcpStream::connect((peer, port)).await?;
+    if is_stale {
+        names::note_misled();
+    }
     Ok(TokioIo::new(Socket::new(stream, peer, hardware)))
 }
 
@@ -52,7 +57,10 @@ pub(super) async fn listen(
     });
     let sockets = accepted.map(move |accepted| {
         let (stream, peer) = accepted?;
-        Ok(Socket::new(stream, peer.ip(), Arc::clone(&hardware)))
+        Ok(Socket {
+            is_to_peer_port: port == PEER_PORT,
+            ..Socket::new(stream, peer.ip(), Arc::clone(&hardware))
+        })
     });
     Ok(sockets.boxed())
 }
@@ -62,6 +70,8 @@ pub(super) struct Socket {
     stream: TcpStream,
     peer: IpAddr,
     hardware: Arc<Hardware>,
+    /// True if this machine has accepted it at its peer port.
+    is_to_peer_port: bool,
     reading: Turn,
     writing: Turn,
 }
@@ -73,9 +83,17 @@ impl Socket {
             stream,
             peer,
             hardware,
+            is_to_peer_port: false,
             reading: threads.turn(),
             writing: threads.turn(),
         }
+    }
+
+    fn pass_firewall(&self) -> io::Result<()> {
+        if self.is_to_peer_port && self.hardware.turns_peer_away() {
+            return Err(io::ErrorKind::ConnectionReset.into());
+        }
+        Ok(())
     }
 }
 
@@ -92,6 +110,7 @@ impl AsyncRead for Socket {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         ready!(self.reading.poll(Work::Step, cx));
+        self.pass_firewall()?;
         Pin::new(&mut self.stream).poll_read(cx, buffer)
     }
 }
@@ -103,6 +122,7 @@ impl AsyncWrite for Socket {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         ready!(self.writing.poll(Work::Step, cx));
+        self.pass_firewall()?;
         self.hardware.note_sent(self.peer);
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }

@@ -104,6 +104,10 @@ impl Nodes {
         let hint = result.and_then(|result| result.err()?.leader);
         let addresses = &self.scene.setting.endpoints;
         let hinted = hint.and_then(|hint| addresses.iter().position(|it| *it == hint.address));
+        if hinted == Some(node) {
+            // The connection was made while the leader's name led to another node.
+            self.channels.borrow_mut().remove(&node);
+        }
         if self
             .leaders
             .borrow()

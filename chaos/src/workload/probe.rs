@@ -23,7 +23,9 @@ const PROBE_EVERY: Duration = Duration::from_millis(1_500);
 /// Frames of a flood: one more than a session may have unanswered.
 const FLOOD_FRAMES: usize = SESSION_ASKS_MAX / FRAME_OPERATIONS_MAX + 1;
 /// Floods for one overload. One is refused nothing if faults cut or slow down its session.
-const FLOODS_MAX: u32 = 12;
+const FLOODS_MAX: u32 = 15;
+/// The last of them wait until nothing does.
+const FLOODS_AFTER_FAULTS: u32 = 3;
 /// One in so many asks of a flood is real. The others are dry runs, which take the same way through queue and log, but
 /// leave no record for the naive model to search at every later operation.
 const FLOOD_REAL_EVERY: u64 = 128;
@@ -58,7 +60,10 @@ pub(super) async fn overload(nodes: Rc<Nodes>) {
     for start in starts {
         sleep(until(start)).await;
         let mut refused = 0;
-        for _ in 0..FLOODS_MAX {
+        for floods_left in (1..=FLOODS_MAX).rev() {
+            if floods_left == FLOODS_AFTER_FAULTS {
+                sleep(until(scene.setting.faults.end)).await;
+            }
             probe(&nodes, target).await;
             // What a broken or silent session leaves unanswered is recorded as unknown.
             let _ = timeout(LISTEN, flood(&nodes, target, &mut refused)).await;

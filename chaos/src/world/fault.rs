@@ -3,6 +3,7 @@
 
 pub(super) mod machine;
 pub(super) mod network;
+pub(super) mod peers;
 pub(super) mod replication;
 pub(super) mod storage;
 
@@ -79,6 +80,14 @@ pub enum Fault {
     Overload,
     /// Nodes join, leave and are replaced all the time, and the number of replicas changes.
     Membership,
+    /// Nodes restart together, each at the addresses that another one had.
+    AddressSwap,
+    /// Nodes restart together, and for a while the name of each leads to another one.
+    StaleNames,
+    /// Nothing can connect to a node's peer port, while its own connections work.
+    ClosedPeerPort,
+    /// SIGTERM and a start at once, while no caller gets through.
+    QuietRestart,
 }
 
 /// Where a fault strikes.
@@ -100,6 +109,7 @@ impl Fault {
             "{self} at node {node} begins (shard {}, {lasts:?})",
             shard.0
         ));
+        let _in_force = stage.begin_fault();
         let took_hold = self.inject(stage, aim).await;
         let effect = if took_hold {
             "took hold"
@@ -141,6 +151,10 @@ impl Fault {
             Fault::Transfer => replication::transfer(stage, aim.shard).await,
             Fault::Snapshot => replication::ill_timed_snapshot(stage, aim).await,
             Fault::Purge => replication::purge(stage, aim.node, aim.shard).await,
+            Fault::AddressSwap => peers::swap_addresses(stage, aim).await,
+            Fault::StaleNames => peers::stale_names(stage, aim).await,
+            Fault::ClosedPeerPort => peers::close_port(stage, aim).await,
+            Fault::QuietRestart => peers::quiet_restart(stage, aim).await,
             Fault::PolicyChange | Fault::Overload | Fault::Membership => false,
         }
     }

@@ -2,14 +2,14 @@
 
 use super::plan::{END, FAULTS};
 use super::stage::Stage;
-use super::{Plan, Violation};
+use super::{Fault, Plan, Violation};
 use crate::judge::Check;
 use crate::sim::Exit;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use weir_admission::ShardId;
 use weir_raft::limits::PURGE_ENTRIES;
-use weir_raft::{Group, NodeId, Role};
+use weir_raft::{Group, Groups, NodeId, Reachability, Role};
 
 /// Pause before a node that has failed is started again.
 const RESTART_AFTER: Duration = Duration::from_millis(300);
@@ -32,6 +32,10 @@ pub(super) async fn supervise(stage: &Stage, node: NodeId) {
             match exit {
                 Exit::Stopped => {}
                 Exit::NotStarted(why) if why.contains("was removed") => stage.retire(node),
+                // It joins at an address that the catalog still has for the node that it swapped with.
+                Exit::NotStarted(why)
+                    if why.contains("already has the address") && stage.has(Fault::AddressSwap) => {
+                }
                 Exit::NotStarted(_) | Exit::Failed(_) if disk.refusals() > refusals => {
                     stage.count("exit-for-disk", 1)
                 }
@@ -77,6 +81,33 @@ pub(super) async fn follow_leaders(stage: &Stage, shard: ShardId) {
                 ),
                 Some(_) => {}
             }
+        }
+    }
+}
+
+/// Checks that in the end every node reaches all others at their present addresses, and remembers no trouble with any.
+pub(super) async fn check_peers(stage: &Stage) {
+    stage.sleep_until(END - CATCH_UP_WITHIN).await;
+    let cluster = &stage.cluster;
+    let addresses = stage.members().map(|it| (it, cluster.advertised(it).peer));
+    let addresses: BTreeMap<NodeId, String> = addresses.collect();
+    let doubt = |groups: &Groups| {
+        let listed = groups.members().into_iter();
+        let listed: BTreeMap<_, _> = listed.map(|(node, it)| (node, it.peer)).collect();
+        let answering = Vec::from_iter(groups.peers().into_keys());
+        let refusing = groups.refused_by().borrow().clone();
+        let reachability = groups.reachability().borrow().clone();
+        let is_right = listed == addresses
+            && answering.len() + 1 == addresses.len()
+            && refusing.is_empty()
+            && reachability == Reachability::default();
+        (!is_right).then(|| {
+            format!("lists {listed:?}, is answered by {answering:?} and refused by {refusing:?}, with {reachability:?}")
+        })
+    };
+    for node in stage.members() {
+        if let Some(doubt) = cluster.inspect_node(node, doubt).flatten() {
+            stage.fail(Check::PeersKnown, format!("node {node} {doubt}"));
         }
     }
 }

@@ -17,6 +17,8 @@ pub(super) const MACHINES: u64 = 5;
 const MEMBERS_MIN: usize = 3;
 /// The longest pause between two changes. Most begin while the one before is under way.
 const PAUSE_MS_MAX: u64 = 2_500;
+/// The same in a lull, in which a fault waits for the operator.
+const LULL_PAUSE_MS_MAX: u64 = 300;
 /// When every change must have ended; the replicas are checked afterwards.
 const SETTLED_AT: Duration = END.saturating_sub(Duration::from_secs(7));
 
@@ -37,11 +39,48 @@ pub(super) fn found_with_few(stage: &Stage) {
 /// Makes one change after another. Never returns.
 pub(super) async fn change_members(stage: &Stage) {
     loop {
-        if let Some(change) = change(stage).await {
+        let is_lull = stage.is_lull();
+        let change = if is_lull && stage.has_taken_hold(Fault::Membership) {
+            strengthen(stage).await
+        } else {
+            change(stage).await
+        };
+        if let Some(change) = change {
             stage.count(change, 1);
             stage.count_fault(Fault::Membership, true);
         }
-        stage.sleep(stage.draw_ms(1..PAUSE_MS_MAX)).await;
+        let pause = stage.draw_ms(
+            1..if is_lull {
+                LULL_PAUSE_MS_MAX
+            } else {
+                PAUSE_MS_MAX
+            },
+        );
+        stage.within(pause, || stage.is_lull() && !is_lull).await;
+    }
+}
+
+/// True if nothing moves, and every group keeps its quorum without any one node. Many faults take hold only then.
+pub(super) fn bears_a_loss(stage: &Stage) -> bool {
+    newest_catalog(stage).is_some_and(|catalog| {
+        let mut placements = catalog.placements();
+        catalog.is_settled() && placements.all(|(_, it)| it.voters.len() >= MEMBERS_MIN)
+    })
+}
+
+/// Orders what is missing for [`bears_a_loss`], and returns it.
+async fn strengthen(stage: &Stage) -> Option<&'static str> {
+    let catalog = newest_catalog(stage)?;
+    let is_leaving = |node: &NodeId| {
+        let member = catalog.members.get(node);
+        member.is_some_and(|it| matches!(it.state, MemberState::Leaving { .. }))
+    };
+    if stage.members().filter(|node| !is_leaving(node)).count() < MEMBERS_MIN {
+        add(stage).map(|()| "member-added")
+    } else if (catalog.settings.replicas as usize) < MEMBERS_MIN {
+        set_replicas(stage, MEMBERS_MIN as u32).await
+    } else {
+        None
     }
 }
 
@@ -67,17 +106,18 @@ async fn change(stage: &Stage) -> Option<&'static str> {
                 .map(|_| "member-removed")
         }
         5..7 => replace(stage, node).await.map(|()| "member-replaced"),
-        _ => {
-            let replicas = stage.shuffled(REPLICAS).pop()?;
-            let set = move |catalog: &mut Catalog| {
-                catalog.settings.replicas = replicas;
-                Ok(())
-            };
-            edit(stage, format!("keep {replicas} replicas"), set)
-                .await
-                .map(|_| "replicas-set")
-        }
+        _ => set_replicas(stage, stage.shuffled(REPLICAS).pop()?).await,
     }
+}
+
+async fn set_replicas(stage: &Stage, replicas: u32) -> Option<&'static str> {
+    let set = move |catalog: &mut Catalog| {
+        catalog.settings.replicas = replicas;
+        Ok(())
+    };
+    edit(stage, format!("keep {replicas} replicas"), set)
+        .await
+        .map(|_| "replicas-set")
 }
 
 /// Starts a spare machine, under an id that may have been a member's before.

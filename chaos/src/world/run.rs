@@ -7,7 +7,7 @@ use super::{Fault, Plan, Report, Violation, health, membership, nemesis};
 use crate::judge::{self, Logs};
 use crate::sim::{Cluster, ClusterOptions};
 use crate::workload::{Record, Setting, Workload};
-use futures::future::{join_all, join3, join5, select};
+use futures::future::{join, join_all, join3, join5, select};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::cell::Cell;
@@ -135,7 +135,7 @@ fn play(stage: &Stage, plan: &Plan, set_clocks: fn(Duration)) {
     // Faults go first in each tick: they may wait for an exit, which the supervisor clears.
     let mut all = pin!(join5(
         inject_faults(stage, plan),
-        membership::check_settled(stage),
+        join(membership::check_settled(stage), health::check_peers(stage)),
         join_all(cluster.nodes().map(|node| health::supervise(stage, node))),
         join_all(
             cluster

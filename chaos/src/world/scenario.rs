@@ -2,6 +2,8 @@
 //!
 //! A seed means another run after almost any change of the code; a scenario keeps its meaning.
 
+mod peers;
+
 use super::fault::{Aim, machine, network, replication};
 use super::links::Impairment;
 use super::plan::FAULTS;
@@ -79,6 +81,30 @@ pub static SCENARIOS: &[Scenario] = &[
         about: "two nodes lose their disks, one after the other; they do not go on from an old snapshot",
         breaks: &[],
         script: |stage| Box::pin(empty_disks_in_turn(stage)),
+    },
+    Scenario {
+        name: "addresses-swapped",
+        about: "nodes swap their addresses again and again; each time they find each other, and none stays refused",
+        breaks: &[],
+        script: |stage| Box::pin(peers::again_and_again(stage, Fault::AddressSwap)),
+    },
+    Scenario {
+        name: "names-stale",
+        about: "for a while names lead to the wrong nodes; nodes and clients give up the connections that they made then",
+        breaks: &[],
+        script: |stage| Box::pin(peers::again_and_again(stage, Fault::StaleNames)),
+    },
+    Scenario {
+        name: "peer-port-closed",
+        about: "nothing can connect to a leader's peer port; all nodes know it, and the others take over",
+        breaks: &[],
+        script: |stage| Box::pin(peers::leader_behind_firewall(stage)),
+    },
+    Scenario {
+        name: "quiet-rolling-restart",
+        about: "leaders restart without a pause while nobody calls, and each gets its shards back",
+        breaks: &[],
+        script: |stage| Box::pin(peers::quiet_rolling_restart(stage)),
     },
 ];
 

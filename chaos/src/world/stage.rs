@@ -8,7 +8,7 @@ use rand::Rng;
 use rand::distr::uniform::{SampleRange, SampleUniform};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::net::IpAddr;
@@ -34,6 +34,10 @@ pub(super) struct Stage {
     spare: RefCell<BTreeSet<NodeId>>,
     /// When each machine last lost its data for good.
     enlisted: RefCell<BTreeMap<NodeId, Duration>>,
+    /// Faults that have begun, and those of them that have ended.
+    begun: Cell<u64>,
+    ended: Cell<u64>,
+    is_lull: Cell<bool>,
     rng: RefCell<StdRng>,
 }
 
@@ -76,6 +80,9 @@ impl Stage {
             kept_down: RefCell::default(),
             spare: RefCell::default(),
             enlisted: RefCell::default(),
+            begun: Cell::default(),
+            ended: Cell::default(),
+            is_lull: Cell::default(),
             rng: RefCell::new(rng),
         }
     }
@@ -145,6 +152,40 @@ impl Stage {
             .faults
             .entry(fault.to_string())
             .or_default() += u64::from(took_hold);
+    }
+
+    /// Counts a fault as in force.
+    pub(super) fn begin_fault(&self) -> Undo<'_> {
+        self.begun.update(|count| count + 1);
+        Undo::new(|| self.ended.update(|count| count + 1))
+    }
+
+    /// For a fault that has just begun: tells from now on whether it has had a whole cluster to itself.
+    pub(super) fn watch_for_other_faults(&self) -> impl Fn() -> bool {
+        let begun = self.begun.get();
+        let is_whole = self.cluster.nodes().all(|it| self.cluster.is_running(it));
+        let is_alone = is_whole && begun == self.ended.get() + 1 && !self.has(Fault::Membership);
+        move || is_alone && self.begun.get() == begun
+    }
+
+    pub(super) fn has_taken_hold(&self, fault: Fault) -> bool {
+        self.report.borrow().faults.get(&fault.to_string()) > Some(&0)
+    }
+
+    /// Tells the operator that one fault is to have the cluster to itself.
+    pub(super) fn begin_lull(&self) -> Undo<'_> {
+        self.note("a lull begins, for the faults that have not taken hold".into());
+        self.is_lull.set(true);
+        Undo::new(|| self.is_lull.set(false))
+    }
+
+    pub(super) fn is_lull(&self) -> bool {
+        self.is_lull.get()
+    }
+
+    /// True if a kind of fault is part of this run.
+    pub(super) fn has(&self, fault: Fault) -> bool {
+        self.report.borrow().faults.contains_key(&fault.to_string())
     }
 
     /// Fails the run. Only the first violation of each check is kept, since most repeat every tick.

@@ -141,7 +141,10 @@ impl World {
         };
         if self.joined.contains(&node) {
             let others = config.members.extract_if(.., |other, _| *other != node);
-            config.join = others.map(|(_, profile)| profile.peer).take(self.seeds).collect();
+            config.join = others
+                .map(|(_, profile)| profile.peer)
+                .take(self.seeds)
+                .collect();
         } else {
             config
                 .members

@@ -44,11 +44,7 @@ pub(super) async fn empty_disk(stage: &Stage, Aim { node, shard, lasts }: Aim) -
     // A majority of empty disks that reaches no other node is a new cluster, as far as it can know.
     let is_only = cluster.nodes().all(|node| cluster.has_own_disk(node));
     // The operator loses disks too, and may be about to replace this one.
-    let members_change = stage
-        .report
-        .borrow()
-        .faults
-        .contains_key(&Fault::Membership.to_string());
+    let members_change = stage.has(Fault::Membership);
     // Another fault may be about to cut the power of the disk that is there.
     if stage.is_kept_down(node) || !is_only || members_change {
         return false;
