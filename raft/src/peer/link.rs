@@ -165,14 +165,17 @@ impl Link {
 
     /// What a failed call says about the peer.
     pub(super) fn miss(&self, status: &Status) -> Miss {
-        match status.code() {
-            Code::FailedPrecondition if status.message().starts_with(OTHER_NODE) => Miss::OtherNode,
-            Code::FailedPrecondition | Code::Unauthenticated => Miss::Refused,
-            Code::Unavailable | Code::DeadlineExceeded | Code::Unknown => Miss::Silent,
-            // This founder was removed. A node that has a catalog may only be ahead of the peer.
-            Code::PermissionDenied if self.sender.catalog.borrow().is_none() => Miss::Refused,
-            _ if is_from_transport(status) => Miss::Silent,
-            _ => Miss::Unusable,
+        let code = status.code();
+        // This founder was removed. A node that has a catalog may only be ahead of the peer.
+        let was_removed = code == Code::PermissionDenied && self.sender.catalog.borrow().is_none();
+        if code == Code::FailedPrecondition && status.message().starts_with(OTHER_NODE) {
+            Miss::OtherNode
+        } else if was_removed || matches!(code, Code::FailedPrecondition | Code::Unauthenticated) {
+            Miss::Refused
+        } else if matches!(code, Code::Unavailable | Code::Unknown) || is_from_transport(status) {
+            Miss::Silent
+        } else {
+            Miss::Unusable
         }
     }
 
