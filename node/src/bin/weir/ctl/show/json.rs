@@ -13,6 +13,7 @@ pub(super) fn node(node: &wire::NodeStatus) -> Value {
         "reachable": node.reachable,
         "drained": node.drained,
         "refused_by": node.refused_by,
+        "unreachable_from": node.unreachable_from,
         "version": node.version,
         "commit": (!node.commit.is_empty()).then_some(&node.commit),
         "newest_rules": (node.newest_rules != 0).then_some(node.newest_rules),
