@@ -9,6 +9,7 @@ mod grant;
 mod link;
 pub(crate) mod message;
 mod office;
+pub(crate) mod old_loans;
 
 use self::link::Peers;
 use self::message::Checked;
@@ -18,7 +19,8 @@ use crate::desk::Answered;
 use crate::desk::error::{not_leader, wire_error};
 use crate::history::{History, Recorder};
 use crate::limits::{
-    BRANCH_CALLS_MAX, BRANCH_TARGETS_MAX, BRANCH_VISITS_MAX, HOME_WAIT_MAX, RETRY_HINT_MIN,
+    BRANCH_CALLS_MAX, BRANCH_TARGETS_MAX, BRANCH_VISITS_MAX, HOME_WAIT_MAX, LEAVE_CALLS_WITHIN,
+    LEAVE_LOANS_WITHIN, RETRY_HINT_MIN,
 };
 use crate::metrics::{BranchMetrics, Metrics};
 use crate::shards::Shards;
@@ -26,9 +28,10 @@ use crate::wakes::Waker;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::time::Instant;
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use weir_admission::{Operation, RegionName, TargetName};
 use weir_proto::error::WireError;
@@ -45,6 +48,16 @@ pub(crate) enum Source {
     Alone,
 }
 
+/// How far a node is from ceasing to be a branch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Open,
+    /// It starts no more calls and gives its loans back, but stays for the releases of its calls.
+    Closing,
+    /// It waits for no worker any more.
+    Ending,
+}
+
 /// The branches of one node, one for each target that its region calls.
 pub(crate) struct Branches {
     shards: Shards,
@@ -56,6 +69,12 @@ pub(crate) struct Branches {
     /// Room for [`BRANCH_CALLS_MAX`] and [`BRANCH_VISITS_MAX`], shared by all offices.
     calls: Arc<Semaphore>,
     visits: Arc<Semaphore>,
+    /// Set from when the node's replicas have moved away, unless its removal is taken back ...
+    is_leaving: AtomicBool,
+    /// ... and this once it has waited long enough for its calls.
+    is_overdue: AtomicBool,
+    /// Notified when an office has ended without word from home, which may thus still count its loan.
+    abandoned: Notify,
     /// Cancelled when the node begins to stop.
     closing: CancellationToken,
     /// Cancelled when it has ended.
@@ -80,6 +99,9 @@ impl Branches {
             offices: Mutex::default(),
             calls: Arc::new(Semaphore::new(BRANCH_CALLS_MAX)),
             visits: Arc::new(Semaphore::new(BRANCH_VISITS_MAX)),
+            is_leaving: AtomicBool::new(false),
+            is_overdue: AtomicBool::new(false),
+            abandoned: Notify::new(),
             closing: CancellationToken::new(),
             cut: cut.clone(),
         })
@@ -104,7 +126,22 @@ impl Branches {
 
     /// True if this node is a branch for workers of this region.
     pub(crate) fn serves(&self, region: Option<&RegionName>) -> bool {
-        region.is_some() && region == self.region().as_ref()
+        region.is_some() && !self.has_withdrawn() && region == self.region().as_ref()
+    }
+
+    /// True while the node is drained or leaves. Workers are then treated as if they named no region.
+    fn has_withdrawn(&self) -> bool {
+        self.is_leaving.load(Ordering::Relaxed) || self.shards.groups().is_drained()
+    }
+
+    fn phase(&self) -> Phase {
+        if self.closing.is_cancelled() || self.is_overdue.load(Ordering::Relaxed) {
+            Phase::Ending
+        } else if self.has_withdrawn() {
+            Phase::Closing
+        } else {
+            Phase::Open
+        }
     }
 
     /// True if only a branch knows the grant of this operation, whoever sends it.
@@ -195,6 +232,30 @@ impl Branches {
     /// Refuses further calls, and resolves when home has learned of all others and has its loans back.
     pub(crate) async fn close(&self) {
         self.closing.cancel();
+        self.offices_ended().await;
+    }
+
+    /// Like [`Branches::close`], for a node that has more time: it first waits for the calls that it started, and in the
+    /// end also looks for old loans. False if home has not confirmed all of it in time.
+    pub(crate) async fn leave(&self) -> bool {
+        self.is_leaving.store(true, Ordering::Relaxed);
+        drop(timeout(LEAVE_CALLS_WITHIN, self.offices_ended()).await);
+        self.is_overdue.store(true, Ordering::Relaxed);
+        let handed_in = async {
+            self.offices_ended().await;
+            self.end_old_loans().await;
+        };
+        timeout(LEAVE_LOANS_WITHIN, handed_in).await.is_ok()
+    }
+
+    /// Takes back [`Branches::leave`].
+    pub(crate) fn stay(&self) {
+        self.is_overdue.store(false, Ordering::Relaxed);
+        self.is_leaving.store(false, Ordering::Relaxed);
+    }
+
+    /// Resolves when the offices that are open now have ended.
+    pub(crate) async fn offices_ended(&self) {
         let offices = Vec::from_iter(self.offices().values().cloned());
         for office in offices {
             office.closed().await;

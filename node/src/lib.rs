@@ -19,6 +19,7 @@ mod branch;
 pub mod cli;
 mod collect;
 pub mod config;
+mod departure;
 mod desk;
 pub mod dev;
 mod doors;

@@ -232,6 +232,15 @@ pub const PRINCIPAL_TOKENS_MAX: usize = 8;
 pub const ACCESS_SPREAD_WITHIN: Duration = Duration::from_millis(700);
 /// How often it looks meanwhile: about the time of a sync and a round trip.
 pub const ACCESS_SPREAD_POLL: Duration = Duration::from_millis(10);
+/// How long a node tries to confirm that its access policy is the newest: a read around the world, on a busy machine.
+pub const ACCESS_CONFIRM_WITHIN: Duration = Duration::from_secs(2);
+/// How long a call without a deadline waits for that before it is refused: less than a client's shortest try by default.
+pub const ACCESS_CONFIRM_WAIT: Duration = Duration::from_millis(200);
+/// How long a confirmation counts, so that strangers cause few reads. A change waits longer for a node that answers.
+pub const ACCESS_CONFIRMED_FOR: Duration = Duration::from_millis(500);
+/// Revoked tokens that a node remembers, to refuse them without a confirmation: 32 KiB.
+pub const REVOKED_TOKENS_MAX: usize = 1024;
+const _: () = assert!(ACCESS_CONFIRMED_FOR.as_millis() < ACCESS_SPREAD_WITHIN.as_millis());
 /// How often a node looks for a rescue file. An operator is waiting.
 pub const RESCUE_POLL: Duration = Duration::from_secs(1);
 /// How long an operation waits for its intent to be recorded: an election, and less than a client's last timeout.
@@ -308,6 +317,12 @@ pub const HISTORY_CACHE_BYTES: u64 = 8 * 1024 * 1024;
 pub const HISTORY_COMMANDS_MAX: usize = 16;
 /// Part of [`STOP_WITHIN`] for writing the history.
 pub const HISTORY_CLOSE_WITHIN: Duration = Duration::from_millis(500);
+/// How long a leaving node hands over its history, the newest rows first. The rest is lost with it.
+pub const HISTORY_HAND_OVER_WITHIN: Duration = Duration::from_secs(25);
+/// How long the node that stays may take for one request: a round trip around the world, and a busy disk.
+pub const HISTORY_ADD_WITHIN: Duration = Duration::from_secs(5);
+/// Bytes of rows after which such a request is full: a whole batch of usual rows fits, and its message is at most twice that.
+pub const HISTORY_HAND_OVER_BYTES: usize = 512 * 1024;
 
 /// Parts of backups that a node sends at once. Each holds the encoded state of a shard in memory.
 pub const BACKUP_PARTS_AT_ONCE: usize = 2;

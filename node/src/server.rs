@@ -7,6 +7,7 @@ use crate::admin_port::{self, AdminConnections};
 use crate::branch::Branches;
 use crate::collect::ShardCollector;
 use crate::config::Config;
+use crate::departure;
 use crate::desk::Desk;
 use crate::doors::link::Links;
 use crate::doors::session::Sessions;
@@ -119,6 +120,7 @@ pub struct Server {
     _others: [AbortOnDropHandle<()>; 2],
     _background: [AbortOnDropHandle<()>; 8],
     _space: AbortOnDropHandle<()>,
+    _duties: AbortOnDropHandle<()>,
     /// Cancelled to close the client port: clients are asked to disconnect, and no new ones are accepted.
     closing: CancellationToken,
     /// The same for the peer port.
@@ -149,10 +151,9 @@ impl Server {
         metrics.collect(Box::new(ShardCollector(shards.clone())));
         metrics.collect(Box::new(SpaceCollector(groups.space().clone())));
         let (reporter, health_service) = tonic_health::server::health_reporter();
-        let health = Health::new(reporter).await;
+        let (health, wakes) = (Health::new(reporter).await, Wakes::default());
 
         let [cut, closing, closing_peer] = [(); 3].map(|()| CancellationToken::new());
-        let wakes = Wakes::default();
         let branches = Branches::new(&shards, &parts.host, &metrics, &history, &cut);
         let desk = Arc::new(Desk::new(&shards, &metrics, &wakes, &branches));
         let routes = client_routes(
@@ -179,7 +180,7 @@ impl Server {
         let peer = Incoming::new(peer, peers_max, counters, cut.clone());
         let peer = spawn(serve(
             peer_server(),
-            peer_routes(groups.clone(), desk),
+            peer_routes(&shards, desk, &history),
             (PEER_SERVICES, None),
             peer,
             closing_peer.clone(),
@@ -189,6 +190,7 @@ impl Server {
         let admin = spawn(serve_admin(parts.admin, router, counters, cut.clone()));
         Ok(Server {
             _background: background_tasks(&shards, &health, &wakes, &parts.config),
+            _duties: spawn(departure::keep(&groups, &branches, &history)),
             shards,
             health,
             history,
@@ -242,7 +244,14 @@ impl Server {
             // Home goes on counting what the branch does not hand in.
             let handed_in = timeout(HAND_OVER_WITHIN, self.branches.close());
             let _ = tokio::join!(groups.hand_over(HAND_OVER_WITHIN), handed_in);
-            if timeout(DRAIN_WITHIN, self.shards.drain()).await.is_err() {
+            // A branch whose home has just moved needs longer.
+            let handed_in = timeout(DRAIN_WITHIN, self.branches.close());
+            let drained = timeout(DRAIN_WITHIN, self.shards.drain());
+            let (drained, handed_in) = tokio::join!(drained, handed_in);
+            if handed_in.is_err() {
+                tracing::warn!("not every loan was given back in time; the next start does that");
+            }
+            if drained.is_err() {
                 tracing::warn!(
                     "some accepted operations were not decided in time; their callers got an error"
                 );
@@ -350,12 +359,14 @@ pub(crate) async fn serve_admin(
 }
 
 /// All services on the peer port.
-fn peer_routes(groups: Groups, desk: Arc<Desk>) -> Routes {
+fn peer_routes(shards: &Shards, desk: Arc<Desk>, history: &History) -> Routes {
+    let (groups, shards) = (shards.groups(), shards.clone());
     let raft = groups.peer_service();
-    raft.add_service(
-        BranchServiceServer::new(Links { desk, groups })
-            .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX),
-    )
+    raft.add_service(history.peer_service(groups.clone()))
+        .add_service(
+            BranchServiceServer::new(Links { desk, shards })
+                .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX),
+        )
 }
 
 /// All services on the client port. Those that decide calls record `metrics` and share the `desk`; sessions end when
@@ -376,14 +387,15 @@ fn client_routes(
         metrics.clone(),
         closing.clone(),
     );
+    let cluster = ClusterApi::new(shards.clone(), connector).with_branches(desk.branches());
     let admission = AdmissionServiceServer::new(Unary(desk))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let sessions = SessionServiceServer::new(sessions).max_decoding_message_size(FRAME_BYTES_MAX);
     let targets = TargetsServiceServer::new(Targets::new(shards.clone()))
         .max_decoding_message_size(POLICY_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
-    let cluster = ClusterServiceServer::new(ClusterApi::new(shards.clone(), connector))
-        .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
+    let cluster =
+        ClusterServiceServer::new(cluster).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let members = MembersServiceServer::new(MembersApi(shards.clone()))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let history = HistoryServiceServer::new(HistoryApi::new(history, shards.clone()))

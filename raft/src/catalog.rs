@@ -173,6 +173,13 @@ impl Catalog {
         members.filter(|(_, member)| member.has_joined())
     }
 
+    /// True if this member is leaving, and no group involves it any more.
+    pub fn is_departing(&self, node: NodeId) -> bool {
+        let state = self.members.get(&node).map(|member| member.state);
+        matches!(state, Some(MemberState::Leaving { .. }))
+            && self.placements().all(|(_, it)| !it.involves(node))
+    }
+
     /// True if every replica is where it is wanted, and no member is leaving.
     pub fn is_settled(&self) -> bool {
         self.placements()

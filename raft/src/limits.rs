@@ -224,6 +224,8 @@ pub const MOVE_MIB_PER_S_MAX: u32 = 1024;
 pub const MOVE_CHECK_EVERY: Duration = Duration::from_millis(50);
 /// Silence of a node after which moves to it are turned back: longer than a restart takes.
 pub const MOVE_SILENCE_MAX: Duration = Duration::from_secs(5);
+/// How long a leaving node without replicas may take to hand over its other duties. It gives up by itself before that.
+pub const LEAVE_WITHIN: Duration = Duration::from_secs(60);
 
 /// Bytes of the stored catalog. Every change sends all of it to every node.
 pub const CATALOG_BYTES: usize = MIB;

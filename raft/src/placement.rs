@@ -7,6 +7,7 @@
 //!
 //! Each step reads only the catalog and the group's membership, so any later leader goes on where one was interrupted.
 
+mod departures;
 pub(crate) mod mover;
 mod plan;
 pub(crate) mod schedule;

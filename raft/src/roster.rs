@@ -25,6 +25,10 @@ pub struct PeerStatus {
 /// The numbers of the groups that a node leads, each with its term.
 pub(crate) type Leads = BTreeMap<u32, u64>;
 
+/// The entry among a node's [`Leads`] that says that it has duties besides its groups. No group has this number, so
+/// programs that do not know it pass over it, which they would not do for a new field of a greeting.
+const DUTIES: u32 = u32::MAX;
+
 /// See the module. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Roster {
@@ -119,6 +123,17 @@ impl Roster {
         }
     }
 
+    /// See [`Groups::set_duties`](crate::Groups::set_duties).
+    pub(crate) fn set_duties(&self, has_duties: bool) {
+        self.set_lead(GroupId::from_number(DUTIES), has_duties.then_some(0));
+    }
+
+    /// True if a node answers, and says that it has duties.
+    pub(crate) fn has_duties(&self, node: NodeId) -> bool {
+        let heard = self.lock();
+        (heard.leads.get(&node)).is_some_and(|leads| leads.contains_key(&DUTIES))
+    }
+
     pub(crate) fn own_leads(&self) -> Leads {
         self.lock()
             .leads
@@ -160,7 +175,7 @@ impl Roster {
     fn publish_leaders(&self, heard: &Heard) {
         let mut leaders = BTreeMap::<GroupId, Leadership>::new();
         for (node, leads) in &heard.leads {
-            for (&group, &term) in leads {
+            for (&group, &term) in leads.range(..DUTIES) {
                 let newest = leaders.entry(GroupId::from_number(group)).or_default();
                 if newest.term <= term {
                     *newest = Leadership {

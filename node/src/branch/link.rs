@@ -46,7 +46,7 @@ impl Peers {
     }
 
     /// `None` if the node is no member.
-    fn client(&self, node: NodeId) -> Option<BranchServiceClient<Channel>> {
+    pub(super) fn client(&self, node: NodeId) -> Option<BranchServiceClient<Channel>> {
         let members = self.groups.members();
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         channels

@@ -5,6 +5,7 @@
 //! | [`ask`] | who answers a worker's ask |
 //! | [`calls`] | the calls that the branch admitted itself |
 //! | [`repay`] | getting home's grant for those on the block |
+//! | [`report`] | telling home of those that cannot wait for it |
 //! | [`settle`] | their releases, cancels and extensions |
 //! | [`pass`] | requests that home answers, and their wakes |
 //! | [`loan`] | renewals and reports |
@@ -16,14 +17,16 @@ mod home;
 mod loan;
 mod pass;
 mod repay;
+mod report;
 mod settle;
 
 use self::calls::Calls;
 use self::home::{Errand, Event, Home, Reply, Trip};
 use self::loan::Loan;
 use self::pass::Passed;
-use super::Branches;
+use self::report::Unreported;
 use super::message::Checked;
+use super::{Branches, Phase};
 use crate::desk::{Answered, answer};
 use crate::limits::{OFFICE_LINGER, OFFICE_TICK, WAKE_SPREAD};
 use crate::wakes::Waker;
@@ -63,6 +66,7 @@ pub(super) struct Office {
     home: Home,
     calls: Calls,
     passed: Passed,
+    unreported: Unreported,
     visited_at: Instant,
 }
 
@@ -80,6 +84,7 @@ impl Office {
             home: Home::new(branches.clone(), target.clone()),
             calls: Calls::new(node, branches.host.random.draw()),
             passed: Passed::default(),
+            unreported: Unreported::default(),
             visited_at: Instant::now(),
             target,
             branches,
@@ -102,6 +107,9 @@ impl Office {
                 tick_at = Instant::now() + OFFICE_TICK;
                 self.tick();
                 if self.is_finished() && self.leave(&visits) {
+                    if self.home.is_cut_off() {
+                        self.branches.abandoned.notify_one();
+                    }
                     return;
                 }
             }
@@ -164,6 +172,7 @@ impl Office {
             Trip::Position => self.position_answered(&reply),
             Trip::Renew => self.renewal_answered(reply),
             Trip::Report(id) => self.report_answered(id, &reply),
+            Trip::HandIn(id) => self.hand_in_answered(id, &reply),
         }
     }
 
@@ -180,18 +189,30 @@ impl Office {
     }
 
     fn tick(&mut self) {
-        if self.branches.closing.is_cancelled() {
-            self.rules.close();
-        }
+        let phase = self.branches.phase();
         self.home.tick();
-        self.keep_loan();
         self.expire_debts();
+        if phase != Phase::Open {
+            self.rules.close();
+            self.hand_in_debts(phase);
+            self.wake_sleepers(0..=u64::MAX, WAKE_SPREAD);
+        }
+        self.send_unreported();
+        // Renewals are a second apart, and a node that stops may have time for only one. It should be the last.
+        if phase != Phase::Ending || !self.calls.has_debts() || self.home.is_cut_off() {
+            self.keep_loan();
+        }
         self.sweep_sleepers();
     }
 
     fn is_finished(&self) -> bool {
-        let is_unused = self.calls.is_empty() && self.visited_at.elapsed() >= OFFICE_LINGER;
-        (is_unused || self.branches.closing.is_cancelled())
+        let is_unused = match self.branches.phase() {
+            Phase::Open => self.calls.is_empty() && self.visited_at.elapsed() >= OFFICE_LINGER,
+            Phase::Closing => !self.calls.has_running(),
+            Phase::Ending => true,
+        };
+        is_unused
+            && self.unreported.is_empty()
             && self.rules.is_finished(self.now())
             && self.home.is_idle()
     }

@@ -1,9 +1,10 @@
 //! The door for branches, on the peer port: see `branch.proto`. Their operations were checked by their own desks.
 
-use crate::branch::Branches;
 use crate::branch::message::{Checked, write_answer};
+use crate::branch::{Branches, old_loans};
 use crate::desk::Desk;
 use crate::limits::LINK_REQUESTS_MAX;
+use crate::shards::Shards;
 use crate::wakes::Waker;
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
@@ -15,15 +16,15 @@ use tonic::{Request, Response, Status, Streaming};
 use weir_admission::{RegionName, ShardId};
 use weir_proto::peer::v1::branch_service_server::BranchService;
 use weir_proto::peer::v1::{
-    LinkRequest, LinkResponse, SettleRequest, SettleResponse, link_request, link_response,
+    LinkRequest, LinkResponse, ListLoansRequest, ListLoansResponse, SettleRequest, SettleResponse,
+    link_request, link_response,
 };
 use weir_proto::v1::Wake;
-use weir_raft::Groups;
 
 /// Serves `BranchService`.
 pub(crate) struct Links {
     pub(crate) desk: Arc<Desk>,
-    pub(crate) groups: Groups,
+    pub(crate) shards: Shards,
 }
 
 #[tonic::async_trait]
@@ -39,12 +40,12 @@ impl BranchService for Links {
         let Some(link_request::Request::Sender(sender)) = first else {
             return Err(Status::invalid_argument("sender must be the first message"));
         };
-        let node = self.groups.check_peer(&extensions, &sender)?;
-        let member = self.groups.members().remove(&node);
+        let node = self.shards.groups().check_peer(&extensions, &sender)?;
+        let member = self.shards.groups().members().remove(&node);
         let region = member.and_then(|it| RegionName::new(&it.region).ok());
         let (outbox, responses) = mpsc::channel(LINK_REQUESTS_MAX);
         let served = serve(self.desk.clone(), region, requests, outbox);
-        let mut catalog = self.groups.catalog().watch();
+        let mut catalog = self.shards.groups().catalog().watch();
         tokio::spawn(async move {
             let removed = catalog.wait_for(|it| {
                 it.as_ref()
@@ -66,7 +67,8 @@ impl BranchService for Links {
         request: Request<SettleRequest>,
     ) -> Result<Response<SettleResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        self.groups
+        self.shards
+            .groups()
             .check_peer(&extensions, &request.sender.unwrap_or_default())?;
         let request = Checked::read(&request.operation.unwrap_or_default())?;
         if !Branches::must_serve(&request.operation) {
@@ -78,6 +80,16 @@ impl BranchService for Links {
             self.desk.branches().serve(request, None, None).await,
         ));
         Ok(Response::new(SettleResponse { answer }))
+    }
+
+    async fn list_loans(
+        &self,
+        request: Request<ListLoansRequest>,
+    ) -> Result<Response<ListLoansResponse>, Status> {
+        let (_, extensions, request) = request.into_parts();
+        let sender = request.sender.unwrap_or_default();
+        let node = self.shards.groups().check_peer(&extensions, &sender)?;
+        Ok(Response::new(old_loans::list(&self.shards, node).await))
     }
 }
 

@@ -5,11 +5,14 @@
 //! follow the node's wall clock, which is used for nothing else. No decision depends on the history, it may be lost,
 //! and its errors do not stop the node; only a panic inside sled would, since release builds abort on panic.
 //!
+//! A node that leaves its cluster gives its rows to one that stays (`hand_over`).
+//!
 //! The effect of a release or cancel on earlier charges is read before its entry is proposed. If the grant itself is in
 //! the same entry or still in flight, there is none to read yet, and the correction is missing here (but not in the
 //! rules).
 
 mod counts;
+mod hand_over;
 mod read;
 mod recorder;
 mod row;
@@ -22,6 +25,7 @@ pub use self::read::{Answer, OTHER, ReadError};
 pub(crate) use self::recorder::Counted;
 
 use self::counts::{Minutes, Taken};
+use self::store::Row;
 use self::store_worker::StoreWorker;
 use crate::config::HistoryConfig;
 use crate::limits::{HISTORY_CLOSE_WITHIN, HISTORY_COMMANDS_MAX};
@@ -32,6 +36,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use weir_proto::convert::history::ReadHistory;
+use weir_proto::peer::v1::HistoryRow;
 use weir_raft::host::{Host, WallClock};
 
 /// The history of one node. Cheap to clone. When all clones are dropped, the thread ends without writing.
@@ -49,6 +54,10 @@ pub struct Recorder(Option<Arc<Shared>>);
 /// Commands for the thread.
 enum Command {
     Read(ReadHistory, oneshot::Sender<Result<Answer, ReadError>>),
+    /// Remove the newest rows from the store and return them; none if it is empty. Not answered if it is unavailable.
+    TakeNewest(oneshot::Sender<Vec<HistoryRow>>),
+    /// Add rows to the store. Not answered if it is unavailable.
+    Add(Vec<Row>, oneshot::Sender<()>),
     /// Write everything and end.
     Close(oneshot::Sender<()>),
 }

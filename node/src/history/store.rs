@@ -12,9 +12,15 @@ use super::counts::{Counts, Key};
 use super::row::{
     RowError, decode_counts, decode_key, encode_counts, encode_key, minute_of, prefix,
 };
-use crate::limits::{HISTORY_BATCH_MAX, HISTORY_CACHE_BYTES, HISTORY_SYNC_EVERY_MS};
+use crate::limits::{
+    HISTORY_BATCH_MAX, HISTORY_CACHE_BYTES, HISTORY_HAND_OVER_BYTES, HISTORY_SYNC_EVERY_MS,
+};
 use std::path::Path;
 use weir_admission::TargetName;
+use weir_proto::peer::v1::HistoryRow;
+
+/// The counts of one key in one minute.
+pub(super) type Row = (u32, Key, Counts);
 
 /// Marks the directory as a store: sled treats a file that it cannot read at all as a new one.
 const ABOUT: &str = "about";
@@ -137,6 +143,26 @@ impl Store {
             self.bytes = bytes;
         }
         Ok(removed == HISTORY_BATCH_MAX)
+    }
+
+    /// Removes and returns the newest rows: as many as one request to another node holds.
+    pub(super) fn take_newest(&mut self) -> Result<Vec<HistoryRow>, StoreError> {
+        let (mut batch, mut rows, mut bytes) = (sled::Batch::default(), Vec::new(), 0);
+        for row in self.db.iter().rev().take(HISTORY_BATCH_MAX) {
+            let (key, counts) = row?;
+            bytes += size(&key, &counts);
+            rows.push(HistoryRow {
+                key: key.to_vec().into(),
+                counts: counts.to_vec().into(),
+            });
+            batch.remove(key);
+            if bytes >= HISTORY_HAND_OVER_BYTES as u64 {
+                break;
+            }
+        }
+        self.db.apply_batch(batch)?;
+        self.bytes = self.bytes.saturating_sub(bytes);
+        Ok(rows)
     }
 
     /// First and last minute in the store.

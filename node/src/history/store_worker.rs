@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Instant;
+use tokio::sync::oneshot;
 use weir_proto::convert::history::ReadHistory;
 
 /// The state of the thread.
@@ -69,6 +70,8 @@ impl StoreWorker {
                     // The receiver may be gone.
                     let _sent = answer.send(self.read(&read));
                 }
+                Ok(Command::TakeNewest(answer)) => self.change(Store::take_newest, answer),
+                Ok(Command::Add(rows, done)) => self.change(|store| store.add(&rows), done),
                 Ok(Command::Close(closed)) => {
                     self.write();
                     if let Some(store) = self.store.take()
@@ -90,6 +93,24 @@ impl StoreWorker {
                 // Dropped without closing, as in a crash: unwritten counts are lost.
                 Err(RecvTimeoutError::Disconnected) => return,
             }
+        }
+    }
+
+    /// Changes the store after the latest counts are in it. Answers only once the change would outlast the process.
+    fn change<T>(
+        &mut self,
+        change: impl FnOnce(&mut Store) -> Result<T, StoreError>,
+        answer: oneshot::Sender<T>,
+    ) {
+        self.write();
+        let Some(store) = &mut self.store else { return };
+        match change(store).and_then(|result| store.flush().map(|()| result)) {
+            Ok(result) => {
+                self.metrics.store(true, store.bytes());
+                // The receiver may be gone.
+                let _sent = answer.send(result);
+            }
+            Err(error) => self.fail(&error),
         }
     }
 

@@ -38,7 +38,22 @@ pub const OFFICE_TICK: Duration = Duration::from_millis(100);
 pub const OFFICE_LINGER: Duration = Duration::from_secs(10);
 /// How often a branch looks through all waiting calls for those whose sessions have ended.
 pub const SLEEPERS_SWEEP: Duration = Duration::from_secs(1);
+/// How long a leaving node waits for the releases of the calls that it started: most calls, and short for an operator.
+/// Longer ones keep their estimated charge.
+pub const LEAVE_CALLS_WITHIN: Duration = Duration::from_secs(10);
+/// How long it then tries to hand in the rest and to give its loans back: through a few elections.
+pub const LEAVE_LOANS_WITHIN: Duration = Duration::from_secs(20);
+/// How long a drain waits for that: two renewals and their way. The node goes on with it afterwards.
+pub const DRAIN_LOANS_WITHIN: Duration = Duration::from_secs(3);
+/// Pause before a node asks again for its old loans in shards whose leader did not answer. Nothing waits for it.
+pub const OLD_LOANS_RETRY: Duration = Duration::from_secs(1);
 
+const _: () = assert!(
+    LEAVE_CALLS_WITHIN.as_secs()
+        + LEAVE_LOANS_WITHIN.as_secs()
+        + super::HISTORY_HAND_OVER_WITHIN.as_secs()
+        < weir_raft::limits::LEAVE_WITHIN.as_secs()
+);
 const _: () = assert!(BRANCH_TARGETS_MAX < PEER_STREAMS as usize);
 const _: () = assert!(4 * OFFICE_TICK.as_micros() < RENEW_EVERY as u128);
 const _: () = assert!(CUT_OFF_AFTER.as_micros() < OFFICE_LINGER.as_micros());

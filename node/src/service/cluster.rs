@@ -1,8 +1,9 @@
 //! The API for cluster status, routes and leadership.
 
 use crate::audit::{audited, record};
+use crate::branch::Branches;
 use crate::desk::error::{malformed, not_leader};
-use crate::limits::{DRAIN_LEADS_WITHIN, STATUS_WAIT};
+use crate::limits::{DRAIN_LEADS_WITHIN, DRAIN_LOANS_WITHIN, STATUS_WAIT};
 use crate::metadata::principal_of;
 use crate::plural::named;
 use crate::shards::Shards;
@@ -29,6 +30,8 @@ pub struct ClusterApi {
     /// The last query to each node. Locked while one is in progress.
     queries: Arc<Mutex<BTreeMap<NodeId, Arc<Mutex<StatusQuery>>>>>,
     started: Instant,
+    /// A drain waits for them.
+    branches: Option<Arc<Branches>>,
 }
 
 /// When a node was asked for its status, and its answer.
@@ -46,7 +49,14 @@ impl ClusterApi {
             shards,
             connector,
             started: Instant::now(),
+            branches: None,
         }
+    }
+
+    /// Has a drain also wait for these branches to give their loans back.
+    pub(crate) fn with_branches(mut self, branches: &Arc<Branches>) -> ClusterApi {
+        self.branches = Some(branches.clone());
+        self
     }
 
     async fn own_status(&self) -> wire::NodeStatus {
@@ -268,6 +278,9 @@ impl ClusterService for ClusterApi {
             drain,
         )
         .await?;
+        if let Some(branches) = &self.branches {
+            drop(timeout(DRAIN_LOANS_WITHIN, branches.offices_ended()).await);
+        }
         tracing::info!(%principal, "this node is drained and leads no shard");
         Ok(Response::new(wire::DrainResponse {}))
     }

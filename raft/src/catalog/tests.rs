@@ -57,7 +57,7 @@ fn work(catalog: &mut Catalog, up: &BTreeSet<NodeId>, completes: impl Fn(u32) ->
             placement.voters = moving.to;
         }
     }
-    finish_removal(catalog, NodeId(1));
+    finish_removal(catalog, NodeId(1), &Default::default());
 }
 
 proptest! {

@@ -48,6 +48,12 @@ impl Groups {
         );
     }
 
+    /// Tells the others whether this node has duties besides its groups. While it has, and answers, it is not removed
+    /// for up to [`LEAVE_WITHIN`](crate::limits::LEAVE_WITHIN) after its last replica has moved away. At first it has none.
+    pub fn set_duties(&self, has_duties: bool) {
+        self.inner.links.roster().set_duties(has_duties);
+    }
+
     /// The members that have joined, this node included: by the catalog, or else by the configuration.
     pub fn members(&self) -> BTreeMap<NodeId, Profile> {
         self.inner.founder.greeter.members()

@@ -1,8 +1,9 @@
 //! Decides which groups move now. The leader of group 0 does this.
 
+use super::departures::Departures;
 use super::{Move, Placement};
 use crate::NodeId;
-use crate::catalog::{Audit, Catalog, CatalogHandle, GroupId, MemberState};
+use crate::catalog::{Audit, Catalog, CatalogHandle, GroupId};
 use crate::limits::{GREET_EVERY, MOVE_SILENCE_MAX};
 use crate::roster::Roster;
 use std::collections::BTreeSet;
@@ -20,10 +21,12 @@ pub(crate) struct View {
 pub(crate) async fn run(handle: CatalogHandle, roster: Roster) {
     let own = handle.consensus().node();
     let mut changes = handle.watch();
+    let mut departures = Departures::default();
     loop {
         drop(tokio::time::timeout(GREET_EVERY, changes.changed()).await);
         let is_due = handle.get().is_some_and(|catalog| !catalog.is_settled());
         if !is_due || !handle.consensus().leads() {
+            departures = Departures::default();
             continue;
         }
         let scheduled = handle.update(|catalog| {
@@ -31,7 +34,8 @@ pub(crate) async fn run(handle: CatalogHandle, roster: Roster) {
             up.insert(own);
             let led = roster.leaders().borrow().keys().copied().collect();
             schedule(catalog, &View { up, led });
-            Ok::<_, Infallible>(finish_removal(catalog, own))
+            let awaited = departures.awaited(catalog, &roster);
+            Ok::<_, Infallible>(finish_removal(catalog, own, &awaited))
         });
         if let Err(error) = scheduled.await {
             tracing::debug!(%error, "no move was scheduled");
@@ -82,16 +86,15 @@ fn destination(placement: &Placement, up: &BTreeSet<NodeId>) -> BTreeSet<NodeId>
     .clone()
 }
 
-/// Removes a leaving member that no group involves any more.
-pub(crate) fn finish_removal(catalog: &mut Catalog, by: NodeId) -> Option<Audit> {
-    let is_empty = |node| {
-        catalog
-            .placements()
-            .all(|(_, placement)| !placement.involves(node))
-    };
+/// Removes a leaving member that no group involves any more, and that is not `awaited`.
+pub(crate) fn finish_removal(
+    catalog: &mut Catalog,
+    by: NodeId,
+    awaited: &BTreeSet<NodeId>,
+) -> Option<Audit> {
     let (node, member) = catalog
         .joined()
-        .find(|(node, member)| member.state != MemberState::Active && is_empty(*node))?;
+        .find(|(node, _)| catalog.is_departing(*node) && !awaited.contains(node))?;
     let audit = Audit::by_node(
         by,
         format!("member left {node}"),

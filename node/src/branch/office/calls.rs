@@ -30,7 +30,7 @@ pub(super) enum Cover {
     Home(GrantId),
     /// This grant of the rules, which report it later.
     Alone(GrantId),
-    /// It was not sent, or so long ago that no limit counts it.
+    /// It was not sent, or is [reported](super::report).
     Nothing,
 }
 
@@ -86,6 +86,15 @@ impl Calls {
 
     pub(super) fn is_empty(&self) -> bool {
         self.calls.is_empty()
+    }
+
+    pub(super) fn has_debts(&self) -> bool {
+        !self.debts.is_empty()
+    }
+
+    /// True if a worker has yet to release a call.
+    pub(super) fn has_running(&self) -> bool {
+        self.calls.values().any(|call| call.stage == Stage::Running)
     }
 
     pub(super) fn next_id(&mut self) -> GrantId {

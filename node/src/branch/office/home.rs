@@ -35,6 +35,8 @@ pub(super) enum Trip {
     Renew,
     /// To report this start of the rules.
     Report(GrantId),
+    /// To report this call on the block.
+    HandIn(GrantId),
     /// Its answer tells only that home is there.
     Unheeded,
 }

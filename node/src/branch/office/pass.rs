@@ -159,6 +159,11 @@ impl Office {
         for id in self.calls.owed_by(&attempts) {
             self.ask_home_for(id);
         }
+        self.wake_sleepers(attempts, spread);
+    }
+
+    /// Like [`Office::wake`], for the workers only.
+    pub(super) fn wake_sleepers(&mut self, attempts: RangeInclusive<u64>, spread: Duration) {
         let from = (*attempts.start(), Box::default());
         let keys = self
             .passed

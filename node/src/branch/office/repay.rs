@@ -5,7 +5,6 @@ use super::calls::{Cover, Owed};
 use super::home::Trip;
 use crate::desk::Answered;
 use crate::limits::REPAY_RETRY;
-use crate::wakes::ask_name;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use weir_admission::branch::Debt;
@@ -42,7 +41,7 @@ impl Owed {
     }
 
     /// Goes on under an admission id of the branch's own, unless it does already.
-    fn rename(&mut self, id: GrantId) {
+    pub(super) fn rename(&mut self, id: GrantId) {
         let own = Box::<[u8]>::from(format!("block/{}", id.index).as_bytes());
         if self.ask.admission_id != own {
             self.ask.admission_id = own;
@@ -58,6 +57,9 @@ impl Office {
         let Some(owed) = self.calls.owed(id).filter(|owed| !owed.is_asking) else {
             return;
         };
+        if self.unreported.contains(id) {
+            return;
+        }
         if self.home.is_cut_off() {
             return self.calls.schedule(id, REPAY_RETRY);
         }
@@ -110,18 +112,6 @@ impl Office {
             self.calls.keep(id, self.grant_lifetime());
             if let Some((release, throttled)) = owed.release {
                 self.deliver_release(release, throttled);
-            }
-        }
-    }
-
-    /// Stops asking for calls that no limit counts any more.
-    pub(super) fn expire_debts(&mut self) {
-        for debt in self.rules.expire_debts(self.now()) {
-            if let Some(id) = self.calls.of_debt(debt)
-                && let Some(Cover::Block(owed)) = self.calls.cover(id, Cover::Nothing)
-            {
-                self.calls.keep(id, self.grant_lifetime());
-                self.tell_home(Operation::Cancel(Box::new(ask_name(&owed.ask))));
             }
         }
     }

@@ -69,6 +69,8 @@ impl Office {
         let Some(call) = self.calls.get(id) else {
             return;
         };
+        self.unreported
+            .correct(&release, &call.admitted, self.rules.policy());
         match call.cover {
             Cover::Block(ref owed) if release.outcome == CallOutcome::NotSent => {
                 let cancel = Operation::Cancel(Box::new(ask_name(&owed.ask)));
@@ -126,6 +128,7 @@ impl Office {
 
     /// Ends a call that was certainly not sent, and restores the block if it is on it.
     pub(super) fn take_back(&mut self, id: GrantId, stage: Stage) {
+        self.unreported.withdraw(id);
         if let Some(Cover::Block(owed)) = self.calls.cover(id, Cover::Nothing) {
             self.rules.cancel_debt(owed.debt);
         }

@@ -7,7 +7,8 @@ use std::io::{Write as _, stderr};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_client::Client;
-use weir_proto::v1::Membership;
+use weir_node::plural::named;
+use weir_proto::v1::{Member, MemberState, Membership};
 
 /// Pause between two looks at the cluster.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -49,7 +50,7 @@ pub(super) async fn until(
 ) -> Result<Membership, CtlError> {
     let (begun, mut shown) = (Instant::now(), String::new());
     while !is_done(&now) {
-        let progress = show::progress(&now);
+        let progress = show::progress(&now) + &handing_over(&now);
         if begun.elapsed() >= timeout {
             return Err(CtlError::Refused(format!(
                 "not complete in time: {progress}. The cluster goes on; see `weir ctl placement`"
@@ -70,4 +71,21 @@ pub(super) async fn until(
         }
     }
     Ok(now)
+}
+
+/// Names the running members that are leaving and have no replica left, if there are any.
+fn handing_over(now: &Membership) -> String {
+    let is_departing = |member: &&Member| {
+        let mut groups = now.shards.iter().chain(&now.catalog);
+        member.reachable
+            && member.state() == MemberState::Leaving
+            && !groups.any(|group| group.voters.contains(&member.node_id))
+    };
+    let departing = now.members.iter().filter(is_departing);
+    let nodes: Vec<u64> = departing.map(|member| member.node_id).collect();
+    if nodes.is_empty() {
+        return String::new();
+    }
+    let nodes = named("node", &nodes);
+    format!("; waiting for {nodes} to hand over calls, loans and history")
 }
