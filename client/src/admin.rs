@@ -1,9 +1,10 @@
 //! Administrative requests. Answers are wire types ([`crate::wire`]).
 
+mod calls;
 mod members;
 
 use crate::failure::Failure;
-use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX, PROBE_MIN, RETRY_MAX};
+use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX, RETRY_MAX};
 use crate::options::Timeout;
 use crate::route::Address;
 use crate::rpc::Rpc;
@@ -11,6 +12,7 @@ use crate::shared::Destination;
 use crate::{Client, Error, wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use weir_admission::{Rules, ShardId, TargetName};
 use weir_proto::convert;
@@ -69,11 +71,16 @@ impl Client {
         let mut missing: BTreeSet<u32> = (0..shards).collect();
         let mut targets: BTreeMap<String, wire::Target> = BTreeMap::new();
         let rounds = ADMIN_FIRST_TIMEOUTS.into_iter().chain([ADMIN_TIMEOUT]);
-        for (round, timeout) in rounds.enumerate() {
-            if round > 0 {
-                tokio::time::sleep(PROBE_MIN).await;
+        let mut next_round_at = None;
+        for timeout in rounds {
+            if let Some(at) = next_round_at {
+                tokio::time::sleep_until(at).await;
+                // The node that named the leaders may be cut off from them.
+                shared.pass_over(&shared.node_for(None));
                 self.learn_routes().await?;
             }
+            // A dead leader fails at once, but the rounds together have to outlast an election.
+            next_round_at = Some(Instant::now() + timeout);
             let leaders: BTreeSet<_> = missing
                 .iter()
                 .map(|shard| shared.node_for(Some(ShardId(*shard))))
@@ -150,10 +157,30 @@ impl Client {
         Ok(Duration::from_micros(answer.held_for_us))
     }
 
-    /// Nodes, groups, leaders, terms and applied positions, collected by the first node that answers.
+    /// Nodes, groups, leaders, terms and applied positions, collected by the first node that answers. If that reaches
+    /// no majority, it may be the one that is cut off or has lost its data: then the seed that reaches the most counts.
     pub async fn status(&self) -> Result<wire::StatusResponse, Error> {
-        self.ask_any_node(wire::StatusRequest { local: false })
-            .await
+        let request = wire::StatusRequest { local: false };
+        let reached = |status: &wire::StatusResponse| {
+            status.nodes.iter().filter(|node| node.reachable).count()
+        };
+        let mut best = self.ask_any_node(request).await?;
+        if 2 * reached(&best) > best.nodes.len() {
+            return Ok(best);
+        }
+        let (shared, mut answers) = (&self.owner.shared, JoinSet::new());
+        let asked = shared.node_for(None);
+        for seed in shared.options.seeds.iter().filter(|it| ***it != *asked) {
+            let (shared, seed) = (shared.clone(), Address::from(seed.as_str()));
+            let [timeout, ..] = ADMIN_FIRST_TIMEOUTS;
+            answers.spawn(async move { shared.send(None, &seed, &request, timeout).await });
+        }
+        for other in answers.join_all().await.into_iter().flatten() {
+            if reached(&other) > reached(&best) {
+                best = other;
+            }
+        }
+        Ok(best)
     }
 
     /// The routes known to the first node that answers.
@@ -211,13 +238,18 @@ impl Client {
         }
         let mut older = Vec::new();
         // Each node is asked itself: an older one would not pass on what the others know.
+        let mut answers = JoinSet::new();
         for node in self.routes().await?.nodes {
-            let (address, request) = (node.address.into(), wire::StatusRequest { local: true });
-            let answer = self
-                .owner
-                .shared
-                .send(None, &address, &request, ADMIN_TIMEOUT);
-            let Some(status) = answer.await.ok().and_then(|mut all| all.nodes.pop()) else {
+            let shared = self.owner.shared.clone();
+            // All at once, so that one that hangs holds up none that can tell.
+            answers.spawn(async move {
+                let (address, request) = (node.address.into(), wire::StatusRequest { local: true });
+                let answer = shared.send(None, &address, &request, ADMIN_TIMEOUT).await;
+                Some((node.node_id, answer.ok()?.nodes.pop()?))
+            });
+        }
+        while let Some(answer) = answers.join_next().await {
+            let Ok(Some((node, status))) = answer else {
                 continue;
             };
             if status.groups.iter().any(|it| it.rules >= needed.number()) {
@@ -225,13 +257,14 @@ impl Client {
                 return Ok(());
             }
             if status.newest_rules < needed.number() {
-                older.push(format!("node {}", node.node_id));
+                older.push(node);
             }
         }
         if older.is_empty() {
             return Ok(());
         }
-        let older = older.join(", ");
+        older.sort_unstable();
+        let older = Vec::from_iter(older.iter().map(|node| format!("node {node}"))).join(", ");
         let what = match needed {
             Rules::V1 | Rules::V2 => "provider_counts, hold_max and resume",
             Rules::V3 => "blocks, alone_for and home",

@@ -169,7 +169,10 @@ impl Connections {
     fn connect(&self, address: &Address) -> Result<Channel, Failure> {
         let endpoint = endpoint_of(address)
             .map_err(|error| Failure::unsendable(format!("{address:?} is no address: {error}")))?;
+        // By this name nodes know that it takes an unconfirmed refusal for no outage.
         let endpoint = endpoint
+            .user_agent("weir-client")
+            .map_err(|error| Failure::unsendable(error.to_string()))?
             .connect_timeout(CONNECT_MAX)
             .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
             .keep_alive_timeout(KEEP_ALIVE_WITHIN);

@@ -42,6 +42,9 @@ pub(crate) enum Cause {
     Stale,
     /// The node has not proved who it is. Another one may; if none does, that is a refusal and no outage.
     Untrusted,
+    /// The node would deny the request, but its access policy may be out of date. Another one may know better; if none
+    /// does, that is a refusal and no outage. With the target or tenant that it would deny; empty for every request.
+    Unconfirmed(Box<str>),
     /// Retrying will not help.
     Fault(Box<Error>),
 }
@@ -149,7 +152,7 @@ impl Failure {
 
     /// True if either side has refused the other's credentials.
     pub(crate) fn is_denial(&self) -> bool {
-        self.cause == Cause::Untrusted
+        matches!(self.cause, Cause::Untrusted | Cause::Unconfirmed(_))
             || matches!(&self.cause, Cause::Fault(error) if matches!(**error, Error::Denied { .. }))
     }
 
@@ -163,7 +166,7 @@ impl Failure {
         match &self.cause {
             Cause::Overloaded | Cause::WindowTooShort | Cause::Late | Cause::Stale => true,
             // Nothing was read, but it must not count towards an outage.
-            Cause::Untrusted => true,
+            Cause::Untrusted | Cause::Unconfirmed(_) => true,
             Cause::Fault(error) => !matches!(**error, Error::Internal { .. }),
             Cause::NotLeader(_) | Cause::Silent(_) | Cause::CutShort | Cause::Full => false,
         }
@@ -182,6 +185,7 @@ impl Failure {
             | Cause::WindowTooShort
             | Cause::Stale
             | Cause::Untrusted
+            | Cause::Unconfirmed(_)
             | Cause::Fault(_) => false,
         };
         // A node that names a pause knows its own capacity.
@@ -192,7 +196,7 @@ impl Failure {
     pub(crate) fn into_error(self) -> Error {
         if let Cause::Fault(error) = self.cause {
             *error
-        } else if self.cause == Cause::Untrusted {
+        } else if self.is_denial() {
             let message = self.message.into_owned();
             Error::Denied { message }
         } else if matches!(self.cause, Cause::Overloaded | Cause::Full) && !self.may_have_happened {

@@ -158,6 +158,13 @@ pub const CONNECT_MAX: Duration = Duration::from_secs(1);
 /// Tries of one request at nodes that are not trusted, before it is denied. Two of five nodes may have a bad
 /// certificate while the cluster works.
 pub const UNTRUSTED_TRIES_MAX: u32 = 3;
+/// How long the refusal of a node that could not confirm it keeps calls from going out ungated: longer than a search
+/// among nodes that do not answer takes to return to that one.
+pub const REFUSAL_STANDS_FOR: Duration = Duration::from_secs(60);
+/// The reply window of an ask that is shown and not acted on: this many round trips to the node ...
+pub const SHOWN_WINDOW_ROUND_TRIPS: u32 = 2;
+/// ... and this much for the commit on a busy machine.
+pub const SHOWN_WINDOW_MARGIN: Duration = Duration::from_millis(100);
 /// Length of a token. It has to fit among the headers that a node accepts.
 pub const TOKEN_BYTES_MAX: usize = 4_096;
 /// How often a connection is checked while calls wait on it and nothing arrives. A host that vanished closes no

@@ -86,7 +86,7 @@ impl RetryState {
                 Purpose::Decision => return Next::Stop,
                 Purpose::Delivery => self.pause(failure.retry_in, jitter),
             },
-            Cause::Untrusted => {
+            Cause::Untrusted | Cause::Unconfirmed(_) => {
                 self.untrusted += 1;
                 if self.untrusted >= UNTRUSTED_TRIES_MAX {
                     return Next::Stop;

@@ -40,6 +40,9 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
     /// True if a branch serves it: all that workers send about their calls.
     const AT_BRANCH: bool = Self::IN_SESSIONS || Self::MUST_ARRIVE;
 
+    /// True if it is an ask that is delivered like other requests.
+    const IS_ASK: bool = false;
+
     /// The request as a session operation.
     fn operation(&self) -> Option<Operation> {
         None

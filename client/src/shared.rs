@@ -1,10 +1,12 @@
 //! What all clones of a client share. It sends a request once ([`send`]) or until it is answered ([`deliver`]).
 
 mod deliver;
+mod refusal;
 mod region;
 mod send;
 
 pub(crate) use self::deliver::Destination;
+use self::refusal::LastRefusal;
 use crate::Options;
 use crate::branches::Branches;
 use crate::connections::Connections;
@@ -48,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) rng: Arc<ClientRng>,
     /// Calls that can be woken.
     pub(crate) wakes: Arc<WakeRegistry>,
+    pub(crate) last_refusal: LastRefusal,
     routes: Mutex<Routes>,
     pub(crate) connections: Connections,
     /// `None` without a region.
@@ -86,6 +89,7 @@ impl Shared {
             progress: Notify::new(),
             routes_wanted: AtomicBool::new(false),
             rng,
+            last_refusal: LastRefusal::default(),
             routes: Mutex::new(routes),
             branches: options.region.clone().map(Branches::new).map(Mutex::new),
             wakes,
@@ -108,6 +112,11 @@ impl Shared {
     /// The node to ask about a shard now.
     pub(crate) fn node_for(&self, shard: Option<ShardId>) -> Address {
         lock(&self.routes).node_for(shard)
+    }
+
+    /// Has the next request about the cluster go to another node than this one, which runs but could not help.
+    pub(crate) fn pass_over(&self, node: &Address) {
+        lock(&self.routes).unanswered(None, node, 0, Instant::now());
     }
 
     /// The timeout of one send to a shard.

@@ -3,10 +3,12 @@
 //! The `policy` is `stored` in the catalog, so every node decides by its own copy, with or without a quorum. The `layer`
 //! looks up each call in the table of `methods` and has the `verifier` check its `credential`. The service then gets a
 //! `pass`, with which it checks targets and tenants. A session is verified when it opens and when the catalog changes.
+//! A refusal is final only if the node can vouch for the `freshness` of its copy.
 
 mod api;
 mod credential;
 mod edit;
+mod freshness;
 mod layer;
 mod methods;
 mod pass;
@@ -27,11 +29,14 @@ pub(crate) use self::api::AccessApi;
 pub(crate) use self::layer::AccessLayer;
 pub(crate) use self::pass::Pass;
 
+use self::freshness::Freshness;
 use self::policy::Policy;
 use self::verifier::Verifier;
 use crate::desk::error::catalog_error;
+use crate::limits::REVOKED_TOKENS_MAX;
 use bytes::Bytes;
 use futures::{Stream, stream};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use tonic::Request;
 use weir_proto::error::WireError;
@@ -43,6 +48,7 @@ use weir_raft::catalog::{Audit, Catalog};
 pub(crate) struct Access {
     groups: Groups,
     decoded: Arc<Mutex<Decoded>>,
+    freshness: Freshness,
 }
 
 /// The policy in one version of the catalog.
@@ -50,6 +56,8 @@ struct Decoded {
     version: u64,
     bytes: Bytes,
     verifier: Arc<Verifier>,
+    /// Tokens of the earlier versions that this process has decoded, the oldest first.
+    revoked: VecDeque<TokenHash>,
 }
 
 impl Access {
@@ -58,8 +66,13 @@ impl Access {
             version: 0,
             bytes: Bytes::new(),
             verifier: Verifier::new(Policy::default()).into(),
+            revoked: VecDeque::new(),
         }));
-        Access { groups, decoded }
+        Access {
+            freshness: Freshness::new(groups.clone()),
+            groups,
+            decoded,
+        }
     }
 
     /// The policy in this node's catalog. It is decoded on demand: a task that did so could lag behind.
@@ -69,12 +82,22 @@ impl Access {
             && catalog.version != decoded.version
         {
             if catalog.access != decoded.bytes {
-                decoded.verifier = Verifier::new(stored::decode(&catalog.access)).into();
+                let newer = Arc::new(Verifier::new(stored::decode(&catalog.access)));
+                let older = std::mem::replace(&mut decoded.verifier, newer.clone());
+                decoded.revoked.extend(older.tokens_unknown_to(&newer));
+                let surplus = decoded.revoked.len().saturating_sub(REVOKED_TOKENS_MAX);
+                decoded.revoked.drain(..surplus);
                 decoded.bytes = catalog.access.clone();
             }
             decoded.version = catalog.version;
         }
         decoded.verifier.clone()
+    }
+
+    /// True if this node has seen the token revoked. No newer catalog brings it back.
+    fn has_revoked(&self, token: &TokenHash) -> bool {
+        let decoded = self.decoded.lock().unwrap_or_else(PoisonError::into_inner);
+        decoded.revoked.contains(token)
     }
 
     /// The pass of a worker, or its refusal: as of now, and again after every change of the catalog.
@@ -84,13 +107,14 @@ impl Access {
     ) -> impl Stream<Item = Result<Pass, WireError>> + use<> {
         let mut catalog = self.groups.catalog().watch();
         catalog.mark_changed();
-        let state = (catalog, self.clone(), pass.credential.clone());
-        stream::unfold(state, |(mut catalog, access, credential)| async move {
+        let state = (catalog, self.clone(), pass.clone());
+        stream::unfold(state, |(mut catalog, access, first)| async move {
             catalog.changed().await.ok()?;
-            let pass = access
-                .verifier()
-                .verify(credential.clone(), methods::CLIENT);
-            Some((pass, (catalog, access, credential)))
+            // A refusal is by a newer version than the one that let the worker in, so it needs no confirmation.
+            let verified = (access.verifier()).verify(first.credential.clone(), methods::CLIENT);
+            let freshness = first.freshness.clone();
+            let pass = verified.map(|pass| Pass { freshness, ..pass });
+            Some((pass, (catalog, access, first)))
         })
     }
 

@@ -122,6 +122,7 @@ impl AttemptDriver {
                 | Cause::Stale
                 | Cause::Overloaded
                 | Cause::Untrusted
+                | Cause::Unconfirmed(_)
                 | Cause::Fault(_) => None,
             };
             if failure.cause != Cause::CutShort || decision.failure.is_none() {

@@ -38,7 +38,7 @@ impl AttemptDriver {
                 }
                 Err(Error::clone(error))
             }
-            Cause::Untrusted => Err(failure.clone().into_error()),
+            Cause::Untrusted | Cause::Unconfirmed(_) => Err(failure.clone().into_error()),
             Cause::Overloaded => {
                 let at_least = failure.retry_in.unwrap_or_default();
                 Ok(self.back_off(shard, Origin::Overloaded, at_least))
@@ -142,6 +142,7 @@ impl AttemptDriver {
         since: Instant,
     ) -> Result<Answer, Error> {
         let shared = self.owner.shared.clone();
+        shared.last_refusal.check(&self.call, Instant::now())?;
         match shared.options.mode {
             Mode::Open => {
                 shared.counters.ungated_open.add(1);

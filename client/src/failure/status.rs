@@ -34,6 +34,9 @@ impl Failure {
     }
 
     fn of_reason(error: WireError) -> Failure {
+        if let Some(name) = error.unconfirmed_name() {
+            return Failure::new(Cause::Unconfirmed(name.into()), error.message);
+        }
         let silent = |error: WireError, silence| Failure {
             cause: Cause::Silent(silence),
             message: error.message.into(),

@@ -126,6 +126,7 @@ impl Shared {
         }
         let shard = self.shard_at(destination);
         let address = self.node_serving::<R>(shard);
-        self.send(shard, &address, message, timeout).await
+        let sent = self.send(shard, &address, message, timeout).await;
+        sent.inspect_err(|failure| self.delivery_failed::<R>(shard, &address, failure))
     }
 }

@@ -35,9 +35,19 @@ impl Shared {
     pub(super) fn branch_failed(&self, node: &Address, failure: &Failure) {
         if let Some(branches) = &self.branches
             && (failure.is_from_transport()
-                || matches!(failure.cause, Cause::Full | Cause::Untrusted))
+                || matches!(
+                    failure.cause,
+                    Cause::Full | Cause::Untrusted | Cause::Unconfirmed(_)
+                ))
         {
             lock(branches).unanswered(node);
+        }
+    }
+
+    /// Records that a request failed on its way to be delivered. A node that sends it away has ceased to be a branch.
+    pub(super) fn delivery_failed<R: Rpc>(&self, shard: ShardKey, node: &Address, why: &Failure) {
+        if R::IS_ASK || (R::AT_BRANCH && matches!(why.cause, Cause::NotLeader(_))) {
+            self.ask_failed(shard, node, why);
         }
     }
 

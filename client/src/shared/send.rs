@@ -90,6 +90,9 @@ impl Shared {
         let failure = match sent {
             Ok(timed) => {
                 self.node_answered(address);
+                if R::COMMITS {
+                    self.last_refusal.clear();
+                }
                 return Ok(timed);
             }
             Err(failure) => failure,
@@ -97,6 +100,10 @@ impl Shared {
         // The connection has its own timer, which may fire first.
         let timed_out = failure.is_from_transport() && sent_at.elapsed() >= timeout;
         if !timed_out {
+            if let Cause::Unconfirmed(name) = &failure.cause {
+                self.last_refusal
+                    .set(name, &failure.message, Instant::now());
+            }
             return Err(self.learn_from(shard, address, failure));
         }
         // The time left of a decision is always a little less than all of it.
@@ -140,13 +147,17 @@ impl Shared {
                     // not help if a whole fleet searched without a pause.
                     *hint = None;
                 }
+                if shard.is_none() {
+                    self.pass_over(address);
+                }
                 true
             }
             Cause::Silent(Silence::Shard) => {
                 self.node_answered(address);
-                if let Some(shard) = shard {
+                match shard {
                     // Cut off from its peers, it may not know about a new leader.
-                    lock(&self.routes).not_leader(shard, address, None, now);
+                    Some(shard) => _ = lock(&self.routes).not_leader(shard, address, None, now),
+                    None => self.pass_over(address),
                 }
                 true
             }
@@ -171,7 +182,7 @@ impl Shared {
                 }
                 try_another
             }
-            Cause::Untrusted => {
+            Cause::Untrusted | Cause::Unconfirmed(_) => {
                 // Without a penalty: if it leads and were avoided, its shard would seem to be out.
                 self.node_answered(address);
                 lock(&self.routes).unanswered(shard, address, 0, now);

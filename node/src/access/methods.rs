@@ -69,6 +69,15 @@ const STANDARD: &[&str] = &[
     "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
 ];
 
+/// True for the methods that a node cannot serve before it belongs to a cluster. Those of cluster admins would wait for
+/// that and then act unchecked; the others would describe a cluster that does not exist.
+pub(super) fn needs_catalog(path: &str) -> bool {
+    Need::of(path).roles() == [Role::ClusterAdmin]
+        || ["/WhoAmI", "/ListMembers"]
+            .iter()
+            .any(|method| path.ends_with(method))
+}
+
 impl Need {
     /// The roles of which a principal needs one.
     pub(super) fn roles(self) -> &'static [Role] {

@@ -1,6 +1,7 @@
 //! What a service learns of a caller that may call it.
 
 use super::credential::Credential;
+use super::freshness::Freshness;
 use super::policy::Account;
 use super::rights::{Rights, Role, Tenants};
 use super::verifier::anonymous;
@@ -21,6 +22,8 @@ pub(crate) struct Pass {
     pub(super) owner: Principal,
     /// `None` while access control is off, and for a node, whose methods name no target.
     pub(super) account: Option<Arc<Account>>,
+    /// Of the policy that has the account; `None` for a caller to whom every refusal is final.
+    pub(super) freshness: Option<Freshness>,
 }
 
 impl Pass {
@@ -59,7 +62,7 @@ impl Pass {
     /// Checks the target and tenant of a request, and puts a bound tenant in the place of the request's.
     ///
     /// # Errors
-    /// `FORBIDDEN`. Call this before anything is looked up, so that the answer does not tell what exists.
+    /// `FORBIDDEN`, or "not now" if the rights may have changed unnoticed. Call this before anything is looked up, so that the answer does not tell what exists.
     pub(crate) fn confine(&self, request: &mut impl Named) -> Result<(), WireError> {
         let Some(rights) = self.rights() else {
             return Ok(());
@@ -110,6 +113,10 @@ impl Pass {
             "" => format!("principal {name:?} must name one of its {kind}s"),
             _ => format!("principal {name:?} may not use {kind} {given:?}"),
         };
-        WireError::new(Reason::Forbidden, message)
+        let refusal = WireError::new(Reason::Forbidden, message);
+        match &self.freshness {
+            Some(freshness) if freshness.is_in_doubt() => refusal.unconfirmed(given),
+            Some(_) | None => refusal,
+        }
     }
 }

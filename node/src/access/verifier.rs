@@ -37,6 +37,15 @@ impl Verifier {
         }
     }
 
+    /// Its tokens that another policy lacks.
+    pub(super) fn tokens_unknown_to<'a>(
+        &'a self,
+        other: &'a Verifier,
+    ) -> impl Iterator<Item = TokenHash> {
+        let own = self.tokens.keys().copied();
+        own.filter(|token| !other.tokens.contains_key(token))
+    }
+
     /// Whose credential this is.
     pub(super) fn identify(&self, credential: &Credential) -> Option<(&Principal, &Arc<Account>)> {
         let name = match (&credential.token, &credential.connection) {
@@ -83,6 +92,7 @@ impl Verifier {
                 owner,
                 account: None,
                 credential,
+                freshness: None,
             });
         }
         let (name, account) = known.ok_or_else(|| credential.unknown())?;
@@ -98,6 +108,7 @@ impl Verifier {
             owner: name.clone(),
             account: Some(account.clone()),
             credential,
+            freshness: None,
         })
     }
 }

@@ -67,6 +67,11 @@ impl Targets {
             return Ok(());
         };
         if needed > Rules::V2 && groups.is_founded() && groups.catalog().get().is_none() {
+            if groups.catalog().is_behind() {
+                let message =
+                    "this node has not caught up with the feature level; nothing happened";
+                return Err(WireError::new(Reason::NoQuorum, message));
+            }
             let message = format!("blocks, alone_for or home: {}", CatalogError::Absent);
             return Err(WireError::new(Reason::RulesTooOld, message));
         }

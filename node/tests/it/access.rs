@@ -1,6 +1,7 @@
 //! Access control, as workers and operators meet it.
 
 mod audit;
+mod stale;
 
 use crate::command::weir;
 use crate::session::raw::{hello, open_on};

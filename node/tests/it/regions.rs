@@ -1,7 +1,9 @@
 //! Workers in `eu`, whose target's home is 80 ms away in `us`.
 
 mod block;
+mod commands;
 mod faults;
+mod leaving;
 
 use crate::support::*;
 use std::sync::Arc;

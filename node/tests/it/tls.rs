@@ -3,6 +3,7 @@
 mod access;
 mod changes;
 mod commands;
+mod empty_node;
 mod handshake;
 mod peers;
 mod rig;

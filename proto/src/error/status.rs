@@ -15,6 +15,8 @@ pub const DOMAIN: &str = "weir.dev";
 const LEADER_ID: &str = "leader_id";
 const LEADER_ADDRESS: &str = "leader_address";
 const VERSION: &str = "version";
+/// The kind of resource that marks [`WireError::unconfirmed`].
+const REFUSAL: &str = "refusal";
 
 /// A failed request, with everything that its caller can use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -91,6 +93,29 @@ impl WireError {
             resource: Some(Box::new(resource)),
             ..WireError::new(Reason::TargetUnknown, message)
         }
+    }
+
+    /// "Not now" in place of this refusal of a caller, from a node whose access policy may be out of date. `name` is the
+    /// target or tenant that was refused; empty if it was the credential or its role.
+    pub fn unconfirmed(self, name: &str) -> WireError {
+        let message = format!(
+            "{}, unless that has just changed: this node cannot confirm its access policy",
+            self.message
+        );
+        let resource = Resource {
+            kind: REFUSAL.into(),
+            name: name.into(),
+        };
+        WireError {
+            resource: Some(Box::new(resource)),
+            ..WireError::new(Reason::NoQuorum, message)
+        }
+    }
+
+    /// The name given to [`WireError::unconfirmed`], if this is such an error.
+    pub fn unconfirmed_name(&self) -> Option<&str> {
+        let resource = self.resource.as_deref()?;
+        (self.reason == Reason::NoQuorum && resource.kind == REFUSAL).then_some(&*resource.name)
     }
 
     /// Adds how long to wait before retrying.

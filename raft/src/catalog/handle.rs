@@ -70,6 +70,12 @@ impl CatalogHandle {
         self.copy().get()
     }
 
+    /// True if a peer that answers has a newer version than this node.
+    pub fn is_behind(&self) -> bool {
+        let (own, peers) = (self.copy().version(), self.inner.links.roster().peers());
+        peers.values().any(|peer| peer.catalog_version > own)
+    }
+
     /// Follows [`CatalogHandle::get`].
     pub fn watch(&self) -> watch::Receiver<Option<Arc<Catalog>>> {
         self.copy().watch()
@@ -190,6 +196,10 @@ impl CatalogHandle {
     async fn present(&self, deadline: Instant) -> Result<Arc<Catalog>, CatalogError> {
         let founded = timeout_at(deadline, self.inner.links.roster().founded()).await;
         founded.map_err(|_| CatalogError::NoQuorum)?;
+        if self.get().is_none() && self.is_behind() {
+            let arrived = timeout_at(deadline, self.copy().arrived()).await;
+            arrived.map_err(|_| CatalogError::NoQuorum)?;
+        }
         self.get().ok_or(CatalogError::Absent)
     }
 

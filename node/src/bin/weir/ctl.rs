@@ -216,7 +216,12 @@ fn failed(error: &CtlError) -> Exit {
 }
 
 fn client(args: &CtlArgs) -> Result<Client, CtlError> {
-    let options = args.credentials.add_to(Options::new(&args.server))?;
+    let mut options = args.credentials.add_to(Options::new(&args.server))?;
+    if let Command::Admit(admit) = &args.command
+        && let Some(region) = &admit.region
+    {
+        options = options.region(region);
+    }
     Client::new(options).map_err(wrong_flag)
 }
 
@@ -227,7 +232,7 @@ fn wrong_flag(error: OptionsError) -> CtlError {
             CtlError::Usage(format!("--server {seed:?} is not host:port: {reason}"))
         }
         OptionsError::Range {
-            option: "ca" | "cert" | "key",
+            option: "ca" | "cert" | "key" | "region",
             ..
         } => CtlError::Usage(format!("--{error}")),
         OptionsError::Seeds { .. } | OptionsError::Range { .. } | OptionsError::NoRuntime => {

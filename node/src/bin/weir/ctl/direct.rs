@@ -1,33 +1,19 @@
-//! `admit`, `release`, `cancel` and `explain`: single requests, shown as answered, without the retries and waiting of
-//! the client library.
+//! `admit`, `release`, `cancel` and `explain`: single requests, shown as answered. They are routed and retried like a
+//! worker's, but never wait for a turn.
 
 use super::args::{AdmitArgs, CallArgs, CancelArgs, ExplainArgs, Outcome, ReleaseArgs};
-use super::connect::connect;
 use super::{CtlError, Form, show};
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
-use tonic::metadata::MetadataValue;
-use tonic::{Code, Response, Status};
-use weir_admission::{TargetName, shard_of};
-use weir_client::{Channel, Client};
+use std::time::Duration;
+use weir_admission::TargetName;
+use weir_client::{Client, Error};
 use weir_node::exit::Exit;
 use weir_proto::error::{Reason, WireError};
-use weir_proto::region::{ASK_STRIDE, REGION_HEADER, branch_rank};
+use weir_proto::region::ASK_STRIDE;
 use weir_proto::v1 as wire;
-use weir_proto::v1::admission_service_client::AdmissionServiceClient;
 use weir_proto::v1::admit_response::Decision;
-use weir_proto::v1::cluster_service_client::ClusterServiceClient;
 
-/// Timeout of one request.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// Attempts to reach a leader, and the pause between them: enough for an election on a busy machine, and about as long as
-/// the client library tries.
-const TRIES: u32 = 40;
-const PAUSE: Duration = Duration::from_millis(300);
-/// The reply window of an ask: this many round trips to the leader, and this much for the commit on a busy machine.
-const WINDOW_ROUND_TRIPS: u32 = 2;
-const WINDOW_MARGIN: Duration = Duration::from_millis(100);
-
+/// With `--region`, the client has to be of that region.
 pub(super) async fn admit(
     client: &Client,
     args: AdmitArgs,
@@ -35,7 +21,7 @@ pub(super) async fn admit(
 ) -> Result<(String, Exit), CtlError> {
     let priority = priority_of(client, &args.call).await?;
     let may_use_block = args.region.is_some() && args.attempt.is_none();
-    let request = wire::AdmitRequest {
+    let mut request = wire::AdmitRequest {
         target: args.call.target.clone(),
         tenant: args.call.tenant.clone(),
         priority,
@@ -53,16 +39,11 @@ pub(super) async fn admit(
         wake: false,
         answer_within_us: 0,
     };
-    let answer = match &args.region {
-        Some(region) => at_branch(client, region, request.clone()).await,
-        None => {
-            at_leader(client, &request.target, |leader| {
-                ask(leader, request.clone())
-            })
-            .await
-        }
-    };
-    let answer = match answer {
+    check_target(&request.target)?;
+    if let Some(region) = &args.region {
+        check_region(client, region).await?;
+    }
+    let answer = match client.send_admit(&mut request).await {
         Ok(answer) => answer,
         Err(error) => {
             let error = with_retry_hint(error, &request);
@@ -85,45 +66,27 @@ pub(super) async fn admit(
     Ok((text, exit))
 }
 
-/// Asks once at the node that a region's workers prefer.
-async fn at_branch(
-    client: &Client,
-    region: &str,
-    mut ask: wire::AdmitRequest,
-) -> Result<wire::AdmitResponse, CtlError> {
-    let routes = client.routes().await?;
-    let shard = shard_of(&target_name(&ask.target)?, routes.shards);
-    let nodes = routes.nodes.iter().filter(|node| node.region == region);
-    let node = nodes
-        .max_by_key(|node| branch_rank(node.node_id, shard))
-        .ok_or_else(|| CtlError::Usage(format!("--region {region}: no node is in this region")))?;
-    let branch = connect(client, &node.address, "the branch", ANSWER_WITHIN).await?;
-    ask.answer_within_us = micros(WINDOW_MARGIN);
-    let mut request = tonic::Request::new(ask);
-    request
-        .metadata_mut()
-        .insert_bin(REGION_HEADER, MetadataValue::from_bytes(region.as_bytes()));
-    let answer = AdmissionServiceClient::new(branch).admit(request).await;
-    answer
-        .map(Response::into_inner)
-        .map_err(|status| classify(status, &node.address))
+/// Refuses a region without a node. A worker would ask home, but here it is more likely a typing error.
+async fn check_region(client: &Client, region: &str) -> Result<(), CtlError> {
+    let nodes = client.routes().await?.nodes;
+    let regions = nodes.iter().map(|node| node.region.as_str());
+    let regions: BTreeSet<&str> = regions.filter(|it| !it.is_empty()).collect();
+    if regions.contains(region) {
+        return Ok(());
+    }
+    let known = if regions.is_empty() {
+        "no node was started with --region".to_owned()
+    } else {
+        format!("the cluster has {}", Vec::from_iter(regions).join(", "))
+    };
+    Err(CtlError::Usage(format!(
+        "--region {region}: no node is in this region; {known}"
+    )))
 }
 
-fn target_name(target: &str) -> Result<TargetName, CtlError> {
-    TargetName::new(target).map_err(|error| CtlError::Usage(format!("target {target:?} {error}")))
-}
-
-/// Asks with a reply window that suits the distance to this leader.
-async fn ask(
-    leader: Channel,
-    mut request: wire::AdmitRequest,
-) -> Result<Response<wire::AdmitResponse>, Status> {
-    let mut probe = ClusterServiceClient::new(leader.clone());
-    let begun = Instant::now();
-    // Only the time matters. If the node fails, the ask reports it.
-    drop(probe.routes(wire::RoutesRequest {}).await);
-    request.answer_within_us = micros(WINDOW_ROUND_TRIPS * begun.elapsed() + WINDOW_MARGIN);
-    AdmissionServiceClient::new(leader).admit(request).await
+fn check_target(target: &str) -> Result<(), CtlError> {
+    let checked = TargetName::new(target).map(drop);
+    checked.map_err(|error| CtlError::Usage(format!("target {target:?} {error}")))
 }
 
 /// Replaces the error of a call whose priority or dimension its target does not have by one that names those it has.
@@ -162,27 +125,17 @@ fn unknown_name(call: &CallArgs, policy: &wire::Policy) -> Option<String> {
 }
 
 /// Adds how to ask again to an error that leaves the outcome unknown.
-fn with_retry_hint(error: CtlError, request: &wire::AdmitRequest) -> CtlError {
-    match error {
-        CtlError::Wire(wire) if wire.reason == Reason::OutcomeUnknown => {
-            let again = format!(
-                "{}; ask again with --id {} --attempt {} --ask {}",
-                wire.message,
-                request.admission_id,
-                request.attempt,
-                request.ask.saturating_add(1)
-            );
-            CtlError::Wire(WireError {
-                message: again,
-                ..wire
-            })
-        }
-        CtlError::Wire(_)
-        | CtlError::Call(_)
-        | CtlError::Client(_)
-        | CtlError::Usage(_)
-        | CtlError::Refused(_) => error,
+fn with_retry_hint(error: Error, request: &wire::AdmitRequest) -> CtlError {
+    if !(error.is_retryable() && error.may_have_happened()) {
+        return error.into();
     }
+    let again = format!(
+        "{error}; ask again with --id {} --attempt {} --ask {}",
+        request.admission_id,
+        request.attempt,
+        request.ask.saturating_add(1)
+    );
+    CtlError::Wire(WireError::new(Reason::OutcomeUnknown, again))
 }
 
 pub(super) async fn release(
@@ -204,11 +157,8 @@ pub(super) async fn release(
         throttled_dimension: args.dimension,
         sent_late_us: 0,
     };
-    let answer = at_leader(client, &request.target, |leader| {
-        let request = request.clone();
-        async move { AdmissionServiceClient::new(leader).release(request).await }
-    })
-    .await?;
+    check_target(&request.target)?;
+    let answer = client.send_release(request).await?;
     let exit = match answer.status() {
         wire::ReleaseStatus::Applied | wire::ReleaseStatus::Already => Exit::Success,
         wire::ReleaseStatus::Expired
@@ -234,11 +184,8 @@ pub(super) async fn cancel(
         attempt,
         ask,
     };
-    let answer = at_leader(client, &request.target, |leader| {
-        let request = request.clone();
-        async move { AdmissionServiceClient::new(leader).cancel(request).await }
-    })
-    .await?;
+    check_target(&request.target)?;
+    let answer = client.send_cancel(request).await?;
     let exit = match answer.status() {
         wire::CancelStatus::PlaceDropped
         | wire::CancelStatus::GrantRefunded
@@ -317,107 +264,4 @@ async fn priority_of(client: &Client, call: &CallArgs) -> Result<String, CtlErro
     lowest
         .map(|priority| priority.name)
         .ok_or_else(|| CtlError::usage("--priority is missing"))
-}
-
-/// Calls the leader of the target's shard. Retries only if the call cannot have taken effect.
-async fn at_leader<R, F>(
-    client: &Client,
-    target: &str,
-    call: impl Fn(Channel) -> F,
-) -> Result<R, CtlError>
-where
-    F: Future<Output = Result<Response<R>, Status>>,
-{
-    let name = target_name(target)?;
-    let mut hint = None;
-    let mut tries = 1;
-    loop {
-        let address = match hint.take() {
-            Some(address) => Some(address),
-            None => leader_address(client, &name).await?,
-        };
-        let error = match address {
-            Some(address) => match connect(client, &address, "the leader", ANSWER_WITHIN).await {
-                Ok(leader) => match call(leader).await {
-                    Ok(response) => return Ok(response.into_inner()),
-                    Err(status) => classify(status, &address),
-                },
-                Err(error) => error,
-            },
-            None => {
-                let message = "the target's shard has no leader; nothing happened";
-                CtlError::Wire(WireError::new(Reason::NoQuorum, message))
-            }
-        };
-        match &error {
-            CtlError::Wire(wire) if tries < TRIES && is_retryable(wire.reason) => {
-                hint = wire.leader.as_ref().map(|leader| leader.address.clone());
-            }
-            CtlError::Wire(_)
-            | CtlError::Call(_)
-            | CtlError::Client(_)
-            | CtlError::Usage(_)
-            | CtlError::Refused(_) => {
-                return Err(error);
-            }
-        }
-        if hint.is_none() {
-            tokio::time::sleep(PAUSE).await;
-        }
-        tries += 1;
-    }
-}
-
-/// True if nothing happened, and another node or a later retry may succeed.
-fn is_retryable(reason: Reason) -> bool {
-    match reason {
-        Reason::NotLeader | Reason::Stopping | Reason::NoQuorum => true,
-        Reason::Malformed
-        | Reason::TargetUnknown
-        | Reason::PriorityUnknown
-        | Reason::DimensionUnknown
-        | Reason::Unauthenticated
-        | Reason::Forbidden
-        | Reason::NotOwner
-        | Reason::VersionConflict
-        | Reason::Full
-        | Reason::RulesTooOld
-        | Reason::ChangeRefused
-        | Reason::WrongCluster
-        | Reason::DeadlineExceeded
-        | Reason::Overloaded
-        | Reason::OutcomeUnknown
-        | Reason::Internal => false,
-    }
-}
-
-async fn leader_address(client: &Client, target: &TargetName) -> Result<Option<String>, CtlError> {
-    let routes = client.routes().await?;
-    let shard = shard_of(target, routes.shards);
-    let leader = routes
-        .routes
-        .iter()
-        .find(|route| route.shard == shard.0)
-        .map(|r| r.leader);
-    let node = routes
-        .nodes
-        .into_iter()
-        .find(|node| Some(node.node_id) == leader);
-    Ok(node.map(|node| node.address))
-}
-
-/// Classifies a failed call. Without an answer from the node, the call may have taken effect.
-fn classify(status: Status, address: &str) -> CtlError {
-    let silent = matches!(
-        status.code(),
-        Code::Cancelled | Code::DeadlineExceeded | Code::Unavailable | Code::Unknown
-    );
-    if !silent || WireError::from_status(&status).is_some() {
-        return CtlError::from(status);
-    }
-    let message = format!(
-        "no answer from {address}; the call may have taken effect ({})",
-        status.message()
-    );
-    CtlError::Wire(WireError::new(Reason::OutcomeUnknown, message))
 }

@@ -10,6 +10,7 @@ use tonic::transport::Endpoint;
 use weir_client::{Client, Error};
 use weir_node::health::is_shut_out;
 use weir_node::plural::named;
+use weir_proto::error::WireError;
 use weir_proto::v1::cluster_service_client::ClusterServiceClient;
 use weir_proto::v1::{StatusRequest, StatusResponse};
 
@@ -20,6 +21,8 @@ const FOUND_WITHIN: Duration = Duration::from_secs(2);
 enum Found {
     /// A node that serves clients, and what it knows of the cluster.
     Node(StatusResponse),
+    /// A node that does not tell this caller its status, and why.
+    Refusal(String),
     /// Another port of a node, or another program.
     OtherPort,
     /// Nothing that answers.
@@ -33,13 +36,14 @@ pub(super) async fn explain(client: &Client, error: &CtlError, servers: &[String
     let found = join_all(servers.iter().map(|server| look(client, server))).await;
     let status = found.iter().find_map(|found| match found {
         Found::Node(status) => Some(status),
-        Found::OtherPort | Found::Nothing | Found::Unresolved(_) => None,
+        Found::Refusal(_) | Found::OtherPort | Found::Nothing | Found::Unresolved(_) => None,
     });
     let silent = status.map_or_else(Vec::new, silent_nodes);
     let no_quorum = status.is_some_and(|status| is_shut_out(silent.len(), status.nodes.len()));
     // The client library reports its last try, which may have been at any node.
     let last_try = matches!(error, CtlError::Client(Error::Unavailable { .. }));
-    let mut text = if last_try && status.is_none() {
+    let runs = |found: &Found| matches!(found, Found::Node(_) | Found::Refusal(_));
+    let mut text = if last_try && !found.iter().any(runs) {
         format!("error: no node serves clients at {}\n", servers.join(", "))
     } else if last_try && no_quorum {
         "error: the cluster has no quorum\n".to_owned()
@@ -51,6 +55,7 @@ pub(super) async fn explain(client: &Client, error: &CtlError, servers: &[String
             Found::OtherPort => format!(
                 "--server {server} may be a peer or metrics port; the client port is 7400 by default\n"
             ),
+            Found::Refusal(why) => format!("--server {server} shows no status: {why}\n"),
             Found::Unresolved(error) => {
                 format!("--server {server} cannot be resolved on this machine: {error}\n")
             }
@@ -90,6 +95,9 @@ async fn look(client: &Client, server: &str) -> Found {
         // It hangs, or has no room for another connection.
         Err(_) => Found::Nothing,
         Ok(Err(status)) if status.code() == Code::ResourceExhausted => Found::Nothing,
+        Ok(Err(status)) if WireError::from_status(&status).is_some() => {
+            Found::Refusal(status.message().to_owned())
+        }
         Ok(Err(_)) => Found::OtherPort,
     }
 }

@@ -1,0 +1,116 @@
+//! The requests of a worker, one at a time and as they are answered, for tools that show them.
+
+use super::target_name;
+use crate::failure::Failure;
+use crate::limits::{ANSWER_BYTES_MAX, SHOWN_WINDOW_MARGIN, SHOWN_WINDOW_ROUND_TRIPS};
+use crate::lock::lock;
+use crate::rpc::Rpc;
+use crate::shared::Destination;
+use crate::{Channel, Client, Error, wire};
+use std::sync::{Arc, Mutex};
+use tokio::time::Instant;
+use tonic::{Request, Response, Status};
+use weir_proto::region::{next_stride, spare_numbers};
+use weir_proto::v1::admission_service_client::AdmissionServiceClient;
+
+/// Each is routed like a worker's, and retried at other nodes for up to ten seconds. Nothing waits for a turn, goes out
+/// ungated, or is released on drop: workers use [`Client::admit_wait`].
+impl Client {
+    /// Sends an ask, and returns the decision. If the request names no reply window, one is chosen that suits the
+    /// distance to the node.
+    ///
+    /// A try whose answer was lost is undone by the next, which has a higher number. Afterwards, also after an error,
+    /// `request.ask` is the last number that was used.
+    pub async fn send_admit(
+        &self,
+        request: &mut wire::AdmitRequest,
+    ) -> Result<wire::AdmitResponse, Error> {
+        let destination = Destination::Target(target_name(&request.target)?);
+        let numbers = Arc::new(Mutex::new(Numbers {
+            last: request.ask,
+            is_spent: false,
+        }));
+        let ask = SingleAsk {
+            request: request.clone(),
+            numbers: numbers.clone(),
+        };
+        let answer = self.deliver(&destination, ask).await;
+        request.ask = lock(&numbers).last;
+        answer
+    }
+
+    /// Sends a release. If an earlier try took effect and its answer was lost, the status is `ALREADY`.
+    pub async fn send_release(
+        &self,
+        request: wire::ReleaseRequest,
+    ) -> Result<wire::ReleaseResponse, Error> {
+        self.ask_leader(&request.target.clone(), request).await
+    }
+
+    /// Sends a cancel. If an earlier try took effect and its answer was lost, the status is `NOTHING`.
+    pub async fn send_cancel(
+        &self,
+        request: wire::CancelRequest,
+    ) -> Result<wire::CancelResponse, Error> {
+        self.ask_leader(&request.target.clone(), request).await
+    }
+}
+
+/// An ask, with the numbers that all its tries share.
+#[derive(Clone)]
+struct SingleAsk {
+    request: wire::AdmitRequest,
+    numbers: Arc<Mutex<Numbers>>,
+}
+
+struct Numbers {
+    last: u32,
+    /// True if a try with that number may have been decided.
+    is_spent: bool,
+}
+
+impl Numbers {
+    /// The number for a try that is about to be sent.
+    fn spend(&mut self) -> u32 {
+        if std::mem::replace(&mut self.is_spent, true) {
+            let next = match spare_numbers(self.last) {
+                Some(_) => next_stride(self.last),
+                None => self.last.checked_add(1),
+            };
+            // A repeated number is charged once too, but its grant may be too old.
+            self.last = next.unwrap_or(self.last);
+        }
+        self.last
+    }
+}
+
+impl Rpc for SingleAsk {
+    type Answer = wire::AdmitResponse;
+    const COMMITS: bool = true;
+    const AT_BRANCH: bool = true;
+    const IS_ASK: bool = true;
+
+    async fn send(
+        request: Request<Self>,
+        channel: Channel,
+    ) -> Result<Response<Self::Answer>, Status> {
+        let (metadata, extensions, SingleAsk { request, numbers }) = request.into_parts();
+        let mut ask = request;
+        if ask.answer_within_us == 0 {
+            let begun = Instant::now();
+            // A node that hangs or is down is thus never sent the ask.
+            Rpc::send(Request::new(wire::RoutesRequest {}), channel.clone()).await?;
+            let window = SHOWN_WINDOW_ROUND_TRIPS * begun.elapsed() + SHOWN_WINDOW_MARGIN;
+            ask.answer_within_us = u64::try_from(window.as_micros()).unwrap_or(u64::MAX);
+        }
+        ask.ask = lock(&numbers).spend();
+        let answer = AdmissionServiceClient::new(channel)
+            .max_decoding_message_size(ANSWER_BYTES_MAX)
+            .admit(Request::from_parts(metadata, extensions, ask))
+            .await;
+        if let Err(status) = &answer {
+            lock(&numbers).is_spent = Failure::of(status).may_have_happened;
+        }
+        answer
+    }
+}
