@@ -23,6 +23,7 @@ pub mod build_info;
 pub mod cli;
 mod collect;
 pub mod config;
+mod departure;
 mod desk;
 pub mod dev;
 mod doors;

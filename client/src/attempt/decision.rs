@@ -124,6 +124,7 @@ impl AttemptDriver {
                 | Cause::Overloaded
                 | Cause::Shortage
                 | Cause::Untrusted
+                | Cause::Unconfirmed(_)
                 | Cause::Fault(_) => None,
             };
             if failure.cause != Cause::CutShort || decision.failure.is_none() {

@@ -37,10 +37,17 @@ impl Shared {
             && (failure.is_from_transport()
                 || matches!(
                     failure.cause,
-                    Cause::Full | Cause::Untrusted | Cause::Shortage
+                    Cause::Full | Cause::Untrusted | Cause::Shortage | Cause::Unconfirmed(_)
                 ))
         {
             lock(branches).unanswered(node);
+        }
+    }
+
+    /// Records that a request failed on its way to be delivered. A node that sends it away has ceased to be a branch.
+    pub(super) fn delivery_failed<R: Rpc>(&self, shard: ShardKey, node: &Address, why: &Failure) {
+        if R::IS_ASK || (R::AT_BRANCH && matches!(why.cause, Cause::NotLeader(_))) {
+            self.ask_failed(shard, node, why);
         }
     }
 

@@ -3,12 +3,13 @@
 mod access;
 mod changes;
 mod commands;
+mod empty_node;
 mod files;
 mod handshake;
 mod issuing;
+mod join;
 mod mistakes;
 mod openssl;
-mod join;
 mod peers;
 mod rig;
 
