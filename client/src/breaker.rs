@@ -119,9 +119,9 @@ impl Breaker {
 
     /// Records that this process lacked the resources to ask. That ends a silence, and an outage too: the shard may be
     /// back, and no probe could tell.
-    pub(crate) fn shortage(&mut self, now: Instant) {
-        self.state = State::Answering;
+    pub(crate) fn shortage(&mut self, now: Instant) -> Option<EndedOutage> {
         self.shortage_until = Some(now + SHORTAGE_MEMORY);
+        self.answered(now)
     }
 
     /// Records an answered probe. Several in a row end an outage.

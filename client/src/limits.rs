@@ -169,6 +169,8 @@ pub const UNTRUSTED_TRIES_MAX: u32 = 3;
 /// How long the refusal of a node that could not confirm it keeps calls from going out ungated: longer than a search
 /// among nodes that do not answer takes to return to that one.
 pub const REFUSAL_STANDS_FOR: Duration = Duration::from_secs(60);
+/// Targets and tenants for which such refusals are remembered: more than a worker with wrong rights is likely to name.
+pub const REFUSALS_MAX: usize = 256;
 /// The reply window of an ask that is shown and not acted on: this many round trips to the node ...
 pub const SHOWN_WINDOW_ROUND_TRIPS: u32 = 2;
 /// ... and this much for the commit on a busy machine.

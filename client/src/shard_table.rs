@@ -330,7 +330,15 @@ impl ShardTable {
     /// Records that this process lacked the resources to reach the shard.
     pub(crate) fn shortage(&self, key: ShardKey, message: &str, now: Instant) {
         self.with(key, |record| {
-            record.breaker.shortage(now);
+            if let Some(EndedOutage { ungated, .. }) = record.breaker.shortage(now) {
+                record.dropped_warned = false;
+                let shard = shard_number(key);
+                tracing::info!(
+                    shard,
+                    ungated,
+                    "the mode no longer decides, since no probe can be sent"
+                );
+            }
             if is_due(&mut record.shortage_warned_at, SHORTAGE_WARNING_EVERY, now) {
                 tracing::warn!(
                     shard = shard_number(key),

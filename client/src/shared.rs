@@ -6,7 +6,7 @@ mod region;
 mod send;
 
 pub(crate) use self::deliver::Destination;
-use self::refusal::LastRefusal;
+use self::refusal::Refusals;
 use crate::Options;
 use crate::branches::Branches;
 use crate::connections::Connections;
@@ -50,7 +50,7 @@ pub(crate) struct Shared {
     pub(crate) rng: Arc<ClientRng>,
     /// Calls that can be woken.
     pub(crate) wakes: Arc<WakeRegistry>,
-    pub(crate) last_refusal: LastRefusal,
+    pub(crate) refusals: Refusals,
     routes: Mutex<Routes>,
     pub(crate) connections: Connections,
     /// `None` without a region.
@@ -89,7 +89,7 @@ impl Shared {
             progress: Notify::new(),
             routes_wanted: AtomicBool::new(false),
             rng,
-            last_refusal: LastRefusal::default(),
+            refusals: Refusals::default(),
             routes: Mutex::new(routes),
             branches: options.region.clone().map(Branches::new).map(Mutex::new),
             wakes,

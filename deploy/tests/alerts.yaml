@@ -36,6 +36,20 @@ tests:
               summary: "Members that do not answer the others: 1"
               runbook: deploy/runbook.md#a-member-does-not-come-up
 
+  - name: WeirNodeStillStarting, but not one that replays its log for five minutes
+    interval: 30s
+    input_series:
+      - {series: 'weir_starting{job="weir",instance="a",step="join"}', values: '1x40'}
+      - {series: 'weir_starting{job="weir",instance="b",step="replay"}', values: '_x20 1x10'}
+    alert_rule_test:
+      - alertname: WeirNodeStillStarting
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: a has not finished starting
+              runbook: deploy/runbook.md#a-node-does-not-finish-starting
+
   - name: WeirMemberNotJoined, but not one that takes ten minutes
     interval: 30s
     input_series:

@@ -37,7 +37,8 @@ def test_every_metric_exists():
     scraped = set(re.findall(r"^\w+", (ROOT / "node/tests/it/metrics.txt").read_text(), re.MULTILINE))
     named = set(re.findall(r"\b(weir_\w+?)(?:_bucket|_sum|_count)?\b", RULES.read_text() + DASHBOARD.read_text()))
     # The others appear only after some event. They are registered without prefix, unit and suffix.
-    source = "".join(file.read_text() for file in (ROOT / "node/src").rglob("*.rs") if "metrics" in str(file))
+    files = [file for file in (ROOT / "node/src").rglob("*.rs") if "metrics" in str(file) or file.stem == "starting"]
+    source = "".join(file.read_text() for file in files)
     registered = set(re.findall(r'"(\w+)"', source))
     spelled = {f"weir_{name}{suffix}" for name in registered for suffix in ("", "_total", "_seconds")}
     assert named - scraped - spelled == set()

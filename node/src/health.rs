@@ -40,7 +40,10 @@ impl Readiness {
             Readiness::Ready => true,
             // None are listed before the first look at the shards.
             Readiness::Leaderless(leaderless) => (1..shards as usize).contains(&leaderless.len()),
-            Readiness::ShutOut(_) | Readiness::DiskFull | Readiness::Stopping => false,
+            Readiness::ShutOut(_)
+            | Readiness::Unreachable
+            | Readiness::DiskFull
+            | Readiness::Stopping => false,
         }
     }
 }

@@ -97,7 +97,9 @@ impl OtherClusters {
             let found = match join::inquire(&self.config, address, &self.connector).await {
                 Some(other) if other.catalog.id == own.id => return,
                 Some(other) => format!("which belongs to cluster {}", other.catalog.id),
-                None => "which is no member's address, and does not say whose it is".to_owned(),
+                None => {
+                    "which the catalog does not list, and which did not say whose it is".to_owned()
+                }
             };
             tracing::warn!(
                 "cluster.join names {address}, {found}; this node stays in cluster {}, to which its data directory \

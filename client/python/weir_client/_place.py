@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import logging
-import operator
 from contextlib import suppress
 from dataclasses import astuple, dataclass
 from typing import Any
@@ -13,6 +12,7 @@ from . import sync
 from ._answers import Deferral
 from ._asyncio import Client
 from ._call import Call
+from ._names import name_of
 from .errors import WeirError
 
 _log = logging.getLogger("weir_client")
@@ -32,7 +32,7 @@ class Place:
         """`None` unless the cluster has put the call in line."""
         if deferral.origin != "cluster":
             return None
-        return cls(call.target, tenant_name(call.tenant), call.id, str(deferral.ticket))
+        return cls(call.target, name_of(call.tenant, "tenant"), call.id, str(deferral.ticket))
 
     def text(self) -> str:
         """For messages, journals and histories, which outlast this version: fields may only be appended."""
@@ -66,10 +66,3 @@ class Place:
     def _kept(self, error: WeirError) -> bool:
         _log.info("the place of %s at %s was not given up, and will lapse: %s", self.id, self.target, error)
         return False
-
-
-def tenant_name(tenant: Any) -> str:
-    """The name under which the cluster knows a tenant that is a string, an integer of any kind or a UUID."""
-    if isinstance(tenant, str):
-        return tenant
-    return str(operator.index(tenant) if hasattr(tenant, "__index__") else tenant)

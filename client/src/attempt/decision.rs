@@ -110,14 +110,13 @@ impl AttemptDriver {
                     }
                     Some(since)
                 }
-                Cause::CutShort => decision.silent_since,
-                Cause::Full => {
-                    // A full node says nothing about the shard: this neither begins nor ends a silence.
-                    if shared.shard_table.is_silent(shard) && self.missed(shard, asked_at, now) {
-                        continue;
-                    }
-                    decision.silent_since
+                // A full node says nothing about the shard: this neither begins nor ends a silence.
+                Cause::Full
+                    if shared.shard_table.is_silent(shard) && self.missed(shard, asked_at, now) =>
+                {
+                    continue;
                 }
+                Cause::CutShort | Cause::Full => decision.silent_since,
                 Cause::WindowTooShort
                 | Cause::Late
                 | Cause::Stale

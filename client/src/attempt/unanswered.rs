@@ -158,7 +158,7 @@ impl AttemptDriver {
         since: Instant,
     ) -> Result<Answer, Error> {
         let shared = self.owner.shared.clone();
-        shared.last_refusal.check(&self.call, Instant::now())?;
+        shared.refusals.check(&self.call, Instant::now())?;
         match shared.options.mode {
             Mode::Open => {
                 shared.counters.ungated_open.add(1);

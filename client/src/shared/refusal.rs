@@ -2,51 +2,60 @@
 
 use crate::Error;
 use crate::call::CheckedCall;
-use crate::limits::REFUSAL_STANDS_FOR;
+use crate::limits::{REFUSAL_STANDS_FOR, REFUSALS_MAX};
 use crate::lock::lock;
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::time::Instant;
 
-/// The last [unconfirmed](crate::failure::Cause::Unconfirmed) refusal, unless a node has decided a call since.
+/// The name of a refusal that holds for all calls.
+const ALL: &str = "";
+
+/// The recent [unconfirmed](crate::failure::Cause::Unconfirmed) refusals.
 #[derive(Default)]
-pub(crate) struct LastRefusal {
-    /// Spares every answer the lock.
-    is_set: AtomicBool,
-    refusal: Mutex<Option<Refusal>>,
+pub(crate) struct Refusals {
+    /// True while there is one for [`ALL`]. Spares every answer the lock.
+    has_general: AtomicBool,
+    /// By the target or tenant that was refused.
+    by_name: Mutex<BTreeMap<Box<str>, Refusal>>,
 }
 
 struct Refusal {
-    /// The target or tenant; empty if it holds for all calls.
-    name: Box<str>,
     message: String,
     until: Instant,
 }
 
-impl LastRefusal {
+impl Refusals {
     pub(super) fn set(&self, name: &str, message: &str, now: Instant) {
-        *lock(&self.refusal) = Some(Refusal {
-            name: name.into(),
+        let mut by_name = lock(&self.by_name);
+        by_name.retain(|_, refusal| now < refusal.until);
+        let has_room = by_name.len() < REFUSALS_MAX || by_name.contains_key(name);
+        // Rather refuse too much than let a forbidden call through.
+        let name = if has_room { name } else { ALL };
+        let refusal = Refusal {
             message: message.to_owned(),
             until: now + REFUSAL_STANDS_FOR,
-        });
-        self.is_set.store(true, Ordering::Relaxed);
+        };
+        by_name.insert(name.into(), refusal);
+        self.has_general.fetch_or(name == ALL, Ordering::Relaxed);
     }
 
-    /// A node has accepted the credential.
+    /// A node has accepted the credential. That says nothing about other targets and tenants.
     pub(super) fn clear(&self) {
-        if self.is_set.load(Ordering::Relaxed) {
-            self.is_set.store(false, Ordering::Relaxed);
-            *lock(&self.refusal) = None;
+        if self.has_general.load(Ordering::Relaxed) {
+            let mut by_name = lock(&self.by_name);
+            by_name.remove(ALL);
+            self.has_general.store(false, Ordering::Relaxed);
         }
     }
 
-    /// [`Error::Denied`] if it holds for this call.
+    /// [`Error::Denied`] if one holds for this call.
     pub(crate) fn check(&self, call: &CheckedCall, now: Instant) -> Result<(), Error> {
-        let holds = |it: &&Refusal| {
-            now < it.until && ["", call.target.as_str(), &call.ask().tenant].contains(&&*it.name)
-        };
-        match lock(&self.refusal).as_ref().filter(holds) {
+        let by_name = lock(&self.by_name);
+        let names = [ALL, call.target.as_str(), &call.ask().tenant];
+        let mut refusals = names.into_iter().filter_map(|name| by_name.get(name));
+        match refusals.find(|refusal| now < refusal.until) {
             Some(Refusal { message, .. }) => Err(Error::Denied {
                 message: message.clone(),
             }),

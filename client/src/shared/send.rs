@@ -91,7 +91,7 @@ impl Shared {
             Ok(timed) => {
                 self.node_answered(address);
                 if R::COMMITS {
-                    self.last_refusal.clear();
+                    self.refusals.clear();
                 }
                 return Ok(timed);
             }
@@ -101,8 +101,7 @@ impl Shared {
         let timed_out = failure.is_from_transport() && sent_at.elapsed() >= timeout;
         if !timed_out {
             if let Cause::Unconfirmed(name) = &failure.cause {
-                self.last_refusal
-                    .set(name, &failure.message, Instant::now());
+                self.refusals.set(name, &failure.message, Instant::now());
             }
             return Err(self.learn_from(shard, address, failure));
         }

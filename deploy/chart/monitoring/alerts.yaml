@@ -22,6 +22,15 @@ groups:
           summary: "Members that do not answer the others: {{ $value }}"
           runbook: deploy/runbook.md#a-member-does-not-come-up
 
+      # Such a node answers scrapes, so WeirNodeDown is silent.
+      - alert: WeirNodeStillStarting
+        expr: max by (job, instance) (weir_starting) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not finished starting"
+          runbook: deploy/runbook.md#a-node-does-not-finish-starting
+
       - alert: WeirMemberNotJoined
         expr: min by (job) (weir_members{state="invited"}) > 0
         for: 30m

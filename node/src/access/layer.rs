@@ -83,7 +83,20 @@ impl AccessLayer {
         });
         let is_final = self.access.freshness.confirm(patience).await || is_older_client(request);
         let checked = self.check(request);
-        checked.map_err(|it| if is_final { it } else { it.unconfirmed("") })
+        let method = request.uri().path();
+        let is_for_workers = Need::of(method)
+            .roles()
+            .contains(&super::rights::Role::Client);
+        checked.map_err(|error| {
+            // The lack of a role that no worker needs must not stop its calls during an outage.
+            let is_narrow = error.reason == Reason::Forbidden && !is_for_workers;
+            let refused = if is_narrow { method } else { "" };
+            if is_final {
+                error
+            } else {
+                error.unconfirmed(refused)
+            }
+        })
     }
 
     fn refuse(&self, request: &Request, error: &WireError) -> Status {

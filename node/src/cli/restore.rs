@@ -143,16 +143,20 @@ async fn try_run(command: &str, args: &RecoverArgs) -> Result<(), Error> {
     let stated = Stated::new(&config, &provenance);
     let (config, host) = (config.raft(), Host::real());
     let per_max = args.common.trust_above.unwrap_or(Micros::MAX);
+    let unreadable = match args.survivors.len() {
+        0 => Error::Restore,
+        _ => Error::of_survivor,
+    };
     let open = |path| source::open(path, &config.data_dir);
     let backup = args.backup.as_deref().map(open).transpose()?;
     let remains = Remains::with_backup(&config, &host, backup, &args.survivors)
         .await
-        .map_err(Error::of_survivor)?;
+        .map_err(unreadable)?;
     let shards = (0..remains.head().shards).map(ShardId);
 
     let mut findings = Findings::new(remains.head(), (host.wall)(), per_max);
     for shard in shards.clone() {
-        let copy = remains.newest(shard).await.map_err(Error::of_survivor)?;
+        let copy = remains.newest(shard).await.map_err(unreadable)?;
         findings.add(shard, copy.as_ref());
     }
     writeln!(io::stdout(), "{findings}")?;

@@ -187,7 +187,11 @@ fn read_variable(name: &str, path: &str, value: &str) -> Result<Source, String> 
     let well_formed = toml::from_str::<toml::Table>(&as_toml).is_ok();
     let as_list = document(&Value::from(Vec::from_iter(list::items(value))).to_string());
     let plain = Source::read(name, &as_text);
-    let plain = plain.or_else(|error| Source::read(name, &as_list).map_err(|_| error));
+    // Commas alone are what is left of "$A,$B" when both are unset. As an empty `cluster.join` they would found a cluster.
+    let plain = plain.or_else(|error| match Source::read(name, &as_list) {
+        Ok(source) if list::items(value).next().is_some() => Ok(source),
+        Ok(_) | Err(_) => Err(error),
+    });
     match (Source::read(name, &as_toml), plain) {
         (Ok(source), _) | (Err(_), Ok(source)) => Ok(source),
         (Err(error), Err(_)) if well_formed => Err(error.message().to_owned()),

@@ -16,7 +16,7 @@ impl Provenance {
     pub(crate) fn is_set(&self, key: &str) -> bool {
         self.origins
             .get(key)
-            .is_some_and(|source| source != DEFAULTS)
+            .is_some_and(|source| source.split(" (").next() != Some(DEFAULTS))
     }
 
     /// What was odd, for commands that have no log.

@@ -128,9 +128,11 @@ impl<'a> Checker<'a> {
     /// The shard and the note of a valid operation.
     fn place(
         &self,
-        operation: Operation,
+        mut operation: Operation,
         throttled: Option<DimensionName>,
     ) -> Result<(ShardId, Operation, Note), WireError> {
+        // A caller may spell out the name that stands for no priority.
+        priority::resolve(self.shards, &mut operation)?;
         let note = match (&operation, throttled) {
             (Operation::Admit(ask), _) if ask.wake => Note::Wake(Box::new(ask_name(ask))),
             (_, dimension) => dimension.map_or(Note::Nothing, Note::Throttled),

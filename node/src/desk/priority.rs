@@ -57,11 +57,11 @@ pub(super) fn fill_in_request(shards: &Shards, request: &mut AnyRequest) -> Resu
     }
 }
 
-/// Resolves what a branch without a replica has left [`UNNAMED`], from this node's replica.
+/// Resolves [`UNNAMED`], as a branch without a replica leaves it, from this node's replica.
 ///
 /// # Errors
 /// As [`fill_in`].
-pub(super) fn resolve_at_home(shards: &Shards, operation: &mut Operation) -> Result<(), WireError> {
+pub(super) fn resolve(shards: &Shards, operation: &mut Operation) -> Result<(), WireError> {
     if let Some((target, priority, choose)) = unnamed(operation)
         && let Some(chosen) = chosen(shards, target, choose)?
     {

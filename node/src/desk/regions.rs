@@ -59,7 +59,7 @@ impl Desk {
     ) -> impl Future<Output = Reply> + use<'a> {
         let submitted = Checked::read(message).and_then(|mut request| {
             respell_checked(&self.shards, &mut request.operation)?;
-            priority::resolve_at_home(&self.shards, &mut request.operation)?;
+            priority::resolve(&self.shards, &mut request.operation)?;
             let mut order = Order::with_capacity(self.shards.shard_of(request.target()?), 1);
             // It would take the other operations of its entry with it.
             let group = self.shards.replica(order.shard);

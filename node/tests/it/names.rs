@@ -79,6 +79,10 @@ async fn a_call_without_a_priority_has_the_only_one_and_a_report_the_lowest() {
     guard.settle(Outcome::Ok, [("tokens", 7)]).await.unwrap();
     assert_eq!(client.get_target(SINGLE).await.unwrap().limits[1].used, 7);
 
+    let spelt_out = Call::new(SINGLE, "acme", "(unnamed)").cost("tokens", 1);
+    let guard = client.admit_wait(&spelt_out).await.unwrap();
+    guard.not_sent().await.unwrap();
+
     let explain = wire::ExplainRequest {
         target: SINGLE.into(),
         tenant: "acme".into(),

@@ -105,7 +105,10 @@ impl Authorities {
         if let Err(CertificateError::Expired(until)) = &verified {
             let then = UnixTime::since_unix_epoch(Duration::from_secs(*until));
             let earlier = self.verify_for(KeyUsage::client_auth(), chain, then);
-            if matches!(earlier, Err(CertificateError::UnknownAuthority)) {
+            if matches!(
+                earlier,
+                Err(CertificateError::UnknownAuthority | CertificateError::Other(_))
+            ) {
                 return earlier;
             }
         }
@@ -168,9 +171,10 @@ impl Authorities {
             .find(|(anchor, _)| std::ptr::eq(*anchor, path.anchor()))
             .ok_or(CertificateError::UnknownAuthority)?;
         let own = path.end_entity().der();
+        let is_itself = own.as_ref() == authority.der.as_ref();
         let own = parse(&own)?;
         // A worker's certificate that strays into `ca` must not let that worker issue others.
-        if authority.is_authority == Some(false) && own.public_key().raw != authority.public_key {
+        if authority.is_authority == Some(false) && !is_itself {
             return Err(explain::issuer_is_no_authority());
         }
         let between: Vec<_> = path

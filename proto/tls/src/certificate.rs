@@ -65,7 +65,11 @@ impl Holder {
         let name = common.filter(|name| is_permitted(name));
         let uri = uris.first().copied();
         let name = name.or(uri.filter(|uri| uri.contains(':') || is_permitted(uri)));
-        match (name.or(hosts.first().copied()), common.or(uri)) {
+        let host = hosts.first().copied();
+        match (
+            name.or(host.filter(|it| is_permitted(it))),
+            common.or(uri).or(host),
+        ) {
             (None, Some(name)) => Holder::client(name).and(Err(CertificateError::Other(format!(
                 "has the name {name:?}, which is outside its authority's name constraints; \
                  issue it with a common name or DNS name within them"
@@ -129,6 +133,8 @@ impl Certificate {
             der: name.as_raw().to_vec(),
             text: name.to_string(),
         };
+        // Only an old root may be an authority without saying so.
+        let is_issued = parsed.subject().as_raw() != parsed.issuer().as_raw();
         let basic = parsed.basic_constraints().ok().flatten();
         Some(Certificate {
             der: der.to_vec().into(),
@@ -136,7 +142,7 @@ impl Certificate {
             issuer: name(parsed.issuer()),
             public_key: parsed.public_key().raw.to_vec(),
             validity: Validity::of(&parsed),
-            is_authority: basic.map(|it| it.value.ca),
+            is_authority: basic.map(|it| it.value.ca).or(is_issued.then_some(false)),
         })
     }
 

@@ -69,7 +69,9 @@ impl File {
             is_pipe: false,
         };
         let name = path.to_string_lossy();
-        if name.contains("-----BEGIN") || name.contains(pem::BEGIN_IN_BASE64) {
+        // In base64, DER begins with M.
+        let is_bare = name.starts_with('M') && pem::has_fragment(&name) && !path.exists();
+        if is_bare || name.contains("-----BEGIN") || name.contains(pem::BEGIN_IN_BASE64) {
             file.path = "...".into();
             return Err(file.error("the name of a file, not its contents; write them to a file"));
         }

@@ -76,7 +76,7 @@ fn holds_der(bytes: &[u8]) -> bool {
 }
 
 /// True if there is a piece of a block. In base64, DER begins with M.
-fn has_fragment(text: &str) -> bool {
+pub(crate) fn has_fragment(text: &str) -> bool {
     let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"+/".contains(c));
     let is_encoded = |word: &str| word.starts_with('M') || word.starts_with(BEGIN_IN_BASE64);
     text.contains(END) || words.any(|it| it.len() >= FRAGMENT_CHARS_MIN && is_encoded(it))
@@ -85,13 +85,18 @@ fn has_fragment(text: &str) -> bool {
 fn blocks(text: &str) -> Vec<Found> {
     let mut found = Vec::new();
     let mut kept = String::new();
+    let mut in_commented_block = false;
     for (number, line) in (1..).zip(text.lines()) {
-        // An authority that was commented out must not be trusted.
-        if !line.trim_start().starts_with('#') {
-            kept += &unescaped(line);
-        } else if line.contains(BEGIN) {
-            found.push((Some(number), Item::Other(Kind::Commented)));
+        // An authority that was commented out must not be trusted, even if only its first line has the mark.
+        let is_comment = line.trim_start().starts_with('#');
+        if line.contains(BEGIN) {
+            in_commented_block = is_comment;
+            found.extend(is_comment.then_some((Some(number), Item::Other(Kind::Commented))));
         }
+        if !is_comment && !in_commented_block {
+            kept += &unescaped(line);
+        }
+        in_commented_block &= !line.contains(END);
         kept.push('\n');
     }
     let mut line = 1;

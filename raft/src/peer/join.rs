@@ -72,6 +72,7 @@ pub(crate) async fn apply(
     me: Option<&PeerIdentity>,
     connector: &Connector,
 ) -> Result<Accepted, JoinError> {
+    let waiting = crate::join_progress::Waiting::begin(members);
     // One list may serve all nodes. This one does not answer before it has joined.
     let Profile { client, peer, .. } = config.profile();
     let is_own = |address: &&String| is_same(address, &peer) || is_same(address, &client);
@@ -86,7 +87,6 @@ pub(crate) async fn apply(
     }
     let deadline = Instant::now() + JOIN_WITHIN;
     let mut last = (String::new(), String::new());
-    let waiting = crate::join_progress::Waiting::begin(members);
     while Instant::now() < deadline {
         for &address in &members {
             let status = match within(CATALOG_WITHIN + CONTACT_WITHIN, async {

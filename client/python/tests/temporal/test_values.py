@@ -28,7 +28,7 @@ def test_a_gate_holds_plain_values(tenant: Any, name: str) -> None:
 
 @pytest.mark.parametrize("value", [True, np.True_, 1.5, np.float64(1.5), b"a", np.array([1, 2])], ids=repr)
 def test_other_values_are_refused_by_name(value: Any) -> None:
-    with pytest.raises(WrongType, match="tenant must be str, int or UUID"):
+    with pytest.raises(WrongType, match="tenant must be a str, an int or a UUID"):
         Gate("a/b", tenant=value, cost=COST)
     with pytest.raises(WrongType, match=r"cost\['tokens'\] must be int"):
         Gate("a/b", cost={"tokens": value})

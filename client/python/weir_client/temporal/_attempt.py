@@ -14,7 +14,8 @@ from temporalio import activity
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from .._call import Call
-from .._place import Place, tenant_name
+from .._names import name_of
+from .._place import Place
 from ._gate import Gate
 from ._limits import ID_PART_CHARS, SLEEP_MIN_S
 from ._messages import DEFERRED, Header, Sleep
@@ -52,7 +53,7 @@ class Attempt:
         digest = hashlib.sha256(json.dumps([ids, asdict(gate), priority], sort_keys=True).encode()).hexdigest()
         return Call(
             gate.target,
-            tenant=fairness_key if gate.tenant is None else tenant_name(gate.tenant),
+            tenant=fairness_key if gate.tenant is None else name_of(gate.tenant, "tenant"),
             priority=priority,
             cost=cast(Mapping[str, int], gate.cost),
             cost_max=cast(Mapping[str, int] | None, gate.cost_max),

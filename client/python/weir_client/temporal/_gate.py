@@ -1,6 +1,5 @@
 """What an activity asks Weir for."""
 
-import operator
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass
 from typing import Any, SupportsIndex
@@ -8,7 +7,7 @@ from uuid import UUID
 
 from temporalio import workflow
 
-from .._place import tenant_name
+from .._names import integer_of, name_of
 from ..errors import WrongType
 from ._failure import failure_of
 
@@ -43,7 +42,7 @@ class Gate:
     def _check_and_copy(self) -> None:
         expect("target", self.target, str)
         if self.tenant is not None:
-            object.__setattr__(self, "tenant", _tenant(self.tenant))
+            object.__setattr__(self, "tenant", name_of(self.tenant, "tenant"))
         if self.priority is not None:
             expect("priority", self.priority, str)
             object.__setattr__(self, "priority", self.priority or None)
@@ -58,14 +57,8 @@ class Gate:
             object.__setattr__(self, field, {key: read(field, key, value) for key, value in mapping.items()})
 
 
-def _tenant(value: object) -> str:
-    if not isinstance(value, str | UUID) and _integer(value) is None:
-        raise WrongType(f"tenant must be str, int or UUID, not {type(value).__name__}", field="tenant")
-    return tenant_name(value)
-
-
 def _units(field: str, dimension: str, value: object) -> int:
-    if (units := _integer(value)) is None:
+    if (units := integer_of(value)) is None:
         raise WrongType(f"{field}[{dimension!r}] must be int, not {type(value).__name__}", field=field)
     return units
 
@@ -73,15 +66,6 @@ def _units(field: str, dimension: str, value: object) -> int:
 def _label(field: str, name: str, value: object) -> object:
     expect(field, value, str, f"{field}[{name!r}]")
     return value
-
-
-def _integer(value: Any) -> int | None:
-    """Any kind of integer, such as numpy's, as a plain one."""
-    try:
-        # Before numpy 2.3, its bool passes for an integer too.
-        return None if type(value).__name__ in ("bool", "bool_") else int(operator.index(value))
-    except TypeError:
-        return None
 
 
 def expect(field: str, value: object, kind: type, what: str | None = None) -> None:

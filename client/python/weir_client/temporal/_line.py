@@ -85,7 +85,9 @@ class _Wait:
             raise
         except (ApplicationError, WeirError):
             if attempt.place is not None:
-                sleepers.add(attempt.info, attempt.place, self._watch_s, is_retry=not attempt.header.workflow_sleeps)
+                # Temporal lists no local activity as pending, so its absence there says nothing.
+                is_retry = not (attempt.header.workflow_sleeps or attempt.info.is_local)
+                sleepers.add(attempt.info, attempt.place, self._watch_s, is_retry=is_retry)
             raise
         attempt.place = None
         sleepers.admitted(attempt.info, self._call.id)

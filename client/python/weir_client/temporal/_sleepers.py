@@ -70,6 +70,8 @@ class Sleepers:
         if run_id not in self._runs and len(self._runs) >= limits.SLEEPING_RUNS_MAX:
             del self._runs[next(iter(self._runs))]
         sleepers = self._runs.setdefault(run_id, _Run(info.workflow_id)).sleepers
+        if (earlier := sleepers.get(info.activity_id)) and earlier.place.id != place.id:
+            self._give_up(earlier.place)
         sleepers[info.activity_id] = _Sleeper(place, time.monotonic() + watch_s, is_retry)
 
     def admitted(self, info: activity.Info, call_id: str) -> None:

@@ -49,6 +49,8 @@ pub(super) struct Owed {
     /// The last ask that went home for it, and the numbers left for more. None are left after a rejection.
     pub(super) ask: Admit,
     pub(super) numbers: Option<RangeInclusive<u32>>,
+    /// True if home has rejected it because its worker has asked again, elsewhere.
+    pub(super) is_stale: bool,
     /// True while that ask is under way. A second one would undo its grant.
     pub(super) is_asking: bool,
     /// The worker's release, which waits for the grant, and the dimension that it names.

@@ -30,6 +30,7 @@ impl Owed {
                 ..ask.clone()
             },
             numbers: Some(numbers),
+            is_stale: false,
             is_asking: false,
             release: None,
         }
@@ -100,6 +101,7 @@ impl Office {
             }
             Some(AdmitOutcome::Rejected(_)) | None => {
                 owed.numbers = None;
+                owed.is_stale = matches!(outcome, Some(AdmitOutcome::Rejected(Rejected::Stale)));
                 self.ask_home_for(id);
             }
         }

@@ -118,8 +118,8 @@ impl Office {
         };
         let units = match &owed.release {
             Some((release, _)) => counted(release, &call.admitted.charged, self.rules.policy()),
-            // Home has rejected it: its worker has probably asked elsewhere, and is counted there.
-            None if owed.is_stuck() => None,
+            // Its worker has asked elsewhere, and is counted there.
+            None if owed.is_stale => None,
             None => Some(call.admitted.charged.clone()),
         };
         let Some(units) = units.filter(|_| self.unreported.calls.len() < BRANCH_CALLS_MAX) else {

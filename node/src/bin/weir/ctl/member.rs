@@ -71,6 +71,16 @@ pub(super) async fn run(
         MemberCommand::Replace { leave, successor } => {
             confirm::unless(leave.yes, &format!("replace node {}?", leave.node))?;
             let successor = successor.unwrap_or(leave.node);
+            // The cluster takes such a replacement for one that is repeated, and done.
+            let before = client.members().await?;
+            if state(&before, leave.node).is_none()
+                && state(&before, successor) == Some(MemberState::Active)
+            {
+                eprintln!(
+                    "warning: node {} is no member, so nothing is replaced; `weir ctl member list` shows the members",
+                    leave.node
+                );
+            }
             let decided = client
                 .replace_member(leave.node, successor, leave.force)
                 .await?;
