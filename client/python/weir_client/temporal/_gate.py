@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass
-from typing import Any, SupportsIndex
+from typing import SupportsIndex
 from uuid import UUID
 
 from temporalio import workflow
