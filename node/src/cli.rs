@@ -179,7 +179,13 @@ async fn try_serve(
         read = reload::off_thread(move || overlays(&sources)) => read??,
         () = stop.clone() => return Ok(Ended::Stopped),
     };
-    let (config, provenance) = Config::with_provenance(overlays.clone())?;
+    let sources = overlays.clone();
+    // So may the disk: the rules for founders depend on what the data directory holds.
+    let (config, provenance) = tokio::select! {
+        biased;
+        read = reload::off_thread(move || Config::with_provenance(sources)) => read??,
+        () = stop.clone() => return Ok(Ended::Stopped),
+    };
     let spans = SpanMetrics::default();
     let exporter = start_tracing(&config, &spans).await;
     let connections_max = connections_max(raise_limit())?;

@@ -136,7 +136,7 @@ async fn commands_say_which_of_their_names_name_nothing() {
         (
             "explain demo/chat --cost tokns=1",
             2,
-            r#"(they count "requests", "tokens")"#,
+            "no such dimension; it has requests, tokens",
         ),
         (
             "access set bot --roles client --targets demo/*,dmeo/*",

@@ -49,7 +49,7 @@ async fn a_node_that_is_blocked_by_its_disk_answers_and_can_be_stopped() {
     let mut node = Machine::new();
     node.configure("node.data_dir = '.'");
     // Opening it blocks the node's thread, as a long replay does.
-    make_fifo(&node.dir.path().join("identity"));
+    make_fifo(&node.dir.path().join("log.mark"));
     node.spawn(&mut node.server());
     node.reports(503, "starting: reading the data").await;
     assert_is_starting(&node, "reading").await;

@@ -98,6 +98,8 @@ async fn a_replaced_node_gives_its_loan_back_and_may_stay_until_it_is_gone() {
         members.iter().all(|it| it.node_id != old).then_some(())
     })
     .await;
+    // It would never agree with the others on who leads.
+    fleet.cluster.kill(fleet.edge).await.unwrap();
     assert_eq!((fleet.loans().await, fleet.used().await), (0, vec![1, 10]));
 }
 

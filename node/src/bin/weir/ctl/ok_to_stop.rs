@@ -57,6 +57,15 @@ pub(super) async fn run(
         let effects: Vec<Effect> = groups.map(|it| effect(&earlier, &now, node, it)).collect();
         match effects.iter().max() {
             None | Some(Effect::Harmless) => {
+                let needs_all =
+                    |it: &&wire::GroupStatus| it.voters.len() < 3 && it.voters.contains(&node);
+                let exposed = own.groups.iter().filter(needs_all).count();
+                if exposed > 0 {
+                    let shards = counted(exposed, "shard");
+                    eprintln!(
+                        "warning: {shards} with fewer than three replicas will be down while node {node} is"
+                    );
+                }
                 return Ok(show::done(form, &format!("node {node} can be stopped")));
             }
             Some(Effect::AlreadyDown) if last_up.elapsed() >= DOWN_FOR => {
