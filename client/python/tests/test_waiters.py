@@ -9,7 +9,8 @@ from servers import Cluster
 
 PATCHES = {
     "gevent": "import gevent.monkey; gevent.monkey.patch_all()",
-    "eventlet": "import eventlet; eventlet.monkey_patch()",
+    # Its own resolver imports cryptography if that is installed, and patching that prints a traceback.
+    "eventlet": "import os; os.environ['EVENTLET_NO_GREENDNS'] = 'yes'; import eventlet; eventlet.monkey_patch()",
 }
 GREENLETS = {
     "gevent": "from gevent import Timeout, sleep, spawn; result = lambda it: it.get()",
@@ -73,17 +74,19 @@ def test_a_thousand_greenlets(weir: Cluster, library: str, patched: str) -> None
         return PATCHES[library] if when == patched else ""
 
     script = """
+        hold(600)
         waiters = [spawn(one) for _ in range(1000)]
         sleep(0)
         assert not any(it.dead for it in waiters), "all wait at once"
         assert len(os.listdir("/dev/fd")) < 30
+        assert os.system(f"{os.environ['WEIR_BIN']} ctl --server {seeds[0]} resume {target}") == 0
         for it in waiters:
             result(it)
     """
     parts = [patch("before the import"), PRELUDE, patch("after the import"), "one()", patch("after the first call")]
     if patched != "after the first call":
         parts.remove("one()")
-    assert calls_of(weir, *parts, GREENLETS[library], script) == 1000 + ("one()" in parts)
+    assert calls_of(weir, *parts, GREENLETS[library], script) == 1001 + ("one()" in parts)
 
 
 @pytest.mark.parametrize("library", PATCHES)
