@@ -47,9 +47,11 @@ async fn a_node_that_waits_to_join_says_why_and_reloads() {
 #[tokio::test]
 async fn a_node_that_is_blocked_by_its_disk_answers_and_can_be_stopped() {
     let mut node = Machine::new();
-    node.configure("node.data_dir = '.'");
+    node.configure("node.data_dir = 'blocked'");
+    let data_dir = node.dir.path().join("blocked");
+    std::fs::create_dir(&data_dir).unwrap();
     // Opening it blocks the node's thread, as a long replay does.
-    make_fifo(&node.dir.path().join("log.mark"));
+    make_fifo(&data_dir.join("log.mark"));
     node.spawn(&mut node.server());
     node.reports(503, "starting: reading the data").await;
     assert_is_starting(&node, "reading").await;
