@@ -71,6 +71,10 @@ impl Plan {
             // It would never take hold.
             plan.faults.remove(&Fault::EmptyDisk);
         }
+        if plan.faults.contains(&Fault::EmptyDisk) {
+            // An empty founder that lists other addresses describes another cluster, and rightly does not start in this one.
+            plan.faults.remove(&Fault::AddressSwap);
+        }
         plan
     }
 
