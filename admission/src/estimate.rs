@@ -1,8 +1,8 @@
 //! Estimates costs between a lower and an upper bound.
 
-use crate::codec::{canonical, canonical_newtype};
+use crate::encoding::codec::{canonical, canonical_newtype};
 use crate::limits::{DIMENSIONS_MAX, UNITS_MAX};
-use crate::units::{Known, Slots, Units, at};
+use crate::types::units::{Known, Slots, Units, at};
 
 /// Number of samples after which the prior no longer counts.
 const PRIOR_SAMPLES: u32 = 16;

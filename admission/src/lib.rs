@@ -19,45 +19,29 @@
     )
 )]
 
-mod amounts;
 pub mod branch;
 mod calls;
-mod checkpoint;
-mod codec;
-mod digest_map;
+mod collections;
+mod encoding;
 mod estimate;
 mod gate;
 mod grants;
-mod hash;
 mod invariant;
 pub mod limits;
-mod lines;
 mod loans;
 mod meters;
-mod name;
 mod operation;
-mod order;
-mod owner;
-mod paged_queue;
 #[doc(hidden)]
 pub mod planted;
-mod policies;
 mod policy;
-mod renewal;
+mod queue;
 mod rules;
-mod shard;
 mod state;
-mod ticket;
-mod time;
-mod units;
+mod types;
 mod view;
 
-pub use amounts::{Amounts, AmountsError};
-pub use codec::DecodeError;
-pub use name::{
-    DimensionName, LimitName, NameError, Principal, PriorityName, RegionName, TargetName,
-    TenantName, first_control,
-};
+pub use encoding::codec::DecodeError;
+pub use operation::renewal::{BranchId, Lent, Renew, RenewOutcome};
 pub use operation::{
     Admit, AdmitOutcome, Admitted, AskName, CallOutcome, CancelOutcome, Deferred, DeletePolicy,
     Extend, ExtendOutcome, GrantId, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal,
@@ -67,11 +51,15 @@ pub use policy::{
     Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, Priority,
     ProviderCounts, Violation,
 };
-pub use renewal::{BranchId, Lent, Renew, RenewOutcome};
 pub use rules::Rules;
-pub use shard::{ShardId, pool_of, shard_of};
 pub use state::{Checkpoint, CheckpointStep, State};
-pub use time::{Micros, Stamp};
+pub use types::amounts::{Amounts, AmountsError};
+pub use types::name::{
+    DimensionName, LimitName, NameError, Principal, PriorityName, RegionName, TargetName,
+    TenantName, first_control,
+};
+pub use types::shard::{ShardId, pool_of, shard_of};
+pub use types::time::{Micros, Stamp};
 pub use view::{
     Explanation, Holds, KnownAdmission, LimitAhead, LimitUse, LoanView, PolicyVersion,
     PriorityAhead, PriorityUse, Settlement, TargetView,

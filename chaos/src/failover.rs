@@ -1,6 +1,6 @@
 //! Measures how long a caller goes without an answer when its shard's leader is killed, or hands the shard over.
 
-use crate::overload::{Loaded, PRIORITY, TARGET};
+use crate::load::overload::{Loaded, PRIORITY, TARGET};
 use anyhow::Context;
 use std::cell::Cell;
 use std::path::Path;

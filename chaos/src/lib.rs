@@ -6,24 +6,28 @@
 //!
 //! The [`judge`] checks both kinds of run without knowing the admission rules.
 
-pub mod client_fleet;
-pub mod cluster;
-pub mod duplicating_client;
 pub mod failover;
-pub mod fleet;
-pub mod frames;
-pub mod history;
-pub mod idle_connections;
 pub mod judge;
+mod kit;
+mod load;
 pub mod outage;
-pub mod overload;
-pub mod process;
-pub mod recorder;
 pub mod regions;
 pub mod sim;
 pub mod trap;
-pub mod volume;
 pub mod workload;
 pub mod world;
+
+// The paths by which other crates know these modules.
+pub use kit::cluster;
+pub use kit::history;
+pub use kit::process;
+pub use kit::recorder;
+pub use kit::volume;
+pub use load::client_fleet;
+pub use load::duplicating_client;
+pub use load::fleet;
+pub use load::frames;
+pub use load::idle_connections;
+pub use load::overload;
 
 pub use sim::Cluster;

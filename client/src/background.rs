@@ -4,15 +4,15 @@
 //! Its subtasks end with it. It sleeps unless a job is queued, a shard is out, a report is pending or routes
 //! are needed or old.
 
-use crate::failure::{Cause, Failure};
 use crate::limits::{
     DRAIN_MAX, HINTS_IN_A_ROW_MAX, JOBS_IN_FLIGHT_MAX, JOBS_QUEUED_MAX, PROBE_MAX, PROBE_MIN,
     REFRESH_MAX, REFRESH_MIN, TICK,
 };
 use crate::lock::lock;
-use crate::shard_table::{Probe, ProbeResult, ShardKey};
+use crate::outage::ungated::Batch;
+use crate::routing::shard_table::{Probe, ProbeResult, ShardKey};
 use crate::shared::{Destination, Shared};
-use crate::ungated::Batch;
+use crate::transport::failure::{Cause, Failure};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,16 +1,16 @@
 //! The public client.
 
-use crate::attempt::AttemptDriver;
 use crate::background::{self, BackgroundJob, BackgroundJobKind};
 use crate::call::CheckedCall;
-use crate::credentials::{Channel, Dialer};
+use crate::call::attempt::AttemptDriver;
+use crate::call::turn::Turn;
 use crate::limits::{DRAIN_MAX, JOBS_QUEUED_MAX, RETRY_MAX};
 use crate::lock::lock;
 use crate::rng::ClientRng;
-use crate::route::Routes;
+use crate::routing::leaders::Routes;
 use crate::shared::{Destination, Shared};
 use crate::stats::Stats;
-use crate::turn::Turn;
+use crate::transport::credentials::{Channel, Dialer};
 use crate::{Answer, Call, Deferral, Error, Guard, Mode, Options, OptionsError, Ticket};
 use std::fmt;
 use std::sync::Arc;

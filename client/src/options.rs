@@ -1,7 +1,7 @@
 //! Options of a client.
 
-use crate::credentials::Credentials;
 use crate::limits::{SEEDS_MAX, TRY_TIMEOUT_MAX, TRY_TIMEOUT_MIN, UNGATED_AFTER_MAX};
+use crate::transport::credentials::Credentials;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;

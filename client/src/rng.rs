@@ -2,7 +2,7 @@
 
 use crate::clock;
 use crate::lock::lock;
-use crate::retry::{JITTER_STEPS, jittered};
+use crate::transport::retry::{JITTER_STEPS, jittered};
 use rand::rngs::StdRng;
 use rand::{Rng, RngCore, SeedableRng};
 use std::sync::Mutex;

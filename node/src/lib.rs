@@ -1,7 +1,7 @@
 //! A node of Weir: services, batching and configuration around the replicated groups.
 //!
 //! The path of an ask: one of the `doors` decodes it, the `desk` checks it,
-//! [`batch::Batcher`] batches it with others into a log entry, `weir_raft::Group` replicates the entry,
+//! [`request::batch::Batcher`] batches it with others into a log entry, `weir_raft::Group` replicates the entry,
 //! `weir_admission::State` decides, and the outcome returns the same way.
 //!
 //! [`server::Server`] assembles a node from injected parts; [`dev::Cluster`] runs several nodes in one process.
@@ -15,44 +15,39 @@
 mod stderr;
 
 pub mod access;
-mod admin_port;
-mod audit;
-pub mod batch;
-mod branch;
+mod admin;
 pub mod build_info;
-pub mod cli;
-mod collect;
 pub mod config;
-mod departure;
-mod desk;
 pub mod dev;
-mod doors;
-pub mod exit;
-pub mod file_arg;
-pub mod files;
-mod full_disk;
-pub mod health;
+mod frontend;
 pub mod history;
-mod homes;
-mod late_grants;
 pub mod limits;
-pub mod list;
-pub mod listen;
-pub mod membership;
-mod metadata;
-pub mod metrics;
-pub mod otlp;
-pub mod plural;
-mod reload;
-mod road;
+mod net;
+mod process;
+mod region;
+mod request;
 pub mod server;
-pub mod service;
-pub mod shards;
-pub mod signals;
-mod starting;
-mod systemd;
-pub mod tls;
-pub mod toml_text;
-pub mod trace;
-pub mod traceparent;
-pub mod wakes;
+mod telemetry;
+mod text;
+
+// The paths by which other crates know these modules.
+pub use admin::membership;
+pub use frontend::admin as service;
+pub use net::descriptors as files;
+pub use net::listen;
+pub use net::tls;
+pub use process::cli;
+pub use process::exit;
+pub use process::file_arg;
+pub use process::signals;
+pub use request::batch;
+pub use request::shards;
+pub use request::wakes;
+pub use telemetry::health;
+pub use telemetry::logging as trace;
+pub use telemetry::metrics;
+pub use telemetry::otlp;
+pub use telemetry::traceparent;
+pub use text::list;
+pub use text::plural;
+pub use text::toml_text;

@@ -3,39 +3,39 @@
 //! Everything that touches the outside world is injected ([`Parts`]), so that tests run the same code.
 
 use crate::access::{AccessApi, AccessLayer};
-use crate::admin_port::{self, AdminConnections};
-use crate::branch::Branches;
-use crate::collect::ShardCollector;
+use crate::admin::departure;
 use crate::config::Config;
-use crate::departure;
-use crate::desk::Desk;
-use crate::doors::link::Links;
-use crate::doors::session::Sessions;
-use crate::doors::unary::Unary;
-use crate::files::peer_connections_max;
-use crate::full_disk::SpaceCollector;
-use crate::health::{Health, Readiness};
+use crate::frontend::admin::audit::AuditApi;
+use crate::frontend::admin::backup::BackupApi;
+use crate::frontend::admin::cluster::ClusterApi;
+use crate::frontend::admin::history::HistoryApi;
+use crate::frontend::admin::large_responses::LargeResponses;
+use crate::frontend::admin::members::MembersApi;
+use crate::frontend::admin::targets::Targets;
+use crate::frontend::peer::Links;
+use crate::frontend::session::Sessions;
+use crate::frontend::unary::Unary;
 use crate::history::History;
-use crate::homes;
-use crate::late_grants;
 use crate::limits::{
     ANSWER_BYTES_MAX, BROKEN_CALLS_MAX, CALL_DURATION_MAX, CLIENT_MESSAGE_BYTES_MAX, CLOSE_WITHIN,
     DRAIN_WITHIN, HAND_OVER_WITHIN, HEADER_BYTES_MAX, HTTP2_WINDOW_BYTES, KEEPALIVE_INTERVAL,
     KEEPALIVE_TIMEOUT, OTLP_CLOSE_WITHIN, PENDING_RESETS_MAX, POLICY_MESSAGE_BYTES_MAX,
     STOP_WITHIN, STREAMS_PER_CONNECTION_MAX,
 };
-use crate::listen::{Incoming, TrackCallsLayer};
-use crate::metrics::{Metrics, PortMetrics, SpanMetrics};
-use crate::service::audit::AuditApi;
-use crate::service::backup::BackupApi;
-use crate::service::cluster::ClusterApi;
-use crate::service::history::HistoryApi;
-use crate::service::large_responses::LargeResponses;
-use crate::service::members::MembersApi;
-use crate::service::targets::Targets;
-use crate::shards::Shards;
-use crate::tls::{Port, PresentLayer, Transport};
-use crate::wakes::Wakes;
+use crate::net::descriptors::peer_connections_max;
+use crate::net::listen::{Incoming, TrackCallsLayer};
+use crate::net::tls::{Port, PresentLayer, Transport};
+use crate::process::full_disk::SpaceCollector;
+use crate::region::branch::Branches;
+use crate::region::home_region;
+use crate::request::Desk;
+use crate::request::shards::Shards;
+use crate::request::wakes::Wakes;
+use crate::telemetry::admin_port::{self, AdminConnections};
+use crate::telemetry::health::{Health, Readiness};
+use crate::telemetry::late_grants;
+use crate::telemetry::metrics::{Metrics, PortMetrics, SpanMetrics};
+use crate::telemetry::scrape::ShardCollector;
 use futures::Stream;
 use std::future::Future;
 use std::io;
@@ -301,7 +301,7 @@ fn background_tasks(
         spawn(wakes.clone().report_unreachable(shards.clone())),
         spawn(wakes.clone().watch(shards.clone())),
         spawn(wakes.clone().forget_old()),
-        spawn(homes::keep(
+        spawn(home_region::keep(
             shards.groups().clone(),
             shards.demand().clone(),
         )),
@@ -425,5 +425,5 @@ fn client_routes(
         .add_service(cluster)
         .add_service(members)
         .add_service(LargeResponses::new(history, HistoryApi::LARGE));
-    crate::service::reflection::add_to(routes)
+    crate::frontend::admin::reflection::add_to(routes)
 }

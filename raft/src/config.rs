@@ -1,6 +1,6 @@
 //! Configuration of a node's groups.
 
-use crate::catalog::Profile;
+use crate::membership::catalog::Profile;
 use crate::{FeatureLevel, limits};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -69,7 +69,7 @@ impl Config {
 
     /// The [lineage](crate::Identity::cluster_id) of the cluster that this configuration founds.
     pub fn lineage(&self) -> String {
-        crate::bootstrap::cluster_id(self)
+        crate::membership::bootstrap::cluster_id(self)
     }
 
     /// What this node says about itself.

@@ -1,8 +1,8 @@
 //! openraft's types with our parameters; the rest of the crate uses these aliases.
 
+use crate::consensus::reply::Reply;
+use crate::consensus::state_machine::Machine;
 use crate::host::HostRuntime;
-use crate::machine::Machine;
-use crate::reply::Reply;
 use bytes::Bytes;
 use openraft::type_config::alias;
 use openraft::vote::RaftLeaderId;

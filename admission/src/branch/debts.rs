@@ -1,7 +1,7 @@
 //! Calls that started on the block and that home's logs do not cover yet.
 
 use crate::limits::DEBTS_MAX;
-use crate::time::Time;
+use crate::types::time::Time;
 use crate::{Amounts, DimensionName};
 use std::collections::{BTreeMap, BTreeSet};
 

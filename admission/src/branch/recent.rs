@@ -4,7 +4,7 @@
 //! period, while each is replaced only when it has certainly left.
 
 use crate::limits::RECENT_QUANTUM;
-use crate::time::Time;
+use crate::types::time::Time;
 use crate::{Amounts, DimensionName, Limit, Micros, Policy};
 use std::collections::BTreeMap;
 

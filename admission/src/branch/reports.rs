@@ -1,7 +1,7 @@
 //! Calls that started alone, until home has charged them.
 
 use crate::limits::{RENEWAL_WINDOW, REPORTS_AT_ONCE_MAX, UNREPORTED_MAX, UNREPORTED_MEMORY};
-use crate::time::Time;
+use crate::types::time::Time;
 use crate::{
     Admit, Admitted, Amounts, BranchId, GrantId, Micros, Policy, Principal, PriorityName, Report,
     TargetName, TenantName,

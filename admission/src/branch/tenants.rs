@@ -4,7 +4,7 @@
 //! overtake others of its tenant.
 
 use crate::limits::{BRANCH_IDLE, BRANCH_RECORDS_MAX, WAKE_GRACE};
-use crate::time::Time;
+use crate::types::time::Time;
 use crate::{Admit, AdmitOutcome, Amounts, PriorityName, Rejected, TenantName};
 use std::collections::BTreeMap;
 

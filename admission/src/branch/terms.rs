@@ -5,7 +5,7 @@ use super::debts::Debts;
 use crate::limits::{BRANCH_SILENCE, LEASE, LOWER_PRIORITY_THIRDS, RENEW_EVERY, RENEWAL_WINDOW};
 use crate::loans::outlasting;
 use crate::meters::Meters;
-use crate::time::Time;
+use crate::types::time::Time;
 use crate::{
     Admit, Amounts, DimensionName, Estimate, Lent, Micros, Policy, PriorityName, ProviderCounts,
     Rules,

@@ -1,13 +1,13 @@
 //! The record of one call.
 
 use crate::GrantId;
-use crate::codec::{Canonical, DecodeError, Reader, Writer, canonical};
-use crate::digest_map::{Epoch, Record};
+use crate::collections::digest_map::{Epoch, Record};
+use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
 use crate::limits::CLOSED_ATTEMPTS_MAX;
-use crate::lines::QueueKey;
-use crate::owner::Owner;
-use crate::ticket::Ticket;
-use crate::time::Time;
+use crate::queue::QueueKey;
+use crate::queue::ticket::Ticket;
+use crate::types::owner::Owner;
+use crate::types::time::Time;
 
 /// Keyed digest of a tenant and an admission id.
 pub(crate) type AdmissionKey = u128;

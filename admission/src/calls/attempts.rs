@@ -4,8 +4,8 @@
 //! but a cancel or report of an unknown one may be older, and leaves the known one alone.
 
 use super::{Admission, AdmissionState, AskId, Calls};
-use crate::lines::QueueKey;
 use crate::planted::Bug;
+use crate::queue::QueueKey;
 use crate::{GrantId, Refusal};
 
 /// What an ask is to its call.

@@ -1,8 +1,8 @@
 //! Waiting callers by when to check on them.
 
 use super::AdmissionKey;
-use crate::ticket::Ticket;
-use crate::time::Time;
+use crate::queue::ticket::Ticket;
+use crate::types::time::Time;
 use std::collections::BTreeMap;
 
 /// The admissions with a ticket, in order of [`Ticket::check_at`]. Serial numbers break ties: they are unique, and half

@@ -3,7 +3,7 @@
 use super::Target;
 use crate::Settlement;
 use crate::grants::Grant;
-use crate::units::{Units, at};
+use crate::types::units::{Units, at};
 
 /// Where one operation leaves its settlement; `None` if nobody reads it. No decision depends on it.
 pub(crate) type Account<'a> = Option<&'a mut Option<Settlement>>;

@@ -1,11 +1,11 @@
-//! A target's part in a [checkpoint](crate::checkpoint).
+//! A target's part in a [checkpoint](crate::encoding::checkpoint).
 //!
 //! Large collections are copied in steps. The rest is encoded when the checkpoint begins, and the keys of all
 //! records are noted, which takes a few milliseconds for the largest target.
 
 use super::Target;
-use crate::checkpoint::Copied;
-use crate::codec::{Field, Writer, encoded};
+use crate::encoding::checkpoint::Copied;
+use crate::encoding::codec::{Field, Writer, encoded};
 
 /// Progress of a checkpoint with a target.
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 use super::Target;
 use crate::limits::{BLOCK_IDLE_MILLI, BLOCKS_BUSY_MILLI, PACED_PERIOD_MAX, RECALL_TAKES};
 use crate::loans::{Guarded, Loan, Offer};
-use crate::time::Time;
-use crate::units::{Units, at};
+use crate::types::time::Time;
+use crate::types::units::{Units, at};
 use crate::{Amounts, Blocks, DimensionName, Kind, Lent, Renew, RenewOutcome};
 use std::collections::BTreeMap;
 

@@ -3,9 +3,9 @@
 use super::Target;
 use crate::estimate::Charge;
 use crate::limits::{DIMENSIONS_MAX, NEAR_PASSES_MAX, NEAR_SKIPS_MAX};
-use crate::order::Sums;
-use crate::time::Time;
-use crate::units::Units;
+use crate::queue::order::Sums;
+use crate::types::time::Time;
+use crate::types::units::Units;
 
 /// What a search has skipped.
 #[derive(Default)]

@@ -9,9 +9,9 @@ use crate::GrantId;
 use crate::calls::{Admission, AdmissionKey};
 use crate::grants::Grant;
 use crate::limits::{IDS_PER_TARGET_MAX, PREFETCH_MAX};
-use crate::lines::QueueKey;
-use crate::ticket::Ticket;
-use crate::time::Time;
+use crate::queue::QueueKey;
+use crate::queue::ticket::Ticket;
+use crate::types::time::Time;
 use std::hint::black_box;
 use std::ptr;
 

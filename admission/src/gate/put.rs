@@ -2,9 +2,9 @@
 
 use super::Target;
 use crate::calls::AdmissionKey;
-use crate::lines::Queue;
-use crate::ticket::Presence;
-use crate::time::Time;
+use crate::queue::Queue;
+use crate::queue::ticket::Presence;
+use crate::types::time::Time;
 use crate::{Micros, Policy, Principal, Rules};
 
 impl Target {

@@ -5,11 +5,11 @@ use crate::calls::{AdmissionState, AskId, Cancelled, Reported};
 use crate::grants::{Grant, NotHeld};
 use crate::invariant::Certain;
 use crate::limits::{HOLD_MAX_DEFAULT, UNRELEASED_MEMORY_MIN};
-use crate::lines::{Ending, Event, Member, Queue};
-use crate::owner::Owner;
-use crate::ticket::{Presence, Ticket};
-use crate::time::Time;
-use crate::units::{Known, Units, is_zero};
+use crate::queue::ticket::{Presence, Ticket};
+use crate::queue::{Ending, Event, Member, Queue};
+use crate::types::owner::Owner;
+use crate::types::time::Time;
+use crate::types::units::{Known, Units, is_zero};
 use crate::{
     CallOutcome, CancelOutcome, ExtendOutcome, GrantId, Micros, Refusal, ReleaseOutcome,
     ReportOutcome, Rules,

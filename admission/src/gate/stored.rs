@@ -1,18 +1,18 @@
 //! The canonical encoding of a target. What the tickets and the policy determine is not stored, but rebuilt.
 
 use super::Target;
-use crate::codec::{Canonical, DecodeError, Field, Reader, Writer};
+use crate::encoding::codec::{Canonical, DecodeError, Field, Reader, Writer};
 use crate::planted::Bug;
-use crate::ticket::Presence;
-use crate::time::Time;
-use crate::{Rules, calls, grants, lines, meters};
+use crate::queue::ticket::Presence;
+use crate::types::time::Time;
+use crate::{Rules, calls, grants, meters, queue};
 
 /// The fields of a target's parts, in the order of their bytes.
 fn layout<F>(
     format: Rules,
     policies: F,
     meters: meters::Fields<F>,
-    lines: lines::Fields<F>,
+    lines: queue::Fields<F>,
     calls: calls::Fields<F>,
     grants: grants::Fields<F>,
     loans: F,

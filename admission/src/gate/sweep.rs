@@ -4,9 +4,9 @@ use super::Target;
 use crate::grants::Expiry;
 use crate::invariant::Certain;
 use crate::limits::{IDS_PER_TARGET_MAX, SWEEP_PER_OPERATION_MAX};
-use crate::lines::Ending;
-use crate::time::Time;
-use crate::units::Share;
+use crate::queue::Ending;
+use crate::types::time::Time;
+use crate::types::units::Share;
 
 impl Target {
     /// Expires what is over at `now`: at most a bounded number of records of each kind, so that no operation
@@ -98,7 +98,7 @@ mod tests {
     use crate::estimate::Bounds;
     use crate::gate::Ask;
     use crate::limits::TENANT_MEMORY;
-    use crate::lines::Member;
+    use crate::queue::Member;
     use crate::{
         AdmitOutcome, DimensionName, EnforcedBy, GrantId, InitialUse, Kind, Limit, LimitName,
         Policy, Principal, Priority, PriorityName, ProviderCounts, Rules, TenantName,

@@ -1,8 +1,8 @@
 //! Steps that only [`Rules::V1`](crate::Rules::V1) take. Logs that were written under them have to replay exactly.
 
 use super::Target;
-use crate::ticket::Presence;
-use crate::time::Time;
+use crate::queue::ticket::Presence;
+use crate::types::time::Time;
 
 impl Target {
     /// Checks on the next caller, a lapse after its time; false if there is none. Nobody is away. If the caller is late,

@@ -3,8 +3,8 @@
 use super::{Ask, Target};
 use crate::calls::{Admission, AdmissionState};
 use crate::estimate::Bounds;
-use crate::lines::Among;
-use crate::time::Time;
+use crate::queue::Among;
+use crate::types::time::Time;
 use crate::{Explanation, Holds, KnownAdmission, TargetName, TargetView};
 
 impl Target {

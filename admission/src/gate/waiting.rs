@@ -8,9 +8,9 @@ use super::Target;
 use super::ask::{Ask, Claim};
 use crate::calls::{AdmissionKey, AdmissionState, AskId};
 use crate::limits::{BUSY_BURST_HORIZONS, EXPIRE_MAX, EXPIRE_MIN, LAPSE_HORIZONS};
-use crate::lines::{Queue, QueueKey};
-use crate::ticket::{Presence, Ticket};
-use crate::time::Time;
+use crate::queue::ticket::{Presence, Ticket};
+use crate::queue::{Queue, QueueKey};
+use crate::types::time::Time;
 use crate::{Micros, Rules};
 
 const _: () = assert!(

@@ -1,13 +1,13 @@
 //! The record of one grant.
 
 use crate::calls::AdmissionKey;
-use crate::codec::{Canonical, DecodeError, Reader, Writer};
+use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer};
 use crate::estimate::Charge;
-use crate::lines::QueueKey;
 use crate::meters::Start;
-use crate::ticket::Place;
-use crate::time::Time;
-use crate::units::Share;
+use crate::queue::QueueKey;
+use crate::queue::ticket::Place;
+use crate::types::time::Time;
+use crate::types::units::Share;
 
 /// A live grant.
 #[derive(Debug, PartialEq, Eq)]

@@ -3,12 +3,12 @@
 //! A grant's id is the log index and offset of its ask. Most log entries create many grants, which end at
 //! about the same time, so they are stored together per log entry.
 //!
-//! A [checkpoint](crate::checkpoint) copies the grants of one moment, a few log entries at a time. All
+//! A [checkpoint](crate::encoding::checkpoint) copies the grants of one moment, a few log entries at a time. All
 //! changes go through this type, which copies an entry before its first change.
 
 use super::{Grant, GrantRecord};
-use crate::checkpoint::{Copied, EncodedRecords, Incremental};
-use crate::codec::{Canonical, DecodeError, Reader, Writer};
+use crate::encoding::checkpoint::{Copied, EncodedRecords, Incremental};
+use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer};
 use crate::{GrantId, Rules};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -276,7 +276,7 @@ impl Canonical for Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codec::encoded;
+    use crate::encoding::codec::encoded;
     use proptest::prelude::*;
 
     #[derive(Clone, Debug)]

@@ -3,9 +3,9 @@
 //! Units are kept by the names of their dimensions, so that they count under any later policy.
 
 use super::{Guarded, outlasting, stretched};
-use crate::codec::canonical;
+use crate::encoding::codec::canonical;
 use crate::limits::{ALONE_FOR_MAX, BRANCH_SILENCE, HOME_SILENCE, LEASE};
-use crate::time::Time;
+use crate::types::time::Time;
 use crate::{
     Amounts, BranchId, DimensionName, Kind, Limit, LoanView, Micros, Policy, RegionName, Renew,
 };

@@ -4,10 +4,10 @@
 //! at any time until its date, and a full bucket gains nothing meanwhile. So its units are set aside from its start,
 //! and begin to flow back only from its date. Other callers lose just those units, not the time.
 
-use super::guard::Start;
+use super::margin::Start;
 use super::meter::{Meter, Need};
 use crate::Micros;
-use crate::time::Time;
+use crate::types::time::Time;
 
 /// Dates are rounded up to this, so that a bucket has at most 2 750 of them: a horizon and a reply window.
 const DATE_STEP: Micros = 4_000;

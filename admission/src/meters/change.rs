@@ -3,8 +3,8 @@
 use super::{Meter, Meters, NO_SLOT, Retired};
 use crate::estimate::Cost;
 use crate::limits::LIMITS_MAX;
-use crate::time::Time;
-use crate::units::Slots;
+use crate::types::time::Time;
+use crate::types::units::Slots;
 use crate::{EnforcedBy, InitialUse, Kind, Limit, Micros, Policy, ProviderCounts, Rules};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

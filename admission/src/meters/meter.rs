@@ -1,14 +1,14 @@
 //! Tracks the use of one limit: its guard, its pacer and, for a sliding limit, its log.
 
-use super::guard::{Guard, Start};
+use super::margin::{Guard, Start};
 use super::pacer::Pacer;
 use super::window::Window;
-use crate::codec::canonical;
+use crate::encoding::codec::canonical;
 use crate::estimate::Cost;
 use crate::limits::{BUSY_BURST_HORIZONS, PACED_PERIOD_MAX, RECALL_TAKES, UNITS_MAX};
 use crate::loans::Guarded;
-use crate::time::{Time, nanos};
-use crate::units::Share;
+use crate::types::time::{Time, nanos};
+use crate::types::units::Share;
 use crate::{Kind, Limit, Micros, Policy, ProviderCounts, Rules};
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 pub(super) struct Meter {
     /// The limit.
     pub(super) limit: Limit,
-    /// Index of its dimension in [`Units`](crate::units::Units).
+    /// Index of its dimension in [`Units`](crate::types::units::Units).
     pub(super) slot: usize,
     /// Its guard.
     pub(super) guard: Guard,

@@ -6,9 +6,9 @@
 //! have overflowed. A sliding limit refunds all, because its log bounds what starts. With estimated costs, most of its
 //! cap would be lost otherwise.
 
-use crate::codec::{Canonical, DecodeError, Reader, Writer, canonical};
+use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
 use crate::limits::{PACER_MARKS_MAX, PERIOD_MAX};
-use crate::time::{Time, nanos};
+use crate::types::time::{Time, nanos};
 use std::collections::VecDeque;
 
 /// A start, and how far its credit was below the burst.

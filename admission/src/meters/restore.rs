@@ -4,7 +4,7 @@ use super::Meters;
 use crate::Micros;
 use crate::estimate::Cost;
 use crate::limits::HORIZON_MAX;
-use crate::time::Time;
+use crate::types::time::Time;
 
 impl Meters {
     /// Counts a whole cap on top of the recorded use, in every limit with a period of at most `per_max`.

@@ -1,10 +1,10 @@
 //! The log of a sliding limit: units started within the last guarded period.
 
 use crate::Micros;
-use crate::codec::{Canonical, DecodeError, Reader, Writer, canonical};
+use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
 use crate::estimate::Cost;
 use crate::planted::Bug;
-use crate::time::Time;
+use crate::types::time::Time;
 use std::collections::VecDeque;
 
 /// Buckets per period. A start counts for at most 1/256 of the period too long.

@@ -2,7 +2,7 @@
 
 use super::State;
 use super::resolve::Digester;
-use crate::time::Time;
+use crate::types::time::Time;
 use crate::{DimensionName, GrantId, Operation, TargetName};
 
 impl State {

@@ -1,7 +1,7 @@
-//! [Checkpoints](crate::checkpoint) of the whole state.
+//! [Checkpoints](crate::encoding::checkpoint) of the whole state.
 
 use super::State;
-use crate::codec::{Canonical, Writer, encoded, transient};
+use crate::encoding::codec::{Canonical, Writer, encoded, transient};
 use crate::gate::TargetCopy;
 use crate::{Rules, TargetName};
 

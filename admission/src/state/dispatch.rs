@@ -2,8 +2,8 @@
 
 use super::resolve::{Digests, ask_of, check_admit, check_id, rank_of, settled};
 use crate::gate::{Account, CallEnd, Target, Ungated};
-use crate::lines::Member;
-use crate::time::Time;
+use crate::queue::Member;
+use crate::types::time::Time;
 use crate::{
     Admit, AdmitOutcome, AskName, Extend, GrantId, Operation, Outcome, Refusal, Release, Report,
     Rules,

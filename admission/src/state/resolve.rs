@@ -2,13 +2,13 @@
 //! target's policy.
 
 use crate::calls::{AdmissionKey, AskId};
+use crate::collections::hash::{Fold, keyed};
 use crate::estimate::Bounds;
 use crate::gate::{Ask, Target};
-use crate::hash::{Fold, keyed};
 use crate::limits::{ADMISSION_ID_BYTES_MAX, CALLER_DURATION_MAX, DIMENSIONS_MAX};
-use crate::lines::{Member, QueueKey, Rank};
-use crate::owner::Owner;
-use crate::units::{Known, Units};
+use crate::queue::{Member, QueueKey, Rank};
+use crate::types::owner::Owner;
+use crate::types::units::{Known, Units};
 use crate::{
     Admit, Amounts, DimensionName, Estimate, Operation, Principal, PriorityName, Refusal, Rules,
     TenantName,

@@ -1,8 +1,8 @@
-//! The targets of a state by name, with their part in a [checkpoint](crate::checkpoint).
+//! The targets of a state by name, with their part in a [checkpoint](crate::encoding::checkpoint).
 //!
 //! All changes go through this module, so that a checkpoint can copy a target before it changes.
 
-use crate::codec::{Canonical, DecodeError, Reader, Writer};
+use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer};
 use crate::gate::{Target, TargetCopy};
 use crate::{Rules, TargetName};
 use std::collections::BTreeMap;

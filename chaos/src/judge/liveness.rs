@@ -3,7 +3,7 @@
 use super::ledger::{Ledger, Ledgers};
 use super::sends::{admission_of, grant_of};
 use super::{Check, Findings, Run};
-use crate::history::Pass;
+use crate::kit::history::Pass;
 use crate::workload::record::{Exchange, Expect, micros};
 use crate::workload::targets::TENANTS;
 use weir_admission::limits::RELEASED_MEMORY;

@@ -1,6 +1,6 @@
 //! The checks that need only what callers and provider saw, and so also serve runs with real processes.
 
-use crate::history::{Arrival, End, GrantName, History, Pass};
+use crate::kit::history::{Arrival, End, GrantName, History, Pass};
 use std::collections::BTreeMap;
 use std::fmt;
 

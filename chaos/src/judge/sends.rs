@@ -3,7 +3,7 @@
 use super::ledger::{Admission, Charge, Ledger, Ledgers};
 use super::logs::Position;
 use super::{Check, Findings, Promises, Run, Violation, judge};
-use crate::history::{End, Pass};
+use crate::kit::history::{End, Pass};
 use crate::workload::record::{Call, Sent, micros};
 use crate::workload::targets::{LOCAL_SHARE_PPM, UNGATED_AFTER};
 use weir_admission::limits::RELEASED_MEMORY;

@@ -1,7 +1,7 @@
 //! A client in one mode, whose callers note every decision.
 
 use super::{CALLERS, LOCAL_SHARE, LOOK_EVERY, Outage, Seen};
-use crate::overload::{self, PRIORITY};
+use crate::load::overload::{self, PRIORITY};
 use anyhow::{Context, bail};
 use std::ops::Range;
 use std::time::Duration;

@@ -1,8 +1,9 @@
 //! The two clusters that are measured: one of processes, one simulated. Both have one shard and default timeouts.
 
 use super::{MEASURE_MAX, Nodes, Outage, Seen, measure};
+use crate::kit::cluster;
+use crate::sim;
 use crate::sim::{ClusterOptions, NodeId};
-use crate::{cluster, sim};
 use anyhow::anyhow;
 use std::path::Path;
 use std::time::Duration;

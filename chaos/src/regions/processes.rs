@@ -4,7 +4,7 @@ use super::figures::Starts;
 use super::fleet::Fleet;
 use super::plan::{Fault, Layout, Plan, Region, TARGET};
 use super::relay::{self, Relay};
-use crate::cluster::{Cluster, Port};
+use crate::kit::cluster::{Cluster, Port};
 use anyhow::{bail, ensure};
 use futures::future::try_join_all;
 use std::path::Path;

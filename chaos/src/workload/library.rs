@@ -2,7 +2,7 @@
 
 use super::scene::{CallId, Scene, until};
 use super::targets::{BATCH, LARGE, LOCAL_SHARE_PPM, REQUESTS, SMALL, Tenant, UNGATED_AFTER};
-use crate::history::{End, Pass};
+use crate::kit::history::{End, Pass};
 use crate::sim::connector;
 use std::rc::Rc;
 use std::time::Duration;

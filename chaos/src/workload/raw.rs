@@ -5,7 +5,7 @@ use super::nodes::Nodes;
 use super::record::{Expect, Request, micros};
 use super::scene::{CallId, Scene};
 use super::targets::{LARGE, TENANTS, TOKENS};
-use crate::history::{Costs, End, Pass};
+use crate::kit::history::{Costs, End, Pass};
 use std::iter::repeat_with;
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! What the callers of a simulated run saw. Times are microseconds of simulated time, unless they say otherwise.
 
-use crate::history::{self, Arrival, End, History};
+use crate::kit::history::{self, Arrival, End, History};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};

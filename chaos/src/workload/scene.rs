@@ -4,7 +4,7 @@ use super::Setting;
 use super::provider::Provider;
 use super::record::{Call, Exchange, Expect, Moment, Record, Reply, Request, Sent, micros, now_us};
 use super::targets::{REQUESTS, Targets, Tenant};
-use crate::history::{Arrival, Costs, End, Pass};
+use crate::kit::history::{Arrival, Costs, End, Pass};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};

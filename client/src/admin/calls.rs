@@ -1,11 +1,11 @@
 //! The requests of a worker, one at a time and as they are answered, for tools that show them.
 
 use super::target_name;
-use crate::failure::Failure;
 use crate::limits::{ANSWER_BYTES_MAX, SHOWN_WINDOW_MARGIN, SHOWN_WINDOW_ROUND_TRIPS};
 use crate::lock::lock;
-use crate::rpc::Rpc;
 use crate::shared::Destination;
+use crate::transport::failure::Failure;
+use crate::transport::rpc::Rpc;
 use crate::{Channel, Client, Error, wire};
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;

@@ -1,6 +1,6 @@
 //! Requests about members and placement.
 
-use crate::rpc::Rpc;
+use crate::transport::rpc::Rpc;
 use crate::{Client, Error, wire};
 
 /// A change returns once it is decided, with the cluster as it is then; [`Client::members`] shows how replicas move

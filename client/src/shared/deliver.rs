@@ -2,11 +2,11 @@
 
 use super::Shared;
 use crate::Error;
-use crate::failure::{Cause, Failure};
 use crate::options::Timeout;
-use crate::retry::{Next, Purpose, RetryState};
-use crate::rpc::Rpc;
-use crate::shard_table::ShardKey;
+use crate::routing::shard_table::ShardKey;
+use crate::transport::failure::{Cause, Failure};
+use crate::transport::retry::{Next, Purpose, RetryState};
+use crate::transport::rpc::Rpc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::{ShardId, TargetName};

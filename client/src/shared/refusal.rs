@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// The name of a refusal that holds for all calls.
 const ALL: &str = "";
 
-/// The recent [unconfirmed](crate::failure::Cause::Unconfirmed) refusals.
+/// The recent [unconfirmed](crate::transport::failure::Cause::Unconfirmed) refusals.
 #[derive(Default)]
 pub(crate) struct Refusals {
     /// True while there is one for [`ALL`]. Spares every answer the lock.

@@ -1,11 +1,11 @@
 //! Sends the requests of workers to their region's branch. A client without a region does none of this.
 
 use super::Shared;
-use crate::failure::{Cause, Failure};
 use crate::lock::lock;
-use crate::route::Address;
-use crate::rpc::Rpc;
-use crate::shard_table::ShardKey;
+use crate::routing::leaders::Address;
+use crate::routing::shard_table::ShardKey;
+use crate::transport::failure::{Cause, Failure};
+use crate::transport::rpc::Rpc;
 use tokio::time::Instant;
 
 impl Shared {

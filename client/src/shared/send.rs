@@ -1,16 +1,16 @@
 //! One try at one node, and what it teaches about routes, connections and outages.
 
 use super::Shared;
-use crate::connections::Timed;
-use crate::failure::{Cause, Failure, Silence};
 use crate::limits::{
     FAIR_TRY_MIN, FULL_TRIES_OTHER_NODE, PENALTY_BROKEN, PENALTY_TIMEOUT, TRY_STRETCH_MAX,
 };
 use crate::lock::lock;
 use crate::options::Timeout;
-use crate::route::{Address, RoutesError};
-use crate::rpc::Rpc;
-use crate::shard_table::ShardKey;
+use crate::routing::leaders::{Address, RoutesError};
+use crate::routing::shard_table::ShardKey;
+use crate::transport::connections::Timed;
+use crate::transport::failure::{Cause, Failure, Silence};
+use crate::transport::rpc::Rpc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ use weir_admission::ShardId;
 use weir_proto::v1::{RoutesRequest, RoutesResponse};
 
 impl Shared {
-    /// Measures the round trip to a node, see [`crate::distance`]. A failure adds nothing to the timeout before it.
+    /// Measures the round trip to a node, see [`crate::routing::distance`]. A failure adds nothing to the timeout before it.
     pub(crate) async fn measure(&self, node: &Address, shard: ShardKey) {
         let sent_at = Instant::now();
         let sent = self

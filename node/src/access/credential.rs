@@ -1,7 +1,7 @@
 //! What a call presents to prove who makes it.
 
 use super::token::TokenHash;
-use crate::tls::Presented;
+use crate::net::tls::Presented;
 use http::header::AUTHORIZATION;
 use weir_proto::error::{Reason, WireError};
 use weir_raft::NodeId;

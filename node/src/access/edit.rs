@@ -1,14 +1,14 @@
 //! Changes of the policy, with every check.
 
 use super::credential::Credential;
-use super::methods::CLUSTER_ADMIN;
+use super::grpc::methods::CLUSTER_ADMIN;
 use super::policy::{Account, Policy, Token};
 use super::rights::{Patterns, Rights, Role, Tenants};
 use super::token::TokenHash;
 use super::verifier::Verifier;
 use super::{stored, view};
-use crate::desk::error::malformed;
 use crate::limits::{ACCESS_BYTES_MAX, ACCESS_NAMES_MAX, PRINCIPAL_TOKENS_MAX};
+use crate::request::error::malformed;
 use std::sync::Arc;
 use weir_admission::{NameError, Principal, TenantName};
 use weir_proto::error::{Reason, WireError};

@@ -1,10 +1,10 @@
 //! The policy as a value: who gets in, which changes are refused, and its bytes.
 
 use super::credential::Credential;
-use super::methods::{CLIENT, Need};
+use super::grpc::methods::{CLIENT, Need};
 use super::*;
 use crate::limits::{ACCESS_BYTES_MAX, ACCESS_NAMES_MAX, PRINCIPAL_TOKENS_MAX};
-use crate::tls::Presented;
+use crate::net::tls::Presented;
 use proptest::prelude::*;
 use weir_proto::error::Reason;
 use weir_proto::v1::change_access_request::Change;

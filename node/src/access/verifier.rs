@@ -1,12 +1,12 @@
 //! Decides who a caller is, and whether it may call a method.
 
+use super::caller::Pass;
 use super::credential::Credential;
-use super::methods::Need;
-use super::pass::Pass;
+use super::grpc::methods::Need;
 use super::policy::{Account, Policy};
 use super::token::TokenHash;
-use crate::desk::error::internal;
-use crate::tls::Presented;
+use crate::net::tls::Presented;
+use crate::request::error::internal;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_admission::Principal;

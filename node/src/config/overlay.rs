@@ -3,7 +3,8 @@
 use super::settings::Settings;
 use super::{Config, DEFAULT_CONFIG, Provenance, Purpose, otel};
 use crate::limits::TOML_FILE_BYTES_MAX;
-use crate::{file_arg, list, toml_text};
+use crate::process::file_arg;
+use crate::text::{list, toml_text};
 use serde::Deserialize as _;
 use serde::de::{IgnoredAny, IntoDeserializer as _};
 use std::collections::BTreeMap;

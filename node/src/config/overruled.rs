@@ -1,7 +1,7 @@
 //! What a configuration says, but the cluster decides. Each such key causes a warning that says what counts instead.
 
 use super::{Config, Provenance};
-use crate::plural::{counted, named};
+use crate::text::plural::{counted, named};
 use weir_proto::address::{Address, bracketed, is_same};
 use weir_raft::backup::Head;
 use weir_raft::catalog::{Catalog, Profile};

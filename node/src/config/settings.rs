@@ -7,7 +7,7 @@ use super::address::Addresses;
 use super::founding::{self, Purpose};
 use super::membership::MembershipConfig;
 use super::{
-    Config, DEFAULT_CONFIG, HistoryConfig, LogConfig, Member, TlsConfig, TraceConfig, home, rule,
+    Config, DEFAULT_CONFIG, HistoryConfig, LogConfig, Member, TlsConfig, TraceConfig, rule, tilde,
 };
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -77,7 +77,7 @@ impl Settings {
         mut warn: impl FnMut(String),
     ) -> Result<Config, (String, String)> {
         let node = NodeId(self.node.id);
-        let data_dir = home::expand(&self.node.data_dir, &mut warn)
+        let data_dir = tilde::expand(&self.node.data_dir, &mut warn)
             .map_err(|rule| ("node.data_dir".to_owned(), rule))?;
         let contents = match purpose {
             Purpose::Serve => Contents::read(&RealDisk, &data_dir),

@@ -1,6 +1,6 @@
 //! The section `[tls]`.
 
-use super::{home, rule};
+use super::{rule, tilde};
 use serde::Deserialize;
 use std::path::PathBuf;
 
@@ -46,7 +46,7 @@ impl TlsConfig {
                 "must be set: TLS needs ca, cert and key".into()
             })?;
             // Its warning is about directories.
-            *file = home::expand(file, drop).map_err(|rule| (key.to_owned(), rule))?;
+            *file = tilde::expand(file, drop).map_err(|rule| (key.to_owned(), rule))?;
             *file = weir_tls::stdin_if_dash(file);
         }
         Ok(Some(self))

@@ -5,10 +5,10 @@
 
 use crate::config::{Config, Member};
 use crate::limits::{CONNECTIONS_MAX, STOP_WITHIN};
-use crate::listen::{BindError, bind, tcp};
-use crate::metrics::SpanMetrics;
+use crate::net::listen::{BindError, bind, tcp};
+use crate::request::shards::Shards;
 use crate::server::{Ended, Parts, Server};
-use crate::shards::Shards;
+use crate::telemetry::metrics::SpanMetrics;
 use std::future::pending;
 use std::io;
 use std::thread::JoinHandle;

@@ -29,7 +29,7 @@ use self::store::Row;
 use self::store_worker::StoreWorker;
 use crate::config::HistoryConfig;
 use crate::limits::{HISTORY_CLOSE_WITHIN, HISTORY_COMMANDS_MAX};
-use crate::metrics::HistoryMetrics;
+use crate::telemetry::metrics::HistoryMetrics;
 use std::path::PathBuf;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -2,9 +2,9 @@
 
 use super::counts::{Counts, Key, Minute};
 use super::{Recorder, Shared};
-use crate::batch::Propose;
-use crate::branch::Source;
-use crate::metrics::{EstimateMetrics, Measured};
+use crate::region::branch::Source;
+use crate::request::batch::Propose;
+use crate::telemetry::metrics::{EstimateMetrics, Measured};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use weir_admission::{

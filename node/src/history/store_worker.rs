@@ -12,7 +12,7 @@ use crate::limits::{
     HISTORY_BATCH_MAX, HISTORY_INTERVAL, HISTORY_MINUTES_MAX, HISTORY_REOPEN,
     HISTORY_REOPEN_IN_USE, HISTORY_TRIM_BATCHES_MAX,
 };
-use crate::metrics::HistoryMetrics;
+use crate::telemetry::metrics::HistoryMetrics;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -3,27 +3,30 @@
 //! `read` checks **everything** that can be checked without the state, so that later code need not; an error lists
 //! all invalid fields. `answer` converts an outcome into a response or an error.
 
-pub mod admit;
+pub(crate) mod admin;
 mod amounts;
-pub mod cancel;
-pub mod explain;
-pub mod extend;
+pub(crate) mod call;
 mod fields;
 mod grant;
-pub mod history;
 mod labels;
-pub mod link;
 mod map;
 mod outcome;
-pub mod page;
-pub mod policy;
-pub mod release;
-pub mod renew;
-pub mod report;
-pub mod session;
-pub mod target;
 mod violations;
-mod weights;
+
+// The paths by which other crates know these modules.
+pub use admin::explain;
+pub use admin::history;
+pub use admin::page;
+pub use admin::policy;
+pub use admin::target;
+pub use call::admit;
+pub use call::cancel;
+pub use call::extend;
+pub use call::link;
+pub use call::release;
+pub use call::renew;
+pub use call::report;
+pub use call::session;
 
 pub use labels::labels_digest;
 pub(crate) use map::Map;

@@ -38,7 +38,7 @@ impl Answers {
         self.fields.message(1, answer);
     }
 
-    /// Appends what [`convert::admit::answer`](crate::convert::admit::answer) makes of an admission.
+    /// Appends what [`convert::admit::answer`](crate::convert::call::admit::answer) makes of an admission.
     pub fn push_admitted(&mut self, sequence: u64, admitted: &Admitted, shard: ShardId) {
         // Every field is named, so that a new one cannot be forgotten.
         let Admitted {

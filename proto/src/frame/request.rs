@@ -3,7 +3,7 @@
 use super::reader::{Entries, Value, fields, label, once, only, text, units};
 use super::{AskNumbers, Encoded};
 use crate::convert::Caller;
-use crate::convert::admit::{AskFields, read_fields};
+use crate::convert::call::admit::{AskFields, read_fields};
 use crate::name_cache::NameCache;
 use crate::v1::{self, session_operation::Operation, session_request};
 use prost::{DecodeError, Message};

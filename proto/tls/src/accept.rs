@@ -1,12 +1,13 @@
 //! A node's side of a handshake.
 
-use crate::authorities::{CRYPTO, Verified};
 use crate::callers::{Callers, Noted};
 use crate::certificate::{Validity, parse};
 use crate::files::Loaded;
 use crate::limits::{CHAIN_MAX, HANDSHAKE_WITHIN, READ_BYTES, VERIFY_EVERY};
-use crate::verifier::HasKey;
-use crate::{CertificateError, Established, H2, Holder, Tls, explain};
+use crate::verify::authorities::{CRYPTO, Verified};
+use crate::verify::explain;
+use crate::verify::verifier::HasKey;
+use crate::{CertificateError, Established, H2, Holder, Tls};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;

@@ -1,8 +1,8 @@
 //! Connected clients whose certificates are valid, but need an operator's attention.
 
 use crate::Holder;
-use crate::authorities::Verified;
 use crate::certificate::date;
+use crate::verify::authorities::Verified;
 use rustls::pki_types::UnixTime;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,7 +1,7 @@
 //! What a certificate says: whose it is, and when it is valid.
 
-use crate::constraints::permit;
 use crate::limits::{NAME_BYTES_MAX, OVERDUE_WITHIN};
+use crate::verify::constraints::permit;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use std::fmt;
 use std::sync::Arc;

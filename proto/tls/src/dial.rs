@@ -1,10 +1,11 @@
 //! Channels to nodes.
 
-use crate::authorities::CRYPTO;
 use crate::files::Loaded;
 use crate::limits::{HANDSHAKE_WITHIN, UNTRUSTED_FOR};
-use crate::verifier::IsNode;
-use crate::{Established, H2, Stream, Tls, explain};
+use crate::verify::authorities::CRYPTO;
+use crate::verify::explain;
+use crate::verify::verifier::IsNode;
+use crate::{Established, H2, Stream, Tls};
 use futures::future::BoxFuture;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;

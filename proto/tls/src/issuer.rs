@@ -1,11 +1,11 @@
 //! Signing with an authority's files, and reading what it has issued before.
 
-use crate::authorities::Authorities;
 use crate::certificate::{Certificate, date, parse};
-use crate::der::{self, BIT_STRING, SEQUENCE};
-use crate::file::File;
-use crate::item::Wanted;
-use crate::own::Pair;
+use crate::files::der::{self, BIT_STRING, SEQUENCE};
+use crate::files::item::Wanted;
+use crate::files::key_pair::Pair;
+use crate::files::source::File;
+use crate::verify::authorities::Authorities;
 use crate::{CertificateError, FileError, Holder};
 use data_encoding::BASE64;
 use rustls::SignatureScheme;

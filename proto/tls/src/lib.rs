@@ -8,33 +8,23 @@
 //! pairs a key with its chain, and `authorities` judges a chain.
 
 mod accept;
-mod authorities;
 mod callers;
 mod certificate;
-mod constraints;
-mod der;
 mod dial;
-mod explain;
-mod file;
 mod files;
 mod issuer;
-mod item;
-mod key;
 pub mod limits;
-mod own;
-mod pem;
-mod pipe;
 mod reload;
 mod stream;
-mod verifier;
+mod verify;
 
 pub use accept::Caller;
 pub use certificate::{CertificateError, Holder, node_name};
 pub use dial::Untrusted;
-pub use file::FileError;
 pub use files::Files;
+pub use files::pipe::stdin_if_dash;
+pub use files::source::FileError;
 pub use issuer::{AltName, Issued, Issuer};
-pub use pipe::stdin_if_dash;
 pub use reload::Tls;
 pub use stream::{Established, Stream};
 

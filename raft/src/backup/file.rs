@@ -14,9 +14,9 @@
 //! | | the body: the [`Head`], encoded like the catalog, or the shard's encoded state |
 
 use super::{Head, RestoreError, at, unfit};
-use crate::catalog::{Floor, GroupId, codec};
-use crate::disk::{Disk, DiskFile, Open};
 use crate::limits::{SHARDS_MAX, SNAPSHOT_BYTES};
+use crate::membership::catalog::{Floor, GroupId, codec};
+use crate::storage::disk::{Disk, DiskFile, Open};
 use bytes::{Buf, BufMut, Bytes};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};

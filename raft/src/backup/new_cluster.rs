@@ -7,13 +7,17 @@
 //! microseconds and the term that in seconds: no log grows that fast.
 
 use super::{Head, RestoreError, at, unfit, wall_us};
-use crate::catalog::{Audit, Catalog, CatalogCopy, ClusterId, Floor, Ledger, Member, codec};
-use crate::disk::DiskLock;
-use crate::known_peers::KnownPeers;
-use crate::log::{LogOptions, LogStore};
-use crate::snapshot::SnapshotStore;
+use crate::membership::bootstrap;
+use crate::membership::catalog::{
+    Audit, Catalog, CatalogCopy, ClusterId, Floor, Ledger, Member, codec,
+};
+use crate::membership::fencing::known_peers::KnownPeers;
+use crate::storage::disk::DiskLock;
+use crate::storage::identity;
+use crate::storage::log::{LogOptions, LogStore};
+use crate::storage::snapshot::SnapshotStore;
 use crate::types::{LogId, SnapshotMeta, StoredMembership, Vote};
-use crate::{Config, DirectoryId, FeatureLevel, Host, Identity, bootstrap, identity};
+use crate::{Config, DirectoryId, FeatureLevel, Host, Identity};
 use openraft::storage::RaftLogStorage;
 use openraft::vote::RaftLeaderId;
 use openraft::{BasicNode, Membership};

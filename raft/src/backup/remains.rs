@@ -2,7 +2,7 @@
 
 use super::survivor::Survivor;
 use super::{BackupFile, Head, RestoreError, unfit};
-use crate::catalog::Floor;
+use crate::membership::catalog::Floor;
 use crate::{Config, Host, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -3,11 +3,11 @@
 //! All of a log is applied, not only what the node knew to be committed: the rest may have been answered too.
 
 use super::{Head, RestoreError, at, unfit};
-use crate::catalog::{CatalogCopy, CatalogMachine};
-use crate::dismissal::Dismissal;
-use crate::log::{GroupLog, LogOptions, LogStore};
-use crate::replica::{Replica, SnapshotInterval};
-use crate::snapshot::SnapshotStore;
+use crate::membership::catalog::{CatalogCopy, CatalogMachine};
+use crate::membership::dismissal::Dismissal;
+use crate::shard::replica::{Replica, SnapshotInterval};
+use crate::storage::log::{GroupLog, LogOptions, LogStore};
+use crate::storage::snapshot::SnapshotStore;
 use crate::types::{Entry, LogId};
 use crate::{Config, DataDir, DirectoryId, Host, Identity, IdentityError};
 use futures::TryStreamExt;

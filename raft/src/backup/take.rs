@@ -2,8 +2,8 @@
 
 use super::file::Part;
 use super::{Head, wall_us};
-use crate::catalog::{AuditRecord, CatalogError, Floor, GroupId, codec};
 use crate::limits::{BACKUP_SNAPSHOT_WITHIN, SUPERVISE_EVERY, TRAIL_RECORDS};
+use crate::membership::catalog::{AuditRecord, CatalogError, Floor, GroupId, codec};
 use crate::types::{Metrics, Raft, Snapshot};
 use crate::{Group, Groups};
 use bytes::Bytes;

@@ -1,9 +1,9 @@
 //! The cluster, as one node sees it.
 
 use super::Groups;
-use crate::catalog::{CatalogHandle, Profile};
 use crate::limits::CONTACT_WITHIN;
-use crate::peer::check_certificate;
+use crate::membership::catalog::{CatalogHandle, Profile};
+use crate::transport::check_certificate;
 use crate::{FeatureLevel, Group, NodeId, PeerStatus, Raise, RaiseError, Reachability};
 use bytes::Bytes;
 use futures::future::BoxFuture;

@@ -1,8 +1,8 @@
 //! Keeps a node from leading while its disk is full.
 
 use super::Groups;
-use crate::disk::{Room, Space, SpaceReport};
 use crate::limits::{DISK_CHECK_EVERY, SUPERVISE_EVERY};
+use crate::storage::disk::{Room, Space, SpaceReport};
 use futures::future::{BoxFuture, join};
 use std::path::PathBuf;
 use std::sync::Arc;

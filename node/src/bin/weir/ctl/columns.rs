@@ -133,7 +133,7 @@ mod tests {
 
     /// The headings of all tables in a golden file: the lines in capitals.
     fn heads(file: &str) -> Vec<String> {
-        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/bin/weir/ctl/show/golden");
+        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
         let text = std::fs::read_to_string(golden.join(file)).unwrap();
         let is_heading = |line: &&str| line.starts_with(|first: char| first.is_ascii_uppercase());
         let lines = text.lines().filter(is_heading);

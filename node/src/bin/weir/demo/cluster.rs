@@ -1,6 +1,6 @@
 //! The cluster of the demo: in-process nodes, the policy, and the killing of the leader.
 
-use super::gated::Waiting;
+use super::fleet::gated::Waiting;
 use super::limits::{CLUSTER_START_MAX, POLICY_RETRY};
 use super::plan::Plan;
 use super::policy::policy;

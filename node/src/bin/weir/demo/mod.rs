@@ -1,17 +1,14 @@
 //! `weir demo`: a fleet of workers against a rate-limited API, without and with the cluster.
 //!
-//! [`provider`] is a mock LLM API that enforces requests and tokens per window ([`window`]) and records all calls
-//! ([`ledger`]); [`fleet`] runs a [`workload`] on worker slots. First the fleet only retries ([`ungated`]); then the
-//! same fleet asks a three-node cluster before each call ([`gated`]), and the leader is killed half way. That run has
+//! [`provider`] is a mock LLM API that enforces requests and tokens per window ([`provider::window`]) and records all calls
+//! ([`provider::ledger`]); [`fleet`] runs a [`fleet::workload`] on worker slots. First the fleet only retries ([`fleet::ungated`]); then the
+//! same fleet asks a three-node cluster before each call ([`fleet::gated`]), and the leader is killed half way. That run has
 //! two copies of fleet and provider: one fleet is woken, the other sleeps. The report is based on what the providers
 //! counted.
 
-mod chat;
 mod cluster;
 mod fleet;
 mod gap;
-mod gated;
-mod ledger;
 mod limits;
 mod plan;
 mod policy;
@@ -19,10 +16,6 @@ mod progress;
 mod provider;
 mod report;
 mod run;
-mod tally;
-mod ungated;
-mod window;
-mod workload;
 
 pub(crate) use plan::DemoArgs;
 pub(crate) use run::run;

@@ -1,9 +1,9 @@
 //! Arguments of the demo, and the settings shared by both runs.
 
+use super::fleet::workload::Workload;
 use super::limits::{SECONDS_MAX, SECONDS_MIN, WINDOW_MAX, WINDOW_MIN};
+use super::provider::window::WindowKind;
 use super::provider::{ProviderConfig, ProviderCounts};
-use super::window::WindowKind;
-use super::workload::Workload;
 use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -1,8 +1,8 @@
 //! The cluster's policy for the mock provider.
 
+use super::fleet::workload::Workload;
+use super::provider::window::Dimension;
 use super::provider::{ProviderConfig, ProviderCounts};
-use super::window::Dimension;
-use super::workload::Workload;
 use std::time::Duration;
 use weir_client::wire;
 

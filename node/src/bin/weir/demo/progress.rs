@@ -1,9 +1,9 @@
 //! Progress messages during a run.
 
-use super::ledger::Counts;
 use super::limits::PROGRESS_EVERY;
 use super::plan::Plan;
 use super::provider::Provider;
+use super::provider::ledger::Counts;
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::time::Duration;

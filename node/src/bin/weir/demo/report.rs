@@ -1,9 +1,9 @@
 //! The results: a JSON object, tables and a summary in words.
 
-use super::gated::Waiting;
-use super::ledger::{Counts, Second};
-use super::tally::Figures;
-use super::workload::{Workload, largest_error};
+use super::fleet::gated::Waiting;
+use super::fleet::tally::Figures;
+use super::fleet::workload::{Workload, largest_error};
+use super::provider::ledger::{Counts, Second};
 use comfy_table::{CellAlignment, Table, presets};
 use serde::Serialize;
 use std::fmt::Write as _;
@@ -354,7 +354,7 @@ fn percent(part: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::demo::ledger::Account;
+    use crate::demo::provider::ledger::Account;
 
     /// Ten seconds with `per_s` calls of ten tokens for each class per second, except in second 5.
     fn measured(per_s: [u64; 3], failover: Option<Range<usize>>) -> Measured {

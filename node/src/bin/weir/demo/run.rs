@@ -1,16 +1,16 @@
 //! Runs the demo: once with retries only, once through the cluster, then the report.
 
-use super::chat::Chat;
 use super::cluster::Cluster;
+use super::fleet::chat::Chat;
+use super::fleet::gated::{Gated, Waiting};
+use super::fleet::ungated::Ungated;
 use super::fleet::{Activity, Fleet};
 use super::gap::GapWatch;
-use super::gated::{Gated, Waiting};
 use super::limits::DRAIN_MAX;
 use super::plan::{DemoArgs, Plan};
 use super::progress::report_until_end;
 use super::provider::Provider;
 use super::report::{Failover, Measured, Report, wrapped};
-use super::ungated::Ungated;
 use crate::output;
 use anyhow::Context as _;
 use std::sync::Arc;

@@ -1,16 +1,16 @@
 //! Tests the mock provider over real HTTP, and both kinds of fleet against it.
 
-use super::chat::{Chat, Reply};
 use super::cluster::Cluster;
+use super::fleet::chat::{Chat, Reply};
+use super::fleet::gated::Waiting;
+use super::fleet::workload::Workload;
 use super::fleet::{Activity, Call, Fleet, Step};
-use super::gated::Waiting;
 use super::limits::DRAIN_MAX;
 use super::plan::Plan;
+use super::provider::window::WindowKind;
 use super::provider::{Provider, ProviderConfig, ProviderCounts};
 use super::report::{Failover, Measured, Report, wrapped};
 use super::run::{GatedRun, run_ungated};
-use super::window::WindowKind;
-use super::workload::Workload;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -9,7 +9,7 @@ use weir_proto::v1::admit_response::Decision;
 
 pub(super) fn check(name: &str, actual: &str) {
     let file = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("src/bin/weir/ctl/show/golden")
+        .join("tests/golden")
         .join(name);
     if std::env::var("WEIR_GOLDEN").is_ok_and(|mode| mode == "write") {
         std::fs::write(&file, actual).unwrap();

@@ -1,0 +1,377 @@
+//! The rules of a branch: a node that serves its region's workers for a target whose *home*, the leader of its shard,
+//! is far away.
+//!
+//! Every call is asked for at home, so one line orders the whole fleet. A *block* hides the way there: a call that
+//! fits into it starts at once and is *owed* until its grant arrives. Home counts the block as used. A branch that is
+//! cut off may go on *alone* with what it used before, and reports those calls afterwards.
+//!
+//! A [`Branch`] sends nothing and reads no clock. Its stamps come from any monotonic clock of its node: only their
+//! differences matter.
+
+mod alone;
+mod debts;
+mod recent;
+mod reports;
+mod tenants;
+mod terms;
+
+use crate::limits::{BRANCH_IDLE, BRANCH_WINDOW_MAX, RENEW_EVERY, RENEWAL_WINDOW, RETRY_IN_MIN};
+use crate::types::time::Time;
+use crate::{
+    Admit, AdmitOutcome, Admitted, Amounts, AskName, BranchId, Deferred, GrantId, Lent, Micros,
+    Operation, Outcome, Policy, RegionName, Renew, Report, Stamp, TargetName,
+};
+use alone::Alone;
+use debts::Debts;
+use recent::Recent;
+use reports::Reports;
+use tenants::Tenants;
+use terms::Terms;
+
+pub use debts::Debt;
+
+/// Who answers an ask.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// The call starts on the block. Ask home for it until it is [granted](Branch::repay): without a deadline, and
+    /// with the answer's reply window as `answer_within`.
+    Block {
+        /// What the call owes.
+        debt: Debt,
+        /// The answer for the worker. It has no grant id.
+        admitted: Admitted,
+    },
+    /// Ask home, and [pass on](Branch::answered) its answer.
+    Home,
+    /// The branch has decided alone. A grant is [settled here](Branch::settle_alone), and home does not know its id.
+    /// If home was asked for an admitted call before, cancel that ask.
+    Alone(AdmitOutcome),
+}
+
+/// One node's branch for one target.
+#[derive(Debug)]
+pub struct Branch {
+    target: TargetName,
+    id: BranchId,
+    region: RegionName,
+    /// The latest ask of a worker: when it came, and its cost.
+    asked: Option<(Time, Amounts)>,
+    /// The newest renewal.
+    sent: Option<Sent>,
+    /// The answer in use.
+    terms: Option<Terms>,
+    debts: Debts,
+    tenants: Tenants,
+    recent: Recent,
+    alone: Option<Box<Alone>>,
+    reports: Reports,
+}
+
+/// A renewal that was sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Sent {
+    number: u64,
+    at: Time,
+    /// True if it gives the loan back.
+    is_last: bool,
+}
+
+/// Calls.
+impl Branch {
+    /// A branch without a block. It begins to renew with the first ask.
+    pub fn new(target: TargetName, id: BranchId, region: RegionName) -> Branch {
+        Branch {
+            target,
+            id,
+            region,
+            asked: None,
+            sent: None,
+            terms: None,
+            debts: Debts::default(),
+            tenants: Tenants::default(),
+            recent: Recent::default(),
+            alone: None,
+            reports: Reports::new(id),
+        }
+    }
+
+    /// Routes a worker's ask. Dry runs and invalid asks go home.
+    ///
+    /// It does not recognise calls on the block: [cancel the debt](Branch::cancel_debt) of one that asks again with a
+    /// higher number, and do not pass on duplicates.
+    pub fn ask(&mut self, now: Stamp, admit: &Admit) -> Route {
+        if admit.dry_run || crate::state::check_admit(admit).is_err() {
+            return Route::Home;
+        }
+        let time = Time::from(now);
+        let charge = self
+            .terms
+            .as_ref()
+            .and_then(|terms| terms.charge(admit, self.tenants.last_charge(admit)));
+        self.asked = Some((time, charge.as_ref().unwrap_or(&admit.cost).clone()));
+        if let Some(outcome) = self.ask_alone(now, admit) {
+            return Route::Alone(outcome);
+        }
+        charge
+            .and_then(|charge| self.borrow(time, admit, charge))
+            .unwrap_or(Route::Home)
+    }
+
+    fn borrow(&mut self, now: Time, admit: &Admit, charged: Amounts) -> Option<Route> {
+        let terms = self.terms.as_ref()?;
+        self.debts.settle(now);
+        let fits = charged.iter().all(|(dimension, units)| {
+            let owed = self.debts.owed(dimension).saturating_add(units);
+            owed <= terms.usable(now, &admit.priority, dimension)
+        });
+        // A call must not overtake those of its own tenant and priority.
+        if !fits || self.tenants.waits(now, admit) {
+            return None;
+        }
+        let debt = self.debts.add(now, charged.clone())?;
+        let admitted = Admitted {
+            grant: None,
+            start_in: 0,
+            reply_window: window(terms, admit),
+            confirm_after: 0,
+            charged,
+            policy_version: terms.policy_version(),
+        };
+        Some(Route::Block { debt, admitted })
+    }
+
+    /// Takes note of home's grant for a call on the block. The block is restored at the grant's start, however late the
+    /// answer is. The grant must answer the newest ask that was sent for the call, since any later one undoes it.
+    pub fn repay(&mut self, now: Stamp, debt: Debt, admit: &Admit, grant: &Admitted) {
+        let now = Time::from(now);
+        self.debts.repay_at(debt, now.after(grant.start_in));
+        self.tenants.charged(now, admit, &grant.charged);
+    }
+
+    /// Restores the block for a call that was certainly not sent. No effect if it is no longer owed.
+    pub fn cancel_debt(&mut self, debt: Debt) {
+        self.debts.remove(debt);
+    }
+
+    /// Ends and returns the debts of calls so old that no limit counts them. Cancel their asks at home.
+    pub fn expire_debts(&mut self, now: Stamp) -> Vec<Debt> {
+        let now = Time::from(now);
+        self.debts.settle(now);
+        let made_by = self
+            .terms
+            .as_ref()
+            .and_then(|terms| now.checked_before(terms.owed_for()));
+        made_by.map_or_else(Vec::new, |made_by| self.debts.expire(made_by))
+    }
+
+    /// Takes note of home's answer to an ask that was routed [there](Route::Home).
+    pub fn answered(&mut self, now: Stamp, admit: &Admit, outcome: &AdmitOutcome) {
+        if !admit.dry_run {
+            self.tenants.answered(now.into(), admit, outcome);
+        }
+    }
+
+    /// The answer for a worker whose ask home does not answer, if the branch is about to go on alone. Otherwise the
+    /// worker has to learn that nobody decides.
+    pub fn unanswered(&self, now: Stamp) -> Option<Deferred> {
+        let terms = self.terms.as_ref().filter(|_| self.reports.is_empty())?;
+        let wait = terms.alone_during()?.start.since(now.into());
+        (wait > 0).then(|| Deferred {
+            // Home may be back sooner.
+            retry_in: wait.clamp(RETRY_IN_MIN, RENEW_EVERY),
+            earliest_in: 0,
+            place: 0,
+            limit: None,
+            place_until: 0,
+            ticket: None,
+            policy_version: terms.policy_version(),
+        })
+    }
+
+    /// Takes note that a worker no longer waits for a call.
+    pub fn cancelled(&mut self, ask: &AskName) {
+        self.tenants.stop_waiting(&ask.tenant, &ask.admission_id);
+    }
+
+    /// Takes note, once, of a call that home has granted and the provider has served. It was told to start at `start`,
+    /// within `reply_window`, and `used` is its charge as corrected by its release. These calls are what the branch may
+    /// replace when it is alone.
+    pub fn completed(&mut self, start: Stamp, reply_window: Micros, used: &Amounts) {
+        if let Some(policy) = self.policy().filter(|policy| policy.alone_for > 0) {
+            let used = terms::limited(policy, |dimension| used.get(dimension).unwrap_or(0));
+            self.recent.add(start.into(), reply_window, &used);
+        }
+    }
+
+    /// Stops using the block until the next answer from home: after a 429, or if home refuses a renewal.
+    pub fn suspend(&mut self) {
+        if let Some(terms) = &mut self.terms {
+            terms.give_up_block();
+        }
+    }
+}
+
+/// The loan.
+impl Branch {
+    /// The renewal to send now, if one is due. Send it once, and call this several times per [`RENEW_EVERY`].
+    pub fn renew(&mut self, now: Stamp) -> Option<Renew> {
+        let time = Time::from(now);
+        if self
+            .sent
+            .is_some_and(|sent| time < sent.at.after(RENEW_EVERY))
+        {
+            return None;
+        }
+        self.debts.settle(time);
+        self.tenants.expire(time);
+        if self.call(time).is_none() {
+            self.close();
+        }
+        if self.is_finished(now) {
+            return None;
+        }
+        self.follow_silence(now);
+        let terms = self.terms.as_ref();
+        let renew = Renew {
+            target: self.target.clone(),
+            branch: self.id,
+            region: self.region.clone(),
+            number: self.sent.map_or(0, |sent| sent.number).saturating_add(1),
+            answered: terms.map_or(0, |terms| terms.renewal().number),
+            policy_version: terms.map_or(0, Terms::policy_version),
+            call: self.call(time).cloned().unwrap_or_default(),
+            holds: terms.map_or_else(Amounts::default, |terms| terms.holds(time, &self.debts)),
+            used: terms.map_or_else(Vec::new, |terms| self.recent.used(time, terms.policy())),
+            alone: self.alone.is_some() || !self.reports.is_empty(),
+        };
+        self.sent = Some(Sent {
+            number: renew.number,
+            at: time,
+            is_last: !self.has_work(time),
+        });
+        Some(renew)
+    }
+
+    /// Takes home's answer to a renewal, and stops deciding alone. False if it is ignored: it is late, or a newer
+    /// renewal has told home what the branch holds.
+    pub fn lent(&mut self, now: Stamp, lent: Lent) -> bool {
+        let awaited = |sent: &Sent| {
+            sent.number == lent.number && Time::from(now) < sent.at.after(RENEWAL_WINDOW)
+        };
+        let Some(sent) = self.sent.filter(awaited) else {
+            return false;
+        };
+        if let Some((old, new)) = self.policy().zip(lent.policy.as_ref())
+            && old.limits != new.limits
+        {
+            // Home may not count these starts in the new limits.
+            self.recent = Recent::default();
+        }
+        self.terms = Terms::new(sent, lent, self.terms.take());
+        self.alone = None;
+        self.terms.is_some()
+    }
+
+    /// Starts nothing more, and gives the loan back with the next renewals. An ask opens the branch again. It closes by
+    /// itself after [`BRANCH_IDLE`] without one.
+    pub fn close(&mut self) {
+        (self.asked, self.alone) = (None, None);
+        if let Some(terms) = &mut self.terms {
+            terms.give_up();
+        }
+    }
+
+    /// True if the branch can be dropped: it is idle, nothing is owed or unreported, and its loan is back or over.
+    pub fn is_finished(&self, now: Stamp) -> bool {
+        let now = Time::from(now);
+        let is_over = |terms: &Terms| {
+            let is_back = terms.renewal().is_last && self.sent == Some(terms.renewal());
+            is_back || !terms.is_leased(now)
+        };
+        !self.has_work(now) && self.terms.as_ref().is_none_or(is_over)
+    }
+
+    /// The policy that home sent last.
+    pub fn policy(&self) -> Option<&Policy> {
+        self.terms.as_ref().map(Terms::policy)
+    }
+
+    /// The cost of the latest call, unless the branch is idle.
+    fn call(&self, now: Time) -> Option<&Amounts> {
+        let (at, cost) = self.asked.as_ref()?;
+        (now < at.after(BRANCH_IDLE)).then_some(cost)
+    }
+
+    fn has_work(&self, now: Time) -> bool {
+        self.call(now).is_some() || !self.debts.is_empty() || !self.reports.is_empty()
+    }
+}
+
+/// Alone.
+impl Branch {
+    /// True if it was deciding alone at the last ask or renewal.
+    pub fn is_alone(&self) -> bool {
+        self.alone.is_some()
+    }
+
+    /// Applies the release, extend or cancel of a call that was answered [alone](Route::Alone). `None` for other
+    /// operations, and once the branch no longer decides alone: the call is then reported as it was charged.
+    pub fn settle_alone(&mut self, now: Stamp, operation: &Operation) -> Option<Outcome> {
+        self.alone
+            .as_mut()?
+            .settle(now, operation, &mut self.reports)
+    }
+
+    /// The next reports to send home, at most [`REPORTS_AT_ONCE_MAX`](crate::limits::REPORTS_AT_ONCE_MAX), and none
+    /// while home is silent. Each is returned again, with its id, until it is [acknowledged](Branch::reported).
+    pub fn reports(&mut self, now: Stamp) -> Vec<(GrantId, Report)> {
+        let now = Time::from(now);
+        match &self.terms {
+            Some(terms) if terms.is_fresh(now) => {
+                self.reports.due(now, &self.target, terms.policy())
+            }
+            Some(_) | None => Vec::new(),
+        }
+    }
+
+    /// Takes note that home has answered a report.
+    pub fn reported(&mut self, grant: GrantId) {
+        self.reports.remove(grant);
+    }
+
+    fn ask_alone(&mut self, now: Stamp, admit: &Admit) -> Option<AdmitOutcome> {
+        self.follow_silence(now);
+        let (alone, terms) = self.alone.as_mut().zip(self.terms.as_ref())?;
+        let admit = Admit {
+            wake: false,
+            answer_within: window(terms, admit),
+            ..admit.clone()
+        };
+        alone.ask(now, admit, terms, &mut self.reports)
+    }
+
+    /// Begins or ends deciding alone, as the time since home's last answer demands.
+    fn follow_silence(&mut self, now: Stamp) {
+        let Some(terms) = &self.terms else { return };
+        let time = Time::from(now);
+        if !terms
+            .alone_during()
+            .is_some_and(|during| during.contains(&time))
+        {
+            self.alone = None;
+        } else if self.alone.is_none() && self.reports.is_empty() {
+            // Unreported calls of an earlier outage would take what home keeps for this one.
+            self.alone = Alone::begin(now, &self.target, terms, &mut self.recent).map(Box::new);
+        }
+        self.reports.expire(time, terms.owed_for());
+    }
+}
+
+/// The reply window of a start that the branch allows.
+fn window(terms: &Terms, admit: &Admit) -> Micros {
+    let wanted = match admit.answer_within {
+        0 => terms.reply_window(),
+        named => named,
+    };
+    wanted.clamp(1, BRANCH_WINDOW_MAX)
+}

@@ -1,0 +1,5 @@
+//! TODO-TEACH
+
+pub(crate) mod digest_map;
+pub(crate) mod hash;
+pub(crate) mod paged_queue;

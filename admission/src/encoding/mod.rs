@@ -1,0 +1,4 @@
+//! TODO-TEACH
+
+pub(crate) mod checkpoint;
+pub(crate) mod codec;

@@ -1,0 +1,102 @@
+//! Asks of calls that are known: duplicates and retries are charged once.
+
+use crate::calls::Asked;
+use crate::gate::{Account, Ask, Target};
+use crate::limits::RETRY_IN_MIN;
+use crate::queue::Event;
+use crate::queue::ticket::Presence;
+use crate::types::time::Time;
+use crate::{AdmitOutcome, GrantId, Micros, Rejected, Rules};
+
+const STALE: AdmitOutcome = AdmitOutcome::Rejected(Rejected::Stale);
+
+/// What a call's earlier asks mean for this one.
+pub(in crate::gate) enum Recognised {
+    /// They determine its answer.
+    Answered(AdmitOutcome),
+    /// It has to be decided. The call holds a ticket or nothing.
+    Open,
+    /// Likewise, with this reply window: the call's grant came too late and was undone.
+    Late { window: Option<Micros> },
+}
+
+impl Target {
+    pub(in crate::gate) fn recognise(
+        &mut self,
+        now: Time,
+        ask: &Ask<'_>,
+        account: Account<'_>,
+    ) -> Recognised {
+        match self.calls.ask(ask.id, ask.member.queue, ask.body) {
+            Asked::Next => Recognised::Open,
+            Asked::Rerun => {
+                self.deactivate(now, ask.id.key);
+                Recognised::Open
+            }
+            Asked::Retry(grant) => self.retry(now, ask, grant, account),
+            Asked::Duplicate => Recognised::Answered(self.repeat(now, ask).unwrap_or(STALE)),
+            Asked::Stale => Recognised::Answered(STALE),
+            Asked::Conflict if self.change_priority(ask) => self.recognise(now, ask, account),
+            Asked::Conflict => Recognised::Answered(AdmitOutcome::Rejected(Rejected::IdConflict)),
+        }
+    }
+
+    /// Lets a call whose priority is gone keep its id in another. True if it may.
+    fn change_priority(&mut self, ask: &Ask<'_>) -> bool {
+        self.rules >= Rules::V2
+            && self.lost_its_priority(ask.id.key)
+            && self.calls.rename(ask.id, ask.member.queue, ask.body)
+    }
+
+    /// The last answer again, as long as it can be used.
+    fn repeat(&self, now: Time, ask: &Ask<'_>) -> Option<AdmitOutcome> {
+        let admission = self.calls.get(ask.id.key)?;
+        if let Some(ticket) = admission.ticket() {
+            let wait = self.wait_of(now, ask.member.rank, ticket);
+            let retry_in = match ticket.presence {
+                Presence::Lapsed => self.sleep(&wait),
+                Presence::Here | Presence::Away => ticket.due.since(now).max(RETRY_IN_MIN),
+            };
+            return Some(AdmitOutcome::Deferred(self.deferred(
+                &wait,
+                retry_in,
+                Some(ticket.place),
+            )));
+        }
+        let id = admission.grant()?;
+        let grant = self.grants.live(id)?;
+        let usable = now <= grant.start.at.after(self.meters.window_of(grant.start));
+        usable.then(|| {
+            AdmitOutcome::Admitted(self.admitted(now, grant.start, Some(id), &grant.charge))
+        })
+    }
+
+    /// Gives an unused grant again if its start is still ahead and its window long enough. Otherwise it is undone.
+    fn retry(&mut self, now: Time, ask: &Ask<'_>, id: GrantId, account: Account<'_>) -> Recognised {
+        let Some(grant) = self.grants.live(id) else {
+            return Recognised::Answered(STALE);
+        };
+        let start = grant.start;
+        if start.at >= now
+            && ask
+                .window
+                .is_none_or(|wanted| wanted <= self.meters.window_of(start))
+        {
+            let again = self.admitted(now, start, Some(id), &grant.charge);
+            return Recognised::Answered(AdmitOutcome::Admitted(again));
+        }
+        self.undo(now, id, account);
+        if self.rules >= Rules::V2 {
+            let named = ask.window.is_some();
+            self.lines.count(ask.member.rank, Event::Late { named });
+        }
+        // A caller that names no window has just shown how long it needs to get an answer and ask again.
+        let twice = now.since(start.at).saturating_mul(2);
+        let measured = self
+            .own_window(twice)
+            .filter(|window| *window > self.meters.reply_window());
+        Recognised::Late {
+            window: ask.window.or(measured),
+        }
+    }
+}

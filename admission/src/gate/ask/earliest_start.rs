@@ -1,0 +1,201 @@
+//! Whose turn it is: the first possible start of a call behind those ahead of it.
+
+use super::{Ask, Claim};
+use crate::estimate::Charge;
+use crate::gate::Target;
+use crate::limits::{
+    HEADROOM_AUTO_PART, HEADROOM_MEMORY_MIN, HORIZON_MAX, LEARNING_SLEEP, LEARNING_SLEEP_PER_PLACE,
+};
+use crate::meters::{Demand, Earliest, Start};
+use crate::queue::order::Sums;
+use crate::queue::ticket::{Place, Ticket};
+use crate::queue::{Among, Rank};
+use crate::types::time::Time;
+use crate::types::units::{Units, is_zero};
+use crate::{Headroom, Micros, Rejected};
+
+/// When a call gets its turn.
+pub(in crate::gate) enum Turn {
+    /// So soon that it is granted.
+    Start(Start),
+    /// Later.
+    Wait(Wait),
+    /// After its deadline.
+    Missed(Rejected),
+}
+
+/// What a call waits for.
+pub(in crate::gate) struct Wait {
+    /// Its first possible start behind all tickets ahead.
+    pub(in crate::gate) earliest: Earliest,
+    /// The time until then.
+    pub(in crate::gate) longest: Micros,
+    /// The time until it could start if none of those who are away returned.
+    shortest: Micros,
+    /// The time after which it is worth asking again.
+    pub(in crate::gate) expected: Micros,
+    /// The longest wait that would be granted.
+    pub(in crate::gate) reach: Micros,
+    /// Number of tickets ahead.
+    pub(in crate::gate) ahead: u64,
+}
+
+impl Target {
+    /// A call that [may start](Target::may_start) does so as early as the limits allow: it need not wait for those
+    /// ahead to ask.
+    pub(in crate::gate) fn turn(&self, now: Time, ask: &Ask<'_>, claim: &Claim) -> Turn {
+        let (rank, charge) = (ask.member.rank, &claim.charge);
+        let mut wait = self.wait(now, rank, claim.place, charge);
+        if self.may_start(&wait, ask.deadline) {
+            let at = match wait.ahead {
+                0 => wait.earliest.start,
+                1.. => self.earliest(now, rank, charge, &Sums::default()).start,
+            };
+            return Turn::Start(Start {
+                at,
+                within: ask.window,
+            });
+        }
+        // As if everybody ahead returned: a call that is accepted should make its deadline.
+        if ask.deadline.is_some_and(|deadline| wait.longest > deadline) {
+            return Turn::Missed(Rejected::Deadline {
+                earliest_in: wait.longest,
+            });
+        }
+        if ask.is_guess {
+            // The first calls that end may show the wait to be far shorter.
+            let spread = wait.ahead.saturating_mul(LEARNING_SLEEP_PER_PLACE);
+            wait.expected = wait.expected.min(spread.saturating_add(LEARNING_SLEEP));
+        }
+        Turn::Wait(wait)
+    }
+
+    /// A call may start in turn, if that is within [reach](Target::reach). Unless sleepers have been coming for their
+    /// turns, it may also take what is free now and needed by nobody ahead who is here.
+    pub(in crate::gate) fn may_start(&self, wait: &Wait, deadline: Option<Micros>) -> bool {
+        let allowed = deadline.map_or(Micros::MAX, |deadline| deadline.max(self.horizon()));
+        let in_turn = wait.longest <= wait.reach.min(allowed);
+        in_turn || (wait.shortest == 0 && !self.lines.returns().are_punctual())
+    }
+
+    /// How far ahead a priority is granted starts. What is granted cannot be overtaken, so while a higher priority gets
+    /// much less than its share, that is only the horizon.
+    pub(in crate::gate) fn reach(&self, now: Time, rank: Rank) -> Micros {
+        let farthest = self.farthest_reach();
+        if farthest > self.horizon() && self.lines.is_underserved_above(now, rank) {
+            self.horizon()
+        } else {
+            farthest
+        }
+    }
+
+    /// The horizon, or half more than callers oversleep. Some engines take a second for any timer, and a caller that is
+    /// sent away for less would be sure to miss its turn.
+    pub(in crate::gate) fn farthest_reach(&self) -> Micros {
+        let overslept = self.lines.returns().overslept();
+        overslept
+            .saturating_add(overslept / 2)
+            .min(HORIZON_MAX)
+            .max(self.horizon())
+    }
+
+    /// The wait of a ticket, with the cost that it has in line.
+    pub(in crate::gate) fn wait_of(&self, now: Time, rank: Rank, ticket: &Ticket) -> Wait {
+        self.wait(now, rank, ticket.place, &Charge::exact(ticket.units))
+    }
+
+    pub(in crate::gate) fn wait(
+        &self,
+        now: Time,
+        rank: Rank,
+        place: Place,
+        charge: &Charge,
+    ) -> Wait {
+        let all = self.lines.ahead(rank, place, Among::All);
+        let earliest = self.earliest(now, rank, charge, &all);
+        let longest = earliest.start.since(now);
+        let reach = self.reach(now, rank);
+        let shortest = if longest > 0 && self.lines.is_anyone_away() {
+            let here = self.lines.ahead(rank, place, Among::Here);
+            // Without its sleepers, another priority would put later calls first. They must not delay who is in turn.
+            longest.min(self.earliest(now, rank, charge, &here).start.since(now))
+        } else {
+            longest
+        };
+        let for_sleepers = self
+            .lines
+            .returns()
+            .expected_part(longest.saturating_sub(shortest));
+        let expected = shortest.saturating_add(for_sleepers);
+        Wait {
+            earliest,
+            longest,
+            shortest,
+            reach,
+            expected,
+            ahead: all.count,
+        }
+    }
+
+    /// First possible start of a charge behind the tickets `ahead`.
+    pub(in crate::gate) fn earliest(
+        &self,
+        now: Time,
+        rank: Rank,
+        charge: &Charge,
+        ahead: &Sums,
+    ) -> Earliest {
+        self.meters
+            .earliest(now, &self.demand(now, rank, charge, ahead))
+    }
+
+    /// What a charge needs of the limits behind the tickets `ahead`. A priority that is behind its share, has nothing
+    /// ahead and leaves no headroom is not paced.
+    pub(in crate::gate) fn demand<'a>(
+        &self,
+        now: Time,
+        rank: Rank,
+        charge: &'a Charge,
+        ahead: &'a Sums,
+    ) -> Demand<'a> {
+        let policy = self.policies.settings();
+        let room = self.headroom(now, rank).copied().unwrap_or_default();
+        let unpaced = policy.headroom != Headroom::Off
+            && ahead.count == 0
+            && is_zero(&room)
+            && self.lines.is_behind(rank);
+        Demand {
+            charge,
+            ahead: &ahead.units,
+            room,
+            sigmas_milli: policy.estimate_sigmas_milli,
+            unpaced,
+        }
+    }
+
+    /// The cost of one call of a higher priority to leave room for: the highest that asked recently and does not wait.
+    fn headroom(&self, now: Time, rank: Rank) -> Option<&Units> {
+        let memory = || self.meters.longest_period().max(HEADROOM_MEMORY_MIN);
+        let (_, call) = self
+            .lines
+            .absent_above(rank)
+            .find(|(asked, _)| now < asked.after(memory()))?;
+        match self.policies.settings().headroom {
+            Headroom::On => Some(call),
+            Headroom::Auto => self
+                .meters
+                .caps_hold(call, HEADROOM_AUTO_PART)
+                .then_some(call),
+            Headroom::Off => None,
+        }
+    }
+
+    pub(in crate::gate) fn horizon(&self) -> Micros {
+        self.policies.settings().horizon
+    }
+
+    /// The horizon, if a start has to leave room for others.
+    pub(in crate::gate) fn busy(&self) -> Option<Micros> {
+        self.lines.is_anyone_here().then(|| self.horizon())
+    }
+}

@@ -1,0 +1,204 @@
+//! How an ask is answered.
+
+pub(super) mod answer;
+pub(super) mod duplicate;
+pub(super) mod earliest_start;
+
+use super::ask::duplicate::Recognised;
+use super::ask::earliest_start::{Turn, Wait};
+use super::{Account, Target};
+use crate::calls::{AdmissionState, AskId};
+use crate::estimate::{Bounds, Charge};
+use crate::grants::Grant;
+use crate::limits::{TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
+use crate::meters::Start;
+use crate::queue::ticket::Place;
+use crate::queue::{Event, Member, Queue};
+use crate::types::time::Time;
+use crate::types::units::Share;
+use crate::{AdmitOutcome, Admitted, Deferred, GrantId, Micros, Rejected};
+
+/// An ask with its names resolved against the policy.
+pub(crate) struct Ask<'a> {
+    pub(crate) id: AskId,
+    pub(crate) member: Member<'a>,
+    /// Digest of everything that the admission id stands for; never 0.
+    pub(crate) body: u64,
+    /// Equal in dimensions in which the upper bound is reserved.
+    pub(crate) bounds: Bounds,
+    /// True if they leave a cost open that too few calls have reported.
+    pub(crate) is_guess: bool,
+    /// Reject the ask if it cannot start within this time from now.
+    pub(crate) deadline: Option<Micros>,
+    /// The caller will be woken when its turn is near.
+    pub(crate) wake: bool,
+    /// The reply window of its grant; `None` for the policy's.
+    pub(crate) window: Option<Micros>,
+}
+
+/// What a call wants, and where it stands.
+pub(super) struct Claim {
+    pub(super) place: Place,
+    pub(super) charge: Charge,
+    /// Dominant share of the charge.
+    pub(super) share: Share,
+    /// False if the call got its place with this ask.
+    pub(super) waited: bool,
+}
+
+impl Target {
+    /// Answers an ask. A grant gets the id `id`.
+    pub(crate) fn ask(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        ask: &Ask<'_>,
+        account: Account<'_>,
+    ) -> AdmitOutcome {
+        let answer = match self.recognise(now, ask, account) {
+            Recognised::Answered(answer) => Ok(answer),
+            Recognised::Open => self.decide(now, id, ask),
+            Recognised::Late { window } => self.decide(now, id, &Ask { window, ..*ask }),
+        };
+        let answer = answer.unwrap_or_else(AdmitOutcome::Rejected);
+        if let AdmitOutcome::Rejected(_) = answer {
+            self.lines.count(ask.member.rank, Event::Rejected);
+        }
+        answer
+    }
+
+    /// Decides an ask that has no answer yet.
+    fn decide(&mut self, now: Time, id: GrantId, ask: &Ask<'_>) -> Result<AdmitOutcome, Rejected> {
+        if let Some(never) = self.meters.never_fits(&ask.bounds, self.policies.version()) {
+            self.drop_ticket(now, ask.id.key);
+            return Err(never);
+        }
+        let claim = self.line_up(now, ask)?;
+        let turn = self.turn(now, ask, &claim);
+        // Only now, so that the turn is the one that a wake or a dry run has seen.
+        if let Some(ticket) = self.calls.ticket(ask.id.key) {
+            self.lines.returns_mut().returned(now, ticket);
+        }
+        match turn {
+            Turn::Start(start) => Ok(AdmitOutcome::Admitted(
+                self.grant(now, id, ask, claim, start),
+            )),
+            Turn::Wait(wait) => Ok(AdmitOutcome::Deferred(self.defer(now, ask, &claim, &wait))),
+            Turn::Missed(deadline) => {
+                self.give_up(now, ask, &claim);
+                Err(deadline)
+            }
+        }
+    }
+
+    /// The answer to a dry run.
+    pub(crate) fn ask_dry(&self, now: Time, ask: &Ask<'_>) -> AdmitOutcome {
+        if let Some(never) = self.meters.never_fits(&ask.bounds, self.policies.version()) {
+            return AdmitOutcome::Rejected(never);
+        }
+        let claim = self.claim(ask);
+        match self.turn(now, ask, &claim) {
+            Turn::Start(start) => {
+                AdmitOutcome::Admitted(self.admitted(now, start, None, &claim.charge))
+            }
+            Turn::Wait(wait) => {
+                AdmitOutcome::Deferred(self.deferred(&wait, self.sleep(&wait), None))
+            }
+            Turn::Missed(deadline) => AdmitOutcome::Rejected(deadline),
+        }
+    }
+
+    /// The call's charge, at the place that it has or would get.
+    pub(super) fn claim(&self, ask: &Ask<'_>) -> Claim {
+        let charge = if ask.bounds.lower == ask.bounds.upper {
+            Charge::exact(ask.bounds.upper)
+        } else {
+            let usage = self.lines.usage(ask.member.queue);
+            Charge::estimate(&ask.bounds, self.lines.usage_of_all(), usage, |slot| {
+                self.meters.largest_fitting(slot)
+            })
+        };
+        let place = self.calls.ticket(ask.id.key).map(|ticket| ticket.place);
+        Claim {
+            place: place.unwrap_or_else(|| self.lines.next_place(ask.member)),
+            share: self.meters.share(&charge.units),
+            charge,
+            waited: place.is_some(),
+        }
+    }
+
+    /// The claim of a call, which gets a place if it has none and the line has room.
+    fn line_up(&mut self, now: Time, ask: &Ask<'_>) -> Result<Claim, Rejected> {
+        let claim = self.claim(ask);
+        if !claim.waited {
+            let tenant = self.lines.queue(ask.member.queue).map_or(0, Queue::tickets)
+                >= TICKETS_PER_TENANT_MAX;
+            if tenant || self.calls.waiting() >= TICKETS_PER_TARGET_MAX {
+                return Err(Rejected::QueueFull { tenant });
+            }
+            self.lines.take_place(
+                ask.member,
+                claim.place,
+                claim.share,
+                self.policies.settings(),
+            );
+            self.calls.open(ask.id, ask.member.queue, ask.body);
+        }
+        self.lines
+            .note_ask(now, ask.member.rank, &claim.charge.units);
+        Ok(claim)
+    }
+
+    /// Takes the call out of the line, charges it, and records its grant.
+    fn grant(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        ask: &Ask<'_>,
+        claim: Claim,
+        start: Start,
+    ) -> Admitted {
+        self.hold(ask.id.key, AdmissionState::Granted(id));
+        self.meters
+            .charge(start, &claim.charge, self.busy(), self.rules);
+        self.lines.serve(ask.member, claim.place, claim.share);
+        self.lines.count(ask.member.rank, Event::Admitted);
+        let answer = self.admitted(now, start, Some(id), &claim.charge);
+        let grant = Grant {
+            admission: ask.id.key,
+            queue: ask.member.queue,
+            owner: ask.id.owner.digest,
+            start,
+            charge: claim.charge,
+            share: claim.share,
+            place: claim.place,
+            expires: self.grant_expiry(now),
+        };
+        self.grants.add(id, grant);
+        self.enforce_id_bound(now);
+        answer
+    }
+
+    /// Keeps the call's place until its caller is due back.
+    fn defer(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim, wait: &Wait) -> Deferred {
+        let retry_in = if ask.wake {
+            self.patience(wait)
+        } else {
+            self.sleep(wait)
+        };
+        self.keep_place(now, ask, claim, now.after(retry_in));
+        self.make_way(&claim.charge.units, now.after(retry_in));
+        self.lines.count(ask.member.rank, Event::Deferred);
+        self.deferred(wait, retry_in, Some(claim.place))
+    }
+
+    /// Frees the place of a call that will not wait.
+    fn give_up(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim) {
+        if claim.waited {
+            self.drop_ticket(now, ask.id.key);
+        } else {
+            self.lines.give_up_place(ask.member.queue, claim.share);
+            self.deactivate(now, ask.id.key);
+        }
+    }
+}

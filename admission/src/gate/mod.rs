@@ -1,0 +1,116 @@
+//! The gate of one target: it composes parts that each own their data and know nothing of the others' insides.
+//!
+//! Start at [`ask`], which tells how an ask is answered.
+
+mod account;
+mod ask;
+mod checkpoint;
+mod lend;
+mod near;
+mod prefetch;
+mod put;
+mod settle;
+mod stored;
+mod sweep;
+mod v1;
+mod view;
+mod waiting;
+
+use crate::Rules;
+use crate::calls::Calls;
+use crate::grants::Grants;
+use crate::invariant::Checked;
+use crate::loans::Loans;
+use crate::meters::Meters;
+use crate::policy::versions::Policies;
+use crate::queue::Lines;
+use crate::types::time::Time;
+use checkpoint::Stage;
+
+pub(crate) use account::Account;
+pub(crate) use ask::Ask;
+pub(crate) use checkpoint::TargetCopy;
+pub(crate) use prefetch::Prefetch;
+pub(crate) use settle::{CallEnd, Ungated};
+
+/// A target.
+#[derive(Debug)]
+pub(crate) struct Target {
+    /// Those of its state.
+    rules: Rules,
+    /// The policy in force, and earlier ones.
+    policies: Policies,
+    /// Limits and their use.
+    meters: Meters,
+    /// Who waits, in which order, and how they come back.
+    lines: Lines,
+    /// Ids and attempts, and what each call holds.
+    calls: Calls,
+    /// What is held, until when.
+    grants: Grants,
+    /// What branches may start without waiting.
+    loans: Loans,
+    checkpoint: Stage,
+}
+
+impl Target {
+    /// A target without a policy.
+    pub(crate) fn new(rules: Rules) -> Target {
+        Target {
+            rules,
+            policies: Policies::default(),
+            meters: Meters::default(),
+            lines: Lines::new(rules),
+            calls: Calls::default(),
+            grants: Grants::default(),
+            loans: Loans::default(),
+            checkpoint: Stage::Idle,
+        }
+    }
+
+    pub(crate) fn policies(&self) -> &Policies {
+        &self.policies
+    }
+
+    pub(crate) fn meters(&self) -> &Meters {
+        &self.meters
+    }
+
+    pub(crate) fn lines(&self) -> &Lines {
+        &self.lines
+    }
+
+    pub(crate) fn calls(&self) -> &Calls {
+        &self.calls
+    }
+
+    /// False after deletion, while the use is still remembered.
+    pub(crate) fn has_policy(&self) -> bool {
+        self.policies.in_force().is_some()
+    }
+
+    /// When the use and the loans of a deleted target have expired.
+    pub(crate) fn counts_until(&self) -> Time {
+        self.meters.retired_until().max(self.loans.until())
+    }
+
+    /// Number of tenants, calls and grants that are remembered.
+    pub(crate) fn record_count(&self) -> usize {
+        let calls = self.calls.len().saturating_add(self.grants.len());
+        calls.saturating_add(self.lines.tenants())
+    }
+
+    /// Checks each part, and that they agree. Linear in the target's size: for tests and for untrusted bytes.
+    pub(crate) fn check(&self) -> Checked {
+        let policy = self.policies.settings();
+        self.policies.check()?;
+        self.meters.check(&policy.limits)?;
+        self.grants.check()?;
+        self.loans.check()?;
+        self.calls
+            .check(|id, key, queue| self.grants.is_for(id, key, queue))?;
+        let grants = self.grants.all_live().map(|grant| grant.queue);
+        self.lines
+            .check(&policy.priorities, self.calls.tickets(), grants)
+    }
+}

@@ -1,0 +1,263 @@
+//! The grants of a target: what is held, by whom, until when. A grant ends once.
+
+mod record;
+mod table;
+
+use crate::calls::AdmissionKey;
+use crate::collections::paged_queue::PagedQueue;
+use crate::encoding::codec::stored_fields;
+use crate::invariant::{Checked, ensure};
+use crate::limits::{IDS_PER_TARGET_MAX, RELEASED_MEMORY};
+use crate::meters::Start;
+use crate::queue::QueueKey;
+use crate::types::owner::Owner;
+use crate::types::time::Time;
+use crate::types::units::Slots;
+use crate::{GrantId, Micros};
+use record::GrantRecord;
+use table::Table;
+
+pub(crate) use record::Grant;
+
+/// Live grants, and ended ones that are still remembered.
+#[derive(Debug, Default)]
+pub(crate) struct Grants {
+    table: Table,
+    /// Log entries that granted calls, by when those expire. If one was extended, the entry is queued again when that
+    /// comes.
+    expiring: PagedQueue<(Time, u64)>,
+    /// Ended grants by when to forget them.
+    ended: PagedQueue<(Time, GrantId)>,
+    /// Number of grants neither released nor expired.
+    live: u64,
+}
+
+stored_fields!(Grants {
+    table,
+    expiring,
+    ended,
+    live
+});
+
+/// Why a caller does not hold a grant.
+#[derive(Clone, Copy)]
+pub(crate) enum NotHeld {
+    Released,
+    Expired,
+    /// It never existed, or is forgotten.
+    Unknown,
+    /// It belongs to another principal.
+    Foreign,
+}
+
+/// One step through the schedule of expiries.
+pub(crate) enum Expiry {
+    /// Nothing is scheduled that early.
+    None,
+    /// The next grants had ended or were extended.
+    Skipped,
+    /// This one's time has come.
+    Of(GrantId),
+}
+
+/// Questions.
+impl Grants {
+    /// Number of grants that are remembered.
+    pub(crate) fn len(&self) -> usize {
+        self.table.len()
+    }
+
+    /// Number of grants neither released nor expired.
+    pub(crate) fn held(&self) -> u64 {
+        self.live
+    }
+
+    pub(crate) fn live(&self, id: GrantId) -> Option<&Grant> {
+        self.table.get(id)?.live()
+    }
+
+    /// The live ones among several grants.
+    pub(crate) fn live_among(
+        &self,
+        ids: impl Iterator<Item = GrantId>,
+    ) -> impl Iterator<Item = &Grant> {
+        self.table.get_many(ids).filter_map(GrantRecord::live)
+    }
+
+    /// The calls of about the next `most` grants that are forgotten to make room. Only a guess, for prefetching.
+    pub(crate) fn oldest(&self, most: usize) -> impl Iterator<Item = AdmissionKey> {
+        let ended = self.table.get_many(self.ended.iter().map(|(_, id)| *id));
+        let entries = self.expiring.iter().take(most);
+        let live = entries.flat_map(|(_, index)| self.table.live_of(*index));
+        let live = live.map(|(_, grant)| grant.touch().admission);
+        ended.map(GrantRecord::admission).chain(live).take(most)
+    }
+
+    pub(crate) fn all_live(&self) -> impl Iterator<Item = &Grant> {
+        self.table.iter().filter_map(|(_, record)| record.live())
+    }
+
+    /// True if a grant is remembered as that of this call, and while it is live, is charged to this queue.
+    pub(crate) fn is_for(&self, id: GrantId, key: AdmissionKey, queue: QueueKey) -> bool {
+        self.table.get(id).is_some_and(|record| {
+            record.admission() == key && record.live().is_none_or(|grant| grant.queue == queue)
+        })
+    }
+
+    pub(crate) fn check(&self) -> Checked {
+        ensure(
+            self.live == self.all_live().count() as u64,
+            "live grants are counted",
+        )?;
+        let ended = self.ended.iter().all(|(_, id)| self.live(*id).is_none());
+        ensure(ended, "only ended grants are to be forgotten")
+    }
+}
+
+/// The life of a grant.
+impl Grants {
+    pub(crate) fn add(&mut self, id: GrantId, grant: Grant) {
+        // All grants of a log entry expire together, unless the policy changes between them.
+        let entry = (grant.expires, id.index);
+        if self.expiring.back() != Some(&entry) {
+            self.expiring.push_back(entry);
+        }
+        self.table.insert(id, GrantRecord::Live(Box::new(grant)));
+        self.live = self.live.saturating_add(1);
+    }
+
+    /// Keeps a grant of `owner` alive at least `until` then, and notes how `late` its call was sent. Returns it with
+    /// the start that it had before.
+    pub(crate) fn extend(
+        &mut self,
+        id: GrantId,
+        owner: Owner,
+        until: Time,
+        late: Option<Micros>,
+    ) -> Result<(&Grant, Start), NotHeld> {
+        let grant = held_by(self.table.get_mut(id).ok_or(NotHeld::Unknown)?, owner)?;
+        grant.expires = grant.expires.max(until);
+        let start = grant.start;
+        grant.start = start.sent(late);
+        Ok((grant, start))
+    }
+
+    /// Ends a grant for its `owner`.
+    pub(crate) fn release(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        owner: Owner,
+    ) -> Result<Box<Grant>, NotHeld> {
+        let record = self.table.get_mut(id).ok_or(NotHeld::Unknown)?;
+        held_by(record, owner)?;
+        let grant = record.end(false).ok_or(NotHeld::Released)?;
+        self.forget_later(now, id);
+        Ok(grant)
+    }
+
+    /// Ends a grant that was never released.
+    pub(crate) fn expire(&mut self, now: Time, id: GrantId) -> Option<Box<Grant>> {
+        let grant = self.table.get_mut(id)?.end(true)?;
+        self.forget_later(now, id);
+        Some(grant)
+    }
+
+    /// Removes a live grant without a trace.
+    pub(crate) fn revoke(&mut self, id: GrantId) -> Option<Box<Grant>> {
+        let grant = self.table.remove(id)?.end(false)?;
+        self.live = self.live.saturating_sub(1);
+        Some(grant)
+    }
+
+    fn forget_later(&mut self, now: Time, id: GrantId) {
+        self.ended.push_back((now.after(RELEASED_MEMORY), id));
+        self.live = self.live.saturating_sub(1);
+    }
+
+    /// Looks for the next grant that expires at or before `until`.
+    pub(crate) fn next_expiry(&mut self, until: Time) -> Expiry {
+        let Some(&(_, index)) = self.expiring.front().filter(|(at, _)| *at <= until) else {
+            return Expiry::None;
+        };
+        let over = self
+            .table
+            .live_of(index)
+            .find(|(_, grant)| grant.expires <= until);
+        if let Some((id, _)) = over {
+            return Expiry::Of(id);
+        }
+        self.postpone_expiry();
+        Expiry::Skipped
+    }
+
+    /// Moves the first log entry of `expiring` to its end, if it still has live grants.
+    fn postpone_expiry(&mut self) {
+        let Some((_, index)) = self.expiring.pop_front() else {
+            return;
+        };
+        let live = self.table.live_of(index);
+        if let Some(expires) = live.map(|(_, grant)| grant.expires).min() {
+            self.expiring.push_back((expires, index));
+        }
+    }
+
+    /// Forgets up to `most` ended grants that are scheduled for `until` or before. Returns them with their calls.
+    pub(crate) fn forget_ended(
+        &mut self,
+        until: Time,
+        most: usize,
+    ) -> Vec<(AdmissionKey, GrantId)> {
+        let is_over = |(at, _): &(Time, GrantId)| *at <= until;
+        if !self.ended.front().is_some_and(is_over) {
+            return Vec::new();
+        }
+        let mut ids = Vec::with_capacity(most);
+        let over = std::iter::from_fn(|| self.ended.pop_front_if(is_over));
+        ids.extend(over.take(most).map(|(_, id)| id));
+        let mut forgotten = Vec::with_capacity(ids.len());
+        self.table
+            .remove_many(&ids, |id, record| forgotten.push((record.admission(), id)));
+        forgotten
+    }
+
+    /// Forgets the grant that ended first, and returns it with its call.
+    pub(crate) fn forget_oldest_ended(&mut self) -> Option<(AdmissionKey, GrantId)> {
+        let (_, id) = self.ended.pop_front()?;
+        Some((self.table.remove(id)?.admission(), id))
+    }
+
+    /// Bounds the schedule of expiries, in which ended grants leave entries behind until their time comes.
+    ///
+    /// The grant of a very long call stays live and moves to the end, so one that is never released may expire late, by
+    /// up to the lifetime of a grant. Checking two entries per new grant keeps the schedule below twice the largest
+    /// number of live grants.
+    pub(crate) fn trim_schedule(&mut self) {
+        for _ in 0..2 {
+            if self.expiring.len() > IDS_PER_TARGET_MAX {
+                self.postpone_expiry();
+            }
+        }
+    }
+
+    /// Clears the charges of all live grants in these slots. Nothing is learned from them afterwards.
+    pub(crate) fn clear_slots(&mut self, slots: Slots) {
+        self.table.change_each(|record| {
+            if let GrantRecord::Live(grant) = record {
+                slots.clear(&mut grant.charge.units);
+                grant.charge.uncertain = None;
+            }
+        });
+    }
+}
+
+fn held_by(record: &mut GrantRecord, owner: Owner) -> Result<&mut Grant, NotHeld> {
+    if !owner.may_act_for(record.owner()) {
+        return Err(NotHeld::Foreign);
+    }
+    match record {
+        GrantRecord::Live(grant) => Ok(grant),
+        GrantRecord::Ended { expired: true, .. } => Err(NotHeld::Expired),
+        GrantRecord::Ended { expired: false, .. } => Err(NotHeld::Released),
+    }
+}

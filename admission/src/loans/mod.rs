@@ -1,0 +1,143 @@
+//! What a target has lent to its [branches](crate::branch). A sliding limit admits a call only if its log, the loans
+//! and the call fit under the cap together.
+//!
+//! That keeps the cap. Take any window at the provider, and the last grant before its end. The calls granted until then
+//! were in the log at that grant. All others started on blocks and are still owed, and no branch owes more than its loan
+//! counts: a block grows only into free room, and counts less only once its branch has said that it holds less.
+
+mod loan;
+
+use crate::encoding::codec::canonical;
+use crate::invariant::{Checked, ensure};
+use crate::limits::{LOAN_DRIFT_PART, LOAN_SLACK, LOANS_MAX};
+use crate::types::time::Time;
+use crate::{BranchId, Limit, LoanView, Micros};
+use std::collections::BTreeMap;
+
+pub(crate) use loan::{Loan, Offer};
+
+/// A limit with its guarded period.
+#[derive(Clone, Copy)]
+pub(crate) struct Guarded<'a> {
+    pub(crate) limit: &'a Limit,
+    pub(crate) period: Micros,
+}
+
+/// All loans of one target.
+#[derive(Debug, Default)]
+pub(crate) struct Loans {
+    by_branch: BTreeMap<BranchId, Loan>,
+    /// When one of them next counts differently, unless it is renewed.
+    changes_at: Option<Time>,
+    /// Nothing is lent before this: a call waits that does not fit beside the smallest blocks.
+    recalled_until: Time,
+}
+
+canonical!(BranchId { node, start });
+canonical!(Loans {
+    by_branch,
+    changes_at,
+    recalled_until
+});
+
+/// A time on one clock that is at least as long as `span` on any other.
+fn stretched(span: Micros) -> Micros {
+    span.saturating_add(span / LOAN_DRIFT_PART)
+}
+
+/// How long after a branch has allowed a start it may count in a limit with this guarded period.
+pub(crate) fn outlasting(period: Micros) -> Micros {
+    stretched(period).saturating_add(LOAN_SLACK)
+}
+
+impl Loans {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_branch.is_empty()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.by_branch.len() >= LOANS_MAX
+    }
+
+    pub(crate) fn get(&self, branch: BranchId) -> Option<&Loan> {
+        self.by_branch.get(&branch)
+    }
+
+    /// Units that count against a limit.
+    pub(crate) fn lent(&self, now: Time, of: Guarded<'_>) -> u64 {
+        let each = self.by_branch.values().map(|loan| loan.counts(now, of));
+        each.fold(0, u64::saturating_add)
+    }
+
+    /// Number of loans that are not over for a limit.
+    pub(crate) fn count(&self, now: Time, of: Guarded<'_>) -> u64 {
+        self.by_branch
+            .values()
+            .filter(|loan| now < loan.ends(of))
+            .count() as u64
+    }
+
+    /// When the last one is forgotten.
+    pub(crate) fn until(&self) -> Time {
+        self.by_branch
+            .values()
+            .map(Loan::until)
+            .max()
+            .unwrap_or(Time::ZERO)
+    }
+
+    /// True if it is time to [review](Loans::review) them.
+    pub(crate) fn have_changed(&self, now: Time) -> bool {
+        self.changes_at.is_some_and(|at| at <= now)
+    }
+
+    pub(crate) fn are_recalled(&self, now: Time) -> bool {
+        now < self.recalled_until
+    }
+
+    /// Lets renewals lend nothing until then.
+    pub(crate) fn recall(&mut self, until: Time) {
+        self.recalled_until = self.recalled_until.max(until);
+    }
+
+    /// Takes a branch's loan out for a renewal, which also shows that its predecessors have stopped.
+    pub(crate) fn take_out(&mut self, now: Time, branch: BranchId) -> Option<Loan> {
+        let first = BranchId { start: 0, ..branch };
+        for (_, earlier) in self.by_branch.range_mut(first..branch) {
+            earlier.stop(now);
+        }
+        self.by_branch.remove(&branch)
+    }
+
+    pub(crate) fn insert(&mut self, branch: BranchId, loan: Loan) {
+        self.by_branch.insert(branch, loan);
+    }
+
+    /// Forgets those that are over, and keeps the others as long as the limits in force need them.
+    pub(crate) fn review(&mut self, now: Time, limits: &[Guarded<'_>]) {
+        self.by_branch.retain(|_, loan| now < loan.until());
+        for loan in self.by_branch.values_mut() {
+            loan.outlast(limits);
+        }
+        let changes = self
+            .by_branch
+            .values()
+            .flat_map(|loan| loan.changes(limits));
+        self.changes_at = changes.filter(|at| *at > now).min();
+    }
+
+    pub(crate) fn view(&self, now: Time, limits: &[Guarded<'_>]) -> Vec<LoanView> {
+        let open = self.by_branch.iter().filter(|(_, loan)| now < loan.until());
+        open.map(|(branch, loan)| loan.view(now, *branch, limits))
+            .collect()
+    }
+
+    pub(crate) fn check(&self) -> Checked {
+        ensure(
+            self.by_branch.len() <= LOANS_MAX,
+            "loans are within their bound",
+        )?;
+        let is_watched = |loan: &Loan| self.changes_at.is_some_and(|at| at <= loan.until());
+        ensure(self.by_branch.values().all(is_watched), "every loan ends")
+    }
+}

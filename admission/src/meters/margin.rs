@@ -1,0 +1,99 @@
+//! The guard: how much longer than its period a limit counts a start.
+//!
+//! A call that starts at g with a reply window w is sent by g + w and arrives within J of that, so it has to count
+//! until g + w + J + drift + the period. A log has one period for all starts, which covers the policy's window R. A
+//! start with another window is therefore dated w - R later.
+
+use crate::encoding::codec::canonical;
+use crate::planted::Bug;
+use crate::types::time::Time;
+use crate::{EnforcedBy, Limit, Micros, Policy};
+
+/// Difference between clock rates that the guard covers, in parts per million.
+const CLOCK_RATE_PPM: u64 = 200;
+
+/// When a call may be sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Start {
+    /// Not before this.
+    pub(crate) at: Time,
+    /// And at most this much later: its caller's own reply window, or how late it really was. `None` for the policy's.
+    pub(crate) within: Option<Micros>,
+}
+
+canonical!(Start { at; V2: within });
+
+impl Start {
+    /// The same start once its caller has said how late it sent the call. Only a window of its own can shrink.
+    pub(crate) fn sent(self, late: Option<Micros>) -> Start {
+        let within = self.within.map(|window| window.min(late.unwrap_or(window)));
+        Start { within, ..self }
+    }
+}
+
+/// The time added to a limit's period, G = R + J + drift: calls that start a guarded period apart arrive at
+/// the provider at least a period apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Guard {
+    /// R: longest time from ask to answer after which a grant may still be used.
+    pub(super) reply_window: Micros,
+    /// J: spread of the send-to-provider latency over all clients.
+    pub(super) spread: Micros,
+    /// Allowance for differing clock rates.
+    pub(super) drift: Micros,
+}
+
+canonical!(Guard {
+    reply_window,
+    spread,
+    drift
+});
+
+impl Guard {
+    /// The guard of a limit under a policy.
+    pub(super) fn of(policy: &Policy, limit: &Limit) -> Guard {
+        let share = limit.per.checked_div(600).unwrap_or(0);
+        let reply_window = policy.reply_window.unwrap_or(share.clamp(12_000, 250_000));
+        match limit.enforced_by {
+            EnforcedBy::Us => Guard {
+                reply_window,
+                spread: 0,
+                drift: 0,
+            },
+            EnforcedBy::Provider => Guard {
+                reply_window,
+                spread: policy.send_spread.unwrap_or(share.clamp(10_000, 100_000)),
+                drift: limit.per.saturating_mul(CLOCK_RATE_PPM).div_ceil(1_000_000),
+            },
+        }
+    }
+
+    /// The time from which a start counts for the guarded period.
+    pub(super) fn date(self, start: Start, enforced_by: EnforcedBy) -> Time {
+        match (enforced_by, start.within) {
+            (EnforcedBy::Provider, Some(within)) => {
+                start.at.after(within).before(self.reply_window)
+            }
+            (EnforcedBy::Provider, None) | (EnforcedBy::Us, _) => start.at,
+        }
+    }
+
+    /// How much later the starts that were counted with `old` have to be dated, for this guard to cover them as long.
+    /// A longer part does not make up for a shorter one: no start may lie before the date that this guard gives it.
+    pub(super) fn shortfall(self, old: Guard) -> Micros {
+        let window = old.reply_window.saturating_sub(self.reply_window);
+        window.saturating_add(old.spread.saturating_sub(self.spread))
+    }
+
+    /// The sum, or 0 if we count starts ourselves.
+    pub(super) fn total(self, enforced_by: EnforcedBy) -> Micros {
+        match enforced_by {
+            EnforcedBy::Us => 0,
+            EnforcedBy::Provider if Bug::GuardTooSmall.is_planted() => self.drift,
+            EnforcedBy::Provider => self
+                .reply_window
+                .saturating_add(self.spread)
+                .saturating_add(self.drift),
+        }
+    }
+}

@@ -1,0 +1,472 @@
+//! A target's limits and their use: when a cost fits. Knows nothing of who asks.
+
+mod bucket;
+mod change;
+mod margin;
+mod meter;
+mod pacer;
+mod restore;
+mod window;
+
+use crate::encoding::codec::{canonical, stored_fields};
+use crate::estimate::{Bounds, Charge, Cost};
+use crate::invariant::{Checked, ensure};
+use crate::limits::{CONFIRM_PART, DIMENSIONS_MAX, UNITS_MAX, WINDOW_KNOB_MAX};
+use crate::loans::Guarded;
+use crate::planted::Bug;
+use crate::types::time::Time;
+use crate::types::units::{Share, Units, at};
+use crate::{
+    Amounts, DimensionName, EnforcedBy, Limit, LimitAhead, LimitUse, Micros, Rejected, Rules,
+};
+use meter::{Meter, Need};
+
+pub(crate) use margin::Start;
+
+/// The slot of a retired limit whose dimension the policy does not name. Out of range, so nothing is charged to it.
+const NO_SLOT: usize = DIMENSIONS_MAX;
+
+/// All limits of one target.
+#[derive(Debug, Default)]
+pub(crate) struct Meters {
+    /// The dimension of each slot. It keeps its slot while the policy names it.
+    slots: [Option<DimensionName>; DIMENSIONS_MAX],
+    /// One per limit of the policy, in its order.
+    in_force: Vec<Meter>,
+    /// Limits of earlier policies, those that expire last first.
+    retired: Vec<Retired>,
+    /// The latest start of any grant.
+    last_start: Time,
+    /// Nothing starts before this, after a Retry-After.
+    held_until: Time,
+    /// Largest cost charged so far, per slot.
+    largest: Units,
+    /// True once anything was charged.
+    served: bool,
+}
+
+stored_fields!(Meters {
+    slots,
+    in_force,
+    retired,
+    last_start,
+    held_until,
+    largest,
+    served
+});
+
+/// A limit of an earlier policy. It keeps counting as long as a later policy could need its use.
+#[derive(Debug)]
+struct Retired {
+    meter: Meter,
+    /// When its last use expires.
+    until: Time,
+    /// The part of the time until then, beyond its period, for which late starts count.
+    overhang: Micros,
+}
+
+canonical!(Retired { meter, until; V2: overhang });
+
+/// What a call needs of all limits.
+pub(crate) struct Demand<'a> {
+    pub(crate) charge: &'a Charge,
+    /// Cost of the calls ahead of it.
+    pub(crate) ahead: &'a Units,
+    /// Headroom for a higher priority.
+    pub(crate) room: Units,
+    /// Safety margin for estimates, in thousandths of a standard deviation.
+    pub(crate) sigmas_milli: u32,
+    /// True if it waits only for room under the caps: not for an even pace, nor for calls that were granted before.
+    pub(crate) unpaced: bool,
+}
+
+impl Demand<'_> {
+    fn of(&self, meter: &Meter) -> Need {
+        let cost = self.charge.at(meter.slot);
+        Need {
+            cost: cost.units,
+            variance: cost.variance,
+            ahead: at(self.ahead, meter.slot),
+            room: at(&self.room, meter.slot),
+            sigmas_milli: self.sigmas_milli,
+            skip_pacer: self.unpaced,
+        }
+    }
+}
+
+/// The first possible start of a call.
+#[derive(Clone, Copy)]
+pub(crate) struct Earliest {
+    pub(crate) start: Time,
+    /// Index of the limit that delays it most, if any does.
+    limit: Option<usize>,
+}
+
+/// Questions.
+impl Meters {
+    /// The slot of a dimension that the policy names.
+    pub(crate) fn slot_of(&self, dimension: &DimensionName) -> Option<usize> {
+        self.slots
+            .iter()
+            .position(|slot| slot.as_ref() == Some(dimension))
+    }
+
+    /// The slots in use, with their dimensions.
+    pub(crate) fn dimensions(&self) -> impl Iterator<Item = (usize, &DimensionName)> {
+        let slots = self.slots.iter().enumerate();
+        slots.filter_map(|(slot, dimension)| Some((slot, dimension.as_ref()?)))
+    }
+
+    /// Number of slots up to the last one in use.
+    pub(crate) fn width(&self) -> usize {
+        let last = self.dimensions().last();
+        last.map_or(0, |(slot, _)| slot.saturating_add(1))
+    }
+
+    /// Units by name, without zeros.
+    pub(crate) fn amounts(&self, units: &Units) -> Amounts {
+        let mut list = Vec::with_capacity(units.iter().filter(|units| **units > 0).count());
+        let charged = self.dimensions().filter(|(slot, _)| at(units, *slot) > 0);
+        list.extend(charged.map(|(slot, name)| (name.clone(), at(units, slot))));
+        Amounts::new(list).unwrap_or_default()
+    }
+
+    /// The longest guarded period of the policy.
+    pub(crate) fn longest_period(&self) -> Micros {
+        self.in_force.iter().map(Meter::period).max().unwrap_or(0)
+    }
+
+    /// The policy's reply window: the shortest of all limits that a provider enforces, because a grant must be valid
+    /// under each of them. If there are none, we count starts ourselves, and any window would do.
+    pub(crate) fn reply_window(&self) -> Micros {
+        let window = |meter: &Meter| meter.guard.reply_window;
+        let strict = self.of_provider().map(window).min();
+        strict.unwrap_or_else(|| self.in_force.iter().map(window).max().unwrap_or(0))
+    }
+
+    /// The longest reply window that a caller can get: the shortest period, so that even the slowest one takes no more
+    /// than twice its part of a cap.
+    pub(crate) fn reply_window_max(&self) -> Micros {
+        let periods = self.in_force.iter().map(|meter| meter.limit.per);
+        periods.fold(WINDOW_KNOB_MAX, Micros::min)
+    }
+
+    /// The reply window of a start.
+    pub(crate) fn window_of(&self, start: Start) -> Micros {
+        start.within.unwrap_or_else(|| self.reply_window())
+    }
+
+    /// When a call that still runs should say how late it was sent, if that frees enough of a cap: well before its
+    /// start could leave any log.
+    pub(crate) fn confirm_after(&self, start: Start) -> Option<Micros> {
+        let window = start.within?;
+        let shortest = self.of_provider().map(|meter| meter.limit.per).min()?;
+        (window.saturating_mul(CONFIRM_PART) > shortest).then_some(shortest / 2)
+    }
+
+    fn of_provider(&self) -> impl Iterator<Item = &Meter> {
+        self.in_force
+            .iter()
+            .filter(|meter| meter.limit.enforced_by == EnforcedBy::Provider)
+    }
+
+    /// Dominant share of a cost: its largest part of any cap.
+    pub(crate) fn share(&self, units: &Units) -> Share {
+        let shares = self
+            .in_force
+            .iter()
+            .map(|meter| meter.share(at(units, meter.slot)));
+        shares.fold(Share::LEAST, Share::max)
+    }
+
+    /// How long the limits take to free this cost at an even pace.
+    pub(crate) fn time_to_free(&self, units: &Units) -> Micros {
+        let times = self
+            .in_force
+            .iter()
+            .map(|meter| meter.cap_time(at(units, meter.slot)));
+        Micros::try_from(times.max().unwrap_or(0) / 1_000).unwrap_or(Micros::MAX)
+    }
+
+    /// These units, but at least those `reserved` where a limit counts reservations.
+    pub(crate) fn with_reservations(&self, units: &Units, reserved: &Units) -> Units {
+        let mut counted = *units;
+        for meter in &self.in_force {
+            if let Some(counted) = counted.get_mut(meter.slot) {
+                *counted = meter.counted(*counted, at(reserved, meter.slot));
+            }
+        }
+        counted
+    }
+
+    /// True if every cap holds this cost `times` times.
+    pub(crate) fn caps_hold(&self, units: &Units, times: u64) -> bool {
+        let holds = |meter: &Meter| at(units, meter.slot).saturating_mul(times) <= meter.limit.cap;
+        self.in_force.iter().all(holds)
+    }
+
+    /// The largest cost in a slot that all of its limits can admit.
+    pub(crate) fn largest_fitting(&self, slot: usize) -> u64 {
+        let meters = self.in_force.iter().filter(|meter| meter.slot == slot);
+        meters
+            .map(Meter::largest_fitting)
+            .min()
+            .unwrap_or(UNITS_MAX)
+    }
+
+    /// True if a call of this cost can ever start.
+    pub(crate) fn fits(&self, units: &Units) -> bool {
+        let fits = |meter: &Meter| at(units, meter.slot) <= meter.largest_fitting();
+        self.in_force.iter().all(fits)
+    }
+
+    /// The rejection of a call that can never start.
+    pub(crate) fn never_fits(&self, bounds: &Bounds, policy_version: u64) -> Option<Rejected> {
+        self.in_force.iter().find_map(|meter| {
+            let cap = meter.largest_fitting();
+            // A cap of 0 stops every call that may have a cost.
+            let cost = if cap == 0 {
+                &bounds.upper
+            } else {
+                &bounds.lower
+            };
+            let cost = at(cost, meter.slot);
+            (cost > cap).then(|| Rejected::NeverFits {
+                limit: meter.limit.name.clone(),
+                cap,
+                cost,
+                policy_version,
+            })
+        })
+    }
+
+    /// The first time from `now` on at which all limits have room. A limit delays only calls with a cost in its
+    /// dimension: text calls must not queue behind image calls.
+    pub(crate) fn earliest(&self, now: Time, demand: &Demand<'_>) -> Earliest {
+        let mut earliest = Earliest {
+            start: now.max(self.held_until),
+            limit: None,
+        };
+        if !demand.unpaced {
+            earliest.start = earliest.start.max(self.last_start);
+        }
+        for (index, meter) in self.in_force.iter().enumerate() {
+            let start = meter.earliest(now, demand.of(meter));
+            if start > earliest.start {
+                let limit = Some(index);
+                earliest = Earliest { start, limit };
+            }
+            if Bug::SecondDimensionIgnored.is_planted() {
+                break;
+            }
+        }
+        earliest
+    }
+
+    /// The limit that delays a start, and its slot; `None` if no call could start sooner, whatever it uses.
+    pub(crate) fn binding(&self, earliest: Earliest) -> Option<(&Limit, usize)> {
+        let meter = self.in_force.get(earliest.limit?)?;
+        Some((&meter.limit, meter.slot))
+    }
+
+    /// Time left of a hold after a Retry-After.
+    pub(crate) fn held_for(&self, now: Time) -> Micros {
+        self.held_until.since(now)
+    }
+
+    /// When the use of all retired limits has expired.
+    pub(crate) fn retired_until(&self) -> Time {
+        let untils = self.retired.iter().map(|retired| retired.until);
+        untils.max().unwrap_or(Time::ZERO)
+    }
+
+    /// The limits in force.
+    pub(crate) fn guarded(&self) -> impl Iterator<Item = Guarded<'_>> {
+        self.in_force.iter().map(Meter::guarded)
+    }
+
+    /// The use of each, without loans.
+    pub(crate) fn used(&self, now: Time) -> impl Iterator<Item = u64> {
+        self.in_force.iter().map(move |meter| meter.used(now))
+    }
+
+    pub(crate) fn view(&self, now: Time, lent: impl Fn(Guarded<'_>) -> u64) -> Vec<LimitUse> {
+        let view = |meter: &Meter| LimitUse {
+            name: meter.limit.name.clone(),
+            used: meter.used(now),
+            lent: lent(meter.guarded()),
+            cap: meter.limit.cap,
+            guard: meter.guard.total(meter.limit.enforced_by),
+        };
+        self.in_force.iter().map(view).collect()
+    }
+
+    /// The effect of each limit on its own, as in [`Meters::earliest`].
+    pub(crate) fn explain(&self, now: Time, demand: &Demand<'_>) -> Vec<LimitAhead> {
+        let explain = |meter: &Meter| {
+            let need = demand.of(meter);
+            LimitAhead {
+                name: meter.limit.name.clone(),
+                dimension: meter.limit.dimension.clone(),
+                cap: meter.limit.cap,
+                used: meter.used(now),
+                lent: meter.lent,
+                ahead: need.ahead,
+                cost: need.cost,
+                earliest_in: meter.earliest(now, need).since(now),
+            }
+        };
+        self.in_force.iter().map(explain).collect()
+    }
+
+    /// `limits` are those of the policy in force.
+    pub(crate) fn check(&self, limits: &[Limit]) -> Checked {
+        let metered = self.in_force.iter().map(|meter| &meter.limit);
+        ensure(metered.eq(limits), "one meter for each limit")?;
+        let slotted = |meter: &Meter| self.slot_of(&meter.limit.dimension) == Some(meter.slot);
+        ensure(
+            self.in_force.iter().all(slotted),
+            "meters stand at their dimension's slot",
+        )?;
+        let in_range = self
+            .retired
+            .iter()
+            .all(|retired| retired.meter.slot <= NO_SLOT);
+        ensure(in_range, "slots are in range")
+    }
+}
+
+/// Changes of the use.
+impl Meters {
+    /// Charges a granted start. `busy` is the horizon if other calls wait.
+    pub(crate) fn charge(
+        &mut self,
+        start: Start,
+        charge: &Charge,
+        busy: Option<Micros>,
+        rules: Rules,
+    ) {
+        self.last_start = self.last_start.max(start.at);
+        let largest = self.note_served(&charge.units);
+        for meter in self.counting() {
+            meter.charge(
+                start,
+                charge.at(meter.slot),
+                at(&largest, meter.slot),
+                busy,
+                rules,
+            );
+        }
+    }
+
+    /// Charges a call that started without a grant.
+    ///
+    /// Reports come in any order of their starts, so they may use up the credit, but leave no debt. What still counts
+    /// in a sliding limit is in its log.
+    pub(crate) fn charge_ungated(
+        &mut self,
+        now: Time,
+        start: Time,
+        units: &Units,
+        busy: Option<Micros>,
+        rules: Rules,
+    ) {
+        let start = Start {
+            at: start,
+            within: None,
+        };
+        let largest = self.note_served(units);
+        for meter in self.counting() {
+            let debt_max = meter.pacer.spent_until().max(now.as_nanos());
+            let cost = Cost::exact(at(units, meter.slot));
+            meter.charge(start, cost, at(&largest, meter.slot), busy, rules);
+            meter.pacer.cap_debt(debt_max);
+            meter.expire(now);
+        }
+    }
+
+    /// Returns the largest costs so far.
+    fn note_served(&mut self, units: &Units) -> Units {
+        self.served = true;
+        for (largest, units) in self.largest.iter_mut().zip(units) {
+            *largest = (*largest).max(*units);
+        }
+        self.largest
+    }
+
+    /// Replaces the charge of an earlier start by what the call has used. `late` is how late it was sent, if known.
+    pub(crate) fn settle(
+        &mut self,
+        now: Time,
+        start: Start,
+        charged: &Charge,
+        used: &Units,
+        late: Option<Micros>,
+    ) {
+        self.correct(now, start, charged, late, |meter| {
+            Cost::exact(meter.counted(at(used, meter.slot), at(&charged.units, meter.slot)))
+        });
+    }
+
+    /// Takes back the charge of a start that the provider has not counted.
+    pub(crate) fn refund(&mut self, now: Time, start: Start, charged: &Charge) {
+        self.correct(now, start, charged, None, |_| Cost::NONE);
+    }
+
+    /// Counts a start only for as `late` as its call was sent, if that is known.
+    pub(crate) fn confirm(
+        &mut self,
+        now: Time,
+        start: Start,
+        charged: &Charge,
+        late: Option<Micros>,
+    ) {
+        self.correct(now, start, charged, late, |meter| charged.at(meter.slot));
+    }
+
+    fn correct(
+        &mut self,
+        now: Time,
+        start: Start,
+        charged: &Charge,
+        late: Option<Micros>,
+        cost: impl Fn(&Meter) -> Cost,
+    ) {
+        for meter in self.counting() {
+            meter.correct(
+                now,
+                (start, charged.at(meter.slot)),
+                (start.sent(late), cost(meter)),
+            );
+        }
+    }
+
+    /// Sets what loans take of each cap.
+    pub(crate) fn set_lent(&mut self, lent: impl Fn(Guarded<'_>) -> u64) {
+        for meter in &mut self.in_force {
+            meter.lent = lent(meter.guarded());
+        }
+    }
+
+    /// Lets nothing start before `until`.
+    pub(crate) fn hold(&mut self, until: Time) {
+        self.held_until = self.held_until.max(until);
+    }
+
+    /// Ends a hold.
+    pub(crate) fn resume(&mut self, now: Time) {
+        self.held_until = now;
+    }
+
+    /// Drops use and retired limits that no longer count.
+    pub(crate) fn expire(&mut self, now: Time) {
+        self.counting().for_each(|meter| meter.expire(now));
+        self.retired.retain(|retired| retired.until > now);
+    }
+
+    /// The meters in force, and retired ones.
+    fn counting(&mut self) -> impl Iterator<Item = &mut Meter> {
+        let retired = self.retired.iter_mut().map(|retired| &mut retired.meter);
+        self.in_force.iter_mut().chain(retired)
+    }
+}

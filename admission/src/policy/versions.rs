@@ -1,0 +1,182 @@
+//! A target's policy in force, and earlier ones with their authors, so that operators can compare and roll back.
+
+use crate::encoding::codec::{canonical, canonical_tags};
+use crate::invariant::{Checked, ensure};
+use crate::limits::{FORMER_DIMENSIONS_MAX, FORMER_POLICIES_MAX, FORMER_TENANT_WEIGHTS_MAX};
+use crate::types::time::Time;
+use crate::{
+    Blocks, DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy,
+    PolicyVersion, Principal, Priority, ProviderCounts,
+};
+use std::collections::VecDeque;
+use std::sync::LazyLock;
+
+/// The policies of one target.
+#[derive(Debug, Default)]
+pub(crate) struct Policies {
+    /// Version of the policy in force, or of the last one.
+    version: u64,
+    /// `None` after deletion, while the use is still remembered.
+    policy: Option<Policy>,
+    /// `None` without a policy.
+    origin: Option<Origin>,
+    /// Earlier policies, oldest first.
+    former: VecDeque<Former>,
+    /// The dimensions of earlier policies, also of those that are no longer kept. Those limited last are at the end.
+    former_dimensions: VecDeque<DimensionName>,
+}
+
+/// When a policy was put, and its author.
+#[derive(Debug)]
+struct Origin {
+    at: Time,
+    by: Principal,
+}
+
+/// An earlier policy.
+#[derive(Debug)]
+struct Former {
+    version: u64,
+    origin: Origin,
+    policy: Policy,
+}
+
+impl Policies {
+    /// Version of the policy in force, or of the last one.
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(crate) fn in_force(&self) -> Option<&Policy> {
+        self.policy.as_ref()
+    }
+
+    /// The policy in force, or the defaults: grants outlive their policy.
+    pub(crate) fn settings(&self) -> &Policy {
+        static DEFAULTS: LazyLock<Policy> = LazyLock::new(Policy::default);
+        self.policy.as_ref().unwrap_or_else(|| &DEFAULTS)
+    }
+
+    /// Puts a policy in force as the next version.
+    pub(crate) fn replace(&mut self, now: Time, policy: Policy, by: &Principal) {
+        self.retire();
+        self.version = self.version.saturating_add(1);
+        self.policy = Some(policy);
+        self.origin = Some(Origin {
+            at: now,
+            by: by.clone(),
+        });
+    }
+
+    /// Moves the policy in force, if any, to the earlier ones, and drops the oldest beyond the bounds.
+    pub(crate) fn retire(&mut self) {
+        let (Some(policy), Some(origin)) = (self.policy.take(), self.origin.take()) else {
+            return;
+        };
+        let version = self.version;
+        self.former.push_back(Former {
+            version,
+            origin,
+            policy,
+        });
+        while self.is_too_large() {
+            self.former.pop_front();
+        }
+    }
+
+    /// Notes the dimensions of the earlier policies that are kept, to know them when those no longer are.
+    pub(crate) fn remember_dimensions(&mut self) {
+        for limit in self.former.iter().flat_map(|former| &former.policy.limits) {
+            self.former_dimensions
+                .retain(|known| *known != limit.dimension);
+            self.former_dimensions.push_back(limit.dimension.clone());
+        }
+        let surplus = self
+            .former_dimensions
+            .len()
+            .saturating_sub(FORMER_DIMENSIONS_MAX);
+        self.former_dimensions.drain(..surplus);
+    }
+
+    /// True if an earlier policy is remembered to have had a limit in this dimension.
+    pub(crate) fn once_limited(&self, dimension: &DimensionName) -> bool {
+        self.former_dimensions.contains(dimension)
+    }
+
+    fn is_too_large(&self) -> bool {
+        let weights = self
+            .former
+            .iter()
+            .map(|former| former.policy.tenant_weights.len());
+        self.former.len() > FORMER_POLICIES_MAX
+            || weights.fold(0, usize::saturating_add) > FORMER_TENANT_WEIGHTS_MAX
+    }
+
+    /// All policies, oldest first.
+    fn all(&self) -> impl DoubleEndedIterator<Item = (u64, &Origin, &Policy)> {
+        let former = self
+            .former
+            .iter()
+            .map(|it| (it.version, &it.origin, &it.policy));
+        let in_force = self.origin.as_ref().zip(self.policy.as_ref());
+        former.chain(in_force.map(|(origin, policy)| (self.version, origin, policy)))
+    }
+
+    /// The current and earlier policies, newest first; `None` without a current one.
+    pub(crate) fn versions(&self, now: Time) -> Option<Vec<PolicyVersion>> {
+        self.in_force()?;
+        let versions = self
+            .all()
+            .rev()
+            .map(|(version, origin, policy)| PolicyVersion {
+                version,
+                put_by: origin.by.clone(),
+                age: now.since(origin.at),
+                policy: policy.clone(),
+            });
+        Some(versions.collect())
+    }
+
+    pub(crate) fn check(&self) -> Checked {
+        ensure(
+            self.origin.is_some() == self.policy.is_some(),
+            "a policy in force has an origin",
+        )?;
+        let versions = || self.all().map(|(version, ..)| version);
+        let rising = versions().is_sorted_by(|one, next| one < next);
+        ensure(
+            rising && versions().all(|version| version <= self.version),
+            "versions rise",
+        )?;
+        ensure(!self.is_too_large(), "the history is within its bounds")?;
+        let valid = self
+            .all()
+            .all(|(.., policy)| policy.violations().is_empty());
+        ensure(valid, "policies are valid")
+    }
+}
+
+canonical_tags!(Kind, "a kind" { Sliding = 0, Bucket = 1 });
+canonical_tags!(EnforcedBy, "the enforcer of a limit" { Provider = 0, Us = 1 });
+canonical_tags!(InitialUse, "an initial use" { Full = 0, Empty = 1 });
+canonical_tags!(ProviderCounts, "what a provider counts" { Use = 0, Reservation = 1 });
+canonical_tags!(Headroom, "a headroom" { Auto = 0, On = 1, Off = 2 });
+canonical_tags!(Blocks, "whether there are blocks" { On = 0, Off = 1 });
+canonical_tags!(Estimate, "an estimate" { Learned = 0, Reserve = 1 });
+
+canonical!(Priority { name, weight });
+canonical!(Limit { name, dimension, cap, per, kind, enforced_by, burst, initial_use; V2: provider_counts });
+canonical!(Policy {
+    limits, priorities, tenant_weights, default_tenant_weight, reply_window, send_spread, horizon, headroom, estimate,
+    rejected_counts, estimate_sigmas_milli; V2: hold_max; V3: blocks, alone_for, home
+});
+canonical!(Origin { at, by });
+canonical!(Former {
+    version,
+    origin,
+    policy
+});
+canonical!(Policies {
+    version,
+    policy,
+    origin, former; V2: former_dimensions });

@@ -1,0 +1,219 @@
+//! One priority: its tags, its line and its counters.
+
+use super::{Tag, Weight};
+use crate::encoding::codec::{canonical, canonical_newtype, transient};
+use crate::limits::{TENANT_CREDIT_NS, WAITING_CREDIT_NS};
+use crate::queue::order::{Key, Line};
+use crate::queue::ticket::{Place, Presence, Ticket};
+use crate::types::time::Time;
+use crate::types::units::{Share, Units};
+use crate::{PriorityName, PriorityUse};
+
+/// The position of a priority in the policy, highest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank(pub(super) usize);
+
+canonical_newtype!(Rank);
+
+impl Rank {
+    /// Of a priority that the policy does not name. Out of range, so every lookup misses.
+    pub(super) const NONE: Rank = Rank(usize::MAX);
+}
+
+/// Which tickets count as ahead.
+#[derive(Clone, Copy)]
+pub(crate) enum Among {
+    /// All in line.
+    All,
+    /// Those whose callers are here.
+    Here,
+}
+
+/// What is counted for operators.
+#[derive(Clone, Copy)]
+pub(crate) enum Event {
+    Admitted,
+    Deferred,
+    Rejected,
+    /// A grant was released with a 429.
+    Throttled,
+    /// A grant was replaced because it came too late, for a caller that has `named` a reply window or not.
+    Late {
+        named: bool,
+    },
+}
+
+/// A priority of the policy and its state.
+#[derive(Debug)]
+pub(super) struct Class {
+    pub(super) name: PriorityName,
+    pub(super) weight: u32,
+    /// Start tag of its next call.
+    pub(super) tag: Tag,
+    /// Largest start tag with which one of its tenants was served.
+    pub(super) virtual_time: Tag,
+    /// Its tickets, except lapsed ones.
+    pub(super) line: Line,
+    here: Here,
+    /// Time and cost of its last ask.
+    pub(super) last_ask: Option<(Time, Units)>,
+    counts: Counts,
+}
+
+/// The tickets whose callers are here. `None` until one is away, which saves fleets with wakes a second tree.
+#[derive(Debug, Default)]
+struct Here(Option<Line>);
+
+/// [`Event`]s since the policy first named a priority.
+#[derive(Debug, Default)]
+struct Counts {
+    admitted: u64,
+    deferred: u64,
+    rejected: u64,
+    throttled: u64,
+    /// Dominant share served, in nanoseconds of cap time.
+    served_ns: u64,
+    late_named: u64,
+    late_unnamed: u64,
+}
+
+canonical!(Class {
+    name,
+    weight,
+    tag,
+    virtual_time,
+    line,
+    here,
+    last_ask,
+    counts
+});
+canonical!(Counts {
+    admitted,
+    deferred,
+    rejected,
+    throttled, served_ns; V2: late_named, late_unnamed });
+transient!(Line);
+transient!(Here);
+
+impl From<Place> for Key {
+    fn from(place: Place) -> Key {
+        Key {
+            tag: place.tag.as_key(),
+            serial: place.serial,
+        }
+    }
+}
+
+impl Class {
+    pub(super) fn new(name: PriorityName, tag: Tag) -> Class {
+        Class {
+            name,
+            weight: 1,
+            tag,
+            virtual_time: Tag::default(),
+            line: Line::default(),
+            here: Here(None),
+            last_ask: None,
+            counts: Counts::default(),
+        }
+    }
+
+    pub(super) fn weight_among(&self, total: u64) -> Weight {
+        Weight {
+            own: self.weight,
+            unit: total,
+        }
+    }
+
+    pub(super) fn here(&self) -> &Line {
+        self.here.0.as_ref().unwrap_or(&self.line)
+    }
+
+    pub(super) fn line(&self, among: Among) -> &Line {
+        match among {
+            Among::All => &self.line,
+            Among::Here => self.here(),
+        }
+    }
+
+    /// A tenant's tag. Idling saves it a small credit; while it `waits`, it keeps a larger claim. Both count at the
+    /// default tenant weight, so that one scale serves all tenants.
+    pub(super) fn tenant_tag(&self, tag: Tag, waits: bool) -> Tag {
+        let credit = if waits {
+            WAITING_CREDIT_NS
+        } else {
+            TENANT_CREDIT_NS
+        };
+        tag.within(credit, self.virtual_time)
+    }
+
+    /// Accounts for a share that is served, or corrected.
+    pub(super) fn advance(&mut self, share: Share, total_weight: u64) {
+        self.tag = self.tag.after(share, self.weight_among(total_weight));
+        self.counts.served_ns = self
+            .counts
+            .served_ns
+            .saturating_add_signed(share.as_nanos());
+    }
+
+    /// Drops all tickets, and prepares for costs in `width` slots.
+    pub(super) fn empty(&mut self, width: usize) {
+        (self.line, self.here) = (Line::new(width), Here(None));
+    }
+
+    /// Moves a ticket from where one presence puts it to where the other does.
+    pub(super) fn shift(&mut self, ticket: &Ticket, from: Presence, to: Presence) {
+        let shift = |line: &mut Line, was_in: bool, is_in: bool| {
+            if is_in && !was_in {
+                line.insert(ticket.place.into(), &ticket.units, ticket.share.as_nanos());
+            } else if was_in && !is_in {
+                line.remove(ticket.place.into());
+            }
+        };
+        if to == Presence::Away {
+            self.here.0.get_or_insert_with(|| self.line.clone());
+        }
+        shift(
+            &mut self.line,
+            from != Presence::Lapsed,
+            to != Presence::Lapsed,
+        );
+        if let Some(here) = &mut self.here.0 {
+            shift(here, from == Presence::Here, to == Presence::Here);
+        }
+        // No sooner, so that no ticket is copied twice.
+        if self.line.is_empty() {
+            self.here.0 = None;
+        }
+    }
+
+    pub(super) fn count(&mut self, event: Event) {
+        let count = match event {
+            Event::Admitted => &mut self.counts.admitted,
+            Event::Deferred => &mut self.counts.deferred,
+            Event::Rejected => &mut self.counts.rejected,
+            Event::Throttled => &mut self.counts.throttled,
+            Event::Late { named: true } => &mut self.counts.late_named,
+            Event::Late { named: false } => &mut self.counts.late_unnamed,
+        };
+        *count = count.saturating_add(1);
+    }
+
+    pub(super) fn view(&self) -> PriorityUse {
+        PriorityUse {
+            name: self.name.clone(),
+            waiting: self.line.len(),
+            here: self.here().len(),
+            admitted: self.counts.admitted,
+            deferred: self.counts.deferred,
+            rejected: self.counts.rejected,
+            throttled: self.counts.throttled,
+            late: self
+                .counts
+                .late_named
+                .saturating_add(self.counts.late_unnamed),
+            late_unnamed: self.counts.late_unnamed,
+            served_ns: self.counts.served_ns,
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! What a waiting call holds.
+
+use crate::encoding::codec::{canonical, canonical_tags};
+use crate::queue::Tag;
+use crate::types::time::Time;
+use crate::types::units::{Share, Units};
+
+/// A position among the calls of a priority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    /// Start tag.
+    pub(crate) tag: Tag,
+    /// Unique in the target; breaks ties.
+    pub(crate) serial: u64,
+}
+
+/// A place in line, and when its caller is expected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Ticket {
+    pub(crate) place: Place,
+    /// The cost that it has in line.
+    pub(crate) units: Units,
+    /// Dominant share of this cost.
+    pub(crate) share: Share,
+    /// When its caller is due back. Under rules 1, after it lapsed, when it is dropped.
+    pub(crate) due: Time,
+    /// When its presence changes next, or it is dropped. That may be too early: an ask that only postpones it leaves
+    /// this as it is.
+    pub(crate) check_at: Time,
+    pub(crate) presence: Presence,
+    /// While it is away: when it is here.
+    pub(crate) here_from: Time,
+}
+
+/// Whether others have to leave room for a ticket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Presence {
+    /// They do: its caller can be woken, or is due back and not late yet.
+    Here,
+    /// Its caller sleeps, or has died. Others may use what it cannot.
+    Away,
+    /// It has left the line, because its caller is late or its cost no longer fits. It keeps its place for a while.
+    Lapsed,
+}
+
+canonical!(Place { serial, tag });
+canonical!(Ticket {
+    place,
+    units,
+    share,
+    due,
+    check_at, presence; V2: here_from });
+canonical_tags!(Presence, "the presence of a caller" { Here = 0, Lapsed = 1, Away = 2 });

@@ -1,0 +1,86 @@
+//! Costs inside a target, where each dimension has a numbered slot.
+
+use crate::encoding::codec::canonical_newtype;
+use crate::limits::DIMENSIONS_MAX;
+
+/// Units by slot.
+pub(crate) type Units = [u64; DIMENSIONS_MAX];
+
+/// Reported units by slot; `None` where the caller named none.
+pub(crate) type Known = [Option<u64>; DIMENSIONS_MAX];
+
+/// Units of a slot; 0 if it is out of range.
+pub(crate) fn at(units: &Units, slot: usize) -> u64 {
+    units.get(slot).copied().unwrap_or(0)
+}
+
+/// True if all units are 0.
+pub(crate) fn is_zero(units: &Units) -> bool {
+    units.iter().all(|units| *units == 0)
+}
+
+/// A set of slots.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Slots(u8);
+
+const _: () = assert!(DIMENSIONS_MAX <= u8::BITS as usize);
+
+canonical_newtype!(Slots);
+
+impl Slots {
+    pub(crate) fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    pub(crate) fn contains(self, slot: usize) -> bool {
+        self.0 & bit(slot) != 0
+    }
+
+    pub(crate) fn insert(&mut self, slot: usize) {
+        self.0 |= bit(slot);
+    }
+
+    /// Resets the values in these slots.
+    pub(crate) fn clear<T: Default>(self, by_slot: &mut [T]) {
+        for (slot, value) in by_slot.iter_mut().enumerate() {
+            if self.contains(slot) {
+                *value = T::default();
+            }
+        }
+    }
+}
+
+fn bit(slot: usize) -> u8 {
+    let slot = u32::try_from(slot).unwrap_or(u32::MAX);
+    1u8.checked_shl(slot).unwrap_or(0)
+}
+
+/// A part of a cap, as that part of its period in nanoseconds. Negative for a correction downwards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Share(i64);
+
+canonical_newtype!(Share);
+
+impl Share {
+    pub(crate) const NONE: Share = Share(0);
+    /// What even the smallest call takes, so that every call moves a turn.
+    pub(crate) const LEAST: Share = Share(1);
+
+    /// Saturates at 292 years.
+    pub(crate) fn from_nanos(ns: impl TryInto<i64>) -> Share {
+        Share(ns.try_into().unwrap_or(i64::MAX))
+    }
+
+    pub(crate) fn as_nanos(self) -> i64 {
+        self.0
+    }
+
+    pub(crate) fn minus(self, other: Share) -> Share {
+        Share(self.0.saturating_sub(other.0))
+    }
+
+    /// The correction that takes this share back.
+    pub(crate) fn refunded(self) -> Share {
+        Share::NONE.minus(self)
+    }
+}

@@ -1,0 +1,197 @@
+//! The usage history of a cluster, merged from what each node counted.
+
+use crate::limits::{ADMIN_TIMEOUT, HISTORY_NODES_AT_ONCE};
+use crate::routing::leaders::Address;
+use crate::shared::Shared;
+use crate::transport::failure::Failure;
+use crate::{Client, Error, wire};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::task::JoinSet;
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_client::history";
+
+/// The merged history, and which nodes are missing.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct History {
+    /// Sorted by time and name.
+    pub points: Vec<wire::HistoryPoint>,
+    /// Start of the oldest minute that any node still has; 0 if none has any.
+    pub oldest_unix_s: u64,
+    /// Nodes that did not answer: what they decided as leaders is missing.
+    pub missing_nodes: Vec<u64>,
+    /// Nodes whose history store has failed, with the reason: only their last minutes are included.
+    pub troubled_nodes: Vec<(u64, String)>,
+}
+
+impl Client {
+    /// Use of a target in a time range.
+    ///
+    /// Each node counts what it decided while it led the target's shard. All nodes are asked and their counts
+    /// added, so no decision is counted twice.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the request is malformed, [`Error::Unavailable`] if no node answers.
+    pub async fn read_history(&self, request: &wire::ReadHistoryRequest) -> Result<History, Error> {
+        let routes = self.routes().await?;
+        let mut answers = Vec::with_capacity(routes.nodes.len());
+        for nodes in routes.nodes.chunks(HISTORY_NODES_AT_ONCE) {
+            answers.extend(ask_all(&self.owner.shared, nodes, request).await);
+        }
+        merged(answers)
+    }
+}
+
+/// A node and its answer.
+type Answered = (u64, Result<wire::ReadHistoryResponse, Failure>);
+
+/// Asks several nodes at the same time, so that those that hang cost one timeout together. The answers are in the
+/// order of the nodes.
+async fn ask_all(
+    shared: &Arc<Shared>,
+    nodes: &[wire::NodeAddress],
+    request: &wire::ReadHistoryRequest,
+) -> Vec<Answered> {
+    let mut asks = JoinSet::new();
+    for (place, node) in nodes.iter().enumerate() {
+        let address: Address = Arc::from(node.address.as_str());
+        let (shared, request, id) = (shared.clone(), request.clone(), node.node_id);
+        asks.spawn(async move {
+            let answer = shared.send(None, &address, &request, ADMIN_TIMEOUT).await;
+            (place, (id, answer))
+        });
+    }
+    let mut answers = asks.join_all().await;
+    answers.sort_by_key(|(place, _)| *place);
+    answers.into_iter().map(|(_, answered)| answered).collect()
+}
+
+fn merged(answers: Vec<Answered>) -> Result<History, Error> {
+    let mut history = History::default();
+    let mut points = BTreeMap::new();
+    let mut any_answer = false;
+    for (node, answer) in answers {
+        let answer = match answer {
+            Ok(answer) => answer,
+            Err(failure) if failure.is_fault() => return Err(failure.into_error()),
+            Err(failure) => {
+                tracing::debug!(target: LOG, node, ?failure, "no history");
+                history.missing_nodes.push(node);
+                continue;
+            }
+        };
+        any_answer = true;
+        if !answer.trouble.is_empty() {
+            history.troubled_nodes.push((node, answer.trouble));
+        }
+        if answer.oldest_unix_s > 0
+            && (history.oldest_unix_s == 0 || answer.oldest_unix_s < history.oldest_unix_s)
+        {
+            history.oldest_unix_s = answer.oldest_unix_s;
+        }
+        for point in answer.points {
+            let key = (
+                point.start_unix_s,
+                point.tenant.clone(),
+                point.priority.clone(),
+            );
+            match points.get_mut(&key) {
+                Some(sum) => add(sum, point),
+                None => {
+                    points.insert(key, point);
+                }
+            }
+        }
+    }
+    if !any_answer {
+        return Err(Error::Unavailable {
+            message: "no node returned its history".into(),
+            may_have_happened: false,
+        });
+    }
+    history.points = points.into_values().collect();
+    Ok(history)
+}
+
+/// Adds another node's counts for the same time step.
+fn add(sum: &mut wire::HistoryPoint, more: wire::HistoryPoint) {
+    for (count, more) in [
+        (&mut sum.admitted, more.admitted),
+        (&mut sum.deferred, more.deferred),
+        (&mut sum.rejected, more.rejected),
+        (&mut sum.throttled, more.throttled),
+        (&mut sum.ungated, more.ungated),
+    ] {
+        *count = count.saturating_add(more);
+    }
+    if let Some(more) = more.starts {
+        let starts = sum.starts.get_or_insert_default();
+        starts.block = starts.block.saturating_add(more.block);
+        starts.home = starts.home.saturating_add(more.home);
+        starts.alone = starts.alone.saturating_add(more.alone);
+    }
+    for (dimension, units) in more.charged {
+        let sum = sum.charged.entry(dimension).or_default();
+        *sum = sum.saturating_add(units);
+    }
+    for (dimension, units) in more.corrected {
+        let sum = sum.corrected.entry(dimension).or_default();
+        *sum = sum.saturating_add(units);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn point(start_unix_s: u64, tenant: &str, admitted: u64, corrected: i64) -> wire::HistoryPoint {
+        wire::HistoryPoint {
+            start_unix_s,
+            tenant: tenant.into(),
+            admitted,
+            charged: [("tokens".to_owned(), 10 * admitted)].into(),
+            corrected: [("tokens".to_owned(), corrected)].into(),
+            ..wire::HistoryPoint::default()
+        }
+    }
+
+    fn response(points: &[wire::HistoryPoint], oldest_unix_s: u64) -> wire::ReadHistoryResponse {
+        wire::ReadHistoryResponse {
+            points: points.to_vec(),
+            oldest_unix_s,
+            ..wire::ReadHistoryResponse::default()
+        }
+    }
+
+    fn silent() -> Failure {
+        Failure::unsendable("timed out".into())
+    }
+
+    #[test]
+    fn counts_are_added_and_missing_nodes_are_listed() {
+        let one = response(&[point(60, "a", 2, -3), point(120, "a", 5, 0)], 60);
+        let two = response(&[point(60, "a", 1, 1), point(60, "b", 7, 0)], 0);
+        let history = merged(vec![(1, Ok(one)), (2, Ok(two)), (3, Err(silent()))]).unwrap();
+        assert_eq!(
+            history.points,
+            [
+                point(60, "a", 3, -2),
+                point(60, "b", 7, 0),
+                point(120, "a", 5, 0)
+            ]
+        );
+        assert_eq!(
+            (history.oldest_unix_s, &history.missing_nodes[..]),
+            (60, &[3][..])
+        );
+    }
+
+    #[test]
+    fn history_fails_if_no_node_answers() {
+        assert!(matches!(
+            merged(vec![(1, Err(silent()))]),
+            Err(Error::Unavailable { .. })
+        ));
+    }
+}

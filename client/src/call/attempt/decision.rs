@@ -1,0 +1,192 @@
+//! One decision: asks until there is a usable answer, the mode decides, or its time is used up.
+
+use super::AttemptDriver;
+use super::ask::Step;
+use crate::call::answer::Origin;
+use crate::lock::lock;
+use crate::outage::breaker::Verdict;
+use crate::routing::shard_table::ShardKey;
+use crate::transport::failure::{Cause, Failure};
+use crate::transport::retry::{Next, Purpose, RetryState};
+use crate::{Answer, Error};
+use std::pin::pin;
+use tokio::time::Instant;
+
+/// The state of one decision.
+pub(super) struct DecisionState {
+    pub(super) started_at: Instant,
+    /// No asks after this.
+    pub(super) until: Instant,
+    retries: RetryState,
+    /// Since when no answer has come, if the last try got none.
+    pub(super) silent_since: Option<Instant>,
+    /// The last failure. A try that was cut short does not replace another.
+    pub(super) failure: Option<Failure>,
+    /// The shard whose retry budget has counted this decision as a try.
+    pub(super) counted_for: Option<ShardKey>,
+}
+
+impl AttemptDriver {
+    /// Asks until there is an answer, the mode decides, or the time for one decision is used up.
+    pub(crate) async fn decide(&mut self) -> Result<Answer, Error> {
+        if let Some(pause) = self.first_pause.take() {
+            tokio::time::sleep_until(self.or_deadline(Instant::now() + pause)).await;
+        }
+        let started = Instant::now();
+        if self.deadline_at.is_some_and(|deadline| deadline <= started) {
+            return Err(Error::DeadlinePassed);
+        }
+        let mut decision = DecisionState {
+            started_at: started,
+            until: self.decide_by(started),
+            retries: RetryState::new(Purpose::Decision),
+            silent_since: None,
+            failure: None,
+            counted_for: None,
+        };
+        self.local_pause = None;
+        *lock(&self.woken_until) = None;
+        if self.admitted {
+            self.may_have_happened = false;
+            self.start_new_attempt();
+        }
+        let answer = self.ask_until(&mut decision).await?;
+        if answer.is_usable() {
+            self.shortage_since = None;
+            let shared = &self.owner.shared;
+            shared.shard_table.usable_answer(self.shard());
+        }
+        let counters = &self.owner.shared.counters;
+        match &answer {
+            Answer::Admitted(guard) if guard.is_ungated() => {}
+            Answer::Admitted(_) => counters.admitted.add(1),
+            Answer::Deferred(deferral) => {
+                counters.deferred.add(1);
+                counters
+                    .deferred_locally
+                    .add(u64::from(deferral.is_local()));
+                self.is_new = match deferral.origin {
+                    Origin::Cluster | Origin::Overloaded => true,
+                    Origin::LateAnswer | Origin::NoAnswer | Origin::LocalShare => false,
+                };
+            }
+            Answer::Rejected(_) => counters.rejected.add(1),
+        }
+        Ok(answer)
+    }
+
+    async fn ask_until(&mut self, decision: &mut DecisionState) -> Result<Answer, Error> {
+        // Set when the next ask follows without a pause, after a hint for example: it need not wait for its
+        // turn again.
+        let mut ask_at_once = false;
+        let mut started_at = Some(decision.started_at);
+        loop {
+            let shared = self.owner.shared.clone();
+            let shard = self.shard();
+            let asked_at = started_at.take().unwrap_or_else(Instant::now);
+            if let Verdict::UseMode { since } = shared.shard_table.verdict(shard, asked_at) {
+                return self.decide_by_mode(shard, since);
+            }
+            let takes_turns = !ask_at_once && shared.shard_table.limits_asks(shard);
+            if takes_turns && !self.may_ask(shard, decision).await {
+                if Instant::now() < decision.until {
+                    continue;
+                }
+                return self.give_up(shard, decision);
+            }
+            let failure = match self.ask(shard, decision, asked_at).await? {
+                Step::Done(answer) => return Ok(answer),
+                Step::Routed => continue,
+                Step::Failed(failure) => failure,
+            };
+            let now = Instant::now();
+            decision.silent_since = match failure.cause {
+                // It counts as a missing answer only if no leader is found.
+                Cause::NotLeader(_) => Some(decision.silent_since.unwrap_or(asked_at)),
+                Cause::Silent(_) => {
+                    let since = decision.silent_since.unwrap_or(asked_at);
+                    if self.missed(shard, since, now) {
+                        continue;
+                    }
+                    Some(since)
+                }
+                // A full node says nothing about the shard: this neither begins nor ends a silence.
+                Cause::Full
+                    if shared.shard_table.is_silent(shard) && self.missed(shard, asked_at, now) =>
+                {
+                    continue;
+                }
+                Cause::CutShort | Cause::Full => decision.silent_since,
+                Cause::WindowTooShort
+                | Cause::Late
+                | Cause::Stale
+                | Cause::Overloaded
+                | Cause::Shortage
+                | Cause::Untrusted
+                | Cause::Unconfirmed(_)
+                | Cause::Fault(_) => None,
+            };
+            if failure.cause != Cause::CutShort || decision.failure.is_none() {
+                decision.failure = Some(failure.clone());
+            }
+            // An ask whose answer cannot come in time would only be held against the node.
+            let answered_at = now + shared.shard_table.latency(shard, |it| it.shortest());
+            let remaining = decision.until.saturating_duration_since(answered_at);
+            let jitter = shared.rng.jitter();
+            match decision.retries.after(&failure, remaining, jitter) {
+                Next::Send(pause) => {
+                    ask_at_once = pause.is_zero();
+                    if !ask_at_once && decision.silent_since.is_some() {
+                        shared.shard_table.limit_asks(shard, now + pause);
+                    }
+                    if decision.retries.costs(&failure) && !self.may_retry(shard, now) {
+                        shared.counters.retries_withheld.add(1);
+                        return self.give_up(shard, decision);
+                    }
+                    shared.counters.retries.add(1);
+                    tokio::time::sleep(pause).await;
+                }
+                Next::Stop => return self.give_up(shard, decision),
+            }
+        }
+    }
+
+    /// True if a try that may have left work at the node may be retried in this decision.
+    fn may_retry(&self, shard: ShardKey, now: Instant) -> bool {
+        let shard_table = &self.owner.shared.shard_table;
+        !shard_table.is_backing_off(shard, now) && shard_table.spend_retry(shard)
+    }
+
+    /// True if this call may ask now. Otherwise another call asks on behalf of all: waits for its result, or
+    /// until it is time to check again.
+    async fn may_ask(&self, shard: ShardKey, decision: &DecisionState) -> bool {
+        let shard_table = &self.owner.shared.shard_table;
+        let mut recovered = pin!(shard_table.recovered());
+        // Subscribe before checking, so that no notification is missed.
+        recovered.as_mut().enable();
+        let Err(next_at) = shard_table.may_ask(shard, Instant::now()) else {
+            return true;
+        };
+        tokio::select! {
+            biased;
+            () = recovered => {}
+            () = tokio::time::sleep_until(next_at.min(decision.until)) => {}
+        }
+        false
+    }
+
+    /// `at`, or the deadline if that comes first.
+    fn or_deadline(&self, at: Instant) -> Instant {
+        self.deadline_at.map_or(at, |deadline| deadline.min(at))
+    }
+
+    /// When the time of a decision is used up.
+    pub(super) fn decide_by(&self, started_at: Instant) -> Instant {
+        self.or_deadline(started_at + self.owner.shared.answer_within(self.shard()))
+    }
+
+    fn shard(&self) -> ShardKey {
+        self.shard
+            .or_else(|| self.owner.shared.shard_of(&self.call.target))
+    }
+}

@@ -1,0 +1,228 @@
+//! Calls that the cluster did not answer: the client defers them itself, or the mode decides.
+
+use super::decision::DecisionState;
+use super::{AttemptDriver, LocalPause};
+use crate::call::answer::{Deferral, Origin, Rejection};
+use crate::call::guard::Guard;
+use crate::limits::{BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, SHORTAGE_WAIT};
+use crate::lock::lock;
+use crate::outage::breaker::Verdict;
+use crate::outage::local_share::Take;
+use crate::outage::ungated::{Kept, UngatedKey, UngatedUse};
+use crate::routing::shard_table::ShardKey;
+use crate::transport::failure::{Cause, Failure};
+use crate::{Answer, Error, Mode};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_client::attempt::unanswered";
+
+impl AttemptDriver {
+    /// Ends a decision without a usable answer: its time or retries are used up, or retrying will not help.
+    pub(super) fn give_up(
+        &mut self,
+        shard: ShardKey,
+        decision: &DecisionState,
+    ) -> Result<Answer, Error> {
+        let shared = self.owner.shared.clone();
+        let now = Instant::now();
+        let Some(failure) = &decision.failure else {
+            return Ok(self.back_off(shard, Origin::NoAnswer, Duration::ZERO));
+        };
+        if failure.cause != Cause::CutShort && failure.is_wasted() {
+            shared.shard_table.wasted(shard, decision.started_at, now);
+        }
+        match &failure.cause {
+            Cause::Fault(error) => {
+                if !failure.may_have_happened && self.ticket.ask <= 1 {
+                    // The first ask was refused: the attempt holds nothing that could be cancelled.
+                    self.cancel_on_drop = false;
+                }
+                Err(Error::clone(error))
+            }
+            Cause::Untrusted | Cause::Unconfirmed(_) => Err(failure.clone().into_error()),
+            Cause::Overloaded => {
+                let at_least = failure.retry_in.unwrap_or_default();
+                Ok(self.back_off(shard, Origin::Overloaded, at_least))
+            }
+            Cause::Full => {
+                let rng = &shared.rng;
+                let longest = rng.between(FULL_PAUSE_MAX / 4, FULL_PAUSE_MAX);
+                Ok(self.back_off_within(shard, Origin::Overloaded, Duration::ZERO, longest))
+            }
+            Cause::Shortage => self.wait_out_shortage(shard, failure, now),
+            Cause::Stale => {
+                self.keep_if_dropped();
+                Ok(Answer::Rejected(Rejection::taken_over()))
+            }
+            Cause::WindowTooShort => {
+                // The next ask would undo the grant and keep the place, but only if it comes.
+                if !self.is_punctual || self.deadline_at == Some(decision.until) {
+                    let cancel = self.call.cancel(self.ticket);
+                    self.owner.cancel_later(self.call.target.clone(), cancel);
+                }
+                Ok(self.defer_locally(Origin::LateAnswer, BACKOFF_MIN))
+            }
+            Cause::Late => {
+                if shared.shard_table.should_warn_late(shard, now) {
+                    tracing::warn!(target: LOG, target_name = %self.call.target, "{}: discarded", failure.message);
+                }
+                let answer = self.back_off(shard, Origin::LateAnswer, Duration::ZERO);
+                self.return_grant_before(&answer);
+                Ok(answer)
+            }
+            Cause::NotLeader(_) | Cause::Silent(_) | Cause::CutShort => {
+                if let Some(since) = decision.silent_since {
+                    self.missed(shard, since, now);
+                }
+                if let Verdict::UseMode { since } = shared.shard_table.verdict(shard, now) {
+                    return self.decide_by_mode(shard, since);
+                }
+                Ok(self.back_off(shard, Origin::NoAnswer, Duration::ZERO))
+            }
+        }
+    }
+
+    /// Defers the call whatever the mode, or refuses it if that has gone on for too long.
+    fn wait_out_shortage(
+        &mut self,
+        shard: ShardKey,
+        failure: &Failure,
+        now: Instant,
+    ) -> Result<Answer, Error> {
+        let waited = now.saturating_duration_since(*self.shortage_since.get_or_insert(now));
+        if waited >= SHORTAGE_WAIT.max(self.owner.shared.options.ungated_after) {
+            self.shortage_since = None;
+            return Err(self.refuse(&failure.message));
+        }
+        Ok(self.back_off(shard, Origin::NoAnswer, Duration::ZERO))
+    }
+
+    /// Defers the call by the shard's current backoff.
+    fn back_off(&mut self, shard: ShardKey, origin: Origin, at_least: Duration) -> Answer {
+        self.back_off_within(shard, origin, at_least, Duration::MAX)
+    }
+
+    fn back_off_within(
+        &mut self,
+        shard: ShardKey,
+        origin: Origin,
+        at_least: Duration,
+        at_most: Duration,
+    ) -> Answer {
+        let now = Instant::now();
+        self.local_pause = Some(LocalPause {
+            shard,
+            not_before: now + at_least,
+        });
+        let pause = self.owner.shared.shard_table.pause(shard, now);
+        self.defer_locally(origin, at_least.max(pause.min(at_most)))
+    }
+
+    /// Returns a late grant if the next ask, which would undo it, is some time off: others can use the capacity
+    /// meanwhile. Sent only once; if it is lost, the next ask undoes the grant.
+    fn return_grant_before(&self, answer: &Answer) {
+        if let Answer::Deferred(deferral) = answer
+            && deferral.retry_in > LOCAL_RETRY_MAX
+        {
+            let cancel = self.call.cancel(self.ticket);
+            self.owner
+                .cancel_once_later(self.call.target.clone(), cancel);
+        }
+    }
+
+    fn defer_locally(&mut self, origin: Origin, retry_in: Duration) -> Answer {
+        self.keep_if_dropped();
+        Answer::Deferred(Deferral::local(origin, retry_in, self.ticket))
+    }
+
+    /// Records an unanswered ask. True if the mode decides from now on.
+    pub(super) fn missed(&self, shard: ShardKey, since: Instant, now: Instant) -> bool {
+        let shared = &self.owner.shared;
+        // A decision that seems to wait longer was stopped with its process, and its timeouts are over before the
+        // answers are read.
+        let earliest = now.checked_sub(shared.answer_within(shared.shard_of(&self.call.target)));
+        let since = earliest.map_or(since, |earliest| since.max(earliest));
+        let out = shared
+            .shard_table
+            .missed(shard, since, now, &self.call.ask());
+        if out {
+            // The background task starts probing.
+            shared.wake_background.notify_one();
+        }
+        out
+    }
+
+    /// The shard is out: decides by the mode, without asking or waiting.
+    pub(super) fn decide_by_mode(
+        &mut self,
+        shard: ShardKey,
+        since: Instant,
+    ) -> Result<Answer, Error> {
+        let shared = self.owner.shared.clone();
+        shared.refusals.check(&self.call, Instant::now())?;
+        match shared.options.mode {
+            Mode::Open => {
+                shared.counters.ungated_open.add(1);
+                Ok(self.go_ungated(shard))
+            }
+            Mode::Closed => Err(self.refuse("the mode is closed")),
+            Mode::Local => {
+                let now = Instant::now();
+                let (target, bound) = (&self.call.target, &self.call.bound());
+                let taken = lock(&shared.shares).take(target, bound, since, now);
+                match taken {
+                    Take::Go => {
+                        shared.counters.ungated_local.add(1);
+                        Ok(self.go_ungated(shard))
+                    }
+                    Take::Wait(wait) => {
+                        self.local_pause = Some(LocalPause {
+                            shard,
+                            not_before: now,
+                        });
+                        let usual = shared.rng.between(LOCAL_RETRY_MIN, LOCAL_RETRY_MAX);
+                        Ok(self.defer_locally(Origin::LocalShare, wait.max(usual)))
+                    }
+                    Take::Never => Err(self.refuse("no local share of this target")),
+                }
+            }
+        }
+    }
+
+    fn refuse(&self, why: &str) -> Error {
+        self.owner.shared.counters.refused.add(1);
+        Error::Unavailable {
+            message: why.to_owned(),
+            may_have_happened: self.may_have_happened,
+        }
+    }
+
+    pub(super) fn go_ungated(&mut self, shard: ShardKey) -> Answer {
+        self.admitted = true;
+        self.keep_if_dropped();
+        let shared = &self.owner.shared;
+        let ask = self.call.ask();
+        let key = UngatedKey::new(&self.call.target, &ask.admission_id, self.ticket.attempt);
+        let call = UngatedUse {
+            tenant: ask.tenant,
+            priority: ask.priority,
+            actual: self.call.bound(),
+            sent_at: Instant::now(),
+        };
+        let kept = lock(&shared.ungated).keep(key.clone(), call);
+        if kept == Kept::Full {
+            shared.counters.reports_lost.add(1);
+        }
+        if shared.shard_table.let_through(shard, kept == Kept::Full) {
+            tracing::warn!(
+                target: LOG,
+                "too many ungated calls to report them all; the others are only counted"
+            );
+        }
+        let target = self.call.target.clone();
+        let charged = self.call.bound();
+        Answer::Admitted(Guard::ungated(self.owner.clone(), target, key, charged))
+    }
+}

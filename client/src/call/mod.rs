@@ -1,0 +1,359 @@
+//! What a caller asks for.
+
+pub(crate) mod answer;
+pub(crate) mod attempt;
+pub(crate) mod grant;
+pub(crate) mod guard;
+pub(crate) mod lateness;
+pub(crate) mod ticket;
+pub(crate) mod turn;
+pub(crate) mod wake_registry;
+
+use crate::limits::TRACEPARENT_BYTES_MAX;
+use crate::rng::ClientRng;
+use crate::{Error, Ticket};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tonic::metadata::AsciiMetadataValue;
+use weir_admission::limits::DIMENSIONS_MAX;
+use weir_admission::{Amounts, DimensionName, NameError, TargetName};
+use weir_proto::convert::Violations;
+use weir_proto::convert::admit::check_call;
+use weir_proto::convert::session::NameCache;
+use weir_proto::frame::{AskNumbers, Operation};
+use weir_proto::v1::{AdmitRequest, CancelRequest};
+
+/// One logical call: target, tenant, priority and cost.
+///
+/// Its id is its idempotency key and its place in line. It is random unless set. Keep the `Call` (or its id)
+/// over all retries of the same work, and create a new one for new work.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Call {
+    /// Names, costs and labels in their wire form. Attempts share them instead of copying them.
+    terms: Arc<AdmitRequest>,
+    id: AdmissionId,
+    pub(crate) deadline: Option<Duration>,
+    pub(crate) traceparent: Option<AsciiMetadataValue>,
+}
+
+impl Eq for Call {}
+
+impl Call {
+    /// A call with a random id and no cost yet. Names are 1-128 bytes without control characters. The priority may be
+    /// `""` if the target has only one.
+    pub fn new(
+        target: impl Into<String>,
+        tenant: impl Into<String>,
+        priority: impl Into<String>,
+    ) -> Call {
+        Call {
+            terms: Arc::new(AdmitRequest {
+                target: target.into(),
+                tenant: tenant.into(),
+                priority: priority.into(),
+                ..AdmitRequest::default()
+            }),
+            id: AdmissionId::default(),
+            deadline: None,
+            traceparent: None,
+        }
+    }
+
+    /// Sets the call's id, 1-128 bytes: for work that another process may run again.
+    pub fn id(mut self, id: impl Into<String>) -> Call {
+        self.id = AdmissionId(Arc::new(OnceLock::from(id.into())));
+        self
+    }
+
+    /// Units the call uses in a dimension; the lower bound if [`Call::cost_max`] is set too. At least one
+    /// dimension must be above zero; at most 8 are allowed.
+    pub fn cost(mut self, dimension: impl Into<String>, units: u64) -> Call {
+        self.terms_mut().cost.insert(dimension.into(), units);
+        self
+    }
+
+    /// Upper bound of the units in a dimension, for example input tokens plus the maximum output tokens. Never
+    /// below the cost.
+    pub fn cost_max(mut self, dimension: impl Into<String>, units: u64) -> Call {
+        self.terms_mut().cost_max.insert(dimension.into(), units);
+        self
+    }
+
+    /// Attaches a label, for example the model. At most 8. Reusing an id with different labels is a conflict.
+    pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Call {
+        self.terms_mut().labels.insert(name.into(), value.into());
+        self
+    }
+
+    /// Give up after this time, counted from each [`crate::Client::try_admit`] or
+    /// [`crate::Client::admit_wait`].
+    pub fn deadline(mut self, deadline: Duration) -> Call {
+        self.deadline = Some(deadline);
+        self
+    }
+
+    /// The caller's span, as the value of the W3C header: the node's spans of each ask become its children. Sent only
+    /// with [`crate::Transport::Unary`], since a session carries many callers' asks together. Ignored if malformed.
+    pub fn traceparent(mut self, traceparent: &str) -> Call {
+        let is_short = traceparent.len() <= TRACEPARENT_BYTES_MAX;
+        self.traceparent = traceparent.parse().ok().filter(|_| is_short);
+        self
+    }
+
+    /// The id, to be stored with a [`crate::Ticket`].
+    pub fn admission_id(&self) -> &str {
+        self.id.get_or_draw(rand::random)
+    }
+
+    /// The name of the target.
+    pub fn target(&self) -> &str {
+        &self.terms.target
+    }
+
+    fn terms_mut(&mut self) -> &mut AdmitRequest {
+        Arc::make_mut(&mut self.terms)
+    }
+}
+
+/// A call's id. A random one is drawn on first use, so that a simulated client can draw it from its seed. Clones share
+/// it, also those made before that.
+#[derive(Clone, Debug, Default, Eq)]
+struct AdmissionId(Arc<OnceLock<String>>);
+
+impl AdmissionId {
+    fn get_or_draw(&self, draw: impl FnOnce() -> u128) -> &str {
+        self.0.get_or_init(|| hexadecimal(draw()))
+    }
+}
+
+/// All 32 digits, in a fraction of the time that `format!` takes.
+fn hexadecimal(number: u128) -> String {
+    let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
+    let pairs = number
+        .to_be_bytes()
+        .map(|byte| [digit(byte >> 4), digit(byte & 15)]);
+    String::from_utf8(pairs.as_flattened().to_vec()).unwrap_or_default()
+}
+
+impl PartialEq for AdmissionId {
+    /// Draws nothing: an id that is yet to be drawn will equal only its clones.
+    fn eq(&self, other: &AdmissionId) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || (self.0.get().is_some() && self.0 == other.0)
+    }
+}
+
+/// A validated call in its wire form. Calls that the cluster would reject as malformed must not go out ungated
+/// either, so they are rejected here.
+#[derive(Clone, Debug)]
+pub(crate) struct CheckedCall {
+    pub(crate) target: TargetName,
+    terms: Arc<AdmitRequest>,
+    id: AdmissionId,
+    pub(crate) traceparent: Option<AsciiMetadataValue>,
+}
+
+thread_local! {
+    /// The calls of a thread mostly repeat the same names.
+    static NAMES: RefCell<NameCache> = RefCell::default();
+}
+
+impl CheckedCall {
+    /// Checks every rule of the protocol that does not depend on a policy, as a node would.
+    pub(crate) fn new(call: &Call, rng: &ClientRng) -> Result<CheckedCall, Error> {
+        let id = call.id.get_or_draw(|| rng.admission_id());
+        let target = NAMES.with_borrow_mut(|names| check_call(names, &call.terms, id));
+        let checked = CheckedCall {
+            target: target.map_err(|violations| invalid(&violations))?,
+            terms: call.terms.clone(),
+            id: call.id.clone(),
+            traceparent: call.traceparent.clone(),
+        };
+        // Together they may name too many dimensions for the report of an ungated call.
+        if call.terms.cost.len() + call.terms.cost_max.len() > DIMENSIONS_MAX {
+            check_amounts("cost and cost_max together", &checked.bound())?;
+        }
+        Ok(checked)
+    }
+
+    /// An ask without attempt and number.
+    pub(crate) fn ask(&self) -> AdmitRequest {
+        AdmitRequest {
+            admission_id: self.admission_id().to_owned(),
+            ..AdmitRequest::clone(&self.terms)
+        }
+    }
+
+    /// An ask, encoded for a session.
+    pub(crate) fn operation(&self, numbers: AskNumbers) -> Operation {
+        Operation::ask(&self.terms, self.admission_id(), numbers)
+    }
+
+    /// The upper bound in every dimension: the charge of an ungated call until it is settled.
+    pub(crate) fn bound(&self) -> BTreeMap<String, u64> {
+        let mut bound = self.terms.cost.clone();
+        bound.extend(self.terms.cost_max.clone());
+        bound
+    }
+
+    /// The check has drawn it.
+    fn admission_id(&self) -> &str {
+        self.id.0.get().map_or("", String::as_str)
+    }
+
+    /// The request to cancel what the attempt got by asks up to the ticket's.
+    pub(crate) fn cancel(&self, ticket: Ticket) -> CancelRequest {
+        CancelRequest {
+            target: self.terms.target.clone(),
+            tenant: self.terms.tenant.clone(),
+            admission_id: self.admission_id().to_owned(),
+            attempt: ticket.attempt,
+            ask: ticket.ask,
+        }
+    }
+}
+
+fn invalid(violations: &Violations) -> Error {
+    let told = violations.listed().iter();
+    let told = told.map(|it| format!("{} {}", it.field, it.description));
+    Error::Invalid {
+        message: told.collect::<Vec<_>>().join("; "),
+    }
+}
+
+fn check_name<T>(field: impl std::fmt::Display, name: Result<T, NameError>) -> Result<T, Error> {
+    name.map_err(|error| Error::Invalid {
+        message: format!("{field} {error}"),
+    })
+}
+
+/// Checks the name of a dimension, if given.
+pub(crate) fn check_dimension(field: &str, name: Option<&str>) -> Result<(), Error> {
+    match name {
+        None | Some("") => Ok(()),
+        Some(name) => check_name(field, DimensionName::new(name)).map(|_checked| ()),
+    }
+}
+
+/// Checks the units per dimension of a cost or of actual use.
+pub(crate) fn check_amounts(field: &str, units: &BTreeMap<String, u64>) -> Result<Amounts, Error> {
+    let mut list = Vec::with_capacity(units.len());
+    for (dimension, units) in units {
+        let name = DimensionName::new(dimension);
+        list.push((
+            check_name(format_args!("{field}[{dimension:?}]"), name)?,
+            *units,
+        ));
+    }
+    Amounts::new(list).map_err(|error| Error::Invalid {
+        message: format!("{field} {error}"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn call() -> Call {
+        Call::new("openai/gpt-5", "acme", "p1").cost("tokens", 10)
+    }
+
+    fn checked(call: &Call) -> Result<CheckedCall, Error> {
+        CheckedCall::new(call, &ClientRng::new(Some(1)))
+    }
+
+    fn id_on_the_wire(call: &Call) -> String {
+        checked(call).unwrap().ask().admission_id
+    }
+
+    #[test]
+    fn malformed_calls_are_rejected() {
+        let long = "x".repeat(129);
+        let many = |n: u32| (0..n).fold(call(), |call, n| call.label(format!("l{n}"), "v"));
+        let bad = [
+            (Call::new("", "acme", "p1").cost("tokens", 1), "target"),
+            (
+                Call::new("t", long.clone(), "p1").cost("tokens", 1),
+                "tenant",
+            ),
+            (Call::new("t", "acme", "p\n1").cost("tokens", 1), "priority"),
+            (call().id(""), "admission_id"),
+            (call().id(long.clone()), "admission_id"),
+            (Call::new("t", "acme", "p1"), "cost must have"),
+            (
+                Call::new("t", "acme", "p1").cost("tokens", 0),
+                "cost must have",
+            ),
+            (call().cost("", 1), "cost[\"\"]"),
+            (call().cost("money", u64::MAX), "cost"),
+            (call().cost_max("tokens", 9), "cost_max"),
+            (
+                (0..9).fold(call(), |call, n| call.cost(format!("d{n}"), 1)),
+                "cost",
+            ),
+            (many(9), "labels"),
+            (call().id("a\nb"), "admission_id"),
+            (call().label("prompt", "x".repeat(129)), "labels"),
+            (
+                (0..8).fold(call(), |call, n| call.cost_max(format!("d{n}"), 1)),
+                "cost and cost_max together",
+            ),
+        ];
+        for (call, field) in bad {
+            match checked(&call) {
+                Err(Error::Invalid { message }) => {
+                    assert!(message.starts_with(field), "{message:?} is about {field:?}");
+                }
+                other => panic!("{field}: {other:?}"),
+            }
+        }
+        assert!(checked(&many(8)).is_ok());
+    }
+
+    #[test]
+    fn the_bound_is_the_maximum_cost_in_every_dimension() {
+        let call = call()
+            .cost("requests", 1)
+            .cost_max("tokens", 50)
+            .cost_max("images", 2);
+        let bound: Vec<_> = checked(&call).unwrap().bound().into_iter().collect();
+        let expected = [("images", 2), ("requests", 1), ("tokens", 50)];
+        assert_eq!(
+            bound,
+            expected.map(|(name, units)| (name.to_owned(), units))
+        );
+    }
+
+    #[test]
+    fn changing_a_call_leaves_its_attempts_alone() {
+        let original = call();
+        let before = checked(&original).unwrap();
+        let after = checked(&original.cost("tokens", 11)).unwrap();
+        assert_eq!([before, after].map(|it| it.ask().cost["tokens"]), [10, 11]);
+    }
+
+    #[test]
+    fn ids_are_random_unless_set() {
+        assert_ne!(call().admission_id(), call().admission_id());
+        assert_eq!(call().id("mine").admission_id(), "mine");
+    }
+
+    #[test]
+    fn a_clone_keeps_the_id_unless_it_sets_its_own() {
+        let original = call();
+        let (clone, renamed) = (original.clone(), original.clone().id("mine"));
+        assert_eq!(clone, original);
+        assert_ne!(call(), original);
+        assert_eq!(id_on_the_wire(&clone), original.admission_id());
+        assert_eq!(call().id(original.admission_id()), original);
+        assert_ne!(renamed, original);
+    }
+
+    #[tokio::test]
+    async fn ids_follow_the_seed_only_in_simulated_time() {
+        assert_ne!(id_on_the_wire(&call()), id_on_the_wire(&call()));
+        tokio::time::pause();
+        assert_eq!(id_on_the_wire(&call()), id_on_the_wire(&call()));
+    }
+}

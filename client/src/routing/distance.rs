@@ -1,0 +1,37 @@
+//! Which nodes to measure the round trip to. No socket, no clock.
+//!
+//! A timeout does not tell a distant node from a dead one, and callers should not wait to find out. So after a
+//! timeout the background task sends that node one cheap request, and waits longer for it.
+
+use crate::limits::{MEASURE_EVERY, MEASUREMENTS_MAX};
+use crate::routing::leaders::Address;
+use crate::routing::shard_table::ShardKey;
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Measurements {
+    /// When each of the recent ones was wanted.
+    recent: BTreeMap<(Address, ShardKey), Instant>,
+    due: Vec<(Address, ShardKey)>,
+}
+
+impl Measurements {
+    /// Records that a request about a shard timed out at a node. True if a measurement became due.
+    pub(crate) fn timed_out(&mut self, node: &Address, shard: ShardKey, now: Instant) -> bool {
+        self.recent.retain(|_, at| now < *at + MEASURE_EVERY);
+        let key = (node.clone(), shard);
+        let is_full = self.recent.len().max(self.due.len()) >= MEASUREMENTS_MAX;
+        if is_full || self.recent.contains_key(&key) {
+            return false;
+        }
+        self.recent.insert(key.clone(), now);
+        self.due.push(key);
+        true
+    }
+
+    pub(crate) fn take_due(&mut self) -> Vec<(Address, ShardKey)> {
+        std::mem::take(&mut self.due)
+    }
+}

@@ -1,0 +1,510 @@
+//! What a client tracks per shard: latency, circuit breaker, retry budget, backoff, probes, pending reports.
+
+use crate::Mode;
+use crate::limits::{
+    LATE_WARNING_EVERY, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, OUTAGE_NEAR, PROBE_DOUBLINGS_MAX,
+    PROBE_IDLE, PROBE_IDLE_SLOWDOWN, PROBE_MAX, PROBE_MIN, RESUMED_PER_ANSWER,
+    SHORTAGE_WARNING_EVERY,
+};
+use crate::lock::lock;
+use crate::outage::breaker::{Breaker, EndedOutage, Verdict};
+use crate::rng::ClientRng;
+use crate::routing::latency::{Forecast, Latency};
+use crate::routing::shard_backoff::ShardBackoff;
+use crate::transport::retry::backoff;
+use crate::transport::retry_budget::Budget;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+use tokio::time::Instant;
+use weir_admission::ShardId;
+use weir_proto::v1::AdmitRequest;
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_client::shard_table";
+
+/// A shard, or `None` for the cluster as a whole while its shards are unknown.
+pub(crate) type ShardKey = Option<ShardId>;
+
+/// The records of all shards that a client has used, and of the cluster as a whole.
+pub(crate) struct ShardTable {
+    ungated_after: Duration,
+    mode: Mode,
+    rng: Arc<ClientRng>,
+    created_at: Instant,
+    outages: AtomicU64,
+    shards: Mutex<BTreeMap<ShardKey, ShardRecord>>,
+    /// Notified when a shard answers again after a time without answers.
+    recovered: Notify,
+}
+
+struct ShardRecord {
+    latency: Latency,
+    breaker: Breaker,
+    budget: Budget,
+    backoff: ShardBackoff,
+    /// Callers in a pause chosen by the client, and how usable answers resume them.
+    paused: usize,
+    resume: Arc<Notify>,
+    /// Set while asks find no leader or get no answer.
+    single_flight: Option<SingleFlight>,
+    /// The last unanswered ask, as a dry run: the probe.
+    probe: Option<AdmitRequest>,
+    probe_at: Instant,
+    probing: bool,
+    /// Consecutive probes for whose connection the node had no room.
+    probes_full: u32,
+    /// No report is sent before this.
+    report_at: Instant,
+    late_warned_at: Option<Instant>,
+    shortage_warned_at: Option<Instant>,
+    dropped_warned: bool,
+}
+
+/// One call at a time asks, on behalf of all.
+#[derive(Clone, Copy)]
+struct SingleFlight {
+    /// No call asks before this.
+    next_at: Instant,
+    asks: u32,
+}
+
+/// Counts a caller as paused until dropped.
+struct PausedCaller<'a> {
+    table: &'a ShardTable,
+    key: ShardKey,
+}
+
+impl Drop for PausedCaller<'_> {
+    fn drop(&mut self) {
+        self.table.with(self.key, |record| {
+            record.paused = record.paused.saturating_sub(1)
+        });
+    }
+}
+
+/// A probe to send.
+pub(crate) struct Probe {
+    pub(crate) shard: ShardKey,
+    /// `None` fetches the routes instead.
+    pub(crate) ask: Option<AdmitRequest>,
+}
+
+/// The result of a probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProbeResult {
+    Answered,
+    Missed,
+    /// The node had no room for the connection.
+    Full,
+}
+
+impl ShardRecord {
+    fn new(latency: Latency, now: Instant) -> ShardRecord {
+        ShardRecord {
+            latency,
+            breaker: Breaker::new(now),
+            budget: Budget::new(),
+            backoff: ShardBackoff::default(),
+            paused: 0,
+            resume: Arc::default(),
+            single_flight: None,
+            probe: None,
+            probe_at: now,
+            probing: false,
+            probes_full: 0,
+            report_at: now,
+            late_warned_at: None,
+            shortage_warned_at: None,
+            dropped_warned: false,
+        }
+    }
+
+    /// Ends the pause of some callers. If they get usable answers, those resume more.
+    fn resume_some(&self) {
+        for _ in 0..self.paused.min(RESUMED_PER_ANSWER) {
+            self.resume.notify_one();
+        }
+    }
+
+    fn ended(&mut self, key: ShardKey, ended: Option<EndedOutage>) {
+        let Some(ended) = ended else { return };
+        self.dropped_warned = false;
+        self.resume_some();
+        tracing::info!(
+            target: LOG,
+            shard = shard_number(key),
+            lasted_ms = ended.lasted.as_millis(),
+            ungated = ended.ungated,
+            "the cluster answers again"
+        );
+    }
+}
+
+/// The shard in log messages: -1 is the cluster as a whole.
+fn shard_number(key: ShardKey) -> i64 {
+    key.map_or(-1, |shard| i64::from(shard.0))
+}
+
+/// True if a warning that was last given at `warned_at` may be given again. It then counts as given.
+fn is_due(warned_at: &mut Option<Instant>, every: Duration, now: Instant) -> bool {
+    let due = warned_at.is_none_or(|at| now.saturating_duration_since(at) >= every);
+    if due {
+        *warned_at = Some(now);
+    }
+    due
+}
+
+impl ShardTable {
+    pub(crate) fn new(
+        ungated_after: Duration,
+        mode: Mode,
+        rng: Arc<ClientRng>,
+        now: Instant,
+    ) -> ShardTable {
+        ShardTable {
+            ungated_after,
+            mode,
+            rng,
+            created_at: now,
+            outages: AtomicU64::new(0),
+            shards: Mutex::new(BTreeMap::new()),
+            recovered: Notify::new(),
+        }
+    }
+
+    fn with<T>(&self, key: ShardKey, act: impl FnOnce(&mut ShardRecord) -> T) -> T {
+        let mut shards = lock(&self.shards);
+        if let Some(record) = shards.get_mut(&key) {
+            return act(record);
+        }
+        let latency = shards.get(&None).map(|cluster| cluster.latency.inherited());
+        let record = ShardRecord::new(latency.unwrap_or_default(), self.created_at);
+        act(shards.entry(key).or_insert(record))
+    }
+
+    /// Reads or adds to what was measured of a shard.
+    pub(crate) fn latency<T>(&self, key: ShardKey, act: impl FnOnce(&mut Latency) -> T) -> T {
+        self.with(key, |record| act(&mut record.latency))
+    }
+
+    /// What to expect of the next ask.
+    pub(crate) fn forecast(&self, key: ShardKey) -> Forecast {
+        self.with(key, |record| record.latency.forecast())
+    }
+
+    /// Counts a try for the retry budget.
+    pub(crate) fn count_try(&self, key: ShardKey) {
+        self.with(key, |record| record.budget.earn());
+    }
+
+    /// Pays for a retry. False if the budget is used up.
+    pub(crate) fn spend_retry(&self, key: ShardKey) -> bool {
+        self.with(key, |record| record.budget.spend())
+    }
+
+    /// Records a wasted decision that began at `started_at`.
+    pub(crate) fn wasted(&self, key: ShardKey, started_at: Instant, now: Instant) {
+        self.with(key, |record| record.backoff.wasted(started_at, now));
+    }
+
+    /// True while the client backs off from the shard.
+    pub(crate) fn is_backing_off(&self, key: ShardKey, now: Instant) -> bool {
+        self.with(key, |record| record.backoff.is_backing_off(now))
+    }
+
+    /// Records a usable answer: ends the backoff and resumes some of the paused callers.
+    pub(crate) fn usable_answer(&self, key: ShardKey) {
+        self.with(key, |record| {
+            record.backoff.reset();
+            record.resume_some();
+        });
+    }
+
+    /// Resolves when a usable answer resumes this caller.
+    pub(crate) async fn resumed(&self, key: ShardKey) {
+        let resume = self.with(key, |record| {
+            record.paused += 1;
+            record.resume.clone()
+        });
+        let _paused = PausedCaller { table: self, key };
+        resume.notified().await;
+    }
+
+    /// How long a caller pauses after it got no usable answer.
+    ///
+    /// If the silence will soon count as an outage, the pause keeps its usual length, so that backoff does not
+    /// delay the mode's decision.
+    pub(crate) fn pause(&self, key: ShardKey, now: Instant) -> Duration {
+        let usual = self.rng.between(LOCAL_RETRY_MIN, LOCAL_RETRY_MAX);
+        let ((shortest, longest), since) = self.with(key, |record| {
+            (record.backoff.pause(now), record.breaker.silent_since())
+        });
+        let pause = self.rng.between(shortest, longest);
+        match since {
+            None => pause,
+            Some(since) => {
+                let silent = now.saturating_duration_since(since);
+                let left = self.ungated_after.saturating_sub(silent);
+                if left <= OUTAGE_NEAR {
+                    usual
+                } else {
+                    pause.min(left)
+                }
+            }
+        }
+    }
+
+    /// True while asks go unanswered and that is no outage yet.
+    pub(crate) fn is_silent(&self, key: ShardKey) -> bool {
+        self.with(key, |record| record.breaker.silent_since().is_some())
+    }
+
+    /// What a call that needs the shard does now.
+    pub(crate) fn verdict(&self, key: ShardKey, now: Instant) -> Verdict {
+        self.with(key, |record| record.breaker.verdict(now))
+    }
+
+    /// Records that the shard has no leader, or that no node answers for it. No call asks before `next_at`.
+    ///
+    /// From now on one call asks at a time, at growing intervals, until an answer comes: more asks would learn
+    /// nothing more.
+    pub(crate) fn limit_asks(&self, key: ShardKey, next_at: Instant) {
+        self.with(key, |record| {
+            record
+                .single_flight
+                .get_or_insert(SingleFlight { next_at, asks: 0 });
+        });
+    }
+
+    /// True from [`ShardTable::limit_asks`] until the next answer.
+    pub(crate) fn limits_asks(&self, key: ShardKey) -> bool {
+        self.with(key, |record| record.single_flight.is_some())
+    }
+
+    /// Whether a call may ask now; otherwise when it should check again, unless [`ShardTable::recovered`]
+    /// resolves first.
+    pub(crate) fn may_ask(&self, key: ShardKey, now: Instant) -> Result<(), Instant> {
+        self.with(key, |record| match &mut record.single_flight {
+            None => Ok(()),
+            Some(single_flight) if single_flight.next_at > now => Err(single_flight.next_at),
+            Some(single_flight) => {
+                single_flight.next_at = now + backoff(single_flight.asks, self.rng.jitter());
+                single_flight.asks = single_flight.asks.saturating_add(1);
+                Ok(())
+            }
+        })
+    }
+
+    /// Resolves when any shard answers again after a time without answers.
+    pub(crate) fn recovered(&self) -> Notified<'_> {
+        self.recovered.notified()
+    }
+
+    /// Records that an ask sent at `asked_at` went unanswered. True if the mode decides from now on.
+    pub(crate) fn missed(
+        &self,
+        key: ShardKey,
+        asked_at: Instant,
+        now: Instant,
+        ask: &AdmitRequest,
+    ) -> bool {
+        self.with(key, |record| {
+            if let Some(since) = record.breaker.missed(asked_at, now, self.ungated_after) {
+                self.outages.fetch_add(1, Ordering::Relaxed);
+                tracing::warn!(
+                    target: LOG,
+                    shard = shard_number(key),
+                    silent_ms = now.saturating_duration_since(since).as_millis(),
+                    mode = ?self.mode,
+                    "the cluster does not answer; calls are decided by the mode until it does"
+                );
+                record.probe = Some(AdmitRequest {
+                    dry_run: true,
+                    ..ask.clone()
+                });
+                record.probe_at = now + self.rng.between(PROBE_MIN, PROBE_MAX);
+            }
+            record.breaker.is_out()
+        })
+    }
+
+    /// Records that this process lacked the resources to reach the shard.
+    pub(crate) fn shortage(&self, key: ShardKey, message: &str, now: Instant) {
+        self.with(key, |record| {
+            if let Some(EndedOutage { ungated, .. }) = record.breaker.shortage(now) {
+                record.dropped_warned = false;
+                let shard = shard_number(key);
+                tracing::info!(
+                    target: LOG,
+                    shard,
+                    ungated,
+                    "the mode no longer decides, since no probe can be sent"
+                );
+            }
+            if is_due(&mut record.shortage_warned_at, SHORTAGE_WARNING_EVERY, now) {
+                tracing::warn!(
+                    target: LOG,
+                    shard = shard_number(key),
+                    "{message}; calls wait until it can, so raise its limits or run fewer at once"
+                );
+            }
+        });
+    }
+
+    /// Records an answer to a real request.
+    pub(crate) fn answered(&self, key: ShardKey) {
+        let recovered = self.with(key, |record| {
+            if !record.breaker.is_answering() {
+                let ended = record.breaker.answered(Instant::now());
+                record.ended(key, ended);
+            }
+            record.single_flight.take().is_some()
+        });
+        if recovered {
+            self.recovered.notify_waiters();
+        }
+    }
+
+    /// Records the result of a probe.
+    pub(crate) fn probed(&self, key: ShardKey, result: ProbeResult, now: Instant) {
+        let recovered = self.with(key, |record| {
+            record.probing = false;
+            let ended = match result {
+                ProbeResult::Answered => {
+                    record.probes_full = 0;
+                    record.breaker.probe_answered(now)
+                }
+                ProbeResult::Missed => {
+                    record.breaker.probe_missed();
+                    None
+                }
+                ProbeResult::Full => {
+                    let pause = self.rng.between(PROBE_MIN, PROBE_MAX);
+                    record.probes_full = (record.probes_full + 1).min(PROBE_DOUBLINGS_MAX);
+                    record.probe_at = record.probe_at.max(now + pause * (1 << record.probes_full));
+                    record.breaker.probe_missed();
+                    None
+                }
+            };
+            let is_over = ended.is_some();
+            record.ended(key, ended);
+            is_over && record.single_flight.take().is_some()
+        });
+        if recovered {
+            self.recovered.notify_waiters();
+        }
+    }
+
+    /// Counts a call let through without a decision. True if the loss of its report should be logged: the first
+    /// of this outage.
+    pub(crate) fn let_through(&self, key: ShardKey, dropped: bool) -> bool {
+        self.with(key, |record| {
+            record.breaker.let_through();
+            dropped && !std::mem::replace(&mut record.dropped_warned, true)
+        })
+    }
+
+    /// True if late answers of this shard should be logged now.
+    pub(crate) fn should_warn_late(&self, key: ShardKey, now: Instant) -> bool {
+        self.with(key, |record| {
+            is_due(&mut record.late_warned_at, LATE_WARNING_EVERY, now)
+        })
+    }
+
+    /// Probes that are due, marked as in flight. Outages of shards that no call needs any more are forgotten,
+    /// unless reports are pending.
+    pub(crate) fn due_probes(&self, reports_left: bool, now: Instant) -> Vec<Probe> {
+        let mut due = Vec::new();
+        for (key, record) in lock(&self.shards).iter_mut() {
+            if !reports_left && let Some(ended) = record.breaker.forget_if_idle(now) {
+                tracing::debug!(
+                    target: LOG,
+                    shard = shard_number(*key),
+                    ungated = ended.ungated,
+                    "stopped probing"
+                );
+            }
+            if record.breaker.is_out() && !record.probing && record.probe_at <= now {
+                let slowdown = if record.breaker.is_idle(now) {
+                    PROBE_IDLE_SLOWDOWN
+                } else {
+                    1
+                };
+                record.probing = true;
+                record.probe_at = now + self.rng.between(PROBE_MIN, PROBE_MAX) * slowdown;
+                due.push(Probe {
+                    shard: *key,
+                    ask: record.probe.clone().filter(|_| key.is_some()),
+                });
+            }
+        }
+        due
+    }
+
+    /// True unless the next report is delayed.
+    pub(crate) fn may_report(&self, key: ShardKey, now: Instant) -> bool {
+        self.with(key, |record| record.report_at <= now)
+    }
+
+    /// Delays the next report, after one went unanswered.
+    pub(crate) fn delay_reports(&self, key: ShardKey, now: Instant) {
+        self.with(key, |record| {
+            record.report_at = now + self.rng.between(PROBE_MIN, PROBE_MAX)
+        });
+    }
+
+    /// True while the shard is out.
+    pub(crate) fn is_out(&self, key: ShardKey) -> bool {
+        lock(&self.shards)
+            .get(&key)
+            .is_some_and(|record| record.breaker.is_out())
+    }
+
+    /// Shards that are out now.
+    pub(crate) fn out_count(&self) -> u64 {
+        lock(&self.shards)
+            .values()
+            .filter(|record| record.breaker.is_out())
+            .count() as u64
+    }
+
+    /// Outages so far.
+    pub(crate) fn outages(&self) -> u64 {
+        self.outages.load(Ordering::Relaxed)
+    }
+}
+
+const _: () = assert!(PROBE_IDLE.as_millis() > PROBE_MAX.as_millis());
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::PROBES_TO_CLOSE;
+    use std::pin::pin;
+
+    /// Callers that wait for another call's answer are also released by probes.
+    #[test]
+    fn probes_that_end_an_outage_release_waiting_callers() {
+        let now = Instant::now();
+        let second = Duration::from_secs(1);
+        let shards = ShardTable::new(second, Mode::Open, Arc::new(ClientRng::new(Some(1))), now);
+        shards.verdict(None, now);
+        let later = now + second * 2;
+        assert!(shards.missed(None, now, later, &AdmitRequest::default()));
+        shards.limit_asks(None, later + second);
+        assert!(shards.may_ask(None, later).is_err());
+        let mut recovered = pin!(shards.recovered());
+        for _ in 1..PROBES_TO_CLOSE {
+            shards.probed(None, ProbeResult::Answered, later);
+            assert!(!recovered.as_mut().enable(), "not yet");
+        }
+        shards.probed(None, ProbeResult::Answered, later);
+        assert!(!shards.is_out(None));
+        assert!(recovered.as_mut().enable(), "waiting callers are released");
+        assert_eq!(shards.may_ask(None, later), Ok(()));
+    }
+}

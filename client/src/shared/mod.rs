@@ -1,0 +1,189 @@
+//! What all clones of a client share. It sends a request once ([`send`]) or until it is answered ([`deliver`]).
+
+mod deliver;
+mod refusal;
+mod region;
+mod send;
+
+pub(crate) use self::deliver::Destination;
+use self::refusal::Refusals;
+use crate::Options;
+use crate::call::wake_registry::WakeRegistry;
+use crate::lock::lock;
+use crate::options::Timeout;
+use crate::outage::local_share::LocalShares;
+use crate::outage::ungated::Ungated;
+use crate::rng::ClientRng;
+use crate::routing::branches::Branches;
+use crate::routing::distance::Measurements;
+use crate::routing::leaders::{Address, Routes};
+use crate::routing::shard_table::{ShardKey, ShardTable};
+use crate::stats::{Counters, Stats};
+use crate::transport::connections::Connections;
+use crate::transport::credentials::Dialer;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use weir_admission::{ShardId, TargetName};
+
+/// Shared by all clones of a client, its guards and its background task.
+pub(crate) struct Shared {
+    /// The client's own runtime. Callers may be in others, which can end earlier.
+    pub(crate) runtime: Handle,
+    pub(crate) options: Options,
+    pub(crate) counters: Counters,
+    pub(crate) shard_table: ShardTable,
+    pub(crate) measurements: Mutex<Measurements>,
+    pub(crate) ungated: Mutex<Ungated>,
+    pub(crate) shares: Mutex<LocalShares>,
+    /// Releases and cancels that the background task still has to send.
+    pub(crate) jobs_pending: AtomicU64,
+    /// Wakes the background task.
+    pub(crate) wake_background: Notify,
+    /// Notified when the background task has finished something.
+    pub(crate) progress: Notify,
+    /// Set when the routes turn out to be out of date.
+    pub(crate) routes_wanted: AtomicBool,
+    pub(crate) rng: Arc<ClientRng>,
+    /// Calls that can be woken.
+    pub(crate) wakes: Arc<WakeRegistry>,
+    pub(crate) refusals: Refusals,
+    routes: Mutex<Routes>,
+    pub(crate) connections: Connections,
+    /// `None` without a region.
+    branches: Option<Mutex<Branches>>,
+    /// Held by the call that fetches the routes on behalf of all.
+    fetching_routes: tokio::sync::Mutex<()>,
+}
+
+impl Shared {
+    pub(crate) fn new(
+        runtime: Handle,
+        options: Options,
+        dialer: Dialer,
+        routes: Routes,
+        rng: ClientRng,
+        now: Instant,
+    ) -> Shared {
+        let rng = Arc::new(rng);
+        let wakes = Arc::new(WakeRegistry::default());
+        let connections = Connections::new(
+            runtime.clone(),
+            dialer,
+            options.transport,
+            rng.clone(),
+            wakes.clone(),
+        );
+        Shared {
+            runtime,
+            measurements: Mutex::default(),
+            counters: Counters::default(),
+            shard_table: ShardTable::new(options.ungated_after, options.mode, rng.clone(), now),
+            ungated: Mutex::new(Ungated::default()),
+            shares: Mutex::new(LocalShares::new(options.local_share_ppm)),
+            jobs_pending: AtomicU64::new(0),
+            wake_background: Notify::new(),
+            progress: Notify::new(),
+            routes_wanted: AtomicBool::new(false),
+            rng,
+            refusals: Refusals::default(),
+            routes: Mutex::new(routes),
+            branches: options.region.clone().map(Branches::new).map(Mutex::new),
+            wakes,
+            connections,
+            fetching_routes: tokio::sync::Mutex::new(()),
+            options,
+        }
+    }
+
+    /// The shard of a target; `None` while the cluster is unknown.
+    pub(crate) fn shard_of(&self, target: &TargetName) -> Option<ShardId> {
+        lock(&self.routes).shard_of(target)
+    }
+
+    /// Number of shards; `None` while the cluster is unknown.
+    pub(crate) fn shards(&self) -> Option<u32> {
+        lock(&self.routes).shards()
+    }
+
+    /// The node to ask about a shard now.
+    pub(crate) fn node_for(&self, shard: Option<ShardId>) -> Address {
+        lock(&self.routes).node_for(shard)
+    }
+
+    /// Has the next request about the cluster go to another node than this one, which runs but could not help.
+    pub(crate) fn pass_over(&self, node: &Address) {
+        lock(&self.routes).unanswered(None, node, 0, Instant::now());
+    }
+
+    /// The timeout of one send to a shard.
+    pub(crate) fn try_timeout(&self, shard: ShardKey) -> Duration {
+        self.stretched(self.options.try_timeout, shard)
+    }
+
+    /// Timeouts alone stretch it no further than a decision takes, or an outage would slow its own probes.
+    fn stretched(&self, try_timeout: Timeout, shard: ShardKey) -> Duration {
+        let forecast = self.shard_table.forecast(shard);
+        let decision = self.options.answer_within.given(forecast.per_decision);
+        try_timeout.given(forecast.per_try.min(decision))
+    }
+
+    /// How long a caller waits for an answer from a shard, over all tries.
+    pub(crate) fn answer_within(&self, shard: ShardKey) -> Duration {
+        let forecast = self.shard_table.forecast(shard);
+        self.options.answer_within.given(forecast.per_decision)
+    }
+
+    /// Records that a release or cancel was delivered or given up.
+    pub(crate) fn job_done(&self, delivered: bool) {
+        self.jobs_pending.fetch_sub(1, Ordering::Relaxed);
+        if !delivered {
+            self.counters.releases_lost.add(1);
+        }
+        self.progress.notify_waiters();
+    }
+
+    /// Waits until nothing is pending, or until `until`.
+    pub(crate) async fn drained(&self, until: Instant) {
+        loop {
+            let progress = self.progress.notified();
+            let jobs = self.jobs_pending.load(Ordering::Relaxed);
+            if jobs == 0 && lock(&self.ungated).len() == 0 {
+                return;
+            }
+            if tokio::time::timeout_at(until, progress).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// The counters, with current levels.
+    pub(crate) fn stats(&self) -> Stats {
+        let counters = &self.counters;
+        Stats {
+            admitted: counters.admitted.get(),
+            deferred: counters.deferred.get(),
+            deferred_locally: counters.deferred_locally.get(),
+            rejected: counters.rejected.get(),
+            woken: counters.woken.get(),
+            asks: counters.asks.get(),
+            retries: counters.retries.get(),
+            retries_withheld: counters.retries_withheld.get(),
+            late_answers: counters.late_answers.get(),
+            stale_answers: counters.stale_answers.get(),
+            ungated_open: counters.ungated_open.get(),
+            ungated_local: counters.ungated_local.get(),
+            refused: counters.refused.get(),
+            outages: self.shard_table.outages(),
+            shards_out: self.shard_table.out_count(),
+            reports_pending: lock(&self.ungated).len() as u64,
+            reports_done: counters.reports_done.get(),
+            reports_lost: counters.reports_lost.get(),
+            releases_pending: self.jobs_pending.load(Ordering::Relaxed),
+            releases_lost: counters.releases_lost.get(),
+        }
+    }
+}

@@ -1,0 +1,437 @@
+//! One connection per node, opened on first use, and one session over it.
+
+use crate::Transport;
+use crate::call::wake_registry::WakeRegistry;
+use crate::clock::Moment;
+use crate::limits::{
+    CONNECT_MAX, KEEP_ALIVE_EVERY, KEEP_ALIVE_WITHIN, NODES_MAX, RENEW_MAX, RENEW_MIN, REOPEN_MAX,
+    REOPEN_MIN, SEEDS_MAX, TRIES_PER_CONNECTION_MAX, UNARY_FOR,
+};
+use crate::lock::lock;
+use crate::options::endpoint_of;
+use crate::rng::ClientRng;
+use crate::routing::leaders::Address;
+use crate::transport::credentials::{Channel, Dialer};
+use crate::transport::failure::Failure;
+use crate::transport::rpc::Rpc;
+use crate::transport::session::{CallFailure, Caller, Session, SessionEnd, TimedAnswer};
+use crate::transport::shortage;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+use tonic::Request;
+use tonic::codegen::Service as _;
+use weir_proto::convert::session::PROTOCOL_VERSION;
+use weir_proto::v1::ClientHello;
+
+/// The connections of one client.
+pub(crate) struct Connections {
+    /// Runs the connections and sessions. Callers may be in other runtimes, which can end earlier.
+    runtime: Handle,
+    pub(crate) dialer: Dialer,
+    transport: Transport,
+    rng: Arc<ClientRng>,
+    wakes: Arc<WakeRegistry>,
+    hello: ClientHello,
+    open: Mutex<Open>,
+}
+
+struct Open {
+    nodes: BTreeMap<Address, Connection>,
+    next_session: u64,
+}
+
+struct Connection {
+    /// Shared, since cloning a channel allocates, and only unary calls need one of their own.
+    channel: Arc<Channel>,
+    /// No later than the first try that was sent over it.
+    created_at: Instant,
+    /// How many connections in a row it has replaced since the node last answered.
+    renewals: u32,
+    /// Consecutive unanswered tries, with nothing received from the node since the first of them.
+    unanswered: u32,
+    silent_since: Instant,
+    /// The session over it, once one was needed.
+    session: Option<Session>,
+    /// Consecutive sessions that failed to open, and the last reason.
+    failures: u32,
+    failure: Option<Failure>,
+    /// No session is opened before this.
+    reopen_at: Instant,
+    /// The node does not support sessions; they are not tried again before this.
+    unary_until: Option<Instant>,
+}
+
+/// How to send an operation.
+enum SendPath {
+    Session(Caller),
+    Unary,
+    /// Not possible now.
+    Closed(Failure),
+}
+
+/// An answer, and when its request was handed to the transport: the client rule counts from there.
+#[derive(Debug)]
+pub(crate) struct Timed<A> {
+    pub(crate) handed_at: Moment,
+    pub(crate) answer: A,
+}
+
+impl Connections {
+    pub(crate) fn new(
+        runtime: Handle,
+        dialer: Dialer,
+        transport: Transport,
+        rng: Arc<ClientRng>,
+        wakes: Arc<WakeRegistry>,
+    ) -> Connections {
+        let hello = ClientHello {
+            protocol_version: PROTOCOL_VERSION,
+            // Zero is reserved.
+            instance: rng.next_id().max(1),
+            name: concat!("weir-client ", env!("CARGO_PKG_VERSION")).to_owned(),
+            features: Vec::new(),
+        };
+        Connections {
+            runtime,
+            dialer,
+            transport,
+            rng,
+            wakes,
+            hello,
+            open: Mutex::new(Open {
+                nodes: BTreeMap::new(),
+                next_session: 1,
+            }),
+        }
+    }
+
+    /// Sends one request to one node, over its session if possible, and waits for the answer until `timeout` after
+    /// `asked_at`.
+    pub(crate) async fn send<R: Rpc>(
+        &self,
+        address: &Address,
+        message: &R,
+        asked_at: Instant,
+        timeout: Duration,
+    ) -> Result<Timed<R::Answer>, Failure> {
+        let sessions = self.transport == Transport::Session && R::IN_SESSIONS;
+        let (channel, path) = {
+            let mut open = lock(&self.open);
+            let (connection, next_session) = self.connection(&mut open, address, asked_at)?;
+            let path = if sessions {
+                self.path(connection, next_session, asked_at)
+            } else {
+                SendPath::Unary
+            };
+            (connection.channel.clone(), path)
+        };
+        let explained = |failure| self.explain(failure, address, &channel);
+        match path {
+            SendPath::Unary => {}
+            SendPath::Closed(failure) => return Err(explained(failure)),
+            SendPath::Session(caller) => match caller.call(message, asked_at, timeout).await {
+                Ok(TimedAnswer { handed_at, answer }) => {
+                    let answer = R::read(answer).ok_or_else(Failure::invalid_answer)?;
+                    return Ok(Timed { handed_at, answer });
+                }
+                Err(CallFailure::Failed(failure)) => return Err(explained(failure)),
+                Err(CallFailure::Unimplemented) => {}
+            },
+        }
+        // Boxed, or the future of every caller would have room for it, also in a session.
+        let sent = Box::pin(send_unary(&channel, message, asked_at, timeout)).await;
+        sent.map_err(explained)
+    }
+
+    /// Tells a channel that has ended from a node that does not answer.
+    ///
+    /// Host names are resolved on a thread. If none can be started, tokio panics in the task that runs the channel,
+    /// which then fails every request. It is replaced as soon as a thread can be started.
+    fn explain(&self, failure: Failure, address: &Address, channel: &Arc<Channel>) -> Failure {
+        if !failure.is_from_transport() || !has_ended(channel) || self.has_lost_runtime() {
+            return failure;
+        }
+        if shortage::can_start_thread() {
+            let nodes = &mut lock(&self.open).nodes;
+            if nodes
+                .get(address)
+                .is_some_and(|it| Arc::ptr_eq(&it.channel, channel))
+            {
+                nodes.remove(address);
+            }
+        }
+        Failure {
+            may_have_happened: failure.may_have_happened,
+            ..Failure::shortage("no thread could be started to resolve a host name")
+        }
+    }
+
+    /// True if the runtime has shut down, which ends all channels too. It then cancels new tasks at once.
+    fn has_lost_runtime(&self) -> bool {
+        let task = self.runtime.spawn(std::future::pending::<()>());
+        let is_cancelled = task.is_finished();
+        task.abort();
+        is_cancelled
+    }
+
+    /// The connection to a node, created if necessary for what is asked at `asked_at`. Fails if the address is
+    /// invalid.
+    fn connection<'a>(
+        &self,
+        open: &'a mut Open,
+        address: &Address,
+        asked_at: Instant,
+    ) -> Result<(&'a mut Connection, &'a mut u64), Failure> {
+        if open.nodes.len() >= NODES_MAX + SEEDS_MAX && !open.nodes.contains_key(address) {
+            // No cluster is this large: most are addresses of nodes that left. Those in use are created again.
+            open.nodes.clear();
+        }
+        if !open.nodes.contains_key(address) {
+            let channel = self.connect(address)?;
+            let connection = Connection::new(channel, asked_at);
+            open.nodes.insert(address.clone(), connection);
+        }
+        match open.nodes.get_mut(address) {
+            Some(connection) => Ok((connection, &mut open.next_session)),
+            None => Err(Failure::unsendable(format!("no connection to {address}"))),
+        }
+    }
+
+    /// A connection that is opened on first use.
+    fn connect(&self, address: &Address) -> Result<Channel, Failure> {
+        let endpoint = endpoint_of(address)
+            .map_err(|error| Failure::unsendable(format!("{address:?} is no address: {error}")))?;
+        // By this name nodes know that it takes an unconfirmed refusal for no outage.
+        let endpoint = endpoint
+            .user_agent("weir-client")
+            .map_err(|error| Failure::unsendable(error.to_string()))?
+            .connect_timeout(CONNECT_MAX)
+            .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
+            .keep_alive_timeout(KEEP_ALIVE_WITHIN);
+        let _inside = self.runtime.enter();
+        self.dialer.channel(endpoint).map_err(Failure::fault)
+    }
+
+    /// How to send operations over a connection now.
+    fn path(&self, connection: &mut Connection, next_session: &mut u64, now: Instant) -> SendPath {
+        if let Some(session) = &connection.session {
+            match session.end() {
+                None => return SendPath::Session(session.caller()),
+                Some(end) => {
+                    connection.session = None;
+                    connection.session_ended(end, &self.rng, now);
+                }
+            }
+        }
+        if connection.unary_until.is_some_and(|until| now < until) {
+            return SendPath::Unary;
+        }
+        if let Some(failure) = &connection.failure
+            && now < connection.reopen_at
+        {
+            return SendPath::Closed(failure.clone());
+        }
+        let id = *next_session;
+        *next_session += 1;
+        let channel = Channel::clone(&connection.channel);
+        let _inside = self.runtime.enter();
+        let session = Session::open(id, channel, self.hello.clone(), self.wakes.clone());
+        SendPath::Session(connection.session.insert(session).caller())
+    }
+
+    /// Makes further requests use new connections. Those in flight finish on the old ones.
+    pub(crate) fn renew(&self) {
+        lock(&self.open).nodes.clear();
+    }
+
+    /// Records that another node answered than the one that has this address. The connection is dropped, so that the name is
+    /// resolved again: it was made while the name led elsewhere, and would last as long as that node runs.
+    pub(crate) fn misdirected(&self, address: &Address) {
+        let nodes = &mut lock(&self.open).nodes;
+        let is_due = |connection: &Connection| connection.created_at.elapsed() >= RENEW_MIN;
+        if nodes.get(address).is_some_and(is_due) {
+            nodes.remove(address);
+        }
+    }
+
+    /// Records that the node answered.
+    pub(crate) fn answered(&self, address: &Address) {
+        if let Some(connection) = lock(&self.open).nodes.get_mut(address) {
+            connection.unanswered = 0;
+            connection.renewals = 0;
+        }
+    }
+
+    /// Records that the node did not answer in time what was asked at `asked_at`. After several such tries its
+    /// connection is replaced: after packet loss, recovery can take much longer than a new connection. Tries that
+    /// were sent over an earlier connection say nothing about this one.
+    pub(crate) fn unanswered(&self, address: &Address, asked_at: Instant) {
+        let mut open = lock(&self.open);
+        let Some(connection) = open.nodes.get_mut(address) else {
+            return;
+        };
+        let now = Instant::now();
+        if asked_at < connection.created_at || !connection.should_replace(asked_at, now) {
+            return;
+        }
+        let renewals = connection.renewals.saturating_add(1);
+        match self.connect(address) {
+            Ok(channel) => {
+                *connection = Connection {
+                    renewals,
+                    ..Connection::new(channel, now)
+                };
+            }
+            Err(_) => {
+                open.nodes.remove(address);
+            }
+        }
+    }
+}
+
+/// True if the channel will never take a request again. One that merely cannot connect stays ready.
+fn has_ended(channel: &Channel) -> bool {
+    let ready = channel
+        .clone()
+        .poll_ready(&mut Context::from_waker(Waker::noop()));
+    matches!(ready, Poll::Ready(Err(_)))
+}
+
+/// Makes a unary call, and waits for the answer until `timeout` after `asked_at`.
+async fn send_unary<R: Rpc>(
+    channel: &Channel,
+    message: &R,
+    asked_at: Instant,
+    timeout: Duration,
+) -> Result<Timed<R::Answer>, Failure> {
+    let handed_at = Moment::now();
+    let left = (asked_at + timeout).saturating_duration_since(handed_at.instant());
+    let mut request = Request::new(message.clone());
+    // Lets the node drop the work when the caller has stopped waiting. In whole milliseconds the header repeats, and
+    // HTTP/2 sends it as an index.
+    let left_ms = u64::try_from(left.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX);
+    request.set_timeout(Duration::from_millis(left_ms));
+    match tokio::time::timeout_at(asked_at + timeout, R::send(request, channel.clone())).await {
+        Ok(Ok(response)) => Ok(Timed {
+            handed_at,
+            answer: response.into_inner(),
+        }),
+        Ok(Err(status)) => Err(Failure::of(&status)),
+        Err(_) => Err(Failure::timed_out(timeout)),
+    }
+}
+
+impl Connection {
+    fn new(channel: Channel, now: Instant) -> Connection {
+        Connection {
+            channel: Arc::new(channel),
+            created_at: now,
+            renewals: 0,
+            unanswered: 0,
+            silent_since: now,
+            session: None,
+            failures: 0,
+            failure: None,
+            reopen_at: now,
+            unary_until: None,
+        }
+    }
+
+    /// Counts an unanswered try. True if the connection should be replaced.
+    fn should_replace(&mut self, asked_at: Instant, now: Instant) -> bool {
+        let session = self.session.as_ref();
+        let has_answered = session.is_some_and(|it| it.received_after(self.silent_since));
+        if self.unanswered == 0 || has_answered {
+            self.unanswered = 0;
+            self.silent_since = asked_at;
+        }
+        self.unanswered = self.unanswered.saturating_add(1);
+        // One that is still being opened fails by itself if it cannot be.
+        let is_established = session.is_none_or(Session::was_open);
+        let life_min = if self.renewals == 0 && is_established {
+            Duration::ZERO
+        } else {
+            let doublings = self.renewals.saturating_sub(1).min(10);
+            RENEW_MIN.saturating_mul(1 << doublings).min(RENEW_MAX)
+        };
+        self.unanswered >= TRIES_PER_CONNECTION_MAX
+            && now.saturating_duration_since(self.created_at) >= life_min
+    }
+
+    /// Its session has ended: sets when the next one may be opened.
+    fn session_ended(&mut self, end: SessionEnd, rng: &ClientRng, now: Instant) {
+        match end.reason {
+            CallFailure::Unimplemented => self.unary_until = Some(now + UNARY_FOR),
+            // It worked, so it ended for its own reasons: the next one may open at once.
+            CallFailure::Failed(_) if end.was_open => {
+                self.failures = 0;
+                self.failure = None;
+            }
+            CallFailure::Failed(failure) => {
+                let pause = REOPEN_MIN
+                    .saturating_mul(1 << self.failures.min(10))
+                    .min(REOPEN_MAX);
+                self.failures = self.failures.saturating_add(1);
+                self.failure = Some(failure);
+                self.reopen_at = now + rng.between(pause / 2, pause);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Connector, Options};
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    /// Connections that count how often one is opened.
+    fn counted() -> (Connections, Arc<AtomicUsize>) {
+        let opened = Arc::new(AtomicUsize::new(0));
+        let count = opened.clone();
+        let connector: Connector = Arc::new(move |endpoint: tonic::transport::Endpoint| {
+            count.fetch_add(1, Ordering::Relaxed);
+            endpoint.connect_lazy()
+        });
+        let rng = Arc::new(ClientRng::new(Some(1)));
+        let runtime = Handle::current();
+        let dialer = Dialer::new(&Options::new(["a:1"]).connector(connector)).unwrap();
+        let connections = Connections::new(runtime, dialer, Transport::Unary, rng, Arc::default());
+        (connections, opened)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn tries_over_a_replaced_connection_do_not_count_against_its_successor() {
+        let (connections, opened) = counted();
+        let opened = || opened.load(Ordering::Relaxed);
+        let address = Address::from("127.0.0.1:1");
+        let asked_at = Instant::now();
+        {
+            let mut open = lock(&connections.open);
+            let connection = connections.connection(&mut open, &address, asked_at);
+            assert!(connection.is_ok());
+        }
+        tokio::time::advance(RENEW_MAX).await;
+        for _ in 0..TRIES_PER_CONNECTION_MAX {
+            assert_eq!(opened(), 1);
+            connections.unanswered(&address, asked_at);
+        }
+        assert_eq!(opened(), 2, "the first one is replaced");
+
+        let renewed_at = Instant::now();
+        tokio::time::advance(RENEW_MAX).await;
+        for _ in 0..2 * TRIES_PER_CONNECTION_MAX {
+            connections.unanswered(&address, asked_at);
+        }
+        assert_eq!(opened(), 2, "longer tries over the first one end");
+        for _ in 0..TRIES_PER_CONNECTION_MAX {
+            assert_eq!(opened(), 2);
+            connections.unanswered(&address, renewed_at);
+        }
+        assert_eq!(opened(), 3, "its own tries count");
+    }
+}

@@ -1,0 +1,174 @@
+//! The two halves of a session's stream: frames out, answers in.
+
+use super::Shared;
+use super::queue::CallFailure;
+use crate::Channel;
+use crate::clock::Moment;
+use crate::limits::{ANSWER_BYTES_MAX, RESUME_SPREAD};
+use crate::lock::lock;
+use crate::transport::failure::Failure;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::time::Instant;
+use tokio_stream::Stream;
+use tonic::{Code, Status, Streaming};
+use weir_proto::frame::service::session_service_client::SessionServiceClient;
+use weir_proto::frame::{Answer, Encoded, Response, unparsable};
+use weir_proto::v1::session_request::Message;
+use weir_proto::v1::{ClientHello, Goodbye, GoodbyeReason, SessionRequest, SessionResponse, Wake};
+
+/// Runs one session until it ends, and then fails the calls that are left in it.
+pub(super) async fn run(shared: Arc<Shared>, channel: Channel, hello: ClientHello) {
+    let outgoing = Outgoing {
+        shared: shared.clone(),
+        hello: Some(hello),
+    };
+    let ended = tokio::select! {
+        biased;
+        ended = listen(&shared, channel, outgoing) => ended,
+        () = shared.finished.notified() => Ended::Retired,
+    };
+    let writer = {
+        let mut queue = lock(&shared.queue);
+        match &ended {
+            Ended::Unimplemented => queue.end(
+                CallFailure::Unimplemented,
+                "the node does not support sessions",
+            ),
+            Ended::Broken(status) => {
+                let failure = Failure::of(status).unsent();
+                queue.end(CallFailure::Failed(failure), &describe(status));
+            }
+            Ended::Goodbye(goodbye) => {
+                queue.goodbye(goodbye.last_sequence, &failure_of(goodbye.reason()));
+            }
+            Ended::Retired => {
+                let status = Status::cancelled("the session was retired");
+                queue.end(
+                    CallFailure::Failed(Failure::of(&status).unsent()),
+                    "the session was retired",
+                );
+            }
+        }
+        queue.writer.take()
+    };
+    if let Some(writer) = writer {
+        writer.wake();
+    }
+    shared.wakes.session_ended(shared.id, RESUME_SPREAD);
+}
+
+/// How a session ended.
+enum Ended {
+    Unimplemented,
+    Broken(Status),
+    Goodbye(Goodbye),
+    Retired,
+}
+
+fn describe(status: &Status) -> String {
+    format!(
+        "the session ended: {}: {}",
+        status.code().description(),
+        status.message()
+    )
+}
+
+/// The failure of an operation that the node did not accept.
+fn failure_of(reason: GoodbyeReason) -> Failure {
+    match reason {
+        GoodbyeReason::Stopping => Failure::not_leader(None),
+        GoodbyeReason::Idle | GoodbyeReason::Unspecified => Failure::not_accepted(),
+    }
+}
+
+async fn listen(shared: &Shared, channel: Channel, outgoing: Outgoing) -> Ended {
+    let mut client = SessionServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+    let mut incoming = match client.session(outgoing).await {
+        Ok(response) => response.into_inner(),
+        Err(status) => return refused(status),
+    };
+    loop {
+        match next(&mut incoming).await {
+            Ok(Some(Response::Hello(hello))) => {
+                let limits = hello.limits.unwrap_or_default();
+                let mut queue = lock(&shared.queue);
+                queue.opened(&limits, Instant::now());
+                let writer = queue.writer.take();
+                drop(queue);
+                if let Some(writer) = writer {
+                    writer.wake();
+                }
+                shared.wakes.session_opened(shared.id);
+            }
+            Ok(Some(Response::Frame(answers, wakes))) => handle_frame(shared, answers, wakes),
+            Ok(Some(Response::Goodbye(goodbye))) => return Ended::Goodbye(goodbye),
+            Ok(None) => return Ended::Broken(Status::unavailable("the node ended it")),
+            Err(status) => return refused(status),
+        }
+    }
+}
+
+fn refused(status: Status) -> Ended {
+    if status.code() == Code::Unimplemented {
+        Ended::Unimplemented
+    } else {
+        Ended::Broken(status)
+    }
+}
+
+/// The next message. Messages that this client does not know are skipped.
+async fn next(
+    incoming: &mut Streaming<Encoded<SessionResponse>>,
+) -> Result<Option<Response>, Status> {
+    while let Some(message) = incoming.message().await? {
+        if let Some(known) = Response::read(&message).map_err(unparsable)? {
+            return Ok(Some(known));
+        }
+    }
+    Ok(None)
+}
+
+fn handle_frame(shared: &Shared, answers: Vec<(u64, Answer)>, wakes: Vec<Wake>) {
+    let writer = {
+        let mut queue = lock(&shared.queue);
+        queue.answered(answers, Instant::now());
+        // Answers make room for queued operations.
+        queue.writer.take()
+    };
+    if let Some(writer) = writer {
+        writer.wake();
+    }
+    for wake in wakes {
+        let spread = Duration::from_micros(wake.spread_us);
+        shared.wakes.wake(wake.attempt, spread);
+    }
+}
+
+/// The request stream: a frame whenever gRPC can write one and operations are queued.
+struct Outgoing {
+    shared: Arc<Shared>,
+    hello: Option<ClientHello>,
+}
+
+impl Stream for Outgoing {
+    type Item = Encoded<SessionRequest>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if let Some(hello) = self.hello.take() {
+            let message = Some(Message::Hello(hello));
+            return Poll::Ready(Some(Encoded::of(&SessionRequest { message })));
+        }
+        let mut queue = lock(&self.shared.queue);
+        if let Some(frame) = queue.next_frame(Moment::now()) {
+            return Poll::Ready(Some(frame));
+        }
+        if queue.end_reason().is_some() {
+            return Poll::Ready(None);
+        }
+        queue.writer = Some(context.waker().clone());
+        Poll::Pending
+    }
+}

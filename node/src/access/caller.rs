@@ -1,0 +1,122 @@
+//! What a service learns of a caller that may call it.
+
+use super::credential::Credential;
+use super::freshness::Freshness;
+use super::policy::Account;
+use super::rights::{Rights, Role, Tenants};
+use super::verifier::anonymous;
+use crate::request::error::internal;
+use crate::request::normalize::Named;
+use std::sync::Arc;
+use tonic::Request;
+use weir_admission::Principal;
+use weir_admission::limits::NAME_BYTES_MAX;
+use weir_proto::error::{Reason, WireError};
+use weir_proto::v1 as wire;
+
+/// A caller whose role was checked. Its targets and tenants are left to check. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Pass {
+    pub(super) credential: Credential,
+    pub(super) name: Principal,
+    pub(super) owner: Principal,
+    /// `None` while access control is off, and for a node, whose methods name no target.
+    pub(super) account: Option<Arc<Account>>,
+    /// Of the policy that has the account; `None` for a caller to whom every refusal is final.
+    pub(super) freshness: Option<Freshness>,
+}
+
+impl Pass {
+    /// The pass of a call.
+    ///
+    /// # Errors
+    /// `INTERNAL` if its method requires no principal, or is served without the [layer](super::AccessLayer).
+    pub(crate) fn of<T>(request: &Request<T>) -> Result<Pass, WireError> {
+        let pass = request.extensions().get::<Pass>().cloned();
+        pass.ok_or_else(|| internal("the caller was not identified"))
+    }
+
+    /// Who calls, for logs and the audit trail.
+    pub(crate) fn name(&self) -> &Principal {
+        &self.name
+    }
+
+    /// Who owns its places and grants. While access control is off that is `anonymous`, so that a call can move between
+    /// workers that have their credentials and workers that do not yet.
+    pub(crate) fn owner(&self) -> &Principal {
+        &self.owner
+    }
+
+    /// As whom it looks at calls. Observers see those of all principals, as `anonymous` does.
+    pub(crate) fn viewer(&self) -> Result<Principal, WireError> {
+        match self.rights() {
+            Some(rights) if rights.has(Role::Observer) => anonymous(),
+            Some(_) | None => Ok(self.owner.clone()),
+        }
+    }
+
+    fn rights(&self) -> Option<&Rights> {
+        self.account.as_ref().map(|account| &account.rights)
+    }
+
+    /// Checks the target and tenant of a request, and puts a bound tenant in the place of the request's.
+    ///
+    /// # Errors
+    /// `FORBIDDEN`, or "not now" if the rights may have changed unnoticed. Call this before anything is looked up, so that the answer does not tell what exists.
+    pub(crate) fn confine(&self, request: &mut impl Named) -> Result<(), WireError> {
+        let Some(rights) = self.rights() else {
+            return Ok(());
+        };
+        let names = request.names();
+        if !rights.targets.contains(names.target) {
+            return Err(self.forbidden("target", names.target));
+        }
+        match (names.tenant, &rights.tenants) {
+            (Some(tenant), Tenants::Bound(bound)) => bound.as_str().clone_into(tenant),
+            (Some(tenant), Tenants::Among(own)) if !own.contains(tenant) => {
+                return Err(self.forbidden("tenant", tenant));
+            }
+            (Some(_), Tenants::Among(_)) | (None, _) => {}
+        }
+        Ok(())
+    }
+
+    /// True if [`Pass::confine`] would neither refuse nor change a request with these names.
+    pub(crate) fn allows(&self, target: &str, tenant: &str) -> bool {
+        self.rights().is_none_or(|rights| {
+            let is_own = match &rights.tenants {
+                Tenants::Bound(bound) => bound.as_str() == tenant,
+                Tenants::Among(own) => own.contains(tenant),
+            };
+            is_own && rights.targets.contains(target)
+        })
+    }
+
+    /// True if a list may show it this target.
+    pub(crate) fn sees(&self, target: &str) -> bool {
+        self.rights().is_none_or(|it| it.targets.contains(target))
+    }
+
+    /// Removes the names of other tenants from a policy that it is about to see.
+    pub(crate) fn redact(&self, policy: &mut Option<wire::Policy>) {
+        if let (Some(rights), Some(policy)) = (self.rights(), policy) {
+            let weights = &mut policy.tenant_weights;
+            weights.retain(|tenant, _| rights.tenants.contains(tenant));
+        }
+    }
+
+    fn forbidden(&self, kind: &str, given: &str) -> WireError {
+        let name = &self.name;
+        // Its length has not been checked yet.
+        let (given, _) = given.split_at(given.floor_char_boundary(NAME_BYTES_MAX));
+        let message = match given {
+            "" => format!("principal {name:?} must name one of its {kind}s"),
+            _ => format!("principal {name:?} may not use {kind} {given:?}"),
+        };
+        let refusal = WireError::new(Reason::Forbidden, message);
+        match &self.freshness {
+            Some(freshness) if freshness.is_in_doubt() => refusal.unconfirmed(given),
+            Some(_) | None => refusal,
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Checks every call on the client port before a service sees it, and before its message is read.
+
+use super::methods::{CLIENT, Need, needs_catalog};
+use crate::access::credential::Credential;
+use crate::access::{Access, Pass};
+use crate::frontend::metadata::deadline_of;
+use crate::limits::{ACCESS_CONFIRM_WAIT, ACCESS_CONFIRM_WITHIN};
+use crate::request::shards::Shards;
+use crate::telemetry::metrics::Metrics;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Either};
+use http::header::USER_AGENT;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::time::Instant;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::metadata::MetadataMap;
+use tower::{Layer, Service};
+use weir_proto::error::{Reason, WireError};
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_node::access::layer";
+
+type Request = http::Request<Body>;
+
+const ROUTES: &str = "/weir.v1.ClusterService/Routes";
+
+/// Refuses a call, or gives it a [`Pass`](crate::access::Pass).
+#[derive(Clone)]
+pub(crate) struct AccessLayer {
+    access: Access,
+    /// Counts the refusals.
+    metrics: Arc<Metrics>,
+}
+
+impl AccessLayer {
+    pub(crate) fn new(shards: &Shards, metrics: &Metrics) -> AccessLayer {
+        let (access, metrics) = (shards.access().clone(), Arc::new(metrics.clone()));
+        AccessLayer { access, metrics }
+    }
+
+    fn credential(&self, request: &Request) -> Credential {
+        Credential::of(request, self.access.groups.identity().node)
+    }
+
+    /// True if the method needs a cluster, and this node belongs to none yet.
+    fn cannot_serve(&self, path: &str) -> bool {
+        let groups = &self.access.groups;
+        // Founders that wait for each other know all members. One that the others have founded without may not.
+        let is_left_out =
+            || groups.catalog().is_behind() || !groups.refused_by().borrow().is_empty();
+        !groups.is_founded() && (needs_catalog(path) || (path == ROUTES && is_left_out()))
+    }
+
+    /// Judges a call by this node's copy of the policy.
+    fn check(&self, request: &mut Request) -> Result<(), WireError> {
+        let (credential, path) = (self.credential(request), request.uri().path());
+        let need = Need::of(path);
+        if self.cannot_serve(path) {
+            return Err(not_founded());
+        }
+        let verifier = self.access.verifier();
+        if !verifier.exempts(&credential, need) {
+            let pass = verifier.verify(credential, need)?;
+            let may_doubt = pass.account.is_some() && !is_older_client(request);
+            let freshness = may_doubt.then(|| self.access.freshness.clone());
+            request.extensions_mut().insert(Pass { freshness, ..pass });
+        }
+        Ok(())
+    }
+
+    /// Judges a call again that was refused, by the newest policy if that can be had.
+    async fn review(&self, request: &mut Request) -> Result<(), WireError> {
+        if !self.access.groups.is_founded() {
+            return Err(not_founded());
+        }
+        let token = self.credential(request).token;
+        if token.is_some_and(|token| self.access.has_revoked(&token)) {
+            return self.check(request);
+        }
+        let deadline = deadline_of(&MetadataMap::from_headers(request.headers().clone()));
+        // A caller that got no answer would count that towards an outage.
+        let patience = deadline.map_or(ACCESS_CONFIRM_WAIT, |deadline| {
+            (deadline.saturating_duration_since(Instant::now()) / 2).min(ACCESS_CONFIRM_WITHIN)
+        });
+        let is_final = self.access.freshness.confirm(patience).await || is_older_client(request);
+        let checked = self.check(request);
+        let method = request.uri().path();
+        let is_for_workers = Need::of(method)
+            .roles()
+            .contains(&crate::access::rights::Role::Client);
+        checked.map_err(|error| {
+            // The lack of a role that no worker needs must not stop its calls during an outage.
+            let is_narrow = error.reason == Reason::Forbidden && !is_for_workers;
+            let refused = if is_narrow { method } else { "" };
+            if is_final {
+                error
+            } else {
+                error.unconfirmed(refused)
+            }
+        })
+    }
+
+    fn refuse(&self, request: &Request, error: &WireError) -> Status {
+        let method = request.uri().path();
+        // Not a warning: anyone who reaches the port could fill the log.
+        tracing::debug!(target: LOG, method, %error, "call denied");
+        self.metrics.refused(error.reason.as_str());
+        let is_for_any_node = Need::of(method) != CLIENT && !needs_catalog(method);
+        if error.reason == Reason::NoQuorum && is_for_any_node && is_older_client(request) {
+            // It would take such a request to another node only if this one does not answer as a Weir node.
+            return Status::unavailable(&error.message);
+        }
+        error.to_status()
+    }
+}
+
+/// An empty node knows no policy, and no members but those of its configuration.
+fn not_founded() -> WireError {
+    let message = "this node does not belong to a cluster yet; nothing happened";
+    WireError::new(Reason::NoQuorum, message)
+}
+
+/// True for the Weir clients that do not name themselves. They would take an unconfirmed refusal for an outage, and let
+/// calls through.
+fn is_older_client(request: &Request) -> bool {
+    let agent = request.headers().get(USER_AGENT);
+    agent.is_some_and(|agent| agent.as_bytes().starts_with(b"tonic/"))
+}
+
+/// See [`AccessLayer`].
+#[derive(Clone)]
+pub(crate) struct Checked<S> {
+    inner: S,
+    layer: AccessLayer,
+}
+
+impl<S> Layer<S> for AccessLayer {
+    type Service = Checked<S>;
+
+    fn layer(&self, inner: S) -> Checked<S> {
+        let layer = self.clone();
+        Checked { inner, layer }
+    }
+}
+
+impl<S, B> Service<Request> for Checked<S>
+where
+    S: Service<Request, Response = http::Response<B>> + Clone + Send + 'static,
+    S::Future: Send,
+    B: Default + 'static,
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = Either<S::Future, BoxFuture<'static, Result<S::Response, S::Error>>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: Request) -> Self::Future {
+        if self.layer.check(&mut request).is_ok() {
+            return Either::Left(self.inner.call(request));
+        }
+        // The service that is ready goes with the call.
+        let spare = self.clone();
+        let Checked { mut inner, layer } = std::mem::replace(self, spare);
+        let reviewed = async move {
+            match layer.review(&mut request).await {
+                Ok(()) => inner.call(request).await,
+                Err(error) => Ok(layer.refuse(&request, &error).into_http()),
+            }
+        };
+        Either::Right(reviewed.boxed())
+    }
+}

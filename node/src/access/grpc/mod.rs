@@ -1,0 +1,5 @@
+//! TODO-TEACH
+
+pub(super) mod api;
+pub(super) mod layer;
+pub(super) mod methods;

@@ -1,0 +1,159 @@
+//! Who may do what. `deploy/access.md` is the manual.
+//!
+//! The `policy` is `stored` in the catalog, so every node decides by its own copy, with or without a quorum. The `layer`
+//! looks up each call in the table of `methods` and has the `verifier` check its `credential`. The service then gets a
+//! `pass`, with which it checks targets and tenants. A session is verified when it opens and when the catalog changes.
+//! A refusal is final only if the node can vouch for the `freshness` of its copy.
+
+mod caller;
+mod credential;
+mod edit;
+mod freshness;
+pub(crate) mod grpc;
+mod policy;
+mod rescue;
+mod rights;
+mod stored;
+#[cfg(test)]
+mod tests;
+mod token;
+mod verifier;
+mod view;
+
+pub use self::rescue::{RESCUE_FILE, RESCUE_PRINCIPAL};
+pub use self::token::{TokenHash, draw_token};
+
+pub(crate) use self::caller::Pass;
+pub(crate) use self::grpc::api::AccessApi;
+pub(crate) use self::grpc::layer::AccessLayer;
+
+use self::freshness::Freshness;
+use self::policy::Policy;
+use self::verifier::Verifier;
+use crate::limits::REVOKED_TOKENS_MAX;
+use crate::request::error::catalog_error;
+use bytes::Bytes;
+use futures::{Stream, stream};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+use tonic::Request;
+use weir_proto::error::WireError;
+use weir_raft::Groups;
+use weir_raft::catalog::{Audit, Catalog};
+
+/// The access policy, as one node knows it. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Access {
+    groups: Groups,
+    decoded: Arc<Mutex<Decoded>>,
+    freshness: Freshness,
+}
+
+/// The policy in one version of the catalog.
+struct Decoded {
+    version: u64,
+    bytes: Bytes,
+    verifier: Arc<Verifier>,
+    /// Tokens of the earlier versions that this process has decoded, the oldest first.
+    revoked: VecDeque<TokenHash>,
+}
+
+impl Access {
+    pub(crate) fn new(groups: Groups) -> Access {
+        let decoded = Arc::new(Mutex::new(Decoded {
+            version: 0,
+            bytes: Bytes::new(),
+            verifier: Verifier::new(Policy::default()).into(),
+            revoked: VecDeque::new(),
+        }));
+        Access {
+            freshness: Freshness::new(groups.clone()),
+            groups,
+            decoded,
+        }
+    }
+
+    /// The policy in this node's catalog. It is decoded on demand: a task that did so could lag behind.
+    fn verifier(&self) -> Arc<Verifier> {
+        let mut decoded = self.decoded.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(catalog) = self.groups.catalog().get()
+            && catalog.version != decoded.version
+        {
+            if catalog.access != decoded.bytes {
+                let newer = Arc::new(Verifier::new(stored::decode(&catalog.access)));
+                let older = std::mem::replace(&mut decoded.verifier, newer.clone());
+                decoded.revoked.extend(older.tokens_unknown_to(&newer));
+                let surplus = decoded.revoked.len().saturating_sub(REVOKED_TOKENS_MAX);
+                decoded.revoked.drain(..surplus);
+                decoded.bytes = catalog.access.clone();
+            }
+            decoded.version = catalog.version;
+        }
+        decoded.verifier.clone()
+    }
+
+    /// True if this node has seen the token revoked. No newer catalog brings it back.
+    fn has_revoked(&self, token: &TokenHash) -> bool {
+        let decoded = self.decoded.lock().unwrap_or_else(PoisonError::into_inner);
+        decoded.revoked.contains(token)
+    }
+
+    /// The pass of a worker, or its refusal: as of now, and again after every change of the catalog.
+    pub(crate) fn follow(
+        &self,
+        pass: &Pass,
+    ) -> impl Stream<Item = Result<Pass, WireError>> + use<> {
+        let mut catalog = self.groups.catalog().watch();
+        catalog.mark_changed();
+        let state = (catalog, self.clone(), pass.clone());
+        stream::unfold(state, |(mut catalog, access, first)| async move {
+            catalog.changed().await.ok()?;
+            // A refusal is by a newer version than the one that let the worker in, so it needs no confirmation.
+            let verified =
+                (access.verifier()).verify(first.credential.clone(), grpc::methods::CLIENT);
+            let freshness = first.freshness.clone();
+            let pass = verified.map(|pass| Pass { freshness, ..pass });
+            Some((pass, (catalog, access, first)))
+        })
+    }
+
+    /// A request for the status of another node.
+    pub(crate) fn as_node<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        let token = &self.verifier().policy.node_token;
+        if !token.is_empty()
+            && let Ok(header) = format!("Bearer {token}").parse()
+        {
+            request.metadata_mut().insert("authorization", header);
+        }
+        request
+    }
+
+    /// Replaces the policy by what `edit` makes of the newest one and the time in seconds since 1970. Returns a version of
+    /// the catalog that has the result, and whether anything changed.
+    async fn update(
+        &self,
+        edit: impl Fn(&Policy, u64) -> Result<(Policy, Audit), WireError>,
+    ) -> Result<(u64, bool), WireError> {
+        let host = self.groups.host();
+        let mut recorded = None;
+        let edit = |catalog: &mut Catalog| {
+            let policy = stored::decode(&catalog.access);
+            let (mut next, audit) = edit(&policy, (host.wall)().as_secs())?;
+            recorded = (next != policy).then_some(audit);
+            if recorded.is_some() {
+                if next.node_token.is_empty() {
+                    next.node_token = draw_token(&host.random);
+                }
+                catalog.access = stored::encode(&next).into();
+            }
+            Ok::<_, WireError>(recorded.clone())
+        };
+        let updated = self.groups.catalog().update(edit).await;
+        let version = updated.map_err(catalog_error)??.version;
+        if let Some(Audit { who, what, .. }) = &recorded {
+            tracing::info!(principal = who, what, "access changed");
+        }
+        Ok((version, recorded.is_some()))
+    }
+}

@@ -1,0 +1,267 @@
+//! `admit`, `release`, `cancel` and `explain`: single requests, shown as answered. They are routed and retried like a
+//! worker's, but never wait for a turn.
+
+use crate::ctl::args::{AdmitArgs, CallArgs, CancelArgs, ExplainArgs, Outcome, ReleaseArgs};
+use crate::ctl::{CtlError, Form, show};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use weir_admission::TargetName;
+use weir_client::{Client, Error};
+use weir_node::exit::Exit;
+use weir_proto::error::{Reason, WireError};
+use weir_proto::region::ASK_STRIDE;
+use weir_proto::v1 as wire;
+use weir_proto::v1::admit_response::Decision;
+
+/// With `--region`, the client has to be of that region.
+pub(in crate::ctl) async fn admit(
+    client: &Client,
+    args: AdmitArgs,
+    form: Form,
+) -> Result<(String, Exit), CtlError> {
+    let priority = priority_of(client, &args.call).await?;
+    let may_use_block = args.region.is_some() && args.attempt.is_none();
+    let mut request = wire::AdmitRequest {
+        target: args.call.target.clone(),
+        tenant: args.call.tenant.clone(),
+        priority,
+        admission_id: args
+            .id
+            .unwrap_or_else(|| format!("ctl-{:016x}", rand::random::<u64>())),
+        attempt: args.attempt.unwrap_or_else(rand::random),
+        ask: if may_use_block { ASK_STRIDE } else { args.ask },
+        cost: (*args.call.cost).clone(),
+        cost_max: (*args.call.cost_max).clone(),
+        labels: Default::default(),
+        // On the wire 0 means no deadline.
+        deadline_us: args.deadline.map_or(0, |deadline| micros(deadline).max(1)),
+        dry_run: args.dry_run,
+        wake: false,
+        answer_within_us: 0,
+    };
+    check_target(&request.target)?;
+    if let Some(region) = &args.region {
+        check_region(client, region).await?;
+    }
+    let answer = match client.send_admit(&mut request).await {
+        Ok(answer) => answer,
+        Err(error) => {
+            let error = with_retry_hint(error, &request);
+            return Err(with_known_names(client, &args.call, error).await);
+        }
+    };
+    let exit = match answer.decision {
+        Some(Decision::Admitted(_)) => Exit::Success,
+        Some(Decision::Deferred(_)) if !args.quiet => Exit::Success,
+        Some(Decision::Deferred(_) | Decision::Rejected(_)) | None => Exit::Failed,
+    };
+    let text = if args.quiet {
+        if exit != Exit::Success {
+            eprint!("{}", show::decision(&request, &answer, Form::Table));
+        }
+        show::grant_only(&answer)
+    } else {
+        show::decision(&request, &answer, form)
+    };
+    Ok((text, exit))
+}
+
+/// Refuses a region without a node. A worker would ask home, but here it is more likely a typing error.
+async fn check_region(client: &Client, region: &str) -> Result<(), CtlError> {
+    let nodes = client.routes().await?.nodes;
+    let regions = nodes.iter().map(|node| node.region.as_str());
+    let regions: BTreeSet<&str> = regions.filter(|it| !it.is_empty()).collect();
+    if regions.contains(region) {
+        return Ok(());
+    }
+    let known = if regions.is_empty() {
+        "no node was started with --region".to_owned()
+    } else {
+        format!("the cluster has {}", Vec::from_iter(regions).join(", "))
+    };
+    Err(CtlError::Usage(format!(
+        "--region {region}: no node is in this region; {known}"
+    )))
+}
+
+fn check_target(target: &str) -> Result<(), CtlError> {
+    let checked = TargetName::new(target).map(drop);
+    checked.map_err(|error| CtlError::Usage(format!("target {target:?} {error}")))
+}
+
+/// Replaces the error of a call whose priority or dimension its target does not have by one that names those it has.
+async fn with_known_names(client: &Client, call: &CallArgs, error: CtlError) -> CtlError {
+    if error.exit() != Exit::Usage {
+        return error;
+    }
+    let Ok(target) = client.get_target(&call.target).await else {
+        return error;
+    };
+    let unknown = unknown_name(call, &target.policy.unwrap_or_default());
+    unknown.map_or(error, CtlError::Usage)
+}
+
+fn unknown_name(call: &CallArgs, policy: &wire::Policy) -> Option<String> {
+    let target = &call.target;
+    let priorities: Vec<&str> = policy.priorities.iter().map(|one| &*one.name).collect();
+    if let Some(priority) = &call.priority
+        && !priorities.contains(&priority.as_str())
+    {
+        let known = priorities.join(", ");
+        return Some(format!(
+            "--priority {priority}: target {target} has no such priority; it has {known}"
+        ));
+    }
+    let dimensions: BTreeSet<&str> = policy.limits.iter().map(|one| &*one.dimension).collect();
+    let costs = [("--cost", &call.cost), ("--cost-max", &call.cost_max)];
+    costs.into_iter().find_map(|(flag, units)| {
+        let mut names = units.keys();
+        let unknown = names.find(|name| !dimensions.contains(name.as_str()))?;
+        let known = Vec::from_iter(dimensions.iter().copied()).join(", ");
+        Some(format!(
+            "{flag} {unknown}: target {target} has no such dimension; it has {known}"
+        ))
+    })
+}
+
+/// Adds how to ask again to an error that leaves the outcome unknown.
+fn with_retry_hint(error: Error, request: &wire::AdmitRequest) -> CtlError {
+    if !(error.is_retryable() && error.may_have_happened()) {
+        return error.into();
+    }
+    let again = format!(
+        "{error}; ask again with --id {} --attempt {} --ask {}",
+        request.admission_id,
+        request.attempt,
+        request.ask.saturating_add(1)
+    );
+    CtlError::Wire(WireError::new(Reason::OutcomeUnknown, again))
+}
+
+pub(in crate::ctl) async fn release(
+    client: &Client,
+    args: ReleaseArgs,
+    form: Form,
+) -> Result<(String, Exit), CtlError> {
+    let for_throttled = !args.retry_after.is_zero() || !args.dimension.is_empty();
+    if for_throttled && args.outcome != Outcome::Throttled {
+        let message = "--retry-after and --dimension need --outcome throttled";
+        return Err(CtlError::usage(message));
+    }
+    let request = wire::ReleaseRequest {
+        target: args.target,
+        grant: Some(args.grant),
+        actual: (*args.actual).clone(),
+        outcome: wire::CallOutcome::from(args.outcome).into(),
+        retry_after_us: micros(args.retry_after),
+        throttled_dimension: args.dimension,
+        sent_late_us: 0,
+    };
+    check_target(&request.target)?;
+    let answer = client.send_release(request).await?;
+    let exit = match answer.status() {
+        wire::ReleaseStatus::Applied | wire::ReleaseStatus::Already => Exit::Success,
+        wire::ReleaseStatus::Expired
+        | wire::ReleaseStatus::Unknown
+        | wire::ReleaseStatus::Unspecified => Exit::Failed,
+    };
+    Ok((show::released(&answer, form), exit))
+}
+
+pub(in crate::ctl) async fn cancel(
+    client: &Client,
+    args: CancelArgs,
+    form: Form,
+) -> Result<(String, Exit), CtlError> {
+    let (attempt, ask) = match args.attempt {
+        Some(attempt) => (attempt, args.ask),
+        None => newest_ask(client, &args).await?,
+    };
+    let request = wire::CancelRequest {
+        target: args.target,
+        tenant: args.tenant,
+        admission_id: args.id,
+        attempt,
+        ask,
+    };
+    check_target(&request.target)?;
+    let answer = client.send_cancel(request).await?;
+    let exit = match answer.status() {
+        wire::CancelStatus::PlaceDropped
+        | wire::CancelStatus::GrantRefunded
+        | wire::CancelStatus::Nothing => Exit::Success,
+        wire::CancelStatus::Stale | wire::CancelStatus::Unspecified => Exit::Failed,
+    };
+    Ok((show::cancelled(&answer, form), exit))
+}
+
+pub(in crate::ctl) async fn explain(
+    client: &Client,
+    args: ExplainArgs,
+    form: Form,
+) -> Result<String, CtlError> {
+    let priority = priority_of(client, &args.call).await?;
+    let request = wire::ExplainRequest {
+        target: args.call.target.clone(),
+        tenant: args.call.tenant.clone(),
+        priority,
+        cost: (*args.call.cost).clone(),
+        cost_max: (*args.call.cost_max).clone(),
+        admission_id: args.id,
+    };
+    let answer = match client.explain(request.clone()).await {
+        Ok(answer) => answer,
+        Err(error) => return Err(with_known_names(client, &args.call, error.into()).await),
+    };
+    if answer.waits && args.call.priority.is_none() && answer.priorities.len() > 1 {
+        // Its place in the line of another priority would say nothing.
+        let names: Vec<&str> = answer.priorities.iter().map(|one| &*one.name).collect();
+        let (id, names) = (&request.admission_id, names.join(", "));
+        return Err(CtlError::Usage(format!(
+            "call {id:?} is waiting: add its --priority ({names}) to see its place"
+        )));
+    }
+    Ok(show::explained(&request, &answer, form))
+}
+
+/// The latest attempt of a call and its last ask. Cancelling with them has no effect if the caller asks again first.
+async fn newest_ask(client: &Client, args: &CancelArgs) -> Result<(u64, u32), CtlError> {
+    let target = client.get_target(&args.target).await?;
+    let policy = target.policy.unwrap_or_default();
+    let (Some(limit), Some(priority)) = (policy.limits.first(), policy.priorities.last()) else {
+        return Err(CtlError::usage("--attempt is missing"));
+    };
+    // The cost does not matter: only the known state of the call is needed.
+    let request = wire::ExplainRequest {
+        target: args.target.clone(),
+        tenant: args.tenant.clone(),
+        priority: priority.name.clone(),
+        cost: [(limit.dimension.clone(), 1)].into(),
+        admission_id: args.id.clone(),
+        ..wire::ExplainRequest::default()
+    };
+    let known = client.explain(request).await?.known;
+    let known = known.map(|known| (known.attempt, known.ask));
+    known.ok_or_else(|| {
+        let (id, tenant, target) = (&args.id, &args.tenant, &args.target);
+        let unknown = format!("target {target:?} knows no call {id:?} of tenant {tenant:?}");
+        CtlError::Refused(unknown)
+    })
+}
+
+pub(in crate::ctl) fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// The given priority, or the policy's lowest one.
+async fn priority_of(client: &Client, call: &CallArgs) -> Result<String, CtlError> {
+    if let Some(priority) = &call.priority {
+        return Ok(priority.clone());
+    }
+    let target = client.get_target(&call.target).await?;
+    let policy = target.policy.unwrap_or_default();
+    let lowest = policy.priorities.into_iter().next_back();
+    lowest
+        .map(|priority| priority.name)
+        .ok_or_else(|| CtlError::usage("--priority is missing"))
+}

@@ -1,0 +1,313 @@
+//! `weir ctl`: the operator's commands.
+//!
+//! Answers go to stdout, as tables or JSON; everything else goes to stderr. For exit codes see [`Exit`].
+
+mod args;
+mod columns;
+pub(crate) mod commands;
+mod confirm;
+mod connect;
+mod converge;
+mod credentials;
+mod error;
+mod outage;
+mod progress;
+mod show;
+mod unknown;
+mod when;
+
+use self::args::{AdmitArgs, CancelArgs, ExplainArgs, ReleaseArgs};
+use self::commands::apply::{ApplyArgs, RollbackArgs};
+use self::commands::history::HistoryArgs;
+use self::commands::leadership::DrainArgs;
+use self::commands::member::MemberCommand;
+use self::commands::placement::PlacementArgs;
+use self::commands::upgrade::UpgradeArgs;
+use self::commands::watch::WatchArgs;
+use self::credentials::CredentialArgs;
+use self::error::CtlError;
+use self::progress::Progress;
+use self::unknown::Reference;
+use crate::output;
+use clap::{Args, Subcommand, ValueEnum};
+use weir_client::{Client, Options, OptionsError};
+use weir_node::exit::{EXIT_CODES, Exit};
+
+/// Place of the flags that all commands share in their help: after those of the command.
+const LAST: usize = 100;
+
+/// Arguments of `weir ctl`.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(crate) struct CtlArgs {
+    /// Client address of any node, as host:port; separate several with commas.
+    #[arg(
+        long,
+        env = "WEIR_SERVER",
+        default_value = "127.0.0.1:7400",
+        value_delimiter = ',',
+        global = true,
+        display_order = LAST
+    )]
+    server: Vec<String>,
+    #[command(flatten)]
+    credentials: CredentialArgs,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t = Form::Table, global = true, display_order = LAST)]
+    output: Form,
+    #[command(subcommand)]
+    command: Command,
+}
+
+/// Output format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Form {
+    /// Human-readable.
+    Table,
+    /// Machine-readable.
+    Json,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Command {
+    /// Create or replace the targets in a policy file, after showing the changes.
+    Apply(ApplyArgs),
+    /// List the keys of policy files with range, default and meaning. Needs no cluster.
+    PolicyKeys,
+    /// List a target's policy versions: the current one and up to 15 earlier ones.
+    #[command(after_long_help = columns::VERSIONS)]
+    Versions {
+        /// The target.
+        target: String,
+    },
+    /// Restore an earlier version of a policy, as a new version.
+    Rollback(RollbackArgs),
+    /// List the targets of all shards.
+    #[command(after_long_help = columns::TARGETS)]
+    Targets,
+    /// Show one target: policy, use, queues.
+    #[command(after_long_help = columns::TARGET)]
+    Target {
+        /// The target.
+        name: String,
+    },
+    /// Show live rates, queue lengths and use of every cap.
+    #[command(visible_alias = "top", after_long_help = columns::WATCH)]
+    Watch(WatchArgs),
+    /// Show past use of a target: calls admitted and deferred and units used, per time step.
+    #[command(after_long_help = columns::HISTORY)]
+    History(HistoryArgs),
+    /// End a target's hold after a Retry-After, so that calls start again.
+    Resume {
+        /// The target.
+        target: String,
+    },
+    /// Remove a target, after confirmation on a terminal. Its past use is kept while a limit could still need it.
+    Delete {
+        /// The target.
+        name: String,
+        /// Do not ask for confirmation.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Show nodes, shards, leaders, terms and log positions.
+    #[command(after_long_help = columns::STATUS)]
+    Status,
+    /// List, add, remove or replace the nodes of the cluster.
+    #[command(subcommand)]
+    Member(MemberCommand),
+    /// Show where replicas and leaders are and should be, or change that.
+    #[command(after_long_help = columns::PLACEMENT)]
+    Placement(PlacementArgs),
+    /// Raise the feature level once every node runs the new program. There is no way back.
+    Upgrade(UpgradeArgs),
+    /// Manage who may do what: principals, their roles and their tokens.
+    #[command(subcommand)]
+    Access(commands::access::AccessCommand),
+    /// Show who changed what, oldest first.
+    Audit(commands::audit::AuditArgs),
+    /// Save all shards, the catalog and the audit trail to a file, for `weir restore`.
+    Backup {
+        /// The file or pipe; - for standard output. An existing file is replaced once the new one is whole.
+        file: std::path::PathBuf,
+    },
+    /// Ask once for admission of a call, as a worker does.
+    Admit(AdmitArgs),
+    /// Show how a call would be answered, which limit binds and what is ahead. Changes nothing.
+    #[command(after_long_help = columns::EXPLAIN)]
+    Explain(ExplainArgs),
+    /// Release a grant and report actual use.
+    Release(ReleaseArgs),
+    /// Cancel a waiting call, or return an unused grant.
+    Cancel(CancelArgs),
+    /// Hand a shard's leadership to another node. After ten minutes the shard's preferred node gets it back.
+    Transfer {
+        /// The shard.
+        shard: u32,
+        /// The new leader.
+        node: u64,
+    },
+    /// Check that every shard keeps its majority without a node, before you stop it.
+    OkToStop(commands::ok_to_stop::OkToStopArgs),
+    /// Move all leaderships off a node and keep them off, for maintenance.
+    Drain(DrainArgs),
+    /// Allow a drained node to lead again.
+    Undrain {
+        /// The node.
+        node: u64,
+    },
+}
+
+impl Command {
+    /// The names in it that the cluster accepts whether they exist or not.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the other commands refuse what does not exist"
+    )]
+    fn references(&self) -> Vec<Reference> {
+        match self {
+            Command::Access(command) => command.references(),
+            Command::History(args) => vec![args.reference()],
+            Command::Placement(args) => Vec::from_iter(args.reference()),
+            Command::Release(args) => Vec::from_iter(args.reference()),
+            _ => Vec::new(),
+        }
+    }
+
+    /// True if it asks questions or reports its own progress, which a [`Progress`] would write over.
+    fn uses_terminal(&self) -> bool {
+        matches!(
+            self,
+            Command::Access(commands::access::AccessCommand::Disable { .. })
+                | Command::Apply(_)
+                | Command::Rollback(_)
+                | Command::Watch(_)
+                | Command::Member(_)
+                | Command::OkToStop(_)
+                | Command::Placement(_)
+                | Command::Upgrade(_)
+        )
+    }
+}
+
+/// Runs a command and prints its answer.
+pub(crate) async fn run(args: CtlArgs) -> Exit {
+    let servers = args.server.clone();
+    let client = match client(&args) {
+        Ok(client) => client,
+        Err(error) => return failed(&error),
+    };
+    let references = args.command.references();
+    let answered = answer(client.clone(), args).await;
+    if answered.is_ok() {
+        unknown::warn(&client, &references).await;
+    }
+    match answered {
+        Ok((text, exit)) => match output::print(text) {
+            Ok(()) => exit,
+            Err(error) => {
+                eprintln!("error: stdout: {error}");
+                Exit::Failed
+            }
+        },
+        Err(error) if error.exit() == Exit::Unavailable => {
+            eprint!("{}", outage::explain(&client, &error, &servers).await);
+            Exit::Unavailable
+        }
+        Err(error) => {
+            let exit = failed(&error);
+            if let Some(choices) = unknown::similar_targets(&client, &error).await {
+                eprintln!("note: {choices}");
+            }
+            exit
+        }
+    }
+}
+
+fn failed(error: &CtlError) -> Exit {
+    eprintln!("error: {error}");
+    error.exit()
+}
+
+fn client(args: &CtlArgs) -> Result<Client, CtlError> {
+    let mut options = args.credentials.add_to(Options::new(&args.server))?;
+    if let Command::Admit(admit) = &args.command
+        && let Some(region) = &admit.region
+    {
+        options = options.region(region);
+    }
+    Client::new(options).map_err(wrong_flag)
+}
+
+/// What is wrong with an option, under the name of its flag.
+fn wrong_flag(error: OptionsError) -> CtlError {
+    match error {
+        OptionsError::Seed { seed, reason } => {
+            CtlError::Usage(format!("--server {seed:?} is not host:port: {reason}"))
+        }
+        OptionsError::Range {
+            option: "ca" | "cert" | "key" | "region",
+            ..
+        } => CtlError::Usage(format!("--{error}")),
+        OptionsError::Seeds { .. } | OptionsError::Range { .. } | OptionsError::NoRuntime => {
+            CtlError::usage(error)
+        }
+    }
+}
+
+/// The output and the exit code: a rejected call is an answer, but not a success.
+async fn answer(client: Client, args: CtlArgs) -> Result<(String, Exit), CtlError> {
+    let form = args.output;
+    if let Command::Delete { name, yes: false } = &args.command
+        && !confirm::on_terminal(&format!("remove target {name:?}?"))
+    {
+        return Err(CtlError::Refused("nothing removed".to_owned()));
+    }
+    let _progress = (!args.command.uses_terminal()).then(|| Progress::start("the cluster"));
+    let text = match args.command {
+        Command::Apply(args) => return commands::apply::apply(&client, args, form).await,
+        Command::Rollback(args) => return commands::apply::rollback(&client, args, form).await,
+        Command::Watch(args) => return commands::watch::run(&client, args, form).await,
+        Command::Member(command) => commands::member::run(&client, command, form).await?,
+        Command::Placement(args) => commands::placement::run(&client, args, form).await?,
+        Command::Upgrade(args) => commands::upgrade::run(&client, args, form).await?,
+        Command::Access(command) => commands::access::run(&client, command, form).await?,
+        Command::Audit(args) => commands::audit::run(&client, args, form).await?,
+        Command::PolicyKeys => show::keys(form),
+        Command::Versions { target } => {
+            show::versions(&target, &client.list_versions(&target).await?, form)
+        }
+        Command::Targets => {
+            let list = client.list_targets().await?;
+            let exit = show::list_exit(&list);
+            return Ok((show::targets(&list, form), exit));
+        }
+        Command::Target { name } => show::target(&client.get_target(&name).await?, form),
+        Command::Delete { name, .. } => {
+            client.delete_target(&name, None).await?;
+            show::done(form, &format!("target {name:?} removed"))
+        }
+        Command::Resume { target } => {
+            let held_for = client.resume_target(&target).await?;
+            show::resumed(&target, commands::direct::micros(held_for), form)
+        }
+        Command::Status => {
+            let status = client.status().await?;
+            let exit = show::status_exit(&status);
+            return Ok((show::status(&status, form), exit));
+        }
+        Command::Backup { file } => commands::backup::backup(&client, &file, form).await?,
+        Command::History(args) => return commands::history::history(&client, args, form).await,
+        Command::Admit(args) => return commands::direct::admit(&client, args, form).await,
+        Command::Explain(args) => commands::direct::explain(&client, args, form).await?,
+        Command::Release(args) => return commands::direct::release(&client, args, form).await,
+        Command::Cancel(args) => return commands::direct::cancel(&client, args, form).await,
+        Command::Transfer { shard, node } => {
+            commands::leadership::transfer(&client, shard, node, form).await?
+        }
+        Command::OkToStop(args) => commands::ok_to_stop::run(&client, args, form).await?,
+        Command::Drain(args) => commands::leadership::drain(&client, args, form).await?,
+        Command::Undrain { node } => commands::leadership::undrain(&client, node, form).await?,
+    };
+    Ok((text, Exit::Success))
+}

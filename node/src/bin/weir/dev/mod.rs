@@ -1,0 +1,272 @@
+//! `weir dev`.
+
+mod regions;
+
+use self::regions::RegionArgs;
+use crate::output;
+use crate::shell::quoted;
+use anyhow::Context as _;
+use clap::builder::{PathBufValueParser, TypedValueParser as _};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use weir_client::{Client, Options};
+use weir_node::config::home;
+use weir_node::dev::{Cluster, ClusterError, ClusterOptions};
+use weir_node::exit::Exit;
+use weir_node::listen::BindError;
+use weir_node::plural::counted;
+use weir_node::signals;
+use weir_policy::write_span;
+use weir_proto::v1 as wire;
+
+/// A policy to try things out with.
+const SAMPLE: &str = include_str!("sample.toml");
+/// Client port of the first node, the default of `weir ctl`.
+const BASE_PORT: u16 = 7400;
+/// Highest base port: that of the last of five nodes is 42 higher.
+const PORT_MAX: i64 = u16::MAX as i64 - 42;
+/// Timeout for the first election.
+const READY_WITHIN: Duration = Duration::from_secs(10);
+
+/// Arguments of `weir dev`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct DevArgs {
+    /// Number of nodes: 1, 3 or 5.
+    #[arg(long, default_value_t = 3, value_parser = parse_nodes)]
+    nodes: usize,
+    /// Data directory. Default: a temporary directory, removed at the end.
+    #[arg(long, value_name = "DIR", value_parser = PathBufValueParser::new().try_map(expand_home))]
+    data: Option<PathBuf>,
+    /// Client port of the first node. Its peer and admin ports follow; the next node's are ten higher.
+    #[arg(long, value_name = "BASE", default_value_t = BASE_PORT, value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
+    port: u16,
+    #[command(flatten)]
+    regions: RegionArgs,
+}
+
+fn expand_home(path: PathBuf) -> Result<PathBuf, String> {
+    home::expand(&path, |warning| eprintln!("warning: {warning}"))
+}
+
+fn parse_nodes(text: &str) -> Result<usize, String> {
+    match text.parse() {
+        Ok(nodes @ (1 | 3 | 5)) => Ok(nodes),
+        Ok(_) | Err(_) => Err("must be 1, 3 or 5".into()),
+    }
+}
+
+/// Runs a cluster until it is interrupted or a node fails.
+pub(crate) async fn run(args: DevArgs) -> anyhow::Result<Exit> {
+    if let Err(rule) = args.regions.check() {
+        eprintln!("error: {rule}");
+        return Ok(Exit::Usage);
+    }
+    let stop = signals::stop_or_hangup();
+    let options = ClusterOptions {
+        nodes: args.nodes,
+        data_dir: args.data.clone(),
+        base_port: Some(args.port),
+        ..ClusterOptions::default()
+    };
+    let cluster = args
+        .regions
+        .start(options)
+        .await
+        .map_err(|error| explain(error, &args))?;
+    let ended = tokio::select! {
+        biased;
+        () = stop => Ok(Exit::Success),
+        ended = serve(&cluster, &args) => ended,
+    };
+    cluster.shutdown().await;
+    ended
+}
+
+/// Serves until a node fails.
+async fn serve(cluster: &Cluster, args: &DevArgs) -> anyhow::Result<Exit> {
+    cluster.ready(READY_WITHIN).await?;
+    let target = sample_target(cluster).await?;
+    output::print(greeting(cluster, args, &target) + "\n")?;
+    let (node, failure) = cluster.failed().await;
+    tracing::error!(node = node.0, %failure, "a node failed");
+    Ok(Exit::NodeFailed)
+}
+
+/// The target of the sample policy. It is created unless an earlier run has left it in the data directory, perhaps with
+/// another policy.
+async fn sample_target(cluster: &Cluster) -> anyhow::Result<wire::Target> {
+    let client = Client::new(Options::new(cluster.client_addresses()))?;
+    let samples = weir_policy::parse(SAMPLE).map_err(anyhow::Error::msg)?;
+    let sample = samples.into_iter().next().context("no sample policy")?;
+    match client
+        .put_target(&sample.name, sample.policy, Some(0))
+        .await
+    {
+        Ok(_) | Err(weir_client::Error::Conflict { .. }) => {}
+        Err(error) => return Err(error).context("cannot apply the sample policy"),
+    }
+    let target = client.get_target(&sample.name).await;
+    target.context("cannot read the sample policy")
+}
+
+/// Adds a hint to the most common error: a port in use.
+fn explain(error: ClusterError, args: &DevArgs) -> anyhow::Error {
+    let in_use = match &error {
+        ClusterError::Bind(BindError::Bind { error, .. }) => {
+            error.kind() == std::io::ErrorKind::AddrInUse
+        }
+        ClusterError::Bind(BindError::Resolve { .. } | BindError::Exposed { .. })
+        | ClusterError::DataDir(_)
+        | ClusterError::Start { .. }
+        | ClusterError::Thread { .. }
+        | ClusterError::NoNode(_)
+        | ClusterError::NoLeader { .. } => false,
+    };
+    let error = anyhow::Error::new(error);
+    if in_use {
+        let other = if args.port == BASE_PORT {
+            BASE_PORT + 1000
+        } else {
+            BASE_PORT
+        };
+        error.context(format!(
+            "a port is already in use; choose others, for example with --port {other}"
+        ))
+    } else {
+        error
+    }
+}
+
+/// How to call this program from the shell: by name if it is in PATH, otherwise by path.
+fn command_name() -> String {
+    let Ok(own) = std::env::current_exe() else {
+        return "weir".into();
+    };
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let found = std::env::split_paths(&path)
+        .map(|dir| dir.join("weir"))
+        .find(|p| p.is_file());
+    if found.and_then(|found| found.canonicalize().ok()) == own.canonicalize().ok() {
+        return "weir".into();
+    }
+    let near = std::env::current_dir().ok().and_then(|dir| {
+        let rest = own.strip_prefix(&dir).ok()?;
+        Some(Path::new(".").join(rest))
+    });
+    near.unwrap_or(own).display().to_string()
+}
+
+/// The text printed once the cluster serves.
+fn greeting(cluster: &Cluster, args: &DevArgs, target: &wire::Target) -> String {
+    let mut text = format!(
+        "\nWeir is running: {} in this process, 3 shards.\n",
+        counted(cluster.nodes().count(), "node")
+    );
+    match (&args.data, cluster.temporary_dir()) {
+        (Some(dir), _) => text += &format!("Data in {}, kept after exit.\n", dir.display()),
+        (None, Some(dir)) => text += &format!("Data in {}, removed on exit.\n", dir.display()),
+        (None, None) => {}
+    }
+    text.push('\n');
+    for (node, config) in cluster.nodes() {
+        let listen = &config.listen;
+        text += &format!(
+            "  node {node}   clients {}   metrics http://{}/metrics{}\n",
+            listen.client,
+            listen.admin,
+            args.regions.describe(&config.membership.region)
+        );
+    }
+    let weir = command_name();
+    let ctl = if args.port == BASE_PORT {
+        format!("{weir} ctl")
+    } else {
+        format!("{weir} ctl --server 127.0.0.1:{}", args.port)
+    };
+    let farthest = args.regions.others().pop().map(|(region, _)| region);
+    text + &to_try(target, &ctl, farthest) + "\nStop with Ctrl-C."
+}
+
+/// What the target allows, and commands to paste.
+fn to_try(target: &wire::Target, ctl: &str, region: Option<&str>) -> String {
+    let policy = target.policy.clone().unwrap_or_default();
+    let limits = policy.limits.iter().map(|limit| {
+        let per = write_span(limit.per_us);
+        format!("{} {} per {per}", limit.cap, limit.dimension)
+    });
+    let limits = Vec::from_iter(limits).join(", ");
+    // A small part of the smallest cap of each dimension: 1 request, 500 tokens.
+    let mut costs: BTreeMap<&str, u64> = BTreeMap::new();
+    for limit in &policy.limits {
+        let cost = (limit.cap / 60).max(1);
+        let least = costs.entry(&limit.dimension).or_insert(cost);
+        *least = cost.min(*least);
+    }
+    let costs = costs
+        .iter()
+        .map(|(dimension, cost)| format!("{dimension}={cost}"));
+    let costs = quoted(&Vec::from_iter(costs).join(","));
+    let priority = policy
+        .priorities
+        .first()
+        .map(|priority| quoted(&priority.name));
+    let priority = priority.unwrap_or_default();
+    let name = &target.name;
+    let from_afar = region.map_or_else(String::new, |region| format!(
+        "\nThe first call from {region} waits for the leader; later ones start on the region's block:\n\n  \
+         {ctl} admit {name} --region {region} --cost {costs}\n  {ctl} history {name}\n"
+    ));
+    format!(
+        r#"
+Target {name} allows {limits}. Try in another terminal:
+
+  {ctl} status
+  {ctl} admit {name} --priority {priority} --cost {costs}
+  {ctl} release {name} "$({ctl} admit {name} --cost {costs} --quiet)"
+  {ctl} target {name}
+{from_afar}"#
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_policy_in_force_is_described() {
+        let policy = r#"
+[[target]]
+name = "demo/chat"
+[[target.limit]]
+dimension = "requests"
+cap = 7
+per = "60s"
+[[target.limit]]
+name = "daily"
+dimension = "requests"
+cap = 600
+per = "1d"
+[[target.limit]]
+dimension = "GPU time"
+cap = 6_000
+per = "1h"
+[[target.priority]]
+name = "first class"
+weight = 1
+"#;
+        let [target] = weir_policy::parse(policy).unwrap().try_into().unwrap();
+        let target = wire::Target {
+            name: target.name,
+            policy: Some(target.policy),
+            ..wire::Target::default()
+        };
+        let text = to_try(&target, "weir ctl", None);
+        for part in [
+            "demo/chat allows 7 requests per 1m, 600 requests per 1d, 6000 GPU time per 1h.",
+            "  weir ctl admit demo/chat --priority 'first class' --cost 'GPU time=100,requests=1'\n",
+        ] {
+            assert!(text.contains(part), "{part} is missing in {text}");
+        }
+    }
+}

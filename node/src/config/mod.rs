@@ -1,0 +1,334 @@
+//! A node's configuration: defaults, overridden by a file, then the environment, then flags.
+
+mod address;
+mod founding;
+mod membership;
+mod otel;
+mod overlay;
+mod overruled;
+mod provenance;
+mod settings;
+#[cfg(test)]
+mod tests;
+pub mod tilde;
+mod tls;
+mod values;
+
+// The paths by which other crates know these modules.
+pub use tilde as home;
+
+pub use self::membership::MembershipConfig;
+pub use self::overlay::{ConfigError, Overlay, env_overlay, file_overlay};
+pub use self::provenance::Provenance;
+pub use self::tls::{TlsConfig, TlsMode};
+pub(crate) use self::values::Values;
+
+pub(crate) use self::founding::Purpose;
+pub(crate) use self::overruled::Stated;
+
+use crate::telemetry::logging::filter;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use weir_admission::limits::NAME_BYTES_MAX;
+use weir_raft::limits::SHARDS_MAX;
+use weir_raft::{FeatureLevel, NodeId, Retention, Timing};
+
+/// The documented example that `weir server --print-default-config` prints. It is also the source of the defaults.
+pub const DEFAULT_CONFIG: &str = include_str!("default.toml");
+
+/// Range of `raft.heartbeat_ms`.
+const HEARTBEAT_MS: std::ops::RangeInclusive<u64> = 10..=10_000;
+/// Longest `raft.election_max_ms`.
+const ELECTION_MS_MAX: u64 = 60_000;
+
+/// Longest `history.retention_hours`: 31 days.
+const HISTORY_HOURS_MAX: u32 = 744;
+/// Range of `history.max_mib`.
+const HISTORY_MIB: std::ops::RangeInclusive<u32> = 1..=65_536;
+
+/// What [`is_collector`] requires.
+const COLLECTOR_RULE: &str = "must be http://host:port, for gRPC without TLS";
+
+/// A node's complete configuration, validated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Config {
+    /// This node.
+    pub node: NodeId,
+    /// Directory of log, snapshots, identity and usage history.
+    pub data_dir: PathBuf,
+    /// The cluster's name.
+    pub cluster: String,
+    /// Number of shards, fixed when the cluster is founded.
+    pub shards: u32,
+    /// The founders of the cluster, or this node alone if it is none of them.
+    pub members: BTreeMap<NodeId, Member>,
+    /// How this node joins, and where it runs.
+    pub membership: MembershipConfig,
+    /// Where this node listens.
+    pub listen: Member,
+    /// Interval of a leader's heartbeats, in milliseconds.
+    pub heartbeat_ms: u64,
+    /// Shortest election timeout, in milliseconds.
+    pub election_min_ms: u64,
+    /// Longest election timeout, in milliseconds.
+    pub election_max_ms: u64,
+    /// Retention of the usage history.
+    pub history: HistoryConfig,
+    /// Log settings.
+    pub log: LogConfig,
+    /// Where spans are exported.
+    pub trace: TraceConfig,
+    /// Certificates; `None` for plain text.
+    pub tls: Option<TlsConfig>,
+}
+
+/// The three addresses of a node, each `host:port`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default, expecting = "a table")]
+pub struct Member {
+    /// For clients.
+    pub client: String,
+    /// For the other nodes.
+    pub peer: String,
+    /// For metrics and health over HTTP.
+    pub admin: String,
+}
+
+/// Retention of the usage history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default, expecting = "a table")]
+pub struct HistoryConfig {
+    /// Retention time in hours; 0 keeps no history.
+    pub retention_hours: u32,
+    /// Size limit in MiB of rows; the oldest are removed first.
+    pub max_mib: u32,
+}
+
+impl Default for HistoryConfig {
+    /// A week, 256 MiB.
+    fn default() -> HistoryConfig {
+        HistoryConfig {
+            retention_hours: 168,
+            max_mib: 256,
+        }
+    }
+}
+
+/// Log settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default, expecting = "a table")]
+pub struct LogConfig {
+    /// Output format.
+    pub format: LogFormat,
+    /// Level filter, in the syntax of `tracing_subscriber`.
+    pub filter: String,
+}
+
+/// Where the spans of requests are exported.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default, expecting = "a table")]
+pub struct TraceConfig {
+    /// The OTLP collector, reached over gRPC at `http://host:port`; `None` exports nothing.
+    pub otlp_endpoint: Option<String>,
+}
+
+/// Output format of the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "snake_case")]
+pub enum LogFormat {
+    /// Text on a terminal, otherwise JSON.
+    #[default]
+    Auto,
+    /// Human-readable lines.
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+impl Config {
+    /// Merges overlays over the defaults, later ones over earlier ones, and validates the result. The rules for
+    /// founding a cluster apply unless the node joins, or its data directory belongs to a cluster that keeps its members.
+    pub fn from_overlays(
+        overlays: impl IntoIterator<Item = Overlay>,
+    ) -> Result<Config, ConfigError> {
+        Config::with_provenance(overlays).map(|(config, _)| config)
+    }
+
+    /// Like [`Config::from_overlays`], and tells where each setting came from.
+    pub fn with_provenance(
+        overlays: impl IntoIterator<Item = Overlay>,
+    ) -> Result<(Config, Provenance), ConfigError> {
+        Config::read(overlays, Purpose::Serve)
+    }
+
+    /// Like [`Config::with_provenance`], for any command.
+    pub(crate) fn read(
+        overlays: impl IntoIterator<Item = Overlay>,
+        purpose: Purpose,
+    ) -> Result<(Config, Provenance), ConfigError> {
+        let mut all = Overlay::default();
+        for overlay in overlays {
+            all.merge(overlay);
+        }
+        all.into_config(purpose)
+    }
+
+    /// The part of the configuration that replication needs.
+    pub fn raft(&self) -> weir_raft::Config {
+        weir_raft::Config {
+            data_dir: self.data_dir.clone(),
+            cluster: self.cluster.clone(),
+            node: self.node,
+            members: self.profiles(),
+            join: self.membership.join.clone(),
+            replicas: self.membership.replicas,
+            feature_level_max: self
+                .membership
+                .feature_level_max
+                .unwrap_or(FeatureLevel::NEWEST),
+            shards: self.shards,
+            timing: Timing {
+                heartbeat_ms: self.heartbeat_ms,
+                election_min_ms: self.election_min_ms,
+                election_max_ms: self.election_max_ms,
+            },
+            retention: Retention::default(),
+        }
+    }
+
+    /// The first rule that is violated, as key and message.
+    fn check(&self) -> Result<(), (String, String)> {
+        self.check_cluster()?;
+        self.check_membership()?;
+        self.check_raft()?;
+        self.check_history()?;
+        self.check_trace()?;
+        filter::parse(&self.log.filter)
+            .map(|_| ())
+            .map_err(|error| ("log.filter".to_owned(), error.to_string()))
+    }
+
+    fn check_cluster(&self) -> Result<(), (String, String)> {
+        let name = &self.cluster;
+        rule(!name.is_empty(), "cluster.name", || {
+            "must not be empty".into()
+        })?;
+        rule(name.len() <= NAME_BYTES_MAX, "cluster.name", || {
+            format!("must be at most {NAME_BYTES_MAX} bytes, has {}", name.len())
+        })?;
+        rule(!name.chars().any(char::is_control), "cluster.name", || {
+            "must not contain control characters".into()
+        })?;
+        rule(
+            (1..=SHARDS_MAX).contains(&self.shards),
+            "cluster.shards",
+            || format!("must be 1 to {SHARDS_MAX}, is {}", self.shards),
+        )?;
+        rule(
+            !self.data_dir.as_os_str().is_empty(),
+            "node.data_dir",
+            || "must not be empty".into(),
+        )
+    }
+
+    fn check_history(&self) -> Result<(), (String, String)> {
+        let HistoryConfig {
+            retention_hours,
+            max_mib,
+        } = self.history;
+        rule(
+            retention_hours <= HISTORY_HOURS_MAX,
+            "history.retention_hours",
+            || format!("must be 0 to {HISTORY_HOURS_MAX}, is {retention_hours}"),
+        )?;
+        rule(HISTORY_MIB.contains(&max_mib), "history.max_mib", || {
+            format!("must be 1 to 65 536, is {max_mib}")
+        })
+    }
+
+    fn check_trace(&self) -> Result<(), (String, String)> {
+        let Some(endpoint) = &self.trace.otlp_endpoint else {
+            return Ok(());
+        };
+        rule(is_collector(endpoint), "trace.otlp_endpoint", || {
+            format!("{COLLECTOR_RULE}, is {endpoint:?}")
+        })
+    }
+
+    fn check_raft(&self) -> Result<(), (String, String)> {
+        rule(
+            HEARTBEAT_MS.contains(&self.heartbeat_ms),
+            "raft.heartbeat_ms",
+            || format!("must be 10 to 10 000, is {}", self.heartbeat_ms),
+        )?;
+        rule(
+            self.election_min_ms >= 2 * self.heartbeat_ms,
+            "raft.election_min_ms",
+            || {
+                format!(
+                    "must be at least twice raft.heartbeat_ms ({}), is {}",
+                    self.heartbeat_ms, self.election_min_ms
+                )
+            },
+        )?;
+        rule(
+            self.election_max_ms > self.election_min_ms,
+            "raft.election_max_ms",
+            || {
+                format!(
+                    "must be above raft.election_min_ms ({}), is {}",
+                    self.election_min_ms, self.election_max_ms
+                )
+            },
+        )?;
+        rule(
+            self.election_max_ms <= ELECTION_MS_MAX,
+            "raft.election_max_ms",
+            || {
+                format!(
+                    "must be at most {ELECTION_MS_MAX}, is {}",
+                    self.election_max_ms
+                )
+            },
+        )
+    }
+}
+
+impl Member {
+    /// Each address with its kind.
+    fn iter(&self) -> [(&'static str, &str); 3] {
+        [
+            ("client", &self.client),
+            ("peer", &self.peer),
+            ("admin", &self.admin),
+        ]
+    }
+
+    /// See [`Member::iter`].
+    fn iter_mut(&mut self) -> [(&'static str, &mut String); 3] {
+        [
+            ("client", &mut self.client),
+            ("peer", &mut self.peer),
+            ("admin", &mut self.admin),
+        ]
+    }
+}
+
+fn rule(holds: bool, key: &str, sentence: impl FnOnce() -> String) -> Result<(), (String, String)> {
+    if holds {
+        Ok(())
+    } else {
+        Err((key.to_owned(), sentence()))
+    }
+}
+
+/// True for a URL that spans can be exported to.
+fn is_collector(endpoint: &str) -> bool {
+    let address = endpoint.strip_prefix("http://").unwrap_or_default();
+    let address = address.strip_suffix('/').unwrap_or(address);
+    let plain = |byte: u8| byte.is_ascii_graphic() && !b"/?#@".contains(&byte);
+    // A host that cannot be dialled is left to the exporter, which only warns.
+    let has_port = |(host, port): (&str, &str)| !host.is_empty() && port.parse::<u16>().is_ok();
+    address.bytes().all(plain) && address.rsplit_once(':').is_some_and(has_port)
+}

@@ -1,0 +1,308 @@
+//! Bounds the memory of large responses that clients do not read.
+//!
+//! An HTTP/2 client can open a thousand calls and read none of the responses. Small ones may wait, but policy
+//! listings take megabytes and milliseconds each. So a call first reserves memory for the largest response; the
+//! response is encoded whole, counted until it is read, and sent in pieces. A connection that does not read one
+//! in time is closed.
+//!
+//! Server streaming would not replace this. Released clients call these methods as unary and read one message, so the unary
+//! methods and their bound would have to stay beside the streams; and a stream that nobody reads holds memory too.
+
+use crate::limits::{
+    ANSWER_BYTES_MAX, LARGE_RESPONSE_BYTES_MAX, PIECE_READ_TIMEOUT, RESPONSE_PIECE_BYTES,
+    RESPONSE_READ_TIMEOUT, RESPONSE_WAIT_MAX, RESPONSES_WAITING_MAX,
+};
+use crate::net::listen::{BusyGuard, ConnectionHandle};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http_body::{Body as _, Frame};
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::server::NamedService;
+use weir_proto::error::{Reason, WireError};
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_node::service::large_responses";
+
+/// A unary service whose large responses are counted against a budget until the client has read them.
+#[derive(Clone)]
+pub struct LargeResponses<S> {
+    inner: S,
+    /// Names of the methods with large responses.
+    large: &'static [&'static str],
+    budget: ResponseBudget,
+}
+
+impl<S> LargeResponses<S> {
+    /// Wraps `inner`; its methods `large` have large responses.
+    pub fn new(inner: S, large: &'static [&'static str]) -> LargeResponses<S> {
+        LargeResponses {
+            inner,
+            large,
+            budget: ResponseBudget::new(),
+        }
+    }
+}
+
+impl<S: NamedService> NamedService for LargeResponses<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S> Service<http::Request<Body>> for LargeResponses<S>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+    S: Clone + Send + 'static,
+    S::Future: Send + 'static,
+{
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let method = request.uri().path().rsplit('/').next().unwrap_or_default();
+        if !self.large.contains(&method) {
+            return Box::pin(self.inner.call(request));
+        }
+        let connection = request.extensions().get::<ConnectionHandle>().cloned();
+        let spare = self.inner.clone();
+        let mut ready = std::mem::replace(&mut self.inner, spare);
+        let budget = self.budget.clone();
+        Box::pin(async move {
+            let reservation = match budget.reserve().await {
+                Ok(reservation) => reservation,
+                Err(status) => return Ok(status.into_http()),
+            };
+            let (head, body) = ready.call(request).await?.into_parts();
+            match buffer(body, reservation, connection).await {
+                Ok(buffered) => Ok(http::Response::from_parts(head, Body::new(buffered))),
+                Err(status) => Ok(status.into_http()),
+            }
+        })
+    }
+}
+
+/// The memory budget for large responses. Cheap to clone.
+#[derive(Clone)]
+struct ResponseBudget {
+    /// One permit per byte.
+    bytes: Arc<Semaphore>,
+    /// One permit per waiting call.
+    waiting: Arc<Semaphore>,
+}
+
+impl ResponseBudget {
+    fn new() -> ResponseBudget {
+        ResponseBudget {
+            bytes: Arc::new(Semaphore::new(LARGE_RESPONSE_BYTES_MAX)),
+            waiting: Arc::new(Semaphore::new(RESPONSES_WAITING_MAX)),
+        }
+    }
+
+    /// Reserves memory for one response of the maximum size.
+    async fn reserve(&self) -> Result<OwnedSemaphorePermit, Status> {
+        let full = || {
+            Status::from(WireError {
+                retry_after: Some(RESPONSE_WAIT_MAX),
+                ..WireError::new(
+                    Reason::Overloaded,
+                    "too many large responses are waiting to be read",
+                )
+            })
+        };
+        let _waits = self.waiting.try_acquire().map_err(|_full| full())?;
+        let bytes = self.bytes.clone().acquire_many_owned(PERMITS_MAX);
+        let found = timeout(RESPONSE_WAIT_MAX, bytes).await;
+        found.map_err(|_elapsed| full())?.map_err(|_closed| full())
+    }
+}
+
+/// Permits for the largest response.
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "a constant, and checked beside its definition"
+)]
+const PERMITS_MAX: u32 = ANSWER_BYTES_MAX as u32;
+
+/// Encodes a response, and returns the unused part of its reservation.
+async fn buffer(
+    body: Body,
+    mut reservation: OwnedSemaphorePermit,
+    connection: Option<ConnectionHandle>,
+) -> Result<BufferedResponse, Status> {
+    let mut body = pin!(body);
+    let (mut frames, mut bytes) = (VecDeque::new(), 0);
+    while let Some(frame) = poll_fn(|context| body.as_mut().poll_frame(context)).await {
+        let frame = frame?;
+        bytes += frame.data_ref().map_or(0, Bytes::len);
+        frames.push_back(frame);
+    }
+    let taken = reservation.split(bytes);
+    let pieces = Arc::new(Notify::new());
+    let busy = connection.as_ref().map(ConnectionHandle::busy);
+    let close_task = connection.map(|connection| {
+        AbortOnDropHandle::new(tokio::spawn(close_if_unread(connection, pieces.clone())))
+    });
+    Ok(BufferedResponse {
+        frames,
+        pieces,
+        _reservation: taken.unwrap_or(reservation),
+        _close_task: close_task,
+        _busy: busy,
+    })
+}
+
+/// Closes the connection if the client reads no piece for a while, or not the whole response in time.
+async fn close_if_unread(connection: ConnectionHandle, pieces: Arc<Notify>) {
+    let taking = async { while timeout(PIECE_READ_TIMEOUT, pieces.notified()).await.is_ok() {} };
+    // Either timeout expired: the task is aborted once the response has been read.
+    let _late = timeout(RESPONSE_READ_TIMEOUT, taking).await;
+    tracing::warn!(target: LOG, "closed a connection because its client does not read a response");
+    connection.cut();
+}
+
+/// A response that waits to be read.
+struct BufferedResponse {
+    frames: VecDeque<Frame<Bytes>>,
+    /// Notified of each piece that is read.
+    pieces: Arc<Notify>,
+    _reservation: OwnedSemaphorePermit,
+    _close_task: Option<AbortOnDropHandle<()>>,
+    /// The connection counts as busy until the response is read.
+    _busy: Option<BusyGuard>,
+}
+
+impl http_body::Body for BufferedResponse {
+    type Data = Bytes;
+    type Error = Status;
+
+    /// Returns at most one piece: HTTP/2 requests the next one only after the client has read this one.
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let Some(frame) = self.frames.pop_front() else {
+            return Poll::Ready(None);
+        };
+        self.pieces.notify_one();
+        let frame = match frame.into_data() {
+            Ok(mut bytes) if bytes.len() > RESPONSE_PIECE_BYTES => {
+                let piece = bytes.split_to(RESPONSE_PIECE_BYTES);
+                self.frames.push_front(Frame::data(bytes));
+                Frame::data(piece)
+            }
+            Ok(bytes) => Frame::data(bytes),
+            Err(trailers) => trailers,
+        };
+        Poll::Ready(Some(Ok(frame)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.frames.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use std::time::Duration;
+    use tokio::time::Instant;
+
+    fn of(bytes: usize) -> Body {
+        let frame = Frame::data(Bytes::from(vec![7; bytes]));
+        Body::new(BufferedResponse {
+            frames: VecDeque::from([frame, Frame::trailers(http::HeaderMap::new())]),
+            pieces: Arc::default(),
+            _reservation: Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
+            _close_task: None,
+            _busy: None,
+        })
+    }
+
+    async fn buffered(bytes: usize, budget: &ResponseBudget) -> BufferedResponse {
+        let reservation = budget.reserve().await.unwrap();
+        buffer(of(bytes), reservation, None).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_response_arrives_in_pieces() {
+        let budget = ResponseBudget::new();
+        for bytes in [0, 1, RESPONSE_PIECE_BYTES, 10 * RESPONSE_PIECE_BYTES + 1] {
+            let mut buffered = Box::pin(buffered(bytes, &budget).await);
+            let (mut taken, mut trailers) = (0, 0);
+            while let Some(frame) = poll_fn(|context| buffered.as_mut().poll_frame(context)).await {
+                match frame.unwrap().into_data() {
+                    Ok(piece) => {
+                        assert!(piece.len() <= RESPONSE_PIECE_BYTES);
+                        assert!(piece.iter().all(|byte| *byte == 7));
+                        taken += piece.len();
+                    }
+                    Err(_trailers) => trailers += 1,
+                }
+            }
+            assert_eq!((taken, trailers), (bytes, 1));
+        }
+        assert_eq!(budget.bytes.available_permits(), LARGE_RESPONSE_BYTES_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unread_responses_count_until_they_are_dropped() {
+        let budget = ResponseBudget::new();
+        let first = buffered(1_000, &budget).await;
+        assert_eq!(
+            budget.bytes.available_permits(),
+            LARGE_RESPONSE_BYTES_MAX - 1_000
+        );
+        let second = buffered(ANSWER_BYTES_MAX, &budget).await;
+        let begun = Instant::now();
+        let status = budget.reserve().await.unwrap_err();
+        assert_eq!(begun.elapsed(), RESPONSE_WAIT_MAX);
+        let error = WireError::from_status(&status).unwrap();
+        assert_eq!(error.reason, Reason::Overloaded);
+        assert!(error.retry_after.is_some());
+        drop(first);
+        let third = budget.reserve().await.unwrap();
+        drop((second, third));
+        assert_eq!(budget.bytes.available_permits(), LARGE_RESPONSE_BYTES_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_calls_are_served_in_order_and_excess_ones_refused_at_once() {
+        let budget = ResponseBudget::new();
+        let _held = buffered(LARGE_RESPONSE_BYTES_MAX - ANSWER_BYTES_MAX, &budget).await;
+        let making = budget.reserve().await.unwrap();
+        let mut waiting: Vec<_> = (0..RESPONSES_WAITING_MAX)
+            .map(|_| Box::pin(budget.reserve()))
+            .collect();
+        for one in &mut waiting {
+            assert!(one.now_or_never().is_none());
+        }
+        let begun = Instant::now();
+        budget.reserve().await.unwrap_err();
+        assert_eq!(begun.elapsed(), Duration::ZERO);
+        drop(making);
+        let mut last = None;
+        for one in waiting {
+            drop(last.take());
+            last = Some(
+                one.now_or_never()
+                    .expect("calls are served in order")
+                    .unwrap(),
+            );
+        }
+    }
+}

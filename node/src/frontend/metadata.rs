@@ -1,0 +1,85 @@
+//! What the metadata of a gRPC call says: who calls, and how long they wait.
+
+use crate::access::Pass;
+use crate::request::error::malformed;
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::metadata::MetadataMap;
+use tonic::{Request, Status};
+use weir_admission::{Principal, RegionName};
+use weir_proto::error::WireError;
+use weir_proto::region::REGION_HEADER;
+
+/// Whose credential made a call; `anonymous` if it has none.
+pub(crate) fn principal_of<T>(request: &Request<T>) -> Result<Principal, Status> {
+    Ok(Pass::of(request)?.name().clone())
+}
+
+/// The region that the caller names.
+pub(crate) fn region_of(metadata: &MetadataMap) -> Result<Option<RegionName>, WireError> {
+    let Some(value) = metadata.get_bin(REGION_HEADER) else {
+        return Ok(None);
+    };
+    let text = value
+        .to_bytes()
+        .ok()
+        .and_then(|it| String::from_utf8(it.into()).ok());
+    let text = text.ok_or_else(|| malformed(REGION_HEADER, "must be UTF-8".into()))?;
+    RegionName::new(&text)
+        .map(Some)
+        .map_err(|rule| malformed(REGION_HEADER, rule.to_string()))
+}
+
+/// The header of the timeout: up to eight digits and a unit.
+const HEADER: &str = "grpc-timeout";
+
+/// When the caller stops waiting. `None` if the header is missing or malformed.
+pub(crate) fn deadline_of(metadata: &MetadataMap) -> Option<Instant> {
+    let text = metadata.get(HEADER)?.to_str().ok()?;
+    Instant::now().checked_add(parse(text)?)
+}
+
+fn parse(text: &str) -> Option<Duration> {
+    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    if digits.is_empty() || digits.len() > 8 || !digits.bytes().all(|b| b.is_ascii_digit()) {
+        return None;
+    }
+    let number: u64 = digits.parse().ok()?;
+    match unit {
+        "H" => Some(Duration::from_secs(number * 3600)),
+        "M" => Some(Duration::from_secs(number * 60)),
+        "S" => Some(Duration::from_secs(number)),
+        "m" => Some(Duration::from_millis(number)),
+        "u" => Some(Duration::from_micros(number)),
+        "n" => Some(Duration::from_nanos(number)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeouts_are_parsed_as_grpc_specifies() {
+        assert_eq!(parse("0n"), Some(Duration::ZERO));
+        assert_eq!(parse("250m"), Some(Duration::from_millis(250)));
+        assert_eq!(
+            parse("99999999H"),
+            Some(Duration::from_secs(99_999_999 * 3600))
+        );
+        for wrong in [
+            "",
+            "m",
+            "250",
+            "250x",
+            "-1m",
+            "+1m",
+            "1 m",
+            "123456789m",
+            "1é",
+        ] {
+            assert_eq!(parse(wrong), None, "{wrong:?}");
+        }
+    }
+}

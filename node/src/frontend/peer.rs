@@ -1,0 +1,142 @@
+//! The door for branches, on the peer port: see `branch.proto`. Their operations were checked by their own desks.
+
+use crate::limits::LINK_REQUESTS_MAX;
+use crate::region::branch::message::{Checked, write_answer};
+use crate::region::branch::{Branches, old_loans};
+use crate::request::Desk;
+use crate::request::shards::Shards;
+use crate::request::wakes::Waker;
+use futures::stream::{BoxStream, FuturesUnordered};
+use futures::{FutureExt, StreamExt};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+use weir_admission::{RegionName, ShardId};
+use weir_proto::peer::v1::branch_service_server::BranchService;
+use weir_proto::peer::v1::{
+    LinkRequest, LinkResponse, ListLoansRequest, ListLoansResponse, SettleRequest, SettleResponse,
+    link_request, link_response,
+};
+use weir_proto::v1::Wake;
+
+/// Serves `BranchService`.
+pub(crate) struct Links {
+    pub(crate) desk: Arc<Desk>,
+    pub(crate) shards: Shards,
+}
+
+#[tonic::async_trait]
+impl BranchService for Links {
+    type LinkStream = BoxStream<'static, Result<LinkResponse, Status>>;
+
+    async fn link(
+        &self,
+        request: Request<Streaming<LinkRequest>>,
+    ) -> Result<Response<Self::LinkStream>, Status> {
+        let (_, extensions, mut requests) = request.into_parts();
+        let first = requests.message().await?.and_then(|first| first.request);
+        let Some(link_request::Request::Sender(sender)) = first else {
+            return Err(Status::invalid_argument("sender must be the first message"));
+        };
+        let node = self.shards.groups().check_peer(&extensions, &sender)?;
+        let member = self.shards.groups().members().remove(&node);
+        let region = member.and_then(|it| RegionName::new(&it.region).ok());
+        let (outbox, responses) = mpsc::channel(LINK_REQUESTS_MAX);
+        let served = serve(self.desk.clone(), region, requests, outbox);
+        let mut catalog = self.shards.groups().catalog().watch();
+        tokio::spawn(async move {
+            let removed = catalog.wait_for(|it| {
+                it.as_ref()
+                    .is_some_and(|it| !it.members.contains_key(&node))
+            });
+            tokio::select! {
+                biased;
+                () = removed.map(drop) => {}
+                () = served => {}
+            }
+        });
+        Ok(Response::new(
+            ReceiverStream::new(responses).map(Ok).boxed(),
+        ))
+    }
+
+    async fn settle(
+        &self,
+        request: Request<SettleRequest>,
+    ) -> Result<Response<SettleResponse>, Status> {
+        let (_, extensions, request) = request.into_parts();
+        self.shards
+            .groups()
+            .check_peer(&extensions, &request.sender.unwrap_or_default())?;
+        let request = Checked::read(&request.operation.unwrap_or_default())?;
+        if !Branches::must_serve(&request.operation) {
+            return Err(Status::invalid_argument(
+                "operation must name a grant of a branch",
+            ));
+        }
+        let answer = Some(write_answer(
+            self.desk.branches().serve(request, None, None).await,
+        ));
+        Ok(Response::new(SettleResponse { answer }))
+    }
+
+    async fn list_loans(
+        &self,
+        request: Request<ListLoansRequest>,
+    ) -> Result<Response<ListLoansResponse>, Status> {
+        let (_, extensions, request) = request.into_parts();
+        let sender = request.sender.unwrap_or_default();
+        let node = self.shards.groups().check_peer(&extensions, &sender)?;
+        Ok(Response::new(old_loans::list(&self.shards, node).await))
+    }
+}
+
+/// Serves one link until it ends, or sends what this node does not know.
+async fn serve(
+    desk: Arc<Desk>,
+    region: Option<RegionName>,
+    mut requests: Streaming<LinkRequest>,
+    outbox: mpsc::Sender<LinkResponse>,
+) {
+    let waiters = desk.waiters(Arc::new(outbox.clone()));
+    let mut in_flight = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some(response) = in_flight.next() => {
+                if outbox.send(response).await.is_err() {
+                    return;
+                }
+            }
+            request = requests.message(), if in_flight.len() < LINK_REQUESTS_MAX => {
+                let Ok(Some(LinkRequest { sequence, request: Some(request) })) = request else {
+                    return;
+                };
+                let reply = match request {
+                    link_request::Request::Operation(operation) => {
+                        desk.decide_for_branch(&operation, region.as_ref(), &waiters).boxed()
+                    }
+                    link_request::Request::PositionOf(shard) => desk.position(ShardId(shard)).boxed(),
+                    link_request::Request::Sender(_) => return,
+                };
+                in_flight.push(reply.map(move |reply| {
+                    let failed = |error| Some(link_response::Response::Answer(write_answer(Err(error))));
+                    LinkResponse { sequence, response: reply.unwrap_or_else(failed) }
+                }));
+            }
+        }
+    }
+}
+
+impl Waker for mpsc::Sender<LinkResponse> {
+    fn wake(&self, attempt: u64, spread: Duration) {
+        let spread_us = u64::try_from(spread.as_micros()).unwrap_or(u64::MAX);
+        // A wake is only a hint, so one that does not fit is dropped.
+        let _sent = self.try_send(LinkResponse {
+            sequence: 0,
+            response: Some(link_response::Response::Wake(Wake { attempt, spread_us })),
+        });
+    }
+}

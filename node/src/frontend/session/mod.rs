@@ -1,0 +1,130 @@
+//! The door for sessions: one gRPC stream that carries many operations, see `session.proto`.
+//!
+//! A session is one task (`Session`) that passes incoming frames to its [`Pipeline`](crate::request::Pipeline), and the
+//! answers to the `outbox` of outgoing ones.
+
+mod outbox;
+mod read_throttle;
+mod run;
+
+use self::outbox::Outgoing;
+use self::read_throttle::ReadThrottle;
+use self::run::Session;
+use crate::access::{Access, Pass};
+use crate::frontend::metadata::region_of;
+use crate::limits::SESSIONS_MAX;
+use crate::net::listen::ConnectionHandle;
+use crate::request::Desk;
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::traceparent::TraceParent;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, Streaming};
+use weir_proto::error::{Reason, WireError};
+use weir_proto::frame::Encoded;
+use weir_proto::frame::service::session_service_server::SessionService;
+use weir_proto::v1 as wire;
+use weir_raft::Groups;
+
+/// The name by which log filters know this module.
+const LOG: &str = "weir_node::service::session";
+
+/// Serves `SessionService`.
+pub(crate) struct Sessions {
+    context: Arc<Context>,
+    room: Arc<Semaphore>,
+}
+
+/// State shared by all sessions of a node.
+struct Context {
+    desk: Arc<Desk>,
+    access: Access,
+    groups: Groups,
+    metrics: Metrics,
+    read_throttle: ReadThrottle,
+    /// Cancelled when the node is stopping and has answered all accepted operations.
+    closing: CancellationToken,
+}
+
+impl Sessions {
+    /// Sessions end gracefully once `closing` is cancelled.
+    pub(crate) fn new(
+        desk: Arc<Desk>,
+        access: Access,
+        groups: Groups,
+        metrics: Metrics,
+        closing: CancellationToken,
+    ) -> Sessions {
+        Sessions {
+            context: Arc::new(Context {
+                desk,
+                access,
+                groups,
+                metrics,
+                read_throttle: ReadThrottle::default(),
+                closing,
+            }),
+            room: Arc::new(Semaphore::new(SESSIONS_MAX)),
+        }
+    }
+
+    /// Counts a session on its connection and on this node until the permits are dropped. The error says where there are
+    /// too many.
+    fn permits(
+        &self,
+        connection: Option<&ConnectionHandle>,
+    ) -> Result<(Option<OwnedSemaphorePermit>, OwnedSemaphorePermit), &'static str> {
+        let on_connection = connection.map(|connection| {
+            let permit = connection.session();
+            permit
+                .ok_or("too many sessions on this connection; one can carry all calls of a client")
+        });
+        let on_node = self.room.clone().try_acquire_owned();
+        Ok((
+            on_connection.transpose()?,
+            on_node.map_err(|_| "too many sessions on this node")?,
+        ))
+    }
+}
+
+#[tonic::async_trait]
+impl SessionService for Sessions {
+    type SessionStream = Outgoing;
+
+    async fn session(
+        &self,
+        request: Request<Streaming<Encoded<wire::SessionRequest>>>,
+    ) -> Result<Response<Outgoing>, Status> {
+        let pass = Pass::of(&request)?;
+        let region = region_of(request.metadata())?;
+        let parent = TraceParent::of(request.metadata());
+        let connection = request.extensions().get::<ConnectionHandle>().cloned();
+        let permits = self.permits(connection.as_ref()).map_err(|message| {
+            self.context.metrics.refused(Reason::Overloaded.as_str());
+            WireError::new(Reason::Overloaded, message)
+        })?;
+        let (outbox, outgoing) = outbox::outbox();
+        let session = Session::new(
+            self.context.clone(),
+            pass,
+            region,
+            outbox.clone(),
+            parent,
+            connection.clone(),
+        );
+        tokio::spawn(async move {
+            session.run(request.into_inner()).await;
+            // The last frames count towards the limits of sessions until they are read.
+            if !outbox.drained().await {
+                tracing::warn!(
+                    target: LOG,
+                    "closed a connection because its client does not read the end of a session"
+                );
+                connection.inspect(ConnectionHandle::cut);
+            }
+            drop(permits);
+        });
+        Ok(Response::new(outgoing))
+    }
+}

@@ -1,0 +1,5 @@
+//! TODO-TEACH
+
+pub mod descriptors;
+pub mod listen;
+pub mod tls;

@@ -1,0 +1,151 @@
+//! TLS of a node: who may use which port, and how it reaches other nodes. Handshakes are in `weir_tls`.
+
+mod layer;
+mod metrics;
+mod port;
+mod presented;
+
+pub(crate) use self::layer::PresentLayer;
+pub(crate) use self::port::Port;
+pub use self::presented::Presented;
+
+use self::metrics::TlsMetrics;
+use self::port::Verdict;
+use crate::config::{Config, TlsMode};
+use crate::limits::REFUSED_PEER_FOR;
+use crate::net::listen::LogThrottle;
+use crate::server::Connections;
+use crate::telemetry::metrics::Metrics;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
+use std::any::Any;
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::{Arc, Mutex};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::transport::server::{Connected, TcpConnectInfo};
+use weir_raft::{Host, StartError};
+use weir_tls::{Established, Files, Stream, Tls};
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_node::tls";
+
+/// A node's TLS, or its absence. The files are reloaded while it or a port that it secures exists.
+#[derive(Clone)]
+pub(crate) struct Transport(Option<Arc<Secured>>);
+
+struct Secured {
+    tls: Tls,
+    mode: TlsMode,
+    metrics: TlsMetrics,
+    /// Anyone can cause a refusal.
+    refusals: Mutex<LogThrottle>,
+    _reload: AbortOnDropHandle<()>,
+}
+
+impl Transport {
+    /// Reads the configured files, and makes `host` dial with them. TLS uses the real machine's files, clock and
+    /// network, so a simulated node has none.
+    pub(crate) fn start(config: &Config, host: &mut Host) -> Result<Transport, StartError> {
+        let Some(settings) = &config.tls else {
+            return Ok(Transport(None));
+        };
+        let tls = Tls::load(Files {
+            ca: settings.ca.clone(),
+            cert_and_key: Some((settings.cert.clone(), settings.key.clone())),
+            node: Some(config.node.0),
+        })
+        .map_err(|error| StartError::Config(format!("tls.{error}")))?;
+        let key = &settings.key;
+        if key
+            .metadata()
+            .is_ok_and(|it| it.permissions().mode() & 0o004 != 0)
+        {
+            tracing::warn!(target: LOG, ?key, "tls.key is readable by all users");
+        }
+        if settings.mode != TlsMode::Allow {
+            let tls = tls.clone();
+            host.connector =
+                Arc::new(move |endpoint, node| tls.channel(endpoint, node.map(|it| it.0)));
+        }
+        Ok(Transport(Some(Arc::new(Secured {
+            mode: settings.mode,
+            refusals: Mutex::default(),
+            metrics: TlsMetrics::new(tls.clone()),
+            _reload: AbortOnDropHandle::new(tokio::spawn(tls.clone().follow(|| ()))),
+            tls,
+        }))))
+    }
+
+    /// Has the files read at once, if TLS is on.
+    pub(crate) fn reload_now(&self) {
+        if let Some(secured) = &self.0 {
+            secured.tls.reload_now();
+        }
+    }
+
+    /// Adds the metrics of TLS, if it is on.
+    pub(crate) fn register(&self, metrics: &Metrics) {
+        if let Some(secured) = &self.0 {
+            metrics.collect(Box::new(secured.metrics.clone()));
+        }
+    }
+
+    /// The connections of a port, each with the verdict that [`PresentLayer`] enforces.
+    pub(crate) fn secure(
+        &self,
+        port: Port,
+        connections: impl Connections,
+    ) -> BoxStream<'static, io::Result<Stream<Verdict>>> {
+        let secured = self.0.clone();
+        let secure = move |io| match &secured {
+            Some(secured) => Stream::after(secured.clone().accept(port, io)),
+            None => Stream::new(Established::new(io), Ok(Presented::Plain)),
+        };
+        connections.map_ok(secure).boxed()
+    }
+}
+
+impl Secured {
+    async fn accept(
+        self: Arc<Self>,
+        port: Port,
+        io: impl AsyncRead + AsyncWrite + Connected + Send + Unpin + 'static,
+    ) -> io::Result<(Established, Verdict)> {
+        let from = address_of(&io).map(tracing::field::display);
+        let (mut connection, caller) = self.tls.accept(io).await.inspect_err(|error| {
+            self.metrics.count(port, None);
+            // Not for probes that only connect.
+            if error.kind() == io::ErrorKind::InvalidData
+                && let Some(missed) = self.log_due()
+            {
+                tracing::warn!(target: LOG, port = port.name(), from, %error, missed, "a TLS handshake failed");
+            }
+        })?;
+        let verdict = port.judge(caller, self.mode);
+        self.metrics.count(port, Some(&verdict));
+        if let Err(why) = &verdict {
+            if let Some(missed) = self.log_due() {
+                let claims = connection.claimed().map(tracing::field::display);
+                tracing::warn!(target: LOG, port = port.name(), from, claims, %why, missed, "a caller was refused");
+            }
+            if port == Port::Peer {
+                connection = connection.until(tokio::time::sleep(REFUSED_PEER_FOR));
+            }
+        }
+        let verdict = verdict.map_err(|why| self.metrics.refused(port, why));
+        Ok((connection, verdict))
+    }
+
+    fn log_due(&self) -> Option<u64> {
+        self.refusals.lock().ok()?.due()
+    }
+}
+
+/// The caller's address, if the connection is over TCP.
+fn address_of(io: &impl Connected) -> Option<SocketAddr> {
+    let info: &dyn Any = &io.connect_info();
+    info.downcast_ref::<TcpConnectInfo>()?.remote_addr
+}

@@ -1,0 +1,336 @@
+//! `weir server`: a node as a process, with its flags, log, sockets and exit code.
+//!
+//! The other commands are in `bin/weir`. This one and [`restore`] are in the library, so that `chaos` can build them alone.
+
+mod membership;
+pub mod restore;
+
+use self::membership::MembershipArgs;
+use crate::build_info::{COMMIT, VERSION};
+use crate::config::{
+    Config, ConfigError, LogFormat, Overlay, Stated, TlsMode, env_overlay, file_overlay,
+};
+use crate::net::descriptors::{TooFewFiles, connections_max, raise_limit};
+use crate::net::listen::{BindError, bind, tcp};
+use crate::net::tls::Transport;
+use crate::process::exit::Exit;
+use crate::process::full_disk::FullDisk;
+use crate::process::reload::{self, Reloader};
+use crate::process::starting::{Starting, Step};
+use crate::process::{signals, systemd};
+use crate::server::{Ended, Parts, Server};
+use crate::telemetry::logging;
+use crate::telemetry::metrics::SpanMetrics;
+use crate::telemetry::otlp::Exporter;
+use clap::ValueEnum as _;
+use futures::FutureExt as _;
+use std::path::PathBuf;
+use tokio::net::TcpListener;
+use weir_raft::log::OpenError;
+use weir_raft::{Host, IdentityError, JoinError, Retention, StartError};
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_node::cli";
+
+/// Arguments of `weir server`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct ServerArgs {
+    /// Configuration file; - reads standard input. Environment variables WEIR__SECTION__KEY override it, and flags
+    /// override both. SIGHUP reads it again.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Id of this node (node.id).
+    #[arg(long, value_name = "ID")]
+    node_id: Option<u64>,
+    /// Directory of log, snapshots, identity and usage history (node.data_dir).
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    membership: MembershipArgs,
+    /// Log format (log.format).
+    #[arg(long, value_enum)]
+    log_format: Option<LogFormat>,
+    /// Export spans to this OTLP collector over gRPC, given as http://host:port (trace.otlp_endpoint).
+    #[arg(long, value_name = "URL")]
+    otlp_endpoint: Option<String>,
+    /// Listen beyond loopback although TLS is not required. The network must be trusted.
+    #[arg(long)]
+    insecure: bool,
+}
+
+/// Runs a node until it is stopped or fails. Errors are printed to stderr.
+// Not async: every crate that awaits a future compiles it again, here with the whole server.
+pub fn serve(args: ServerArgs) -> Exit {
+    serve_on(args, Host::real(), Retention::default())
+}
+
+/// Like [`serve`], for tests that watch the node's disk or need a short log.
+pub fn serve_on(args: ServerArgs, host: Host, retention: Retention) -> Exit {
+    block_on(async {
+        match try_serve(args, host, retention).await {
+            Ok(Ended::Stopped) => Exit::Success,
+            Ok(Ended::Failed(_)) => Exit::NodeFailed,
+            Err(error) => {
+                eprintln!("error: {error}");
+                error.exit()
+            }
+        }
+    })
+}
+
+/// Runs a command on a new runtime, and abandons the tasks that it leaves.
+pub fn block_on(command: impl Future<Output = Exit>) -> Exit {
+    // One thread for raft, peers and clients measured faster than several on two cores; the log has its own
+    // writer thread.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    match runtime {
+        Ok(runtime) => {
+            let exit = runtime.block_on(command);
+            // Dropping the runtime would wait for blocking work, such as a snapshot on a disk that hangs. The log is
+            // closed, and an unfinished snapshot is removed at the next start.
+            runtime.shutdown_background();
+            exit
+        }
+        Err(error) => {
+            eprintln!("error: cannot start the async runtime: {error}");
+            Exit::Failed
+        }
+    }
+}
+
+/// Why a node failed to start.
+#[derive(Debug, thiserror::Error)]
+enum ServeError {
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    #[error(transparent)]
+    Files(#[from] TooFewFiles),
+    #[error(transparent)]
+    Start(#[from] StartError),
+    #[error("cannot start a thread: {0}")]
+    Thread(#[from] std::io::Error),
+}
+
+impl ServeError {
+    /// `Exit::Failed` only if the cause may go away by itself, so that a restart can help.
+    fn exit(&self) -> Exit {
+        match self {
+            ServeError::Config(_)
+            | ServeError::Files(_)
+            | ServeError::Bind(BindError::Exposed { .. })
+            | ServeError::Start(
+                StartError::Config(_)
+                | StartError::Address(_)
+                | StartError::Join(JoinError::Refused { .. }),
+            ) => Exit::Usage,
+            ServeError::Start(StartError::Identity(error)) => identity_exit(error),
+            ServeError::Start(StartError::Log(error)) => log_exit(error),
+            ServeError::Bind(BindError::Resolve { .. } | BindError::Bind { .. })
+            | ServeError::Thread(_)
+            | ServeError::Start(
+                StartError::Snapshot(_)
+                | StartError::State(_)
+                | StartError::Group { .. }
+                | StartError::Join(JoinError::Timeout { .. }),
+            ) => Exit::Failed,
+        }
+    }
+}
+
+/// A directory that belongs to another node, cluster or version is a configuration error; so is a damaged one,
+/// since a restart does not repair it.
+fn identity_exit(error: &IdentityError) -> Exit {
+    match error {
+        IdentityError::Missing { .. }
+        | IdentityError::Dismissed { .. }
+        | IdentityError::LogMissing { .. }
+        | IdentityError::Format { .. }
+        | IdentityError::Unreadable { .. }
+        | IdentityError::Other { .. } => Exit::Usage,
+        IdentityError::Io { .. } | IdentityError::Locked { .. } => Exit::Failed,
+    }
+}
+
+/// See [`identity_exit`].
+fn log_exit(error: &OpenError) -> Exit {
+    match error {
+        OpenError::Lost { .. }
+        | OpenError::Damaged { .. }
+        | OpenError::Group { .. }
+        | OpenError::MarkMissing { .. }
+        | OpenError::MarkUnreadable { .. }
+        | OpenError::MarkFormat { .. } => Exit::Usage,
+        OpenError::Io { .. } | OpenError::Engine { .. } => Exit::Failed,
+    }
+}
+
+async fn try_serve(
+    args: ServerArgs,
+    mut host: Host,
+    retention: Retention,
+) -> Result<Ended, ServeError> {
+    // Installed first: until then, each of these signals kills the process.
+    let stop = signals::stop().boxed().shared();
+    let (hangups, user_signals) = (signals::hangups(), signals::ignore_user_signals());
+    let sources = args.clone();
+    // A pipe may keep it waiting.
+    let overlays = tokio::select! {
+        biased;
+        read = reload::off_thread(move || overlays(&sources)) => read??,
+        () = stop.clone() => return Ok(Ended::Stopped),
+    };
+    let sources = overlays.clone();
+    // So may the disk: the rules for founders depend on what the data directory holds.
+    let (config, provenance) = tokio::select! {
+        biased;
+        read = reload::off_thread(move || Config::with_provenance(sources)) => read??,
+        () = stop.clone() => return Ok(Ended::Stopped),
+    };
+    let spans = SpanMetrics::default();
+    let exporter = start_tracing(&config, &spans).await;
+    let connections_max = connections_max(raise_limit())?;
+    log_start(&config, connections_max);
+    provenance.log();
+    tokio::spawn(user_signals);
+    tokio::spawn(Reloader::new(args.config.clone(), overlays).run(hangups));
+
+    let starting = Starting::new(stop.clone());
+    let listeners = listen(&config, args.insecure, &host, &starting, stop.clone());
+    let Some([client, peer, admin]) = listeners.await? else {
+        return Ok(Ended::Stopped);
+    };
+    let transport = Transport::start(&config, &mut host)?;
+    tokio::spawn(reload::certificates(transport.clone()));
+    let joins = !config.membership.join.is_empty();
+    let stated = Stated::new(&config, &provenance);
+    let parts = Parts {
+        config,
+        client: tcp(client),
+        connections_max,
+        peer: tcp(peer),
+        admin: Some(admin),
+        host,
+        retention,
+        spans,
+    };
+    let server = tokio::select! {
+        biased;
+        started = starting.follow(Server::start_with(parts, &transport)) => started?,
+        // A node that joins may wait long for its cluster. Any other stops cleanly right after its start.
+        () = stop.clone(), if joins => return Ok(Ended::Stopped),
+    };
+    tokio::spawn(stated.warn_of_overruled(server.shards().groups().clone()));
+    let stop = systemd::report_until(stop, server.readiness());
+    let ended = server.run(stop).await;
+    if let Some(exporter) = exporter {
+        exporter.close().await;
+    }
+    Ok(ended)
+}
+
+fn log_start(config: &Config, connections_max: usize) {
+    let listen = &config.listen;
+    let data_dir = std::path::absolute(&config.data_dir);
+    tracing::info!(
+        target: LOG,
+        node = config.node.0,
+        cluster = config.cluster,
+        client = listen.client,
+        peer = listen.peer,
+        admin = listen.admin,
+        data_dir = %data_dir.as_ref().unwrap_or(&config.data_dir).display(),
+        version = VERSION,
+        commit = COMMIT,
+        connections_max,
+        otlp_endpoint = config.trace.otlp_endpoint,
+        "starting node"
+    );
+}
+
+/// The listeners for clients, peers and probes; `starting` answers on the last. While the disk is full only that one is
+/// open, so that callers are refused at once; `None` if `stop` resolves meanwhile.
+async fn listen(
+    config: &Config,
+    insecure: bool,
+    host: &Host,
+    starting: &Starting,
+    stop: impl Future<Output = ()>,
+) -> Result<Option<[TcpListener; 3]>, ServeError> {
+    let listen = &config.listen;
+    let mode = config.tls.as_ref().map(|tls| tls.mode);
+    let may_expose = insecure || mode == Some(TlsMode::Require);
+    let open_admin = async || -> Result<TcpListener, ServeError> {
+        Ok(starting.serve(bind("listen.admin", &listen.admin, may_expose).await?)?)
+    };
+    let mut admin = None;
+    if let Some(full) = FullDisk::find(host, &config.data_dir, starting.space()) {
+        starting.enter(Step::DiskFull);
+        admin = Some(open_admin().await?);
+        tokio::select! {
+            () = full.wait() => {}
+            () = stop => return Ok(None),
+        }
+        starting.enter(Step::Reading);
+    }
+    let client = bind("listen.client", &listen.client, may_expose).await?;
+    let peer = bind("listen.peer", &listen.peer, may_expose).await?;
+    let admin = match admin {
+        Some(admin) => admin,
+        None => open_admin().await?,
+    };
+    Ok(Some([client, peer, admin]))
+}
+
+/// File, variables and flags, in this order.
+fn overlays(args: &ServerArgs) -> Result<Vec<Overlay>, ConfigError> {
+    let file = args.config.as_deref().map(file_overlay);
+    file.into_iter()
+        .chain([env_overlay(std::env::vars_os()), flags(args)])
+        .collect()
+}
+
+/// The keys that flags set.
+fn flags(args: &ServerArgs) -> Result<Overlay, ConfigError> {
+    let text = |value: &str| toml::Value::from(value);
+    let mut flags = Overlay::default();
+    if let Some(id) = args.node_id {
+        flags.set("--node-id", "node.id", id)?;
+    }
+    if let Some(dir) = &args.data_dir {
+        let dir = dir.to_str().ok_or_else(|| ConfigError::Rule {
+            key: "node.data_dir".into(),
+            rule: format!("must be UTF-8, is {dir:?}"),
+            sources: "--data-dir".into(),
+        })?;
+        flags.set("--data-dir", "node.data_dir", text(dir))?;
+    }
+    if let Some(format) = args.log_format.and_then(|it| it.to_possible_value()) {
+        flags.set("--log-format", "log.format", text(format.get_name()))?;
+    }
+    if let Some(url) = &args.otlp_endpoint {
+        flags.set("--otlp-endpoint", "trace.otlp_endpoint", text(url))?;
+    }
+    args.membership.set(&mut flags)?;
+    Ok(flags)
+}
+
+/// Starts the log, and the export of spans if it is configured and possible: a node is of use without it.
+async fn start_tracing(config: &Config, spans: &SpanMetrics) -> Option<Exporter> {
+    let started = match &config.trace.otlp_endpoint {
+        Some(endpoint) => Some(Exporter::start(endpoint, config, spans.clone()).await),
+        None => None,
+    };
+    logging::init(
+        &config.log,
+        started.as_ref().and_then(|it| it.as_ref().ok()),
+    );
+    started?
+        .inspect_err(
+            |error| tracing::warn!(target: LOG, %error, "the node runs without exporting spans"),
+        )
+        .ok()
+}

@@ -1,0 +1,264 @@
+//! This node as the branch of its region: it serves workers for targets whose *home*, the leader of their shard, may be
+//! far away.
+//!
+//! The desk hands over what workers of the region send, checked. Each target has an [`task`], a task that applies
+//! [the rules of a branch](weir_admission::branch) and is a client of home over a [`link`], whose other end is
+//! [`crate::frontend::peer`].
+
+mod grant;
+mod link;
+pub(crate) mod message;
+pub(crate) mod old_loans;
+mod task;
+
+use self::link::Peers;
+use self::message::Checked;
+use self::task::{Office, Visit};
+use crate::history::{History, Recorder};
+use crate::limits::{
+    BRANCH_CALLS_MAX, BRANCH_TARGETS_MAX, BRANCH_VISITS_MAX, HOME_WAIT_MAX, LEAVE_CALLS_WITHIN,
+    LEAVE_LOANS_WITHIN, RETRY_HINT_MIN,
+};
+use crate::request::Answered;
+use crate::request::batch::SubmitError;
+use crate::request::error::{not_leader, wire_error};
+use crate::request::shards::Shards;
+use crate::request::wakes::Waker;
+use crate::telemetry::metrics::{BranchMetrics, Metrics};
+use futures::FutureExt;
+use futures::future::{BoxFuture, ready};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+use weir_admission::{Operation, RegionName, TargetName};
+use weir_proto::error::WireError;
+use weir_raft::{Host, NodeId};
+
+/// On whose word a call starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Source {
+    /// The branch's, on its block.
+    Block,
+    /// Home's.
+    Home,
+    /// The branch's, while it is cut off.
+    Alone,
+}
+
+/// How far a node is from ceasing to be a branch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Open,
+    /// It starts no more calls and gives its loans back, but stays for the releases of its calls.
+    Closing,
+    /// It waits for no worker any more.
+    Ending,
+}
+
+/// The branches of one node, one for each target that its region calls.
+pub(crate) struct Branches {
+    shards: Shards,
+    host: Host,
+    peers: Peers,
+    metrics: BranchMetrics,
+    history: Recorder,
+    offices: Mutex<BTreeMap<TargetName, mpsc::Sender<Visit>>>,
+    /// Room for [`BRANCH_CALLS_MAX`] and [`BRANCH_VISITS_MAX`], shared by all offices.
+    calls: Arc<Semaphore>,
+    visits: Arc<Semaphore>,
+    /// Set from when the node's replicas have moved away, unless its removal is taken back ...
+    is_leaving: AtomicBool,
+    /// ... and this once it has waited long enough for its calls.
+    is_overdue: AtomicBool,
+    /// Notified when an office has ended without word from home, which may thus still count its loan.
+    abandoned: Notify,
+    /// Cancelled when the node begins to stop.
+    closing: CancellationToken,
+    /// Cancelled when it has ended.
+    cut: CancellationToken,
+}
+
+impl Branches {
+    /// Starts nothing until a worker of the region calls. All of it ends when `cut` is cancelled.
+    pub(crate) fn new(
+        shards: &Shards,
+        host: &Host,
+        metrics: &Metrics,
+        history: &History,
+        cut: &CancellationToken,
+    ) -> Arc<Branches> {
+        Arc::new(Branches {
+            peers: Peers::new(shards.groups().clone(), host.connector.clone()),
+            shards: shards.clone(),
+            host: host.clone(),
+            metrics: metrics.branch(),
+            history: history.recorder(),
+            offices: Mutex::default(),
+            calls: Arc::new(Semaphore::new(BRANCH_CALLS_MAX)),
+            visits: Arc::new(Semaphore::new(BRANCH_VISITS_MAX)),
+            is_leaving: AtomicBool::new(false),
+            is_overdue: AtomicBool::new(false),
+            abandoned: Notify::new(),
+            closing: CancellationToken::new(),
+            cut: cut.clone(),
+        })
+    }
+
+    fn node(&self) -> NodeId {
+        self.shards.identity().node
+    }
+
+    fn offices(&self) -> MutexGuard<'_, BTreeMap<TargetName, mpsc::Sender<Visit>>> {
+        // A poisoned map is still consistent: each change is one step.
+        self.offices.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// This node's region, unless the whole cluster is in it.
+    fn region(&self) -> Option<RegionName> {
+        let catalog = self.shards.groups().catalog().get()?;
+        let own = &catalog.members.get(&self.node())?.profile.region;
+        let spans_regions = catalog.joined().any(|(_, it)| it.profile.region != *own);
+        RegionName::new(own).ok().filter(|_| spans_regions)
+    }
+
+    /// True if this node is a branch for workers of this region.
+    pub(crate) fn serves(&self, region: Option<&RegionName>) -> bool {
+        region.is_some() && !self.has_withdrawn() && region == self.region().as_ref()
+    }
+
+    /// True while the node is drained or leaves. Workers are then treated as if they named no region.
+    fn has_withdrawn(&self) -> bool {
+        self.is_leaving.load(Ordering::Relaxed) || self.shards.groups().is_drained()
+    }
+
+    fn phase(&self) -> Phase {
+        if self.closing.is_cancelled() || self.is_overdue.load(Ordering::Relaxed) {
+            Phase::Ending
+        } else if self.has_withdrawn() {
+            Phase::Closing
+        } else {
+            Phase::Open
+        }
+    }
+
+    /// True if only a branch knows the grant of this operation, whoever sends it.
+    pub(crate) fn must_serve(operation: &Operation) -> bool {
+        grant::named_by(operation).is_some()
+    }
+
+    /// Answers a worker before its `deadline`, so that a silent home is not taken for a dead branch. Operations on one
+    /// target take effect in the order of the calls, and all but asks even if the future is dropped.
+    pub(crate) fn serve(
+        self: &Arc<Self>,
+        request: Checked,
+        deadline: Option<Instant>,
+        waker: Option<Weak<dyn Waker>>,
+    ) -> BoxFuture<'static, Answered> {
+        let now = Instant::now();
+        let patience = deadline.map(|deadline| deadline.saturating_duration_since(now) / 5 * 4);
+        let answer_by = now + patience.map_or(HOME_WAIT_MAX, |it| it.min(HOME_WAIT_MAX));
+        let Ok(room) = self.visits.clone().try_acquire_owned() else {
+            return ready(Err(self.overloaded())).boxed();
+        };
+        if let Some(id) = grant::named_by(&request.operation)
+            && !grant::is_from(id, self.node())
+        {
+            let branches = self.clone();
+            // In a task, so that it arrives even if the way is longer than the worker waits.
+            let settled = tokio::spawn(async move {
+                let _room = room;
+                branches.peers.settle(id, request).await
+            });
+            return settled
+                .map(|it| it.unwrap_or_else(|_| Err(link::lost())))
+                .boxed();
+        }
+        let (reply, answer) = oneshot::channel();
+        let visit = Visit {
+            request,
+            answer_by,
+            waker,
+            reply,
+            _room: room,
+        };
+        match self.deliver(visit) {
+            Ok(()) => answer
+                .map(|it| it.unwrap_or_else(|_| Err(link::lost())))
+                .boxed(),
+            Err(error) => ready(Err(error)).boxed(),
+        }
+    }
+
+    /// Hands a visit to the office of its target, which is opened if necessary.
+    fn deliver(self: &Arc<Self>, visit: Visit) -> Result<(), WireError> {
+        let operation = &visit.request.operation;
+        if self.closing.is_cancelled() && !Branches::must_serve(operation) {
+            return Err(wire_error(SubmitError::Stopped, &self.shards));
+        }
+        let target = visit.request.target()?.clone();
+        let mut offices = self.offices();
+        if let Some(office) = offices.get(&target) {
+            return office.try_send(visit).map_err(|_| self.overloaded());
+        }
+        if Branches::must_serve(operation) {
+            let unknown = grant::unknown(operation);
+            visit.answer(Ok(unknown));
+            return Ok(());
+        }
+        let Some(region) = self.region().filter(|_| offices.len() < BRANCH_TARGETS_MAX) else {
+            return Err(not_leader(self.home_of(&target), &self.shards));
+        };
+        let (inbox, visits) = mpsc::channel(BRANCH_VISITS_MAX);
+        inbox.try_send(visit).map_err(|_| self.overloaded())?;
+        offices.insert(target.clone(), inbox);
+        let office = Office::new(self.clone(), target, region).run(visits);
+        tokio::spawn(self.cut.clone().run_until_cancelled_owned(office));
+        Ok(())
+    }
+
+    fn home_of(&self, target: &TargetName) -> Option<NodeId> {
+        let group = self.shards.groups().group(self.shards.shard_of(target))?;
+        group.leadership().borrow().leader
+    }
+
+    fn overloaded(&self) -> WireError {
+        let retry_in = RETRY_HINT_MIN;
+        wire_error(SubmitError::Overloaded { retry_in }, &self.shards)
+    }
+
+    /// Refuses further calls, and resolves when home has learned of all others and has its loans back.
+    pub(crate) async fn close(&self) {
+        self.closing.cancel();
+        self.offices_ended().await;
+    }
+
+    /// Like [`Branches::close`], for a node that has more time: it first waits for the calls that it started, and in the
+    /// end also looks for old loans. False if home has not confirmed all of it in time.
+    pub(crate) async fn leave(&self) -> bool {
+        self.is_leaving.store(true, Ordering::Relaxed);
+        drop(timeout(LEAVE_CALLS_WITHIN, self.offices_ended()).await);
+        self.is_overdue.store(true, Ordering::Relaxed);
+        let handed_in = async {
+            self.offices_ended().await;
+            self.end_old_loans().await;
+        };
+        timeout(LEAVE_LOANS_WITHIN, handed_in).await.is_ok()
+    }
+
+    /// Takes back [`Branches::leave`].
+    pub(crate) fn stay(&self) {
+        self.is_overdue.store(false, Ordering::Relaxed);
+        self.is_leaving.store(false, Ordering::Relaxed);
+    }
+
+    /// Resolves when the offices that are open now have ended.
+    pub(crate) async fn offices_ended(&self) {
+        let offices = Vec::from_iter(self.offices().values().cloned());
+        for office in offices {
+            office.closed().await;
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Requests that home answers, and the wakes of the calls that it defers.
+
+use super::settle::complete;
+use super::upstream::{Trip, is_silence};
+use super::{Office, Visit, micros};
+use crate::limits::{
+    PASSED_GRANTS_MAX, RELINK_AFTER, SLEEPERS_SWEEP, WAITER_AGE_MAX, WINDOW_IN_REGION,
+};
+use crate::region::branch::Source;
+use crate::request::Answered;
+use crate::request::wakes::{Waker, ask_name};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Weak;
+use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+use weir_admission::{
+    Admit, AdmitOutcome, Admitted, AskName, CallOutcome, Deferred, GrantId, Operation, Outcome,
+    Release, Stamp,
+};
+use weir_proto::convert::link::read_decision;
+use weir_proto::v1::ReleaseStatus;
+use weir_proto::v1::session_answer::Answer;
+
+/// What an office remembers of home's answers.
+#[derive(Default)]
+pub(super) struct Passed {
+    /// By attempt and admission id.
+    sleepers: BTreeMap<(u64, Box<[u8]>), Sleeper>,
+    swept_at: Option<Instant>,
+    /// Unreleased grants and when they came, if the branch may go on alone with what its region used.
+    grants: BTreeMap<GrantId, (Stamp, Admitted)>,
+}
+
+/// A deferred call that wants to be woken.
+struct Sleeper {
+    ask: AskName,
+    session: Weak<dyn Waker>,
+    since: Instant,
+    _room: OwnedSemaphorePermit,
+}
+
+impl Passed {
+    /// Records that a call has asked again, or was cancelled.
+    pub(super) fn awake(&mut self, attempt: u64, admission_id: &[u8]) {
+        self.sleepers.remove(&(attempt, admission_id.into()));
+    }
+}
+
+impl Office {
+    pub(super) fn pass(&mut self, mut visit: Visit) {
+        if let Operation::Admit(ask) = &mut visit.request.operation {
+            // The worker has measured answers from the block, so a grant from home would always come too late.
+            let needed = self.home.round_trip() * 3 / 2 + WINDOW_IN_REGION;
+            let wanted = match ask.answer_within {
+                0 => self
+                    .rules
+                    .policy()
+                    .and_then(|it| it.reply_window)
+                    .unwrap_or(0),
+                named => named,
+            };
+            ask.answer_within = wanted.max(micros(needed));
+        }
+        self.home.pass(visit);
+    }
+
+    pub(super) fn pass_back(&mut self, visit: Visit, answered: Answered) {
+        match (&visit.request.operation, &answered) {
+            (Operation::Admit(ask), Ok(Answer::Admit(response))) if !ask.dry_run => {
+                if let Some(outcome) = read_decision(response) {
+                    self.note_decision(ask, outcome, visit.waker.clone());
+                }
+            }
+            (Operation::Admit(ask), Err(error)) if is_silence(error) => {
+                if let Some(deferred) = self.put_off(ask) {
+                    return self.decide(visit, Outcome::Admit(AdmitOutcome::Deferred(deferred)));
+                }
+            }
+            (Operation::Release(release), Ok(Answer::Release(response)))
+                if response.status() == ReleaseStatus::Applied =>
+            {
+                self.note_release(release)
+            }
+            _ => {}
+        }
+        self.answer(visit, answered);
+    }
+
+    /// Defers an ask that home has not answered, unless the worker has to learn that nobody decides. A dry run is how it
+    /// finds out whether that is over, so it gets no benefit of the doubt.
+    fn put_off(&self, ask: &Admit) -> Option<Deferred> {
+        let may_be_brief = !self.home.is_cut_off() && !ask.dry_run;
+        if !may_be_brief && !self.rules.is_alone() {
+            return self.rules.unanswered(self.now());
+        }
+        Some(Deferred {
+            retry_in: micros(RELINK_AFTER),
+            earliest_in: 0,
+            place: 0,
+            limit: None,
+            place_until: 0,
+            ticket: None,
+            policy_version: 0,
+        })
+    }
+
+    fn note_decision(
+        &mut self,
+        ask: &Admit,
+        outcome: AdmitOutcome,
+        session: Option<Weak<dyn Waker>>,
+    ) {
+        let now = self.now();
+        self.rules.answered(now, ask, &outcome);
+        match outcome {
+            AdmitOutcome::Admitted(admitted) => {
+                self.count(ask, Source::Home);
+                if let Some(grant) = admitted.grant
+                    && self.rules.policy().is_none_or(|it| it.alone_for > 0)
+                {
+                    if self.passed.grants.len() >= PASSED_GRANTS_MAX {
+                        self.passed.grants.pop_first();
+                    }
+                    self.passed.grants.insert(grant, (now, admitted));
+                }
+            }
+            AdmitOutcome::Deferred(_) if ask.wake => {
+                let room = self.branches.calls.clone().try_acquire_owned();
+                let (Some(session), Ok(room)) = (session, room) else {
+                    return self.unwake(ask_name(ask));
+                };
+                let sleeper = Sleeper {
+                    ask: ask_name(ask),
+                    session,
+                    since: Instant::now(),
+                    _room: room,
+                };
+                self.passed
+                    .sleepers
+                    .insert((ask.attempt, ask.admission_id.clone()), sleeper);
+            }
+            AdmitOutcome::Deferred(_) | AdmitOutcome::Rejected(_) => {}
+        }
+    }
+
+    fn note_release(&mut self, release: &Release) {
+        if let CallOutcome::Throttled { .. } = release.outcome {
+            self.rules.suspend();
+        }
+        if let Some((answered, admitted)) = self.passed.grants.remove(&release.grant) {
+            complete(&mut self.rules, answered, &admitted, release);
+        }
+    }
+
+    /// Makes the calls of these attempts ask again: workers within `spread`, and those on the block at once.
+    pub(super) fn wake(&mut self, attempts: RangeInclusive<u64>, spread: Duration) {
+        for id in self.calls.owed_by(&attempts) {
+            self.ask_home_for(id);
+        }
+        self.wake_sleepers(attempts, spread);
+    }
+
+    /// Like [`Office::wake`], for the workers only.
+    pub(super) fn wake_sleepers(&mut self, attempts: RangeInclusive<u64>, spread: Duration) {
+        let from = (*attempts.start(), Box::default());
+        let keys = self
+            .passed
+            .sleepers
+            .range(from..)
+            .map(|(key, _)| key.clone());
+        for key in Vec::from_iter(keys.take_while(|(attempt, _)| attempts.contains(attempt))) {
+            if let Some(sleeper) = self.passed.sleepers.remove(&key) {
+                match sleeper.session.upgrade() {
+                    Some(session) => session.wake(sleeper.ask.attempt, spread),
+                    None => self.unwake(sleeper.ask),
+                }
+            }
+        }
+    }
+
+    /// Forgets the calls whose sessions have ended, or that did not return.
+    pub(super) fn sweep_sleepers(&mut self) {
+        let now = Instant::now();
+        if self
+            .passed
+            .swept_at
+            .is_some_and(|at| now < at + SLEEPERS_SWEEP)
+        {
+            return;
+        }
+        self.passed.swept_at = Some(now);
+        let gone = self.passed.sleepers.extract_if(.., |_, sleeper| {
+            sleeper.session.strong_count() == 0 || now >= sleeper.since + WAITER_AGE_MAX
+        });
+        for (_, sleeper) in Vec::from_iter(gone) {
+            self.unwake(sleeper.ask);
+        }
+    }
+
+    /// Tells home not to hold up the line for a caller that nobody wakes.
+    fn unwake(&mut self, ask: AskName) {
+        self.home
+            .send(&Operation::Unwake(Box::new(ask)).into(), Trip::Unheeded);
+    }
+}

@@ -1,0 +1,192 @@
+//! Releases, cancels and extensions of the calls that a branch admitted itself. Their workers are answered at once, and
+//! home learns of them afterwards. Each method returns `None` for a request that home has to answer.
+
+use super::calls::{Call, Cover, Stage};
+use super::{Office, micros};
+use crate::region::branch::grant;
+use crate::region::branch::message::Checked;
+use crate::request::wakes::ask_name;
+use std::time::Duration;
+use weir_admission::branch::Branch;
+use weir_admission::limits::UNRELEASED_MEMORY_MIN;
+use weir_admission::{
+    Admitted, Amounts, AskName, CallOutcome, CancelOutcome, DimensionName, Extend, ExtendOutcome,
+    GrantId, Operation, Outcome, Principal, Refusal, Release, ReleaseOutcome, Stamp,
+};
+
+const NOT_OWNER: Option<Outcome> = Some(Outcome::Refused(Refusal::NotOwner));
+
+impl Call {
+    /// As at home, calls outlast a switch of access control, without which all callers are anonymous.
+    pub(super) fn belongs_to(&self, caller: &Principal) -> bool {
+        let owner = &self.ask.principal;
+        owner == caller
+            || [owner, caller]
+                .iter()
+                .any(|it| it.as_str() == Principal::ANONYMOUS)
+    }
+}
+
+impl Office {
+    /// How long a grant lasts unless it is released or extended, as at home.
+    pub(super) fn grant_lifetime(&self) -> Duration {
+        let limits = self.rules.policy().into_iter().flat_map(|it| &it.limits);
+        Duration::from_micros(
+            limits
+                .map(|it| it.per)
+                .fold(UNRELEASED_MEMORY_MIN, u64::max),
+        )
+    }
+
+    pub(super) fn release(
+        &mut self,
+        release: &Release,
+        throttled: Option<&DimensionName>,
+    ) -> Option<Outcome> {
+        let id = release.grant;
+        let Some(call) = self.calls.get(id) else {
+            let is_own = grant::is_from(id, self.branches.node());
+            return is_own.then_some(Outcome::Release(ReleaseOutcome::Unknown));
+        };
+        if !call.belongs_to(&release.principal) {
+            return NOT_OWNER;
+        }
+        if call.stage != Stage::Running {
+            return Some(Outcome::Release(ReleaseOutcome::Already));
+        }
+        call.stage = Stage::Released;
+        if let CallOutcome::Throttled { .. } = release.outcome {
+            self.rules.suspend();
+        }
+        self.deliver_release(release.clone(), throttled.cloned());
+        self.calls.keep(id, Duration::ZERO);
+        Some(Outcome::Release(ReleaseOutcome::Applied))
+    }
+
+    /// Takes a release to whatever covers its call now.
+    pub(super) fn deliver_release(&mut self, release: Release, throttled: Option<DimensionName>) {
+        let (id, now) = (release.grant, self.now());
+        let Some(call) = self.calls.get(id) else {
+            return;
+        };
+        self.unreported
+            .correct(&release, &call.admitted, self.rules.policy());
+        match call.cover {
+            Cover::Block(ref owed) if release.outcome == CallOutcome::NotSent => {
+                let cancel = Operation::Cancel(Box::new(ask_name(&owed.ask)));
+                self.take_back(id, Stage::Released);
+                self.tell_home(cancel);
+            }
+            Cover::Block(ref mut owed) => {
+                owed.release = Some((release, throttled));
+                if owed.is_stuck() {
+                    self.ask_home_for(id);
+                }
+            }
+            Cover::Home(grant) => {
+                complete(&mut self.rules, call.started, &call.admitted, &release);
+                let operation = Operation::Release(Box::new(Release { grant, ..release }));
+                self.tell_home(Checked {
+                    operation,
+                    throttled,
+                });
+            }
+            Cover::Alone(grant) => {
+                let operation = Operation::Release(Box::new(Release { grant, ..release }));
+                self.rules.settle_alone(now, &operation);
+            }
+            Cover::Nothing => {}
+        }
+    }
+
+    pub(super) fn cancel(&mut self, ask: &AskName) -> Option<Outcome> {
+        let operation = Operation::Cancel(Box::new(ask.clone()));
+        let call = self.calls.of_admission(&ask.tenant, &ask.admission_id);
+        let outcome = match call.filter(|(_, call)| call.ask.attempt == ask.attempt) {
+            None => {
+                self.rules.cancelled(ask);
+                self.passed.awake(ask.attempt, &ask.admission_id);
+                self.rules.settle_alone(self.now(), &operation)?
+            }
+            Some((_, call)) if !call.belongs_to(&ask.principal) => return NOT_OWNER,
+            Some((_, call)) if ask.ask < call.ask.ask => {
+                return Some(Outcome::Cancel(CancelOutcome::Stale));
+            }
+            Some((_, call)) if call.stage != Stage::Running => {
+                return Some(Outcome::Cancel(CancelOutcome::Nothing));
+            }
+            Some((id, call)) => {
+                call.ask.ask = ask.ask;
+                self.take_back(id, Stage::Cancelled);
+                self.rules.settle_alone(self.now(), &operation);
+                Outcome::Cancel(CancelOutcome::GrantRefunded)
+            }
+        };
+        self.tell_home(operation);
+        Some(outcome)
+    }
+
+    /// Ends a call that was certainly not sent, and restores the block if it is on it.
+    pub(super) fn take_back(&mut self, id: GrantId, stage: Stage) {
+        self.unreported.withdraw(id);
+        if let Some(Cover::Block(owed)) = self.calls.cover(id, Cover::Nothing) {
+            self.rules.cancel_debt(owed.debt);
+        }
+        if let Some(call) = self.calls.get(id) {
+            call.stage = stage;
+        }
+        self.calls.keep(id, Duration::ZERO);
+    }
+
+    pub(super) fn extend(&mut self, extend: &Extend) -> Option<Outcome> {
+        let id = extend.grant;
+        let Some(call) = self.calls.get(id) else {
+            let is_own = grant::is_from(id, self.branches.node());
+            return is_own.then_some(Outcome::Extend(ExtendOutcome::Unknown));
+        };
+        if !call.belongs_to(&extend.principal) {
+            return NOT_OWNER;
+        }
+        if call.stage != Stage::Running {
+            return Some(Outcome::Extend(ExtendOutcome::Ended));
+        }
+        let of = |grant| {
+            Operation::Extend(Extend {
+                grant,
+                ..extend.clone()
+            })
+        };
+        match call.cover {
+            Cover::Home(grant) => self.tell_home(of(grant)),
+            Cover::Alone(grant) => drop(self.rules.settle_alone(self.now(), &of(grant))),
+            // A grant that is yet to come lasts from then on.
+            Cover::Block(_) | Cover::Nothing => {}
+        }
+        let lifetime = self.grant_lifetime();
+        self.calls.keep(id, lifetime);
+        let expires_in = micros(lifetime);
+        Some(Outcome::Extend(ExtendOutcome::Extended { expires_in }))
+    }
+}
+
+/// Tells the rules of a released call that home has granted, if the provider has counted it. Its worker was given
+/// `admitted` at `answered`.
+pub(super) fn complete(
+    rules: &mut Branch,
+    answered: Stamp,
+    admitted: &Admitted,
+    release: &Release,
+) {
+    let used = (admitted.charged.iter()).map(|(dimension, charged)| {
+        (
+            dimension.clone(),
+            release.actual.get(dimension).unwrap_or(charged),
+        )
+    });
+    if let CallOutcome::Ok | CallOutcome::Failed = release.outcome
+        && let Ok(used) = Amounts::new(used.collect())
+    {
+        let start = Stamp::from_micros(answered.as_micros().saturating_add(admitted.start_in));
+        rules.completed(start, admitted.reply_window, &used);
+    }
+}

@@ -1,0 +1,344 @@
+//! An office's way home: its link, the requests under way, and whether home answers.
+//!
+//! Every trip returns exactly once through [`Home::next`], also one that could not be sent.
+
+use super::Visit;
+use crate::limits::{
+    CUT_OFF_AFTER, ERRAND_AGE_MAX, ERRANDS_MAX, LINK_REQUESTS_MAX, RELINK_AFTER, ROUND_TRIP_FIRST,
+};
+use crate::region::branch::Branches;
+use crate::region::branch::link::{Link, lost, unsent};
+use crate::region::branch::message::{Checked, read_answer, unreadable};
+use crate::request::Answered;
+use futures::StreamExt;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_admission::{GrantId, Lent, RenewOutcome, TargetName};
+use weir_proto::convert::renew::read_response;
+use weir_proto::error::{Reason, Retry, WireError};
+use weir_proto::peer::v1::link_request::Request;
+use weir_proto::peer::v1::link_response::Response;
+use weir_proto::peer::v1::{LinkRequest, LinkResponse};
+use weir_proto::v1::session_answer::Answer;
+use weir_raft::NodeId;
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_node::branch::office::home";
+
+/// Why a request goes home.
+pub(super) enum Trip {
+    /// A worker waits for the answer.
+    Visit(Visit),
+    /// To get the grant for this call on the block.
+    Repay(GrantId),
+    Errand(Errand),
+    Position,
+    Renew,
+    /// To report this start of the rules.
+    Report(GrantId),
+    /// To report this call on the block.
+    HandIn(GrantId),
+    /// Its answer tells only that home is there.
+    Unheeded,
+}
+
+/// A request that is sent until home has it.
+pub(super) struct Errand {
+    request: Checked,
+    since: Instant,
+}
+
+impl Errand {
+    pub(super) fn new(request: Checked) -> Errand {
+        let since = Instant::now();
+        Errand { request, since }
+    }
+}
+
+/// How a trip ends.
+pub(super) enum Reply {
+    Answer(Answer),
+    Lent(Box<Lent>),
+    Position(u64),
+    Done,
+    Failed(WireError),
+}
+
+impl Reply {
+    pub(super) fn answered(self) -> Answered {
+        match self {
+            Reply::Answer(answer) => Ok(answer),
+            Reply::Failed(error) => Err(error),
+            Reply::Lent(_) | Reply::Position(_) | Reply::Done => Err(unreadable()),
+        }
+    }
+
+    pub(super) fn may_succeed_later(&self) -> bool {
+        matches!(self, Reply::Failed(error) if error.reason.retry() != Retry::Never)
+    }
+}
+
+/// True if an error says that nobody decides.
+pub(super) fn is_silence(error: &WireError) -> bool {
+    error.reason.retry() != Retry::Never && error.reason != Reason::Overloaded
+}
+
+#[expect(
+    clippy::large_enum_variant,
+    reason = "nearly all events are of the large one"
+)]
+pub(super) enum Event {
+    Returned(Trip, Reply),
+    /// The turn of this attempt is near: it should ask within this time.
+    Wake(u64, Duration),
+    /// The link has ended.
+    Unlinked,
+}
+
+pub(super) struct Home {
+    branches: Arc<Branches>,
+    target: TargetName,
+    link: Option<Link>,
+    /// The leader that the last link named. This node may learn of it only later.
+    hint: Option<NodeId>,
+    relink_at: Instant,
+    sequence: u64,
+    /// By sequence, with the time of sending.
+    trips: BTreeMap<u64, (Instant, Trip)>,
+    /// When the visits among them have to be answered.
+    deadlines: BTreeSet<(Instant, u64)>,
+    events: VecDeque<Event>,
+    postponed: VecDeque<Errand>,
+    /// The longest of the recent ones.
+    round_trip: Duration,
+    /// When the first request since home's last answer was made.
+    silent_since: Option<Instant>,
+    is_cut_off: bool,
+}
+
+impl Home {
+    pub(super) fn new(branches: Arc<Branches>, target: TargetName) -> Home {
+        Home {
+            branches,
+            target,
+            link: None,
+            hint: None,
+            relink_at: Instant::now(),
+            sequence: 0,
+            trips: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
+            events: VecDeque::new(),
+            postponed: VecDeque::new(),
+            round_trip: ROUND_TRIP_FIRST,
+            silent_since: None,
+            is_cut_off: false,
+        }
+    }
+
+    /// How long an answer takes, with its commit.
+    pub(super) fn round_trip(&self) -> Duration {
+        self.round_trip
+    }
+
+    /// True from [`CUT_OFF_AFTER`] without an answer until the next one.
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.is_cut_off
+    }
+
+    /// True if no worker's request is on its way.
+    pub(super) fn is_idle(&self) -> bool {
+        let is_work = |trip: &Trip| matches!(trip, Trip::Visit(_) | Trip::Errand(_));
+        let has_work = |event: &Event| matches!(event, Event::Returned(trip, _) if is_work(trip));
+        self.postponed.is_empty()
+            && !self.events.iter().any(has_work)
+            && !self.trips.values().any(|(_, trip)| is_work(trip))
+    }
+
+    pub(super) fn send(&mut self, request: &Checked, trip: Trip) {
+        self.start(request.write().map(Request::Operation), trip);
+    }
+
+    pub(super) fn pass(&mut self, visit: Visit) {
+        self.start(
+            visit.request.write().map(Request::Operation),
+            Trip::Visit(visit),
+        );
+    }
+
+    pub(super) fn ask_position(&mut self) {
+        let shard = self.branches.shards.shard_of(&self.target);
+        self.start(Ok(Request::PositionOf(shard.0)), Trip::Position);
+    }
+
+    pub(super) fn run(&mut self, errand: Errand) {
+        self.start(
+            errand.request.write().map(Request::Operation),
+            Trip::Errand(errand),
+        );
+    }
+
+    /// Keeps an errand for the next tick at which home answers. Without room, its call keeps its charge.
+    pub(super) fn postpone(&mut self, errand: Errand) {
+        if self.postponed.len() < ERRANDS_MAX {
+            self.postponed.push_back(errand);
+        }
+    }
+
+    fn start(&mut self, request: Result<Request, WireError>, trip: Trip) {
+        // Only these look for home. Others fail at once, so that workers need not wait to learn of it.
+        let may_go = !self.is_cut_off || matches!(trip, Trip::Position | Trip::Renew);
+        let request = if may_go { request } else { Err(unsent()) };
+        match request.and_then(|request| self.transmit(request)) {
+            Ok(sequence) => {
+                if let Trip::Visit(visit) = &trip {
+                    self.deadlines.insert((visit.answer_by, sequence));
+                }
+                self.trips.insert(sequence, (Instant::now(), trip));
+            }
+            Err(error) => self.fail(trip, error),
+        }
+    }
+
+    fn transmit(&mut self, request: Request) -> Result<u64, WireError> {
+        let now = Instant::now();
+        self.silent_since.get_or_insert(now);
+        if self.trips.len() >= LINK_REQUESTS_MAX {
+            return Err(self.branches.overloaded());
+        }
+        if self.link.is_none() && (self.hint.is_some() || now >= self.relink_at) {
+            let leader = self
+                .hint
+                .take()
+                .or_else(|| self.branches.home_of(&self.target));
+            self.link = leader.and_then(|leader| self.branches.peers.link(leader));
+        }
+        self.sequence += 1;
+        let request = LinkRequest {
+            sequence: self.sequence,
+            request: Some(request),
+        };
+        let link = self.link.as_ref().ok_or_else(unsent)?;
+        link.requests.try_send(request).map_err(|_| unsent())?;
+        Ok(self.sequence)
+    }
+
+    fn fail(&mut self, trip: Trip, error: WireError) {
+        self.events
+            .push_back(Event::Returned(trip, Reply::Failed(error)));
+    }
+
+    /// What happens next. Safe to cancel.
+    pub(super) async fn next(&mut self) -> Event {
+        loop {
+            if let Some(event) = self.events.pop_front() {
+                return event;
+            }
+            let Some(link) = &mut self.link else {
+                return std::future::pending().await;
+            };
+            match link.responses.next().await {
+                Some(Ok(response)) => self.receive(response),
+                end => {
+                    tracing::debug!(target: LOG, target_name = %self.target, node = link.node.0, ?end, "link ended");
+                    self.unlink();
+                }
+            }
+        }
+    }
+
+    fn receive(&mut self, LinkResponse { sequence, response }: LinkResponse) {
+        let reply = match response {
+            Some(Response::Wake(wake)) => {
+                let spread = Duration::from_micros(wake.spread_us);
+                return self.events.push_back(Event::Wake(wake.attempt, spread));
+            }
+            Some(Response::Answer(answer)) => {
+                read_answer(answer).map_or_else(Reply::Failed, Reply::Answer)
+            }
+            Some(Response::Renew(renewed)) => match read_response(&renewed) {
+                Ok(RenewOutcome::Lent(lent)) => Reply::Lent(lent),
+                Ok(RenewOutcome::Stale | RenewOutcome::Full) | Err(_) => Reply::Done,
+            },
+            Some(Response::Position(index)) => Reply::Position(index),
+            None => Reply::Done,
+        };
+        if let Reply::Failed(error) = &reply
+            && is_silence(error)
+        {
+            self.hint = error.leader.as_ref().map(|leader| NodeId(leader.node_id));
+            return self.unlink();
+        }
+        let Some((sent_at, trip)) = self.trips.remove(&sequence) else {
+            return;
+        };
+        if let Trip::Visit(visit) = &trip {
+            self.deadlines.remove(&(visit.answer_by, sequence));
+        }
+        self.round_trip = sent_at.elapsed().max(self.round_trip / 8 * 7);
+        self.silent_since = None;
+        if std::mem::take(&mut self.is_cut_off) {
+            self.branches.metrics.cut_off.dec();
+            tracing::info!(target: LOG, target_name = %self.target, "the target's home answers this branch again");
+        }
+        self.events.push_back(Event::Returned(trip, reply));
+    }
+
+    fn unlink(&mut self) {
+        self.link = None;
+        self.relink_at = Instant::now() + RELINK_AFTER;
+        self.deadlines.clear();
+        self.events.push_back(Event::Unlinked);
+        for (_, trip) in std::mem::take(&mut self.trips).into_values() {
+            self.fail(trip, lost());
+        }
+    }
+
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        self.deadlines.first().map(|(at, _)| *at)
+    }
+
+    /// Fails the visits whose workers would stop waiting. Their answers still measure the round trip.
+    pub(super) fn give_up_overdue(&mut self) {
+        while self.next_due().is_some_and(|at| at <= Instant::now())
+            && let Some((_, sequence)) = self.deadlines.pop_first()
+            && let Some((_, trip)) = self.trips.get_mut(&sequence)
+        {
+            let visit = std::mem::replace(trip, Trip::Unheeded);
+            self.fail(visit, lost());
+        }
+    }
+
+    /// Judges home's silence, and sends errands again.
+    pub(super) fn tick(&mut self) {
+        let silent_for = self.silent_since.map(|at| at.elapsed()).unwrap_or_default();
+        if silent_for >= CUT_OFF_AFTER && !std::mem::replace(&mut self.is_cut_off, true) {
+            self.branches.metrics.cut_off.inc();
+            tracing::warn!(target: LOG, target_name = %self.target, "this branch is cut off from the target's home");
+        }
+        // A dead leader names no successor.
+        if silent_for > self.round_trip * 2
+            && let Some((link, leader)) =
+                self.link.as_ref().zip(self.branches.home_of(&self.target))
+            && link.node != leader
+        {
+            self.unlink();
+        }
+        let is_old = |errand: &mut Errand| errand.since.elapsed() >= ERRAND_AGE_MAX;
+        while self.postponed.pop_front_if(is_old).is_some() {}
+        // Half of the link stays free for workers.
+        while !self.is_cut_off
+            && self.trips.len() < LINK_REQUESTS_MAX / 2
+            && let Some(errand) = self.postponed.pop_front()
+        {
+            self.run(errand);
+        }
+    }
+}
+
+impl Drop for Home {
+    fn drop(&mut self) {
+        self.branches.metrics.cut_off.dec_by(self.is_cut_off.into());
+    }
+}

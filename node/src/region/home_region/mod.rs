@@ -1,0 +1,158 @@
+//! Keeps the home of each shard where its policies or its callers are. The shard's leader applies the [`rule`] and
+//! writes the result to the catalog; placement then moves the leadership.
+
+mod rule;
+
+use self::rule::{Challenger, Round, by_policies};
+use crate::limits::HOME_ROUND;
+use crate::request::batch::Decided;
+use futures::future::join_all;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use weir_admission::{AdmitOutcome, Operation, Outcome, RegionName, ShardId, State, pool_of};
+use weir_raft::catalog::{Audit, Catalog, Chosen, GroupId, Home};
+use weir_raft::{Group, Groups, NodeId};
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_node::homes";
+
+/// Admitted calls by the region of their branch, which is a member; `None` for workers that asked directly.
+type Calls = BTreeMap<Option<RegionName>, u64>;
+
+/// The calls that this node has admitted in the current round, by shard. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Demand(Arc<Mutex<BTreeMap<ShardId, Calls>>>);
+
+impl Demand {
+    /// Counts grants, not asks: how often a waiting call asks depends on its distance.
+    pub(crate) fn count(&self, shard: ShardId, region: Option<&RegionName>, decided: &Decided) {
+        let is_grant = |decided: &&_| matches!(decided, (Operation::Admit(ask), Outcome::Admit(AdmitOutcome::Admitted(_))) if !ask.dry_run);
+        let grants = decided.iter().filter(is_grant).count() as u64;
+        *self
+            .lock()
+            .entry(shard)
+            .or_default()
+            .entry(region.cloned())
+            .or_default() += grants;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ShardId, Calls>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Reviews the homes of the shards that this node leads, for ever.
+pub(crate) async fn keep(groups: Groups, demand: Demand) {
+    let node = groups.identity().node;
+    let keepers = groups.all().map(|group| Keeper {
+        groups: &groups,
+        group,
+        node,
+        challenger: Challenger::default(),
+    });
+    join_all(keepers.map(|keeper| keeper.run(&demand))).await;
+}
+
+/// Keeps the home of one shard.
+struct Keeper<'a> {
+    groups: &'a Groups,
+    group: &'a Group,
+    node: NodeId,
+    challenger: Challenger,
+}
+
+impl Keeper<'_> {
+    async fn run(mut self, demand: &Demand) {
+        loop {
+            tokio::time::sleep(HOME_ROUND).await;
+            let calls = demand.lock().remove(&self.group.shard());
+            if self.group.leadership().borrow().leader == Some(self.node) {
+                self.review(calls.unwrap_or_default()).await;
+            } else {
+                self.challenger = Challenger::default();
+            }
+        }
+    }
+
+    /// Ends a round; `None` if it could not be judged.
+    async fn review(&mut self, counted: Calls) -> Option<()> {
+        let named = self.group.read(named_home).await.ok()?;
+        let catalog = self.groups.catalog().get()?;
+        let home = catalog.placement(self.id())?.home.as_ref();
+        let here = catalog.members.get(&self.node)?.profile.region.as_str();
+        let mut calls = BTreeMap::new();
+        for (region, count) in &counted {
+            // Workers that name no region may be anywhere, and are a reason to stay.
+            *calls
+                .entry(region.as_ref().map_or(here, RegionName::as_str))
+                .or_default() += count;
+        }
+        let leaders = catalog.members.values().filter(|it| it.takes_replicas());
+        let regions = leaders
+            .map(|it| it.profile.region.as_str())
+            .filter(|it| !it.is_empty())
+            .collect();
+        let wanted = self.challenger.decide(Round {
+            home,
+            named,
+            here,
+            regions,
+            calls,
+        });
+        if wanted.as_ref() != home {
+            self.replace(home, wanted.as_ref()).await;
+        }
+        Some(())
+    }
+
+    /// Sets the home, unless someone else has done so since it was `seen`.
+    async fn replace(&self, seen: Option<&Home>, wanted: Option<&Home>) {
+        let edit = |catalog: &mut Catalog| {
+            let unchanged = catalog
+                .placement_mut(self.id())
+                .filter(|it| it.home.as_ref() == seen);
+            unchanged.ok_or(())?.home = wanted.cloned();
+            let what = format!("home of {}", self.id());
+            Ok(Some(Audit::by_node(
+                self.node,
+                what,
+                describe(seen),
+                describe(wanted),
+            )))
+        };
+        let (shard, home) = (self.group.shard().0, describe(wanted));
+        match self.groups.catalog().update(edit).await {
+            Ok(Ok(_)) => tracing::info!(target: LOG, shard, home, "the shard's home has changed"),
+            Ok(Err(())) => {}
+            Err(error) => {
+                tracing::warn!(target: LOG, shard, home, %error, "cannot change the shard's home")
+            }
+        }
+    }
+
+    fn id(&self) -> GroupId {
+        GroupId::Shard(self.group.shard())
+    }
+}
+
+fn named_home(state: &State) -> Option<Home> {
+    by_policies(state.target_names().filter_map(|target| {
+        let region = state.policy(target)?.home.as_ref()?;
+        Some((pool_of(target), region.as_str()))
+    }))
+}
+
+fn describe(home: Option<&Home>) -> String {
+    home.map_or_else(
+        String::new,
+        |Home {
+             place,
+             pool,
+             chosen,
+         }| match chosen {
+            Chosen::Demand => format!("{place}, by demand"),
+            Chosen::Policy => format!("{place}, by a policy of {pool}"),
+            Chosen::Operator => format!("{place}, by an operator"),
+        },
+    )
+}

@@ -1,0 +1,4 @@
+//! TODO-TEACH
+
+pub(crate) mod branch;
+pub(crate) mod home_region;

@@ -1,0 +1,277 @@
+//! The bounded queue in front of the log.
+
+use super::size::stored_bytes;
+use super::{Answer, Refused, SubmitError};
+use crate::limits::{
+    ENTRY_BYTES_MAX, ENTRY_OPERATIONS_MAX, QUEUE_BYTES_MAX, QUEUE_BYTES_RESERVED,
+    QUEUE_CONGESTED_AFTER, QUEUE_CONGESTED_OPERATIONS, QUEUE_OPERATIONS_MAX,
+    QUEUE_OPERATIONS_RESERVED, QUEUE_WAIT_MAX, RETRY_HINT_MAX, RETRY_HINT_MIN,
+};
+use crate::telemetry::spans;
+use std::collections::VecDeque;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+use tracing::Span;
+use weir_admission::Operation;
+
+/// Operations of one caller that belong to one entry and share one answer.
+#[derive(Debug)]
+pub(super) struct Submission {
+    operations: Vec<Operation>,
+    deadline: Option<Instant>,
+    pub(super) since: Instant,
+    bytes: usize,
+    /// True if every operation frees capacity.
+    frees_capacity: bool,
+    answer: oneshot::Sender<Answer>,
+    /// The span in which it was received, and the span of its time in the queue.
+    receive: Span,
+    _batch: Span,
+}
+
+/// The rest of a submission after its operations were proposed.
+#[derive(Debug)]
+pub(super) struct Waiter {
+    pub(super) operations: usize,
+    deadline: Option<Instant>,
+    /// `None` once answered.
+    answer: Option<oneshot::Sender<Answer>>,
+}
+
+impl Waiter {
+    /// Answers, unless already answered. The caller may be gone.
+    pub(super) fn answer(&mut self, answer: Answer) {
+        if let Some(sender) = self.answer.take() {
+            let _ = sender.send(answer);
+        }
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.answer.is_some()
+    }
+
+    pub(super) fn is_past(&self, now: Instant) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= now)
+    }
+}
+
+impl Submission {
+    pub(super) fn new(
+        operations: Vec<Operation>,
+        deadline: Option<Instant>,
+        answer: oneshot::Sender<Answer>,
+        since: Instant,
+    ) -> Submission {
+        let bytes = operations.iter().map(stored_bytes).sum();
+        let frees_capacity = operations.iter().all(frees_capacity);
+        let batch = spans::batch(operations.len());
+        Submission {
+            operations,
+            deadline,
+            since,
+            bytes,
+            frees_capacity,
+            answer,
+            receive: Span::current(),
+            _batch: batch,
+        }
+    }
+
+    /// Answers without proposing.
+    pub(super) fn refuse(self, error: SubmitError) {
+        let _ = self.answer.send(Err(error));
+    }
+
+    /// Separates the operations from the waiter for their outcomes, and returns the span in which they were received.
+    pub(super) fn split(self) -> (Vec<Operation>, Waiter, Span) {
+        let waiter = Waiter {
+            operations: self.operations.len(),
+            deadline: self.deadline,
+            answer: Some(self.answer),
+        };
+        (self.operations, waiter, self.receive)
+    }
+
+    fn into_refused(self, error: SubmitError) -> Refused {
+        Refused {
+            error,
+            operations: self.operations,
+        }
+    }
+
+    pub(super) fn is_past(&self, now: Instant) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= now)
+    }
+
+    /// True if it waited too long. Operations that free capacity count from the last committed entry, so they are
+    /// dropped only if the log makes no progress.
+    pub(super) fn is_stuck(&self, now: Instant, progress: Instant) -> bool {
+        let since = if self.frees_capacity {
+            self.since.max(progress)
+        } else {
+            self.since
+        };
+        now - since >= QUEUE_WAIT_MAX
+    }
+
+    /// True if the caller is gone and dropping the operations loses nothing.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.answer.is_closed() && !self.frees_capacity
+    }
+}
+
+/// True for operations that free capacity or report use: they have a reserved part of the queue.
+pub(crate) fn frees_capacity(operation: &Operation) -> bool {
+    match operation {
+        Operation::Release(_)
+        | Operation::Cancel(_)
+        | Operation::Extend(_)
+        | Operation::Unwake(_)
+        | Operation::Renew(_)
+        | Operation::Report(_) => true,
+        Operation::Admit(_)
+        | Operation::PutPolicy(_)
+        | Operation::DeletePolicy(_)
+        | Operation::Resume(_)
+        | Operation::Upgrade(_)
+        | Operation::Seed(_) => false,
+    }
+}
+
+/// Submissions in order, within the bounds in [`crate::limits`].
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    waiting: VecDeque<Submission>,
+    operations: usize,
+    bytes: usize,
+    closed: bool,
+    /// Since when the queue has held more than the entries in flight can take, without draining in between.
+    congested_since: Option<Instant>,
+    /// Moving average of the time from proposing an entry to its commit.
+    entry_time: Duration,
+    /// Operations accepted and refused recently.
+    accepted: u64,
+    refused: u64,
+}
+
+impl Queue {
+    /// Queues a submission, or returns its operations if there is no room.
+    pub(super) fn push(&mut self, submission: Submission) -> Result<(), Refused> {
+        if self.closed {
+            return Err(submission.into_refused(SubmitError::Stopped));
+        }
+        let (operations_max, bytes_max) = if submission.frees_capacity {
+            (QUEUE_OPERATIONS_MAX, QUEUE_BYTES_MAX)
+        } else if self.is_congested(submission.since) {
+            (
+                QUEUE_CONGESTED_OPERATIONS,
+                QUEUE_BYTES_MAX - QUEUE_BYTES_RESERVED,
+            )
+        } else {
+            (
+                QUEUE_OPERATIONS_MAX - QUEUE_OPERATIONS_RESERVED,
+                QUEUE_BYTES_MAX - QUEUE_BYTES_RESERVED,
+            )
+        };
+        let more = submission.operations.len();
+        let operations = self.operations + more;
+        let bytes = self.bytes + submission.bytes;
+        if operations > operations_max || bytes > bytes_max {
+            self.refused += more as u64;
+            let retry_in = self.retry_in();
+            return Err(submission.into_refused(SubmitError::Overloaded { retry_in }));
+        }
+        if operations > QUEUE_CONGESTED_OPERATIONS {
+            self.congested_since.get_or_insert(submission.since);
+        }
+        self.accepted += more as u64;
+        self.operations = operations;
+        self.bytes = bytes;
+        self.waiting.push_back(submission);
+        Ok(())
+    }
+
+    /// True if the queue is persistently long, not just in a burst: letting it grow would only add latency.
+    fn is_congested(&self, now: Instant) -> bool {
+        let since = self.congested_since;
+        since.is_some_and(|since| now.saturating_duration_since(since) >= QUEUE_CONGESTED_AFTER)
+    }
+
+    /// The time in which half of the queue drains, multiplied by the recent ratio of offered to accepted operations.
+    fn retry_in(&self) -> Duration {
+        let entries = self.operations.div_ceil(ENTRY_OPERATIONS_MAX).div_ceil(2) as u64;
+        let times = 1 + self.refused / self.accepted.max(1);
+        let entries = u32::try_from(entries.saturating_mul(times)).unwrap_or(u32::MAX);
+        self.entry_time
+            .saturating_mul(entries)
+            .clamp(RETRY_HINT_MIN, RETRY_HINT_MAX)
+    }
+
+    /// Records how long the last entry took from proposal to commit.
+    pub(super) fn observe(&mut self, entry_time: Duration) {
+        self.entry_time = (self.entry_time * 7 + entry_time) / 8;
+        // Recent counts decay with each entry.
+        self.accepted -= self.accepted.div_ceil(8);
+        self.refused -= self.refused.div_ceil(8);
+    }
+
+    /// Removes the submissions for the next entry: the oldest that fit together, at least one.
+    pub(super) fn take_entry(&mut self) -> Vec<Submission> {
+        let (mut operations, mut bytes) = (0, 0);
+        let mut count = 0;
+        for submission in &self.waiting {
+            operations += submission.operations.len();
+            bytes += submission.bytes;
+            if count > 0 && (operations > ENTRY_OPERATIONS_MAX || bytes > ENTRY_BYTES_MAX) {
+                break;
+            }
+            count += 1;
+        }
+        let taken: Vec<Submission> = self.waiting.drain(..count).collect();
+        self.subtract(&taken);
+        taken
+    }
+
+    /// Removes every submission for which `leaves` holds, in order.
+    pub(super) fn take(&mut self, leaves: impl Fn(&Submission) -> bool) -> Vec<Submission> {
+        if !self.waiting.iter().any(&leaves) {
+            return Vec::new();
+        }
+        let (taken, kept): (Vec<_>, Vec<_>) = self.waiting.drain(..).partition(|s| leaves(s));
+        self.waiting.extend(kept);
+        self.subtract(&taken);
+        taken
+    }
+
+    fn subtract(&mut self, taken: &[Submission]) {
+        for submission in taken {
+            self.operations -= submission.operations.len();
+            self.bytes -= submission.bytes;
+        }
+        if self.operations <= ENTRY_OPERATIONS_MAX {
+            self.congested_since = None;
+        }
+    }
+
+    /// True if the queue holds enough for a full entry.
+    pub(super) fn has_full_entry(&self) -> bool {
+        self.operations >= ENTRY_OPERATIONS_MAX || self.bytes >= ENTRY_BYTES_MAX
+    }
+
+    pub(super) fn operations(&self) -> usize {
+        self.operations
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    pub(super) fn close(&mut self) {
+        self.closed = true;
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.closed
+    }
+}

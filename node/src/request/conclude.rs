@@ -1,0 +1,142 @@
+//! What follows from outcomes: metrics, who waits to be woken, and the answers.
+
+use super::check::Note;
+use super::choices::list_in_policy;
+use super::error::internal;
+use super::{Desk, Receipt};
+use crate::request::batch::Decided;
+use crate::request::wakes::{Line, TicketRef, Waiters, ask_name};
+use weir_admission::{
+    AdmitOutcome, AskName, CallOutcome, Operation, Outcome, RegionName, ReleaseOutcome, ShardId,
+};
+use weir_proto::convert::session::{self, Kind};
+use weir_proto::error::WireError;
+use weir_proto::v1::session_answer::Answer;
+
+/// The answer to one operation.
+pub(crate) type Answered = Result<Answer, WireError>;
+
+impl Desk {
+    /// Records the outcomes of an order and returns its answers, in order. `waiters` are those of its caller, if that can be
+    /// woken; `branch` is its region if it is a branch.
+    pub(super) fn conclude(
+        &self,
+        receipt: Receipt,
+        decided: Decided,
+        branch: Option<&RegionName>,
+        waiters: Option<&Waiters>,
+    ) -> impl Iterator<Item = Answered> + use<'_> {
+        let shard = receipt.shard;
+        self.record(receipt, &decided, branch, waiters);
+        let decided = decided.into_iter();
+        decided.map(move |(operation, outcome)| self.answer(&operation, outcome, shard))
+    }
+
+    /// The [`answer`] that an outcome stands for, with the valid names if it refuses one.
+    pub(super) fn answer(
+        &self,
+        operation: &Operation,
+        outcome: Outcome,
+        shard: ShardId,
+    ) -> Answered {
+        answer(operation, outcome, shard).map_err(|error| {
+            let Operation::Admit(ask) = operation else {
+                return error;
+            };
+            list_in_policy(&self.shards, ask, error)
+        })
+    }
+
+    /// Like [`Desk::conclude`], but leaves the answers to the caller.
+    pub(super) fn record(
+        &self,
+        receipt: Receipt,
+        decided: &Decided,
+        branch: Option<&RegionName>,
+        waiters: Option<&Waiters>,
+    ) {
+        self.count(&receipt, decided, branch);
+        self.update_waiters(receipt, decided, waiters);
+    }
+
+    fn count(&self, receipt: &Receipt, decided: &Decided, branch: Option<&RegionName>) {
+        let decisions = decided.iter().filter_map(|decided| match decided {
+            // Clients probe a shard with dry runs: they charge nothing, wait for nothing and are no decisions.
+            (Operation::Admit(ask), Outcome::Admit(outcome)) if !ask.dry_run => {
+                Some((&ask.target, &ask.priority, outcome))
+            }
+            _ => None,
+        });
+        self.shards.demand().count(receipt.shard, branch, decided);
+        self.metrics.decided(decisions, receipt.arrived.elapsed());
+        for ((operation, outcome), note) in decided.iter().zip(&receipt.notes) {
+            if let Operation::Release(release) = operation
+                && let CallOutcome::Throttled { .. } = release.outcome
+                && let Outcome::Release(ReleaseOutcome::Applied) = outcome
+            {
+                let named = match note {
+                    Note::Throttled(dimension) => Some(dimension),
+                    Note::Nothing | Note::Wake(_) => None,
+                };
+                let dimensions = || self.shards.dimensions(&release.target);
+                self.metrics.throttled(&release.target, named, dimensions);
+            }
+        }
+    }
+
+    /// Registers deferred calls to be woken, and removes those that no longer wait.
+    fn update_waiters(&self, receipt: Receipt, decided: &Decided, waiters: Option<&Waiters>) {
+        let Receipt { shard, notes, .. } = receipt;
+        let had_waiters = self.wakes.has_waiters();
+        let mut registered = false;
+        for ((operation, outcome), note) in decided.iter().zip(notes) {
+            let end = |ask: &AskName| match waiters {
+                Some(waiters) => waiters.end(ask, outcome),
+                None => self.wakes.decided(ask, outcome),
+            };
+            match (note, operation, waiters.zip(ticket_of(outcome))) {
+                (Note::Wake(ask), _, Some((waiters, ticket))) => {
+                    let target = ask.target.clone();
+                    let line = Line { shard, target };
+                    waiters.wait(TicketRef { line, ticket }, ask);
+                    registered = true;
+                }
+                // While nobody waits, no wait can end.
+                _ if !had_waiters && !registered => {}
+                (Note::Wake(ask), _, None) => end(&ask),
+                (_, Operation::Admit(ask), _) if !ask.dry_run => end(&ask_name(ask)),
+                (_, Operation::Cancel(ask), _) => end(ask),
+                _ => {}
+            }
+        }
+        if registered && let Some(waiters) = waiters {
+            waiters.check_leads(&self.shards, shard);
+        }
+    }
+}
+
+fn ticket_of(outcome: &Outcome) -> Option<u64> {
+    let Outcome::Admit(AdmitOutcome::Deferred(deferred)) = outcome else {
+        return None;
+    };
+    deferred.ticket
+}
+
+/// The answer that an outcome stands for.
+pub(crate) fn answer(operation: &Operation, outcome: Outcome, shard: ShardId) -> Answered {
+    let (kind, target) = match operation {
+        Operation::Admit(ask) => (Kind::Admit, &ask.target),
+        Operation::Release(release) => (Kind::Release, &release.target),
+        Operation::Cancel(ask) => (Kind::Cancel, &ask.target),
+        Operation::Extend(extend) => (Kind::Extend, &extend.target),
+        Operation::Report(call) => (Kind::Report, &call.target),
+        Operation::Unwake(_)
+        | Operation::PutPolicy(_)
+        | Operation::DeletePolicy(_)
+        | Operation::Resume(_)
+        | Operation::Renew(_)
+        | Operation::Upgrade(_)
+        | Operation::Seed(_) => return Err(internal("not an operation of a worker")),
+    };
+    session::answer(kind, outcome, target, shard)
+}

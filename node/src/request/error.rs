@@ -1,0 +1,121 @@
+//! Maps submission errors to API errors.
+
+use crate::request::batch::SubmitError;
+use crate::request::shards::Shards;
+use crate::text::plural::named;
+use std::time::Duration;
+use weir_admission::Rules;
+use weir_proto::error::{LeaderHint, Reason, WireError};
+use weir_raft::catalog::CatalogError;
+use weir_raft::{NodeId, UpgradeError};
+
+/// Retry delay for a shard without a quorum: about one election.
+const NO_QUORUM_RETRY: Duration = Duration::from_millis(500);
+/// Retry delay while no leader is known: a small part of an election, so that little is lost after it.
+const NO_LEADER_RETRY: Duration = Duration::from_millis(100);
+
+/// The API error for operations without an outcome.
+pub(crate) fn wire_error(error: SubmitError, shards: &Shards) -> WireError {
+    match error {
+        SubmitError::Overloaded { retry_in } => {
+            WireError::new(Reason::Overloaded, "the shard's queue is full").retry_after(retry_in)
+        }
+        SubmitError::Expired => WireError::new(
+            Reason::DeadlineExceeded,
+            "the deadline passed before the request was processed; nothing happened",
+        ),
+        SubmitError::NotLeader { leader } => not_leader(leader, shards),
+        SubmitError::NoQuorum => WireError::new(
+            Reason::NoQuorum,
+            "the shard has no quorum; nothing happened",
+        )
+        .retry_after(NO_QUORUM_RETRY),
+        SubmitError::Unknown => WireError::new(
+            Reason::OutcomeUnknown,
+            "the request was submitted, but its outcome is unknown",
+        ),
+        SubmitError::NotAnEntry(why) => {
+            let message = format!("the request is not a valid log entry: {why}; nothing happened");
+            WireError::new(Reason::Malformed, message)
+        }
+        SubmitError::Stopped => WireError::new(Reason::Stopping, "the node is stopping"),
+    }
+}
+
+/// The API error for what no request can cause.
+pub(crate) fn internal(what: &str) -> WireError {
+    WireError::new(Reason::Internal, what)
+}
+
+/// The API error for one invalid field.
+pub(crate) fn malformed(field: &str, description: String) -> WireError {
+    let violation = weir_admission::Violation {
+        field: field.into(),
+        description: description.clone(),
+    };
+    WireError {
+        violations: vec![violation],
+        ..WireError::new(Reason::Malformed, format!("{field} {description}"))
+    }
+}
+
+/// The API error for a catalog that was not read or changed.
+pub(crate) fn catalog_error(error: CatalogError) -> WireError {
+    let reason = match error {
+        CatalogError::Absent => Reason::RulesTooOld,
+        CatalogError::NoQuorum => Reason::NoQuorum,
+        CatalogError::Unknown => Reason::OutcomeUnknown,
+        CatalogError::Invalid(_) => Reason::Malformed,
+    };
+    WireError::new(reason, error.to_string())
+}
+
+/// Names the leader, or says when to ask again.
+pub(crate) fn not_leader(leader: Option<NodeId>, shards: &Shards) -> WireError {
+    match hint(leader, shards) {
+        Some(hint) => WireError::not_leader(Some(hint)),
+        None => {
+            let why = if shards.groups().space().get().is_full() {
+                "this node's disk is full"
+            } else {
+                "the shard has no known leader now"
+            };
+            let message = format!("{why}; ask again in {NO_LEADER_RETRY:?}");
+            WireError::new(Reason::NotLeader, message).retry_after(NO_LEADER_RETRY)
+        }
+    }
+}
+
+/// The API error for an operation that needs newer rules than its shard can switch to.
+pub(crate) fn upgrade_error(error: UpgradeError, shards: &Shards) -> WireError {
+    let (older, silent) = match error {
+        UpgradeError::Voters { older, silent } => (older, silent),
+        UpgradeError::Propose(error) => return wire_error(error.into(), shards),
+    };
+    let steps = steps_to_upgrade(&older, &silent);
+    let message = format!(
+        "provider_counts, hold_max and resume need version {} of the rules on all nodes: {steps}",
+        Rules::V2
+    );
+    WireError::new(Reason::RulesTooOld, message)
+}
+
+/// What to do about the nodes that hold up an upgrade.
+pub(crate) fn steps_to_upgrade(older: &[NodeId], silent: &[NodeId]) -> String {
+    let steps: Vec<String> = [("upgrade", older), ("bring back", silent)]
+        .iter()
+        .filter(|(_, nodes)| !nodes.is_empty())
+        .map(|(step, nodes)| format!("{step} {}", named("node", nodes)))
+        .collect();
+    steps.join(" and ")
+}
+
+/// The leader's address, if the leader is known and not this node.
+fn hint(leader: Option<NodeId>, shards: &Shards) -> Option<LeaderHint> {
+    let leader = leader.filter(|leader| *leader != shards.identity().node)?;
+    let address = shards.client_address(leader)?;
+    Some(LeaderHint {
+        node_id: leader.0,
+        address,
+    })
+}

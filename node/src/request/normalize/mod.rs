@@ -1,0 +1,128 @@
+//! Rewrites the names of a request in the [spelling](Spellings) in which they are stored, before it is checked.
+//!
+//! The rules compare bytes, and a target's shard follows from its bytes. Composing every name would cut off those that are
+//! stored decomposed, so they are looked up instead, in this node's replicas and in the catalog's list of
+//! [`verbatim`] targets. A client that computed another shard from its own spelling is redirected like any that asks a
+//! follower.
+
+mod checked;
+mod names;
+mod verbatim;
+
+pub(crate) use self::checked::respell_checked;
+pub(crate) use self::verbatim::{Verbatim, verbatim_targets};
+
+pub(crate) use self::names::Named;
+
+use self::names::Names;
+use super::error::not_leader;
+use crate::request::shards::Shards;
+use weir_admission::{Policy, State, TargetName, TenantName, pool_of};
+use weir_proto::error::WireError;
+use weir_proto::spelling::Spellings;
+
+/// Respells the target, and the tenant, priority and dimensions that its policy names. Invalid names stay as they are.
+///
+/// # Errors
+/// `NOT_LEADER` if the node has just started and cannot tell yet what is stored; never for ASCII.
+pub(crate) fn respell(shards: &Shards, request: &mut impl Named) -> Result<(), WireError> {
+    let names = request.names();
+    if names.are_ascii() {
+        return Ok(());
+    }
+    if let Some(spellings) = Spellings::of(names.target)
+        && let Some(stored) = find_target(shards, &spellings)?
+    {
+        *names.target = stored.to_string();
+    }
+    let Ok(target) = TargetName::new(names.target) else {
+        return Ok(());
+    };
+    peek(shards, &target, |state| {
+        if let Some(policy) = state.policy(&target) {
+            follow_policy(names, policy);
+        }
+    })
+}
+
+/// The name that a target has, or would get.
+fn find_target(
+    shards: &Shards,
+    spellings: &Spellings<'_>,
+) -> Result<Option<TargetName>, WireError> {
+    if let Some(catalog) = shards.groups().catalog().get()
+        && let Some(name) = verbatim::find(&catalog.verbatim_targets, spellings)
+    {
+        return Ok(Some(name));
+    }
+    let valid = |text: &str| TargetName::new(text).ok();
+    let mut deleted = None;
+    for name in spellings.iter().filter_map(valid) {
+        if peek(shards, &name, |state| state.policy(&name).is_some())? {
+            return Ok(Some(name));
+        }
+        // If it is created again, its past use must count.
+        if peek(shards, &name, |state| state.remembers(&name))? {
+            deleted.get_or_insert(name);
+        }
+    }
+    if deleted.is_some() {
+        return Ok(deleted);
+    }
+    // A new name is composed, unless that would split its pool over two shards.
+    let has_pool = |name: &TargetName| {
+        peek(shards, name, |state| {
+            state.target_names().any(|it| pool_of(it) == pool_of(name))
+        })
+    };
+    match (valid(&spellings.composed), valid(&spellings.decomposed)) {
+        (Some(composed), Some(decomposed)) if !has_pool(&composed)? && has_pool(&decomposed)? => {
+            Ok(Some(decomposed))
+        }
+        (composed, _) => Ok(composed),
+    }
+}
+
+/// Reads this node's replica of a target's shard. Without one nothing is found; the shard's leader will look again.
+///
+/// It may lag by recent changes: a target that is not found gets the name that it was just created with. Names that are
+/// stored in another spelling are older than this process, so the replica must have got that far.
+pub(super) fn peek<R: Default>(
+    shards: &Shards,
+    target: &TargetName,
+    read: impl FnOnce(&State) -> R,
+) -> Result<R, WireError> {
+    match shards.replica(shards.shard_of(target)) {
+        Some(group) if group.has_caught_up() => Ok(group.peek(read)),
+        Some(_) => Err(not_leader(None, shards)),
+        None => Ok(R::default()),
+    }
+}
+
+fn follow_policy(names: Names<'_>, policy: &Policy) {
+    let is_tenant =
+        |text: &str| TenantName::new(text).is_ok_and(|it| policy.tenant_weights.contains_key(&it));
+    let is_priority = |text: &str| policy.priorities.iter().any(|it| it.name.as_str() == text);
+    let is_dimension = |text: &str| policy.limits.iter().any(|it| it.dimension.as_str() == text);
+    replace(names.tenant, is_tenant);
+    replace(names.priority, is_priority);
+    replace(names.dimension, is_dimension);
+    for units in [names.units, names.units_max].into_iter().flatten() {
+        for (mut dimension, amount) in std::mem::take(units) {
+            replace(Some(&mut dimension), is_dimension);
+            // Given in two spellings, both amounts count.
+            let sum = units.entry(dimension).or_default();
+            *sum = sum.saturating_add(amount);
+        }
+    }
+}
+
+/// Replaces a name by the first of its spellings that is known, if any.
+fn replace(name: Option<&mut String>, is_known: impl Fn(&str) -> bool) {
+    let Some(name) = name else { return };
+    let known =
+        Spellings::of(name).and_then(|all| all.iter().find(|it| is_known(it)).map(str::to_owned));
+    if let Some(known) = known {
+        *name = known;
+    }
+}

@@ -1,0 +1,211 @@
+//! The shards of this node: submits operations to them and reads their state.
+
+use crate::access::Access;
+use crate::history::{Counted, Recorder};
+use crate::region::home_region::Demand;
+use crate::request::batch::{Accepted, Batcher, Completion, Refused, SubmitError};
+use crate::telemetry::metrics::Metrics;
+use futures::future::BoxFuture;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::Future;
+use std::sync::Arc;
+use tokio::time::Instant;
+use weir_admission::{
+    DimensionName, Operation, Outcome, ShardId, Stamp, State, TargetName, shard_of,
+};
+use weir_raft::catalog::Profile;
+use weir_raft::disk::Room;
+use weir_raft::{Group, Groups, Identity, NodeId};
+
+/// Every shard of this node with its batcher. Cheap to clone.
+#[derive(Clone)]
+pub struct Shards {
+    access: Access,
+    groups: Groups,
+    batchers: Arc<BTreeMap<ShardId, Batcher>>,
+    demand: Demand,
+}
+
+impl Shards {
+    /// Starts a batcher for each group. Decisions are counted by `recorder`.
+    pub fn start(groups: Groups, metrics: &Metrics, recorder: &Recorder) -> Shards {
+        let batchers = groups
+            .all()
+            .map(|group| {
+                let counted = Counted {
+                    group: group.clone(),
+                    recorder: recorder.clone(),
+                    estimates: metrics.estimates(),
+                };
+                (group.shard(), Batcher::start(counted, metrics.batch()))
+            })
+            .collect();
+        Shards {
+            access: Access::new(groups.clone()),
+            groups,
+            batchers: Arc::new(batchers),
+            demand: Demand::default(),
+        }
+    }
+
+    /// The identity of this node and its cluster.
+    pub fn identity(&self) -> &Identity {
+        self.groups.identity()
+    }
+
+    /// Who may use them.
+    pub(crate) fn access(&self) -> &Access {
+        &self.access
+    }
+
+    /// The Raft groups of this node.
+    pub fn groups(&self) -> &Groups {
+        &self.groups
+    }
+
+    /// The group of a shard, if this node has a replica of it.
+    pub fn replica(&self, shard: ShardId) -> Option<&Group> {
+        self.groups.group(shard).filter(|group| group.is_replica())
+    }
+
+    /// Every node that is in the cluster now, with its addresses.
+    pub fn members(&self) -> BTreeMap<NodeId, Profile> {
+        self.groups.members()
+    }
+
+    /// Where the calls come from that this node admits.
+    pub(crate) fn demand(&self) -> &Demand {
+        &self.demand
+    }
+
+    /// The shard that serves a target.
+    pub fn shard_of(&self, target: &TargetName) -> ShardId {
+        shard_of(target, self.identity().shards)
+    }
+
+    /// The cluster time of a shard, see [`Group::now`].
+    pub fn now(&self, shard: ShardId) -> Stamp {
+        let group = self.groups().group(shard);
+        group.map_or_else(Stamp::default, |group| group.now())
+    }
+
+    /// The dimensions of a target's policy in this node's replica; empty without a policy. Copies the policy, so do not
+    /// call it often.
+    pub fn dimensions(&self, target: &TargetName) -> BTreeSet<DimensionName> {
+        let group = self.groups().group(self.shard_of(target));
+        let view = group.and_then(|group| group.peek(|state| state.view(target, state.now())));
+        let limits = view.map(|view| view.policy.limits).unwrap_or_default();
+        limits.into_iter().map(|limit| limit.dimension).collect()
+    }
+
+    /// Submits operations of one shard, and resolves to their outcomes. If all of them free capacity, they also wait
+    /// for room in the queue: see [`Batcher::accept`].
+    pub fn submit(
+        &self,
+        shard: ShardId,
+        operations: Vec<Operation>,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'static, Result<Vec<Outcome>, SubmitError>> {
+        let accepted = self.accept(shard, operations, deadline);
+        Box::pin(async {
+            let decided = accepted?.await?.into_iter();
+            Ok(decided.map(|(_, outcome)| outcome).collect())
+        })
+    }
+
+    /// Like [`Shards::submit`], but tells at once if the operations are refused, and returns them with their outcomes.
+    pub(crate) fn accept(
+        &self,
+        shard: ShardId,
+        operations: Vec<Operation>,
+        deadline: Option<Instant>,
+    ) -> Result<Accepted, SubmitError> {
+        self.check_space(shard)?;
+        match self.batchers.get(&shard) {
+            Some(batcher) => batcher.accept(operations, deadline),
+            None => Err(SubmitError::NotLeader { leader: None }),
+        }
+    }
+
+    /// Submits operations of one shard without waiting. They enter the log in the order of the calls. Refused
+    /// operations are returned.
+    pub fn enqueue(
+        &self,
+        shard: ShardId,
+        operations: Vec<Operation>,
+        deadline: Option<Instant>,
+    ) -> Result<Completion, Refused> {
+        if let Err(error) = self.check_space(shard) {
+            return Err(Refused { error, operations });
+        }
+        match self.batchers.get(&shard) {
+            Some(batcher) => batcher.try_submit(operations, deadline),
+            None => Err(Refused {
+                error: SubmitError::NotLeader { leader: None },
+                operations,
+            }),
+        }
+    }
+
+    /// Sends callers elsewhere while the disk is full, even if no other node has taken the shard yet.
+    fn check_space(&self, shard: ShardId) -> Result<(), SubmitError> {
+        if !self.groups.space().get().is_full() {
+            return Ok(());
+        }
+        let leader = self.groups.group(shard).and_then(|it| it.route().leader);
+        Err(SubmitError::NotLeader { leader })
+    }
+
+    /// Reads a shard that this node leads. Linearizable: sees everything answered before the call.
+    pub async fn read<R>(
+        &self,
+        shard: ShardId,
+        f: impl FnOnce(&State) -> R,
+    ) -> Result<R, SubmitError> {
+        if self.groups.space().get().room() == Room::Exhausted {
+            // The group may be waiting for its log.
+            self.check_space(shard)?;
+        }
+        match self.groups.group(shard) {
+            Some(group) => Ok(group.read(f).await?),
+            None => Err(SubmitError::NotLeader { leader: None }),
+        }
+    }
+
+    /// The client address of a node.
+    pub fn client_address(&self, node: NodeId) -> Option<String> {
+        match self.groups.catalog().get() {
+            // Every redirect comes here, so the other members are not copied.
+            Some(catalog) => Some(
+                catalog
+                    .joined()
+                    .find(|(id, _)| *id == node)?
+                    .1
+                    .profile
+                    .client
+                    .clone(),
+            ),
+            None => Some(self.members().remove(&node)?.client),
+        }
+    }
+
+    /// The number of queued operations per shard.
+    pub fn queue_depths(&self) -> impl Iterator<Item = (ShardId, usize)> {
+        self.batchers
+            .iter()
+            .map(|(shard, batcher)| (*shard, batcher.depth()))
+    }
+
+    /// Refuses further operations, and resolves when all accepted ones are answered.
+    pub fn drain(&self) -> impl Future<Output = ()> + use<> {
+        let batchers = self.batchers.clone();
+        for batcher in batchers.values() {
+            batcher.close();
+        }
+        async move {
+            for batcher in batchers.values() {
+                batcher.drained().await;
+            }
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Sets up logging and the export of spans.
+
+pub(crate) mod filter;
+mod repeats;
+
+use self::repeats::Repeats;
+use crate::config::{LogConfig, LogFormat};
+use crate::telemetry::otlp::Exporter;
+use crate::telemetry::spans;
+use opentelemetry_sdk::trace::SdkTracer;
+use std::io::IsTerminal;
+use std::sync::OnceLock;
+use tracing::Subscriber;
+use tracing::level_filters::LevelFilter;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::format::FmtSpan;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, fmt, registry, reload};
+
+/// Replaces the filter of the process's subscriber.
+static SET_FILTER: OnceLock<Box<dyn Fn(EnvFilter) + Send + Sync>> = OnceLock::new();
+
+/// Logs to stderr, and exports the spans of requests to `spans`. Only the first call in a process has an effect.
+/// Requires a tokio runtime.
+pub fn init(log: &LogConfig, spans: Option<&Exporter>) {
+    // The filter was validated with the configuration; fall back to "info" all the same.
+    let filter = filter::parse(&log.filter).unwrap_or_else(|_| EnvFilter::new("info"));
+    let repeats = Repeats::default();
+    tokio::spawn(repeats.clone().summarize());
+    // Fails only if a subscriber is already set, for example by a test harness.
+    let _ = match spans {
+        None => registry()
+            .with(replaceable(filter))
+            .with(lines(log, &repeats))
+            .try_init(),
+        // The log filter does not apply to exported spans.
+        Some(exporter) => registry()
+            .with(exported(exporter.tracer()))
+            .with(lines(log, &repeats).with_filter(replaceable(filter)))
+            .try_init(),
+    };
+}
+
+/// Lets [`set_filter`] replace `filter`.
+fn replaceable<S: 'static>(filter: EnvFilter) -> reload::Layer<EnvFilter, S> {
+    let (layer, handle) = reload::Layer::new(filter);
+    // Fails only if the layer is in no subscriber, because another was set first.
+    SET_FILTER.get_or_init(|| Box::new(move |filter| drop(handle.reload(filter))));
+    layer
+}
+
+/// Puts the filter of a valid configuration in force.
+pub(crate) fn set_filter(log: &LogConfig) {
+    if let (Some(set), Ok(filter)) = (SET_FILTER.get(), filter::parse(&log.filter)) {
+        set(filter);
+    }
+}
+
+/// Initializes logging for commands without a configuration, with the filter from RUST_LOG or this default.
+pub fn init_from_env(default: &str) {
+    let given = std::env::var("RUST_LOG").ok();
+    let given = given.filter(|filter| !filter.trim().is_empty());
+    let mut filter = given.unwrap_or_else(|| default.to_owned());
+    // No error, since the variable may be meant for another program.
+    if let Err(error) = filter::parse(&filter) {
+        eprintln!("warning: RUST_LOG is ignored; it {error}");
+        default.clone_into(&mut filter);
+    }
+    let log = LogConfig {
+        format: LogFormat::Text,
+        filter,
+    };
+    init(&log, None);
+}
+
+/// Formats log lines and writes them to stderr.
+fn lines<S>(log: &LogConfig, repeats: &Repeats) -> Box<dyn Layer<S> + Send + Sync>
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+{
+    let terminal = std::io::stderr().is_terminal();
+    let json = match log.format {
+        LogFormat::Auto => !terminal,
+        LogFormat::Text => false,
+        LogFormat::Json => true,
+    };
+    let layer = fmt::layer()
+        // Applies only to spans that the filter admits: those of requests, if enabled.
+        .with_span_events(FmtSpan::CLOSE)
+        .with_writer(std::io::stderr);
+    let colors = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    if json {
+        let layer = layer.json().flatten_event(true);
+        layer.map_event_format(|it| repeats.limit(it)).boxed()
+    } else {
+        let layer = layer.with_ansi(colors);
+        layer.map_event_format(|it| repeats.limit(it)).boxed()
+    }
+}
+
+/// Exports the spans of requests to OpenTelemetry.
+pub(crate) fn exported<S>(tracer: SdkTracer) -> impl Layer<S> + Send + Sync + use<S>
+where
+    S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
+{
+    tracing_opentelemetry::layer()
+        .with_tracer(tracer)
+        // Source location, thread and busy time are of no use to callers.
+        .with_location(false)
+        .with_threads(false)
+        .with_target(false)
+        .with_tracked_inactivity(false)
+        // Parents are taken from `tracing`, as in the log.
+        .with_context_activation(false)
+        .with_filter(Targets::new().with_target(spans::TARGET, LevelFilter::DEBUG))
+}

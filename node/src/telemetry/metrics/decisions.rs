@@ -1,0 +1,209 @@
+//! Metrics of answers: decisions, throttled calls, errors.
+
+use super::dimensions::Dimensions;
+use super::series::{OTHER, Series, value_if};
+use crate::limits::METRIC_SERIES_MAX;
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use prometheus_client::registry::{Registry, Unit};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_admission::{AdmitOutcome, DimensionName, Micros, PriorityName, TargetName};
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct DecisionLabels {
+    target: String,
+    priority: String,
+    outcome: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct UpstreamLabels {
+    target: String,
+    /// Empty if the provider named none.
+    dimension: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct RefusalLabels {
+    reason: &'static str,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct DecisionMetrics {
+    decisions: Family<DecisionLabels, Counter>,
+    decision_series: Series<PriorityName, ByOutcome>,
+    duration: Histogram,
+    defer_delay: Histogram,
+    upstream_429: Family<UpstreamLabels, Counter>,
+    upstream_series: Series<String, Option<Counter>>,
+    dimensions: Dimensions,
+    refused: Family<RefusalLabels, Counter>,
+}
+
+impl Default for DecisionMetrics {
+    fn default() -> DecisionMetrics {
+        DecisionMetrics {
+            decisions: Family::default(),
+            decision_series: Series::new(METRIC_SERIES_MAX),
+            duration: Histogram::new(exponential_buckets(0.000_25, 2.0, 14)),
+            defer_delay: Histogram::new(exponential_buckets(0.001, 4.0, 9)),
+            upstream_429: Family::default(),
+            upstream_series: Series::new(METRIC_SERIES_MAX),
+            dimensions: Dimensions::default(),
+            refused: Family::default(),
+        }
+    }
+}
+
+/// The counters of one target and priority. Each appears with its first decision.
+#[derive(Clone, Debug, Default)]
+struct ByOutcome {
+    admitted: Option<Counter>,
+    deferred: Option<Counter>,
+    rejected: Option<Counter>,
+}
+
+impl DecisionMetrics {
+    pub(super) fn register(&self, registry: &mut Registry) {
+        registry.register(
+            "admit_decisions",
+            "Decisions by target, priority and outcome, without dry runs",
+            self.decisions.clone(),
+        );
+        registry.register_with_unit(
+            "admit_duration",
+            "Time from the arrival of an ask to its answer, without dry runs",
+            Unit::Seconds,
+            self.duration.clone(),
+        );
+        registry.register_with_unit(
+            "defer_delay",
+            "Retry delay given to deferred callers",
+            Unit::Seconds,
+            self.defer_delay.clone(),
+        );
+        registry.register(
+            "upstream_429",
+            "Calls that the provider answered with 429, by target and the dimension that it named",
+            self.upstream_429.clone(),
+        );
+        registry.register(
+            "refused_calls",
+            "Calls answered with an error, by reason",
+            self.refused.clone(),
+        );
+    }
+
+    pub(super) fn decided<'a>(
+        &self,
+        decisions: impl IntoIterator<Item = (&'a TargetName, &'a PriorityName, &'a AdmitOutcome)>,
+        after: Duration,
+    ) {
+        let after = after.as_secs_f64();
+        let mut series = self.decision_series.lock();
+        for (target, priority, decided) in decisions {
+            series.with(target, priority, |counters, own| {
+                let (counter, outcome) = match decided {
+                    AdmitOutcome::Admitted(_) => (&mut counters.admitted, "admitted"),
+                    AdmitOutcome::Deferred(deferred) => {
+                        self.defer_delay.observe(seconds(deferred.retry_in));
+                        (&mut counters.deferred, "deferred")
+                    }
+                    AdmitOutcome::Rejected(_) => (&mut counters.rejected, "rejected"),
+                };
+                let create = || {
+                    self.decisions.get_or_create_owned(&DecisionLabels {
+                        target: value_if(own, target.as_str()),
+                        priority: value_if(own, priority.as_str()),
+                        outcome,
+                    })
+                };
+                counter.get_or_insert_with(create).inc();
+            });
+            self.duration.observe(after);
+        }
+    }
+
+    pub(super) fn throttled(
+        &self,
+        target: &TargetName,
+        dimension: Option<&DimensionName>,
+        dimensions: impl FnOnce() -> BTreeSet<DimensionName>,
+    ) {
+        let dimension = match dimension {
+            None => "",
+            Some(dimension) => {
+                let known = self
+                    .dimensions
+                    .knows(target, dimension, Instant::now(), dimensions);
+                if known { dimension.as_str() } else { OTHER }
+            }
+        };
+        let mut series = self.upstream_series.lock();
+        series.with(target, &dimension.to_owned(), |counter, own| {
+            let create = || {
+                self.upstream_429.get_or_create_owned(&UpstreamLabels {
+                    target: value_if(own, target.as_str()),
+                    dimension: value_if(own, dimension),
+                })
+            };
+            counter.get_or_insert_with(create).inc();
+        });
+    }
+
+    pub(super) fn refused(&self, reason: &'static str) {
+        self.refused.get_or_create(&RefusalLabels { reason }).inc();
+    }
+}
+
+/// Only metrics use floating-point time.
+fn seconds(us: Micros) -> f64 {
+    Duration::from_micros(us).as_secs_f64()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::limits::METRIC_SERIES_MAX;
+    use crate::telemetry::metrics::Metrics;
+    use std::time::Duration;
+    use weir_admission::{AdmitOutcome, PriorityName, Rejected, TargetName};
+
+    fn decide(metrics: &Metrics, target: &str) {
+        let target = TargetName::new(target).unwrap();
+        let priority = PriorityName::new("p1").unwrap();
+        let outcome = AdmitOutcome::Rejected(Rejected::Stale);
+        metrics.decided([(&target, &priority, &outcome)], Duration::from_millis(1));
+    }
+
+    #[test]
+    fn series_beyond_the_bound_are_counted_together() {
+        let metrics = Metrics::default();
+        for number in 0..METRIC_SERIES_MAX + 7 {
+            decide(&metrics, &format!("pool/{number:05}"));
+        }
+        decide(&metrics, "pool/00000");
+        let text = metrics.render().unwrap();
+        let lines: Vec<&str> = text
+            .lines()
+            .filter(|line| line.starts_with("weir_admit_decisions_total{"))
+            .collect();
+        assert_eq!(lines.len(), METRIC_SERIES_MAX + 1);
+        assert!(text.contains(
+            r#"weir_admit_decisions_total{target="other",priority="other",outcome="rejected"} 7"#
+        ));
+        assert!(text.contains(
+            r#"weir_admit_decisions_total{target="pool/00000",priority="p1",outcome="rejected"} 2"#
+        ));
+    }
+
+    #[test]
+    fn names_are_escaped() {
+        let metrics = Metrics::default();
+        decide(&metrics, r#"a"b\c"#);
+        assert!(metrics.render().unwrap().contains(r#"target="a\"b\\c""#));
+    }
+}

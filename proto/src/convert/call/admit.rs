@@ -1,0 +1,241 @@
+//! Conversion of asks.
+
+use crate::convert::fields::Fields;
+use crate::convert::{Caller, Map, Violations, amounts, grant, labels, outcome};
+use crate::error::WireError;
+use crate::frame::AskNumbers;
+use crate::name_cache::NameCache;
+use crate::v1;
+use v1::admit_response::Decision;
+use weir_admission::{
+    Admit, AdmitOutcome, Admitted, Deferred, LimitName, Outcome, PriorityName, Rejected, ShardId,
+    TargetName, TenantName,
+};
+
+/// Reads an ask.
+///
+/// # Errors
+/// Every field that breaks a rule.
+pub fn read(request: v1::AdmitRequest, caller: Caller<'_>) -> Result<Admit, Violations> {
+    read_among(None, &request, caller)
+}
+
+/// Reads an ask that is one of several messages.
+pub(in crate::convert) fn read_among(
+    names: Option<&mut NameCache>,
+    request: &v1::AdmitRequest,
+    caller: Caller<'_>,
+) -> Result<Admit, Violations> {
+    let ask = AskFields {
+        target: &request.target,
+        tenant: &request.tenant,
+        priority: &request.priority,
+        admission_id: &request.admission_id,
+        cost: &request.cost,
+        cost_max: &request.cost_max,
+        labels: &request.labels,
+        numbers: AskNumbers::of(request),
+        dry_run: request.dry_run,
+    };
+    read_fields(names, &ask, caller)
+}
+
+/// A [`v1::AdmitRequest`], however it was decoded.
+pub(crate) struct AskFields<'a, Units, Labels> {
+    pub(crate) target: &'a str,
+    pub(crate) tenant: &'a str,
+    pub(crate) priority: &'a str,
+    pub(crate) admission_id: &'a str,
+    pub(crate) cost: &'a Units,
+    pub(crate) cost_max: &'a Units,
+    pub(crate) labels: &'a Labels,
+    pub(crate) numbers: AskNumbers,
+    pub(crate) dry_run: bool,
+}
+
+pub(crate) fn read_fields(
+    names: Option<&mut NameCache>,
+    request: &AskFields<'_, impl Map<u64>, impl Map<str>>,
+    caller: Caller<'_>,
+) -> Result<Admit, Violations> {
+    let AskFields {
+        numbers, dry_run, ..
+    } = *request;
+    let mut fields = Fields::among(names);
+    let target = fields.name("target", request.target);
+    let tenant = fields.name("tenant", request.tenant);
+    let priority = fields.name("priority", request.priority);
+    fields.check_admission_id(request.admission_id);
+    let attempt = fields.attempt(numbers.attempt);
+    let ask = fields.ask(numbers.ask);
+    let costs = amounts::read_costs(&mut fields, request.cost, request.cost_max);
+    let labels_digest = labels::read(&mut fields, request.labels);
+    let deadline = fields.optional_duration("deadline_us", numbers.deadline_us);
+    let answer_within = fields.duration("answer_within_us", numbers.answer_within_us);
+    if numbers.wake && !caller.wakes {
+        fields.refuse("wake", "must be false outside of a session");
+    } else if numbers.wake && dry_run {
+        fields.refuse("wake", "must be false with dry_run");
+    }
+    let admit = || {
+        let (cost, cost_max) = costs?;
+        Some(Admit {
+            target: target?,
+            tenant: tenant?,
+            principal: caller.principal.clone(),
+            priority: priority?,
+            admission_id: request.admission_id.as_bytes().into(),
+            attempt,
+            ask,
+            cost,
+            cost_max,
+            labels_digest,
+            deadline,
+            dry_run,
+            wake: numbers.wake,
+            answer_within,
+        })
+    };
+    fields.finish(admit())
+}
+
+/// Checks what all asks of a call have in common, as [`read`] would, and returns its target. For clients, which keep the
+/// request and fill in the other fields themselves.
+///
+/// # Errors
+/// Every name, cost or label that breaks a rule, and the id if it does.
+pub fn check_call(
+    names: &mut NameCache,
+    call: &v1::AdmitRequest,
+    admission_id: &str,
+) -> Result<TargetName, Violations> {
+    let mut fields = Fields::among(Some(names));
+    let target = fields.name("target", &call.target);
+    fields.name::<TenantName>("tenant", &call.tenant);
+    // The node fills in one that is left out.
+    if !call.priority.is_empty() {
+        fields.name::<PriorityName>("priority", &call.priority);
+    }
+    fields.check_admission_id(admission_id);
+    amounts::read_costs(&mut fields, &call.cost, &call.cost_max);
+    labels::read(&mut fields, &call.labels);
+    fields.finish(target)
+}
+
+/// The response to an ask for `target`, decided by `shard`.
+///
+/// # Errors
+/// The refusal, if the rules refused the operation.
+pub fn answer(
+    outcome: Outcome,
+    target: &TargetName,
+    shard: ShardId,
+) -> Result<v1::AdmitResponse, WireError> {
+    let Outcome::Admit(decided) = outcome else {
+        return Err(outcome::error(outcome, target, "cost"));
+    };
+    let (decision, policy_version) = match decided {
+        AdmitOutcome::Admitted(admitted) => {
+            let version = admitted.policy_version;
+            (
+                Decision::Admitted(write_admitted(&admitted, shard)),
+                version,
+            )
+        }
+        AdmitOutcome::Deferred(deferred) => {
+            let version = deferred.policy_version;
+            (Decision::Deferred(write_deferred(&deferred)), version)
+        }
+        AdmitOutcome::Rejected(rejected) => {
+            let version = version_of(&rejected);
+            (Decision::Rejected(write_rejected(&rejected)), version)
+        }
+    };
+    Ok(v1::AdmitResponse {
+        policy_version,
+        decision: Some(decision),
+        home_within_us: 0,
+    })
+}
+
+fn write_admitted(admitted: &Admitted, shard: ShardId) -> v1::Admitted {
+    v1::Admitted {
+        start_in_us: admitted.start_in,
+        reply_window_us: admitted.reply_window,
+        grant: admitted.grant.map(|id| grant::write(id, shard)),
+        charged: amounts::write(&admitted.charged),
+        confirm_after_us: admitted.confirm_after,
+    }
+}
+
+fn write_deferred(deferred: &Deferred) -> v1::Deferred {
+    v1::Deferred {
+        retry_in_us: deferred.retry_in,
+        earliest_in_us: deferred.earliest_in,
+        place: deferred.place,
+        limit: deferred
+            .limit
+            .as_ref()
+            .map(LimitName::to_string)
+            .unwrap_or_default(),
+        place_until_us: deferred.place_until,
+    }
+}
+
+fn version_of(rejected: &Rejected) -> u64 {
+    match rejected {
+        Rejected::NeverFits { policy_version, .. } => *policy_version,
+        Rejected::QueueFull { .. }
+        | Rejected::Deadline { .. }
+        | Rejected::IdConflict
+        | Rejected::Stale => 0,
+    }
+}
+
+fn write_rejected(rejected: &Rejected) -> v1::Rejected {
+    let rejection = |reason: v1::RejectReason, message: &str| v1::Rejected {
+        reason: reason.into(),
+        message: message.to_owned(),
+        ..v1::Rejected::default()
+    };
+    match rejected {
+        Rejected::NeverFits {
+            limit,
+            cap,
+            cost,
+            policy_version: _,
+        } => {
+            let message =
+                format!("the cost of {cost} is above the cap of {cap} of limit {limit:?}");
+            v1::Rejected {
+                limit: limit.to_string(),
+                cap: *cap,
+                cost: *cost,
+                ..rejection(v1::RejectReason::NeverFits, &message)
+            }
+        }
+        Rejected::QueueFull { tenant: false } => rejection(
+            v1::RejectReason::QueueFull,
+            "too many calls wait at this target",
+        ),
+        Rejected::QueueFull { tenant: true } => rejection(
+            v1::RejectReason::TenantQueueFull,
+            "too many calls of this tenant wait at this target",
+        ),
+        Rejected::Deadline { earliest_in } => v1::Rejected {
+            earliest_in_us: *earliest_in,
+            ..rejection(
+                v1::RejectReason::Deadline,
+                "the earliest start is after the deadline",
+            )
+        },
+        Rejected::IdConflict => rejection(
+            v1::RejectReason::IdConflict,
+            "the admission id was used for another call: priority, costs or labels differ",
+        ),
+        Rejected::Stale => rejection(
+            v1::RejectReason::Stale,
+            "a newer ask or attempt was seen, or the same answer can no longer be used",
+        ),
+    }
+}

@@ -1,0 +1,238 @@
+//! One Raft group on this node, whatever it replicates: its core, its leader, its voters.
+//!
+//! Every node has one for every group. Where it has no replica, the core is empty and waits for a leader to add it.
+
+pub(crate) mod cores;
+mod failover;
+pub(crate) mod leader_balance;
+pub(crate) mod leader_contact;
+pub(crate) mod leadership_gate;
+pub(crate) mod reply;
+pub(crate) mod state_machine;
+pub(crate) mod supervisor;
+mod transfer;
+
+use crate::consensus::leader_contact::LeaderContact;
+use crate::consensus::leadership_gate::LeadershipGate;
+use crate::membership::bootstrap;
+use crate::membership::catalog::{Floor, GroupId};
+use crate::transport::Links;
+use crate::types::{ForwardToLeader, Metrics, Raft, StoredMembership};
+use crate::{Config, Leadership, NodeId, ProposeError};
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::ForwardReason;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// See the module. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Consensus {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    id: GroupId,
+    /// Replaced by an empty one when the replica is deleted.
+    raft: RwLock<Raft>,
+    config: Arc<Config>,
+    links: Links,
+    gate: LeadershipGate,
+    leadership: watch::Receiver<Leadership>,
+    contact: LeaderContact,
+}
+
+impl Consensus {
+    pub(crate) fn new(
+        id: GroupId,
+        raft: Raft,
+        config: Arc<Config>,
+        links: Links,
+        gate: LeadershipGate,
+        leadership: watch::Receiver<Leadership>,
+    ) -> Consensus {
+        let inner = Inner {
+            id,
+            raft: RwLock::new(raft),
+            config,
+            links,
+            gate,
+            leadership,
+            contact: LeaderContact::default(),
+        };
+        Consensus {
+            inner: Arc::new(inner),
+        }
+    }
+
+    pub(crate) fn id(&self) -> GroupId {
+        self.inner.id
+    }
+
+    /// This node.
+    pub(crate) fn node(&self) -> NodeId {
+        self.inner.config.node
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        &self.inner.config
+    }
+
+    pub(crate) fn links(&self) -> &Links {
+        &self.inner.links
+    }
+
+    pub(crate) fn gate(&self) -> &LeadershipGate {
+        &self.inner.gate
+    }
+
+    pub(crate) fn contact(&self) -> &LeaderContact {
+        &self.inner.contact
+    }
+
+    pub(crate) fn raft(&self) -> Raft {
+        self.inner
+            .raft
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    pub(crate) fn replace_raft(&self, raft: Raft) {
+        *self
+            .inner
+            .raft
+            .write()
+            .unwrap_or_else(PoisonError::into_inner) = raft;
+    }
+
+    pub(crate) fn metrics(&self) -> Metrics {
+        self.raft().metrics().borrow_watched().clone()
+    }
+
+    /// Follows changes of the leader.
+    pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.inner.leadership.clone()
+    }
+
+    /// The leader, as in [`Leadership`].
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        self.inner.leadership.borrow().leader
+    }
+
+    /// True while this node leads.
+    pub(crate) fn leads(&self) -> bool {
+        self.raft().metrics().borrow_watched().state.is_leader()
+    }
+
+    /// See [`Group::route`](crate::Group::route).
+    pub(crate) fn route(&self) -> Leadership {
+        let Leadership { leader, term } = *self.inner.leadership.borrow();
+        let leader = leader.filter(|_| self.hears_leader() || self.leads() || !self.is_voter());
+        Leadership { leader, term }
+    }
+
+    /// The error for a request that is for the leader. openraft names a dead one until the next is elected.
+    pub(crate) fn redirect(&self, forward: ForwardToLeader) -> ProposeError {
+        if forward.reason == ForwardReason::NotLeader && !self.hears_leader() {
+            return ProposeError::NotLeader {
+                leader: self.leader().filter(|_| !self.is_voter()),
+            };
+        }
+        forward.into()
+    }
+
+    /// The node that should lead.
+    pub(crate) fn preferred_leader(&self) -> Option<NodeId> {
+        let GroupId::Shard(shard) = self.id() else {
+            return None;
+        };
+        let planned = self
+            .links()
+            .catalog()
+            .placement(self.id(), |placement| placement.leader);
+        planned.unwrap_or_else(|| bootstrap::preferred_leader(shard, &self.config().members))
+    }
+
+    /// True if this node has a replica or is getting one. The catalog decides, unless the group's own log is newer.
+    pub(crate) fn is_replica(&self) -> bool {
+        let own = self.node();
+        let is_placed = self
+            .links()
+            .catalog()
+            .placement(self.id(), |placement| placement.involves(own));
+        is_placed.unwrap_or(true) || Floor::at(*self.membership().log_id()) > self.floor()
+    }
+
+    /// True if this node votes, as far as it knows. Only then does it know the leader at first hand.
+    pub(crate) fn is_voter(&self) -> bool {
+        self.is_replica()
+            && self
+                .membership()
+                .voter_ids()
+                .any(|voter| voter == self.node().0)
+    }
+
+    pub(crate) fn floor(&self) -> Floor {
+        self.links().catalog().floor(self.id())
+    }
+
+    /// True if this node's log reaches the [`Floor`].
+    pub(crate) fn reaches_floor(&self) -> bool {
+        let last = self.raft().data_metrics().borrow_watched().last_log;
+        Floor::at(last) >= self.floor()
+    }
+
+    /// Lets the core campaign, or not, as is right now.
+    pub(crate) fn update_campaigning(&self) {
+        self.raft().runtime_config().elect(self.may_campaign());
+    }
+
+    fn may_campaign(&self) -> bool {
+        self.gate().accepts_leadership() && self.reaches_floor()
+    }
+
+    /// False if this node cannot connect to enough voters to win an election. It may follow a leader all the same.
+    pub(crate) fn reaches_quorum(&self) -> bool {
+        let (membership, roster) = (self.membership(), self.links().roster());
+        let voters = || membership.voter_ids().map(NodeId);
+        let missing = voters().filter(|voter| roster.is_missing(*voter)).count();
+        missing == 0 || 2 * missing < voters().count()
+    }
+
+    /// True if a majority of the voters cannot connect to this node, although it connects to them.
+    pub(crate) fn is_blocked_from_quorum(&self) -> bool {
+        let (membership, reachability) = (self.membership(), self.links().roster().reachability());
+        let blocked = &reachability.borrow().blocked_from;
+        let voters = || membership.voter_ids().map(NodeId);
+        2 * voters().filter(|voter| blocked.contains(voter)).count() > voters().count()
+    }
+
+    /// The leader's lease, which is also the longest election timeout.
+    pub(crate) fn lease(&self) -> Duration {
+        Duration::from_millis(self.config().timing.election_max_ms)
+    }
+
+    /// The shortest election timeout.
+    pub(crate) fn election_min(&self) -> Duration {
+        Duration::from_millis(self.config().timing.election_min_ms)
+    }
+
+    fn membership(&self) -> Arc<StoredMembership> {
+        Arc::clone(
+            &self
+                .raft()
+                .server_metrics()
+                .borrow_watched()
+                .membership_config,
+        )
+    }
+
+    fn hears_leader(&self) -> bool {
+        self.inner.contact.heard_within(self.election_min())
+    }
+}
+
+pub(crate) fn voters(metrics: &Metrics) -> Vec<NodeId> {
+    metrics.membership_config.voter_ids().map(NodeId).collect()
+}

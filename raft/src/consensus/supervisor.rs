@@ -1,0 +1,219 @@
+//! Supervises one group: publishes its leader, moves its replicas and a misplaced lead, detects a dead core.
+
+use crate::consensus::Consensus;
+use crate::consensus::leader_balance::{Balance, Check};
+use crate::limits::{MOVE_CHECK_EVERY, SILENCE_LEASES, SUPERVISE_EVERY};
+use crate::membership::catalog::CatalogHandle;
+use crate::membership::placement::mover::Mover;
+use crate::{Failure, Leadership, NodeId};
+use openraft::Instant;
+use openraft::async_runtime::WatchReceiver;
+use openraft::vote::RaftLeaderId;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Interval, MissedTickBehavior, sleep};
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_raft::supervisor";
+
+/// Supervises one group.
+pub(crate) struct Supervisor {
+    pub(crate) group: Consensus,
+    pub(crate) catalog: CatalogHandle,
+    pub(crate) leadership: watch::Sender<Leadership>,
+    /// Receives the failure when the core ends.
+    pub(crate) failure: watch::Sender<Option<Failure>>,
+}
+
+impl Supervisor {
+    /// Runs until the group's core ends, and returns why it did.
+    pub(crate) async fn run(&self) -> String {
+        let mover = Mover {
+            consensus: &self.group,
+            catalog: &self.catalog,
+        };
+        // A transfer waits until the new leader is published, so these run concurrently.
+        tokio::select! {
+            () = self.publish_leaders() => {}
+            () = self.follow_cluster() => {}
+            () = self.check_periodically() => {}
+            () = mover.run() => {}
+            () = self.group.succeed_dead_leaders() => {}
+        }
+        match self.group.metrics().running_state {
+            Err(error) => error.to_string(),
+            Ok(()) => "its core is gone".to_owned(),
+        }
+    }
+
+    /// Publishes every change of the leader, until the core has ended.
+    async fn publish_leaders(&self) {
+        let mut server = self.group.raft().server_metrics();
+        loop {
+            let is_unconfirmed = server.borrow_watched().current_leader.is_some()
+                && self.group.is_voter()
+                && !self.has_met_leader();
+            self.publish(true);
+            tokio::select! {
+                changed = server.changed() => if changed.is_err() {
+                    return;
+                },
+                () = sleep(MOVE_CHECK_EVERY), if is_unconfirmed => {}
+            }
+        }
+    }
+
+    /// Follows the floor, and the leader where this node only hears of it.
+    async fn follow_cluster(&self) {
+        let (mut catalog, mut leaders) =
+            (self.catalog.watch(), self.group.links().roster().leaders());
+        loop {
+            self.group.update_campaigning();
+            if !self.group.is_voter() {
+                self.publish(false);
+            }
+            let is_behind = self.group.is_replica() && !self.group.reaches_floor();
+            tokio::select! {
+                _ = catalog.changed() => {}
+                _ = leaders.changed() => {}
+                () = sleep(MOVE_CHECK_EVERY), if is_behind => {}
+            }
+        }
+    }
+
+    /// Checks the group periodically, until its core has ended.
+    async fn check_periodically(&self) {
+        let mut ticks = ticks(SUPERVISE_EVERY);
+        let (mut balance, mut preferred, mut available) = (Balance::new(), None, None);
+        while self.group.metrics().running_state.is_ok() {
+            self.publish(self.in_contact().await);
+            self.group.update_campaigning();
+            let now = self.group.preferred_leader();
+            let roster = self.group.links().roster();
+            let available_now = now.and_then(|node| roster.available_since(node));
+            let has_returned = std::mem::replace(&mut available, available_now) != available_now;
+            let is_new_plan = std::mem::replace(&mut preferred, now) != now;
+            // A new plan overrules earlier transfers. So does a restart or a drain, which may fall between two checks.
+            if is_new_plan || has_returned {
+                balance = Balance::new();
+            }
+            let is_deliberate = self.take_deliberate_transfer(preferred) && !is_new_plan;
+            self.rebalance(&mut balance, preferred, is_deliberate).await;
+            ticks.tick().await;
+        }
+    }
+
+    /// True while there is contact with the leader: a quorum answers if this node leads, otherwise this node hears
+    /// from the leader.
+    async fn in_contact(&self) -> bool {
+        let silence_max = SILENCE_LEASES * self.group.lease();
+        let metrics = self.group.metrics();
+        if self.group.leads() {
+            let alone = metrics.membership_config.voter_ids().nth(1).is_none();
+            let acked = metrics.last_quorum_acked;
+            return alone || acked.is_some_and(|at| at.elapsed() < silence_max);
+        }
+        // The core does not answer while its disk hangs. What it heard before says nothing then.
+        let raft = self.group.raft();
+        let heard = raft.with_raft_state(|state| state.vote_last_modified());
+        let heard = tokio::time::timeout(SUPERVISE_EVERY, heard).await;
+        matches!(heard, Ok(Ok(Some(at))) if at.elapsed() < silence_max)
+    }
+
+    /// False after a start, while the core names the leader of its stored vote. A rolling restart must not take that for
+    /// readiness.
+    fn has_met_leader(&self) -> bool {
+        self.group.contact().last_heard().is_some() || self.group.leads()
+    }
+
+    fn publish(&self, in_contact: bool) {
+        let (id, own, roster) = (
+            self.group.id(),
+            self.group.node(),
+            self.group.links().roster(),
+        );
+        let metrics = self.group.raft().server_metrics().borrow_watched().clone();
+        let is_voter = self.group.is_voter();
+        let mut now = Leadership {
+            leader: metrics
+                .current_leader
+                .map(NodeId)
+                .filter(|_| in_contact && is_voter && self.has_met_leader()),
+            term: metrics.vote.leader_id.term(),
+        };
+        roster.set_lead(id, (now.leader == Some(own)).then_some(now.term));
+        if !is_voter {
+            now = roster.leaders().borrow().get(&id).copied().unwrap_or(now);
+        }
+        self.leadership
+            .send_if_modified(|current| std::mem::replace(current, now) != now);
+    }
+
+    /// True if this node was given the lead since the last check by choice: both the giver and the preferred leader could have
+    /// led from before the transfer until now.
+    fn take_deliberate_transfer(&self, preferred: Option<NodeId>) -> bool {
+        let Some(handover) = self.group.contact().take_handover() else {
+            return false;
+        };
+        let roster = self.group.links().roster();
+        let mut nodes = preferred.into_iter().chain([handover.from]);
+        nodes.all(|node| {
+            roster
+                .available_since(node)
+                .is_some_and(|since| since <= handover.at)
+        })
+    }
+
+    async fn rebalance(&self, balance: &mut Balance, preferred: Option<NodeId>, transferred: bool) {
+        let (group, gate) = (&self.group, self.group.gate());
+        // An election that began before a drain may be won after it. And a leader that nothing can connect to keeps its
+        // quorum over its own connections, while branches, changes of the catalog and perhaps all clients fail to reach it.
+        if group.leads() && (gate.is_drained() || group.is_blocked_from_quorum()) {
+            group.hand_over().await;
+        }
+        let elsewhere = preferred
+            .filter(|to| *to != group.node() && gate.accepts_leadership() && group.leads());
+        let is_ready = |to| {
+            let roster = group.links().roster();
+            group.ready_peers().contains(&to)
+                && roster.available_since(to).is_some()
+                && roster.greets(to)
+        };
+        let check = Check {
+            misplaced: elsewhere.is_some(),
+            ready: elsewhere.is_some_and(is_ready),
+            transferred,
+        };
+        if let (true, Some(to)) = (balance.check(check), elsewhere)
+            && let Err(error) = group.transfer(to).await
+        {
+            tracing::info!(target: LOG, shard = group.id().shard(), %error, "leadership not transferred to the preferred node");
+        }
+    }
+
+    /// Ends the node, unless it is stopping.
+    pub(crate) fn report_end(&self, why: String) {
+        let shard = self.group.id().shard();
+        if self.group.gate().is_stopping() {
+            tracing::debug!(target: LOG, shard, why, "group stopped");
+            return;
+        }
+        tracing::error!(target: LOG, shard, why, "group failed");
+        let failure = Failure {
+            what: format!("group of {}", self.group.id()),
+            why,
+        };
+        self.failure.send_if_modified(|current| {
+            let first = current.is_none();
+            current.get_or_insert(failure);
+            first
+        });
+    }
+}
+
+/// Ticks from one period on, and does not make up for those that it misses.
+pub(crate) fn ticks(period: Duration) -> Interval {
+    let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + period, period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}

@@ -1,0 +1,468 @@
+//! Starts a node's groups.
+
+use crate::consensus::Consensus;
+use crate::consensus::cores::{Cores, raft_config};
+use crate::consensus::leadership_gate::LeadershipGate;
+use crate::consensus::state_machine::{Machine, ShardMachine};
+use crate::consensus::supervisor::Supervisor;
+use crate::groups::{Groups, Inner};
+use crate::limits::{SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_GROUP_BYTES_MIN};
+use crate::membership::bootstrap;
+use crate::membership::catalog::{Catalog, CatalogCopy, CatalogHandle, CatalogMachine, GroupId};
+use crate::membership::dismissal::Dismissal;
+use crate::membership::fencing::known_peers::KnownPeers;
+use crate::membership::fencing::old_copies::OldCopies;
+use crate::membership::fencing::other_clusters::OtherClusters;
+use crate::membership::founding::Founder;
+use crate::membership::join;
+use crate::membership::local_member::Standing;
+use crate::membership::placement::schedule;
+use crate::shard::Group;
+use crate::shard::maintenance::Keeper;
+use crate::shard::replica::{Replica, SnapshotInterval};
+use crate::storage::identity::{self, DataDir, DirectoryId, Identity, IdentityError};
+use crate::storage::log::{GroupLog, LogOptions, LogStore, OpenError};
+use crate::storage::snapshot::{Loaded, SnapshotError, SnapshotStore};
+use crate::transport::{ForcedPurge, Greeter, Links, PeerIdentity, endpoint};
+use crate::types::Raft;
+use crate::{Config, Failure, FeatureLevel, Host, JoinError, Leadership};
+use std::sync::{Arc, Mutex};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use weir_admission::ShardId;
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_raft::start";
+
+/// Why a node's groups did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The configuration is invalid.
+    #[error("configuration: {0}")]
+    Config(String),
+    /// A peer's address is invalid.
+    #[error("address of a peer: {0}")]
+    Address(#[from] tonic::transport::Error),
+    /// The node could not join the cluster.
+    #[error("joining: {0}")]
+    Join(#[from] JoinError),
+    /// The data directory belongs to another node or cluster. Without a catalog, other members or peer addresses also make
+    /// it another cluster.
+    #[error("data directory: {0}")]
+    Identity(#[from] IdentityError),
+    /// The log cannot be opened.
+    #[error("log: {0}")]
+    Log(#[from] OpenError),
+    /// A snapshot is damaged, and the log does not reach back far enough to do without it.
+    #[error("snapshot: {0}")]
+    Snapshot(#[from] SnapshotError),
+    /// A snapshot is intact, but its state cannot be decoded.
+    #[error("state: {0}")]
+    State(#[from] std::io::Error),
+    /// A group's core did not start.
+    #[error("group of {group}: {why}")]
+    Group {
+        /// The group.
+        group: GroupId,
+        /// openraft's message.
+        why: String,
+    },
+}
+
+/// Starts every group, or none.
+pub(crate) async fn start(config: Config, host: Host) -> Result<Groups, StartError> {
+    // Before anything is written, so that a wrong configuration leaves no directory behind.
+    bootstrap::check(&config).map_err(StartError::Config)?;
+    raft_config(&config)?;
+    for address in config
+        .members
+        .values()
+        .map(|profile| &profile.peer)
+        .chain(&config.join)
+    {
+        endpoint(address)?;
+    }
+    let (identity, joins) = identify(&config, &host).await?;
+    let mut starter = Starter::open(Arc::new(config), identity, host)?;
+    match starter.start_all(joins).await {
+        Ok((founder, groups)) => Ok(starter.finish(founder, groups)),
+        Err(error) => {
+            starter.abandon().await;
+            Err(error)
+        }
+    }
+}
+
+/// Which node of which cluster the data directory has to belong to, and whether it has yet to join that cluster.
+async fn identify(config: &Config, host: &Host) -> Result<(Identity, bool), StartError> {
+    let (disk, dir, node) = (&*host.disk, &config.data_dir, config.node);
+    let as_founder = Identity {
+        cluster_id: bootstrap::cluster_id(config),
+        node,
+        shards: config.shards,
+    };
+    let found = Identity::read(disk, dir)?;
+    Dismissal::check(disk, dir)?;
+    if let (Some(found), Some(catalog)) = (&found, CatalogCopy::read(disk, dir)?) {
+        check_founder(config, found, &catalog)?;
+        return Ok((
+            Identity {
+                node,
+                ..found.clone()
+            },
+            false,
+        ));
+    }
+    if config.join.is_empty() || found.as_ref() == Some(&as_founder) {
+        bootstrap::check_founders(config).map_err(StartError::Config)?;
+        if !config.join.is_empty() {
+            tracing::warn!(
+                target: LOG,
+                "cluster.join is not used: this data directory was begun with the founders in cluster.member, and stays \
+                 with them; to join another cluster, start the node on an empty directory"
+            );
+        }
+        return Ok((as_founder, false));
+    }
+    // A join that was interrupted.
+    if let Some(found) = found {
+        return Ok((Identity { node, ..found }, true));
+    }
+    let accepted = join::apply(config, &config.join, None, &host.connector).await?;
+    Ok((
+        Identity {
+            cluster_id: accepted.lineage,
+            node,
+            shards: accepted.catalog.shards.len() as u32,
+        },
+        true,
+    ))
+}
+
+/// Refuses a founder whose configuration describes another cluster than its directory does.
+fn check_founder(
+    config: &Config,
+    found: &Identity,
+    catalog: &Catalog,
+) -> Result<(), IdentityError> {
+    let member = catalog.members.get(&found.node);
+    // The configuration of a node that joins need not describe its cluster.
+    if !member.is_some_and(|member| member.founder) || !config.join.is_empty() {
+        return Ok(());
+    }
+    let describe = |name: &str, shards: u32| format!("{name:?} with {shards} shards");
+    let (found, expected) = (
+        describe(&catalog.name, found.shards),
+        describe(&config.cluster, config.shards),
+    );
+    if found == expected {
+        return Ok(());
+    }
+    Err(IdentityError::Other {
+        path: config.data_dir.join(identity::NAME),
+        what: "cluster",
+        found,
+        expected,
+    })
+}
+
+/// What all groups share during start.
+struct Starter {
+    cores: Cores,
+    identity: Identity,
+    data_dir: DataDir,
+    log: LogStore,
+    gate: LeadershipGate,
+    failure: watch::Sender<Option<Failure>>,
+    /// The groups so far, in order of their numbers.
+    started: Vec<Consensus>,
+    tasks: JoinSet<()>,
+}
+
+impl Starter {
+    fn open(config: Arc<Config>, identity: Identity, host: Host) -> Result<Self, StartError> {
+        let (disk, dir) = (&host.disk, &config.data_dir);
+        let data_dir = DataDir::open(&**disk, dir, &identity, DirectoryId::draw(&host.random))?;
+        let known = KnownPeers::open(Arc::clone(disk), dir)?;
+        let catalog = CatalogCopy::new(
+            host.clone(),
+            dir.clone(),
+            identity.clone(),
+            CatalogCopy::read(&**disk, dir)?,
+        );
+        let gate = LeadershipGate::default();
+        catalog.check_owner(known.own())?;
+        let log = LogStore::open(&LogOptions {
+            disk: gate.space().patient_disk(&host),
+            ..LogOptions::of_node(&host, config.retention, dir, identity.shards)
+        })?;
+        let me = PeerIdentity {
+            lineage: identity.cluster_id.clone(),
+            node: config.node,
+            run: host.random.draw::<u64>().max(1),
+            log: log.extent.clone(),
+            founders: config.members.keys().copied().collect(),
+            catalog: catalog.watch(),
+            known,
+            old_copies: OldCopies::open(&**disk, dir),
+        };
+        let links = Links::new(me, catalog, host.connector.clone());
+        Ok(Self {
+            cores: Cores {
+                config,
+                host,
+                links,
+            },
+            identity,
+            data_dir,
+            log,
+            gate,
+            failure: watch::Sender::new(None),
+            started: Vec::new(),
+            tasks: JoinSet::new(),
+        })
+    }
+
+    async fn start_all(&mut self, joins: bool) -> Result<(Founder, Vec<Group>), StartError> {
+        let Cores {
+            config,
+            host,
+            links,
+        } = self.cores.clone();
+        let shards = (0..self.identity.shards).map(ShardId);
+        let has_data = shards
+            .clone()
+            .filter_map(|shard| self.log.group(shard))
+            .any(|log| log.range().end > 0);
+        let others = OtherClusters {
+            config: Arc::clone(&config),
+            connector: host.connector.clone(),
+            lineage: self.identity.cluster_id.clone(),
+            catalog: links.catalog().clone(),
+        };
+        others.check().await.map_err(StartError::Config)?;
+        if joins {
+            if has_data {
+                return Err(StartError::Config(
+                    "cluster.join: only an empty data directory can join a cluster; start the node without --join to \
+                     keep its data, or name an empty directory with --data-dir"
+                        .to_owned(),
+                ));
+            }
+            let accepted =
+                join::apply(&config, &config.join, Some(links.me()), &host.connector).await?;
+            tracing::info!(target: LOG, cluster = %accepted.catalog.id, "joined the cluster");
+            links.catalog().store(Arc::new(accepted.catalog)).await?;
+        }
+        if has_data
+            || links.catalog().get().is_some()
+            || config.feature_level_max < FeatureLevel::CATALOG
+        {
+            links.roster().set_founded();
+        }
+        let greeter = Greeter::new(links.clone(), Arc::clone(&config), self.gate.clone());
+        let catalog = self.start_catalog().await?;
+        let mut groups = Vec::new();
+        for shard in shards {
+            groups.push(self.start_shard(shard, &catalog).await?);
+        }
+        if !joins {
+            self.spawn(others.run(self.failure.clone()));
+        }
+        Ok((
+            Founder {
+                config,
+                host,
+                links,
+                greeter,
+                catalog,
+            },
+            groups,
+        ))
+    }
+
+    async fn start_catalog(&mut self) -> Result<CatalogHandle, StartError> {
+        let (id, Cores { host, links, .. }) = (GroupId::Catalog, self.cores.clone());
+        let (log, snapshots) = self.storage(id)?;
+        let machine = CatalogMachine::open(snapshots, log.range().start, host.threads.clone())?;
+        let raft = self
+            .cores
+            .start(
+                id,
+                log,
+                Machine::Catalog(machine.clone()),
+                ForcedPurge::default(),
+            )
+            .await?;
+        let (group, leadership) = self.add(id, raft);
+        let catalog = CatalogHandle::new(group.clone(), machine, links, host);
+        let supervisor = Supervisor {
+            group,
+            catalog: catalog.clone(),
+            leadership,
+            failure: self.failure.clone(),
+        };
+        self.spawn(async move { supervisor.report_end(supervisor.run().await) });
+        Ok(catalog)
+    }
+
+    async fn start_shard(
+        &mut self,
+        shard: ShardId,
+        catalog: &CatalogHandle,
+    ) -> Result<Group, StartError> {
+        let id = GroupId::Shard(shard);
+        let (log, snapshots) = self.storage(id)?;
+        let replica = Arc::new(self.load(shard, &snapshots, &log)?);
+        let (snapshots, forced_purge) = (Arc::new(snapshots), ForcedPurge::default());
+        let (machines, alive) = watch::channel(());
+        let machine = ShardMachine::new(
+            Arc::clone(&replica),
+            Arc::clone(&snapshots),
+            log.clone(),
+            alive,
+        );
+        let raft = self
+            .cores
+            .start(
+                id,
+                log.clone(),
+                Machine::Shard(machine),
+                forced_purge.clone(),
+            )
+            .await?;
+        let (consensus, leadership) = self.add(id, raft);
+        let group = Group::new(replica, consensus.clone());
+        let keeper = Keeper {
+            group: group.clone(),
+            supervisor: Supervisor {
+                group: consensus,
+                catalog: catalog.clone(),
+                leadership,
+                failure: self.failure.clone(),
+            },
+            cores: self.cores.clone(),
+            log,
+            snapshots,
+            forced_purge,
+            machines,
+        };
+        self.spawn(keeper.run());
+        Ok(group)
+    }
+
+    /// A group's log and snapshots. The catalog's are stored as those of a shard after the last.
+    fn storage(&self, group: GroupId) -> Result<(GroupLog, SnapshotStore), StartError> {
+        let slot = ShardId(group.shard().unwrap_or(self.identity.shards));
+        let log = self.log.group(slot).ok_or_else(|| StartError::Group {
+            group,
+            why: "it has no log".to_owned(),
+        })?;
+        let disk = Arc::clone(&self.cores.host.disk);
+        Ok((log, SnapshotStore::open(disk, self.data_dir.path(), slot)?))
+    }
+
+    /// Loads the replica from its newest snapshot; openraft then applies the log.
+    fn load(
+        &self,
+        shard: ShardId,
+        snapshots: &SnapshotStore,
+        log: &GroupLog,
+    ) -> Result<Replica, StartError> {
+        let retention = self.cores.config.retention;
+        let share = retention.snapshot_bytes / u64::from(self.identity.shards.max(1));
+        let interval = SnapshotInterval {
+            entries: retention.snapshot_entries,
+            bytes: share.clamp(SNAPSHOT_GROUP_BYTES_MIN, SNAPSHOT_GROUP_BYTES_MAX),
+        };
+        let newest = snapshots.newest(log.range().start)?;
+        let newest = newest
+            .as_ref()
+            .map(|Loaded { meta, state }| (meta, &state[..]));
+        Ok(Replica::new(
+            shard,
+            self.cores.host.clone(),
+            interval,
+            newest,
+        )?)
+    }
+
+    /// Counts a core among the started ones; returns it with the publisher of its leader.
+    fn add(&mut self, id: GroupId, raft: Raft) -> (Consensus, watch::Sender<Leadership>) {
+        let Cores { config, links, .. } = self.cores.clone();
+        let (publisher, leadership) = watch::channel(Leadership::default());
+        let consensus = Consensus::new(id, raft, config, links, self.gate.clone(), leadership);
+        self.started.push(consensus.clone());
+        (consensus, publisher)
+    }
+
+    fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(
+            self.cores
+                .host
+                .threads
+                .scheduled(futures::FutureExt::boxed(task)),
+        );
+    }
+
+    /// Stops what was started.
+    async fn abandon(mut self) {
+        self.tasks.shutdown().await;
+        for group in self.started {
+            // An error does not matter here.
+            drop(group.raft().shutdown().await);
+        }
+        drop(self.log.close().await);
+    }
+
+    fn finish(mut self, founder: Founder, groups: Vec<Group>) -> Groups {
+        let Founder {
+            config,
+            host,
+            links,
+            greeter,
+            catalog,
+        } = founder.clone();
+        let shards = groups
+            .iter()
+            .map(|group| group.consensus().clone())
+            .collect();
+        tokio::spawn(forward(self.log.failure(), self.failure.clone()));
+        self.spawn(greeter.clone().run());
+        self.spawn(catalog.clone().follow());
+        self.spawn(founder.clone().run(shards));
+        self.spawn(schedule::run(catalog.clone(), links.roster().clone()));
+        let standing = Standing {
+            config,
+            host,
+            links,
+            failure: self.failure.clone(),
+            removed: watch::Sender::new(false),
+        };
+        self.spawn(standing.clone().run(catalog, greeter));
+        let inner = Inner {
+            host: self.cores.host,
+            identity: self.identity,
+            groups,
+            consensus: self.started,
+            gate: self.gate,
+            links: self.cores.links,
+            founder,
+            standing,
+            failure: self.failure,
+            log: Mutex::new(Some(self.log)),
+            _data_dir: self.data_dir,
+            tasks: Mutex::new(self.tasks),
+        };
+        Groups {
+            inner: Arc::new(inner),
+        }
+    }
+}
+
+/// Forwards the log's failure. It is reported before the failures of groups that it causes.
+async fn forward(mut from: watch::Receiver<Option<Failure>>, to: watch::Sender<Option<Failure>>) {
+    if let Ok(failure) = from.wait_for(Option::is_some).await {
+        to.send_replace(failure.clone());
+    }
+}

@@ -1,0 +1,66 @@
+//! What a node runs on: disk, clocks, randomness, threads and network.
+//!
+//! A node gets one [`Host`] when it starts, and reaches the machine in no other way; the `clippy.toml` of this crate and
+//! of weir-node see to that. So the same code runs on [a real machine](Host::real) and in a simulation. Timeouts use
+//! tokio's timer, which a simulation owns by owning the runtime.
+
+mod clock;
+mod observer;
+mod random;
+mod runtime;
+mod threads;
+
+pub use clock::{Clock, MonotonicClock, WallClock};
+pub use observer::{AppliedEntry, Observer};
+pub use random::Random;
+pub use runtime::HostRuntime;
+pub use threads::{Scheduler, Threads, Turn, Work};
+
+use crate::NodeId;
+use crate::storage::disk::{Disk, RealDisk};
+use std::sync::Arc;
+use tonic::transport::{Channel, Endpoint};
+
+/// Creates the channel to another node. It must not dial before the first request.
+///
+/// With TLS, whoever answers must prove to be the given node, or any node if none is given.
+pub type Connector = Arc<dyn Fn(Endpoint, Option<NodeId>) -> Channel + Send + Sync>;
+
+/// An extension of a request: its connection has this node's certificate. Absent in plain text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Certified(pub NodeId);
+
+/// A node's machine. Cheap to clone.
+#[derive(Clone)]
+pub struct Host {
+    /// Holds log, snapshots and identity.
+    pub disk: Arc<dyn Disk>,
+    /// The source of cluster time.
+    pub clock: Arc<dyn Clock>,
+    /// Dates the usage history, and decides nothing.
+    pub wall: WallClock,
+    /// The source of secrets, ids and election timeouts.
+    pub random: Random,
+    /// Runs what blocks.
+    pub threads: Threads,
+    /// Reaches other nodes.
+    pub connector: Connector,
+    /// Sees every entry that the node applies.
+    pub observer: Option<Arc<dyn Observer>>,
+}
+
+impl Host {
+    /// This machine.
+    #[expect(clippy::disallowed_methods, reason = "this is the real host")]
+    pub fn real() -> Host {
+        Host {
+            disk: Arc::new(RealDisk),
+            clock: Arc::new(MonotonicClock::new()),
+            wall: Arc::new(clock::system_time),
+            random: Random::system(),
+            threads: Threads::Real,
+            connector: Arc::new(|endpoint, _| endpoint.connect_lazy()),
+            observer: None,
+        }
+    }
+}

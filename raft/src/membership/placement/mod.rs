@@ -1,0 +1,238 @@
+//! Where the replicas of each group are, where they should be, and how they get there.
+//!
+//! 1. Every change of the catalog [plans](plan) which nodes are *wanted*.
+//! 2. The leader of group 0 [schedules](schedule) a few *moves* at a time, and turns back those whose node has gone.
+//! 3. The leader of the group [carries out](mover) its move, and records the new *voters* with a [`Floor`].
+//! 4. A node that is left behind deletes its replica.
+//!
+//! Each step reads only the catalog and the group's membership, so any later leader goes on where one was interrupted.
+
+mod departures;
+pub(crate) mod mover;
+mod plan;
+pub(crate) mod schedule;
+
+use crate::NodeId;
+use crate::limits::{
+    MOVE_MIB_PER_S, MOVE_MIB_PER_S_MAX, MOVES, MOVES_MAX, PROFILE_TEXT_BYTES, REPLICAS,
+};
+use crate::membership::catalog::Catalog;
+use crate::types::LogId;
+use plan::{Site, Wanted, plan};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How replicas are placed and moved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    /// Replicas per shard: 1, 3 or 5, or as many as there are nodes. The catalog has at least 3.
+    pub replicas: u32,
+    /// Groups that move at a time, up to [`MOVES_MAX`]; 0 begins no move.
+    pub moves: u32,
+    /// MiB per second that each node sends to replicas that are catching up: 1 to [`MOVE_MIB_PER_S_MAX`].
+    pub move_mib_per_s: u32,
+    /// True if only invited nodes may join. Otherwise any may that is let in at the peer port.
+    pub invitation_only: bool,
+}
+
+impl Settings {
+    /// The defaults. No founder loses a replica by them.
+    pub(crate) fn for_founders(founders: usize) -> Settings {
+        Settings {
+            replicas: if founders > 3 { 5 } else { 3 },
+            moves: MOVES,
+            move_mib_per_s: MOVE_MIB_PER_S,
+            invitation_only: false,
+        }
+    }
+
+    /// Checks the ranges.
+    ///
+    /// # Errors
+    /// The first field that is out of range, and its rule.
+    pub fn check(&self) -> Result<(), (&'static str, String)> {
+        let Settings {
+            replicas,
+            moves,
+            move_mib_per_s,
+            ..
+        } = self;
+        if !REPLICAS.contains(replicas) {
+            return Err(("replicas", format!("must be 1, 3 or 5, is {replicas}")));
+        }
+        if *moves > MOVES_MAX {
+            return Err(("moves", format!("must be 0 to {MOVES_MAX}, is {moves}")));
+        }
+        if !(1..=MOVE_MIB_PER_S_MAX).contains(move_mib_per_s) {
+            return Err((
+                "move_mib_per_s",
+                format!("must be 1 to {MOVE_MIB_PER_S_MAX}, is {move_mib_per_s}"),
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Where one group is. Only `home` is for others to set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Placement {
+    /// The voters after the last move.
+    pub voters: BTreeSet<NodeId>,
+    /// From where in its log on the group had these voters.
+    pub floor: Floor,
+    /// The move under way.
+    pub moving: Option<Move>,
+    /// The voters that it should have.
+    pub wanted: BTreeSet<NodeId>,
+    /// The one of them that should lead.
+    pub leader: Option<NodeId>,
+    /// Where that one should be.
+    pub home: Option<Home>,
+}
+
+/// A position in a group's log that is committed, with no change of its voters under way.
+///
+/// Raft assumes that a voter never forgets its log. One that deleted its replica has, and so has a new node under an old
+/// id. A replica that slept through the move still counts them as voters, and together they could form a quorum of the
+/// past. So no node votes for a log that ends below the floor, campaigns with one, or follows a leader of an earlier
+/// term. That costs nothing: such a log lacks a committed entry, and must not win anyway.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Floor {
+    /// The entry's term.
+    pub term: u64,
+    /// Its index.
+    pub index: u64,
+}
+
+impl Floor {
+    /// The position of an entry; the lowest for none.
+    pub(crate) fn at(entry: Option<LogId>) -> Floor {
+        entry.map_or_else(Floor::default, |id| Floor {
+            term: id.committed_leader_id().term,
+            index: id.index,
+        })
+    }
+}
+
+/// A change of a group's voters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    /// The version of the catalog on which it was decided; tells it from an earlier move to the same nodes.
+    pub number: u64,
+    /// The voters at its end. The same as before if it was turned back.
+    pub to: BTreeSet<NodeId>,
+    /// These, and the nodes to which it led before it was turned.
+    pub involved: BTreeSet<NodeId>,
+}
+
+/// The zone or region in which a shard should be led.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Home {
+    /// The zone or region.
+    pub place: String,
+    /// The pool for which it was chosen; empty if for the whole shard.
+    pub pool: String,
+    /// Who chose it.
+    pub chosen: Chosen,
+}
+
+/// Who chose a home. A later variant overrules an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Chosen {
+    /// Most asks come from there.
+    Demand,
+    /// A policy names it.
+    Policy,
+    /// An operator set it.
+    Operator,
+}
+
+impl Placement {
+    pub(crate) fn new(voters: BTreeSet<NodeId>, leader: Option<NodeId>) -> Placement {
+        Placement {
+            wanted: voters.clone(),
+            voters,
+            floor: Floor::default(),
+            moving: None,
+            leader,
+            home: None,
+        }
+    }
+
+    /// True if the replicas are where they are wanted.
+    pub fn is_settled(&self) -> bool {
+        self.moving.is_none() && self.voters == self.wanted
+    }
+
+    /// True if the node may be a voter or a learner of the group.
+    pub fn involves(&self, node: NodeId) -> bool {
+        self.voters.contains(&node)
+            || self
+                .moving
+                .as_ref()
+                .is_some_and(|moving| moving.involved.contains(&node))
+    }
+}
+
+impl Catalog {
+    /// Decides anew which nodes are wanted. [`update`](crate::membership::catalog::CatalogHandle::update) does this by itself; call
+    /// it to see what a change would lead to.
+    ///
+    /// # Errors
+    /// A setting or a home is out of range, or no member takes replicas.
+    pub fn plan(&mut self) -> Result<(), String> {
+        self.settings
+            .check()
+            .map_err(|(field, rule)| format!("{field} {rule}"))?;
+        let mut homes = self
+            .shards
+            .iter()
+            .filter_map(|placement| placement.home.as_ref());
+        if homes.any(|home| home.place.len().max(home.pool.len()) > PROFILE_TEXT_BYTES) {
+            return Err(format!(
+                "a home and its pool must have at most {PROFILE_TEXT_BYTES} bytes each"
+            ));
+        }
+        let takers = self
+            .members
+            .iter()
+            .filter(|(_, member)| member.takes_replicas());
+        let sites: BTreeMap<NodeId, Site<'_>> = takers
+            .map(|(node, member)| {
+                (
+                    *node,
+                    Site {
+                        region: &member.profile.region,
+                        zone: &member.profile.zone,
+                    },
+                )
+            })
+            .collect();
+        if sites.is_empty() {
+            return Err("at least one member must take replicas".to_owned());
+        }
+        let replicas = self.settings.replicas as usize;
+        plan_all(&sites, replicas, &mut self.shards);
+        plan_all(&sites, replicas.max(3), std::slice::from_mut(&mut self.own));
+        Ok(())
+    }
+}
+
+fn plan_all(sites: &BTreeMap<NodeId, Site<'_>>, replicas: usize, placements: &mut [Placement]) {
+    let mut wanted: Vec<Wanted<'_>> = placements
+        .iter()
+        .map(|placement| Wanted {
+            replicas: placement.wanted.clone(),
+            leader: placement.leader,
+            home: placement.home.as_ref().map(|home| home.place.as_str()),
+        })
+        .collect();
+    plan(sites, replicas, &mut wanted);
+    let planned: Vec<_> = wanted
+        .into_iter()
+        .map(|wanted| (wanted.replicas, wanted.leader))
+        .collect();
+    for (placement, planned) in placements.iter_mut().zip(planned) {
+        (placement.wanted, placement.leader) = planned;
+    }
+}

@@ -1,0 +1,363 @@
+//! One shard's Raft group on this node.
+
+pub(crate) mod cluster_time;
+pub(crate) mod maintenance;
+mod planted;
+pub(crate) mod proposals;
+pub(crate) mod propose;
+pub(crate) mod replica;
+pub(crate) mod seam;
+pub(crate) mod state_machine;
+mod upgrade;
+
+pub use upgrade::UpgradeError;
+
+use crate::consensus::reply::{InFlightPermit, Reply};
+use crate::consensus::{Consensus, voters};
+use crate::limits::{DIGEST_RECORDS_MAX, IN_FLIGHT_BYTES, IN_FLIGHT_ENTRIES};
+use crate::shard::cluster_time::Anchor;
+use crate::shard::proposals::Proposal;
+use crate::shard::replica::Replica;
+use crate::types::{Batch, CommittedLeaderId, Metrics, Raft, RaftError, ReadError, SnapshotMeta};
+use crate::{
+    GroupStatus, Leadership, NodeId, Pending, Positions, ProposeError, Role, TransferError,
+};
+use openraft::{Instant, ReadPolicy, ServerState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::{Mutex, Semaphore, watch};
+use weir_admission::planted::Bug;
+use weir_admission::{Operation, Rules, ShardId, Stamp, State, TargetName};
+
+/// An index that is never reached.
+const UNKNOWN: u64 = u64::MAX;
+
+/// A handle to one shard's group. Cheap to clone.
+#[derive(Clone)]
+pub struct Group {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    replica: Arc<Replica>,
+    consensus: Consensus,
+    /// The first commit index that a leader confirmed after this replica started, or [`UNKNOWN`].
+    first_commit: AtomicU64,
+    /// Held from stamping a batch until it is proposed, so that stamps and log have the same order.
+    order: Mutex<()>,
+    entries: Arc<Semaphore>,
+    bytes: Arc<Semaphore>,
+}
+
+/// What a leader needs to propose in its term: the anchor for stamps, and its leader id.
+struct LeaderTerm {
+    anchor: Anchor,
+    leader: CommittedLeaderId,
+}
+
+impl Group {
+    pub(crate) fn new(replica: Arc<Replica>, consensus: Consensus) -> Self {
+        let inner = Inner {
+            replica,
+            consensus,
+            first_commit: AtomicU64::new(UNKNOWN),
+            order: Mutex::new(()),
+            entries: Arc::new(Semaphore::new(IN_FLIGHT_ENTRIES)),
+            bytes: Arc::new(Semaphore::new(IN_FLIGHT_BYTES)),
+        };
+        Self {
+            inner: Arc::new(inner),
+        }
+    }
+
+    /// The shard.
+    pub fn shard(&self) -> ShardId {
+        self.inner.replica.shard()
+    }
+
+    /// Stamps a batch and proposes it. Entries enter the log in the order of the calls.
+    ///
+    /// Waits only until a new leader's first entry is applied, for at most one lease. Operations that
+    /// [need newer rules](Operation::rules_needed) must follow an [upgrade](Group::upgrade).
+    ///
+    /// # Errors
+    /// Every [`ProposeError`] except `Unknown`: after an error here, nothing happened.
+    pub async fn submit(&self, mut batch: Vec<Operation>) -> Result<Pending, ProposeError> {
+        if batch.is_empty() {
+            return Err(ProposeError::NotABatch("it is empty".to_owned()));
+        }
+        let _order = self.inner.order.lock().await;
+        let leader_term = self.leader_term().await?;
+        let rules = self.prepare(&leader_term).await?;
+        upgrade::restrict_to(rules, &mut batch)?;
+        if Bug::AnswerBeforeCommit.is_planted()
+            && let Some(early) = self.predict(&leader_term, &batch)
+        {
+            return self.write(&leader_term, batch).await.and(Ok(early));
+        }
+        self.write(&leader_term, batch).await
+    }
+
+    /// A linearizable read: sees every write that was answered before the call. Leader only.
+    ///
+    /// Confirms leadership with a quorum (read index) and does not rely on clocks.
+    ///
+    /// # Errors
+    /// `NotLeader`, `NoQuorum` or `Stopped`.
+    pub async fn read<R>(&self, f: impl FnOnce(&State) -> R) -> Result<R, ProposeError> {
+        if Bug::DeposedLeaderAnswers.is_planted() && self.consensus().leads() {
+            return Ok(self.peek(f));
+        }
+        let raft = self.raft();
+        let confirm = raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        match tokio::time::timeout(self.lease(), confirm).await {
+            Ok(Ok(_)) => Ok(self.peek(f)),
+            Ok(Err(error)) => Err(self.read_error(error)),
+            Err(_) => Err(ProposeError::NoQuorum),
+        }
+    }
+
+    /// Reads this node's copy of the state, which may be stale.
+    pub fn peek<R>(&self, f: impl FnOnce(&State) -> R) -> R {
+        self.inner.replica.peek(f)
+    }
+
+    /// True once this node's copy holds everything that it had applied before the node started, and what a leader then
+    /// reported as committed. It may still lag, like that of any follower.
+    pub fn has_caught_up(&self) -> bool {
+        self.note_first_commit();
+        let applied = self.inner.replica.peek_at(|applied, _| applied);
+        self.inner.first_commit.load(Ordering::Relaxed) <= applied && self.is_replica()
+    }
+
+    /// Remembers how far [`Group::has_caught_up`] requires the log to be applied, if that is known by now.
+    pub(crate) fn note_first_commit(&self) {
+        if self.inner.first_commit.load(Ordering::Relaxed) != UNKNOWN {
+            return;
+        }
+        // A new leader knows all that is committed only when an entry of its own term is.
+        let metrics = self.metrics();
+        if let Some(commit) = metrics.cluster_committed
+            && **commit.committed_leader_id() == metrics.current_term
+        {
+            self.inner
+                .first_commit
+                .store(commit.index, Ordering::Relaxed);
+        }
+    }
+
+    /// Tickets of a target whose turn is near, by this leader's cluster time; used to wake waiters. See
+    /// [`State::near`]. `None` unless this node leads and has applied an entry of its term.
+    pub fn near(&self, target: &TargetName, most: usize) -> Option<Vec<u64>> {
+        let now = self.leader_time()?;
+        Some(self.peek(|state| state.near(target, now, most)))
+    }
+
+    /// Cluster time now if this node leads, otherwise that of the last entry applied.
+    pub fn now(&self) -> Stamp {
+        self.leader_time().unwrap_or_else(|| self.peek(State::now))
+    }
+
+    fn leader_time(&self) -> Option<Stamp> {
+        let term = self.raft().as_leader().ok()?.term();
+        let anchor = *self.inner.replica.anchors().borrow();
+        let anchor = anchor.filter(|anchor| anchor.term == term)?;
+        Some(anchor.stamp(self.inner.replica.now()))
+    }
+
+    /// Positions, term and role. Reads the whole state for its digest, unless it is large.
+    pub fn status(&self) -> GroupStatus {
+        let (applied_index, digest, targets, rules) =
+            self.inner.replica.peek_at(|applied, state| {
+                let small = state.record_count() <= DIGEST_RECORDS_MAX;
+                let digest = small.then(|| state.digest());
+                (applied, digest, state.target_count() as u64, state.rules())
+            });
+        let metrics = self.metrics();
+        GroupStatus {
+            shard: self.shard(),
+            role: role(metrics.state),
+            leader: self.consensus().leader(),
+            term: metrics.current_term,
+            last_log_index: metrics.last_log_index.unwrap_or(0),
+            applied_index,
+            snapshot_index: metrics.snapshot.map_or(0, |id| id.index),
+            purged_index: metrics.purged.map_or(0, |id| id.index),
+            voters: voters(&metrics),
+            digest,
+            targets,
+            rules,
+        }
+    }
+
+    /// Role, term and log positions. Cheap enough for every metrics scrape.
+    pub fn positions(&self) -> Positions {
+        let metrics = self.metrics();
+        Positions {
+            role: role(metrics.state),
+            leader: self.consensus().leader(),
+            term: metrics.current_term,
+            last_log_index: metrics.last_log_index.unwrap_or(0),
+            commit_index: metrics.cluster_committed.map_or(0, |id| id.index),
+            applied_index: self.inner.replica.peek_at(|applied, _| applied),
+        }
+    }
+
+    /// Follows changes of the leader.
+    pub fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.consensus().leadership()
+    }
+
+    /// Where to send callers. It gives up on a silent leader sooner than [`Group::leadership`], whose changes wake all
+    /// waiting calls and decide readiness. Callers would otherwise go back and forth between this node and a dead one.
+    /// They are not told that there is no quorum, since only this node may be cut off.
+    pub fn route(&self) -> Leadership {
+        self.consensus().route()
+    }
+
+    /// True if this node has a replica of the shard, or is getting one. Otherwise its state is empty, and it knows only the
+    /// leader.
+    pub fn is_replica(&self) -> bool {
+        self.consensus().is_replica()
+    }
+
+    /// Transfers leadership to another voter and waits until it leads. Does nothing if it already leads.
+    ///
+    /// # Errors
+    /// [`TransferError::Timeout`] means that the transfer was started but did not complete in time, or that a third
+    /// node won the election.
+    pub async fn transfer(&self, to: NodeId) -> Result<(), TransferError> {
+        self.consensus().transfer(to).await
+    }
+
+    pub(crate) fn consensus(&self) -> &Consensus {
+        &self.inner.consensus
+    }
+
+    pub(crate) fn raft(&self) -> Raft {
+        self.consensus().raft()
+    }
+
+    pub(crate) fn replica(&self) -> &Arc<Replica> {
+        &self.inner.replica
+    }
+
+    /// Empties the replica while no core runs, and returns its state.
+    pub(crate) fn clear(&self) -> State {
+        self.inner.first_commit.store(UNKNOWN, Ordering::Relaxed);
+        self.inner
+            .replica
+            .install(&SnapshotMeta::default(), State::with_rules(Rules::V1), 0)
+    }
+
+    fn read_error(&self, error: RaftError<ReadError>) -> ProposeError {
+        match error {
+            RaftError::APIError(ReadError::ForwardToLeader(forward)) => {
+                self.consensus().redirect(forward)
+            }
+            RaftError::APIError(_) => ProposeError::NoQuorum,
+            // Its core is being replaced.
+            RaftError::Fatal(_) if !self.is_replica() => ProposeError::NotLeader {
+                leader: self.consensus().leader(),
+            },
+            RaftError::Fatal(_) => ProposeError::Stopped,
+        }
+    }
+
+    fn metrics(&self) -> Metrics {
+        self.consensus().metrics()
+    }
+
+    fn lease(&self) -> Duration {
+        self.consensus().lease()
+    }
+
+    /// What this node needs to propose in the current term, if it leads. Waits until the term's first entry is
+    /// applied, which sets the anchor.
+    async fn leader_term(&self) -> Result<LeaderTerm, ProposeError> {
+        self.consensus().await_transfer().await;
+        let leader = self
+            .raft()
+            .as_leader()
+            .map_err(|to| self.consensus().redirect(to))?;
+        let term = leader.term();
+        let leader = leader.to_committed_leader_id();
+        let mut anchors = self.inner.replica.anchors();
+        let known = *anchors.borrow();
+        let anchor = match known {
+            Some(anchor) if anchor.term >= term => Some(anchor),
+            Some(_) | None => {
+                if !self.consensus().leads() {
+                    return Err(ProposeError::NotLeader { leader: None });
+                }
+                let newer = anchors.wait_for(|now| now.is_some_and(|now| now.term >= term));
+                match tokio::time::timeout(self.lease(), newer).await {
+                    Ok(Ok(anchor)) => *anchor,
+                    Ok(Err(_)) => return Err(ProposeError::Stopped),
+                    Err(_) => return Err(ProposeError::NoQuorum),
+                }
+            }
+        };
+        match anchor {
+            Some(anchor) if anchor.term == term => Ok(LeaderTerm { anchor, leader }),
+            Some(_) | None => Err(ProposeError::NotLeader { leader: None }),
+        }
+    }
+
+    /// Stamps, encodes and proposes one entry. Call it with the order lock held.
+    async fn write(
+        &self,
+        leader_term: &LeaderTerm,
+        batch: Vec<Operation>,
+    ) -> Result<Pending, ProposeError> {
+        let stamp = leader_term.anchor.stamp(self.inner.replica.now());
+        let proposal = Proposal::new(stamp, batch)
+            .map_err(|error| ProposeError::NotABatch(error.to_string()))?;
+        let encoded = proposal.encoded().clone();
+        let permit = self.permit(proposal)?;
+        let (reply, result) = Reply::new(Some(permit));
+        // Bound to the leader that stamped it: it must not enter the log in a later term.
+        let raft = self.raft();
+        let write = raft.write(Batch(encoded));
+        let sent = write.with_leader(leader_term.leader).responder(reply).await;
+        sent.map_err(|_| ProposeError::Stopped)?;
+        Ok(Pending::new(result, 2 * self.lease()))
+    }
+
+    fn permit(&self, proposal: Proposal) -> Result<InFlightPermit, ProposeError> {
+        let bytes =
+            u32::try_from(proposal.encoded().len()).map_err(|_| ProposeError::Overloaded)?;
+        let entry = Arc::clone(&self.inner.entries).try_acquire_owned();
+        let bytes = Arc::clone(&self.inner.bytes).try_acquire_many_owned(bytes);
+        match (entry, bytes) {
+            (Ok(entry), Ok(bytes)) => Ok(InFlightPermit {
+                _entry: entry,
+                _bytes: bytes,
+                _proposal: self.inner.replica.proposals().keep(proposal),
+            }),
+            (Err(_), _) | (_, Err(_)) => Err(self.limit_error()),
+        }
+    }
+
+    /// Why nothing more can be proposed. Without contact with a quorum for a lease, entries in flight stay there, and
+    /// a retry on this node is useless.
+    fn limit_error(&self) -> ProposeError {
+        let metrics = self.metrics();
+        let heard = metrics.last_quorum_acked.as_ref();
+        let no_contact = heard.is_none_or(|at| at.elapsed() >= self.lease());
+        if voters(&metrics).len() > 1 && no_contact {
+            return ProposeError::NoQuorum;
+        }
+        ProposeError::Overloaded
+    }
+}
+
+fn role(state: ServerState) -> Role {
+    match state {
+        ServerState::Leader => Role::Leader,
+        ServerState::Candidate => Role::Candidate,
+        ServerState::Learner => Role::Learner,
+        ServerState::Follower | ServerState::Shutdown => Role::Follower,
+    }
+}

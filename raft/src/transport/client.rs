@@ -1,0 +1,424 @@
+//! openraft's network client for one group and peer.
+
+use super::append;
+use super::body;
+use super::snapshot;
+use super::throttle::throttled;
+use super::{Link, Links, Method};
+use crate::NodeId;
+use crate::limits::{
+    CONTACT_WITHIN, PEER_CONNECT_WITHIN, PEER_RETRY_AFTER, PEER_SNAPSHOT_WITHIN,
+    PEER_SNAPSHOTS_AT_ONCE,
+};
+use crate::membership::catalog::GroupId;
+use crate::types::{
+    AppendAnswer, AppendRequest, RpcError, Snapshot, SnapshotResponse, StreamingError,
+    TransferRequest, TransferResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
+};
+use bytes::Bytes;
+use futures::Stream;
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::{ReplicationClosed, Unreachable};
+use openraft::network::{
+    Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
+};
+use openraft::{BasicNode, OptionalSend, RaftNetworkFactory};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
+use tonic::{Code, Status};
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_raft::peer::client";
+
+/// The index up to which the log will be purged even if a peer lacks those entries. Sessions with such peers end;
+/// openraft then purges and sends them a snapshot.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ForcedPurge {
+    below: Arc<AtomicU64>,
+}
+
+impl ForcedPurge {
+    /// Ends sessions with peers that have not stored everything up to `index`; 0 ends none.
+    pub(crate) fn set(&self, index: u64) {
+        self.below.store(index, Ordering::Relaxed);
+    }
+
+    pub(crate) fn overtakes(&self, stored: u64) -> bool {
+        stored < self.below.load(Ordering::Relaxed)
+    }
+}
+
+/// Creates one group's clients for its peers.
+pub(crate) struct PeerFactory {
+    links: Links,
+    group: GroupId,
+    answer_within: Duration,
+    forced_purge: ForcedPurge,
+}
+
+impl PeerFactory {
+    /// `answer_within` limits how long a peer may leave an append unanswered.
+    pub(crate) fn new(
+        links: Links,
+        group: GroupId,
+        answer_within: Duration,
+        forced_purge: ForcedPurge,
+    ) -> Self {
+        Self {
+            links,
+            group,
+            answer_within,
+            forced_purge,
+        }
+    }
+
+    fn client(&self, target: u64, forced_purge: ForcedPurge) -> PeerClient {
+        let peer = NodeId(target);
+        PeerClient::new(
+            &self.links,
+            self.group,
+            peer,
+            self.answer_within,
+            forced_purge,
+        )
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for PeerFactory {
+    type Network = PeerClient;
+
+    async fn new_client(&mut self, target: u64, _node: &BasicNode) -> PeerClient {
+        self.client(target, self.forced_purge.clone())
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, _node: &BasicNode) -> PeerClient {
+        // Heartbeats continue for a peer whose replication has ended.
+        self.client(target, ForcedPurge::default())
+    }
+}
+
+/// One group's client for one peer.
+pub(crate) struct PeerClient {
+    /// Asked at each call, since the address may change.
+    links: Links,
+    to: NodeId,
+    group: GroupId,
+    answer_within: Duration,
+    forced_purge: ForcedPurge,
+    /// Why a snapshot was last not sent.
+    snapshot_failure: Option<Code>,
+    /// Taken before openraft reads the snapshot again.
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+/// Wraps a failed call in an error after which openraft backs off.
+pub(crate) fn unreachable(status: &Status) -> RpcError {
+    RpcError::Unreachable(Unreachable::new(status))
+}
+
+/// Runs a call with a timeout.
+pub(crate) async fn within<T>(
+    deadline: Duration,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    match tokio::time::timeout(deadline, call).await {
+        Ok(result) => result,
+        Err(_) => Err(Status::deadline_exceeded("no answer from the peer in time")),
+    }
+}
+
+impl PeerClient {
+    fn new(
+        links: &Links,
+        group: GroupId,
+        to: NodeId,
+        answer_within: Duration,
+        forced_purge: ForcedPurge,
+    ) -> Self {
+        Self {
+            links: links.clone(),
+            to,
+            group,
+            answer_within,
+            forced_purge,
+            snapshot_failure: None,
+            permit: None,
+        }
+    }
+
+    async fn send_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: Snapshot,
+    ) -> Result<SnapshotResponse, Status> {
+        // A peer that has lost its directory must get no state. Its answer would be refused too late: with a second
+        // such peer it could go on from the snapshot.
+        let link = self.contact().await?;
+        let throttle = self.links.throttle(self.group, self.to);
+        let bytes = snapshot.snapshot.len() * PEER_SNAPSHOTS_AT_ONCE;
+        let slower = throttle
+            .as_ref()
+            .map_or(Duration::ZERO, |throttle| throttle.time_for(bytes));
+        let chunks = snapshot::chunks(&link, self.group.number(), vote, snapshot)?;
+        let chunks = throttled(chunks, throttle, |chunk| chunk.body.len());
+        let mut client = link.client();
+        let answer = within(PEER_SNAPSHOT_WITHIN + slower, client.snapshot(chunks))
+            .await?
+            .into_inner();
+        link.sender.check_answer(&answer, link.to)?;
+        body::decode(answer.version, &answer.body)
+    }
+
+    /// Logs why a snapshot was not sent, which openraft does not. It tries again with the same client, and the same
+    /// reason is not logged twice.
+    fn snapshot_failed(&mut self, status: &Status) {
+        if self.snapshot_failure.replace(status.code()) != Some(status.code()) {
+            tracing::warn!(
+                target: LOG,
+                shard = self.group.shard(),
+                peer = self.to.0,
+                why = status.message(),
+                "a snapshot could not be sent; tried again when the peer answers"
+            );
+        }
+    }
+
+    /// Waits until the peer answers and accepts this node. openraft tries a failed snapshot again at once, and for each
+    /// try reads all of it while the shard stands still.
+    async fn until_it_answers(&self) {
+        loop {
+            tokio::time::sleep(PEER_RETRY_AFTER).await;
+            if self.contact().await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    /// Succeeds if each side accepts the other's directory.
+    async fn contact(&self) -> Result<Link, Status> {
+        let link = self.links.to(self.to)?;
+        link.takes_lead(CONTACT_WITHIN).await?;
+        Ok(link)
+    }
+
+    async fn call<A: DeserializeOwned>(
+        &self,
+        method: Method,
+        request: &impl Serialize,
+        option: RPCOption,
+    ) -> Result<A, RpcError> {
+        let link = self
+            .links
+            .to(self.to)
+            .map_err(|status| unreachable(&status))?;
+        let answer = link
+            .call(method, self.group, request, option.soft_ttl())
+            .await;
+        answer.map_err(|status| unreachable(&status))
+    }
+}
+
+impl NetStreamAppend<TypeConfig> for PeerClient {
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendAnswer, RpcError>>, RpcError>>
+    where
+        S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
+    {
+        let session = append::Session {
+            group: self.group.number(),
+            // openraft allows less than a heartbeat, which is less than a round trip between regions.
+            open_within: option.soft_ttl().max(PEER_CONNECT_WITHIN),
+            answer_within: self.answer_within,
+            forced_purge: self.forced_purge.clone(),
+        };
+        Box::pin(async move {
+            let link = match self.links.to(self.to) {
+                Ok(link) => link,
+                Err(status) => {
+                    // openraft's retry delay is inside the input, which is not read here.
+                    tokio::time::sleep(PEER_RETRY_AFTER).await;
+                    return Err(unreachable(&status));
+                }
+            };
+            let input = throttled(
+                input,
+                self.links.throttle(self.group, self.to),
+                append::backlog_bytes,
+            );
+            append::run(link, session, input).await
+        })
+    }
+}
+
+impl NetVote<TypeConfig> for PeerClient {
+    async fn vote(
+        &mut self,
+        request: VoteRequest,
+        option: RPCOption,
+    ) -> Result<VoteResponse, RpcError> {
+        self.call(Method::Vote, &request, option).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest,
+        option: RPCOption,
+    ) -> Result<VoteResponse, RpcError> {
+        self.call(Method::PreVote, &request, option).await
+    }
+}
+
+impl NetTransferLeader<TypeConfig> for PeerClient {
+    async fn transfer_leader(
+        &mut self,
+        order: TransferRequest,
+        option: RPCOption,
+    ) -> Result<TransferResponse, RpcError> {
+        self.call(Method::TransferLeader, &order, option).await
+    }
+}
+
+impl NetSnapshot<TypeConfig> for PeerClient {
+    type SnapshotData = Bytes;
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse, StreamingError> {
+        let sending = async {
+            let free = || self.links.snapshots().try_acquire_owned().ok();
+            let sent = match self.permit.take().or_else(free) {
+                Some(_permit) => {
+                    let sent = self.send_snapshot(vote, snapshot).await;
+                    sent.inspect_err(|status| self.snapshot_failed(status))
+                }
+                None => {
+                    // Frees its memory while it waits.
+                    drop(snapshot);
+                    Err(Status::unavailable("other snapshots are sent first"))
+                }
+            };
+            if sent.is_err() {
+                self.until_it_answers().await;
+                self.permit = self.links.snapshots().acquire_owned().await.ok();
+            }
+            sent
+        };
+        tokio::select! {
+            sent = sending => sent.map_err(|status: Status| {
+                StreamingError::Unreachable(Unreachable::new(&status))
+            }),
+            closed = cancel => Err(StreamingError::Closed(closed)),
+        }
+    }
+}
+
+impl NetBackoff<TypeConfig> for PeerClient {
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(PEER_RETRY_AFTER)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::catalog::CatalogCopy;
+    use crate::transport::PeerIdentity;
+    use crate::types::SnapshotMeta;
+    use crate::{Host, Identity};
+    use futures::poll;
+    use std::future::pending;
+    use std::sync::atomic::AtomicUsize;
+    use tracing::span::{Attributes, Id, Record};
+    use tracing::{Event, Metadata, Subscriber};
+
+    /// Counts log lines.
+    struct Lines(Arc<AtomicUsize>);
+
+    impl Subscriber for Lines {
+        fn enabled(&self, _: &Metadata<'_>) -> bool {
+            true
+        }
+        fn new_span(&self, _: &Attributes<'_>) -> Id {
+            Id::from_u64(1)
+        }
+        fn record(&self, _: &Id, _: &Record<'_>) {}
+        fn record_follows_from(&self, _: &Id, _: &Id) {}
+        fn event(&self, _: &Event<'_>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+        fn enter(&self, _: &Id) {}
+        fn exit(&self, _: &Id) {}
+    }
+
+    fn links() -> Links {
+        let identity = Identity {
+            cluster_id: String::new(),
+            node: NodeId(1),
+            shards: 1,
+        };
+        let catalog = CatalogCopy::new(Host::real(), "".into(), identity, None);
+        let links = Links::new(PeerIdentity::seam(), catalog, Host::real().connector);
+        links.set(NodeId(2), "127.0.0.1:1");
+        links
+    }
+
+    fn client(links: &Links, peer: u64) -> PeerClient {
+        let purge = ForcedPurge::default();
+        PeerClient::new(
+            links,
+            GroupId::from_number(1),
+            NodeId(peer),
+            CONTACT_WITHIN,
+            purge,
+        )
+    }
+
+    async fn send(client: &mut PeerClient, state: Bytes) -> Result<(), StreamingError> {
+        let snapshot = Snapshot {
+            meta: SnapshotMeta::default(),
+            snapshot: state,
+        };
+        let option = RPCOption::new(PEER_SNAPSHOT_WITHIN);
+        let sending = client.full_snapshot(Vote::new_committed(1, 1), snapshot, pending(), option);
+        sending.await.map(drop)
+    }
+
+    #[tokio::test]
+    async fn the_reason_for_a_failed_snapshot_is_logged_once() {
+        let lines = Arc::new(AtomicUsize::new(0));
+        let _scope = tracing::subscriber::set_default(Lines(Arc::clone(&lines)));
+        // It has no address, so sending fails at once.
+        let mut client = client(&links(), 3);
+        for _attempt in 0..3 {
+            let sending = Box::pin(send(&mut client, Bytes::new()));
+            assert!(poll!(sending).is_pending(), "it waits for the peer");
+            assert_eq!(lines.load(Ordering::Relaxed), 1);
+        }
+    }
+
+    #[tokio::test]
+    async fn snapshots_that_wait_for_others_take_no_memory() {
+        let links = links();
+        let mut under_way = Vec::new();
+        for number in 1..=PEER_SNAPSHOTS_AT_ONCE + 2 {
+            let state = Bytes::from(vec![1; 9]);
+            let (mut client, sent) = (client(&links, 2), state.clone());
+            let mut sending = Box::pin(async move { send(&mut client, sent).await });
+            assert!(poll!(&mut sending).is_pending());
+            assert_eq!(state.is_unique(), number > PEER_SNAPSHOTS_AT_ONCE);
+            under_way.push(sending);
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! The connection to one peer, and single calls on it.
+
+use super::body;
+use super::client::within;
+use super::envelope::{OTHER_NODE, PeerIdentity};
+use crate::NodeId;
+use crate::limits::{
+    PEER_CONNECT_WITHIN, PEER_CONNECTION_WINDOW_BYTES, PEER_KEEP_ALIVE_EVERY,
+    PEER_KEEP_ALIVE_WITHIN, PEER_MESSAGE_BYTES, PEER_STREAM_WINDOW_BYTES,
+};
+use crate::membership::catalog::GroupId;
+use crate::membership::fencing::known_peers::LOST;
+use crate::membership::peer_view::Miss;
+use serde::{Serialize, de::DeserializeOwned};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Status};
+use weir_admission::{Rules, ShardId};
+use weir_proto::peer::v1::Envelope;
+use weir_proto::peer::v1::peer_service_client::PeerServiceClient;
+
+/// Initial buffer size for small messages.
+const SMALL_BYTES: usize = 64;
+
+/// The group in whose name a node is asked about itself: one that every version has.
+const ANY_GROUP: GroupId = GroupId::Shard(ShardId(0));
+
+/// The calls of `peer.proto` that have one request and one answer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Method {
+    Vote,
+    PreVote,
+    TakesLead,
+    NewestRules,
+    TransferLeader,
+    Greet,
+    Fetch,
+    Catalog,
+}
+
+/// One peer's connection. It is re-established by the next request after a failure.
+#[derive(Clone)]
+pub(crate) struct Link {
+    pub(crate) to: NodeId,
+    pub(crate) address: Arc<str>,
+    pub(crate) sender: Arc<PeerIdentity>,
+    channel: Channel,
+    pub(crate) created_at: Instant,
+    peer: Arc<Peer>,
+}
+
+/// What outlives a connection to a peer, and its address.
+#[derive(Default)]
+struct Peer {
+    /// It has said that it knew this node with another directory. Silence does not take that back.
+    knew_other_directory: AtomicBool,
+    /// Notified when it should be greeted out of turn.
+    greet_now: Notify,
+}
+
+impl Link {
+    /// A link to a peer, in place of the `former` one to it.
+    pub(crate) fn new(
+        sender: Arc<PeerIdentity>,
+        to: NodeId,
+        address: &str,
+        channel: Channel,
+        former: Option<&Link>,
+    ) -> Link {
+        Link {
+            to,
+            address: address.into(),
+            sender,
+            channel,
+            created_at: Instant::now(),
+            peer: former.map_or_else(Arc::default, |former| Arc::clone(&former.peer)),
+        }
+    }
+
+    /// Whether the peer would lead: the cheapest call that every version answers.
+    pub(crate) async fn takes_lead(&self, timeout: Duration) -> Result<bool, Status> {
+        self.takes_lead_of(ANY_GROUP, timeout).await
+    }
+
+    /// Whether the peer would lead this group.
+    pub(crate) async fn takes_lead_of(
+        &self,
+        group: GroupId,
+        timeout: Duration,
+    ) -> Result<bool, Status> {
+        self.call(Method::TakesLead, group, &(), timeout).await
+    }
+
+    /// The number of the newest rules that the peer allows without a catalog.
+    pub(crate) async fn newest_rules(&self, timeout: Duration) -> Result<u32, Status> {
+        match self
+            .call(Method::NewestRules, ANY_GROUP, &(), timeout)
+            .await
+        {
+            Err(status) if status.code() == Code::Unimplemented => Ok(Rules::V1.number()),
+            answer => answer,
+        }
+    }
+
+    /// Calls the peer. It succeeds only if each side accepts the other's directory.
+    pub(crate) async fn call<A: DeserializeOwned>(
+        &self,
+        method: Method,
+        group: GroupId,
+        request: &impl Serialize,
+        timeout: Duration,
+    ) -> Result<A, Status> {
+        let answer = self.send(method, group, request, timeout).await;
+        self.heard(&answer);
+        let answer = answer?;
+        self.sender.check_answer(&answer, self.to)?;
+        body::decode(answer.version, &answer.body)
+    }
+
+    /// Calls the peer, and leaves it to the caller to check who answered.
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        group: GroupId,
+        request: &impl Serialize,
+        timeout: Duration,
+    ) -> Result<Envelope, Status> {
+        let body = body::encode(request, SMALL_BYTES)?;
+        let envelope = self.sender.envelope(self.to, group.number(), 0, body);
+        within(timeout, Box::pin(self.exchange(method, envelope))).await
+    }
+
+    async fn exchange(&self, method: Method, envelope: Envelope) -> Result<Envelope, Status> {
+        let mut client = self.client();
+        let answer = match method {
+            Method::Vote => client.vote(envelope).await,
+            Method::PreVote => client.pre_vote(envelope).await,
+            Method::TakesLead => client.takes_lead(envelope).await,
+            Method::NewestRules => client.newest_rules(envelope).await,
+            Method::TransferLeader => client.transfer_leader(envelope).await,
+            Method::Greet => client.greet(envelope).await,
+            Method::Fetch => client.fetch(envelope).await,
+            Method::Catalog => client.catalog(envelope).await,
+        };
+        Ok(answer?.into_inner())
+    }
+
+    /// Notes what any call shows of this node's directory. That cannot wait for the next greeting: votes depend on it.
+    pub(crate) fn heard<T>(&self, answer: &Result<T, Status>) {
+        let knew_other = match answer {
+            Ok(_) => false,
+            Err(status) if self.miss(status) == Miss::Refused => {
+                status.code() == Code::PermissionDenied || status.message().contains(LOST)
+            }
+            Err(_) => return,
+        };
+        self.peer
+            .knew_other_directory
+            .store(knew_other, Ordering::Relaxed);
+    }
+
+    /// What a failed call says about the peer.
+    pub(crate) fn miss(&self, status: &Status) -> Miss {
+        let code = status.code();
+        // This founder was removed. A node that has a catalog may only be ahead of the peer.
+        let was_removed = code == Code::PermissionDenied && self.sender.catalog.borrow().is_none();
+        if code == Code::FailedPrecondition && status.message().starts_with(OTHER_NODE) {
+            Miss::OtherNode
+        } else if was_removed || matches!(code, Code::FailedPrecondition | Code::Unauthenticated) {
+            Miss::Refused
+        } else if matches!(code, Code::Unavailable | Code::Unknown) || is_from_transport(status) {
+            Miss::Silent
+        } else {
+            Miss::Unusable
+        }
+    }
+
+    pub(crate) fn knew_other_directory(&self) -> bool {
+        self.peer.knew_other_directory.load(Ordering::Relaxed)
+    }
+
+    /// Has the peer greeted now, or as soon as the greeting that is under way has ended.
+    pub(crate) fn greet_now(&self) {
+        self.peer.greet_now.notify_one();
+    }
+
+    /// Resolves after [`Link::greet_now`].
+    pub(crate) async fn greeting_due(&self) {
+        self.peer.greet_now.notified().await;
+    }
+
+    pub(crate) fn client(&self) -> PeerServiceClient<Channel> {
+        PeerServiceClient::new(self.channel.clone())
+            .max_decoding_message_size(PEER_MESSAGE_BYTES)
+            .max_encoding_message_size(PEER_MESSAGE_BYTES)
+    }
+}
+
+/// True if nothing answered a call. Such a connection ends by itself, or by its keep-alive pings.
+pub(crate) fn is_from_transport(status: &Status) -> bool {
+    status.code() == Code::DeadlineExceeded || std::error::Error::source(status).is_some()
+}
+
+/// How a peer is dialled.
+pub(crate) fn endpoint(address: &str) -> Result<Endpoint, tonic::transport::Error> {
+    Ok(Endpoint::from_shared(format!("http://{address}"))?
+        .connect_timeout(PEER_CONNECT_WITHIN)
+        .tcp_nodelay(true)
+        .http2_keep_alive_interval(PEER_KEEP_ALIVE_EVERY)
+        .keep_alive_timeout(PEER_KEEP_ALIVE_WITHIN)
+        .keep_alive_while_idle(true)
+        .initial_stream_window_size(PEER_STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(PEER_CONNECTION_WINDOW_BYTES))
+}
