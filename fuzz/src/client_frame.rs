@@ -9,7 +9,7 @@ use crate::wire::{self, Request, SHARDS};
 use prost::Message;
 use weir_admission::{Operation, Principal, Stamp};
 use weir_proto::convert::session::NameCache;
-use weir_proto::convert::{self, Caller, Violations};
+use weir_proto::convert::{self, RequestContext, Violations};
 use weir_proto::error::WireError;
 use weir_proto::frame::{self, Encoded, RequestReader, Requested};
 use weir_proto::limits::{VIOLATION_TEXT_BYTES_MAX, VIOLATIONS_MAX};
@@ -93,9 +93,9 @@ pub fn run(bytes: &[u8]) {
 
 type Answer = Result<Operation, Violations>;
 
-fn with_caller<T>(wakes: bool, read: impl FnOnce(Caller<'_>) -> T) -> T {
+fn with_caller<T>(wakes: bool, read: impl FnOnce(RequestContext<'_>) -> T) -> T {
     let principal = Principal::new("anonymous").expect("a name");
-    read(Caller {
+    read(RequestContext {
         principal: &principal,
         shards: SHARDS,
         wakes,

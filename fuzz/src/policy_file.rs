@@ -8,7 +8,7 @@ use prost::Message;
 use toml::{Table, Value};
 use weir_admission::{Operation, Principal, Stamp};
 use weir_policy::{FileTarget, parse};
-use weir_proto::convert::{self, Caller};
+use weir_proto::convert::{self, RequestContext};
 use weir_proto::stored::{decode_batch, encode_batch};
 use weir_proto::v1;
 
@@ -72,7 +72,7 @@ fn put(name: &str, policy: &v1::Policy) -> v1::Policy {
     };
     let request = v1::PutTargetRequest::decode(&request.encode_to_vec()[..]).expect("a request");
     let principal = Principal::new("file").expect("a name");
-    let caller = Caller {
+    let caller = RequestContext {
         principal: &principal,
         shards: 1,
         wakes: false,

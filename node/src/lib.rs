@@ -1,6 +1,6 @@
 //! A node of Weir: services, batching and configuration around the replicated groups.
 //!
-//! The path of an ask: one of the `doors` decodes it, the `desk` checks it,
+//! The path of an ask: one of the `doors` decodes it, the `handler` checks it,
 //! [`request::batch::Batcher`] batches it with others into a log entry, `weir_raft::Group` replicates the entry,
 //! `weir_admission::State` decides, and the outcome returns the same way.
 //!

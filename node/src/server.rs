@@ -28,7 +28,7 @@ use crate::net::tls::{Port, PresentLayer, Transport};
 use crate::process::full_disk::SpaceCollector;
 use crate::region::branch::Branches;
 use crate::region::home_region;
-use crate::request::Desk;
+use crate::request::Handler;
 use crate::request::shards::Shards;
 use crate::request::wakes::Wakes;
 use crate::telemetry::admin_port::{self, AdminConnections};
@@ -163,11 +163,11 @@ impl Server {
 
         let [cut, closing, closing_peer] = [(); 3].map(|()| CancellationToken::new());
         let branches = Branches::new(&shards, &parts.host, &metrics, &history, &cut);
-        let desk = Arc::new(Desk::new(&shards, &metrics, &wakes, &branches));
+        let handler = Arc::new(Handler::new(&shards, &metrics, &wakes, &branches));
         let routes = client_routes(
             health_service,
             &shards,
-            (&metrics, desk.clone()),
+            (&metrics, handler.clone()),
             &closing,
             parts.host.connector,
             history.clone(),
@@ -188,7 +188,7 @@ impl Server {
         let peer = Incoming::new(peer, peers_max, counters, cut.clone());
         let peer = spawn(serve(
             peer_server(),
-            peer_routes(&shards, desk, &history),
+            peer_routes(&shards, handler, &history),
             (PEER_SERVICES, None),
             peer,
             closing_peer.clone(),
@@ -367,36 +367,36 @@ async fn serve_admin(
 }
 
 /// All services on the peer port.
-fn peer_routes(shards: &Shards, desk: Arc<Desk>, history: &History) -> Routes {
+fn peer_routes(shards: &Shards, handler: Arc<Handler>, history: &History) -> Routes {
     let (groups, shards) = (shards.groups(), shards.clone());
     let raft = groups.peer_service();
     raft.add_service(history.peer_service(groups.clone()))
         .add_service(
-            BranchServiceServer::new(Links { desk, shards })
+            BranchServiceServer::new(Links { handler, shards })
                 .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX),
         )
 }
 
-/// All services on the client port. Those that decide calls record `metrics` and share the `desk`; sessions end when
+/// All services on the client port. Those that decide calls record `metrics` and share the `handler`; sessions end when
 /// the port is `closing`.
 fn client_routes(
     health: HealthServer<impl tonic_health::pb::health_server::Health>,
     shards: &Shards,
-    (metrics, desk): (&Metrics, Arc<Desk>),
+    (metrics, handler): (&Metrics, Arc<Handler>),
     closing: &CancellationToken,
     connector: Connector,
     history: History,
 ) -> Routes {
     let groups = shards.groups().clone();
     let sessions = Sessions::new(
-        desk.clone(),
+        handler.clone(),
         shards.access().clone(),
         groups,
         metrics.clone(),
         closing.clone(),
     );
-    let cluster = ClusterApi::new(shards.clone(), connector).with_branches(desk.branches());
-    let admission = AdmissionServiceServer::new(Unary(desk))
+    let cluster = ClusterApi::new(shards.clone(), connector).with_branches(handler.branches());
+    let admission = AdmissionServiceServer::new(Unary(handler))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let sessions = SessionServiceServer::new(sessions).max_decoding_message_size(FRAME_BYTES_MAX);
     let targets = TargetsServiceServer::new(Targets::new(shards.clone()))

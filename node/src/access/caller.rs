@@ -16,7 +16,7 @@ use weir_proto::v1 as wire;
 
 /// A caller whose role was checked. Its targets and tenants are left to check. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Pass {
+pub(crate) struct Caller {
     pub(super) credential: Credential,
     pub(super) name: Principal,
     pub(super) owner: Principal,
@@ -26,14 +26,14 @@ pub(crate) struct Pass {
     pub(super) freshness: Option<Freshness>,
 }
 
-impl Pass {
+impl Caller {
     /// The pass of a call.
     ///
     /// # Errors
     /// `INTERNAL` if its method requires no principal, or is served without the [layer](super::AccessLayer).
-    pub(crate) fn of<T>(request: &Request<T>) -> Result<Pass, WireError> {
-        let pass = request.extensions().get::<Pass>().cloned();
-        pass.ok_or_else(|| internal("the caller was not identified"))
+    pub(crate) fn of<T>(request: &Request<T>) -> Result<Caller, WireError> {
+        let caller = request.extensions().get::<Caller>().cloned();
+        caller.ok_or_else(|| internal("the caller was not identified"))
     }
 
     /// Who calls, for logs and the audit trail.
@@ -81,7 +81,7 @@ impl Pass {
         Ok(())
     }
 
-    /// True if [`Pass::confine`] would neither refuse nor change a request with these names.
+    /// True if [`Caller::confine`] would neither refuse nor change a request with these names.
     pub(crate) fn allows(&self, target: &str, tenant: &str) -> bool {
         self.rights().is_none_or(|rights| {
             let is_own = match &rights.tenants {

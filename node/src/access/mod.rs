@@ -2,7 +2,7 @@
 //!
 //! The `policy` is `stored` in the catalog, so every node decides by its own copy, with or without a quorum. The `layer`
 //! looks up each call in the table of `methods` and has the `verifier` check its `credential`. The service then gets a
-//! `pass`, with which it checks targets and tenants. A session is verified when it opens and when the catalog changes.
+//! `caller`, with which it checks targets and tenants. A session is verified when it opens and when the catalog changes.
 //! A refusal is final only if the node can vouch for the `freshness` of its copy.
 
 mod caller;
@@ -23,7 +23,7 @@ mod view;
 pub use self::rescue::{RESCUE_FILE, RESCUE_PRINCIPAL};
 pub use self::token::{TokenHash, draw_token};
 
-pub(crate) use self::caller::Pass;
+pub(crate) use self::caller::Caller;
 pub(crate) use self::grpc::api::AccessApi;
 pub(crate) use self::grpc::layer::AccessLayer;
 
@@ -101,19 +101,22 @@ impl Access {
     /// The pass of a worker, or its refusal: as of now, and again after every change of the catalog.
     pub(crate) fn follow(
         &self,
-        pass: &Pass,
-    ) -> impl Stream<Item = Result<Pass, WireError>> + use<> {
+        caller: &Caller,
+    ) -> impl Stream<Item = Result<Caller, WireError>> + use<> {
         let mut catalog = self.groups.catalog().watch();
         catalog.mark_changed();
-        let state = (catalog, self.clone(), pass.clone());
+        let state = (catalog, self.clone(), caller.clone());
         stream::unfold(state, |(mut catalog, access, first)| async move {
             catalog.changed().await.ok()?;
             // A refusal is by a newer version than the one that let the worker in, so it needs no confirmation.
             let verified =
                 (access.verifier()).verify(first.credential.clone(), grpc::methods::CLIENT);
             let freshness = first.freshness.clone();
-            let pass = verified.map(|pass| Pass { freshness, ..pass });
-            Some((pass, (catalog, access, first)))
+            let caller = verified.map(|caller| Caller {
+                freshness,
+                ..caller
+            });
+            Some((caller, (catalog, access, first)))
         })
     }
 

@@ -146,7 +146,7 @@ fn each_credential_reaches_the_methods_of_its_role() {
 
 #[test]
 fn names_match_whole_or_by_prefix_in_any_spelling() {
-    let pass = Verifier::new(sample())
+    let caller = Verifier::new(sample())
         .verify(bearer("fleet"), CLIENT)
         .unwrap();
     for (target, tenant, allowed) in [
@@ -166,7 +166,7 @@ fn names_match_whole_or_by_prefix_in_any_spelling() {
             tenant: tenant.into(),
             ..wire::AdmitRequest::default()
         };
-        let refusal = pass.confine(&mut ask).err();
+        let refusal = caller.confine(&mut ask).err();
         assert_eq!(refusal.is_none(), allowed, "{target} {tenant}");
         assert!(refusal.is_none_or(|error| error.message.len() < 200));
     }

@@ -1,6 +1,6 @@
 //! Decides who a caller is, and whether it may call a method.
 
-use super::caller::Pass;
+use super::caller::Caller;
 use super::credential::Credential;
 use super::grpc::methods::Need;
 use super::policy::{Account, Policy};
@@ -56,7 +56,7 @@ impl Verifier {
         self.policy.principals.get_key_value(name?)
     }
 
-    /// True if the call goes ahead without a [`Pass`].
+    /// True if the call goes ahead without a [`Caller`].
     pub(super) fn exempts(&self, credential: &Credential, need: Need) -> bool {
         let is_node = || match credential.connection {
             Presented::Node(_) => true,
@@ -75,7 +75,7 @@ impl Verifier {
     ///
     /// # Errors
     /// `UNAUTHENTICATED` or `FORBIDDEN`. They tell callers nothing but what they presented and their own name.
-    pub(super) fn verify(&self, credential: Credential, need: Need) -> Result<Pass, WireError> {
+    pub(super) fn verify(&self, credential: Credential, need: Need) -> Result<Caller, WireError> {
         let known = self.identify(&credential);
         let is_self = credential.connection == Presented::Node(credential.at);
         if !self.policy.enabled || (need == Need::AdminOrSelf && is_self) {
@@ -87,7 +87,7 @@ impl Verifier {
                 // TLS lets these in for the sake of tokens only.
                 (None, Presented::Anonymous) => return Err(credential.unknown()),
             };
-            return Ok(Pass {
+            return Ok(Caller {
                 name,
                 owner,
                 account: None,
@@ -103,7 +103,7 @@ impl Verifier {
             };
             return Err(WireError::new(Reason::Forbidden, message));
         }
-        Ok(Pass {
+        Ok(Caller {
             name: name.clone(),
             owner: name.clone(),
             account: Some(account.clone()),

@@ -1,6 +1,6 @@
 //! What the metadata of a gRPC call says: who calls, and how long they wait.
 
-use crate::access::Pass;
+use crate::access::Caller;
 use crate::request::error::malformed;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -12,7 +12,7 @@ use weir_proto::region::REGION_HEADER;
 
 /// Whose credential made a call; `anonymous` if it has none.
 pub(crate) fn principal_of<T>(request: &Request<T>) -> Result<Principal, Status> {
-    Ok(Pass::of(request)?.name().clone())
+    Ok(Caller::of(request)?.name().clone())
 }
 
 /// The region that the caller names.

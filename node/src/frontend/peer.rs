@@ -3,7 +3,7 @@
 use crate::limits::LINK_REQUESTS_MAX;
 use crate::region::branch::message::{Checked, write_answer};
 use crate::region::branch::{Branches, old_loans};
-use crate::request::Desk;
+use crate::request::Handler;
 use crate::request::shards::Shards;
 use crate::request::wakes::Waker;
 use futures::stream::{BoxStream, FuturesUnordered};
@@ -23,7 +23,7 @@ use weir_proto::v1::Wake;
 
 /// Serves `BranchService`.
 pub(crate) struct Links {
-    pub(crate) desk: Arc<Desk>,
+    pub(crate) handler: Arc<Handler>,
     pub(crate) shards: Shards,
 }
 
@@ -44,7 +44,7 @@ impl BranchService for Links {
         let member = self.shards.groups().members().remove(&node);
         let region = member.and_then(|it| RegionName::new(&it.region).ok());
         let (outbox, responses) = mpsc::channel(LINK_REQUESTS_MAX);
-        let served = serve(self.desk.clone(), region, requests, outbox);
+        let served = serve(self.handler.clone(), region, requests, outbox);
         let mut catalog = self.shards.groups().catalog().watch();
         tokio::spawn(async move {
             let removed = catalog.wait_for(|it| {
@@ -77,7 +77,7 @@ impl BranchService for Links {
             ));
         }
         let answer = Some(write_answer(
-            self.desk.branches().serve(request, None, None).await,
+            self.handler.branches().serve(request, None, None).await,
         ));
         Ok(Response::new(SettleResponse { answer }))
     }
@@ -95,12 +95,12 @@ impl BranchService for Links {
 
 /// Serves one link until it ends, or sends what this node does not know.
 async fn serve(
-    desk: Arc<Desk>,
+    handler: Arc<Handler>,
     region: Option<RegionName>,
     mut requests: Streaming<LinkRequest>,
     outbox: mpsc::Sender<LinkResponse>,
 ) {
-    let waiters = desk.waiters(Arc::new(outbox.clone()));
+    let waiters = handler.waiters(Arc::new(outbox.clone()));
     let mut in_flight = FuturesUnordered::new();
     loop {
         tokio::select! {
@@ -116,9 +116,9 @@ async fn serve(
                 };
                 let reply = match request {
                     link_request::Request::Operation(operation) => {
-                        desk.decide_for_branch(&operation, region.as_ref(), &waiters).boxed()
+                        handler.decide_for_branch(&operation, region.as_ref(), &waiters).boxed()
                     }
-                    link_request::Request::PositionOf(shard) => desk.position(ShardId(shard)).boxed(),
+                    link_request::Request::PositionOf(shard) => handler.position(ShardId(shard)).boxed(),
                     link_request::Request::Sender(_) => return,
                 };
                 in_flight.push(reply.map(move |reply| {

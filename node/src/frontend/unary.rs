@@ -1,8 +1,8 @@
 //! The door for unary gRPC calls: ask, release, cancel, extend, report.
 
-use crate::access::Pass;
+use crate::access::Caller;
 use crate::frontend::metadata::{deadline_of, region_of};
-use crate::request::{self, Desk};
+use crate::request::{self, Handler};
 use crate::telemetry::spans;
 use crate::telemetry::traceparent::TraceParent;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use weir_proto::v1 as wire;
 use weir_proto::v1::admission_service_server::AdmissionService;
 
 /// Serves `AdmissionService`.
-pub(crate) struct Unary(pub(crate) Arc<Desk>);
+pub(crate) struct Unary(pub(crate) Arc<Handler>);
 
 type Reply<T> = Result<Response<T>, Status>;
 
@@ -23,12 +23,12 @@ impl Unary {
         request: Request<R>,
     ) -> Reply<R::Response> {
         let span = spans::call(rpc, TraceParent::of(request.metadata()));
-        let pass = Pass::of(&request)?;
+        let caller = Caller::of(&request)?;
         let region = region_of(request.metadata())?;
         let deadline = deadline_of(request.metadata());
         let response = self
             .0
-            .perform(&pass, region.as_ref(), request.into_inner(), deadline);
+            .perform(&caller, region.as_ref(), request.into_inner(), deadline);
         Ok(Response::new(response.instrument(span).await?))
     }
 }

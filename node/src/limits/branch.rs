@@ -15,9 +15,9 @@ pub const BRANCH_VISITS_MAX: usize = 32 * 1024;
 /// Unanswered requests of one target on their way home: half of a shard's queue.
 pub const LINK_REQUESTS_MAX: usize = super::QUEUE_OPERATIONS_MAX / 2;
 /// Releases and cancels of one target that wait for home to come back. A call beyond them keeps its estimated charge.
-pub const ERRANDS_MAX: usize = LINK_REQUESTS_MAX;
+pub const BRANCH_RETRIES_MAX: usize = LINK_REQUESTS_MAX;
 /// How long they wait: by then most grants have expired.
-pub const ERRAND_AGE_MAX: Duration = Duration::from_micros(UNRELEASED_MEMORY_MIN);
+pub const BRANCH_RETRY_AGE_MAX: Duration = Duration::from_micros(UNRELEASED_MEMORY_MIN);
 /// Unreleased grants from home that a branch remembers per target. Older ones do not add to what it may use alone.
 pub const PASSED_GRANTS_MAX: usize = 16 * 1024;
 /// The longest that a worker waits at a branch for another node: a new connection and a commit around the world.
@@ -33,9 +33,9 @@ pub const ROUND_TRIP_FIRST: Duration = Duration::from_millis(250);
 /// What the way between worker and branch adds to a reply window.
 pub const WINDOW_IN_REGION: Duration = Duration::from_millis(10);
 /// How often a branch looks for due renewals, reports and expired debts.
-pub const OFFICE_TICK: Duration = Duration::from_millis(100);
+pub const BRANCH_TASK_TICK: Duration = Duration::from_millis(100);
 /// How long a target without a loan keeps its link after the last request. Short, since unknown targets take up room too.
-pub const OFFICE_LINGER: Duration = Duration::from_secs(10);
+pub const BRANCH_TASK_LINGER: Duration = Duration::from_secs(10);
 /// How often a branch looks through all waiting calls for those whose sessions have ended.
 pub const SLEEPERS_SWEEP: Duration = Duration::from_secs(1);
 /// How long a leaving node waits for the releases of the calls that it started: most calls, and short for an operator.
@@ -55,5 +55,5 @@ const _: () = assert!(
         < weir_raft::limits::LEAVE_WITHIN.as_secs()
 );
 const _: () = assert!(BRANCH_TARGETS_MAX < PEER_STREAMS as usize);
-const _: () = assert!(4 * OFFICE_TICK.as_micros() < RENEW_EVERY as u128);
-const _: () = assert!(CUT_OFF_AFTER.as_micros() < OFFICE_LINGER.as_micros());
+const _: () = assert!(4 * BRANCH_TASK_TICK.as_micros() < RENEW_EVERY as u128);
+const _: () = assert!(CUT_OFF_AFTER.as_micros() < BRANCH_TASK_LINGER.as_micros());

@@ -1,24 +1,24 @@
 //! Turns requests into operations, with every check that needs no decision.
 
-use super::Desk;
+use super::Handler;
 use super::error::internal;
-use super::normalize::respell;
+use super::normalize::normalize;
 use super::priority;
-use crate::access::Pass;
+use crate::access::Caller;
 use crate::request::shards::Shards;
 use crate::request::wakes::ask_name;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tonic::Status;
 use weir_admission::{AskName, DimensionName, Operation, ShardId};
 use weir_proto::convert::session::{NameCache, read_operation};
-use weir_proto::convert::{self, Caller};
+use weir_proto::convert::{self, RequestContext};
 use weir_proto::error::WireError;
 use weir_proto::frame::{self, Encoded, RequestReader, Requested, unparsable};
 use weir_proto::v1 as wire;
 use weir_proto::v1::session_operation::Operation as AnyRequest;
 
 /// What the desk needs to know of an operation, beyond what returns from the log.
-pub(super) enum Note {
+pub(super) enum Metadata {
     Nothing,
     /// An ask whose caller wants to be woken. If that caller leaves early, the ask never returns.
     Wake(Box<AskName>),
@@ -27,23 +27,23 @@ pub(super) enum Note {
 }
 
 /// Valid operations of one shard, for one log entry.
-pub(crate) struct Order {
+pub(crate) struct Submission {
     pub(super) shard: ShardId,
     pub(super) operations: Vec<Operation>,
     /// One for each operation.
-    pub(super) notes: Vec<Note>,
+    pub(super) notes: Vec<Metadata>,
 }
 
-impl Order {
-    pub(super) fn with_capacity(shard: ShardId, operations: usize) -> Order {
-        Order {
+impl Submission {
+    pub(super) fn with_capacity(shard: ShardId, operations: usize) -> Submission {
+        Submission {
             shard,
             operations: Vec::with_capacity(operations),
             notes: Vec::with_capacity(operations),
         }
     }
 
-    pub(super) fn push(&mut self, operation: Operation, note: Note) {
+    pub(super) fn push(&mut self, operation: Operation, note: Metadata) {
         self.operations.push(operation);
         self.notes.push(note);
     }
@@ -52,30 +52,30 @@ impl Order {
 /// Checks requests of one caller that arrive together.
 pub(crate) struct Checker<'a> {
     shards: &'a Shards,
-    pass: &'a Pass,
-    caller: Caller<'a>,
+    caller: &'a Caller,
+    context: RequestContext<'a>,
     names: &'a Mutex<NameCache>,
 }
 
 impl<'a> Checker<'a> {
-    pub(super) fn new(desk: &'a Desk, pass: &'a Pass) -> Self {
-        let shards = &desk.shards;
-        let caller = Caller {
-            principal: pass.owner(),
+    pub(super) fn new(handler: &'a Handler, caller: &'a Caller) -> Self {
+        let shards = &handler.shards;
+        let context = RequestContext {
+            principal: caller.owner(),
             shards: shards.identity().shards,
             wakes: false,
         };
         Checker {
             shards,
-            pass,
             caller,
-            names: &desk.names,
+            context,
+            names: &handler.names,
         }
     }
 
     /// Allows asks that want to be woken.
     pub(super) fn with_wakes(mut self) -> Self {
-        self.caller.wakes = true;
+        self.context.wakes = true;
         self
     }
 
@@ -86,8 +86,8 @@ impl<'a> Checker<'a> {
     ) -> Result<Option<frame::Request>, Status> {
         let mut reader = RequestReader {
             names: &mut self.names(),
-            caller: self.caller,
-            allows: &|target, tenant| self.pass.allows(target, tenant),
+            context: self.context,
+            allows: &|target, tenant| self.caller.allows(target, tenant),
         };
         reader.read(message).map_err(unparsable)
     }
@@ -96,7 +96,7 @@ impl<'a> Checker<'a> {
     pub(super) fn requested(
         &self,
         requested: Requested,
-    ) -> Result<(ShardId, Operation, Note), WireError> {
+    ) -> Result<(ShardId, Operation, Metadata), WireError> {
         match requested {
             Requested::Checked(ask) => self.place(Operation::Admit(ask), None),
             Requested::Unchecked(request) => self.operation(request.map(|it| *it)),
@@ -107,17 +107,17 @@ impl<'a> Checker<'a> {
     pub(super) fn operation(
         &self,
         mut request: Option<AnyRequest>,
-    ) -> Result<(ShardId, Operation, Note), WireError> {
+    ) -> Result<(ShardId, Operation, Metadata), WireError> {
         if let Some(request) = &mut request {
-            self.pass.confine(request)?;
-            respell(self.shards, request)?;
+            self.caller.confine(request)?;
+            normalize(self.shards, request)?;
             priority::fill_in_request(self.shards, request)?;
         }
         let dimension = match &request {
             Some(AnyRequest::Release(release)) => convert::release::throttled_dimension(release),
             Some(_) | None => None,
         };
-        let operation = read_operation(&mut self.names(), request, self.caller)?;
+        let operation = read_operation(&mut self.names(), request, self.context)?;
         self.place(operation, dimension)
     }
 
@@ -130,22 +130,22 @@ impl<'a> Checker<'a> {
         &self,
         mut operation: Operation,
         throttled: Option<DimensionName>,
-    ) -> Result<(ShardId, Operation, Note), WireError> {
+    ) -> Result<(ShardId, Operation, Metadata), WireError> {
         // A caller may spell out the name that stands for no priority.
         priority::resolve(self.shards, &mut operation)?;
         let note = match (&operation, throttled) {
-            (Operation::Admit(ask), _) if ask.wake => Note::Wake(Box::new(ask_name(ask))),
-            (_, dimension) => dimension.map_or(Note::Nothing, Note::Throttled),
+            (Operation::Admit(ask), _) if ask.wake => Metadata::Wake(Box::new(ask_name(ask))),
+            (_, dimension) => dimension.map_or(Metadata::Nothing, Metadata::Throttled),
         };
         let target = operation.target().ok_or_else(|| internal("no target"))?;
         Ok((self.shards.shard_of(target), operation, note))
     }
 
     /// Checks a report of several calls, which is valid only as a whole.
-    pub(super) fn report(&self, mut request: wire::ReportRequest) -> Result<Order, WireError> {
+    pub(super) fn report(&self, mut request: wire::ReportRequest) -> Result<Submission, WireError> {
         for call in &mut request.calls {
-            self.pass.confine(call)?;
-            respell(self.shards, call)?;
+            self.caller.confine(call)?;
+            normalize(self.shards, call)?;
             priority::fill_in(
                 self.shards,
                 &call.target,
@@ -153,12 +153,13 @@ impl<'a> Checker<'a> {
                 priority::lowest,
             )?;
         }
-        let calls = convert::report::read(request, self.caller)?;
+        let calls = convert::report::read(request, self.context)?;
         let first = calls.first().ok_or_else(|| internal("no call"))?;
-        let mut order = Order::with_capacity(self.shards.shard_of(&first.target), calls.len());
+        let mut submission =
+            Submission::with_capacity(self.shards.shard_of(&first.target), calls.len());
         for call in calls {
-            order.push(Operation::Report(Box::new(call)), Note::Nothing);
+            submission.push(Operation::Report(Box::new(call)), Metadata::Nothing);
         }
-        Ok(order)
+        Ok(submission)
     }
 }

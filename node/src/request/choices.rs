@@ -3,7 +3,7 @@
 use super::error::malformed;
 use super::normalize::peek;
 use super::priority::{UNNAMED, only};
-use crate::access::Pass;
+use crate::access::Caller;
 use crate::limits::{RETRY_HINT_MIN, TARGETS_NAMED_MAX, TARGETS_SEARCHED_MAX};
 use crate::request::shards::Shards;
 use crate::text::plural::quoted;
@@ -47,7 +47,7 @@ fn with_policy(ask: &Admit, policy: &Policy, error: WireError) -> WireError {
 
 /// Names some targets that the caller may use, if its request was refused for an unknown one. Those of the same pool come
 /// first. A node knows only the shards of which it has a replica.
-pub(crate) fn list_targets(shards: &Shards, pass: &Pass, error: WireError) -> WireError {
+pub(crate) fn list_targets(shards: &Shards, caller: &Caller, error: WireError) -> WireError {
     let resource = error.resource.as_deref();
     let wanted = resource
         .filter(|_| error.reason == Reason::TargetUnknown)
@@ -56,7 +56,7 @@ pub(crate) fn list_targets(shards: &Shards, pass: &Pass, error: WireError) -> Wi
         return error;
     };
     let mut names = some_targets(shards, &wanted);
-    names.retain(|it| pass.sees(it.as_str()));
+    names.retain(|it| caller.sees(it.as_str()));
     names.sort_by_key(|it| pool_of(it) != pool_of(&wanted));
     let named = quoted(names.iter().take(TARGETS_NAMED_MAX).map(TargetName::as_str));
     let known = match names.len() {

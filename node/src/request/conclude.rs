@@ -1,9 +1,9 @@
 //! What follows from outcomes: metrics, who waits to be woken, and the answers.
 
-use super::check::Note;
+use super::check::Metadata;
 use super::choices::list_in_policy;
 use super::error::internal;
-use super::{Desk, Receipt};
+use super::{Handler, Pending};
 use crate::request::batch::Decided;
 use crate::request::wakes::{Line, TicketRef, Waiters, ask_name};
 use weir_admission::{
@@ -16,18 +16,18 @@ use weir_proto::v1::session_answer::Answer;
 /// The answer to one operation.
 pub(crate) type Answered = Result<Answer, WireError>;
 
-impl Desk {
+impl Handler {
     /// Records the outcomes of an order and returns its answers, in order. `waiters` are those of its caller, if that can be
     /// woken; `branch` is its region if it is a branch.
     pub(super) fn conclude(
         &self,
-        receipt: Receipt,
+        pending: Pending,
         decided: Decided,
         branch: Option<&RegionName>,
         waiters: Option<&Waiters>,
     ) -> impl Iterator<Item = Answered> + use<'_> {
-        let shard = receipt.shard;
-        self.record(receipt, &decided, branch, waiters);
+        let shard = pending.shard;
+        self.record(pending, &decided, branch, waiters);
         let decided = decided.into_iter();
         decided.map(move |(operation, outcome)| self.answer(&operation, outcome, shard))
     }
@@ -47,19 +47,19 @@ impl Desk {
         })
     }
 
-    /// Like [`Desk::conclude`], but leaves the answers to the caller.
+    /// Like [`Handler::conclude`], but leaves the answers to the caller.
     pub(super) fn record(
         &self,
-        receipt: Receipt,
+        pending: Pending,
         decided: &Decided,
         branch: Option<&RegionName>,
         waiters: Option<&Waiters>,
     ) {
-        self.count(&receipt, decided, branch);
-        self.update_waiters(receipt, decided, waiters);
+        self.count(&pending, decided, branch);
+        self.update_waiters(pending, decided, waiters);
     }
 
-    fn count(&self, receipt: &Receipt, decided: &Decided, branch: Option<&RegionName>) {
+    fn count(&self, pending: &Pending, decided: &Decided, branch: Option<&RegionName>) {
         let decisions = decided.iter().filter_map(|decided| match decided {
             // Clients probe a shard with dry runs: they charge nothing, wait for nothing and are no decisions.
             (Operation::Admit(ask), Outcome::Admit(outcome)) if !ask.dry_run => {
@@ -67,16 +67,16 @@ impl Desk {
             }
             _ => None,
         });
-        self.shards.demand().count(receipt.shard, branch, decided);
-        self.metrics.decided(decisions, receipt.arrived.elapsed());
-        for ((operation, outcome), note) in decided.iter().zip(&receipt.notes) {
+        self.shards.demand().count(pending.shard, branch, decided);
+        self.metrics.decided(decisions, pending.arrived.elapsed());
+        for ((operation, outcome), note) in decided.iter().zip(&pending.notes) {
             if let Operation::Release(release) = operation
                 && let CallOutcome::Throttled { .. } = release.outcome
                 && let Outcome::Release(ReleaseOutcome::Applied) = outcome
             {
                 let named = match note {
-                    Note::Throttled(dimension) => Some(dimension),
-                    Note::Nothing | Note::Wake(_) => None,
+                    Metadata::Throttled(dimension) => Some(dimension),
+                    Metadata::Nothing | Metadata::Wake(_) => None,
                 };
                 let dimensions = || self.shards.dimensions(&release.target);
                 self.metrics.throttled(&release.target, named, dimensions);
@@ -85,8 +85,8 @@ impl Desk {
     }
 
     /// Registers deferred calls to be woken, and removes those that no longer wait.
-    fn update_waiters(&self, receipt: Receipt, decided: &Decided, waiters: Option<&Waiters>) {
-        let Receipt { shard, notes, .. } = receipt;
+    fn update_waiters(&self, pending: Pending, decided: &Decided, waiters: Option<&Waiters>) {
+        let Pending { shard, notes, .. } = pending;
         let had_waiters = self.wakes.has_waiters();
         let mut registered = false;
         for ((operation, outcome), note) in decided.iter().zip(notes) {
@@ -95,7 +95,7 @@ impl Desk {
                 None => self.wakes.decided(ask, outcome),
             };
             match (note, operation, waiters.zip(ticket_of(outcome))) {
-                (Note::Wake(ask), _, Some((waiters, ticket))) => {
+                (Metadata::Wake(ask), _, Some((waiters, ticket))) => {
                     let target = ask.target.clone();
                     let line = Line { shard, target };
                     waiters.wait(TicketRef { line, ticket }, ask);
@@ -103,7 +103,7 @@ impl Desk {
                 }
                 // While nobody waits, no wait can end.
                 _ if !had_waiters && !registered => {}
-                (Note::Wake(ask), _, None) => end(&ask),
+                (Metadata::Wake(ask), _, None) => end(&ask),
                 (_, Operation::Admit(ask), _) if !ask.dry_run => end(&ask_name(ask)),
                 (_, Operation::Cancel(ask), _) => end(ask),
                 _ => {}

@@ -1,6 +1,6 @@
 //! The requests that the desk performs, each with its type of response.
 
-use super::check::{Checker, Order};
+use super::check::{Checker, Submission};
 use super::conclude::Answered;
 use super::error::internal;
 use weir_proto::error::WireError;
@@ -15,7 +15,7 @@ pub(crate) trait Request {
     type Response;
 
     /// Its operations, if all are valid.
-    fn check(self, checker: &Checker<'_>) -> Result<Order, WireError>;
+    fn check(self, checker: &Checker<'_>) -> Result<Submission, WireError>;
 
     /// The response, from one answer for each operation.
     fn respond(answers: impl Iterator<Item = Answered>) -> Result<Self::Response, WireError>;
@@ -26,11 +26,11 @@ macro_rules! one_operation {
         impl Request for wire::$request {
             type Response = wire::$response;
 
-            fn check(self, checker: &Checker<'_>) -> Result<Order, WireError> {
+            fn check(self, checker: &Checker<'_>) -> Result<Submission, WireError> {
                 let (shard, operation, note) = checker.operation(Some(AnyRequest::$kind(self)))?;
-                let mut order = Order::with_capacity(shard, 1);
-                order.push(operation, note);
-                Ok(order)
+                let mut submission = Submission::with_capacity(shard, 1);
+                submission.push(operation, note);
+                Ok(submission)
             }
 
             fn respond(mut answers: impl Iterator<Item = Answered>) -> Result<Self::Response, WireError> {
@@ -53,7 +53,7 @@ one_operation! {
 impl Request for wire::ReportRequest {
     type Response = wire::ReportResponse;
 
-    fn check(self, checker: &Checker<'_>) -> Result<Order, WireError> {
+    fn check(self, checker: &Checker<'_>) -> Result<Submission, WireError> {
         checker.report(self)
     }
 

@@ -1,10 +1,10 @@
 //! Everything between a worker's decoded request and its answer, whichever of the [doors](crate::frontend) it came through.
 //!
 //! 1. [`check`] turns requests into operations, and finds their shard.
-//! 2. [`Desk::submit`] hands them to that shard's batcher, which returns them with their outcomes.
+//! 2. [`Handler::submit`] hands them to that shard's batcher, which returns them with their outcomes.
 //! 3. [`conclude`] counts the outcomes, notes who waits to be woken, and makes the answers.
 //!
-//! [`Desk::perform`] takes one request through these steps, a [`Pipeline`] many at a time. What workers of this node's
+//! [`Handler::perform`] takes one request through these steps, a [`Pipeline`] many at a time. What workers of this node's
 //! region send goes to its branch after the first: see [`regions`].
 
 pub mod batch;
@@ -24,9 +24,9 @@ pub(crate) use self::conclude::{Answered, answer};
 pub(crate) use self::kinds::Request;
 pub(crate) use self::pipeline::Pipeline;
 
-use self::check::{Checker, Note, Order};
+use self::check::{Checker, Metadata, Submission};
 use self::error::wire_error;
-use crate::access::Pass;
+use crate::access::Caller;
 use crate::region::branch::Branches;
 use crate::request::batch::{Accepted, SubmitError};
 use crate::request::shards::Shards;
@@ -41,7 +41,7 @@ use weir_proto::convert::session::NameCache;
 use weir_proto::error::WireError;
 
 /// The desk of one node.
-pub(crate) struct Desk {
+pub(crate) struct Handler {
     shards: Shards,
     metrics: Metrics,
     wakes: Wakes,
@@ -51,22 +51,22 @@ pub(crate) struct Desk {
 }
 
 /// What stays at the desk while an order is decided.
-struct Receipt {
+struct Pending {
     shard: ShardId,
     arrived: Instant,
     /// One for each operation.
-    notes: Vec<Note>,
+    notes: Vec<Metadata>,
 }
 
-impl Desk {
+impl Handler {
     /// Serves `shards` and records `metrics`. Decisions update the waiters in `wakes`.
     pub(crate) fn new(
         shards: &Shards,
         metrics: &Metrics,
         wakes: &Wakes,
         branches: &Arc<Branches>,
-    ) -> Desk {
-        Desk {
+    ) -> Handler {
+        Handler {
             shards: shards.clone(),
             metrics: metrics.clone(),
             wakes: wakes.clone(),
@@ -83,28 +83,30 @@ impl Desk {
     /// The request is invalid or forbidden, its shard cannot decide it here and now, or the rules refuse it. Errors are counted.
     pub(crate) async fn perform<R: Request>(
         &self,
-        pass: &Pass,
+        caller: &Caller,
         region: Option<&RegionName>,
         request: R,
         deadline: Option<Instant>,
     ) -> Result<R::Response, WireError> {
         let performed = async {
             let arrived = Instant::now();
-            let order = request.check(&Checker::new(self, pass))?;
-            if let Some(target) = order.operations.first().and_then(Operation::target) {
-                spans::about(target, order.shard);
+            let submission = request.check(&Checker::new(self, caller))?;
+            if let Some(target) = submission.operations.first().and_then(Operation::target) {
+                spans::about(target, submission.shard);
             }
-            if self.branches.serves(region) || order.operations.iter().any(Branches::must_serve) {
-                return R::respond(self.hand_to_branch(order, deadline).await.into_iter());
+            if self.branches.serves(region)
+                || submission.operations.iter().any(Branches::must_serve)
+            {
+                return R::respond(self.hand_to_branch(submission, deadline).await.into_iter());
             }
-            let (receipt, accepted) = self.submit(order, arrived, deadline)?;
+            let (pending, accepted) = self.submit(submission, arrived, deadline)?;
             let decided = accepted.await.map_err(|error| self.failure(error))?;
             let _answer = spans::answer(&Span::current()).entered();
-            R::respond(self.conclude(receipt, decided, None, None))
+            R::respond(self.conclude(pending, decided, None, None))
         };
         performed
             .await
-            .map_err(|error| choices::list_targets(&self.shards, pass, error))
+            .map_err(|error| choices::list_targets(&self.shards, caller, error))
             .inspect_err(|error| self.count_refusal(error))
     }
 
@@ -112,17 +114,19 @@ impl Desk {
     /// room, even if their caller leaves meanwhile.
     fn submit(
         &self,
-        order: Order,
+        submission: Submission,
         arrived: Instant,
         deadline: Option<Instant>,
-    ) -> Result<(Receipt, Accepted), WireError> {
-        let accepted = self.shards.accept(order.shard, order.operations, deadline);
-        let receipt = Receipt {
-            shard: order.shard,
+    ) -> Result<(Pending, Accepted), WireError> {
+        let accepted = self
+            .shards
+            .accept(submission.shard, submission.operations, deadline);
+        let pending = Pending {
+            shard: submission.shard,
             arrived,
-            notes: order.notes,
+            notes: submission.notes,
         };
-        Ok((receipt, accepted.map_err(|error| self.failure(error))?))
+        Ok((pending, accepted.map_err(|error| self.failure(error))?))
     }
 
     fn failure(&self, error: SubmitError) -> WireError {

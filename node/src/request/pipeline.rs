@@ -4,12 +4,12 @@
 //! no shard waits for another. Operations that free capacity go first and separately, since they have a reserved part of
 //! the queue and must not be dropped together with asks that time out.
 
-use super::check::{Checker, Note, Order};
+use super::check::{Checker, Metadata, Submission};
 use super::choices::list_targets;
 use super::conclude::Answered;
 use super::regions::checked;
-use super::{Desk, Receipt};
-use crate::access::Pass;
+use super::{Handler, Pending};
+use crate::access::Caller;
 use crate::limits::{RETRY_HINT_MIN, SESSION_ASKS_MAX, SESSION_OPERATIONS_MAX};
 use crate::region::branch::Branches;
 use crate::request::batch::{Accepted, frees_capacity};
@@ -33,8 +33,8 @@ use weir_proto::v1::{SessionAnswer, SessionRequest};
 
 /// The unanswered requests and the waiting calls of one caller. If it is dropped, the rules learn that nobody wakes them.
 pub(crate) struct Pipeline {
-    desk: Arc<Desk>,
-    pass: Pass,
+    handler: Arc<Handler>,
+    caller: Caller,
     /// The region that the caller names.
     region: Option<RegionName>,
     waiters: Waiters,
@@ -61,7 +61,7 @@ pub(crate) struct Refusals {
 
 /// An order that is being filled, either with asks or with operations that free capacity.
 struct Part {
-    order: Order,
+    submission: Submission,
     of_asks: bool,
     sequences: Vec<u64>,
     /// The longest timeout of its requests; `None` if one has none. A caller that left earlier undoes what it missed
@@ -71,7 +71,7 @@ struct Part {
 
 /// An order that was submitted.
 struct InFlight {
-    receipt: Receipt,
+    pending: Pending,
     sequences: Vec<u64>,
     asks: usize,
     receive: Span,
@@ -80,18 +80,18 @@ struct InFlight {
 impl Pipeline {
     /// `waker` is told when the turn of a deferred call is near.
     pub(crate) fn new(
-        desk: Arc<Desk>,
-        pass: Pass,
+        handler: Arc<Handler>,
+        caller: Caller,
         region: Option<RegionName>,
         waker: Arc<dyn Waker>,
     ) -> Pipeline {
         Pipeline {
-            waiters: desk.wakes.session(waker.clone()),
+            waiters: handler.wakes.session(waker.clone()),
             waker,
             region,
             at_branch: FuturesUnordered::new(),
-            desk,
-            pass,
+            handler,
+            caller,
             in_flight: BTreeMap::new(),
             decisions: FuturesUnordered::new(),
             operations: 0,
@@ -99,13 +99,13 @@ impl Pipeline {
         }
     }
 
-    pub(crate) fn pass(&self) -> &Pass {
-        &self.pass
+    pub(crate) fn caller(&self) -> &Caller {
+        &self.caller
     }
 
     /// Checks all later requests against this pass.
-    pub(crate) fn set_pass(&mut self, pass: Pass) {
-        self.pass = pass;
+    pub(crate) fn set_caller(&mut self, caller: Caller) {
+        self.caller = caller;
     }
 
     pub(crate) fn waiters(&self) -> &Waiters {
@@ -137,7 +137,7 @@ impl Pipeline {
     }
 
     fn checker(&self) -> Checker<'_> {
-        Checker::new(&self.desk, &self.pass).with_wakes()
+        Checker::new(&self.handler, &self.caller).with_wakes()
     }
 
     /// Submits at most [`FRAME_OPERATIONS_MAX`] requests, received in the span `receive`, without waiting. Their sequence
@@ -154,19 +154,19 @@ impl Pipeline {
             let timeout = part.timeout_us.map(Duration::from_micros);
             let deadline = timeout.and_then(|timeout| arrived.checked_add(timeout));
             let sequences = part.sequences;
-            match self.desk.submit(part.order, arrived, deadline) {
-                Ok((receipt, accepted)) => {
+            match self.handler.submit(part.submission, arrived, deadline) {
+                Ok((pending, accepted)) => {
                     let asks = if part.of_asks { sequences.len() } else { 0 };
                     self.operations += sequences.len();
                     self.asks += asks;
                     let first = sequences.first().copied().unwrap_or_default();
-                    let order = InFlight {
-                        receipt,
+                    let submission = InFlight {
+                        pending,
                         sequences,
                         asks,
                         receive: receive.clone(),
                     };
-                    self.in_flight.insert(first, order);
+                    self.in_flight.insert(first, submission);
                     self.decisions.push(join(ready(first), accepted));
                 }
                 Err(error) => {
@@ -191,28 +191,30 @@ impl Pipeline {
             }
             else => return None,
         };
-        let order = self.in_flight.remove(&first)?;
-        self.operations -= order.sequences.len();
-        self.asks -= order.asks;
-        let _answer = spans::answer(&order.receive).entered();
-        let mut answers = Answers::with_capacity(order.sequences.len());
+        let submission = self.in_flight.remove(&first)?;
+        self.operations -= submission.sequences.len();
+        self.asks -= submission.asks;
+        let _answer = spans::answer(&submission.receive).entered();
+        let mut answers = Answers::with_capacity(submission.sequences.len());
         match decided {
             Ok(decided) => {
-                let shard = order.receipt.shard;
-                self.desk
-                    .record(order.receipt, &decided, None, Some(&self.waiters));
-                for (sequence, (operation, outcome)) in order.sequences.into_iter().zip(decided) {
+                let shard = submission.pending.shard;
+                self.handler
+                    .record(submission.pending, &decided, None, Some(&self.waiters));
+                for (sequence, (operation, outcome)) in
+                    submission.sequences.into_iter().zip(decided)
+                {
                     if let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = &outcome {
                         answers.push_admitted(sequence, admitted, shard);
                     } else {
-                        let answer = self.desk.answer(&operation, outcome, shard);
+                        let answer = self.handler.answer(&operation, outcome, shard);
                         answers.push(&self.numbered(sequence, answer));
                     }
                 }
             }
             Err(error) => {
-                let error = self.desk.failure(error);
-                for sequence in order.sequences {
+                let error = self.handler.failure(error);
+                for sequence in submission.sequences {
                     answers.push(&self.numbered(sequence, Err(error.clone())));
                 }
             }
@@ -224,7 +226,7 @@ impl Pipeline {
     /// the branch are handed over at once.
     fn split(&self, requests: Vec<Numbered>, refusals: &mut Refusals) -> Vec<Part> {
         let checker = self.checker();
-        let is_branch = self.desk.branches.serves(self.region.as_ref());
+        let is_branch = self.handler.branches.serves(self.region.as_ref());
         let mut asks = self.asks;
         let mut parts: Vec<Part> = Vec::new();
         let count = requests.len();
@@ -249,7 +251,7 @@ impl Pipeline {
                 let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
                 let waker = Some(Arc::downgrade(&self.waker));
                 let answer = self
-                    .desk
+                    .handler
                     .branches
                     .serve(checked(operation, note), deadline, waker);
                 self.at_branch.push(join(ready(request.sequence), answer));
@@ -257,21 +259,21 @@ impl Pipeline {
             }
             let of_asks = !frees_capacity(&operation);
             // A linear search suffices: clients send a node only operations for the few shards that it leads.
-            let fits = |part: &&mut Part| part.order.shard == shard && part.of_asks == of_asks;
+            let fits = |part: &&mut Part| part.submission.shard == shard && part.of_asks == of_asks;
             let part = match parts.iter_mut().find(fits) {
                 Some(part) => part,
                 None => {
                     // Most frames have only one part.
                     let room = if parts.is_empty() { count } else { 0 };
                     parts.push_mut(Part {
-                        order: Order::with_capacity(shard, room),
+                        submission: Submission::with_capacity(shard, room),
                         of_asks,
                         sequences: Vec::with_capacity(room),
                         timeout_us: Some(0),
                     })
                 }
             };
-            part.order.push(operation, note);
+            part.submission.push(operation, note);
             part.sequences.push(request.sequence);
             let longest = part.timeout_us.filter(|_| request.timeout_us > 0);
             part.timeout_us = longest.map(|longest| longest.max(request.timeout_us));
@@ -289,8 +291,8 @@ impl Pipeline {
     /// Gives an answer the number of its request, and counts it if it is an error.
     fn numbered(&self, sequence: u64, answer: Answered) -> SessionAnswer {
         let answer = Some(answer.unwrap_or_else(|error| {
-            self.desk.count_refusal(&error);
-            Answer::Error(list_targets(&self.desk.shards, &self.pass, error).to_session())
+            self.handler.count_refusal(&error);
+            Answer::Error(list_targets(&self.handler.shards, &self.caller, error).to_session())
         }));
         SessionAnswer { sequence, answer }
     }
@@ -298,10 +300,10 @@ impl Pipeline {
 
 impl Drop for Pipeline {
     fn drop(&mut self) {
-        for InFlight { receipt, .. } in std::mem::take(&mut self.in_flight).into_values() {
-            for note in receipt.notes {
-                if let Note::Wake(ask) = note {
-                    self.desk.wakes.unreachable(receipt.shard, ask);
+        for InFlight { pending, .. } in std::mem::take(&mut self.in_flight).into_values() {
+            for note in pending.notes {
+                if let Metadata::Wake(ask) = note {
+                    self.handler.wakes.unreachable(pending.shard, ask);
                 }
             }
         }

@@ -1,9 +1,9 @@
 //! The desk's two parts in a fleet of many regions: it hands its own region's requests to the branch, and decides what
 //! branches send home.
 
-use super::check::{Note, Order};
-use super::normalize::respell_checked;
-use super::{Answered, Desk, priority};
+use super::check::{Metadata, Submission};
+use super::normalize::normalize_checked;
+use super::{Answered, Handler, priority};
 use crate::region::branch::Branches;
 use crate::region::branch::message::{Checked, write_answer};
 use crate::request::wakes::{Waiters, Waker, ask_name};
@@ -19,10 +19,10 @@ use weir_proto::peer::v1::link_response::Response;
 /// What a link is told.
 type Reply = Result<Option<Response>, WireError>;
 
-pub(super) fn checked(operation: Operation, note: Note) -> Checked {
+pub(super) fn checked(operation: Operation, note: Metadata) -> Checked {
     let throttled = match note {
-        Note::Throttled(dimension) => Some(dimension),
-        Note::Nothing | Note::Wake(_) => None,
+        Metadata::Throttled(dimension) => Some(dimension),
+        Metadata::Nothing | Metadata::Wake(_) => None,
     };
     Checked {
         operation,
@@ -30,7 +30,7 @@ pub(super) fn checked(operation: Operation, note: Note) -> Checked {
     }
 }
 
-impl Desk {
+impl Handler {
     pub(crate) fn branches(&self) -> &Arc<Branches> {
         &self.branches
     }
@@ -42,10 +42,10 @@ impl Desk {
     /// The branch's answers to an order.
     pub(super) async fn hand_to_branch(
         &self,
-        order: Order,
+        submission: Submission,
         deadline: Option<Instant>,
     ) -> Vec<Answered> {
-        let requests = order.operations.into_iter().zip(order.notes);
+        let requests = submission.operations.into_iter().zip(submission.notes);
         join_all(requests.map(|(it, note)| self.branches.serve(checked(it, note), deadline, None)))
             .await
     }
@@ -58,11 +58,12 @@ impl Desk {
         waiters: &'a Waiters,
     ) -> impl Future<Output = Reply> + use<'a> {
         let submitted = Checked::read(message).and_then(|mut request| {
-            respell_checked(&self.shards, &mut request.operation)?;
+            normalize_checked(&self.shards, &mut request.operation)?;
             priority::resolve(&self.shards, &mut request.operation)?;
-            let mut order = Order::with_capacity(self.shards.shard_of(request.target()?), 1);
+            let mut submission =
+                Submission::with_capacity(self.shards.shard_of(request.target()?), 1);
             // It would take the other operations of its entry with it.
-            let group = self.shards.replica(order.shard);
+            let group = self.shards.replica(submission.shard);
             if group.is_some_and(|it| it.rules() < request.operation.rules_needed()) {
                 return Err(WireError::new(
                     Reason::RulesTooOld,
@@ -70,14 +71,14 @@ impl Desk {
                 ));
             }
             let note = match (&request.operation, request.throttled) {
-                (Operation::Admit(ask), _) if ask.wake => Note::Wake(Box::new(ask_name(ask))),
-                (_, dimension) => dimension.map_or(Note::Nothing, Note::Throttled),
+                (Operation::Admit(ask), _) if ask.wake => Metadata::Wake(Box::new(ask_name(ask))),
+                (_, dimension) => dimension.map_or(Metadata::Nothing, Metadata::Throttled),
             };
-            order.push(request.operation, note);
-            self.submit(order, Instant::now(), None)
+            submission.push(request.operation, note);
+            self.submit(submission, Instant::now(), None)
         });
         async move {
-            let (receipt, accepted) = submitted?;
+            let (pending, accepted) = submitted?;
             let decided = accepted.await.map_err(|error| self.failure(error))?;
             match decided.as_slice() {
                 [(_, Outcome::Renew(outcome))] => {
@@ -89,7 +90,7 @@ impl Desk {
                 ),
                 _ => {
                     let answer = self
-                        .conclude(receipt, decided, region, Some(waiters))
+                        .conclude(pending, decided, region, Some(waiters))
                         .next();
                     Ok(answer.map(write_answer).map(Response::Answer))
                 }

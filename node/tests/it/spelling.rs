@@ -5,7 +5,7 @@ use crate::support::*;
 use weir_admission::{Operation, Principal, TargetName};
 use weir_client::{Call, Client, Mode, Options, Outcome};
 use weir_node::dev::Cluster;
-use weir_proto::convert::{self, Caller};
+use weir_proto::convert::{self, RequestContext};
 use weir_proto::v1 as wire;
 use weir_raft::NodeId;
 
@@ -27,7 +27,7 @@ async fn store_verbatim(cluster: &Cluster, name: &str) {
     };
     let principal = &Principal::new("anonymous").unwrap();
     let shards = cluster.shards(NodeId(1)).unwrap();
-    let caller = Caller {
+    let caller = RequestContext {
         principal,
         shards: shards.identity().shards,
         wakes: false,

@@ -36,7 +36,7 @@ use weir_admission::Principal;
 
 /// Context of a request besides its message.
 #[derive(Clone, Copy, Debug)]
-pub struct Caller<'a> {
+pub struct RequestContext<'a> {
     /// The authenticated principal.
     pub principal: &'a Principal,
     /// Number of shards of the cluster.

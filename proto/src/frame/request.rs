@@ -2,7 +2,7 @@
 
 use super::reader::{Entries, Value, fields, label, once, only, text, units};
 use super::{AskNumbers, Encoded};
-use crate::convert::Caller;
+use crate::convert::RequestContext;
 use crate::convert::call::admit::{AskFields, read_fields};
 use crate::name_cache::NameCache;
 use crate::v1::{self, session_operation::Operation, session_request};
@@ -63,7 +63,7 @@ pub struct RequestReader<'a> {
     /// Names that it may have used before.
     pub names: &'a mut NameCache,
     /// Who sends them.
-    pub caller: Caller<'a>,
+    pub context: RequestContext<'a>,
     /// True if it may name this target and this tenant.
     pub allows: &'a dyn Fn(&str, &str) -> bool,
 }
@@ -165,6 +165,6 @@ impl RequestReader<'_> {
             numbers,
             dry_run,
         };
-        read_fields(Some(self.names), &ask, self.caller).ok()
+        read_fields(Some(self.names), &ask, self.context).ok()
     }
 }

@@ -6,13 +6,13 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use weir_admission::{Admit, Principal, Report, ShardId, TargetName, shard_of};
-use weir_proto::convert::{self, Caller, labels_digest};
+use weir_proto::convert::{self, RequestContext, labels_digest};
 use weir_proto::v1;
 
 const SHARDS: u32 = 16;
 
-fn caller(principal: &Principal) -> Caller<'_> {
-    Caller {
+fn caller(principal: &Principal) -> RequestContext<'_> {
+    RequestContext {
         principal,
         shards: SHARDS,
         wakes: true,
@@ -27,7 +27,7 @@ proptest! {
         let expected = Admit { labels_digest, ..admit.clone() };
         let read = convert::admit::read(request.clone(), caller(&admit.principal));
         prop_assert_eq!(read, Ok(expected));
-        let unary = Caller { wakes: false, ..caller(&admit.principal) };
+        let unary = RequestContext { wakes: false, ..caller(&admit.principal) };
         let unary = convert::admit::read(request, unary);
         prop_assert_eq!(unary.is_ok(), !admit.wake);
     }

@@ -7,7 +7,7 @@ use proptest::sample::{Index, select};
 use prost::Message;
 use weir_admission::{AdmitOutcome, Operation, Outcome, Principal, ShardId, TargetName};
 use weir_proto::convert::session::{NameCache, read_operation};
-use weir_proto::convert::{self, Caller};
+use weir_proto::convert::{self, RequestContext};
 use weir_proto::frame::{Encoded, Numbered, Request, RequestReader, Requested, Response};
 use weir_proto::v1::{self, session_request};
 
@@ -103,9 +103,9 @@ fn framed(
         })
 }
 
-fn with_caller<T>(read: impl FnOnce(Caller<'_>) -> T) -> T {
+fn with_caller<T>(read: impl FnOnce(RequestContext<'_>) -> T) -> T {
     let principal = Principal::new("worker").unwrap();
-    read(Caller {
+    read(RequestContext {
         principal: &principal,
         shards: 4,
         wakes: true,

@@ -4,7 +4,7 @@ use crate::wire;
 use std::collections::BTreeMap;
 use weir_admission::limits::{CALLER_DURATION_MAX, UNITS_MAX};
 use weir_admission::{Principal, ShardId, TargetName, shard_of};
-use weir_proto::convert::{self, Caller, Violations};
+use weir_proto::convert::{self, RequestContext, Violations};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::limits::{VIOLATION_TEXT_BYTES_MAX, VIOLATIONS_MAX};
 use weir_proto::v1;
@@ -16,11 +16,11 @@ type Case<R> = (fn(&mut R), &'static [&'static str]);
 
 fn check<R: Clone, T: std::fmt::Debug>(
     valid: &R,
-    read: impl Fn(R, Caller<'_>) -> Result<T, Violations>,
+    read: impl Fn(R, RequestContext<'_>) -> Result<T, Violations>,
     cases: &[Case<R>],
 ) {
     let principal = Principal::new("anonymous").unwrap();
-    let caller = Caller {
+    let caller = RequestContext {
         principal: &principal,
         shards: SHARDS,
         wakes: false,
@@ -704,7 +704,7 @@ fn read_put(
     request: &v1::PutTargetRequest,
 ) -> Result<weir_admission::PutPolicy, convert::Violations> {
     let principal = Principal::new("anonymous").unwrap();
-    let caller = Caller {
+    let caller = RequestContext {
         principal: &principal,
         shards: 3,
         wakes: false,

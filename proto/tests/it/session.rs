@@ -7,7 +7,7 @@ use weir_admission::{
     ReleaseOutcome, ReportOutcome, ShardId, TargetName,
 };
 use weir_proto::convert::session::{self, Kind, NameCache};
-use weir_proto::convert::{self, Caller, Violations};
+use weir_proto::convert::{self, RequestContext, Violations};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::frame::Numbered;
 use weir_proto::limits::FRAME_OPERATIONS_MAX;
@@ -17,8 +17,8 @@ use weir_proto::v1::session_operation::Operation as Wire;
 
 const SHARDS: u32 = 16;
 
-fn caller(principal: &Principal) -> Caller<'_> {
-    Caller {
+fn caller(principal: &Principal) -> RequestContext<'_> {
+    RequestContext {
         principal,
         shards: SHARDS,
         wakes: true,
@@ -142,7 +142,7 @@ fn sequences_must_rise() {
 fn agree<R, T: PartialEq + std::fmt::Debug>(
     names: &mut NameCache,
     request: R,
-    unary: impl Fn(R, Caller<'_>) -> Result<T, Violations>,
+    unary: impl Fn(R, RequestContext<'_>) -> Result<T, Violations>,
     wire: impl Fn(R) -> Wire,
     domain: impl Fn(T) -> Operation,
 ) -> Result<(), TestCaseError>
@@ -228,7 +228,7 @@ fn wakes_need_a_session() {
         ..v1::AdmitRequest::default()
     };
     let principal = Principal::new("anonymous").unwrap();
-    let unary = Caller {
+    let unary = RequestContext {
         wakes: false,
         ..caller(&principal)
     };

@@ -10,7 +10,7 @@ use weir_admission::{
     Admit, Amounts, AskName, CallOutcome, DeletePolicy, Extend, GrantId, Principal, PutPolicy,
     Release, Report, ShardId, TargetName, shard_of,
 };
-use weir_proto::convert::{self, Caller};
+use weir_proto::convert::{self, RequestContext};
 use weir_proto::v1;
 
 /// Valid labels.
@@ -149,7 +149,7 @@ fn limit(name: &str) -> v1::Limit {
 /// Decodes bytes as every kind of request.
 pub(crate) fn read_as_anything(bytes: &[u8]) {
     let principal = Principal::new("anonymous").unwrap();
-    let caller = Caller {
+    let caller = RequestContext {
         principal: &principal,
         shards: 3,
         wakes: true,
@@ -168,7 +168,7 @@ pub(crate) fn read_as_anything(bytes: &[u8]) {
     let _ = v1::DeleteTargetRequest::decode(bytes).map(|m| convert::target::read_delete(&m));
 }
 
-fn read_session(request: v1::SessionRequest, caller: Caller<'_>) {
+fn read_session(request: v1::SessionRequest, caller: RequestContext<'_>) {
     match request.message {
         Some(v1::session_request::Message::Hello(hello)) => {
             let _ = convert::session::read_hello(hello);

@@ -1,6 +1,6 @@
 //! The API for principals and their credentials.
 
-use crate::access::{Access, Pass, stored, view};
+use crate::access::{Access, Caller, stored, view};
 use crate::limits::{ACCESS_SPREAD_POLL, ACCESS_SPREAD_WITHIN};
 use crate::request::error::{catalog_error, malformed};
 use tokio::time::{Instant, sleep};
@@ -39,7 +39,7 @@ impl AccessService for AccessApi {
         request: Request<wire::WhoAmIRequest>,
     ) -> Result<Response<wire::WhoAmIResponse>, Status> {
         let verifier = self.0.verifier();
-        let known = verifier.identify(&Pass::of(&request)?.credential);
+        let known = verifier.identify(&Caller::of(&request)?.credential);
         Ok(Response::new(wire::WhoAmIResponse {
             enabled: verifier.policy.enabled,
             principal: known.map(|(name, account)| view::principal(name, account)),
@@ -63,7 +63,7 @@ impl AccessService for AccessApi {
         &self,
         request: Request<wire::ChangeAccessRequest>,
     ) -> Result<Response<wire::ChangeAccessResponse>, Status> {
-        let by = Pass::of(&request)?.credential;
+        let by = Caller::of(&request)?.credential;
         let unknown = || malformed("change", "must be of a kind that this node knows".into());
         let change = request.into_inner().change.ok_or_else(unknown)?;
         let updated = self

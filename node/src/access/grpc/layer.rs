@@ -2,7 +2,7 @@
 
 use super::methods::{CLIENT, Need, needs_catalog};
 use crate::access::credential::Credential;
-use crate::access::{Access, Pass};
+use crate::access::{Access, Caller};
 use crate::frontend::metadata::deadline_of;
 use crate::limits::{ACCESS_CONFIRM_WAIT, ACCESS_CONFIRM_WITHIN};
 use crate::request::shards::Shards;
@@ -26,7 +26,7 @@ type Request = http::Request<Body>;
 
 const ROUTES: &str = "/weir.v1.ClusterService/Routes";
 
-/// Refuses a call, or gives it a [`Pass`](crate::access::Pass).
+/// Refuses a call, or gives it a [`Caller`](crate::access::Pass).
 #[derive(Clone)]
 pub(crate) struct AccessLayer {
     access: Access,
@@ -62,10 +62,13 @@ impl AccessLayer {
         }
         let verifier = self.access.verifier();
         if !verifier.exempts(&credential, need) {
-            let pass = verifier.verify(credential, need)?;
-            let may_doubt = pass.account.is_some() && !is_older_client(request);
+            let caller = verifier.verify(credential, need)?;
+            let may_doubt = caller.account.is_some() && !is_older_client(request);
             let freshness = may_doubt.then(|| self.access.freshness.clone());
-            request.extensions_mut().insert(Pass { freshness, ..pass });
+            request.extensions_mut().insert(Caller {
+                freshness,
+                ..caller
+            });
         }
         Ok(())
     }

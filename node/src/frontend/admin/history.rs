@@ -1,9 +1,9 @@
 //! The API for the usage history of this node.
 
-use crate::access::Pass;
+use crate::access::Caller;
 use crate::history::{Answer, History, ReadError};
 use crate::limits::RETRY_HINT_MAX;
-use crate::request::normalize::respell;
+use crate::request::normalize::normalize;
 use crate::request::shards::Shards;
 use tonic::{Request, Response, Status};
 use weir_proto::convert;
@@ -34,9 +34,9 @@ impl HistoryService for HistoryApi {
         &self,
         mut request: Request<wire::ReadHistoryRequest>,
     ) -> Result<Response<wire::ReadHistoryResponse>, Status> {
-        Pass::of(&request)?.confine(request.get_mut())?;
+        Caller::of(&request)?.confine(request.get_mut())?;
         // The history is served without a quorum too; names are then taken as they are.
-        drop(respell(&self.shards, request.get_mut()));
+        drop(normalize(&self.shards, request.get_mut()));
         let read = convert::history::read(request.get_ref()).map_err(WireError::from)?;
         let Answer {
             points,

@@ -1,6 +1,6 @@
 //! The API for operators: policies of targets and their use.
 
-use crate::access::Pass;
+use crate::access::Caller;
 use crate::admin::audit::targets::TargetChange;
 use crate::admin::audit::{Described, audited, record};
 use crate::frontend::metadata::deadline_of;
@@ -8,7 +8,7 @@ use crate::limits::TARGET_CHANGES_MAX;
 use crate::request::batch::SubmitError;
 use crate::request::choices::{list_in_policy, list_targets};
 use crate::request::error::{upgrade_error, wire_error};
-use crate::request::normalize::{Named, respell};
+use crate::request::normalize::{Named, normalize};
 use crate::request::priority;
 use crate::request::shards::Shards;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -21,7 +21,7 @@ use weir_admission::{
 };
 use weir_proto::convert::page::Page;
 use weir_proto::convert::target::{answer_delete, answer_put, answer_resume};
-use weir_proto::convert::{self, Caller};
+use weir_proto::convert::{self, RequestContext};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_proto::v1::targets_service_server::TargetsService;
@@ -50,23 +50,23 @@ impl Targets {
     }
 
     /// Checks that the caller may use the names in its request, and respells them.
-    fn open(&self, request: &mut Request<impl Named>) -> Result<Pass, WireError> {
-        let pass = Pass::of(request)?;
-        pass.confine(request.get_mut())?;
-        respell(&self.shards, request.get_mut())?;
-        Ok(pass)
+    fn open(&self, request: &mut Request<impl Named>) -> Result<Caller, WireError> {
+        let caller = Caller::of(request)?;
+        caller.confine(request.get_mut())?;
+        normalize(&self.shards, request.get_mut())?;
+        Ok(caller)
     }
 
-    fn unknown(&self, pass: &Pass, target: &TargetName) -> WireError {
+    fn unknown(&self, caller: &Caller, target: &TargetName) -> WireError {
         list_targets(
             &self.shards,
-            pass,
+            caller,
             WireError::target_unknown(target.as_str()),
         )
     }
 
-    fn caller<'a>(&self, principal: &'a Principal) -> Caller<'a> {
-        Caller {
+    fn context<'a>(&self, principal: &'a Principal) -> RequestContext<'a> {
+        RequestContext {
             principal,
             shards: self.shards.identity().shards,
             wakes: false,
@@ -159,17 +159,17 @@ impl Targets {
     }
 }
 
-/// A target at `now`, as the holder of `pass` may see it; `None` if it has no policy.
+/// A target at `now`, as the holder of `caller` may see it; `None` if it has no policy.
 fn read_target(
     state: &State,
     name: &TargetName,
     shard: ShardId,
     now: Stamp,
-    pass: &Pass,
+    caller: &Caller,
 ) -> Option<wire::Target> {
     let mut target = convert::target::write(&state.view(name, now)?, shard);
     target.returns_percent = if_counted(target.returns_percent, state.rules());
-    pass.redact(&mut target.policy);
+    caller.redact(&mut target.policy);
     Some(target)
 }
 
@@ -186,8 +186,8 @@ impl TargetsService for Targets {
     ) -> Result<Response<wire::PutTargetResponse>, Status> {
         let principal = self.open(&mut request)?.name().clone();
         let deadline = deadline_of(request.metadata());
-        let caller = self.caller(&principal);
-        let put = convert::target::read_put(request.get_ref(), caller).map_err(WireError::from)?;
+        let context = self.context(&principal);
+        let put = convert::target::read_put(request.get_ref(), context).map_err(WireError::from)?;
         let target = put.target.clone();
         let put = TargetChange::Put(Box::new(put));
         let answer = self.change(&principal, put, deadline, answer_put).await?;
@@ -201,18 +201,18 @@ impl TargetsService for Targets {
         &self,
         mut request: Request<wire::GetTargetRequest>,
     ) -> Result<Response<wire::GetTargetResponse>, Status> {
-        let pass = self.open(&mut request)?;
+        let caller = self.open(&mut request)?;
         let target = convert::target::read_get(request.get_ref()).map_err(WireError::from)?;
         let shard = self.shards.shard_of(&target);
         let now = self.shards.now(shard);
         let view = self
             .shards
             .read(shard, |state| {
-                read_target(state, &target, shard, now, &pass)
+                read_target(state, &target, shard, now, &caller)
             })
             .await
             .map_err(|error| wire_error(error, &self.shards))?
-            .ok_or_else(|| self.unknown(&pass, &target))?;
+            .ok_or_else(|| self.unknown(&caller, &target))?;
         let target = Some(view);
         Ok(Response::new(wire::GetTargetResponse { target }))
     }
@@ -221,7 +221,7 @@ impl TargetsService for Targets {
         &self,
         request: Request<wire::ListTargetsRequest>,
     ) -> Result<Response<wire::ListTargetsResponse>, Status> {
-        let pass = Pass::of(&request)?;
+        let caller = Caller::of(&request)?;
         let agent = request.metadata().get("user-agent");
         let agent = agent.and_then(|agent| agent.to_str().ok()).unwrap_or("");
         let mut page = Page::read(request.get_ref(), agent).map_err(WireError::from)?;
@@ -232,9 +232,9 @@ impl TargetsService for Targets {
             }
             let now = group.now();
             let read = self.shards.read(shard, |state| {
-                let names = state.target_names().filter(|it| pass.sees(it.as_str()));
+                let names = state.target_names().filter(|it| caller.sees(it.as_str()));
                 page.fill(shard, names, |name| {
-                    read_target(state, name, shard, now, &pass)
+                    read_target(state, name, shard, now, &caller)
                 });
             });
             match read.await {
@@ -284,7 +284,7 @@ impl TargetsService for Targets {
         &self,
         mut request: Request<wire::ListVersionsRequest>,
     ) -> Result<Response<wire::ListVersionsResponse>, Status> {
-        let pass = self.open(&mut request)?;
+        let caller = self.open(&mut request)?;
         let target = convert::target::read_versions(request.get_ref()).map_err(WireError::from)?;
         let shard = self.shards.shard_of(&target);
         let now = self.shards.now(shard);
@@ -293,10 +293,10 @@ impl TargetsService for Targets {
             .read(shard, |state| state.versions(&target, now))
             .await
             .map_err(|error| wire_error(error, &self.shards))?
-            .ok_or_else(|| self.unknown(&pass, &target))?;
+            .ok_or_else(|| self.unknown(&caller, &target))?;
         let mut answer = convert::target::write_versions(&versions);
         for version in &mut answer.versions {
-            pass.redact(&mut version.policy);
+            caller.redact(&mut version.policy);
         }
         Ok(Response::new(answer))
     }
@@ -305,8 +305,8 @@ impl TargetsService for Targets {
         &self,
         mut request: Request<wire::ExplainRequest>,
     ) -> Result<Response<wire::ExplainResponse>, Status> {
-        let pass = self.open(&mut request)?;
-        let principal = pass.viewer()?;
+        let caller = self.open(&mut request)?;
+        let principal = caller.viewer()?;
         let call = request.get_mut();
         priority::fill_in(
             &self.shards,
@@ -317,7 +317,7 @@ impl TargetsService for Targets {
         let deadline = deadline_of(request.metadata());
         let random = &self.shards.groups().host().random;
         let new_id = || format!("explain-{:032x}", random.draw::<u128>());
-        let ask = convert::explain::read(request.into_inner(), new_id, self.caller(&principal))
+        let ask = convert::explain::read(request.into_inner(), new_id, self.context(&principal))
             .map_err(WireError::from)?;
         let (target, shard) = (ask.target.clone(), self.shards.shard_of(&ask.target));
         // The dry run first advances the target to the current time, and rejects invalid requests.
@@ -325,7 +325,7 @@ impl TargetsService for Targets {
         let outcome = self.submit(&target, dry_run, deadline).await?;
         convert::admit::answer(outcome, &target, shard)
             .map_err(|error| list_in_policy(&self.shards, &ask, error))
-            .map_err(|error| list_targets(&self.shards, &pass, error))?;
+            .map_err(|error| list_targets(&self.shards, &caller, error))?;
         let (explanation, rules) = self
             .shards
             .read(shard, |state| Ok((state.explain(&ask)?, state.rules())))

@@ -10,11 +10,11 @@ mod run;
 use self::outbox::Outgoing;
 use self::read_throttle::ReadThrottle;
 use self::run::Session;
-use crate::access::{Access, Pass};
+use crate::access::{Access, Caller};
 use crate::frontend::metadata::region_of;
 use crate::limits::SESSIONS_MAX;
 use crate::net::listen::ConnectionHandle;
-use crate::request::Desk;
+use crate::request::Handler;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traceparent::TraceParent;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(crate) struct Sessions {
 
 /// State shared by all sessions of a node.
 struct Context {
-    desk: Arc<Desk>,
+    handler: Arc<Handler>,
     access: Access,
     groups: Groups,
     metrics: Metrics,
@@ -50,7 +50,7 @@ struct Context {
 impl Sessions {
     /// Sessions end gracefully once `closing` is cancelled.
     pub(crate) fn new(
-        desk: Arc<Desk>,
+        handler: Arc<Handler>,
         access: Access,
         groups: Groups,
         metrics: Metrics,
@@ -58,7 +58,7 @@ impl Sessions {
     ) -> Sessions {
         Sessions {
             context: Arc::new(Context {
-                desk,
+                handler,
                 access,
                 groups,
                 metrics,
@@ -96,7 +96,7 @@ impl SessionService for Sessions {
         &self,
         request: Request<Streaming<Encoded<wire::SessionRequest>>>,
     ) -> Result<Response<Outgoing>, Status> {
-        let pass = Pass::of(&request)?;
+        let caller = Caller::of(&request)?;
         let region = region_of(request.metadata())?;
         let parent = TraceParent::of(request.metadata());
         let connection = request.extensions().get::<ConnectionHandle>().cloned();
@@ -107,7 +107,7 @@ impl SessionService for Sessions {
         let (outbox, outgoing) = outbox::outbox();
         let session = Session::new(
             self.context.clone(),
-            pass,
+            caller,
             region,
             outbox.clone(),
             parent,

@@ -3,7 +3,7 @@
 use super::Context;
 use super::outbox::Outbox;
 use super::read_throttle::Pause;
-use crate::access::Pass;
+use crate::access::Caller;
 use crate::limits::{
     SESSION_ASKS_MAX, SESSION_HELLO_WITHIN, SESSION_IDLE_MAX, SESSION_READ_TIMEOUT,
 };
@@ -73,13 +73,18 @@ fn refused(field: &str, rule: String) -> End {
 impl Session {
     pub(super) fn new(
         context: Arc<Context>,
-        pass: Pass,
+        caller: Caller,
         region: Option<RegionName>,
         outbox: Outbox,
         parent: Option<TraceParent>,
         connection: Option<ConnectionHandle>,
     ) -> Session {
-        let pipeline = Pipeline::new(context.desk.clone(), pass, region, Arc::new(outbox.clone()));
+        let pipeline = Pipeline::new(
+            context.handler.clone(),
+            caller,
+            region,
+            Arc::new(outbox.clone()),
+        );
         let open = context.metrics.session();
         Session {
             context,
@@ -151,7 +156,7 @@ impl Session {
             node_id: identity.node.0,
             protocol_version: PROTOCOL_VERSION,
             features: Vec::new(),
-            principal: self.pipeline.pass().name().as_str().to_owned(),
+            principal: self.pipeline.caller().name().as_str().to_owned(),
             limits: Some(limits()),
             feature_level: self.context.groups.feature_level().0,
         });
@@ -162,7 +167,7 @@ impl Session {
         let (outbox, closing) = (self.outbox.clone(), self.context.closing.clone());
         let mut gone = pin!(outbox.gone());
         let mut closing = pin!(closing.cancelled());
-        let mut passes = pin!(self.context.access.follow(self.pipeline.pass()).fuse());
+        let mut passes = pin!(self.context.access.follow(self.pipeline.caller()).fuse());
         let mut idle = pin!(tokio::time::sleep(SESSION_IDLE_MAX));
         let mut read_check =
             interval_at(Instant::now() + SESSION_READ_TIMEOUT, SESSION_READ_TIMEOUT);
@@ -194,7 +199,7 @@ impl Session {
                 () = &mut closing, if ending.is_none() => {
                     ending = Some(End::Goodbye(wire::GoodbyeReason::Stopping));
                 }
-                Some(pass) = passes.next(), if ending.is_none() => ending = self.renew(pass).err(),
+                Some(caller) = passes.next(), if ending.is_none() => ending = self.renew(caller).err(),
                 () = sleep_until(pause.unwrap_or(last_received)), if pause.is_some() => self.pause = None,
                 message = incoming.next(), if may_read => {
                     last_received = Instant::now();
@@ -216,10 +221,11 @@ impl Session {
     }
 
     /// Follows a change of access.
-    fn renew(&mut self, pass: Result<Pass, WireError>) -> Result<(), End> {
-        let pass = pass.inspect_err(|error| self.context.metrics.refused(error.reason.as_str()));
+    fn renew(&mut self, caller: Result<Caller, WireError>) -> Result<(), End> {
+        let caller =
+            caller.inspect_err(|error| self.context.metrics.refused(error.reason.as_str()));
         self.pipeline
-            .set_pass(pass.map_err(|error| End::Refused(error.into()))?);
+            .set_caller(caller.map_err(|error| End::Refused(error.into()))?);
         Ok(())
     }
 

@@ -13,7 +13,7 @@ mod task;
 
 use self::link::Peers;
 use self::message::Checked;
-use self::task::{Office, Visit};
+use self::task::{BranchTask, WorkerRequest};
 use crate::history::{History, Recorder};
 use crate::limits::{
     BRANCH_CALLS_MAX, BRANCH_TARGETS_MAX, BRANCH_VISITS_MAX, HOME_WAIT_MAX, LEAVE_CALLS_WITHIN,
@@ -65,7 +65,7 @@ pub(crate) struct Branches {
     peers: Peers,
     metrics: BranchMetrics,
     history: Recorder,
-    offices: Mutex<BTreeMap<TargetName, mpsc::Sender<Visit>>>,
+    tasks: Mutex<BTreeMap<TargetName, mpsc::Sender<WorkerRequest>>>,
     /// Room for [`BRANCH_CALLS_MAX`] and [`BRANCH_VISITS_MAX`], shared by all offices.
     calls: Arc<Semaphore>,
     visits: Arc<Semaphore>,
@@ -96,7 +96,7 @@ impl Branches {
             host: host.clone(),
             metrics: metrics.branch(),
             history: history.recorder(),
-            offices: Mutex::default(),
+            tasks: Mutex::default(),
             calls: Arc::new(Semaphore::new(BRANCH_CALLS_MAX)),
             visits: Arc::new(Semaphore::new(BRANCH_VISITS_MAX)),
             is_leaving: AtomicBool::new(false),
@@ -111,9 +111,9 @@ impl Branches {
         self.shards.identity().node
     }
 
-    fn offices(&self) -> MutexGuard<'_, BTreeMap<TargetName, mpsc::Sender<Visit>>> {
+    fn tasks(&self) -> MutexGuard<'_, BTreeMap<TargetName, mpsc::Sender<WorkerRequest>>> {
         // A poisoned map is still consistent: each change is one step.
-        self.offices.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// This node's region, unless the whole cluster is in it.
@@ -177,7 +177,7 @@ impl Branches {
                 .boxed();
         }
         let (reply, answer) = oneshot::channel();
-        let visit = Visit {
+        let visit = WorkerRequest {
             request,
             answer_by,
             waker,
@@ -193,29 +193,29 @@ impl Branches {
     }
 
     /// Hands a visit to the office of its target, which is opened if necessary.
-    fn deliver(self: &Arc<Self>, visit: Visit) -> Result<(), WireError> {
+    fn deliver(self: &Arc<Self>, visit: WorkerRequest) -> Result<(), WireError> {
         let operation = &visit.request.operation;
         if self.closing.is_cancelled() && !Branches::must_serve(operation) {
             return Err(wire_error(SubmitError::Stopped, &self.shards));
         }
         let target = visit.request.target()?.clone();
-        let mut offices = self.offices();
-        if let Some(office) = offices.get(&target) {
-            return office.try_send(visit).map_err(|_| self.overloaded());
+        let mut tasks = self.tasks();
+        if let Some(task) = tasks.get(&target) {
+            return task.try_send(visit).map_err(|_| self.overloaded());
         }
         if Branches::must_serve(operation) {
             let unknown = grant::unknown(operation);
             visit.answer(Ok(unknown));
             return Ok(());
         }
-        let Some(region) = self.region().filter(|_| offices.len() < BRANCH_TARGETS_MAX) else {
+        let Some(region) = self.region().filter(|_| tasks.len() < BRANCH_TARGETS_MAX) else {
             return Err(not_leader(self.home_of(&target), &self.shards));
         };
         let (inbox, visits) = mpsc::channel(BRANCH_VISITS_MAX);
         inbox.try_send(visit).map_err(|_| self.overloaded())?;
-        offices.insert(target.clone(), inbox);
-        let office = Office::new(self.clone(), target, region).run(visits);
-        tokio::spawn(self.cut.clone().run_until_cancelled_owned(office));
+        tasks.insert(target.clone(), inbox);
+        let task = BranchTask::new(self.clone(), target, region).run(visits);
+        tokio::spawn(self.cut.clone().run_until_cancelled_owned(task));
         Ok(())
     }
 
@@ -232,17 +232,17 @@ impl Branches {
     /// Refuses further calls, and resolves when home has learned of all others and has its loans back.
     pub(crate) async fn close(&self) {
         self.closing.cancel();
-        self.offices_ended().await;
+        self.tasks_ended().await;
     }
 
     /// Like [`Branches::close`], for a node that has more time: it first waits for the calls that it started, and in the
     /// end also looks for old loans. False if home has not confirmed all of it in time.
     pub(crate) async fn leave(&self) -> bool {
         self.is_leaving.store(true, Ordering::Relaxed);
-        drop(timeout(LEAVE_CALLS_WITHIN, self.offices_ended()).await);
+        drop(timeout(LEAVE_CALLS_WITHIN, self.tasks_ended()).await);
         self.is_overdue.store(true, Ordering::Relaxed);
         let handed_in = async {
-            self.offices_ended().await;
+            self.tasks_ended().await;
             self.end_old_loans().await;
         };
         timeout(LEAVE_LOANS_WITHIN, handed_in).await.is_ok()
@@ -255,10 +255,10 @@ impl Branches {
     }
 
     /// Resolves when the offices that are open now have ended.
-    pub(crate) async fn offices_ended(&self) {
-        let offices = Vec::from_iter(self.offices().values().cloned());
-        for office in offices {
-            office.closed().await;
+    pub(crate) async fn tasks_ended(&self) {
+        let tasks = Vec::from_iter(self.tasks().values().cloned());
+        for task in tasks {
+            task.closed().await;
         }
     }
 }

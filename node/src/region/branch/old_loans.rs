@@ -109,7 +109,7 @@ impl Branches {
     /// not stop it, and is stale if an office with the same start has renewed.
     fn successor_of(&self, loan: &ListedLoan) -> Option<Checked> {
         let target = TargetName::new(&loan.target).ok()?;
-        if self.offices().contains_key(&target) {
+        if self.tasks().contains_key(&target) {
             return None;
         }
         let renew = Renew {

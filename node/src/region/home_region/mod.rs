@@ -44,24 +44,24 @@ impl Demand {
 /// Reviews the homes of the shards that this node leads, for ever.
 pub(crate) async fn keep(groups: Groups, demand: Demand) {
     let node = groups.identity().node;
-    let keepers = groups.all().map(|group| Keeper {
+    let choosers = groups.all().map(|group| HomeChooser {
         groups: &groups,
         group,
         node,
         challenger: Challenger::default(),
     });
-    join_all(keepers.map(|keeper| keeper.run(&demand))).await;
+    join_all(choosers.map(|chooser| chooser.run(&demand))).await;
 }
 
 /// Keeps the home of one shard.
-struct Keeper<'a> {
+struct HomeChooser<'a> {
     groups: &'a Groups,
     group: &'a Group,
     node: NodeId,
     challenger: Challenger,
 }
 
-impl Keeper<'_> {
+impl HomeChooser<'_> {
     async fn run(mut self, demand: &Demand) {
         loop {
             tokio::time::sleep(HOME_ROUND).await;

@@ -21,7 +21,7 @@ mod tests;
 
 use self::pump::Pump;
 pub(crate) use self::queue::frees_capacity;
-use self::queue::{Queue, Submission};
+use self::queue::{Queue, Queued};
 use crate::limits::{
     QUEUE_OVERFLOW_OPERATIONS_MAX, QUEUE_WAIT_MAX, RETRY_HINT_MIN, SUBMISSION_OPERATIONS_MAX,
 };
@@ -209,7 +209,7 @@ impl Batcher {
             let _ = answer.send(Ok(Vec::new()));
             return Ok(Completion(completion));
         }
-        let submission = Submission::new(operations, deadline, answer, Instant::now());
+        let submission = Queued::new(operations, deadline, answer, Instant::now());
         self.shared.queue().push(submission)?;
         self.shared.changed.notify_one();
         Ok(Completion(completion))

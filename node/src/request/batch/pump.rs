@@ -1,6 +1,6 @@
 //! The task that turns queued submissions into log entries, and outcomes into answers.
 
-use super::queue::{Submission, Waiter};
+use super::queue::{Queued, Waiter};
 use super::{Propose, Shared, SubmitError};
 use crate::limits::{
     ANSWERS_PER_TURN, COMMIT_WAIT_MAX, ENTRIES_IN_FLIGHT_MAX, PIPELINE_WAIT_MAX,
@@ -240,7 +240,7 @@ impl<P: Propose> Pump<P> {
         self.all_entries().for_each(|entry| entry.sweep(now));
         let progress = self.progress;
         let should_drop =
-            |s: &Submission| s.is_past(now) || s.is_abandoned() || s.is_stuck(now, progress);
+            |s: &Queued| s.is_past(now) || s.is_abandoned() || s.is_stuck(now, progress);
         let dropped = self.shared.queue().take(should_drop);
         if !dropped.is_empty() {
             self.shared.room.notify_waiters();

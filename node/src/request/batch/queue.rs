@@ -17,7 +17,7 @@ use weir_admission::Operation;
 
 /// Operations of one caller that belong to one entry and share one answer.
 #[derive(Debug)]
-pub(super) struct Submission {
+pub(super) struct Queued {
     operations: Vec<Operation>,
     deadline: Option<Instant>,
     pub(super) since: Instant,
@@ -56,17 +56,17 @@ impl Waiter {
     }
 }
 
-impl Submission {
+impl Queued {
     pub(super) fn new(
         operations: Vec<Operation>,
         deadline: Option<Instant>,
         answer: oneshot::Sender<Answer>,
         since: Instant,
-    ) -> Submission {
+    ) -> Queued {
         let bytes = operations.iter().map(stored_bytes).sum();
         let frees_capacity = operations.iter().all(frees_capacity);
         let batch = spans::batch(operations.len());
-        Submission {
+        Queued {
             operations,
             deadline,
             since,
@@ -142,7 +142,7 @@ pub(crate) fn frees_capacity(operation: &Operation) -> bool {
 /// Submissions in order, within the bounds in [`crate::limits`].
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    waiting: VecDeque<Submission>,
+    waiting: VecDeque<Queued>,
     operations: usize,
     bytes: usize,
     closed: bool,
@@ -157,7 +157,7 @@ pub(super) struct Queue {
 
 impl Queue {
     /// Queues a submission, or returns its operations if there is no room.
-    pub(super) fn push(&mut self, submission: Submission) -> Result<(), Refused> {
+    pub(super) fn push(&mut self, submission: Queued) -> Result<(), Refused> {
         if self.closed {
             return Err(submission.into_refused(SubmitError::Stopped));
         }
@@ -217,7 +217,7 @@ impl Queue {
     }
 
     /// Removes the submissions for the next entry: the oldest that fit together, at least one.
-    pub(super) fn take_entry(&mut self) -> Vec<Submission> {
+    pub(super) fn take_entry(&mut self) -> Vec<Queued> {
         let (mut operations, mut bytes) = (0, 0);
         let mut count = 0;
         for submission in &self.waiting {
@@ -228,13 +228,13 @@ impl Queue {
             }
             count += 1;
         }
-        let taken: Vec<Submission> = self.waiting.drain(..count).collect();
+        let taken: Vec<Queued> = self.waiting.drain(..count).collect();
         self.subtract(&taken);
         taken
     }
 
     /// Removes every submission for which `leaves` holds, in order.
-    pub(super) fn take(&mut self, leaves: impl Fn(&Submission) -> bool) -> Vec<Submission> {
+    pub(super) fn take(&mut self, leaves: impl Fn(&Queued) -> bool) -> Vec<Queued> {
         if !self.waiting.iter().any(&leaves) {
             return Vec::new();
         }
@@ -244,7 +244,7 @@ impl Queue {
         taken
     }
 
-    fn subtract(&mut self, taken: &[Submission]) {
+    fn subtract(&mut self, taken: &[Queued]) {
         for submission in taken {
             self.operations -= submission.operations.len();
             self.bytes -= submission.bytes;

@@ -7,8 +7,11 @@ use std::collections::BTreeMap;
 use weir_admission::{Amounts, DimensionName, Operation, PriorityName, TargetName, TenantName};
 use weir_proto::error::WireError;
 
-/// Like [`super::respell`], except for the target, which any node can spell.
-pub(crate) fn respell_checked(shards: &Shards, operation: &mut Operation) -> Result<(), WireError> {
+/// Like [`super::normalize`], except for the target, which any node can spell.
+pub(crate) fn normalize_checked(
+    shards: &Shards,
+    operation: &mut Operation,
+) -> Result<(), WireError> {
     match operation {
         Operation::Admit(it) => {
             follow(

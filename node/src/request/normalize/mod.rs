@@ -9,7 +9,7 @@ mod checked;
 mod names;
 mod verbatim;
 
-pub(crate) use self::checked::respell_checked;
+pub(crate) use self::checked::normalize_checked;
 pub(crate) use self::verbatim::{Verbatim, verbatim_targets};
 
 pub(crate) use self::names::Named;
@@ -25,7 +25,7 @@ use weir_proto::spelling::Spellings;
 ///
 /// # Errors
 /// `NOT_LEADER` if the node has just started and cannot tell yet what is stored; never for ASCII.
-pub(crate) fn respell(shards: &Shards, request: &mut impl Named) -> Result<(), WireError> {
+pub(crate) fn normalize(shards: &Shards, request: &mut impl Named) -> Result<(), WireError> {
     let names = request.names();
     if names.are_ascii() {
         return Ok(());

@@ -1,7 +1,7 @@
 //! Conversion of explanations.
 
 use crate::convert::call::admit;
-use crate::convert::{Caller, Violations, grant};
+use crate::convert::{RequestContext, Violations, grant};
 use crate::error::WireError;
 use crate::v1;
 use weir_admission::{
@@ -16,7 +16,7 @@ use weir_admission::{
 pub fn read(
     request: v1::ExplainRequest,
     new_id: impl FnOnce() -> String,
-    caller: Caller<'_>,
+    context: RequestContext<'_>,
 ) -> Result<Admit, Violations> {
     let admission_id = Some(request.admission_id).filter(|id| !id.is_empty());
     let ask = v1::AdmitRequest {
@@ -32,7 +32,7 @@ pub fn read(
         dry_run: true,
         ..v1::AdmitRequest::default()
     };
-    admit::read(ask, caller)
+    admit::read(ask, context)
 }
 
 /// The response to an explanation for `target`, by `shard`.

@@ -2,7 +2,7 @@
 
 use super::policy;
 use crate::convert::fields::Fields;
-use crate::convert::{Caller, Violations, amounts, outcome};
+use crate::convert::{RequestContext, Violations, amounts, outcome};
 use crate::error::{Reason, WireError};
 use crate::v1;
 use weir_admission::{
@@ -16,7 +16,7 @@ use weir_admission::{
 /// All invalid fields, including those of the policy.
 pub fn read_put(
     request: &v1::PutTargetRequest,
-    caller: Caller<'_>,
+    context: RequestContext<'_>,
 ) -> Result<PutPolicy, Violations> {
     let mut fields = Fields::new();
     let target = fields.name("target", &request.target);
@@ -36,7 +36,7 @@ pub fn read_put(
     let put = || {
         Some(PutPolicy {
             target: target?,
-            principal: caller.principal.clone(),
+            principal: context.principal.clone(),
             policy: policy?,
             expected_version,
         })

@@ -1,7 +1,7 @@
 //! Conversion of asks.
 
 use crate::convert::fields::Fields;
-use crate::convert::{Caller, Map, Violations, amounts, grant, labels, outcome};
+use crate::convert::{Map, RequestContext, Violations, amounts, grant, labels, outcome};
 use crate::error::WireError;
 use crate::frame::AskNumbers;
 use crate::name_cache::NameCache;
@@ -16,15 +16,15 @@ use weir_admission::{
 ///
 /// # Errors
 /// Every field that breaks a rule.
-pub fn read(request: v1::AdmitRequest, caller: Caller<'_>) -> Result<Admit, Violations> {
-    read_among(None, &request, caller)
+pub fn read(request: v1::AdmitRequest, context: RequestContext<'_>) -> Result<Admit, Violations> {
+    read_among(None, &request, context)
 }
 
 /// Reads an ask that is one of several messages.
 pub(in crate::convert) fn read_among(
     names: Option<&mut NameCache>,
     request: &v1::AdmitRequest,
-    caller: Caller<'_>,
+    context: RequestContext<'_>,
 ) -> Result<Admit, Violations> {
     let ask = AskFields {
         target: &request.target,
@@ -37,7 +37,7 @@ pub(in crate::convert) fn read_among(
         numbers: AskNumbers::of(request),
         dry_run: request.dry_run,
     };
-    read_fields(names, &ask, caller)
+    read_fields(names, &ask, context)
 }
 
 /// A [`v1::AdmitRequest`], however it was decoded.
@@ -56,7 +56,7 @@ pub(crate) struct AskFields<'a, Units, Labels> {
 pub(crate) fn read_fields(
     names: Option<&mut NameCache>,
     request: &AskFields<'_, impl Map<u64>, impl Map<str>>,
-    caller: Caller<'_>,
+    context: RequestContext<'_>,
 ) -> Result<Admit, Violations> {
     let AskFields {
         numbers, dry_run, ..
@@ -72,7 +72,7 @@ pub(crate) fn read_fields(
     let labels_digest = labels::read(&mut fields, request.labels);
     let deadline = fields.optional_duration("deadline_us", numbers.deadline_us);
     let answer_within = fields.duration("answer_within_us", numbers.answer_within_us);
-    if numbers.wake && !caller.wakes {
+    if numbers.wake && !context.wakes {
         fields.refuse("wake", "must be false outside of a session");
     } else if numbers.wake && dry_run {
         fields.refuse("wake", "must be false with dry_run");
@@ -82,7 +82,7 @@ pub(crate) fn read_fields(
         Some(Admit {
             target: target?,
             tenant: tenant?,
-            principal: caller.principal.clone(),
+            principal: context.principal.clone(),
             priority: priority?,
             admission_id: request.admission_id.as_bytes().into(),
             attempt,

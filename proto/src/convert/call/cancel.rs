@@ -1,7 +1,7 @@
 //! Conversion of cancels.
 
 use crate::convert::fields::Fields;
-use crate::convert::{Caller, Violations, outcome};
+use crate::convert::{RequestContext, Violations, outcome};
 use crate::error::WireError;
 use crate::v1;
 use weir_admission::{AskName, CancelOutcome, Outcome, TargetName};
@@ -10,7 +10,10 @@ use weir_admission::{AskName, CancelOutcome, Outcome, TargetName};
 ///
 /// # Errors
 /// Every field that breaks a rule.
-pub fn read(request: v1::CancelRequest, caller: Caller<'_>) -> Result<AskName, Violations> {
+pub fn read(
+    request: v1::CancelRequest,
+    context: RequestContext<'_>,
+) -> Result<AskName, Violations> {
     let mut fields = Fields::new();
     let target = fields.name("target", &request.target);
     let tenant = fields.name("tenant", &request.tenant);
@@ -21,7 +24,7 @@ pub fn read(request: v1::CancelRequest, caller: Caller<'_>) -> Result<AskName, V
         Some(AskName {
             target: target?,
             tenant: tenant?,
-            principal: caller.principal.clone(),
+            principal: context.principal.clone(),
             admission_id: admission_id?,
             attempt,
             ask,

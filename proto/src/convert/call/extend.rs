@@ -1,7 +1,7 @@
 //! Conversion of grant extensions.
 
 use crate::convert::fields::Fields;
-use crate::convert::{Caller, Violations, grant, outcome};
+use crate::convert::{RequestContext, Violations, grant, outcome};
 use crate::error::WireError;
 use crate::v1;
 use weir_admission::{Extend, ExtendOutcome, Outcome, TargetName};
@@ -10,15 +10,18 @@ use weir_admission::{Extend, ExtendOutcome, Outcome, TargetName};
 ///
 /// # Errors
 /// Every field that breaks a rule.
-pub fn read(request: &v1::ExtendRequest, caller: Caller<'_>) -> Result<Extend, Violations> {
+pub fn read(
+    request: &v1::ExtendRequest,
+    context: RequestContext<'_>,
+) -> Result<Extend, Violations> {
     let mut fields = Fields::new();
     let target = fields.name("target", &request.target);
-    let grant = grant::read(&mut fields, request.grant, target.as_ref(), caller.shards);
+    let grant = grant::read(&mut fields, request.grant, target.as_ref(), context.shards);
     let sent_late = fields.optional_duration("sent_late_us", request.sent_late_us);
     let extend = || {
         Some(Extend {
             target: target?,
-            principal: caller.principal.clone(),
+            principal: context.principal.clone(),
             grant: grant?,
             sent_late,
         })

@@ -1,7 +1,7 @@
 //! Conversion of releases.
 
 use crate::convert::fields::Fields;
-use crate::convert::{Caller, Violations, amounts, grant, outcome};
+use crate::convert::{RequestContext, Violations, amounts, grant, outcome};
 use crate::error::WireError;
 use crate::name_cache::NameCache;
 use crate::v1;
@@ -11,19 +11,22 @@ use weir_admission::{CallOutcome, DimensionName, Outcome, Release, ReleaseOutcom
 ///
 /// # Errors
 /// Every field that breaks a rule.
-pub fn read(request: v1::ReleaseRequest, caller: Caller<'_>) -> Result<Release, Violations> {
-    read_among(None, request, caller)
+pub fn read(
+    request: v1::ReleaseRequest,
+    context: RequestContext<'_>,
+) -> Result<Release, Violations> {
+    read_among(None, request, context)
 }
 
 /// Reads a release that is one of several messages.
 pub(in crate::convert) fn read_among(
     names: Option<&mut NameCache>,
     request: v1::ReleaseRequest,
-    caller: Caller<'_>,
+    context: RequestContext<'_>,
 ) -> Result<Release, Violations> {
     let mut fields = Fields::among(names);
     let target = fields.name("target", &request.target);
-    let grant = grant::read(&mut fields, request.grant, target.as_ref(), caller.shards);
+    let grant = grant::read(&mut fields, request.grant, target.as_ref(), context.shards);
     let actual = amounts::read(&mut fields, "actual", &request.actual);
     let outcome = read_outcome(&mut fields, request.outcome, request.retry_after_us);
     if !request.throttled_dimension.is_empty() {
@@ -41,7 +44,7 @@ pub(in crate::convert) fn read_among(
     let release = || {
         Some(Release {
             target: target?,
-            principal: caller.principal.clone(),
+            principal: context.principal.clone(),
             grant: grant?,
             actual: actual?,
             outcome: outcome?,

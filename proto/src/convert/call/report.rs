@@ -1,7 +1,7 @@
 //! Conversion of reports of ungated calls.
 
 use crate::convert::fields::Fields;
-use crate::convert::{Caller, Violations, amounts, outcome};
+use crate::convert::{RequestContext, Violations, amounts, outcome};
 use crate::error::WireError;
 use crate::limits::REPORT_CALLS_MAX;
 use crate::v1;
@@ -11,7 +11,10 @@ use weir_admission::{Outcome, Refusal, Report, ReportOutcome, TargetName, pool_o
 ///
 /// # Errors
 /// Every field that breaks a rule.
-pub fn read(request: v1::ReportRequest, caller: Caller<'_>) -> Result<Vec<Report>, Violations> {
+pub fn read(
+    request: v1::ReportRequest,
+    context: RequestContext<'_>,
+) -> Result<Vec<Report>, Violations> {
     let mut fields = Fields::new();
     let count = request.calls.len();
     if !(1..=REPORT_CALLS_MAX).contains(&count) {
@@ -24,7 +27,7 @@ pub fn read(request: v1::ReportRequest, caller: Caller<'_>) -> Result<Vec<Report
     let mut reports: Vec<Report> = Vec::with_capacity(count);
     for (i, call) in request.calls.into_iter().enumerate() {
         fields.enter(format!("calls[{i}]."));
-        let Some(report) = read_call(&mut fields, call, caller) else {
+        let Some(report) = read_call(&mut fields, call, context) else {
             continue;
         };
         let pool = reports
@@ -43,13 +46,17 @@ pub fn read(request: v1::ReportRequest, caller: Caller<'_>) -> Result<Vec<Report
 ///
 /// # Errors
 /// Every field that breaks a rule.
-pub fn read_one(call: v1::UngatedCall, caller: Caller<'_>) -> Result<Report, Violations> {
+pub fn read_one(call: v1::UngatedCall, context: RequestContext<'_>) -> Result<Report, Violations> {
     let mut fields = Fields::new();
-    let report = read_call(&mut fields, call, caller);
+    let report = read_call(&mut fields, call, context);
     fields.finish(report)
 }
 
-fn read_call(fields: &mut Fields<'_>, call: v1::UngatedCall, caller: Caller<'_>) -> Option<Report> {
+fn read_call(
+    fields: &mut Fields<'_>,
+    call: v1::UngatedCall,
+    context: RequestContext<'_>,
+) -> Option<Report> {
     let target = fields.name("target", &call.target);
     let tenant = fields.name("tenant", &call.tenant);
     let priority = fields.name("priority", &call.priority);
@@ -60,7 +67,7 @@ fn read_call(fields: &mut Fields<'_>, call: v1::UngatedCall, caller: Caller<'_>)
     Some(Report {
         target: target?,
         tenant: tenant?,
-        principal: caller.principal.clone(),
+        principal: context.principal.clone(),
         priority: priority?,
         admission_id: admission_id?,
         attempt,

@@ -4,7 +4,7 @@
 
 use super::{admit, cancel, extend, release, report};
 use crate::convert::fields::Fields;
-use crate::convert::{Caller, Violations};
+use crate::convert::{RequestContext, Violations};
 use crate::error::WireError;
 use crate::frame::Numbered;
 use crate::limits::{FEATURES_MAX, FRAME_OPERATIONS_MAX};
@@ -105,24 +105,24 @@ pub fn check_frame(operations: &[Numbered], last: u64) -> Result<u64, Violations
 pub fn read_operation(
     names: &mut NameCache,
     operation: Option<v1::session_operation::Operation>,
-    caller: Caller<'_>,
+    context: RequestContext<'_>,
 ) -> Result<Operation, Violations> {
     use v1::session_operation::Operation as Wire;
     match operation {
         Some(Wire::Admit(ask)) => {
-            let ask = admit::read_among(Some(names), &ask, caller);
+            let ask = admit::read_among(Some(names), &ask, context);
             ask.map(|it| Operation::Admit(Box::new(it)))
         }
         Some(Wire::Release(request)) => {
-            let release = release::read_among(Some(names), request, caller);
+            let release = release::read_among(Some(names), request, context);
             release.map(|it| Operation::Release(Box::new(it)))
         }
         Some(Wire::Cancel(request)) => {
-            cancel::read(request, caller).map(|it| Operation::Cancel(Box::new(it)))
+            cancel::read(request, context).map(|it| Operation::Cancel(Box::new(it)))
         }
-        Some(Wire::Extend(request)) => extend::read(&request, caller).map(Operation::Extend),
+        Some(Wire::Extend(request)) => extend::read(&request, context).map(Operation::Extend),
         Some(Wire::Report(call)) => {
-            report::read_one(call, caller).map(|it| Operation::Report(Box::new(it)))
+            report::read_one(call, context).map(|it| Operation::Report(Box::new(it)))
         }
         None => {
             let mut fields = Fields::new();

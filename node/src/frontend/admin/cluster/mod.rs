@@ -299,7 +299,7 @@ impl ClusterService for ClusterApi {
         )
         .await?;
         if let Some(branches) = &self.branches {
-            drop(timeout(DRAIN_LOANS_WITHIN, branches.offices_ended()).await);
+            drop(timeout(DRAIN_LOANS_WITHIN, branches.tasks_ended()).await);
         }
         tracing::info!(target: LOG, %principal, "this node is drained and leads no shard");
         Ok(Response::new(wire::DrainResponse {}))

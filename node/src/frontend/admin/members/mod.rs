@@ -7,7 +7,7 @@ use crate::admin::membership::{answering, view};
 use crate::frontend::metadata::principal_of;
 use crate::limits::FRESH_MEMBERS_WAIT;
 use crate::request::error::{catalog_error, malformed, steps_to_upgrade};
-use crate::request::normalize::{respell, verbatim_targets};
+use crate::request::normalize::{normalize, verbatim_targets};
 use crate::request::shards::Shards;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
@@ -50,7 +50,7 @@ impl MembersApi {
         let mut named = wire::GetTargetRequest {
             target: pool.to_owned(),
         };
-        respell(&self.0, &mut named)?;
+        normalize(&self.0, &mut named)?;
         match TargetName::new(&named.target) {
             Ok(name) if pool_of(&name) == name.as_str() => Ok(name),
             Ok(name) => Err(malformed(

@@ -1,6 +1,6 @@
 //! Who answers a worker's ask: the block, the branch alone, or home.
 
-use super::Office;
+use super::BranchTask;
 use super::calls::{Call, Cover, Owed, Stage};
 use crate::region::branch::Source;
 use crate::request::wakes::ask_name;
@@ -12,7 +12,7 @@ use weir_proto::region::{ASK_STRIDE, spare_numbers};
 
 const STALE: AdmitOutcome = AdmitOutcome::Rejected(Rejected::Stale);
 
-impl Office {
+impl BranchTask {
     /// The branch's own answer; `None` if the ask goes home.
     pub(super) fn ask(&mut self, ask: &Admit) -> Option<Outcome> {
         if ask.dry_run {

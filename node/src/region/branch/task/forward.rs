@@ -1,8 +1,8 @@
 //! Requests that home answers, and the wakes of the calls that it defers.
 
 use super::settle::complete;
-use super::upstream::{Trip, is_silence};
-use super::{Office, Visit, micros};
+use super::upstream::{Purpose, is_silence};
+use super::{BranchTask, WorkerRequest, micros};
 use crate::limits::{
     PASSED_GRANTS_MAX, RELINK_AFTER, SLEEPERS_SWEEP, WAITER_AGE_MAX, WINDOW_IN_REGION,
 };
@@ -48,8 +48,8 @@ impl Passed {
     }
 }
 
-impl Office {
-    pub(super) fn pass(&mut self, mut visit: Visit) {
+impl BranchTask {
+    pub(super) fn pass(&mut self, mut visit: WorkerRequest) {
         if let Operation::Admit(ask) = &mut visit.request.operation {
             // The worker has measured answers from the block, so a grant from home would always come too late.
             let needed = self.home.round_trip() * 3 / 2 + WINDOW_IN_REGION;
@@ -66,7 +66,7 @@ impl Office {
         self.home.pass(visit);
     }
 
-    pub(super) fn pass_back(&mut self, visit: Visit, answered: Answered) {
+    pub(super) fn pass_back(&mut self, visit: WorkerRequest, answered: Answered) {
         match (&visit.request.operation, &answered) {
             (Operation::Admit(ask), Ok(Answer::Admit(response))) if !ask.dry_run => {
                 if let Some(outcome) = read_decision(response) {
@@ -162,7 +162,7 @@ impl Office {
         self.wake_sleepers(attempts, spread);
     }
 
-    /// Like [`Office::wake`], for the workers only.
+    /// Like [`BranchTask::wake`], for the workers only.
     pub(super) fn wake_sleepers(&mut self, attempts: RangeInclusive<u64>, spread: Duration) {
         let from = (*attempts.start(), Box::default());
         let keys = self
@@ -202,6 +202,6 @@ impl Office {
     /// Tells home not to hold up the line for a caller that nobody wakes.
     fn unwake(&mut self, ask: AskName) {
         self.home
-            .send(&Operation::Unwake(Box::new(ask)).into(), Trip::Unheeded);
+            .send(&Operation::Unwake(Box::new(ask)).into(), Purpose::Unheeded);
     }
 }

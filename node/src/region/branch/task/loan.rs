@@ -4,8 +4,8 @@
 //! the start of every earlier branch that got a loan, because its renewal is in the log. Unlike a counter on disk it
 //! survives the loss of the data directory, and unlike the time it cannot go back.
 
-use super::Office;
-use super::upstream::{Reply, Trip};
+use super::BranchTask;
+use super::upstream::{Purpose, Reply};
 use weir_admission::branch::Branch;
 use weir_admission::{Admit, BranchId, GrantId, Operation, RegionName};
 use weir_proto::error::Reason;
@@ -40,7 +40,7 @@ impl Loan {
     }
 }
 
-impl Office {
+impl BranchTask {
     /// Sends what is due.
     pub(super) fn keep_loan(&mut self) {
         // The position is also the cheapest sign that home is back.
@@ -54,12 +54,12 @@ impl Office {
         let now = self.now();
         if let Some(renew) = self.rules.renew(now) {
             self.home
-                .send(&Operation::Renew(Box::new(renew)).into(), Trip::Renew);
+                .send(&Operation::Renew(Box::new(renew)).into(), Purpose::Renew);
         }
         for (id, report) in self.rules.reports(now) {
             self.home.send(
                 &Operation::Report(Box::new(report)).into(),
-                Trip::Report(id),
+                Purpose::Report(id),
             );
         }
     }

@@ -1,4 +1,4 @@
-//! The task that serves one target. It owns all of its state, and waits only in [`Office::run`].
+//! The task that serves one target. It owns all of its state, and waits only in [`BranchTask::run`].
 //!
 //! | file | job |
 //! |---|---|
@@ -24,10 +24,10 @@ use self::calls::Calls;
 use self::forward::Passed;
 use self::loan::Loan;
 use self::report::Unreported;
-use self::upstream::{Errand, Event, Home, Reply, Trip};
+use self::upstream::{Event, Home, Purpose, Reply, Retry};
 use super::message::Checked;
 use super::{Branches, Phase};
-use crate::limits::{OFFICE_LINGER, OFFICE_TICK, WAKE_SPREAD};
+use crate::limits::{BRANCH_TASK_LINGER, BRANCH_TASK_TICK, WAKE_SPREAD};
 use crate::request::wakes::Waker;
 use crate::request::{Answered, answer};
 use std::sync::{Arc, Weak};
@@ -41,7 +41,7 @@ use weir_admission::{
 use weir_proto::v1::session_answer::Answer;
 
 /// A worker's request, until it is answered.
-pub(super) struct Visit {
+pub(super) struct WorkerRequest {
     pub(super) request: Checked,
     pub(super) answer_by: Instant,
     /// Its session, if it has one.
@@ -50,14 +50,14 @@ pub(super) struct Visit {
     pub(super) _room: OwnedSemaphorePermit,
 }
 
-impl Visit {
+impl WorkerRequest {
     pub(super) fn answer(self, answer: Answered) {
         // The worker may have left.
         let _sent = self.reply.send(answer);
     }
 }
 
-pub(super) struct Office {
+pub(super) struct BranchTask {
     branches: Arc<Branches>,
     target: TargetName,
     shard: ShardId,
@@ -70,14 +70,18 @@ pub(super) struct Office {
     visited_at: Instant,
 }
 
-impl Office {
-    pub(super) fn new(branches: Arc<Branches>, target: TargetName, region: RegionName) -> Office {
+impl BranchTask {
+    pub(super) fn new(
+        branches: Arc<Branches>,
+        target: TargetName,
+        region: RegionName,
+    ) -> BranchTask {
         let node = branches.node();
         let unnumbered = BranchId {
             node: node.0,
             start: 0,
         };
-        Office {
+        BranchTask {
             shard: branches.shards.shard_of(&target),
             rules: Branch::new(target.clone(), unnumbered, region.clone()),
             loan: Loan::new(region),
@@ -92,7 +96,7 @@ impl Office {
     }
 
     /// Serves until nothing is left to do.
-    pub(super) async fn run(mut self, mut visits: mpsc::Receiver<Visit>) {
+    pub(super) async fn run(mut self, mut visits: mpsc::Receiver<WorkerRequest>) {
         let mut tick_at = Instant::now();
         loop {
             let due = [self.calls.next_due(), self.home.next_due()];
@@ -104,7 +108,7 @@ impl Office {
                 Some(visit) = visits.recv() => self.visit(visit),
             }
             if Instant::now() >= tick_at {
-                tick_at = Instant::now() + OFFICE_TICK;
+                tick_at = Instant::now() + BRANCH_TASK_TICK;
                 self.tick();
                 if self.is_finished() && self.leave(&visits) {
                     if self.home.is_cut_off() {
@@ -116,7 +120,7 @@ impl Office {
         }
     }
 
-    fn visit(&mut self, mut visit: Visit) {
+    fn visit(&mut self, mut visit: WorkerRequest) {
         self.visited_at = Instant::now();
         if let Some(policy) = self.rules.policy() {
             crate::request::priority::resolve_by(policy, &mut visit.request.operation);
@@ -145,12 +149,12 @@ impl Office {
     }
 
     /// Answers with an outcome of the branch's own.
-    fn decide(&self, visit: Visit, outcome: Outcome) {
+    fn decide(&self, visit: WorkerRequest, outcome: Outcome) {
         let answered = answer(&visit.request.operation, outcome, self.shard);
         self.answer(visit, answered);
     }
 
-    fn answer(&self, visit: Visit, mut answered: Answered) {
+    fn answer(&self, visit: WorkerRequest, mut answered: Answered) {
         if let Ok(Answer::Admit(response)) = &mut answered {
             response.home_within_us = micros(self.home.round_trip() * 2);
         }
@@ -159,29 +163,29 @@ impl Office {
 
     fn hear(&mut self, event: Event) {
         match event {
-            Event::Returned(trip, reply) => self.returned(trip, reply),
+            Event::Returned(purpose, reply) => self.returned(purpose, reply),
             Event::Wake(attempt, spread) => self.wake(attempt..=attempt, spread),
             // Home has forgotten whom to wake.
             Event::Unlinked => self.wake(0..=u64::MAX, WAKE_SPREAD),
         }
     }
 
-    fn returned(&mut self, trip: Trip, reply: Reply) {
-        match trip {
-            Trip::Visit(visit) => self.pass_back(visit, reply.answered()),
-            Trip::Repay(id) => self.repayment_answered(id, reply.answered()),
-            Trip::Errand(errand) if reply.may_succeed_later() => self.home.postpone(errand),
-            Trip::Errand(_) | Trip::Unheeded => {}
-            Trip::Position => self.position_answered(&reply),
-            Trip::Renew => self.renewal_answered(reply),
-            Trip::Report(id) => self.report_answered(id, &reply),
-            Trip::HandIn(id) => self.hand_in_answered(id, &reply),
+    fn returned(&mut self, purpose: Purpose, reply: Reply) {
+        match purpose {
+            Purpose::WorkerRequest(visit) => self.pass_back(visit, reply.answered()),
+            Purpose::Repay(id) => self.repayment_answered(id, reply.answered()),
+            Purpose::Retry(retry) if reply.may_succeed_later() => self.home.postpone(retry),
+            Purpose::Retry(_) | Purpose::Unheeded => {}
+            Purpose::Position => self.position_answered(&reply),
+            Purpose::Renew => self.renewal_answered(reply),
+            Purpose::Report(id) => self.report_answered(id, &reply),
+            Purpose::HandIn(id) => self.hand_in_answered(id, &reply),
         }
     }
 
     /// Tells home something that no worker waits for, however many tries it takes.
     fn tell_home(&mut self, request: impl Into<Checked>) {
-        self.home.run(Errand::new(request.into()));
+        self.home.run(Retry::new(request.into()));
     }
 
     fn attend_to_due(&mut self) {
@@ -210,7 +214,7 @@ impl Office {
 
     fn is_finished(&self) -> bool {
         let is_unused = match self.branches.phase() {
-            Phase::Open => self.calls.is_empty() && self.visited_at.elapsed() >= OFFICE_LINGER,
+            Phase::Open => self.calls.is_empty() && self.visited_at.elapsed() >= BRANCH_TASK_LINGER,
             Phase::Closing => !self.calls.has_running(),
             Phase::Ending => true,
         };
@@ -221,9 +225,9 @@ impl Office {
     }
 
     /// Takes the office off the list, unless a visit has just arrived. Visits are sent under the same lock.
-    fn leave(&self, visits: &mpsc::Receiver<Visit>) -> bool {
-        let mut offices = self.branches.offices();
-        visits.is_empty() && offices.remove(&self.target).is_some()
+    fn leave(&self, visits: &mpsc::Receiver<WorkerRequest>) -> bool {
+        let mut tasks = self.branches.tasks();
+        visits.is_empty() && tasks.remove(&self.target).is_some()
     }
 
     /// The time for the rules. Timers use tokio's clock, on which no cap depends.

@@ -1,8 +1,8 @@
 //! Asks home for the calls that started on the block, in their workers' names, until they are granted.
 
-use super::Office;
+use super::BranchTask;
 use super::calls::{Cover, Owed};
-use super::upstream::Trip;
+use super::upstream::Purpose;
 use crate::limits::REPAY_RETRY;
 use crate::request::Answered;
 use std::ops::RangeInclusive;
@@ -51,7 +51,7 @@ impl Owed {
     }
 }
 
-impl Office {
+impl BranchTask {
     /// Sends the next ask for a call, if it is on the block and can have one.
     pub(super) fn ask_home_for(&mut self, id: GrantId) {
         let is_superseded = !self.calls.is_newest(id);
@@ -74,7 +74,7 @@ impl Office {
             owed.ask.ask = number;
             owed.is_asking = true;
             let ask = Operation::Admit(Box::new(owed.ask.clone()));
-            self.home.send(&ask.into(), Trip::Repay(id));
+            self.home.send(&ask.into(), Purpose::Repay(id));
         }
     }
 

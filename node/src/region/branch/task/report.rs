@@ -4,9 +4,9 @@
 //! A report has the id and attempt of the call's last ask. So home settles a grant whose answer was lost instead of
 //! counting the call again, and drops its place in line.
 
-use super::Office;
+use super::BranchTask;
 use super::calls::{Cover, Owed};
-use super::upstream::{Reply, Trip};
+use super::upstream::{Purpose, Reply};
 use crate::limits::BRANCH_CALLS_MAX;
 use crate::region::branch::Phase;
 use crate::request::wakes::ask_name;
@@ -80,7 +80,7 @@ fn counted(release: &Release, charged: &Amounts, policy: Option<&Policy>) -> Opt
     Amounts::new(units.into_iter().collect()).ok()
 }
 
-impl Office {
+impl BranchTask {
     /// Stops asking for calls that no limit counts any more.
     pub(super) fn expire_debts(&mut self) {
         for debt in self.rules.expire_debts(self.now()) {
@@ -176,7 +176,7 @@ impl Office {
                 age: age.min(CALLER_DURATION_MAX),
             };
             let report = Operation::Report(Box::new(report));
-            self.home.send(&report.into(), Trip::HandIn(*id));
+            self.home.send(&report.into(), Purpose::HandIn(*id));
         }
     }
 

@@ -2,7 +2,7 @@
 //! home learns of them afterwards. Each method returns `None` for a request that home has to answer.
 
 use super::calls::{Call, Cover, Stage};
-use super::{Office, micros};
+use super::{BranchTask, micros};
 use crate::region::branch::grant;
 use crate::region::branch::message::Checked;
 use crate::request::wakes::ask_name;
@@ -27,7 +27,7 @@ impl Call {
     }
 }
 
-impl Office {
+impl BranchTask {
     /// How long a grant lasts unless it is released or extended, as at home.
     pub(super) fn grant_lifetime(&self) -> Duration {
         let limits = self.rules.policy().into_iter().flat_map(|it| &it.limits);

@@ -2,9 +2,10 @@
 //!
 //! Every trip returns exactly once through [`Home::next`], also one that could not be sent.
 
-use super::Visit;
+use super::WorkerRequest;
 use crate::limits::{
-    CUT_OFF_AFTER, ERRAND_AGE_MAX, ERRANDS_MAX, LINK_REQUESTS_MAX, RELINK_AFTER, ROUND_TRIP_FIRST,
+    BRANCH_RETRIES_MAX, BRANCH_RETRY_AGE_MAX, CUT_OFF_AFTER, LINK_REQUESTS_MAX, RELINK_AFTER,
+    ROUND_TRIP_FIRST,
 };
 use crate::region::branch::Branches;
 use crate::region::branch::link::{Link, lost, unsent};
@@ -28,12 +29,12 @@ use weir_raft::NodeId;
 const LOG: &str = "weir_node::branch::office::home";
 
 /// Why a request goes home.
-pub(super) enum Trip {
+pub(super) enum Purpose {
     /// A worker waits for the answer.
-    Visit(Visit),
+    WorkerRequest(WorkerRequest),
     /// To get the grant for this call on the block.
     Repay(GrantId),
-    Errand(Errand),
+    Retry(Retry),
     Position,
     Renew,
     /// To report this start of the rules.
@@ -45,15 +46,15 @@ pub(super) enum Trip {
 }
 
 /// A request that is sent until home has it.
-pub(super) struct Errand {
+pub(super) struct Retry {
     request: Checked,
     since: Instant,
 }
 
-impl Errand {
-    pub(super) fn new(request: Checked) -> Errand {
+impl Retry {
+    pub(super) fn new(request: Checked) -> Retry {
         let since = Instant::now();
-        Errand { request, since }
+        Retry { request, since }
     }
 }
 
@@ -90,7 +91,7 @@ pub(super) fn is_silence(error: &WireError) -> bool {
     reason = "nearly all events are of the large one"
 )]
 pub(super) enum Event {
-    Returned(Trip, Reply),
+    Returned(Purpose, Reply),
     /// The turn of this attempt is near: it should ask within this time.
     Wake(u64, Duration),
     /// The link has ended.
@@ -106,11 +107,11 @@ pub(super) struct Home {
     relink_at: Instant,
     sequence: u64,
     /// By sequence, with the time of sending.
-    trips: BTreeMap<u64, (Instant, Trip)>,
+    in_flight: BTreeMap<u64, (Instant, Purpose)>,
     /// When the visits among them have to be answered.
     deadlines: BTreeSet<(Instant, u64)>,
     events: VecDeque<Event>,
-    postponed: VecDeque<Errand>,
+    postponed: VecDeque<Retry>,
     /// The longest of the recent ones.
     round_trip: Duration,
     /// When the first request since home's last answer was made.
@@ -127,7 +128,7 @@ impl Home {
             hint: None,
             relink_at: Instant::now(),
             sequence: 0,
-            trips: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             events: VecDeque::new(),
             postponed: VecDeque::new(),
@@ -149,62 +150,64 @@ impl Home {
 
     /// True if no worker's request is on its way.
     pub(super) fn is_idle(&self) -> bool {
-        let is_work = |trip: &Trip| matches!(trip, Trip::Visit(_) | Trip::Errand(_));
-        let has_work = |event: &Event| matches!(event, Event::Returned(trip, _) if is_work(trip));
+        let is_work =
+            |purpose: &Purpose| matches!(purpose, Purpose::WorkerRequest(_) | Purpose::Retry(_));
+        let has_work =
+            |event: &Event| matches!(event, Event::Returned(purpose, _) if is_work(purpose));
         self.postponed.is_empty()
             && !self.events.iter().any(has_work)
-            && !self.trips.values().any(|(_, trip)| is_work(trip))
+            && !self.in_flight.values().any(|(_, purpose)| is_work(purpose))
     }
 
-    pub(super) fn send(&mut self, request: &Checked, trip: Trip) {
-        self.start(request.write().map(Request::Operation), trip);
+    pub(super) fn send(&mut self, request: &Checked, purpose: Purpose) {
+        self.start(request.write().map(Request::Operation), purpose);
     }
 
-    pub(super) fn pass(&mut self, visit: Visit) {
+    pub(super) fn pass(&mut self, visit: WorkerRequest) {
         self.start(
             visit.request.write().map(Request::Operation),
-            Trip::Visit(visit),
+            Purpose::WorkerRequest(visit),
         );
     }
 
     pub(super) fn ask_position(&mut self) {
         let shard = self.branches.shards.shard_of(&self.target);
-        self.start(Ok(Request::PositionOf(shard.0)), Trip::Position);
+        self.start(Ok(Request::PositionOf(shard.0)), Purpose::Position);
     }
 
-    pub(super) fn run(&mut self, errand: Errand) {
+    pub(super) fn run(&mut self, retry: Retry) {
         self.start(
-            errand.request.write().map(Request::Operation),
-            Trip::Errand(errand),
+            retry.request.write().map(Request::Operation),
+            Purpose::Retry(retry),
         );
     }
 
     /// Keeps an errand for the next tick at which home answers. Without room, its call keeps its charge.
-    pub(super) fn postpone(&mut self, errand: Errand) {
-        if self.postponed.len() < ERRANDS_MAX {
-            self.postponed.push_back(errand);
+    pub(super) fn postpone(&mut self, retry: Retry) {
+        if self.postponed.len() < BRANCH_RETRIES_MAX {
+            self.postponed.push_back(retry);
         }
     }
 
-    fn start(&mut self, request: Result<Request, WireError>, trip: Trip) {
+    fn start(&mut self, request: Result<Request, WireError>, purpose: Purpose) {
         // Only these look for home. Others fail at once, so that workers need not wait to learn of it.
-        let may_go = !self.is_cut_off || matches!(trip, Trip::Position | Trip::Renew);
+        let may_go = !self.is_cut_off || matches!(purpose, Purpose::Position | Purpose::Renew);
         let request = if may_go { request } else { Err(unsent()) };
         match request.and_then(|request| self.transmit(request)) {
             Ok(sequence) => {
-                if let Trip::Visit(visit) = &trip {
+                if let Purpose::WorkerRequest(visit) = &purpose {
                     self.deadlines.insert((visit.answer_by, sequence));
                 }
-                self.trips.insert(sequence, (Instant::now(), trip));
+                self.in_flight.insert(sequence, (Instant::now(), purpose));
             }
-            Err(error) => self.fail(trip, error),
+            Err(error) => self.fail(purpose, error),
         }
     }
 
     fn transmit(&mut self, request: Request) -> Result<u64, WireError> {
         let now = Instant::now();
         self.silent_since.get_or_insert(now);
-        if self.trips.len() >= LINK_REQUESTS_MAX {
+        if self.in_flight.len() >= LINK_REQUESTS_MAX {
             return Err(self.branches.overloaded());
         }
         if self.link.is_none() && (self.hint.is_some() || now >= self.relink_at) {
@@ -224,9 +227,9 @@ impl Home {
         Ok(self.sequence)
     }
 
-    fn fail(&mut self, trip: Trip, error: WireError) {
+    fn fail(&mut self, purpose: Purpose, error: WireError) {
         self.events
-            .push_back(Event::Returned(trip, Reply::Failed(error)));
+            .push_back(Event::Returned(purpose, Reply::Failed(error)));
     }
 
     /// What happens next. Safe to cancel.
@@ -270,10 +273,10 @@ impl Home {
             self.hint = error.leader.as_ref().map(|leader| NodeId(leader.node_id));
             return self.unlink();
         }
-        let Some((sent_at, trip)) = self.trips.remove(&sequence) else {
+        let Some((sent_at, purpose)) = self.in_flight.remove(&sequence) else {
             return;
         };
-        if let Trip::Visit(visit) = &trip {
+        if let Purpose::WorkerRequest(visit) = &purpose {
             self.deadlines.remove(&(visit.answer_by, sequence));
         }
         self.round_trip = sent_at.elapsed().max(self.round_trip / 8 * 7);
@@ -282,7 +285,7 @@ impl Home {
             self.branches.metrics.cut_off.dec();
             tracing::info!(target: LOG, target_name = %self.target, "the target's home answers this branch again");
         }
-        self.events.push_back(Event::Returned(trip, reply));
+        self.events.push_back(Event::Returned(purpose, reply));
     }
 
     fn unlink(&mut self) {
@@ -290,8 +293,8 @@ impl Home {
         self.relink_at = Instant::now() + RELINK_AFTER;
         self.deadlines.clear();
         self.events.push_back(Event::Unlinked);
-        for (_, trip) in std::mem::take(&mut self.trips).into_values() {
-            self.fail(trip, lost());
+        for (_, purpose) in std::mem::take(&mut self.in_flight).into_values() {
+            self.fail(purpose, lost());
         }
     }
 
@@ -303,9 +306,9 @@ impl Home {
     pub(super) fn give_up_overdue(&mut self) {
         while self.next_due().is_some_and(|at| at <= Instant::now())
             && let Some((_, sequence)) = self.deadlines.pop_first()
-            && let Some((_, trip)) = self.trips.get_mut(&sequence)
+            && let Some((_, purpose)) = self.in_flight.get_mut(&sequence)
         {
-            let visit = std::mem::replace(trip, Trip::Unheeded);
+            let visit = std::mem::replace(purpose, Purpose::Unheeded);
             self.fail(visit, lost());
         }
     }
@@ -325,14 +328,14 @@ impl Home {
         {
             self.unlink();
         }
-        let is_old = |errand: &mut Errand| errand.since.elapsed() >= ERRAND_AGE_MAX;
+        let is_old = |retry: &mut Retry| retry.since.elapsed() >= BRANCH_RETRY_AGE_MAX;
         while self.postponed.pop_front_if(is_old).is_some() {}
         // Half of the link stays free for workers.
         while !self.is_cut_off
-            && self.trips.len() < LINK_REQUESTS_MAX / 2
-            && let Some(errand) = self.postponed.pop_front()
+            && self.in_flight.len() < LINK_REQUESTS_MAX / 2
+            && let Some(retry) = self.postponed.pop_front()
         {
-            self.run(errand);
+            self.run(retry);
         }
     }
 }
