@@ -146,8 +146,9 @@ def test_as_many_event_loops_as_the_limit_allows(weir: Cluster) -> None:
 
         async def work():
             await one_task()
-            together.wait(60)
-            os.close(os.dup(0))
+            # Only one tries: if all did at once, they would need 300 more.
+            if together.wait(60) == 0:
+                os.close(os.dup(0))
             together.wait(60)
 
         in_threads(300, lambda: asyncio.run(work()))
