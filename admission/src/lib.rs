@@ -41,11 +41,12 @@ mod types;
 mod view;
 
 pub use encoding::codec::DecodeError;
-pub use operation::renewal::{BranchId, Lent, Renew, RenewOutcome};
 pub use operation::{
-    Admit, AdmitOutcome, Admitted, AskName, CallOutcome, CancelOutcome, Deferred, DeletePolicy,
-    Extend, ExtendOutcome, GrantId, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal,
-    Rejected, Release, ReleaseOutcome, Report, ReportOutcome,
+    AdminOperation, AdminOutcome, Admit, AdmitOutcome, Admitted, AskName, BranchId, CallOutcome,
+    CancelOutcome, Deferred, DeletePolicy, Extend, ExtendOutcome, GrantId, Lent, Operation,
+    Outcome, PolicyOutcome, PutPolicy, Refusal, Rejected, Release, ReleaseOutcome, Renew,
+    RenewOutcome, Report, ReportOutcome, SystemOperation, SystemOutcome, WorkerOperation,
+    WorkerOutcome,
 };
 pub use policy::{
     Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, Priority,

@@ -5,7 +5,7 @@ use std::fmt;
 /// A version of the rules: how operations are decided, and how the state is encoded.
 ///
 /// Replicas agree only if they apply each entry under the same version. So every log begins under [`Rules::V1`],
-/// and the version changes by an entry of the log, [`Operation::Upgrade`](crate::Operation::Upgrade). A released
+/// and the version changes by an entry of the log, [`SystemOperation::Upgrade`](crate::SystemOperation::Upgrade). A released
 /// version never changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Rules {

@@ -26,7 +26,8 @@ use std::time::{Duration, Instant};
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, EnforcedBy, GrantId, InitialUse,
     Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority, PriorityName,
-    ProviderCounts, PutPolicy, Release, Stamp, State, TargetName, TenantName,
+    ProviderCounts, PutPolicy, Release, Stamp, State, TargetName, TenantName, WorkerOperation,
+    WorkerOutcome,
 };
 
 /// The program's allocator, unless the system's is selected.
@@ -123,12 +124,12 @@ impl Bench {
             policy: policy(),
             expected_version: None,
         };
-        bench.apply(&[Operation::PutPolicy(Box::new(put))]);
+        bench.apply(&[Operation::from(put)]);
         // More calls than slots within the horizon, none of which waits: from now on every call has to wait.
         for call in 0..1_000 {
             let class = bench.next_class();
             let mut filler = bench.admit(usize::MAX / 3 * 3 - 3 + class, call, 1);
-            if let Operation::Admit(filler) = &mut filler {
+            if let Operation::Worker(WorkerOperation::Admit(filler)) = &mut filler {
                 filler.deadline = Some(0);
             }
             bench.apply(&[filler]);
@@ -143,7 +144,7 @@ impl Bench {
     }
 
     fn admit(&self, tenant: usize, call: u64, ask: u32) -> Operation {
-        Operation::Admit(Box::new(Admit {
+        Operation::from(Admit {
             target: target(),
             tenant: TenantName::new(&format!("tenant-{tenant}")).unwrap(),
             principal: Principal::new("anonymous").unwrap(),
@@ -158,7 +159,7 @@ impl Bench {
             dry_run: false,
             wake: self.callers.woken,
             answer_within: 0,
-        }))
+        })
     }
 
     fn apply(&mut self, batch: &[Operation]) -> Vec<Outcome> {
@@ -279,21 +280,21 @@ fn capped_sum(mut batches: Vec<Duration>) -> Duration {
 
 fn granted_id(outcome: &Outcome) -> Option<GrantId> {
     match outcome {
-        Outcome::Admit(AdmitOutcome::Admitted(admitted)) => admitted.grant,
-        Outcome::Admit(_) => None,
+        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => admitted.grant,
+        Outcome::Worker(WorkerOutcome::Admit(_)) => None,
         other => panic!("unexpected {other:?}"),
     }
 }
 
 fn release(grant: GrantId) -> Operation {
-    Operation::Release(Box::new(Release {
+    Operation::from(Release {
         target: target(),
         principal: Principal::new("anonymous").unwrap(),
         grant,
         actual: amounts(&[("tokens", 650)]),
         outcome: CallOutcome::Ok,
         sent_late: None,
-    }))
+    })
 }
 
 type Cost = fn(&mut Bench, u64) -> Duration;

@@ -24,7 +24,7 @@ fn amounts(list: &[(&str, u64)]) -> Amounts {
 
 /// An ask in two dimensions, each from another tenant.
 fn admit(i: usize) -> Operation {
-    Operation::Admit(Box::new(Admit {
+    Operation::from(Admit {
         target: TargetName::new("openai/gpt-5").unwrap(),
         tenant: TenantName::new(&format!("tenant-{i}")).unwrap(),
         principal: Principal::new("spiffe://fleet/worker").unwrap(),
@@ -41,11 +41,11 @@ fn admit(i: usize) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
-    }))
+    })
 }
 
 fn release(i: usize) -> Operation {
-    Operation::Release(Box::new(Release {
+    Operation::from(Release {
         target: TargetName::new("openai/gpt-5").unwrap(),
         principal: Principal::new("spiffe://fleet/worker").unwrap(),
         grant: GrantId {
@@ -55,7 +55,7 @@ fn release(i: usize) -> Operation {
         actual: amounts(&[("tokens", 2_048)]),
         outcome: CallOutcome::Ok,
         sent_late: None,
-    }))
+    })
 }
 
 fn batches(c: &mut Criterion) {

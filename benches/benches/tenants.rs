@@ -20,6 +20,7 @@ use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, CheckpointStep, DimensionName, EnforcedBy,
     InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority,
     PriorityName, ProviderCounts, PutPolicy, Release, Stamp, State, TargetName, TenantName,
+    WorkerOutcome,
 };
 
 /// Counts what is allocated.
@@ -93,12 +94,12 @@ impl Run {
             empty: 0,
             peak: 0,
         };
-        run.apply(Operation::PutPolicy(Box::new(PutPolicy {
+        run.apply(Operation::from(PutPolicy {
             target: target(),
             principal: principal(),
             policy,
             expected_version: None,
-        })));
+        }));
         run.empty = allocated();
         run
     }
@@ -118,7 +119,7 @@ impl Run {
 
     /// A tenant makes a call; returns the decision.
     fn call(&mut self, tenant: u64, number: u64) -> &'static str {
-        let outcome = self.apply(Operation::Admit(Box::new(Admit {
+        let outcome = self.apply(Operation::from(Admit {
             target: target(),
             tenant: TenantName::new(&format!("tenant-{tenant}")).unwrap(),
             principal: principal(),
@@ -133,21 +134,21 @@ impl Run {
             dry_run: false,
             wake: false,
             answer_within: 0,
-        })));
+        }));
         match outcome {
-            Outcome::Admit(AdmitOutcome::Admitted(admitted)) => {
-                self.apply(Operation::Release(Box::new(Release {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => {
+                self.apply(Operation::from(Release {
                     target: target(),
                     principal: principal(),
                     grant: admitted.grant.unwrap(),
                     actual: units(1),
                     outcome: CallOutcome::Ok,
                     sent_late: None,
-                })));
+                }));
                 "admitted"
             }
-            Outcome::Admit(AdmitOutcome::Deferred(_)) => "deferred",
-            Outcome::Admit(AdmitOutcome::Rejected(_)) => "rejected",
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(_))) => "deferred",
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(_))) => "rejected",
             other => panic!("{other:?}"),
         }
     }

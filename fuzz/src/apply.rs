@@ -5,7 +5,7 @@
 //! between. A checkpoint has the state at its beginning, whatever is applied meanwhile.
 
 use crate::plan::{Entry, Plan};
-use weir_admission::{CheckpointStep, Operation, Outcome, Stamp, State, shard_of};
+use weir_admission::{CheckpointStep, Operation, Outcome, Stamp, State, WorkerOperation, shard_of};
 use weir_proto::convert::session::{Kind, answer};
 use weir_proto::error::Reason;
 use weir_proto::stored::{decode_batch, encode_batch};
@@ -69,7 +69,7 @@ fn read_target(state: &State, entry: &Entry) {
     let Some(operation) = entry.batch.last() else {
         return;
     };
-    if let Operation::Admit(admit) = operation {
+    if let Operation::Worker(WorkerOperation::Admit(admit)) = operation {
         let _ = state.explain(admit);
     }
     let Some(target) = operation.target() else {
@@ -88,18 +88,14 @@ fn read_target(state: &State, entry: &Entry) {
 /// Every outcome can be converted to an answer.
 fn check_answer(operation: &Operation, outcome: &Outcome) {
     let kind = match operation {
-        Operation::Admit(_) => Kind::Admit,
-        Operation::Release(_) => Kind::Release,
-        Operation::Cancel(_) => Kind::Cancel,
-        Operation::Extend(_) => Kind::Extend,
-        Operation::Report(_) => Kind::Report,
-        Operation::Unwake(_)
-        | Operation::PutPolicy(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Resume(_)
-        | Operation::Renew(_)
-        | Operation::Upgrade(_)
-        | Operation::Seed(_) => return,
+        Operation::Worker(WorkerOperation::Admit(_)) => Kind::Admit,
+        Operation::Worker(WorkerOperation::Release(_)) => Kind::Release,
+        Operation::Worker(WorkerOperation::Cancel(_)) => Kind::Cancel,
+        Operation::Worker(WorkerOperation::Extend(_)) => Kind::Extend,
+        Operation::Worker(WorkerOperation::Report(_)) => Kind::Report,
+        Operation::Worker(WorkerOperation::Unwake(_))
+        | Operation::Admin(_)
+        | Operation::System(_) => return,
     };
     let Some(target) = operation.target() else {
         return;

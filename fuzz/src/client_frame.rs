@@ -7,7 +7,7 @@ use crate::kind;
 use crate::memory::{self, Memory};
 use crate::wire::{self, Request, SHARDS};
 use prost::Message;
-use weir_admission::{Operation, Principal, Stamp};
+use weir_admission::{AdminOperation, Operation, Principal, Stamp, WorkerOperation};
 use weir_proto::convert::session::NameCache;
 use weir_proto::convert::{self, RequestContext, Violations};
 use weir_proto::error::WireError;
@@ -126,7 +126,7 @@ fn read(kind: Kind, bytes: &[u8]) -> Vec<Answer> {
             let read = with_caller(false, |caller| {
                 convert::explain::read(it, || "new".into(), caller)
             });
-            vec![read.map(|it| Operation::Admit(Box::new(it)))]
+            vec![read.map(|it| Operation::from(it))]
         }),
     }
 }
@@ -176,7 +176,7 @@ fn check_session(request: frame::Request) -> Vec<Answer> {
     }
     let mut names = NameCache::default();
     let check = |numbered: frame::Numbered| match numbered.operation {
-        Requested::Checked(ask) => Ok(Operation::Admit(ask)),
+        Requested::Checked(ask) => Ok(Operation::Worker(WorkerOperation::Admit(ask))),
         Requested::Unchecked(wire) => read_maybe(&mut names, wire.map(|it| *it), true),
     };
     operations.into_iter().map(check).collect()
@@ -196,9 +196,7 @@ fn read_report(request: v1::ReportRequest) -> Vec<Answer> {
     match with_caller(false, |caller| convert::report::read(request, caller)) {
         Ok(reports) => {
             let reports = reports.into_iter();
-            reports
-                .map(|it| Ok(Operation::Report(Box::new(it))))
-                .collect()
+            reports.map(|it| Ok(Operation::from(it))).collect()
         }
         Err(violations) => vec![Err(violations)],
     }
@@ -206,16 +204,16 @@ fn read_report(request: v1::ReportRequest) -> Vec<Answer> {
 
 fn read_put(request: &v1::PutTargetRequest) -> Answer {
     let put = with_caller(false, |caller| convert::target::read_put(request, caller))?;
-    Ok(Operation::PutPolicy(Box::new(put)))
+    Ok(Operation::from(put))
 }
 
 fn read_delete(request: &v1::DeleteTargetRequest) -> Answer {
     let delete = convert::target::read_delete(request)?;
-    Ok(Operation::DeletePolicy(delete))
+    Ok(Operation::Admin(AdminOperation::DeletePolicy(delete)))
 }
 
 fn read_resume(request: &v1::ResumeTargetRequest) -> Answer {
-    convert::target::read_resume(request).map(Operation::Resume)
+    convert::target::read_resume(request).map(|it| Operation::Admin(AdminOperation::Resume(it)))
 }
 
 /// An accepted operation round-trips through the log and the wire.
@@ -234,7 +232,11 @@ fn accepted(operation: &Operation) {
         Request::Resume(resume) => read_resume(&resent(&resume)),
     }
     .expect("what was accepted is accepted again");
-    if let (Operation::Admit(again), Operation::Admit(before)) = (&mut again, operation) {
+    if let (
+        Operation::Worker(WorkerOperation::Admit(again)),
+        Operation::Worker(WorkerOperation::Admit(before)),
+    ) = (&mut again, operation)
+    {
         again.labels_digest = before.labels_digest;
     }
     assert_eq!(again, *operation, "it is sent as it is");

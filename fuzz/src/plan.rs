@@ -17,8 +17,8 @@ use arbitrary::{Arbitrary, Unstructured};
 use clock::Clock;
 use std::collections::VecDeque;
 use weir_admission::{
-    AdmitOutcome, DeletePolicy, Extend, GrantId, Operation, Outcome, PutPolicy, Release, Rules,
-    Stamp,
+    AdminOperation, AdmitOutcome, DeletePolicy, Extend, GrantId, Operation, Outcome, PutPolicy,
+    Release, Rules, Stamp, SystemOperation, WorkerOperation, WorkerOutcome,
 };
 
 /// Name pools. The first target is that of the golden scripts.
@@ -108,7 +108,8 @@ impl<'a> Plan<'a> {
     pub fn note(&mut self, outcomes: &[Outcome]) {
         for outcome in outcomes {
             self.clock.note(outcome);
-            let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = outcome else {
+            let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) = outcome
+            else {
                 continue;
             };
             self.grants.extend(admitted.grant);
@@ -147,38 +148,38 @@ impl<'a> Plan<'a> {
     /// The operation of a step: `Some(None)` if only time passes, `None` if its policy is truncated.
     fn operation(&mut self, step: &Step) -> Option<Option<Operation>> {
         Some(Some(match step.kind() {
-            Kind::Admit => Operation::Admit(Box::new(step.admit())),
-            Kind::Release => Operation::Release(Box::new(Release {
+            Kind::Admit => Operation::from(step.admit()),
+            Kind::Release => Operation::from(Release {
                 target: step.target(),
                 principal: step.principal(),
                 grant: self.grant(step),
                 actual: step.amounts(step.cost),
                 outcome: step.outcome(),
                 sent_late: step.late(),
-            })),
-            Kind::Cancel => Operation::Cancel(Box::new(step.ask_name())),
-            Kind::Unwake => Operation::Unwake(Box::new(step.ask_name())),
-            Kind::Extend => Operation::Extend(Extend {
+            }),
+            Kind::Cancel => Operation::Worker(WorkerOperation::Cancel(Box::new(step.ask_name()))),
+            Kind::Unwake => Operation::Worker(WorkerOperation::Unwake(Box::new(step.ask_name()))),
+            Kind::Extend => Operation::from(Extend {
                 target: step.target(),
                 principal: step.principal(),
                 grant: self.grant(step),
                 sent_late: step.late(),
             }),
-            Kind::Report => Operation::Report(Box::new(step.report())),
-            Kind::Put => Operation::PutPolicy(Box::new(PutPolicy {
+            Kind::Report => Operation::from(step.report()),
+            Kind::Put => Operation::from(PutPolicy {
                 target: step.target(),
                 principal: step.principal(),
                 policy: PolicyPlan::arbitrary(&mut self.rest).ok()?.policy(),
                 expected_version: step.expected(),
-            })),
-            Kind::Delete => Operation::DeletePolicy(DeletePolicy {
+            }),
+            Kind::Delete => Operation::from(DeletePolicy {
                 target: step.target(),
                 expected_version: step.expected(),
             }),
-            Kind::Resume => Operation::Resume(step.target()),
-            Kind::Renew => Operation::Renew(Box::new(step.renew())),
-            Kind::Upgrade => Operation::Upgrade(Rules::NEWEST),
-            Kind::Seed => Operation::Seed([step.number; 16]),
+            Kind::Resume => Operation::Admin(AdminOperation::Resume(step.target())),
+            Kind::Renew => Operation::from(step.renew()),
+            Kind::Upgrade => Operation::System(SystemOperation::Upgrade(Rules::NEWEST)),
+            Kind::Seed => Operation::System(SystemOperation::Seed([step.number; 16])),
             Kind::Nothing => return Some(None),
         }))
     }

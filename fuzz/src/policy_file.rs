@@ -6,7 +6,7 @@
 use crate::memory::{self, Memory};
 use prost::Message;
 use toml::{Table, Value};
-use weir_admission::{Operation, Principal, Stamp};
+use weir_admission::{AdminOperation, Operation, Principal, Stamp};
 use weir_policy::{FileTarget, parse};
 use weir_proto::convert::{self, RequestContext};
 use weir_proto::stored::{decode_batch, encode_batch};
@@ -78,10 +78,10 @@ fn put(name: &str, policy: &v1::Policy) -> v1::Policy {
         wakes: false,
     };
     let put = convert::target::read_put(&request, caller).expect("a policy without violations");
-    let batch = [Operation::PutPolicy(Box::new(put))];
+    let batch = [Operation::from(put)];
     let stored = encode_batch(Stamp::ZERO, &batch).expect("what is accepted can be stored");
     let (_, batch) = decode_batch(&stored).expect("what was stored can be read");
-    let [Operation::PutPolicy(put)] = &batch[..] else {
+    let [Operation::Admin(AdminOperation::PutPolicy(put))] = &batch[..] else {
         panic!("a put is a put");
     };
     convert::policy::write(&put.policy)

@@ -7,8 +7,9 @@ use crate::kind;
 use crate::memory::{self, Memory};
 use bytes::Bytes;
 use weir_admission::{
-    Admit, Amounts, AskName, CallOutcome, DeletePolicy, Extend, GrantId, Operation, Policy,
-    Principal, PutPolicy, Release, Report, Stamp, State, TargetName, TargetView, TenantName,
+    AdminOperation, Admit, Amounts, AskName, CallOutcome, DeletePolicy, Extend, GrantId, Operation,
+    Policy, Principal, PutPolicy, Release, Report, Stamp, State, TargetName, TargetView,
+    TenantName, WorkerOperation,
 };
 use weir_raft::seam;
 
@@ -163,15 +164,17 @@ fn operations(state: &State, name: &TargetName) -> Vec<Operation> {
     let [_, most] = costs(&view.policy);
     let mut batch = Vec::new();
     for (number, admit) in (1..).zip(asks(&view)) {
-        batch.push(Operation::Cancel(Box::new(AskName {
-            target: name.clone(),
-            tenant: admit.tenant.clone(),
-            principal: principal(),
-            admission_id: admit.admission_id.clone(),
-            attempt: number,
-            ask: 1,
-        })));
-        batch.push(Operation::Report(Box::new(Report {
+        batch.push(Operation::Worker(WorkerOperation::Cancel(Box::new(
+            AskName {
+                target: name.clone(),
+                tenant: admit.tenant.clone(),
+                principal: principal(),
+                admission_id: admit.admission_id.clone(),
+                attempt: number,
+                ask: 1,
+            },
+        ))));
+        batch.push(Operation::from(Report {
             target: name.clone(),
             tenant: admit.tenant.clone(),
             principal: principal(),
@@ -180,12 +183,12 @@ fn operations(state: &State, name: &TargetName) -> Vec<Operation> {
             attempt: number,
             actual: most.clone(),
             age: 1_000_000,
-        })));
-        batch.push(Operation::Admit(Box::new(admit)));
+        }));
+        batch.push(Operation::from(admit));
     }
     for index in 1..=GRANTS_TRIED {
         let grant = GrantId { index, offset: 0 };
-        batch.push(Operation::Extend(Extend {
+        batch.push(Operation::from(Extend {
             target: name.clone(),
             principal: principal(),
             grant,
@@ -199,14 +202,14 @@ fn operations(state: &State, name: &TargetName) -> Vec<Operation> {
             2 => CallOutcome::Failed,
             _ => CallOutcome::Ok,
         };
-        batch.push(Operation::Release(Box::new(Release {
+        batch.push(Operation::from(Release {
             target: name.clone(),
             principal: principal(),
             grant,
             actual: most.clone(),
             outcome,
             sent_late: None,
-        })));
+        }));
     }
     batch.extend(replaced(&view));
     batch
@@ -215,12 +218,12 @@ fn operations(state: &State, name: &TargetName) -> Vec<Operation> {
 /// Replaces the policy, deletes it, and puts it again.
 fn replaced(view: &TargetView) -> Vec<Operation> {
     let put = |policy: Policy| {
-        Operation::PutPolicy(Box::new(PutPolicy {
+        Operation::from(PutPolicy {
             target: view.name.clone(),
             principal: principal(),
             policy,
             expected_version: None,
-        }))
+        })
     };
     let mut other = view.policy.clone();
     other.limits.truncate(1);
@@ -234,7 +237,7 @@ fn replaced(view: &TargetView) -> Vec<Operation> {
     };
     vec![
         put(other),
-        Operation::DeletePolicy(delete),
+        Operation::Admin(AdminOperation::DeletePolicy(delete)),
         put(view.policy.clone()),
     ]
 }

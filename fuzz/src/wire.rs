@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use weir_admission::{
-    Amounts, CallOutcome, GrantId, Operation, Report, ShardId, TargetName, shard_of,
+    AdminOperation, Amounts, CallOutcome, GrantId, Operation, Report, ShardId, TargetName,
+    WorkerOperation, shard_of,
 };
 use weir_proto::v1;
 use weir_proto::v1::session_operation::Operation as Wire;
@@ -27,22 +28,24 @@ pub enum Request {
 /// has their digest.
 pub fn request(operation: &Operation) -> Option<Request> {
     Some(match operation {
-        Operation::Admit(admit) => Request::Session(Wire::Admit(v1::AdmitRequest {
-            target: admit.target.to_string(),
-            tenant: admit.tenant.to_string(),
-            priority: admit.priority.to_string(),
-            admission_id: text(&admit.admission_id)?,
-            attempt: admit.attempt,
-            ask: admit.ask,
-            cost: amounts(&admit.cost),
-            cost_max: amounts(&admit.cost_max),
-            labels: BTreeMap::new(),
-            deadline_us: admit.deadline.unwrap_or(0),
-            dry_run: admit.dry_run,
-            wake: admit.wake,
-            answer_within_us: admit.answer_within,
-        })),
-        Operation::Release(release) => {
+        Operation::Worker(WorkerOperation::Admit(admit)) => {
+            Request::Session(Wire::Admit(v1::AdmitRequest {
+                target: admit.target.to_string(),
+                tenant: admit.tenant.to_string(),
+                priority: admit.priority.to_string(),
+                admission_id: text(&admit.admission_id)?,
+                attempt: admit.attempt,
+                ask: admit.ask,
+                cost: amounts(&admit.cost),
+                cost_max: amounts(&admit.cost_max),
+                labels: BTreeMap::new(),
+                deadline_us: admit.deadline.unwrap_or(0),
+                dry_run: admit.dry_run,
+                wake: admit.wake,
+                answer_within_us: admit.answer_within,
+            }))
+        }
+        Operation::Worker(WorkerOperation::Release(release)) => {
             let (outcome, retry_after_us) = outcome(release.outcome);
             Request::Session(Wire::Release(v1::ReleaseRequest {
                 target: release.target.to_string(),
@@ -54,32 +57,42 @@ pub fn request(operation: &Operation) -> Option<Request> {
                 sent_late_us: release.sent_late.unwrap_or(0),
             }))
         }
-        Operation::Cancel(cancel) => Request::Session(Wire::Cancel(v1::CancelRequest {
-            target: cancel.target.to_string(),
-            tenant: cancel.tenant.to_string(),
-            admission_id: text(&cancel.admission_id)?,
-            attempt: cancel.attempt,
-            ask: cancel.ask,
-        })),
-        Operation::Extend(extend) => Request::Session(Wire::Extend(v1::ExtendRequest {
-            target: extend.target.to_string(),
-            grant: grant(extend.grant, &extend.target),
-            sent_late_us: extend.sent_late.unwrap_or(0),
-        })),
-        Operation::Report(report) => Request::Session(Wire::Report(ungated(report)?)),
-        Operation::PutPolicy(put) => Request::Put(v1::PutTargetRequest {
+        Operation::Worker(WorkerOperation::Cancel(cancel)) => {
+            Request::Session(Wire::Cancel(v1::CancelRequest {
+                target: cancel.target.to_string(),
+                tenant: cancel.tenant.to_string(),
+                admission_id: text(&cancel.admission_id)?,
+                attempt: cancel.attempt,
+                ask: cancel.ask,
+            }))
+        }
+        Operation::Worker(WorkerOperation::Extend(extend)) => {
+            Request::Session(Wire::Extend(v1::ExtendRequest {
+                target: extend.target.to_string(),
+                grant: grant(extend.grant, &extend.target),
+                sent_late_us: extend.sent_late.unwrap_or(0),
+            }))
+        }
+        Operation::Worker(WorkerOperation::Report(report)) => {
+            Request::Session(Wire::Report(ungated(report)?))
+        }
+        Operation::Admin(AdminOperation::PutPolicy(put)) => Request::Put(v1::PutTargetRequest {
             target: put.target.to_string(),
             policy: Some(weir_proto::convert::policy::write(&put.policy)),
             expected_version: put.expected_version,
         }),
-        Operation::DeletePolicy(delete) => Request::Delete(v1::DeleteTargetRequest {
-            target: delete.target.to_string(),
-            expected_version: delete.expected_version,
-        }),
-        Operation::Resume(target) => Request::Resume(v1::ResumeTargetRequest {
-            target: target.to_string(),
-        }),
-        Operation::Unwake(_) | Operation::Renew(_) | Operation::Upgrade(_) | Operation::Seed(_) => {
+        Operation::Admin(AdminOperation::DeletePolicy(delete)) => {
+            Request::Delete(v1::DeleteTargetRequest {
+                target: delete.target.to_string(),
+                expected_version: delete.expected_version,
+            })
+        }
+        Operation::Admin(AdminOperation::Resume(target)) => {
+            Request::Resume(v1::ResumeTargetRequest {
+                target: target.to_string(),
+            })
+        }
+        Operation::Worker(WorkerOperation::Unwake(_)) | Operation::System(_) => {
             return None;
         }
     })

@@ -147,7 +147,7 @@ fn run(
 fn batch(operations: usize) -> Vec<Operation> {
     let target = TargetName::new("unknown/target").ok();
     let delete = target.map(|target| {
-        Operation::DeletePolicy(DeletePolicy {
+        Operation::from(DeletePolicy {
             target,
             expected_version: Some(7),
         })

@@ -6,7 +6,7 @@ use super::{Call, CallName, Charge, Grant, Holds, Queue, QueueName, Record, Targ
 use crate::ends::may_act;
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, Amounts, AskName, Deferred, EnforcedBy, Estimate, GrantId,
-    Outcome, Policy, Refusal, Rejected,
+    Outcome, Policy, Refusal, Rejected, WorkerOutcome,
 };
 
 /// An ask with its names resolved.
@@ -51,7 +51,7 @@ impl Target {
             class.rejected += u64::from(matches!(answer, AdmitOutcome::Rejected(_)));
             answer
         };
-        Ok(Outcome::Admit(answer))
+        Ok(Outcome::Worker(WorkerOutcome::Admit(answer)))
     }
 
     /// The answer, if the admission's id, attempt and ask number determine it.

@@ -5,7 +5,7 @@ use super::meter::ns;
 use super::{Call, CallName, Charge, Grant, Holds, Record, Target, Ticket, Units, of};
 use weir_admission::{
     Amounts, AskName, CallOutcome, CancelOutcome, Extend, ExtendOutcome, GrantId, Outcome,
-    Principal, Refusal, Release, ReleaseOutcome, Report, ReportOutcome,
+    Principal, Refusal, Release, ReleaseOutcome, Report, ReportOutcome, WorkerOutcome,
 };
 
 /// Earlier attempts that are remembered.
@@ -96,7 +96,7 @@ impl Target {
                 ReleaseOutcome::Applied
             }
         };
-        Ok(Outcome::Release(outcome))
+        Ok(Outcome::Worker(WorkerOutcome::Release(outcome)))
     }
 
     /// The caller cannot know which dimensions are still counted.
@@ -211,7 +211,9 @@ impl Target {
             let call = Call::new(&cancel.principal, cancel.attempt, cancel.ask);
             self.calls.insert(name.clone(), call);
             self.deactivate(&name);
-            return Ok(Outcome::Cancel(CancelOutcome::Nothing));
+            return Ok(Outcome::Worker(WorkerOutcome::Cancel(
+                CancelOutcome::Nothing,
+            )));
         };
         if !may_act(&cancel.principal, &call.owner) {
             return Err(Refusal::NotOwner);
@@ -231,7 +233,7 @@ impl Target {
             call.ask = cancel.ask;
             self.cancel_current(&name)
         };
-        Ok(Outcome::Cancel(outcome))
+        Ok(Outcome::Worker(WorkerOutcome::Cancel(outcome)))
     }
 
     fn cancel_current(&mut self, name: &CallName) -> CancelOutcome {
@@ -279,7 +281,7 @@ impl Target {
                 ExtendOutcome::Extended { expires_in }
             }
         };
-        Ok(Outcome::Extend(outcome))
+        Ok(Outcome::Worker(WorkerOutcome::Extend(outcome)))
     }
 
     pub(super) fn report(&mut self, report: &Report) -> Answer {
@@ -292,17 +294,25 @@ impl Target {
                 return Err(Refusal::NotOwner);
             }
             if call.was_closed(report.attempt) == Some(true) {
-                return Ok(Outcome::Report(ReportOutcome::Settled));
+                return Ok(Outcome::Worker(WorkerOutcome::Report(
+                    ReportOutcome::Settled,
+                )));
             }
             let mine = call.attempt == report.attempt;
             match call.holds {
-                Holds::Report if mine => return Ok(Outcome::Report(ReportOutcome::Already)),
+                Holds::Report if mine => {
+                    return Ok(Outcome::Worker(WorkerOutcome::Report(
+                        ReportOutcome::Already,
+                    )));
+                }
                 Holds::Grant(id) if mine => return Ok(self.settle_report(id, &known)),
                 Holds::Report | Holds::Grant(_) | Holds::Nothing | Holds::Ticket(_) => {}
             }
         }
         self.charge_report(report, class, without_zeros(known));
-        Ok(Outcome::Report(ReportOutcome::Charged))
+        Ok(Outcome::Worker(WorkerOutcome::Report(
+            ReportOutcome::Charged,
+        )))
     }
 
     fn settle_report(&mut self, id: GrantId, known: &Units) -> Outcome {
@@ -313,7 +323,7 @@ impl Target {
             }
             Some(Record::Ended { .. }) | None => ReportOutcome::Already,
         };
-        Outcome::Report(outcome)
+        Outcome::Worker(WorkerOutcome::Report(outcome))
     }
 
     fn charge_report(&mut self, report: &Report, class: usize, units: Units) {

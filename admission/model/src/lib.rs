@@ -24,8 +24,10 @@ mod view;
 use meter::Meter;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
-    Admit, Amounts, AskName, BranchId, DimensionName, GrantId, Operation, Outcome, Policy,
-    PolicyOutcome, Principal, PriorityName, Refusal, Stamp, TargetName, TargetView, TenantName,
+    AdminOperation, AdminOutcome, Admit, Amounts, AskName, BranchId, DimensionName, GrantId,
+    Operation, Outcome, Policy, PolicyOutcome, Principal, PriorityName, Refusal, Stamp,
+    SystemOperation, SystemOutcome, TargetName, TargetView, TenantName, WorkerOperation,
+    WorkerOutcome,
 };
 
 /// Units by dimension, without zeros.
@@ -241,39 +243,47 @@ impl Model {
 
     fn one(&mut self, id: GrantId, operation: &Operation) -> Result<Outcome, Refusal> {
         match operation {
-            Operation::Admit(admit) => {
+            Operation::Worker(WorkerOperation::Admit(admit)) => {
                 well_formed(admit)?;
                 self.in_force(&admit.target)?.admit(id, admit)
             }
-            Operation::Release(release) => self.known(&release.target)?.release(release),
-            Operation::Cancel(cancel) => self.cancel(cancel),
-            Operation::Extend(extend) => self.known(&extend.target)?.extend(extend),
-            Operation::Unwake(unwake) => {
+            Operation::Worker(WorkerOperation::Release(release)) => {
+                self.known(&release.target)?.release(release)
+            }
+            Operation::Worker(WorkerOperation::Cancel(cancel)) => self.cancel(cancel),
+            Operation::Worker(WorkerOperation::Extend(extend)) => {
+                self.known(&extend.target)?.extend(extend)
+            }
+            Operation::Worker(WorkerOperation::Unwake(unwake)) => {
                 well_named(&unwake.admission_id)?;
                 self.in_force(&unwake.target)?.unwake(unwake);
-                Ok(Outcome::Unwoken)
+                Ok(Outcome::Worker(WorkerOutcome::Unwoken))
             }
-            Operation::Report(report) => {
+            Operation::Worker(WorkerOperation::Report(report)) => {
                 well_named(&report.admission_id)?;
                 self.in_force(&report.target)?.report(report)
             }
-            Operation::PutPolicy(put) => {
+            Operation::Admin(AdminOperation::PutPolicy(put)) => {
                 let outcome = self.put(&put.target, &put.policy, put.expected_version);
-                Ok(Outcome::Policy(outcome))
+                Ok(Outcome::Admin(AdminOutcome::Policy(outcome)))
             }
-            Operation::DeletePolicy(delete) => {
+            Operation::Admin(AdminOperation::DeletePolicy(delete)) => {
                 let outcome = self.delete(&delete.target, delete.expected_version)?;
-                Ok(Outcome::Policy(outcome))
+                Ok(Outcome::Admin(AdminOutcome::Policy(outcome)))
             }
-            Operation::Seed(_) => Ok(Outcome::Seeded),
-            Operation::Resume(name) => {
+            Operation::System(SystemOperation::Seed(_)) => {
+                Ok(Outcome::System(SystemOutcome::Seeded))
+            }
+            Operation::Admin(AdminOperation::Resume(name)) => {
                 let target = self.in_force(name)?;
                 let held_for = std::mem::take(&mut target.held_until).saturating_sub(target.now);
                 target.distrust_sleepers();
-                Ok(Outcome::Resumed { held_for })
+                Ok(Outcome::Admin(AdminOutcome::Resumed { held_for }))
             }
-            Operation::Upgrade(_) => Ok(Outcome::Upgraded),
-            Operation::Renew(renew) => {
+            Operation::System(SystemOperation::Upgrade(_)) => {
+                Ok(Outcome::System(SystemOutcome::Upgraded))
+            }
+            Operation::System(SystemOperation::Renew(renew)) => {
                 rule(
                     renew.number > renew.answered,
                     "number",
@@ -284,7 +294,9 @@ impl Model {
                     "used",
                     "must have at most 32 limits",
                 )?;
-                Ok(Outcome::Renew(self.in_force(&renew.target)?.renew(renew)))
+                Ok(Outcome::System(SystemOutcome::Renew(
+                    self.in_force(&renew.target)?.renew(renew),
+                )))
             }
         }
     }

@@ -5,7 +5,8 @@ use super::reports::Reports;
 use super::terms::{Terms, limited};
 use crate::{
     Admit, AdmitOutcome, Amounts, CallOutcome, Operation, Outcome, Policy, Principal,
-    ProviderCounts, PutPolicy, Rejected, Release, Stamp, State, TargetName,
+    ProviderCounts, PutPolicy, Rejected, Release, Stamp, State, TargetName, WorkerOperation,
+    WorkerOutcome,
 };
 
 /// The state of one outage.
@@ -36,7 +37,7 @@ impl Alone {
             expected_version: None,
         };
         let mut state = State::default();
-        state.apply(0, now, &[Operation::PutPolicy(Box::new(put))]);
+        state.apply(0, now, &[Operation::from(put)]);
         for (sent_by, dimension, units) in recent.starts() {
             state.assume_start(target, sent_by, dimension, units);
         }
@@ -54,8 +55,9 @@ impl Alone {
         if reports.is_full() {
             return None;
         }
-        let ask = Operation::Admit(Box::new(admit.clone()));
-        let Outcome::Admit(mut outcome) = self.apply(now, &ask, reports)? else {
+        let ask = Operation::from(admit.clone());
+        let Outcome::Worker(WorkerOutcome::Admit(mut outcome)) = self.apply(now, &ask, reports)?
+        else {
             return None;
         };
         match &mut outcome {
@@ -80,7 +82,9 @@ impl Alone {
         operation: &Operation,
         reports: &mut Reports,
     ) -> Option<Outcome> {
-        let (Operation::Release(_) | Operation::Extend(_) | Operation::Cancel(_)) = operation
+        let Operation::Worker(
+            WorkerOperation::Release(_) | WorkerOperation::Extend(_) | WorkerOperation::Cancel(_),
+        ) = operation
         else {
             return None;
         };
@@ -98,7 +102,7 @@ impl Alone {
         let batch = std::slice::from_ref(operation);
         let (mut outcomes, settlements) = self.0.apply_settling(reports.next_index(), now, batch);
         if let [Some(_)] = settlements.as_slice() {
-            if let Operation::Release(release) = operation {
+            if let Operation::Worker(WorkerOperation::Release(release)) = operation {
                 released(self.0.policy(&release.target)?, release, reports);
             } else if let Some(unused) = held {
                 reports.remove(unused);

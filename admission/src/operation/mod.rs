@@ -1,77 +1,69 @@
 //! Inputs and outputs of the state machine.
+//!
+//! A log entry is a batch of [`Operation`]s, and applying it gives one [`Outcome`] for each. Both are nested by their
+//! audience, so that code for one audience matches the other two with one arm each, and a new operation concerns only the
+//! code that handles its own:
+//!
+//! | audience | file | sends |
+//! |---|---|---|
+//! | workers | `worker.rs` | everything about one call: its asks, its release, a cancel |
+//! | operators | `admin.rs` | changes to a target, such as a new policy |
+//! | nodes | `system.rs` | what the cluster needs for itself: the secret, newer rules, and loans (`renewal.rs`) |
+//!
+//! An operation is answered by the outcome of the same audience and name, or by [`Outcome::Refused`] if it is invalid. A
+//! deferral or a version conflict is a regular answer and no refusal.
 
-pub(crate) mod renewal;
+mod admin;
+mod renewal;
+mod system;
+mod worker;
 
-use crate::{
-    Amounts, DimensionName, LimitName, Micros, Policy, Principal, PriorityName, Renew,
-    RenewOutcome, Rules, TargetName, TenantName,
+pub use admin::{AdminOperation, AdminOutcome, DeletePolicy, PolicyOutcome, PutPolicy};
+pub use renewal::{BranchId, Lent, Renew, RenewOutcome};
+pub use system::{SystemOperation, SystemOutcome};
+pub use worker::{
+    Admit, AdmitOutcome, Admitted, AskName, CallOutcome, CancelOutcome, Deferred, Extend,
+    ExtendOutcome, GrantId, Rejected, Release, ReleaseOutcome, Report, ReportOutcome,
+    WorkerOperation, WorkerOutcome,
 };
+
+use crate::{DimensionName, PriorityName, Rules, TargetName};
 
 /// One operation of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Ask whether an attempt may start.
-    Admit(Box<Admit>),
-    /// End a grant and report the actual use.
-    Release(Box<Release>),
-    /// Give up the place or the unused grant of an attempt. Names the highest ask sent.
-    Cancel(Box<AskName>),
-    /// Keep a grant alive.
-    Extend(Extend),
-    /// Withdraw the [`wake`](Admit::wake) of a deferred ask: its caller is now due back by timer.
-    ///
-    /// Sent by the node that answered the ask when its session ends. Callers waiting for a wake get more
-    /// time, and one that died with its session must not block the line that long. No effect once a newer ask
-    /// was seen.
-    Unwake(Box<AskName>),
-    /// Charge a call that a client sent ungated, without a decision.
-    Report(Box<Report>),
-    /// Create or replace a target's policy.
-    PutPolicy(Box<PutPolicy>),
-    /// Remove a target's policy.
-    DeletePolicy(DeletePolicy),
-    /// Set the secret for the digests of ids. Only the first one has an effect.
-    Seed([u8; 16]),
-    /// End a target's hold after a Retry-After. Needs [`Rules::V2`].
-    Resume(TargetName),
-    /// Decide all later operations by these rules. No effect if they or newer ones are in force.
-    Upgrade(Rules),
-    /// Renew a branch's loan. Needs [`Rules::V3`].
-    Renew(Box<Renew>),
+    /// About one call.
+    Worker(WorkerOperation),
+    /// An operator's change to a target.
+    Admin(AdminOperation),
+    /// From a node, on behalf of the cluster.
+    System(SystemOperation),
 }
 
 impl Operation {
-    /// The target of the operation; `None` for a seed and an upgrade.
+    /// The target of the operation; `None` if it concerns the whole shard.
     pub fn target(&self) -> Option<&TargetName> {
         match self {
-            Operation::Admit(ask) => Some(&ask.target),
-            Operation::Release(release) => Some(&release.target),
-            Operation::Cancel(ask) | Operation::Unwake(ask) => Some(&ask.target),
-            Operation::Extend(extend) => Some(&extend.target),
-            Operation::Report(report) => Some(&report.target),
-            Operation::PutPolicy(put) => Some(&put.target),
-            Operation::DeletePolicy(delete) => Some(&delete.target),
-            Operation::Resume(target) => Some(target),
-            Operation::Renew(renew) => Some(&renew.target),
-            Operation::Seed(_) | Operation::Upgrade(_) => None,
+            Operation::Worker(operation) => Some(operation.target()),
+            Operation::Admin(operation) => Some(operation.target()),
+            Operation::System(operation) => operation.target(),
         }
     }
 
     /// The oldest rules that do not refuse the operation with [`Refusal::RulesTooOld`].
     pub fn rules_needed(&self) -> Rules {
         match self {
-            Operation::PutPolicy(put) => put.policy.rules_needed(),
-            Operation::Resume(_) => Rules::V2,
-            Operation::Renew(_) => Rules::V3,
-            Operation::Admit(_)
-            | Operation::Release(_)
-            | Operation::Cancel(_)
-            | Operation::Extend(_)
-            | Operation::Unwake(_)
-            | Operation::Report(_)
-            | Operation::DeletePolicy(_)
-            | Operation::Seed(_)
-            | Operation::Upgrade(_) => Rules::V1,
+            Operation::Worker(_) => Rules::V1,
+            Operation::Admin(operation) => operation.rules_needed(),
+            Operation::System(operation) => operation.rules_needed(),
+        }
+    }
+
+    /// The operation, if it is about a call.
+    pub fn as_worker(&self) -> Option<&WorkerOperation> {
+        match self {
+            Operation::Worker(operation) => Some(operation),
+            Operation::Admin(_) | Operation::System(_) => None,
         }
     }
 }
@@ -79,31 +71,12 @@ impl Operation {
 /// The answer to one operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// To [`Operation::Admit`].
-    Admit(AdmitOutcome),
-    /// To [`Operation::Release`].
-    Release(ReleaseOutcome),
-    /// To [`Operation::Cancel`].
-    Cancel(CancelOutcome),
-    /// To [`Operation::Extend`].
-    Extend(ExtendOutcome),
-    /// To [`Operation::Report`].
-    Report(ReportOutcome),
-    /// To [`Operation::Unwake`], whether or not it had an effect.
-    Unwoken,
-    /// To [`Operation::PutPolicy`] and [`Operation::DeletePolicy`].
-    Policy(PolicyOutcome),
-    /// To [`Operation::Seed`].
-    Seeded,
-    /// To [`Operation::Resume`].
-    Resumed {
-        /// What was left of the hold; 0 if the target was not held.
-        held_for: Micros,
-    },
-    /// To [`Operation::Upgrade`], whether or not it had an effect.
-    Upgraded,
-    /// To [`Operation::Renew`].
-    Renew(RenewOutcome),
+    /// To [`Operation::Worker`].
+    Worker(WorkerOutcome),
+    /// To [`Operation::Admin`].
+    Admin(AdminOutcome),
+    /// To [`Operation::System`].
+    System(SystemOutcome),
     /// The operation is invalid; nothing changed.
     Refused(Refusal),
 }
@@ -131,309 +104,30 @@ pub enum Refusal {
     RulesTooOld,
 }
 
-/// Identifies a grant permanently, by the position of its ask in the shard's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct GrantId {
-    /// Index of the log entry.
-    pub index: u64,
-    /// Offset of the operation in the entry.
-    pub offset: u32,
+/// Implements `From` for the types that belong to only one operation or outcome, so that building one takes one step.
+macro_rules! nest {
+    ($($payload:ty => $outer:ident::$audience:ident($inner:path);)+) => {$(
+        impl From<$payload> for $outer {
+            fn from(payload: $payload) -> $outer {
+                $outer::$audience($inner(payload.into()))
+            }
+        }
+    )+};
 }
 
-/// Asks whether an attempt may start.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Admit {
-    /// The target to call.
-    pub target: TargetName,
-    /// The tenant that is charged.
-    pub tenant: TenantName,
-    /// The caller.
-    pub principal: Principal,
-    /// A priority of the policy.
-    pub priority: PriorityName,
-    /// The caller's id for this logical call, 1-128 bytes. An idempotency key.
-    pub admission_id: Box<[u8]>,
-    /// The attempt: one intention to send.
-    pub attempt: u64,
-    /// Number of this ask within its attempt, from 1.
-    pub ask: u32,
-    /// Cost, or its lower bound in dimensions that `cost_max` has too.
-    pub cost: Amounts,
-    /// Upper bounds of the cost.
-    pub cost_max: Amounts,
-    /// Digest of the labels, 0 without any. Asks of one admission must agree on it.
-    pub labels_digest: u64,
-    /// Reject the ask if it cannot start within this time from now. `None`: no deadline.
-    pub deadline: Option<Micros>,
-    /// Answer without changing anything.
-    pub dry_run: bool,
-    /// The caller is woken when its turn is near ([`crate::State::near`]), so it may return later than by
-    /// timer.
-    pub wake: bool,
-    /// The reply window that the caller wants; it gets at most [`crate::TargetView::reply_window_max`]. 0: it names
-    /// none. Ignored by [`Rules::V1`].
-    pub answer_within: Micros,
-}
-
-/// The answer to an ask.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AdmitOutcome {
-    /// The call may start, after `start_in`.
-    Admitted(Admitted),
-    /// Ask again later.
-    Deferred(Deferred),
-    /// The call cannot be admitted like this.
-    Rejected(Rejected),
-}
-
-/// Permission to send once.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Admitted {
-    /// The grant's id. `None` in a dry run.
-    pub grant: Option<GrantId>,
-    /// Wait this long after receiving the answer, then send.
-    pub start_in: Micros,
-    /// If the answer took longer than this, measured from sending the ask, do not send: ask again.
-    pub reply_window: Micros,
-    /// If the call still runs this long after its start, send one [`Extend`] with `sent_late`. 0: no need.
-    pub confirm_after: Micros,
-    /// The charge.
-    pub charged: Amounts,
-    /// Version of the policy used.
-    pub policy_version: u64,
-}
-
-/// A place in line and when to return.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Deferred {
-    /// Ask again after this.
-    pub retry_in: Micros,
-    /// First possible start if no other ask arrives, rounded up.
-    pub earliest_in: Micros,
-    /// Number of tickets ahead.
-    pub place: u64,
-    /// The limit that delays the call; `None` if another rule does, such as the hold after a Retry-After.
-    pub limit: Option<LimitName>,
-    /// How long the place is kept.
-    pub place_until: Micros,
-    /// Number of the ticket, unique within its target while the admission waits; see [`crate::State::near`].
-    /// `None` in a dry run.
-    pub ticket: Option<u64>,
-    /// Version of the policy used.
-    pub policy_version: u64,
-}
-
-/// Why an ask is rejected.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Rejected {
-    /// The cost exceeds what this limit can ever admit.
-    NeverFits {
-        /// The limit.
-        limit: LimitName,
-        /// The largest cost that it can admit, in units.
-        cap: u64,
-        /// The call's cost in units.
-        cost: u64,
-        /// Version of the policy used.
-        policy_version: u64,
-    },
-    /// Too many tickets wait at this target, or of this tenant.
-    QueueFull {
-        /// True if the tenant's own bound was reached.
-        tenant: bool,
-    },
-    /// The earliest start is after the deadline. The place in line is lost.
-    Deadline {
-        /// First possible start.
-        earliest_in: Micros,
-    },
-    /// The id was used for a different call: its priority, costs or labels differ.
-    IdConflict,
-    /// A newer ask or attempt was seen, or the earlier answer can no longer be used.
-    Stale,
-}
-
-/// Ends a grant.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Release {
-    /// The grant's target.
-    pub target: TargetName,
-    /// The caller.
-    pub principal: Principal,
-    /// The grant.
-    pub grant: GrantId,
-    /// Units used. Missing dimensions keep their estimate; dimensions that no limit counts are ignored.
-    pub actual: Amounts,
-    /// How the call ended.
-    pub outcome: CallOutcome,
-    /// How long after its start the call was sent, at most. It then counts for that time instead of its whole reply
-    /// window. `None`: unknown. Ignored by [`Rules::V1`].
-    pub sent_late: Option<Micros>,
-}
-
-/// How a call ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CallOutcome {
-    /// The provider served it.
-    Ok,
-    /// The provider answered 429.
-    Throttled {
-        /// Its Retry-After.
-        retry_after: Micros,
-    },
-    /// It was sent and failed in another way.
-    Failed,
-    /// It was certainly not sent; the charge is refunded.
-    NotSent,
-}
-
-/// The answer to a release.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReleaseOutcome {
-    /// The grant was settled now.
-    Applied,
-    /// The grant had been settled before.
-    Already,
-    /// The grant had expired; its charge stays.
-    Expired,
-    /// The grant is unknown or forgotten.
-    Unknown,
-}
-
-/// Identifies one ask.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AskName {
-    /// The admission's target.
-    pub target: TargetName,
-    /// The admission's tenant.
-    pub tenant: TenantName,
-    /// The caller.
-    pub principal: Principal,
-    /// The admission's id.
-    pub admission_id: Box<[u8]>,
-    /// The attempt.
-    pub attempt: u64,
-    /// Number of the ask within the attempt.
-    pub ask: u32,
-}
-
-/// The answer to a cancel.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CancelOutcome {
-    /// The place in line was given up.
-    PlaceDropped,
-    /// The grant was given up and its charge refunded.
-    GrantRefunded,
-    /// There was nothing to cancel. The attempt's asks up to this number are now stale; all of its asks, if
-    /// another attempt of the admission is known.
-    Nothing,
-    /// A newer ask or attempt was seen.
-    Stale,
-}
-
-/// Keeps a grant alive.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Extend {
-    /// The grant's target.
-    pub target: TargetName,
-    /// The caller.
-    pub principal: Principal,
-    /// The grant.
-    pub grant: GrantId,
-    /// As [`Release::sent_late`].
-    pub sent_late: Option<Micros>,
-}
-
-/// The answer to an extend.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ExtendOutcome {
-    /// The grant was extended.
-    Extended {
-        /// Time until it expires, from now.
-        expires_in: Micros,
-    },
-    /// The grant was released or expired before.
-    Ended,
-    /// The grant is unknown or forgotten.
-    Unknown,
-}
-
-/// Charges one call that a client sent ungated.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report {
-    /// The target that was called.
-    pub target: TargetName,
-    /// The tenant that is charged.
-    pub tenant: TenantName,
-    /// The caller.
-    pub principal: Principal,
-    /// A priority of the policy.
-    pub priority: PriorityName,
-    /// The admission's id.
-    pub admission_id: Box<[u8]>,
-    /// The attempt that was sent.
-    pub attempt: u64,
-    /// Units used. Dimensions without a limit are ignored.
-    pub actual: Amounts,
-    /// How long ago it was sent.
-    pub age: Micros,
-}
-
-/// The answer to a report.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReportOutcome {
-    /// The call was charged now.
-    Charged,
-    /// The attempt had a grant after all; that was settled instead.
-    Settled,
-    /// The call had been reported or settled before.
-    Already,
-}
-
-/// Creates or replaces a policy.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PutPolicy {
-    /// The target.
-    pub target: TargetName,
-    /// The author; kept with the policy.
-    pub principal: Principal,
-    /// The policy.
-    pub policy: Policy,
-    /// Compare-and-set: `None` replaces any version, 0 only creates, n replaces only version n.
-    pub expected_version: Option<u64>,
-}
-
-/// Removes a policy.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeletePolicy {
-    /// The target.
-    pub target: TargetName,
-    /// Compare-and-set as in [`PutPolicy`].
-    pub expected_version: Option<u64>,
-}
-
-/// The answer to a put or a delete.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PolicyOutcome {
-    /// The policy is in force.
-    Put {
-        /// Its version, from 1. Not reused while the target's use is remembered.
-        version: u64,
-        /// False if an equal policy was already in force.
-        changed: bool,
-    },
-    /// The policy was removed.
-    Deleted,
-    /// Another version is in force.
-    Conflict {
-        /// The version in force, 0 if none.
-        version: u64,
-    },
-    /// The shard has [`crate::limits::TARGETS_MAX`] targets.
-    Full,
-    /// The policy is invalid. The edge reports all violations.
-    Invalid {
-        /// The first violation, as `field: rule`.
-        violation: String,
-    },
+nest! {
+    Admit => Operation::Worker(WorkerOperation::Admit);
+    Release => Operation::Worker(WorkerOperation::Release);
+    Extend => Operation::Worker(WorkerOperation::Extend);
+    Report => Operation::Worker(WorkerOperation::Report);
+    PutPolicy => Operation::Admin(AdminOperation::PutPolicy);
+    DeletePolicy => Operation::Admin(AdminOperation::DeletePolicy);
+    Renew => Operation::System(SystemOperation::Renew);
+    AdmitOutcome => Outcome::Worker(WorkerOutcome::Admit);
+    ReleaseOutcome => Outcome::Worker(WorkerOutcome::Release);
+    CancelOutcome => Outcome::Worker(WorkerOutcome::Cancel);
+    ExtendOutcome => Outcome::Worker(WorkerOutcome::Extend);
+    ReportOutcome => Outcome::Worker(WorkerOutcome::Report);
+    PolicyOutcome => Outcome::Admin(AdminOutcome::Policy);
+    RenewOutcome => Outcome::System(SystemOutcome::Renew);
 }

@@ -21,7 +21,9 @@ impl State {
 
     /// The grant of the call that an ask or a cancel names.
     pub(crate) fn grant_held(&self, operation: &Operation) -> Option<GrantId> {
-        let key = Digester::new(self.secret()).digests(operation).admission;
+        let key = Digester::new(self.secret())
+            .digests(operation.as_worker()?)
+            .admission;
         self.targets
             .get(operation.target()?)?
             .calls()

@@ -5,8 +5,8 @@ use crate::gate::{Account, CallEnd, Target, Ungated};
 use crate::queue::Member;
 use crate::types::time::Time;
 use crate::{
-    Admit, AdmitOutcome, AskName, Extend, GrantId, Operation, Outcome, Refusal, Release, Report,
-    Rules,
+    Admit, AdmitOutcome, AskName, Extend, GrantId, Refusal, Release, Report, Rules,
+    WorkerOperation, WorkerOutcome,
 };
 
 /// A target, for operations that all name it.
@@ -32,32 +32,25 @@ impl<'a> Dispatch<'a> {
         }
     }
 
-    /// Applies an operation. A grant gets the id `id`. `None` if the operation is not about a call.
+    /// Applies an operation. A grant gets the id `id`.
     pub(super) fn apply(
         &mut self,
         id: GrantId,
-        operation: &Operation,
+        operation: &WorkerOperation,
         digests: Digests,
         account: Account<'_>,
-    ) -> Option<Outcome> {
+    ) -> Result<WorkerOutcome, Refusal> {
         let digests = digests.under(self.rules);
-        let outcome = match operation {
-            Operation::Admit(admit) => self.admit(id, admit, digests, account).map(Outcome::Admit),
-            Operation::Release(release) => self.release(release, digests, account),
-            Operation::Cancel(name) => self.cancel(name, digests, account),
-            Operation::Extend(extend) => self.extend(extend, digests),
-            Operation::Unwake(name) => self.unwake(name, digests),
-            Operation::Report(report) => self.report(report, digests, account),
-            Operation::PutPolicy(_)
-            | Operation::DeletePolicy(_)
-            | Operation::Resume(_)
-            | Operation::Renew(_)
-            | Operation::Upgrade(_)
-            | Operation::Seed(_) => {
-                return None;
-            }
-        };
-        Some(outcome.unwrap_or_else(Outcome::Refused))
+        match operation {
+            WorkerOperation::Admit(admit) => self
+                .admit(id, admit, digests, account)
+                .map(WorkerOutcome::Admit),
+            WorkerOperation::Release(release) => self.release(release, digests, account),
+            WorkerOperation::Cancel(name) => self.cancel(name, digests, account),
+            WorkerOperation::Extend(extend) => self.extend(extend, digests),
+            WorkerOperation::Unwake(name) => self.unwake(name, digests),
+            WorkerOperation::Report(report) => self.report(report, digests, account),
+        }
     }
 
     /// A target with a policy.
@@ -96,7 +89,7 @@ impl<'a> Dispatch<'a> {
         release: &Release,
         digests: Digests,
         account: Account<'_>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<WorkerOutcome, Refusal> {
         let now = self.now;
         let target = self.any_target()?;
         let end = CallEnd {
@@ -106,7 +99,7 @@ impl<'a> Dispatch<'a> {
         };
         target
             .release(now, release.grant, digests.owner, end, account)
-            .map(Outcome::Release)
+            .map(WorkerOutcome::Release)
     }
 
     fn cancel(
@@ -114,29 +107,29 @@ impl<'a> Dispatch<'a> {
         name: &AskName,
         digests: Digests,
         account: Account<'_>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<WorkerOutcome, Refusal> {
         check_id(&name.admission_id)?;
         let now = self.now;
         let id = digests.ask_id(name.attempt, name.ask);
         let target = self.any_target()?;
-        target.cancel(now, id, account).map(Outcome::Cancel)
+        target.cancel(now, id, account).map(WorkerOutcome::Cancel)
     }
 
-    fn unwake(&mut self, name: &AskName, digests: Digests) -> Result<Outcome, Refusal> {
+    fn unwake(&mut self, name: &AskName, digests: Digests) -> Result<WorkerOutcome, Refusal> {
         check_id(&name.admission_id)?;
         let now = self.now;
         let id = digests.ask_id(name.attempt, name.ask);
         let target = self.target()?;
         target.unwake(now, id);
-        Ok(Outcome::Unwoken)
+        Ok(WorkerOutcome::Unwoken)
     }
 
-    fn extend(&mut self, extend: &Extend, digests: Digests) -> Result<Outcome, Refusal> {
+    fn extend(&mut self, extend: &Extend, digests: Digests) -> Result<WorkerOutcome, Refusal> {
         let now = self.now;
         let target = self.any_target()?;
         target
             .extend(now, extend.grant, digests.owner, extend.sent_late)
-            .map(Outcome::Extend)
+            .map(WorkerOutcome::Extend)
     }
 
     fn report(
@@ -144,7 +137,7 @@ impl<'a> Dispatch<'a> {
         report: &Report,
         digests: Digests,
         account: Account<'_>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<WorkerOutcome, Refusal> {
         check_id(&report.admission_id)?;
         let now = self.now;
         let target = self.target()?;
@@ -160,6 +153,8 @@ impl<'a> Dispatch<'a> {
             known: settled(target, &report.actual),
             age: report.age,
         };
-        target.report(now, &call, account).map(Outcome::Report)
+        target
+            .report(now, &call, account)
+            .map(WorkerOutcome::Report)
     }
 }

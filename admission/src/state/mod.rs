@@ -1,20 +1,22 @@
 //! The state of one shard: all targets with their policies, use, waiting tickets and grants.
 
+mod admin;
 mod alone;
 mod checkpoint;
 mod dispatch;
 mod reads;
 mod resolve;
+mod system;
 mod targets;
 
 use crate::collections::hash::sip128;
 use crate::encoding::codec::{Canonical, DecodeError, Reader, canonical, encoded};
-use crate::gate::Prefetch;
-use crate::limits::{PREFETCH_MAX, TARGETS_MAX};
+use crate::gate::{Prefetch, Target};
+use crate::limits::PREFETCH_MAX;
 use crate::types::time::Time;
 use crate::{
-    DeletePolicy, GrantId, Micros, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal, Renew,
-    RenewOutcome, Rules, Settlement, Stamp, TargetName,
+    GrantId, Micros, Operation, Outcome, Refusal, Rules, Settlement, Stamp, TargetName,
+    WorkerOperation,
 };
 pub use checkpoint::{Checkpoint, CheckpointStep};
 use dispatch::Dispatch;
@@ -97,13 +99,17 @@ impl State {
         self.forget_deleted();
         self.sweep_next();
         let mut outcomes = Vec::with_capacity(batch.len());
-        let runs =
-            batch.chunk_by(|one, other| !is_administrative(one) && !is_administrative(other));
+        // Only workers' operations are applied in runs. A seed changes the digests of those after it, and a policy or a
+        // loan what they count.
+        let runs = batch.chunk_by(|one, other| one.as_worker().and(other.as_worker()).is_some());
         for run in runs.flat_map(|run| run.chunks(PREFETCH_MAX)) {
-            if let [operation] = run
-                && let Some(outcome) = self.administer(operation)
-            {
-                outcomes.push(outcome);
+            let alone = match run.first() {
+                Some(Operation::Admin(it)) => Some(self.apply_admin(it).map(Outcome::Admin)),
+                Some(Operation::System(it)) => Some(self.apply_system(it).map(Outcome::System)),
+                Some(Operation::Worker(_)) | None => None,
+            };
+            if let Some(outcome) = alone {
+                outcomes.push(outcome.unwrap_or_else(Outcome::Refused));
                 continue;
             }
             let groups = run.chunk_by(|one, other| one.target() == other.target());
@@ -111,11 +117,12 @@ impl State {
             let mut digests = self.prefetch(&groups).into_iter();
             for group in groups {
                 let mut dispatch = self.dispatch(group);
-                for (operation, digests) in group.iter().zip(digests.by_ref()) {
+                for (operation, digests) in calls_of(group).zip(digests.by_ref()) {
                     let offset = u32::try_from(outcomes.len()).unwrap_or(u32::MAX);
                     let id = GrantId { index, offset };
                     let account = settlements.get_mut(outcomes.len());
-                    outcomes.extend(dispatch.apply(id, operation, digests, account));
+                    let outcome = dispatch.apply(id, operation, digests, account);
+                    outcomes.push(outcome.map_or_else(Outcome::Refused, Outcome::Worker));
                 }
             }
         }
@@ -148,74 +155,31 @@ impl State {
             let target = target_of(group).and_then(|name| self.targets.get(name));
             if let Some(target) = target {
                 prefetch.late(target, now);
-                let asks = group.iter().filter(|it| matches!(it, Operation::Admit(_)));
+                let asks = calls_of(group).filter(|it| matches!(it, WorkerOperation::Admit(_)));
                 prefetch.evicted(target, asks.count());
                 target.lines().touch(group.len());
             }
-            for operation in *group {
+            for operation in calls_of(group) {
                 let of = digester.digests(operation);
                 digests.push(of);
                 let Some(target) = target else { continue };
                 match operation {
-                    Operation::Admit(_) | Operation::Report(_) => {
+                    WorkerOperation::Admit(_) | WorkerOperation::Report(_) => {
                         prefetch.admission(target, of.admission);
                         if let Some(queue) = of.queue {
                             prefetch.queue(target, queue);
                         }
                     }
-                    Operation::Cancel(_) | Operation::Unwake(_) => {
+                    WorkerOperation::Cancel(_) | WorkerOperation::Unwake(_) => {
                         prefetch.admission(target, of.admission);
                     }
-                    Operation::Release(release) => prefetch.grant(target, release.grant),
-                    Operation::Extend(extend) => prefetch.grant(target, extend.grant),
-                    Operation::PutPolicy(_)
-                    | Operation::DeletePolicy(_)
-                    | Operation::Resume(_)
-                    | Operation::Renew(_)
-                    | Operation::Upgrade(_)
-                    | Operation::Seed(_) => {}
+                    WorkerOperation::Release(release) => prefetch.grant(target, release.grant),
+                    WorkerOperation::Extend(extend) => prefetch.grant(target, extend.grant),
                 }
             }
         }
         prefetch.read();
         digests
-    }
-
-    /// Applies an operation that is not about a call; `None` for all others.
-    fn administer(&mut self, operation: &Operation) -> Option<Outcome> {
-        let outcome = match operation {
-            _ if operation.rules_needed() > self.rules => Err(Refusal::RulesTooOld),
-            Operation::Upgrade(rules) => {
-                self.upgrade(*rules);
-                return Some(Outcome::Upgraded);
-            }
-            Operation::Resume(target) => return Some(self.resume(target)),
-            Operation::Renew(renew) => {
-                return Some(
-                    self.renew(renew)
-                        .map_or_else(Outcome::Refused, Outcome::Renew),
-                );
-            }
-            Operation::PutPolicy(put) => {
-                self.sweep(&put.target);
-                Ok(self.put_policy(put))
-            }
-            Operation::DeletePolicy(delete) => {
-                self.sweep(&delete.target);
-                self.delete_policy(delete)
-            }
-            Operation::Seed(secret) => {
-                self.secret.get_or_insert(u128::from_le_bytes(*secret));
-                return Some(Outcome::Seeded);
-            }
-            Operation::Admit(_)
-            | Operation::Release(_)
-            | Operation::Cancel(_)
-            | Operation::Extend(_)
-            | Operation::Unwake(_)
-            | Operation::Report(_) => return None,
-        };
-        Some(outcome.map_or_else(Outcome::Refused, Outcome::Policy))
     }
 
     /// Makes this copy safe to go on from, whatever its cluster granted after it was taken: every limit with a period of at
@@ -320,97 +284,12 @@ impl State {
         }
     }
 
-    /// Takes time in proportion to the number of tenants, once.
-    fn upgrade(&mut self, rules: Rules) {
-        if rules > self.rules {
-            self.rules = rules;
-            self.targets.change_each(|target| target.upgrade(rules));
-        }
-    }
-
-    fn resume(&mut self, target: &TargetName) -> Outcome {
-        self.sweep(target);
-        match self
-            .targets
-            .get_mut(target)
-            .filter(|target| target.has_policy())
-        {
-            Some(target) => Outcome::Resumed {
-                held_for: target.resume(self.now.into()),
-            },
-            None => Outcome::Refused(Refusal::TargetUnknown),
-        }
-    }
-
-    fn renew(&mut self, renew: &Renew) -> Result<RenewOutcome, Refusal> {
-        self.sweep(&renew.target);
-        if let Some((field, rule)) = renew.violation() {
-            return Err(Refusal::Malformed { field, rule });
-        }
-        let target = self
-            .targets
-            .get_mut(&renew.target)
-            .filter(|target| target.has_policy());
-        Ok(target
-            .ok_or(Refusal::TargetUnknown)?
-            .renew(self.now.into(), renew))
-    }
-
-    fn put_policy(&mut self, put: &PutPolicy) -> PolicyOutcome {
-        if let Some(violation) = put.policy.violations().first() {
-            let violation = format!("{}: {}", violation.field, violation.description);
-            return PolicyOutcome::Invalid { violation };
-        }
-        let now = Time::from(self.now);
-        let in_force = self.version_in_force(&put.target);
-        if put
-            .expected_version
-            .is_some_and(|expected| expected != in_force)
-        {
-            return PolicyOutcome::Conflict { version: in_force };
-        }
-        if self.targets.get(&put.target).is_none() && self.targets.len() >= TARGETS_MAX {
-            return PolicyOutcome::Full;
-        }
-        let target = self.targets.get_or_insert(&put.target, self.rules);
-        if target.policies().in_force() == Some(&put.policy) {
-            return PolicyOutcome::Put {
-                version: target.policies().version(),
-                changed: false,
-            };
-        }
-        self.deleted.retain(|(_, name)| *name != put.target);
-        target.put(now, put.policy.clone(), &put.principal);
-        PolicyOutcome::Put {
-            version: target.policies().version(),
-            changed: true,
-        }
-    }
-
-    fn delete_policy(&mut self, delete: &DeletePolicy) -> Result<PolicyOutcome, Refusal> {
-        let now = Time::from(self.now);
-        let in_force = self.version_in_force(&delete.target);
-        if in_force == 0 {
-            return Err(Refusal::TargetUnknown);
-        }
-        if delete
-            .expected_version
-            .is_some_and(|expected| expected != in_force)
-        {
-            return Ok(PolicyOutcome::Conflict { version: in_force });
-        }
-        if let Some(target) = self.targets.get_mut(&delete.target) {
-            target.delete(now);
-            self.deleted
-                .insert((target.counts_until(), delete.target.clone()));
-        }
-        Ok(PolicyOutcome::Deleted)
-    }
-
-    /// Version of the policy in force, 0 if none.
-    fn version_in_force(&self, name: &TargetName) -> u64 {
-        let target = self.targets.get(name).filter(|target| target.has_policy());
-        target.map_or(0, |target| target.policies().version())
+    /// The target of this name, if it has a policy in force.
+    fn with_policy(&mut self, name: &TargetName) -> Result<&mut Target, Refusal> {
+        let target = self.targets.get_mut(name);
+        target
+            .filter(|it| it.has_policy())
+            .ok_or(Refusal::TargetUnknown)
     }
 }
 
@@ -419,21 +298,7 @@ fn target_of(group: &[Operation]) -> Option<&TargetName> {
     group.first().and_then(Operation::target)
 }
 
-/// True for operations that have to be applied alone: a seed changes the digests of the others, a policy or a loan
-/// what they count.
-fn is_administrative(operation: &Operation) -> bool {
-    match operation {
-        Operation::Seed(_)
-        | Operation::PutPolicy(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Resume(_)
-        | Operation::Renew(_)
-        | Operation::Upgrade(_) => true,
-        Operation::Admit(_)
-        | Operation::Release(_)
-        | Operation::Cancel(_)
-        | Operation::Extend(_)
-        | Operation::Unwake(_)
-        | Operation::Report(_) => false,
-    }
+/// The operations of a group that has only those of workers.
+fn calls_of(group: &[Operation]) -> impl Iterator<Item = &WorkerOperation> {
+    group.iter().filter_map(Operation::as_worker)
 }

@@ -10,8 +10,8 @@ use crate::queue::{Member, QueueKey, Rank};
 use crate::types::owner::Owner;
 use crate::types::units::{Known, Units};
 use crate::{
-    Admit, Amounts, DimensionName, Estimate, Operation, Principal, PriorityName, Refusal, Rules,
-    TenantName,
+    Admit, Amounts, DimensionName, Estimate, Principal, PriorityName, Refusal, Rules, TenantName,
+    WorkerOperation,
 };
 
 /// Checks that need no target.
@@ -189,33 +189,27 @@ impl<'a> Digester<'a> {
 
     // As a call it adds 2 % to the instructions of an ask.
     #[inline(always)]
-    pub(super) fn digests(&mut self, operation: &'a Operation) -> Digests {
+    pub(super) fn digests(&mut self, operation: &'a WorkerOperation) -> Digests {
         match operation {
-            Operation::Admit(ask) => self.of_ask(ask),
-            Operation::Report(report) => Digests {
+            WorkerOperation::Admit(ask) => self.of_ask(ask),
+            WorkerOperation::Report(report) => Digests {
                 admission: admission_key(self.secret, &report.tenant, &report.admission_id),
                 queue: Some(queue_key(self.secret, &report.tenant, &report.priority)),
                 owner: self.owner(&report.principal),
             },
-            Operation::Cancel(ask) | Operation::Unwake(ask) => Digests {
+            WorkerOperation::Cancel(ask) | WorkerOperation::Unwake(ask) => Digests {
                 admission: admission_key(self.secret, &ask.tenant, &ask.admission_id),
                 queue: None,
                 owner: self.owner(&ask.principal),
             },
-            Operation::Release(release) => Digests {
+            WorkerOperation::Release(release) => Digests {
                 owner: self.owner(&release.principal),
                 ..Digests::default()
             },
-            Operation::Extend(extend) => Digests {
+            WorkerOperation::Extend(extend) => Digests {
                 owner: self.owner(&extend.principal),
                 ..Digests::default()
             },
-            Operation::PutPolicy(_)
-            | Operation::DeletePolicy(_)
-            | Operation::Resume(_)
-            | Operation::Renew(_)
-            | Operation::Upgrade(_)
-            | Operation::Seed(_) => Digests::default(),
         }
     }
 

@@ -6,7 +6,7 @@ use weir_admission::limits::LOANS_MAX;
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, BranchId, CallOutcome, EnforcedBy, Lent, Limit, Operation,
     Outcome, Policy, RegionName, Release, Renew, RenewOutcome, ReportOutcome, Stamp, State,
-    TargetView,
+    SystemOperation, SystemOutcome, TargetView, WorkerOperation, WorkerOutcome,
 };
 
 pub(crate) const SECOND: u64 = 1_000_000;
@@ -78,15 +78,19 @@ impl Home {
     }
 
     pub(crate) fn lend(&mut self, renew: Renew) -> Option<Lent> {
-        match self.apply(Operation::Renew(renew.into())) {
-            Outcome::Renew(RenewOutcome::Lent(lent)) => Some(*lent),
+        match self.apply(Operation::System(SystemOperation::Renew(renew.into()))) {
+            Outcome::System(SystemOutcome::Renew(RenewOutcome::Lent(lent))) => Some(*lent),
             _ => None,
         }
     }
 
     pub(crate) fn grant(&mut self, admit: &Admit) -> Option<Admitted> {
-        match self.apply(Operation::Admit(admit.clone().into())) {
-            Outcome::Admit(AdmitOutcome::Admitted(admitted)) => Some(admitted),
+        match self.apply(Operation::Worker(WorkerOperation::Admit(
+            admit.clone().into(),
+        ))) {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => {
+                Some(admitted)
+            }
             _ => None,
         }
     }
@@ -191,7 +195,9 @@ fn estimates_follow_home_and_nobody_overtakes_its_own_tenant() {
     let route = branch.ask(at(0), &open(2));
     assert!(matches!(route, Route::Block { admitted, .. } if admitted.charged == grant.charged));
 
-    let Outcome::Admit(deferred) = home.apply(Operation::Admit(ask(3, 575).into())) else {
+    let Outcome::Worker(WorkerOutcome::Admit(deferred)) = home.apply(Operation::Worker(
+        WorkerOperation::Admit(ask(3, 575).into()),
+    )) else {
         panic!("no answer")
     };
     branch.answered(at(0), &ask(3, 575), &deferred);
@@ -313,7 +319,10 @@ fn alone_a_branch_replaces_its_own_starts_and_reports_what_was_used_once() {
             sent_late: None,
         };
         branch
-            .settle_alone(at(63), &Operation::Release(release.into()))
+            .settle_alone(
+                at(63),
+                &Operation::Worker(WorkerOperation::Release(release.into())),
+            )
             .unwrap();
     }
     assert_eq!(branch.reports(at(63)), []);
@@ -330,8 +339,8 @@ fn alone_a_branch_replaces_its_own_starts_and_reports_what_was_used_once() {
     ] {
         for (id, report) in reports {
             assert_eq!(
-                home.apply(Operation::Report(report.into())),
-                Outcome::Report(outcome)
+                home.apply(Operation::Worker(WorkerOperation::Report(report.into()))),
+                Outcome::Worker(WorkerOutcome::Report(outcome))
             );
             branch.reported(id);
         }

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use weir_admission::{
     EnforcedBy, InitialUse, Kind, Limit, Operation, Policy, Principal, Priority, ProviderCounts,
-    PutPolicy, Stamp, State,
+    PutPolicy, Stamp, State, SystemOperation,
 };
 
 /// A state with a single policy.
@@ -35,8 +35,8 @@ fn state() -> State {
     };
     let mut state = State::default();
     let batch = [
-        Operation::Seed([7; 16]),
-        Operation::PutPolicy(Box::new(put)),
+        Operation::System(SystemOperation::Seed([7; 16])),
+        Operation::from(put),
     ];
     state.apply(1, Stamp::from_micros(5), &batch);
     state

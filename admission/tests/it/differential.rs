@@ -3,7 +3,7 @@
 use crate::history::{Driver, Entry, History, Scope, cases, describe, history};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
-use weir_admission::{Operation, Principal, Stamp, State, TargetName};
+use weir_admission::{Operation, Principal, Stamp, State, TargetName, WorkerOperation};
 use weir_model::Model;
 
 /// Log entries between two round trips through the encoding.
@@ -83,11 +83,13 @@ fn compare(history: &History) -> Result<(), TestCaseError> {
 #[expect(clippy::wildcard_enum_match_arm, reason = "the others own nothing")]
 fn owner(operation: &mut Operation) -> Option<&mut Principal> {
     match operation {
-        Operation::Admit(it) => Some(&mut it.principal),
-        Operation::Release(it) => Some(&mut it.principal),
-        Operation::Cancel(it) | Operation::Unwake(it) => Some(&mut it.principal),
-        Operation::Extend(it) => Some(&mut it.principal),
-        Operation::Report(it) => Some(&mut it.principal),
+        Operation::Worker(WorkerOperation::Admit(it)) => Some(&mut it.principal),
+        Operation::Worker(WorkerOperation::Release(it)) => Some(&mut it.principal),
+        Operation::Worker(WorkerOperation::Cancel(it) | WorkerOperation::Unwake(it)) => {
+            Some(&mut it.principal)
+        }
+        Operation::Worker(WorkerOperation::Extend(it)) => Some(&mut it.principal),
+        Operation::Worker(WorkerOperation::Report(it)) => Some(&mut it.principal),
         _ => None,
     }
 }

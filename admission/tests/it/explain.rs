@@ -5,7 +5,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use weir_admission::{
     Admit, AdmitOutcome, Headroom, Holds, Kind, Limit, Operation, Outcome, Policy, Principal,
-    Refusal, Stamp, State,
+    Refusal, Stamp, State, WorkerOutcome,
 };
 
 fn two_limits() -> Policy {
@@ -52,8 +52,8 @@ fn check(state: &mut State, index: u64, now: u64, ask: &Admit) -> Result<(), Tes
         dry_run: true,
         ..ask.clone()
     };
-    let answer = apply(state, index, now, Operation::Admit(Box::new(dry.clone())));
-    let Outcome::Admit(answer) = answer else {
+    let answer = apply(state, index, now, Operation::from(dry.clone()));
+    let Outcome::Worker(WorkerOutcome::Admit(answer)) = answer else {
         return Err(TestCaseError::fail(format!("{answer:?}")));
     };
     let explanation = state.explain(&dry).unwrap();
@@ -129,7 +129,7 @@ proptest! {
             now += later;
             let new = ask(id, class, tenant, tokens);
             check(&mut state, index + 1, now, &new)?;
-            apply(&mut state, index + 2, now, Operation::Admit(Box::new(new.clone())));
+            apply(&mut state, index + 2, now, Operation::from(new.clone()));
             let waits = matches!(state.explain(&new), Ok(explanation) if explanation.waits);
             if waits {
                 check(&mut state, index + 3, now, &new)?;

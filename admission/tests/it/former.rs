@@ -34,7 +34,7 @@ fn put(state: &mut State, index: u64, tenants: usize) {
         policy,
         expected_version: None,
     };
-    let operation = Operation::PutPolicy(Box::new(put));
+    let operation = Operation::from(put);
     state.apply(index, Stamp::from_micros(index), &[operation]);
     state.check().unwrap();
 }

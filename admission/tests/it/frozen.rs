@@ -6,7 +6,8 @@
 use crate::make::{amounts, limit, policy, principal, priority, target, tenant};
 use weir_admission::{
     Admit, AskName, CallOutcome, DeletePolicy, EnforcedBy, GrantId, InitialUse, Kind, Limit,
-    Operation, Policy, ProviderCounts, Release, Report, Rules, Stamp, State,
+    Operation, Policy, ProviderCounts, Release, Report, Rules, Stamp, State, SystemOperation,
+    WorkerOperation,
 };
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
@@ -31,7 +32,7 @@ fn put(name: &str) -> Operation {
 }
 
 fn ask(id: &str, (attempt, ask): (u64, u32), requests: u64, tokens: (u64, u64)) -> Operation {
-    Operation::Admit(Box::new(Admit {
+    Operation::from(Admit {
         target: target("api/x"),
         tenant: tenant("ann"),
         principal: principal(),
@@ -46,18 +47,18 @@ fn ask(id: &str, (attempt, ask): (u64, u32), requests: u64, tokens: (u64, u64)) 
         dry_run: false,
         wake: false,
         answer_within: 0,
-    }))
+    })
 }
 
 fn release(index: u64, tokens: u64, outcome: CallOutcome) -> Operation {
-    Operation::Release(Box::new(Release {
+    Operation::from(Release {
         target: target("api/x"),
         principal: principal(),
         grant: GrantId { index, offset: 0 },
         actual: amounts(&[("tokens", tokens)]),
         outcome,
         sent_late: None,
-    }))
+    })
 }
 
 /// Covers live, ended and expired grants, an undone start, waiting and lapsed tickets, an earlier attempt, a
@@ -91,7 +92,11 @@ fn history() -> State {
     let entries = [
         (
             0,
-            vec![Operation::Seed([7; 16]), put("api/x"), put("api/y")],
+            vec![
+                Operation::System(SystemOperation::Seed([7; 16])),
+                put("api/x"),
+                put("api/y"),
+            ],
         ),
         (68, vec![ask("old", (1, 1), 1, (1, 9))]),
         (602, vec![ask("one", (1, 1), 2, (2, 20))]),
@@ -100,7 +105,7 @@ fn history() -> State {
         (605, vec![ask("two", (2, 1), 10, (3, 20))]),
         (606, vec![ask("two", (2, 2), 10, (3, 20))]),
         (607, vec![ask("gone", (1, 1), 99, (1, 1))]),
-        (610, vec![Operation::DeletePolicy(delete)]),
+        (610, vec![delete.into()]),
         (668, vec![]),
         (668, vec![]),
         (
@@ -113,8 +118,8 @@ fn history() -> State {
         (
             669,
             vec![
-                Operation::Cancel(Box::new(cancel)),
-                Operation::Report(Box::new(report)),
+                Operation::Worker(WorkerOperation::Cancel(Box::new(cancel))),
+                Operation::from(report),
             ],
         ),
         (
@@ -164,7 +169,7 @@ fn format_3_is_unchanged() {
     };
     let mut state = history();
     let batch = [
-        Operation::Upgrade(Rules::V3),
+        Operation::System(SystemOperation::Upgrade(Rules::V3)),
         crate::make::put("api/x", regional),
         ask("granted", (1, 1), 9, (1, 1)),
     ];
@@ -173,13 +178,13 @@ fn format_3_is_unchanged() {
         .view(&crate::make::target("api/x"), state.now())
         .unwrap();
     let renew = |node, number| {
-        Operation::Renew(Box::new(weir_admission::Renew {
+        Operation::from(weir_admission::Renew {
             policy_version: view.version,
             holds: crate::make::amounts(&[("requests", 2)]),
             used: vec![7, 1],
             alone: node == 2,
             ..crate::make::renew(node, number)
-        }))
+        })
     };
     let batch = [
         renew(1, 1),
@@ -203,13 +208,14 @@ fn format_3_is_unchanged() {
 #[test]
 fn format_2_is_unchanged() {
     let slow = |id, number| {
-        let Operation::Admit(admit) = ask(id, (1, number), 1, (1, 9)) else {
+        let Operation::Worker(WorkerOperation::Admit(admit)) = ask(id, (1, number), 1, (1, 9))
+        else {
             unreachable!()
         };
-        Operation::Admit(Box::new(Admit {
+        Operation::from(Admit {
             answer_within: SECOND,
             ..*admit
-        }))
+        })
     };
     let reserving = Limit {
         provider_counts: ProviderCounts::Reservation,
@@ -224,7 +230,10 @@ fn format_2_is_unchanged() {
         )
     };
     let entries = [
-        (680, vec![Operation::Upgrade(Rules::V2)]),
+        (
+            680,
+            vec![Operation::System(SystemOperation::Upgrade(Rules::V2))],
+        ),
         (690, vec![slow("used", 1), slow("late", 1)]),
         (692, vec![slow("late", 2), release(21, 4, CallOutcome::Ok)]),
         (

@@ -21,7 +21,7 @@ const UNKNOWN_GRANT: GrantId = GrantId {
 
 /// An operation without effect, except that its target is swept.
 fn sweep(target: &TargetName) -> Operation {
-    Operation::Extend(Extend {
+    Operation::from(Extend {
         target: target.clone(),
         principal: Principal::new("fleet").unwrap(),
         grant: UNKNOWN_GRANT,

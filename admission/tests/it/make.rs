@@ -56,12 +56,12 @@ pub(crate) fn policy(limits: Vec<Limit>, priorities: &[(&str, u32)]) -> Policy {
 }
 
 pub(crate) fn put(name: &str, policy: Policy) -> Operation {
-    Operation::PutPolicy(Box::new(PutPolicy {
+    Operation::from(PutPolicy {
         target: target(name),
         principal: principal(),
         policy,
         expected_version: None,
-    }))
+    })
 }
 
 /// A renewal for `api/x` under its first policy, of a branch that holds nothing and has had all answers.

@@ -4,6 +4,7 @@ use crate::make::{amounts, limit, policy, principal, priority, put, target, tena
 use proptest::prelude::*;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, Kind, Limit, Operation, Outcome, Policy, Stamp, State,
+    WorkerOutcome,
 };
 
 const TARGET: &str = "api/x";
@@ -66,11 +67,11 @@ impl World {
         let waited = caller.waits.filter(|(_, due)| self.now <= *due);
         let woken = waited.is_some_and(|(ticket, _)| near.contains(&ticket));
         match outcome {
-            Outcome::Admit(AdmitOutcome::Admitted(_)) => {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(_))) => {
                 prop_assert!(woken || waited.is_none(), "{number} was not among {near:?}");
                 self.callers[number].waits = None;
             }
-            Outcome::Admit(AdmitOutcome::Deferred(deferred)) => {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) => {
                 prop_assert!(!woken, "{number} was woken in vain: {deferred:?}");
                 let due = self.now + deferred.retry_in;
                 self.callers[number].waits = deferred.ticket.map(|ticket| (ticket, due));
@@ -82,7 +83,7 @@ impl World {
 }
 
 fn ask(number: usize, caller: Caller) -> Operation {
-    Operation::Admit(Box::new(Admit {
+    Operation::from(Admit {
         target: target(TARGET),
         tenant: tenant(&format!("tenant-{}", number % 7)),
         principal: principal(),
@@ -100,7 +101,7 @@ fn ask(number: usize, caller: Caller) -> Operation {
         dry_run: false,
         wake: true,
         answer_within: 0,
-    }))
+    })
 }
 
 proptest! {

@@ -5,9 +5,10 @@ use weir_admission::limits::{
     IDS_PER_TARGET_MAX, PERIOD_MAX, RETRY_IN_MAX, TENANT_MEMORY, UNITS_MAX, UNRELEASED_MEMORY_MIN,
 };
 use weir_admission::{
-    Admit, AdmitOutcome, Admitted, Amounts, AskName, CallOutcome, CancelOutcome, DeletePolicy,
-    EnforcedBy, Extend, ExtendOutcome, GrantId, InitialUse, Kind, Limit, LimitName, Operation,
-    Outcome, Policy, ProviderCounts, Rejected, Release, ReleaseOutcome, Stamp, State, TargetView,
+    AdminOutcome, Admit, AdmitOutcome, Admitted, Amounts, AskName, CallOutcome, CancelOutcome,
+    DeletePolicy, EnforcedBy, Extend, ExtendOutcome, GrantId, InitialUse, Kind, Limit, LimitName,
+    Operation, Outcome, Policy, ProviderCounts, Rejected, Release, ReleaseOutcome, Stamp, State,
+    TargetView, WorkerOperation, WorkerOutcome,
 };
 
 const TARGET: &str = "api/x";
@@ -56,7 +57,7 @@ impl Answer {
 }
 
 fn admit(of: &str, id: &str, ask: u32, cost: u64) -> Operation {
-    Operation::Admit(Box::new(Admit {
+    Operation::from(Admit {
         target: target(TARGET),
         tenant: tenant(of),
         principal: principal(),
@@ -71,7 +72,7 @@ fn admit(of: &str, id: &str, ask: u32, cost: u64) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
-    }))
+    })
 }
 
 impl World {
@@ -95,56 +96,66 @@ impl World {
 
     fn put(&mut self, policy: Policy) {
         let outcome = self.apply(put(TARGET, policy));
-        assert!(matches!(outcome, Outcome::Policy(_)), "{outcome:?}");
+        assert!(
+            matches!(outcome, Outcome::Admin(AdminOutcome::Policy(_))),
+            "{outcome:?}"
+        );
     }
 
     fn ask(&mut self, of: &str, id: &str, ask: u32, cost: u64) -> Answer {
         match self.apply(admit(of, id, ask, cost)) {
-            Outcome::Admit(AdmitOutcome::Admitted(Admitted {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(Admitted {
                 start_in,
                 reply_window,
                 grant,
                 ..
-            })) => Answer::Start {
+            }))) => Answer::Start {
                 at: self.now + start_in,
                 window: reply_window,
                 grant: grant.unwrap(),
             },
-            Outcome::Admit(AdmitOutcome::Deferred(deferred)) => Answer::Wait {
-                until: self.now + deferred.earliest_in,
-            },
-            Outcome::Admit(AdmitOutcome::Rejected(Rejected::NeverFits { .. })) => Answer::NeverFits,
-            Outcome::Admit(AdmitOutcome::Rejected(Rejected::QueueFull { tenant: false })) => {
-                Answer::Full
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) => {
+                Answer::Wait {
+                    until: self.now + deferred.earliest_in,
+                }
             }
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(
+                Rejected::NeverFits { .. },
+            ))) => Answer::NeverFits,
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(
+                Rejected::QueueFull { tenant: false },
+            ))) => Answer::Full,
             other => panic!("{other:?}"),
         }
     }
 
     fn cancel(&mut self, of: &str, id: &str) {
-        let cancel = Operation::Cancel(Box::new(AskName {
+        let cancel = Operation::Worker(WorkerOperation::Cancel(Box::new(AskName {
             target: target(TARGET),
             tenant: tenant(of),
             principal: principal(),
             admission_id: id.as_bytes().into(),
             attempt: 1,
             ask: 1,
-        }));
+        })));
         let outcome = self.apply(cancel);
-        assert_eq!(outcome, Outcome::Cancel(CancelOutcome::PlaceDropped));
+        assert_eq!(
+            outcome,
+            Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::PlaceDropped))
+        );
     }
 
     fn release(&mut self, grant: GrantId, actual: u64) -> ReleaseOutcome {
-        let release = Operation::Release(Box::new(Release {
+        let release = Operation::from(Release {
             target: target(TARGET),
             principal: principal(),
             grant,
             actual: amounts(&[("units", actual)]),
             outcome: CallOutcome::Ok,
             sent_late: None,
-        }));
+        });
         match self.apply(release) {
-            Outcome::Release(outcome) => outcome,
+            Outcome::Worker(WorkerOutcome::Release(outcome)) => outcome,
             other => panic!("{other:?}"),
         }
     }
@@ -363,14 +374,16 @@ fn extended_grants_of_one_log_entry_expire_one_by_one() {
     let stamp = Stamp::from_micros(world.now);
     let outcomes = world.state.apply(world.index, stamp, &asks);
     let grants = outcomes.iter().map(|outcome| match outcome {
-        Outcome::Admit(AdmitOutcome::Admitted(admitted)) => admitted.grant.unwrap(),
+        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => {
+            admitted.grant.unwrap()
+        }
         other => panic!("{other:?}"),
     });
     let mut extended_at = world.now;
     for grant in grants.collect::<Vec<_>>() {
         extended_at += 100 * SECOND;
         world.now = extended_at;
-        let outcome = world.apply(Operation::Extend(Extend {
+        let outcome = world.apply(Operation::from(Extend {
             target: target(TARGET),
             principal: principal(),
             grant,
@@ -379,7 +392,9 @@ fn extended_grants_of_one_log_entry_expire_one_by_one() {
         let expires_in = UNRELEASED_MEMORY_MIN;
         assert_eq!(
             outcome,
-            Outcome::Extend(ExtendOutcome::Extended { expires_in })
+            Outcome::Worker(WorkerOutcome::Extend(ExtendOutcome::Extended {
+                expires_in
+            }))
         );
     }
     for (expired, after) in [(0, 300), (1, 200), (2, 100), (3, 0)] {
@@ -471,7 +486,7 @@ fn grants_can_be_released_after_their_policy_was_deleted() {
         panic!("there is room")
     };
     assert!(!world.ask("t", "waits", 1, 6).is_start());
-    let delete = Operation::DeletePolicy(DeletePolicy {
+    let delete = Operation::from(DeletePolicy {
         target: target(TARGET),
         expected_version: None,
     });

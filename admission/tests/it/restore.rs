@@ -2,7 +2,9 @@
 
 use crate::make::{amounts, limit, policy, principal, priority, put, target, tenant};
 use proptest::prelude::*;
-use weir_admission::{Admit, AdmitOutcome, Kind, Limit, Operation, Outcome, Rules, Stamp, State};
+use weir_admission::{
+    Admit, AdmitOutcome, Kind, Limit, Operation, Outcome, Rules, Stamp, State, WorkerOutcome,
+};
 
 const CAP: u64 = 10;
 const PER: u64 = 5_000_000;
@@ -42,12 +44,9 @@ fn starts(state: &mut State, steps: std::ops::Range<u64>, cost: u64) -> Vec<u64>
             wake: false,
             answer_within: 0,
         };
-        let outcomes = state.apply(
-            step + 2,
-            state.now().after(STEP),
-            &[Operation::Admit(Box::new(admit))],
-        );
-        let [Outcome::Admit(AdmitOutcome::Admitted(grant))] = &outcomes[..] else {
+        let outcomes = state.apply(step + 2, state.now().after(STEP), &[Operation::from(admit)]);
+        let [Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(grant)))] = &outcomes[..]
+        else {
             return None;
         };
         Some(step * STEP + grant.start_in)

@@ -6,10 +6,11 @@
 use goldenscript::{Argument, Command};
 use std::error::Error;
 use weir_admission::{
-    Admit, AdmitOutcome, Amounts, AskName, Blocks, BranchId, CallOutcome, Deferred, DeletePolicy,
-    DimensionName, EnforcedBy, Extend, ExtendOutcome, GrantId, InitialUse, Kind, Limit, LimitName,
-    Operation, Outcome, Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy,
-    Rejected, Release, Renew, RenewOutcome, Report, Stamp, State, TargetName, TenantName,
+    AdminOperation, AdminOutcome, Admit, AdmitOutcome, Amounts, AskName, Blocks, BranchId,
+    CallOutcome, Deferred, DeletePolicy, DimensionName, EnforcedBy, Extend, ExtendOutcome, GrantId,
+    InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority,
+    PriorityName, ProviderCounts, PutPolicy, Rejected, Release, Renew, RenewOutcome, Report, Stamp,
+    State, SystemOutcome, TargetName, TenantName, WorkerOperation, WorkerOutcome,
 };
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scripts");
@@ -48,23 +49,23 @@ impl goldenscript::Runner for Script {
             "put" => self.apply(put(args)?),
             "delete" => {
                 let expected_version = None;
-                self.apply(Operation::DeletePolicy(DeletePolicy {
+                self.apply(Operation::from(DeletePolicy {
                     target: target(),
                     expected_version,
                 }))
             }
             "admit" => self.apply(admit(args)?),
             "release" => self.apply(release(args)?),
-            "extend" => self.apply(Operation::Extend(Extend {
+            "extend" => self.apply(Operation::from(Extend {
                 target: target(),
                 principal: principal(args)?,
                 grant: grant(&args[0].value)?,
                 sent_late: duration(args, "late")?,
             })),
-            "cancel" => self.apply(Operation::Cancel(ask_name(args)?)),
-            "unwake" => self.apply(Operation::Unwake(ask_name(args)?)),
+            "cancel" => self.apply(Operation::Worker(WorkerOperation::Cancel(ask_name(args)?))),
+            "unwake" => self.apply(Operation::Worker(WorkerOperation::Unwake(ask_name(args)?))),
             "report" => self.apply(report(args)?),
-            "resume" => self.apply(Operation::Resume(target())),
+            "resume" => self.apply(Operation::Admin(AdminOperation::Resume(target()))),
             "renew" => self.apply(self.renew(args)?),
             "show" => self.show(),
             "near" => self.near(),
@@ -94,7 +95,7 @@ impl Script {
         let usual = crate::make::renew(number(args, "node", 1)?, args[0].value.parse()?);
         let view = self.state.view(&target(), self.state.now());
         let (policy_version, limits) = view.map_or((0, 0), |it| (it.version, it.limits.len()));
-        Ok(Operation::Renew(Box::new(Renew {
+        Ok(Operation::from(Renew {
             branch: BranchId {
                 start: number(args, "start", 1)?,
                 ..usual.branch
@@ -106,7 +107,7 @@ impl Script {
             used: vec![number(args, "used", 0)?; limits],
             alone: args.iter().any(|arg| arg.value == "alone"),
             ..usual
-        })))
+        }))
     }
 
     /// Numbers of the tickets whose turn is near.
@@ -155,7 +156,7 @@ impl Script {
 
 fn describe(outcome: &Outcome) -> String {
     match outcome {
-        Outcome::Admit(AdmitOutcome::Admitted(admitted)) => {
+        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => {
             let grant = admitted
                 .grant
                 .map_or("nothing".into(), |id| id.index.to_string());
@@ -170,22 +171,29 @@ fn describe(outcome: &Outcome) -> String {
             }
             text
         }
-        Outcome::Admit(AdmitOutcome::Deferred(deferred)) => describe_deferred(deferred),
-        Outcome::Admit(AdmitOutcome::Rejected(Rejected::NeverFits {
-            limit, cap, cost, ..
-        })) => {
+        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) => {
+            describe_deferred(deferred)
+        }
+        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(Rejected::NeverFits {
+            limit,
+            cap,
+            cost,
+            ..
+        }))) => {
             format!("rejected: never fits, {limit} holds {cap}, cost {cost}")
         }
-        Outcome::Admit(AdmitOutcome::Rejected(rejected)) => format!("rejected: {rejected:?}"),
-        Outcome::Release(release) => format!("{release:?}"),
-        Outcome::Cancel(cancel) => format!("{cancel:?}"),
-        Outcome::Extend(ExtendOutcome::Extended { expires_in }) => {
+        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(rejected))) => {
+            format!("rejected: {rejected:?}")
+        }
+        Outcome::Worker(WorkerOutcome::Release(release)) => format!("{release:?}"),
+        Outcome::Worker(WorkerOutcome::Cancel(cancel)) => format!("{cancel:?}"),
+        Outcome::Worker(WorkerOutcome::Extend(ExtendOutcome::Extended { expires_in })) => {
             format!("extended, ends in {}", span(*expires_in))
         }
-        Outcome::Extend(extend) => format!("{extend:?}"),
-        Outcome::Report(report) => format!("{report:?}"),
-        Outcome::Policy(policy) => format!("{policy:?}"),
-        Outcome::Renew(RenewOutcome::Lent(lent)) => {
+        Outcome::Worker(WorkerOutcome::Extend(extend)) => format!("{extend:?}"),
+        Outcome::Worker(WorkerOutcome::Report(report)) => format!("{report:?}"),
+        Outcome::Admin(AdminOutcome::Policy(policy)) => format!("{policy:?}"),
+        Outcome::System(SystemOutcome::Renew(RenewOutcome::Lent(lent))) => {
             let size = lent
                 .size
                 .iter()
@@ -198,11 +206,13 @@ fn describe(outcome: &Outcome) -> String {
             };
             start.to_owned() + &size.chain(kept).collect::<String>()
         }
-        Outcome::Renew(renew) => format!("{renew:?}"),
-        Outcome::Unwoken => "unwoken".into(),
-        Outcome::Seeded => "seeded".into(),
-        Outcome::Resumed { held_for } => format!("resumed {} early", span(*held_for)),
-        Outcome::Upgraded => "upgraded".into(),
+        Outcome::System(SystemOutcome::Renew(renew)) => format!("{renew:?}"),
+        Outcome::Worker(WorkerOutcome::Unwoken) => "unwoken".into(),
+        Outcome::System(SystemOutcome::Seeded) => "seeded".into(),
+        Outcome::Admin(AdminOutcome::Resumed { held_for }) => {
+            format!("resumed {} early", span(*held_for))
+        }
+        Outcome::System(SystemOutcome::Upgraded) => "upgraded".into(),
         Outcome::Refused(refusal) => format!("refused: {refusal:?}"),
     }
 }
@@ -356,19 +366,19 @@ fn put(args: &[Argument]) -> Result<Operation, Failure> {
             weight: 1,
         });
     }
-    Ok(Operation::PutPolicy(Box::new(PutPolicy {
+    Ok(Operation::from(PutPolicy {
         target: target(),
         principal: principal(args)?,
         policy,
         expected_version: find(args, "expect").map(str::parse).transpose()?,
-    })))
+    }))
 }
 
 /// `admit ID req=1 max_req=2 tenant=t priority=p1 attempt=1 ask=1 deadline=… within=… by=…`, with an optional second
 /// word `dry` or `wake`.
 fn admit(args: &[Argument]) -> Result<Operation, Failure> {
     let plain: Vec<_> = args.iter().filter(|arg| arg.key.is_none()).collect();
-    Ok(Operation::Admit(Box::new(Admit {
+    Ok(Operation::from(Admit {
         target: target(),
         tenant: TenantName::new(find(args, "tenant").unwrap_or("t"))?,
         principal: principal(args)?,
@@ -383,7 +393,7 @@ fn admit(args: &[Argument]) -> Result<Operation, Failure> {
         dry_run: plain.get(1).is_some_and(|arg| arg.value == "dry"),
         wake: plain.get(1).is_some_and(|arg| arg.value == "wake"),
         answer_within: duration(args, "within")?.unwrap_or(0),
-    })))
+    }))
 }
 
 /// `release GRANT req=1 outcome=ok|failed|throttled|not_sent after=… late=…`
@@ -398,14 +408,14 @@ fn release(args: &[Argument]) -> Result<Operation, Failure> {
         },
         other => return Err(format!("no outcome {other}").into()),
     };
-    Ok(Operation::Release(Box::new(Release {
+    Ok(Operation::from(Release {
         target: target(),
         principal: principal(args)?,
         grant: grant(&plain[0].value)?,
         actual: amounts(args, "")?,
         outcome,
         sent_late: duration(args, "late")?,
-    })))
+    }))
 }
 
 fn ask_name(args: &[Argument]) -> Result<Box<AskName>, Failure> {
@@ -421,7 +431,7 @@ fn ask_name(args: &[Argument]) -> Result<Box<AskName>, Failure> {
 
 fn report(args: &[Argument]) -> Result<Operation, Failure> {
     let plain: Vec<_> = args.iter().filter(|arg| arg.key.is_none()).collect();
-    Ok(Operation::Report(Box::new(Report {
+    Ok(Operation::from(Report {
         target: target(),
         tenant: TenantName::new(find(args, "tenant").unwrap_or("t"))?,
         principal: principal(args)?,
@@ -430,5 +440,5 @@ fn report(args: &[Argument]) -> Result<Operation, Failure> {
         attempt: number(args, "attempt", 1)?,
         actual: amounts(args, "")?,
         age: seconds(find(args, "age").unwrap_or("0"))?,
-    })))
+    }))
 }

@@ -9,8 +9,8 @@ use super::{Check, Findings, Run};
 use crate::workload::record::{Exchange, Expect, Moment, Progress, Reply, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use weir_admission::{Operation, Outcome, Principal, ShardId};
-use weir_proto::convert::{self, Caller};
+use weir_admission::{AdminOperation, Operation, Outcome, Principal, ShardId, WorkerOperation};
+use weir_proto::convert::{self, RequestContext};
 use weir_proto::v1::admit_response::Decision;
 
 /// A request that has taken effect.
@@ -104,7 +104,7 @@ fn groups<'a>(run: &Run<'a>) -> BTreeMap<(u32, String), Group<'a>> {
             let of_library = operation
                 .target()
                 .is_some_and(|it| run.targets.of_library().contains(&it.as_str()));
-            if (!of_library || matches!(operation, Operation::PutPolicy(_)))
+            if (!of_library || matches!(operation, Operation::Admin(AdminOperation::PutPolicy(_))))
                 && let Some(reply) = reply_to(operation, outcome.clone(), *shard)
             {
                 groups
@@ -241,22 +241,30 @@ fn library_phantoms(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
 /// `None` for a read.
 fn operation_of(request: &Request, shards: u32) -> Option<Operation> {
     let principal = Principal::new("anonymous").ok()?;
-    let caller = Caller {
+    let caller = RequestContext {
         principal: &principal,
         shards,
         wakes: false,
     };
     Some(match request.clone() {
-        Request::Admit(it) => Operation::Admit(convert::admit::read(it, caller).ok()?.into()),
-        Request::Release(it) => Operation::Release(convert::release::read(it, caller).ok()?.into()),
-        Request::Cancel(it) => Operation::Cancel(convert::cancel::read(it, caller).ok()?.into()),
-        Request::Extend(it) => Operation::Extend(convert::extend::read(&it, caller).ok()?),
-        Request::Report(it) => {
-            Operation::Report(convert::report::read_one(it, caller).ok()?.into())
-        }
-        Request::PutTarget(it) => {
-            Operation::PutPolicy(convert::target::read_put(&it, caller).ok()?.into())
-        }
+        Request::Admit(it) => Operation::Worker(WorkerOperation::Admit(
+            convert::admit::read(it, caller).ok()?.into(),
+        )),
+        Request::Release(it) => Operation::Worker(WorkerOperation::Release(
+            convert::release::read(it, caller).ok()?.into(),
+        )),
+        Request::Cancel(it) => Operation::Worker(WorkerOperation::Cancel(
+            convert::cancel::read(it, caller).ok()?.into(),
+        )),
+        Request::Extend(it) => Operation::Worker(WorkerOperation::Extend(
+            convert::extend::read(&it, caller).ok()?,
+        )),
+        Request::Report(it) => Operation::Worker(WorkerOperation::Report(
+            convert::report::read_one(it, caller).ok()?.into(),
+        )),
+        Request::PutTarget(it) => Operation::Admin(AdminOperation::PutPolicy(
+            convert::target::read_put(&it, caller).ok()?.into(),
+        )),
         Request::GetTarget(_) => return None,
     })
 }
@@ -265,24 +273,28 @@ fn operation_of(request: &Request, shards: u32) -> Option<Operation> {
 fn reply_to(operation: &Operation, outcome: Outcome, shard: u32) -> Option<Reply> {
     let target = operation.target()?;
     let reply = match operation {
-        Operation::Admit(_) => {
+        Operation::Worker(WorkerOperation::Admit(_)) => {
             convert::admit::answer(outcome, target, ShardId(shard)).map(Reply::Admit)
         }
-        Operation::Release(_) => convert::release::answer(outcome, target).map(Reply::Release),
-        Operation::Cancel(_) => convert::cancel::answer(outcome, target).map(Reply::Cancel),
-        Operation::Extend(_) => convert::extend::answer(outcome, target).map(Reply::Extend),
-        Operation::Report(_) => {
+        Operation::Worker(WorkerOperation::Release(_)) => {
+            convert::release::answer(outcome, target).map(Reply::Release)
+        }
+        Operation::Worker(WorkerOperation::Cancel(_)) => {
+            convert::cancel::answer(outcome, target).map(Reply::Cancel)
+        }
+        Operation::Worker(WorkerOperation::Extend(_)) => {
+            convert::extend::answer(outcome, target).map(Reply::Extend)
+        }
+        Operation::Worker(WorkerOperation::Report(_)) => {
             convert::report::answer(outcome, target).map(|it| Reply::Report(vec![it]))
         }
-        Operation::PutPolicy(_) => {
+        Operation::Admin(AdminOperation::PutPolicy(_)) => {
             convert::target::answer_put(outcome, target).map(Reply::PutTarget)
         }
-        Operation::Unwake(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Seed(_)
-        | Operation::Resume(_)
-        | Operation::Renew(_)
-        | Operation::Upgrade(_) => return None,
+        Operation::Worker(WorkerOperation::Unwake(_))
+        | Operation::Admin(AdminOperation::DeletePolicy(_))
+        | Operation::System(_)
+        | Operation::Admin(AdminOperation::Resume(_)) => return None,
     };
     Some(reply.unwrap_or_else(|error| Reply::Error(error.reason)))
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use weir_admission::{GrantId, Operation, Outcome, TargetName};
+use weir_admission::{GrantId, Operation, Outcome, TargetName, WorkerOperation};
 use weir_raft::NodeId;
 use weir_raft::host::{AppliedEntry, Observer};
 
@@ -127,17 +127,14 @@ impl Logs {
 /// The admission id that an operation names, or nothing. `Debug` shows it as numbers, which nobody searches for.
 fn admission_of(operation: &Operation) -> &[u8] {
     match operation {
-        Operation::Admit(ask) => &ask.admission_id,
-        Operation::Cancel(ask) | Operation::Unwake(ask) => &ask.admission_id,
-        Operation::Report(report) => &report.admission_id,
-        Operation::Release(_)
-        | Operation::Extend(_)
-        | Operation::PutPolicy(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Seed(_)
-        | Operation::Resume(_)
-        | Operation::Renew(_)
-        | Operation::Upgrade(_) => &[],
+        Operation::Worker(WorkerOperation::Admit(ask)) => &ask.admission_id,
+        Operation::Worker(WorkerOperation::Cancel(ask) | WorkerOperation::Unwake(ask)) => {
+            &ask.admission_id
+        }
+        Operation::Worker(WorkerOperation::Report(report)) => &report.admission_id,
+        Operation::Worker(WorkerOperation::Release(_) | WorkerOperation::Extend(_))
+        | Operation::Admin(_)
+        | Operation::System(_) => &[],
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use weir_admission::{
     AdmitOutcome, Amounts, CancelOutcome, GrantId, Operation, Outcome, Rejected, ReleaseOutcome,
-    ReportOutcome,
+    ReportOutcome, SystemOperation, WorkerOutcome,
 };
 use weir_chaos::Cluster;
 use weir_chaos::history::{End, Pass};
@@ -191,20 +191,22 @@ fn second_effects_and_places() {
     });
     finds(Check::OneEffect, |run| {
         run.replace_outcomes(
-            &Outcome::Report(ReportOutcome::Already),
-            &Outcome::Report(ReportOutcome::Charged),
+            &Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Already)),
+            &Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Charged)),
         )
     });
     finds(Check::OneEffect, |run| {
         run.change_outcomes(|position, outcome| {
-            if let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = outcome {
+            if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) = outcome
+            {
                 admitted.grant = Some(position);
             }
         })
     });
     finds(Check::OnePlace, |run| {
         run.change_outcomes(|position, outcome| {
-            if let Outcome::Admit(AdmitOutcome::Deferred(deferred)) = outcome {
+            if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) = outcome
+            {
                 deferred.ticket = Some(position.index);
             }
         })
@@ -213,14 +215,23 @@ fn second_effects_and_places() {
 
 #[test]
 fn grants_that_end_wrongly() {
-    let applied = Outcome::Release(ReleaseOutcome::Applied);
+    let applied = Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied));
     for (old, new) in [
-        (&Outcome::Release(ReleaseOutcome::Already), &applied),
-        (&Outcome::Release(ReleaseOutcome::Unknown), &applied),
-        (&applied, &Outcome::Release(ReleaseOutcome::Unknown)),
         (
-            &Outcome::Cancel(CancelOutcome::Stale),
-            &Outcome::Cancel(CancelOutcome::GrantRefunded),
+            &Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Already)),
+            &applied,
+        ),
+        (
+            &Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Unknown)),
+            &applied,
+        ),
+        (
+            &applied,
+            &Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Unknown)),
+        ),
+        (
+            &Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::Stale)),
+            &Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::GrantRefunded)),
         ),
     ] {
         finds(Check::GrantEndsOnce, |run| run.replace_outcomes(old, new));
@@ -231,7 +242,8 @@ fn grants_that_end_wrongly() {
 fn charges_that_do_not_add_up() {
     finds(Check::AllOrNothing, |run| {
         run.change_outcomes(|_, outcome| {
-            if let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = outcome {
+            if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) = outcome
+            {
                 let (dimension, units) = admitted.charged.iter().next().unwrap();
                 admitted.charged = Amounts::new(vec![(dimension.clone(), units)]).unwrap();
             }
@@ -330,13 +342,16 @@ fn cluster_time_that_jumps() {
 #[test]
 fn replicas_and_a_model_that_disagree() {
     finds(Check::LogsAgree, |run| {
-        run.dissent(|it| it.operations.push(Operation::Seed([0; 16])))
+        run.dissent(|it| {
+            it.operations
+                .push(Operation::System(SystemOperation::Seed([0; 16])))
+        })
     });
     finds(Check::LogsAgree, |run| drop(run.log().entries.remove(&64)));
     finds(Check::ReplicasAgree, |run| {
         run.dissent(|it| it.digest = Some(0))
     });
-    let rejected = |why| Outcome::Admit(AdmitOutcome::Rejected(why));
+    let rejected = |why| Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(why)));
     finds(Check::ModelAgrees, |run| {
         run.replace_outcomes(&rejected(Rejected::Stale), &rejected(Rejected::IdConflict))
     });

@@ -1,7 +1,7 @@
 //! Cluster time of a plan.
 
 use super::Number;
-use weir_admission::{AdmitOutcome, ExtendOutcome, Outcome};
+use weir_admission::{AdmitOutcome, ExtendOutcome, Outcome, WorkerOutcome};
 
 /// The current time, and interesting times from earlier outcomes.
 #[derive(Debug, Default)]
@@ -26,26 +26,22 @@ impl Clock {
 
     pub(super) fn note(&mut self, outcome: &Outcome) {
         let moments = match outcome {
-            Outcome::Admit(AdmitOutcome::Admitted(admitted)) => {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => {
                 [(0, admitted.start_in), (1, admitted.reply_window)]
             }
-            Outcome::Admit(AdmitOutcome::Deferred(deferred)) => {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) => {
                 [(2, deferred.retry_in), (3, deferred.place_until)]
             }
-            Outcome::Extend(ExtendOutcome::Extended { expires_in }) => {
+            Outcome::Worker(WorkerOutcome::Extend(ExtendOutcome::Extended { expires_in })) => {
                 [(1, *expires_in), (1, *expires_in)]
             }
-            Outcome::Admit(AdmitOutcome::Rejected(_))
-            | Outcome::Release(_)
-            | Outcome::Cancel(_)
-            | Outcome::Extend(_)
-            | Outcome::Report(_)
-            | Outcome::Unwoken
-            | Outcome::Policy(_)
-            | Outcome::Resumed { .. }
-            | Outcome::Upgraded
-            | Outcome::Renew(_)
-            | Outcome::Seeded
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(_)))
+            | Outcome::Worker(WorkerOutcome::Release(_) | WorkerOutcome::Cancel(_))
+            | Outcome::Worker(
+                WorkerOutcome::Extend(_) | WorkerOutcome::Report(_) | WorkerOutcome::Unwoken,
+            )
+            | Outcome::Admin(_)
+            | Outcome::System(_)
             | Outcome::Refused(_) => return,
         };
         for (place, after) in moments {

@@ -8,7 +8,7 @@ use crate::read::{Item, Reader};
 use std::collections::BTreeMap;
 use toml::de::DeTable;
 use weir_admission::{Principal, Violation};
-use weir_proto::convert::{self, Caller};
+use weir_proto::convert::{self, RequestContext};
 use weir_proto::spelling::Spellings;
 use weir_proto::v1 as wire;
 
@@ -42,7 +42,7 @@ impl FileTarget {
             return Vec::new();
         };
         // These rules depend on neither the caller nor the shard.
-        let caller = Caller {
+        let caller = RequestContext {
             principal: &principal,
             shards: 1,
             wakes: false,

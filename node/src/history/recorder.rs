@@ -9,7 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, GrantId, Operation, Outcome, ReportOutcome,
-    Settlement, ShardId,
+    Settlement, ShardId, WorkerOperation, WorkerOutcome,
 };
 use weir_raft::{Committed, Group, ProposeError};
 
@@ -49,7 +49,9 @@ impl Propose for Counted {
 fn measured(committed: &Committed) -> impl Iterator<Item = Measured<'_>> {
     let settled = committed.operations.iter().zip(&committed.settlements);
     let successful = settled.filter_map(|settled| match settled {
-        (Operation::Release(release), Some(settlement)) if release.outcome == CallOutcome::Ok => {
+        (Operation::Worker(WorkerOperation::Release(release)), Some(settlement))
+            if release.outcome == CallOutcome::Ok =>
+        {
             Some((release, settlement))
         }
         _ => None,
@@ -98,10 +100,16 @@ impl Shared {
                 count_settlement(minute, operation, settlement);
             }
             match (operation, outcome) {
-                (Operation::Admit(ask), Outcome::Admit(decided)) if !ask.dry_run => {
+                (
+                    Operation::Worker(WorkerOperation::Admit(ask)),
+                    Outcome::Worker(WorkerOutcome::Admit(decided)),
+                ) if !ask.dry_run => {
                     count_decision(minute, ask, GrantId { index, offset }, decided);
                 }
-                (Operation::Report(call), Outcome::Report(ReportOutcome::Charged)) => {
+                (
+                    Operation::Worker(WorkerOperation::Report(call)),
+                    Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Charged)),
+                ) => {
                     let row = minute.row(Key::of(&call.target, &call.tenant, &call.priority));
                     row.ungated += 1;
                     charge(row, &call.actual);
@@ -139,7 +147,7 @@ fn count_settlement(minute: &mut Minute, operation: &Operation, settlement: &Set
             row.count(dimension, 0, *change);
         }
     }
-    if let Operation::Release(release) = operation
+    if let Operation::Worker(WorkerOperation::Release(release)) = operation
         && let CallOutcome::Throttled { .. } = release.outcome
     {
         minute.row(key()).throttled += 1;

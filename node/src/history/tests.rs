@@ -10,7 +10,7 @@ use weir_admission::{
     Admit, AdmitOutcome, Amounts, AskName, CallOutcome, CancelOutcome, DimensionName, EnforcedBy,
     GrantId, InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority,
     PriorityName, ProviderCounts, PutPolicy, Release, ReleaseOutcome, Report, ReportOutcome, Stamp,
-    State, TargetName, TenantName,
+    State, TargetName, TenantName, WorkerOperation, WorkerOutcome,
 };
 use weir_proto::convert::history::HistoryBy;
 use weir_proto::v1 as wire;
@@ -158,7 +158,7 @@ fn policy() -> Operation {
         name: priority(place),
         weight: 1,
     };
-    Operation::PutPolicy(Box::new(PutPolicy {
+    Operation::from(PutPolicy {
         target: target(),
         principal: principal(),
         policy: Policy {
@@ -167,7 +167,7 @@ fn policy() -> Operation {
             ..Policy::default()
         },
         expected_version: None,
-    }))
+    })
 }
 
 #[derive(Clone, Debug)]
@@ -326,7 +326,7 @@ impl World {
                     dry_run: false,
                     ..
                 },
-                Outcome::Admit(decided),
+                Outcome::Worker(WorkerOutcome::Admit(decided)),
             ) => {
                 self.count_decision(*call, decided);
             }
@@ -336,7 +336,7 @@ impl World {
                     actual,
                     outcome,
                 },
-                Outcome::Release(ReleaseOutcome::Applied),
+                Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied)),
             ) => {
                 let Granted { call, number, .. } = *self.grants.iter().rev().nth(*grant).unwrap();
                 self.settle(call, number, |charged| match outcome {
@@ -348,14 +348,23 @@ impl World {
                     self.sum(call).throttled += 1;
                 }
             }
-            (Act::Cancel { call }, Outcome::Cancel(CancelOutcome::GrantRefunded)) => {
+            (
+                Act::Cancel { call },
+                Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::GrantRefunded)),
+            ) => {
                 self.settle(*call, self.calls[*call].number, |_| 0);
             }
-            (Act::Report { call, tokens }, Outcome::Report(ReportOutcome::Charged)) => {
+            (
+                Act::Report { call, tokens },
+                Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Charged)),
+            ) => {
                 let sum = self.sum(*call);
                 (sum.ungated, sum.charged) = (sum.ungated + 1, sum.charged + tokens);
             }
-            (Act::Report { call, tokens }, Outcome::Report(ReportOutcome::Settled)) => {
+            (
+                Act::Report { call, tokens },
+                Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Settled)),
+            ) => {
                 self.settle(*call, self.calls[*call].number, |_| *tokens);
             }
             _ => {}
@@ -399,7 +408,7 @@ impl World {
             (known.number, known.tokens) = (known.number + 1, size);
         }
         known.ask += 1;
-        Operation::Admit(Box::new(Admit {
+        Operation::from(Admit {
             target: target(),
             tenant: tenant(call),
             principal: principal(),
@@ -414,7 +423,7 @@ impl World {
             dry_run,
             wake: false,
             answer_within: 0,
-        }))
+        })
     }
 
     fn operation(&mut self, act: &Act) -> Option<Operation> {
@@ -433,7 +442,7 @@ impl World {
                     id: grant, call, ..
                 } = *self.grants.iter().rev().nth(*grant)?;
                 self.calls[call].ask = 0;
-                Operation::Release(Box::new(Release {
+                Operation::from(Release {
                     target: target(),
                     principal: principal(),
                     grant,
@@ -444,24 +453,24 @@ impl World {
                         _ => CallOutcome::NotSent,
                     },
                     sent_late: None,
-                }))
+                })
             }
             Act::Cancel { call } => {
                 let known = &mut self.calls[*call];
                 let ask = std::mem::take(&mut known.ask);
-                Operation::Cancel(Box::new(AskName {
+                Operation::Worker(WorkerOperation::Cancel(Box::new(AskName {
                     target: target(),
                     tenant: tenant(*call),
                     principal: principal(),
                     admission_id: id(*call, known.number),
                     attempt: 1,
                     ask: ask.max(1),
-                }))
+                })))
             }
             Act::Report { call, tokens: size } => {
                 let known = &mut self.calls[*call];
                 known.ask = 0;
-                Operation::Report(Box::new(Report {
+                Operation::from(Report {
                     target: target(),
                     tenant: tenant(*call),
                     principal: principal(),
@@ -470,7 +479,7 @@ impl World {
                     attempt: 1,
                     actual: tokens(*size),
                     age: 0,
-                }))
+                })
             }
             Act::Wait(_) | Act::Minute | Act::Restart => return None,
         })

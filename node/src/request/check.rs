@@ -9,7 +9,7 @@ use crate::request::shards::Shards;
 use crate::request::wakes::ask_name;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tonic::Status;
-use weir_admission::{AskName, DimensionName, Operation, ShardId};
+use weir_admission::{AskName, DimensionName, Operation, ShardId, WorkerOperation};
 use weir_proto::convert::session::{NameCache, read_operation};
 use weir_proto::convert::{self, RequestContext};
 use weir_proto::error::WireError;
@@ -98,7 +98,9 @@ impl<'a> Checker<'a> {
         requested: Requested,
     ) -> Result<(ShardId, Operation, Metadata), WireError> {
         match requested {
-            Requested::Checked(ask) => self.place(Operation::Admit(ask), None),
+            Requested::Checked(ask) => {
+                self.place(Operation::Worker(WorkerOperation::Admit(ask)), None)
+            }
             Requested::Unchecked(request) => self.operation(request.map(|it| *it)),
         }
     }
@@ -134,7 +136,9 @@ impl<'a> Checker<'a> {
         // A caller may spell out the name that stands for no priority.
         priority::resolve(self.shards, &mut operation)?;
         let note = match (&operation, throttled) {
-            (Operation::Admit(ask), _) if ask.wake => Metadata::Wake(Box::new(ask_name(ask))),
+            (Operation::Worker(WorkerOperation::Admit(ask)), _) if ask.wake => {
+                Metadata::Wake(Box::new(ask_name(ask)))
+            }
             (_, dimension) => dimension.map_or(Metadata::Nothing, Metadata::Throttled),
         };
         let target = operation.target().ok_or_else(|| internal("no target"))?;
@@ -158,7 +162,7 @@ impl<'a> Checker<'a> {
         let mut submission =
             Submission::with_capacity(self.shards.shard_of(&first.target), calls.len());
         for call in calls {
-            submission.push(Operation::Report(Box::new(call)), Metadata::Nothing);
+            submission.push(Operation::from(call), Metadata::Nothing);
         }
         Ok(submission)
     }

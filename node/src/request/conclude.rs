@@ -8,6 +8,7 @@ use crate::request::batch::Decided;
 use crate::request::wakes::{Line, TicketRef, Waiters, ask_name};
 use weir_admission::{
     AdmitOutcome, AskName, CallOutcome, Operation, Outcome, RegionName, ReleaseOutcome, ShardId,
+    WorkerOperation, WorkerOutcome,
 };
 use weir_proto::convert::session::{self, Kind};
 use weir_proto::error::WireError;
@@ -40,7 +41,7 @@ impl Handler {
         shard: ShardId,
     ) -> Answered {
         answer(operation, outcome, shard).map_err(|error| {
-            let Operation::Admit(ask) = operation else {
+            let Operation::Worker(WorkerOperation::Admit(ask)) = operation else {
                 return error;
             };
             list_in_policy(&self.shards, ask, error)
@@ -62,17 +63,18 @@ impl Handler {
     fn count(&self, pending: &Pending, decided: &Decided, branch: Option<&RegionName>) {
         let decisions = decided.iter().filter_map(|decided| match decided {
             // Clients probe a shard with dry runs: they charge nothing, wait for nothing and are no decisions.
-            (Operation::Admit(ask), Outcome::Admit(outcome)) if !ask.dry_run => {
-                Some((&ask.target, &ask.priority, outcome))
-            }
+            (
+                Operation::Worker(WorkerOperation::Admit(ask)),
+                Outcome::Worker(WorkerOutcome::Admit(outcome)),
+            ) if !ask.dry_run => Some((&ask.target, &ask.priority, outcome)),
             _ => None,
         });
         self.shards.demand().count(pending.shard, branch, decided);
         self.metrics.decided(decisions, pending.arrived.elapsed());
         for ((operation, outcome), note) in decided.iter().zip(&pending.notes) {
-            if let Operation::Release(release) = operation
+            if let Operation::Worker(WorkerOperation::Release(release)) = operation
                 && let CallOutcome::Throttled { .. } = release.outcome
-                && let Outcome::Release(ReleaseOutcome::Applied) = outcome
+                && let Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied)) = outcome
             {
                 let named = match note {
                     Metadata::Throttled(dimension) => Some(dimension),
@@ -104,8 +106,10 @@ impl Handler {
                 // While nobody waits, no wait can end.
                 _ if !had_waiters && !registered => {}
                 (Metadata::Wake(ask), _, None) => end(&ask),
-                (_, Operation::Admit(ask), _) if !ask.dry_run => end(&ask_name(ask)),
-                (_, Operation::Cancel(ask), _) => end(ask),
+                (_, Operation::Worker(WorkerOperation::Admit(ask)), _) if !ask.dry_run => {
+                    end(&ask_name(ask))
+                }
+                (_, Operation::Worker(WorkerOperation::Cancel(ask)), _) => end(ask),
                 _ => {}
             }
         }
@@ -116,7 +120,7 @@ impl Handler {
 }
 
 fn ticket_of(outcome: &Outcome) -> Option<u64> {
-    let Outcome::Admit(AdmitOutcome::Deferred(deferred)) = outcome else {
+    let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) = outcome else {
         return None;
     };
     deferred.ticket
@@ -125,18 +129,14 @@ fn ticket_of(outcome: &Outcome) -> Option<u64> {
 /// The answer that an outcome stands for.
 pub(crate) fn answer(operation: &Operation, outcome: Outcome, shard: ShardId) -> Answered {
     let (kind, target) = match operation {
-        Operation::Admit(ask) => (Kind::Admit, &ask.target),
-        Operation::Release(release) => (Kind::Release, &release.target),
-        Operation::Cancel(ask) => (Kind::Cancel, &ask.target),
-        Operation::Extend(extend) => (Kind::Extend, &extend.target),
-        Operation::Report(call) => (Kind::Report, &call.target),
-        Operation::Unwake(_)
-        | Operation::PutPolicy(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Resume(_)
-        | Operation::Renew(_)
-        | Operation::Upgrade(_)
-        | Operation::Seed(_) => return Err(internal("not an operation of a worker")),
+        Operation::Worker(WorkerOperation::Admit(ask)) => (Kind::Admit, &ask.target),
+        Operation::Worker(WorkerOperation::Release(release)) => (Kind::Release, &release.target),
+        Operation::Worker(WorkerOperation::Cancel(ask)) => (Kind::Cancel, &ask.target),
+        Operation::Worker(WorkerOperation::Extend(extend)) => (Kind::Extend, &extend.target),
+        Operation::Worker(WorkerOperation::Report(call)) => (Kind::Report, &call.target),
+        Operation::Worker(WorkerOperation::Unwake(_))
+        | Operation::Admin(_)
+        | Operation::System(_) => return Err(internal("not an operation of a worker")),
     };
     session::answer(kind, outcome, target, shard)
 }

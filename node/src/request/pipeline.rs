@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Status;
 use tracing::Span;
-use weir_admission::{AdmitOutcome, Outcome, RegionName};
+use weir_admission::{AdmitOutcome, Outcome, RegionName, WorkerOutcome};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::frame::{self, Answers, Encoded, Numbered};
 use weir_proto::limits::FRAME_OPERATIONS_MAX;
@@ -204,7 +204,9 @@ impl Pipeline {
                 for (sequence, (operation, outcome)) in
                     submission.sequences.into_iter().zip(decided)
                 {
-                    if let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = &outcome {
+                    if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) =
+                        &outcome
+                    {
                         answers.push_admitted(sequence, admitted, shard);
                     } else {
                         let answer = self.handler.answer(&operation, outcome, shard);

@@ -6,7 +6,7 @@
 
 use super::normalize::peek;
 use crate::request::shards::Shards;
-use weir_admission::{Operation, Policy, PriorityName, TargetName};
+use weir_admission::{Operation, Policy, PriorityName, TargetName, WorkerOperation};
 use weir_proto::error::WireError;
 use weir_proto::v1::session_operation::Operation as AnyRequest;
 
@@ -90,12 +90,13 @@ fn chosen(
 }
 
 fn unnamed(operation: &mut Operation) -> Option<(&TargetName, &mut PriorityName, Choice)> {
-    let found: (_, &mut PriorityName, Choice) = if let Operation::Admit(ask) = operation {
-        (&ask.target, &mut ask.priority, only)
-    } else if let Operation::Report(call) = operation {
-        (&call.target, &mut call.priority, lowest)
-    } else {
-        return None;
-    };
+    let found: (_, &mut PriorityName, Choice) =
+        if let Operation::Worker(WorkerOperation::Admit(ask)) = operation {
+            (&ask.target, &mut ask.priority, only)
+        } else if let Operation::Worker(WorkerOperation::Report(call)) = operation {
+            (&call.target, &mut call.priority, lowest)
+        } else {
+            return None;
+        };
     (found.1.as_str() == UNNAMED).then_some(found)
 }

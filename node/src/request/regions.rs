@@ -10,7 +10,10 @@ use crate::request::wakes::{Waiters, Waker, ask_name};
 use futures::future::join_all;
 use std::sync::Arc;
 use tokio::time::Instant;
-use weir_admission::{Operation, Outcome, RegionName, ShardId};
+use weir_admission::{
+    Operation, Outcome, RegionName, ShardId, SystemOperation, SystemOutcome, WorkerOperation,
+    WorkerOutcome,
+};
 use weir_proto::convert::renew::write_response;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::peer::v1::CheckedOperation;
@@ -71,7 +74,9 @@ impl Handler {
                 ));
             }
             let note = match (&request.operation, request.throttled) {
-                (Operation::Admit(ask), _) if ask.wake => Metadata::Wake(Box::new(ask_name(ask))),
+                (Operation::Worker(WorkerOperation::Admit(ask)), _) if ask.wake => {
+                    Metadata::Wake(Box::new(ask_name(ask)))
+                }
                 (_, dimension) => dimension.map_or(Metadata::Nothing, Metadata::Throttled),
             };
             submission.push(request.operation, note);
@@ -81,13 +86,17 @@ impl Handler {
             let (pending, accepted) = submitted?;
             let decided = accepted.await.map_err(|error| self.failure(error))?;
             match decided.as_slice() {
-                [(_, Outcome::Renew(outcome))] => {
+                [(_, Outcome::System(SystemOutcome::Renew(outcome)))] => {
                     Ok(Some(Response::Renew(write_response(outcome))))
                 }
-                [(_, Outcome::Unwoken)] => Ok(None),
-                [(Operation::Renew(renew), Outcome::Refused(refusal))] => Err(
-                    WireError::from_refusal(refusal.clone(), &renew.target, "holds"),
-                ),
+                [(_, Outcome::Worker(WorkerOutcome::Unwoken))] => Ok(None),
+                [(Operation::System(SystemOperation::Renew(renew)), Outcome::Refused(refusal))] => {
+                    Err(WireError::from_refusal(
+                        refusal.clone(),
+                        &renew.target,
+                        "holds",
+                    ))
+                }
                 _ => {
                     let answer = self
                         .conclude(pending, decided, region, Some(waiters))

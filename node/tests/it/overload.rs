@@ -15,7 +15,7 @@ use weir_raft::{NodeId, Timing};
 
 fn operation(number: u64) -> Operation {
     let requests = DimensionName::new("requests").unwrap();
-    Operation::Admit(Box::new(Admit {
+    Operation::from(Admit {
         target: TargetName::new(TARGET).unwrap(),
         tenant: TenantName::new("acme").unwrap(),
         principal: Principal::new("anonymous").unwrap(),
@@ -30,7 +30,7 @@ fn operation(number: u64) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
-    }))
+    })
 }
 
 fn others(cluster: &Cluster, leader: NodeId) -> Vec<NodeId> {

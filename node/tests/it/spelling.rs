@@ -34,7 +34,7 @@ async fn store_verbatim(cluster: &Cluster, name: &str) {
     };
     let put = convert::target::read_put(&request, caller).unwrap();
     let shard = shards.shard_of(&put.target);
-    let put = vec![Operation::PutPolicy(Box::new(put))];
+    let put = vec![Operation::from(put)];
     shards.submit(shard, put, None).await.unwrap();
 }
 

@@ -10,8 +10,8 @@ use super::{amounts_v1, policy_v1};
 use crate::name_cache::NameCache;
 use weir_admission::limits::ADMISSION_ID_BYTES_MAX;
 use weir_admission::{
-    Admit, AskName, CallOutcome, DeletePolicy, Extend, GrantId, Operation, PutPolicy, Release,
-    Report,
+    AdminOperation, Admit, AskName, CallOutcome, DeletePolicy, Extend, GrantId, Operation,
+    PutPolicy, Release, Report, SystemOperation, WorkerOperation,
 };
 
 const ADMIT: u32 = 0;
@@ -32,24 +32,25 @@ const NOT_SENT: u32 = 3;
 /// Writes the fields of an operation that this format has; refuses one that could not be read back.
 pub(super) fn write(w: &mut Writer, operation: &Operation) -> Result<(), Fault> {
     match operation {
-        Operation::Admit(admit) => write_admit(w, admit)?,
-        Operation::Release(release) => write_release(w, release),
-        Operation::Cancel(ask) => {
+        Operation::Worker(WorkerOperation::Admit(admit)) => write_admit(w, admit)?,
+        Operation::Worker(WorkerOperation::Release(release)) => write_release(w, release),
+        Operation::Worker(WorkerOperation::Cancel(ask)) => {
             w.u32(CANCEL);
             write_ask_name(w, ask)?;
         }
-        Operation::Extend(extend) => write_extend(w, extend),
-        Operation::Unwake(ask) => {
+        Operation::Worker(WorkerOperation::Extend(extend)) => write_extend(w, extend),
+        Operation::Worker(WorkerOperation::Unwake(ask)) => {
             w.u32(UNWAKE);
             write_ask_name(w, ask)?;
         }
-        Operation::Report(report) => write_report(w, report)?,
-        Operation::PutPolicy(put) => write_put(w, put)?,
-        Operation::DeletePolicy(delete) => write_delete(w, delete),
-        Operation::Resume(_) | Operation::Renew(_) | Operation::Upgrade(_) => {
+        Operation::Worker(WorkerOperation::Report(report)) => write_report(w, report)?,
+        Operation::Admin(AdminOperation::PutPolicy(put)) => write_put(w, put)?,
+        Operation::Admin(AdminOperation::DeletePolicy(delete)) => write_delete(w, delete),
+        Operation::Admin(AdminOperation::Resume(_))
+        | Operation::System(SystemOperation::Renew(_) | SystemOperation::Upgrade(_)) => {
             return Err(Fault::invalid("kind", "needs a newer format"));
         }
-        Operation::Seed(secret) => {
+        Operation::System(SystemOperation::Seed(secret)) => {
             w.u32(SEED);
             w.array(secret);
         }
@@ -64,15 +65,15 @@ pub(super) fn read(
     names: &mut NameCache,
 ) -> Result<Operation, Fault> {
     Ok(match kind {
-        ADMIT => Operation::Admit(Box::new(read_admit(r, names)?)),
-        RELEASE => Operation::Release(Box::new(read_release(r, names)?)),
-        CANCEL => Operation::Cancel(Box::new(read_ask_name(r, names)?)),
-        EXTEND => Operation::Extend(read_extend(r, names)?),
-        REPORT => Operation::Report(Box::new(read_report(r, names)?)),
-        PUT_POLICY => Operation::PutPolicy(Box::new(read_put(r, names)?)),
-        DELETE_POLICY => Operation::DeletePolicy(read_delete(r, names)?),
-        SEED => Operation::Seed(r.array()?),
-        UNWAKE => Operation::Unwake(Box::new(read_ask_name(r, names)?)),
+        ADMIT => Operation::from(read_admit(r, names)?),
+        RELEASE => Operation::from(read_release(r, names)?),
+        CANCEL => Operation::Worker(WorkerOperation::Cancel(Box::new(read_ask_name(r, names)?))),
+        EXTEND => Operation::Worker(WorkerOperation::Extend(read_extend(r, names)?)),
+        REPORT => Operation::from(read_report(r, names)?),
+        PUT_POLICY => Operation::from(read_put(r, names)?),
+        DELETE_POLICY => Operation::Admin(AdminOperation::DeletePolicy(read_delete(r, names)?)),
+        SEED => Operation::System(SystemOperation::Seed(r.array()?)),
+        UNWAKE => Operation::Worker(WorkerOperation::Unwake(Box::new(read_ask_name(r, names)?))),
         _ => return Err(Fault::malformed("kind", "is unknown")),
     })
 }

@@ -9,7 +9,9 @@ use super::policy_v1::{check, number, variant};
 use super::reader::Reader;
 use super::writer::Writer;
 use crate::name_cache::NameCache;
-use weir_admission::{Operation, Policy, ProviderCounts, Rules};
+use weir_admission::{
+    AdminOperation, Operation, Policy, ProviderCounts, Rules, SystemOperation, WorkerOperation,
+};
 
 const RESUME: u32 = 9;
 const UPGRADE: u32 = 10;
@@ -20,52 +22,54 @@ const PROVIDER_COUNTS: [ProviderCounts; 2] = [ProviderCounts::Use, ProviderCount
 /// True if format 1 cannot hold all of the operation.
 pub(super) fn is_needed(operation: &Operation) -> bool {
     match operation {
-        Operation::Admit(admit) => admit.answer_within > 0,
-        Operation::Release(release) => release.sent_late.is_some(),
-        Operation::Extend(extend) => extend.sent_late.is_some(),
-        Operation::PutPolicy(put) => put.policy.rules_needed() > Rules::V1,
-        Operation::Resume(_) | Operation::Renew(_) | Operation::Upgrade(_) => true,
-        Operation::Cancel(_)
-        | Operation::Unwake(_)
-        | Operation::Report(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Seed(_) => false,
+        Operation::Worker(WorkerOperation::Admit(admit)) => admit.answer_within > 0,
+        Operation::Worker(WorkerOperation::Release(release)) => release.sent_late.is_some(),
+        Operation::Worker(WorkerOperation::Extend(extend)) => extend.sent_late.is_some(),
+        Operation::Admin(AdminOperation::PutPolicy(put)) => put.policy.rules_needed() > Rules::V1,
+        Operation::Admin(AdminOperation::Resume(_))
+        | Operation::System(SystemOperation::Renew(_) | SystemOperation::Upgrade(_)) => true,
+        Operation::Worker(
+            WorkerOperation::Cancel(_) | WorkerOperation::Unwake(_) | WorkerOperation::Report(_),
+        )
+        | Operation::Admin(AdminOperation::DeletePolicy(_))
+        | Operation::System(SystemOperation::Seed(_)) => false,
     }
 }
 
 /// Writes an operation; refuses one that could not be read back.
 pub(super) fn write(w: &mut Writer, operation: &Operation) -> Result<(), Fault> {
     match operation {
-        Operation::Admit(admit) => {
+        Operation::Worker(WorkerOperation::Admit(admit)) => {
             batch_v1::write(w, operation)?;
             w.u64(admit.answer_within);
         }
-        Operation::Release(release) => {
+        Operation::Worker(WorkerOperation::Release(release)) => {
             batch_v1::write(w, operation)?;
             w.optional_u64(release.sent_late);
         }
-        Operation::Extend(extend) => {
+        Operation::Worker(WorkerOperation::Extend(extend)) => {
             batch_v1::write(w, operation)?;
             w.optional_u64(extend.sent_late);
         }
-        Operation::PutPolicy(put) => {
+        Operation::Admin(AdminOperation::PutPolicy(put)) => {
             batch_v1::write(w, operation)?;
             write_new_keys(w, &put.policy);
         }
-        Operation::Resume(target) => {
+        Operation::Admin(AdminOperation::Resume(target)) => {
             w.u32(RESUME);
             w.text(target.as_str());
         }
-        Operation::Upgrade(rules) => {
+        Operation::System(SystemOperation::Upgrade(rules)) => {
             w.u32(UPGRADE);
             w.u32(rules.number());
         }
-        Operation::Cancel(_)
-        | Operation::Unwake(_)
-        | Operation::Report(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Renew(_)
-        | Operation::Seed(_) => batch_v1::write(w, operation)?,
+        Operation::Worker(
+            WorkerOperation::Cancel(_) | WorkerOperation::Unwake(_) | WorkerOperation::Report(_),
+        )
+        | Operation::Admin(AdminOperation::DeletePolicy(_))
+        | Operation::System(SystemOperation::Renew(_) | SystemOperation::Seed(_)) => {
+            batch_v1::write(w, operation)?
+        }
     }
     Ok(())
 }
@@ -77,25 +81,29 @@ pub(super) fn read(
     names: &mut NameCache,
 ) -> Result<Operation, Fault> {
     let mut operation = match kind {
-        RESUME => Operation::Resume(names.targets.read(r, "target")?),
-        UPGRADE => Operation::Upgrade(read_rules(r)?),
+        RESUME => Operation::Admin(AdminOperation::Resume(names.targets.read(r, "target")?)),
+        UPGRADE => Operation::System(SystemOperation::Upgrade(read_rules(r)?)),
         _ => batch_v1::read(kind, r, names)?,
     };
     match &mut operation {
-        Operation::Admit(admit) => admit.answer_within = r.u64("answer_within")?,
-        Operation::Release(release) => release.sent_late = r.optional_u64("sent_late")?,
-        Operation::Extend(extend) => extend.sent_late = r.optional_u64("sent_late")?,
-        Operation::PutPolicy(put) => {
+        Operation::Worker(WorkerOperation::Admit(admit)) => {
+            admit.answer_within = r.u64("answer_within")?
+        }
+        Operation::Worker(WorkerOperation::Release(release)) => {
+            release.sent_late = r.optional_u64("sent_late")?
+        }
+        Operation::Worker(WorkerOperation::Extend(extend)) => {
+            extend.sent_late = r.optional_u64("sent_late")?
+        }
+        Operation::Admin(AdminOperation::PutPolicy(put)) => {
             read_new_keys(r, &mut put.policy).map_err(|fault| fault.within("policy"))?;
         }
-        Operation::Resume(_)
-        | Operation::Upgrade(_)
-        | Operation::Cancel(_)
-        | Operation::Unwake(_)
-        | Operation::Report(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Renew(_)
-        | Operation::Seed(_) => {}
+        Operation::Admin(AdminOperation::Resume(_))
+        | Operation::System(_)
+        | Operation::Worker(
+            WorkerOperation::Cancel(_) | WorkerOperation::Unwake(_) | WorkerOperation::Report(_),
+        )
+        | Operation::Admin(AdminOperation::DeletePolicy(_)) => {}
     }
     Ok(operation)
 }

@@ -10,7 +10,9 @@ use super::writer::Writer;
 use super::{amounts_v1, batch_v2};
 use crate::name_cache::NameCache;
 use weir_admission::limits::LIMITS_MAX;
-use weir_admission::{Blocks, BranchId, Operation, Policy, Renew, Rules};
+use weir_admission::{
+    AdminOperation, Blocks, BranchId, Operation, Policy, Renew, Rules, SystemOperation,
+};
 
 const RENEW: u32 = 11;
 
@@ -24,11 +26,11 @@ pub(super) fn is_needed(operation: &Operation) -> bool {
 
 /// Writes an operation; refuses one that could not be read back.
 pub(super) fn write(w: &mut Writer, operation: &Operation) -> Result<(), Fault> {
-    if let Operation::Renew(renew) = operation {
+    if let Operation::System(SystemOperation::Renew(renew)) = operation {
         return write_renew(w, renew);
     }
     batch_v2::write(w, operation)?;
-    if let Operation::PutPolicy(put) = operation {
+    if let Operation::Admin(AdminOperation::PutPolicy(put)) = operation {
         write_new_keys(w, &put.policy);
     }
     Ok(())
@@ -41,10 +43,10 @@ pub(super) fn read(
     names: &mut NameCache,
 ) -> Result<Operation, Fault> {
     if kind == RENEW {
-        return Ok(Operation::Renew(Box::new(read_renew(r, names)?)));
+        return Ok(Operation::from(read_renew(r, names)?));
     }
     let mut operation = batch_v2::read(kind, r, names)?;
-    if let Operation::PutPolicy(put) = &mut operation {
+    if let Operation::Admin(AdminOperation::PutPolicy(put)) = &mut operation {
         read_new_keys(r, names, &mut put.policy).map_err(|fault| fault.within("policy"))?;
     }
     Ok(operation)

@@ -2,10 +2,10 @@
 
 use crate::fixtures::amounts;
 use weir_admission::{
-    AdmitOutcome, Admitted, Amounts, BranchId, CancelOutcome, Deferred, DimensionName,
-    ExtendOutcome, GrantId, LimitName, LimitUse, LoanView, Outcome, PolicyOutcome, PriorityName,
-    PriorityUse, Refusal, RegionName, Rejected, ReleaseOutcome, ReportOutcome, ShardId, TargetName,
-    TargetView,
+    AdminOutcome, AdmitOutcome, Admitted, Amounts, BranchId, CancelOutcome, Deferred,
+    DimensionName, ExtendOutcome, GrantId, LimitName, LimitUse, LoanView, Outcome, PolicyOutcome,
+    PriorityName, PriorityUse, Refusal, RegionName, Rejected, ReleaseOutcome, ReportOutcome,
+    ShardId, TargetName, TargetView, WorkerOutcome,
 };
 use weir_proto::convert;
 use weir_proto::error::{Reason, WireError};
@@ -23,7 +23,12 @@ fn limit() -> LimitName {
 }
 
 fn answered(outcome: AdmitOutcome) -> v1::AdmitResponse {
-    convert::admit::answer(Outcome::Admit(outcome), &target(), SHARD).unwrap()
+    convert::admit::answer(
+        Outcome::Worker(WorkerOutcome::Admit(outcome)),
+        &target(),
+        SHARD,
+    )
+    .unwrap()
 }
 
 #[test]
@@ -152,7 +157,7 @@ fn rejections_are_converted() {
 fn release_cancel_and_extend_outcomes_are_converted() {
     use v1::{CancelStatus, ExtendStatus, ReleaseStatus};
     let release = |o| {
-        convert::release::answer(Outcome::Release(o), &target())
+        convert::release::answer(Outcome::Worker(WorkerOutcome::Release(o)), &target())
             .unwrap()
             .status()
     };
@@ -161,7 +166,7 @@ fn release_cancel_and_extend_outcomes_are_converted() {
     assert_eq!(release(ReleaseOutcome::Expired), ReleaseStatus::Expired);
     assert_eq!(release(ReleaseOutcome::Unknown), ReleaseStatus::Unknown);
     let cancel = |o| {
-        convert::cancel::answer(Outcome::Cancel(o), &target())
+        convert::cancel::answer(Outcome::Worker(WorkerOutcome::Cancel(o)), &target())
             .unwrap()
             .status()
     };
@@ -175,7 +180,8 @@ fn release_cancel_and_extend_outcomes_are_converted() {
     );
     assert_eq!(cancel(CancelOutcome::Nothing), CancelStatus::Nothing);
     assert_eq!(cancel(CancelOutcome::Stale), CancelStatus::Stale);
-    let extend = |o| convert::extend::answer(Outcome::Extend(o), &target()).unwrap();
+    let extend =
+        |o| convert::extend::answer(Outcome::Worker(WorkerOutcome::Extend(o)), &target()).unwrap();
     let extended = extend(ExtendOutcome::Extended { expires_in: 4 });
     assert_eq!(
         (extended.status(), extended.expires_in_us),
@@ -193,15 +199,15 @@ fn report_outcomes_are_converted() {
     let report = |o| convert::report::answer(o, &target()).unwrap();
     let table = [
         (
-            Outcome::Report(ReportOutcome::Charged),
+            Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Charged)),
             v1::ReportStatus::Charged,
         ),
         (
-            Outcome::Report(ReportOutcome::Settled),
+            Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Settled)),
             v1::ReportStatus::Settled,
         ),
         (
-            Outcome::Report(ReportOutcome::Already),
+            Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Already)),
             v1::ReportStatus::Already,
         ),
         (
@@ -219,15 +225,16 @@ fn report_outcomes_are_converted() {
 }
 
 fn refused(outcome: PolicyOutcome) -> WireError {
-    convert::target::answer_put(Outcome::Policy(outcome), &target()).unwrap_err()
+    convert::target::answer_put(Outcome::Admin(AdminOutcome::Policy(outcome)), &target())
+        .unwrap_err()
 }
 
 #[test]
 fn policy_outcomes_are_converted() {
-    let put = Outcome::Policy(PolicyOutcome::Put {
+    let put = Outcome::Admin(AdminOutcome::Policy(PolicyOutcome::Put {
         version: 3,
         changed: false,
-    });
+    }));
     let response = convert::target::answer_put(put, &target()).unwrap();
     assert_eq!(
         response,
@@ -236,7 +243,7 @@ fn policy_outcomes_are_converted() {
             changed: false
         }
     );
-    let deleted = Outcome::Policy(PolicyOutcome::Deleted);
+    let deleted = Outcome::Admin(AdminOutcome::Policy(PolicyOutcome::Deleted));
     convert::target::answer_delete(deleted, &target()).unwrap();
 
     let conflict = refused(PolicyOutcome::Conflict { version: 8 });
@@ -260,7 +267,7 @@ fn policy_outcomes_are_converted() {
 #[test]
 fn refusals_and_mismatched_outcomes_become_errors() {
     let refused = || Outcome::Refused(Refusal::TargetUnknown);
-    let release = || Outcome::Release(ReleaseOutcome::Applied);
+    let release = || Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied));
     let of_kind = |outcome: fn() -> Outcome| {
         [
             convert::admit::answer(outcome(), &target(), SHARD)
@@ -283,14 +290,14 @@ fn refusals_and_mismatched_outcomes_become_errors() {
     for error in of_kind(|| Outcome::Refused(Refusal::TargetUnknown)) {
         assert_eq!(error.unwrap().reason, Reason::TargetUnknown);
     }
-    for error in of_kind(|| Outcome::Release(ReleaseOutcome::Applied)) {
+    for error in of_kind(|| Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied))) {
         assert_eq!(error.unwrap().reason, Reason::Internal);
     }
     let error = convert::release::answer(refused(), &target()).unwrap_err();
     assert_eq!(error.resource.unwrap().name, "openai/gpt-5");
     let error = convert::report::answer(release(), &target()).unwrap_err();
     assert_eq!(error.reason, Reason::Internal);
-    let deleted = Outcome::Policy(PolicyOutcome::Deleted);
+    let deleted = Outcome::Admin(AdminOutcome::Policy(PolicyOutcome::Deleted));
     let error = convert::target::answer_put(deleted, &target()).unwrap_err();
     assert_eq!(error.reason, Reason::Internal);
 }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use weir_admission::{
-    Admit, Amounts, AskName, Blocks, BranchId, CallOutcome, DeletePolicy, DimensionName,
-    EnforcedBy, Estimate, Extend, GrantId, Headroom, InitialUse, Kind, Limit, LimitName, Operation,
-    Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy, RegionName, Release,
-    Renew, Report, Rules, Stamp, TargetName, TenantName,
+    AdminOperation, Admit, Amounts, AskName, Blocks, BranchId, CallOutcome, DeletePolicy,
+    DimensionName, EnforcedBy, Estimate, Extend, GrantId, Headroom, InitialUse, Kind, Limit,
+    LimitName, Operation, Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy,
+    RegionName, Release, Renew, Report, Rules, Stamp, SystemOperation, TargetName, TenantName,
+    WorkerOperation,
 };
 
 /// A stored batch.
@@ -37,27 +38,43 @@ pub(crate) fn batches_v1() -> Vec<Fixture> {
             1 << 40,
             vec![released(CallOutcome::NotSent)],
         ),
-        batch("cancel", 5, vec![Operation::Cancel(Box::new(ask_name()))]),
-        batch("extend", 6, vec![Operation::Extend(extend())]),
-        batch("report", 7, vec![Operation::Report(Box::new(report()))]),
         batch(
-            "put_policy",
-            8,
-            vec![Operation::PutPolicy(Box::new(put_policy()))],
+            "cancel",
+            5,
+            vec![Operation::Worker(WorkerOperation::Cancel(Box::new(
+                ask_name(),
+            )))],
         ),
         batch(
-            "put_policy_small",
-            9,
-            vec![Operation::PutPolicy(Box::new(put_small()))],
+            "extend",
+            6,
+            vec![Operation::Worker(WorkerOperation::Extend(extend()))],
         ),
+        batch("report", 7, vec![Operation::from(report())]),
+        batch("put_policy", 8, vec![Operation::from(put_policy())]),
+        batch("put_policy_small", 9, vec![Operation::from(put_small())]),
         batch(
             "delete_policy",
             10,
-            vec![Operation::DeletePolicy(delete_policy())],
+            vec![Operation::Admin(AdminOperation::DeletePolicy(
+                delete_policy(),
+            ))],
         ),
-        batch("seed", 1 << 60, vec![Operation::Seed(*b"0123456789abcdef")]),
+        batch(
+            "seed",
+            1 << 60,
+            vec![Operation::System(SystemOperation::Seed(
+                *b"0123456789abcdef",
+            ))],
+        ),
         batch("mixed", 11, mixed()),
-        batch("unwake", 12, vec![Operation::Unwake(Box::new(ask_name()))]),
+        batch(
+            "unwake",
+            12,
+            vec![Operation::Worker(WorkerOperation::Unwake(Box::new(
+                ask_name(),
+            )))],
+        ),
     ]
 }
 
@@ -78,23 +95,25 @@ pub(crate) fn batches_v2() -> Vec<Fixture> {
     let mut put = put_policy();
     put.policy.hold_max = Some(600_000_000);
     put.policy.limits[1].provider_counts = ProviderCounts::Reservation;
-    let upgrade = Operation::Upgrade(Rules::V2);
+    let upgrade = Operation::System(SystemOperation::Upgrade(Rules::V2));
     let older = batches_v1().into_iter().flat_map(|batch| batch.operations);
     vec![
         batch("upgrade", 1, vec![upgrade.clone()]),
-        batch("resume", 2, vec![Operation::Resume(target("openai/gpt-5"))]),
+        batch(
+            "resume",
+            2,
+            vec![Operation::Admin(AdminOperation::Resume(target(
+                "openai/gpt-5",
+            )))],
+        ),
         batch("admit_window", 3, vec![asked(admit)]),
+        batch("release_late", 4, vec![Operation::from(release)]),
         batch(
-            "release_late",
-            4,
-            vec![Operation::Release(Box::new(release))],
+            "extend_late",
+            5,
+            vec![Operation::Worker(WorkerOperation::Extend(extend))],
         ),
-        batch("extend_late", 5, vec![Operation::Extend(extend)]),
-        batch(
-            "put_reserving",
-            6,
-            vec![Operation::PutPolicy(Box::new(put))],
-        ),
+        batch("put_reserving", 6, vec![Operation::from(put)]),
         batch("older", 7, older.chain([upgrade]).collect()),
     ]
 }
@@ -103,7 +122,7 @@ pub(crate) fn batches_v2() -> Vec<Fixture> {
 pub(crate) fn batches_v3() -> Vec<Fixture> {
     let tokens =
         |units| Amounts::new(vec![(DimensionName::new("tokens").unwrap(), units)]).unwrap();
-    let renew = Operation::Renew(Box::new(Renew {
+    let renew = Operation::from(Renew {
         target: target("openai/gpt-5"),
         branch: BranchId {
             node: 4,
@@ -117,14 +136,14 @@ pub(crate) fn batches_v3() -> Vec<Fixture> {
         holds: tokens(70_000),
         used: vec![0, 123_456],
         alone: true,
-    }));
+    });
     let (mut off, mut alone) = (put_policy(), put_small());
     (off.policy.blocks, off.policy.home) = (Blocks::Off, RegionName::new("us-west").ok());
     alone.policy.alone_for = 120_000_000;
     for limit in &mut alone.policy.limits {
         (limit.kind, limit.per, limit.burst) = (Kind::Sliding, 60_000_000, None);
     }
-    let puts = [off, alone].map(|put| Operation::PutPolicy(Box::new(put)));
+    let puts = [off, alone].map(Operation::from);
     let older = batches_v2().into_iter().flat_map(|batch| batch.operations);
     vec![
         batch("renew", 1, vec![renew.clone()]),
@@ -133,7 +152,10 @@ pub(crate) fn batches_v3() -> Vec<Fixture> {
             "older",
             3,
             older
-                .chain([Operation::Upgrade(Rules::V3), renew])
+                .chain([
+                    Operation::System(SystemOperation::Upgrade(Rules::V3)),
+                    renew,
+                ])
                 .collect(),
         ),
     ]
@@ -148,11 +170,11 @@ fn batch(name: &'static str, stamp_us: u64, operations: Vec<Operation>) -> Fixtu
 }
 
 fn asked(admit: Admit) -> Operation {
-    Operation::Admit(Box::new(admit))
+    Operation::from(admit)
 }
 
 fn released(outcome: CallOutcome) -> Operation {
-    Operation::Release(Box::new(release(outcome)))
+    Operation::from(release(outcome))
 }
 
 fn mixed() -> Vec<Operation> {
@@ -160,7 +182,7 @@ fn mixed() -> Vec<Operation> {
         asked(admit()),
         asked(admit_plain()),
         released(CallOutcome::Ok),
-        Operation::Extend(extend()),
+        Operation::Worker(WorkerOperation::Extend(extend())),
     ]
 }
 

@@ -4,7 +4,7 @@ use crate::generate::{amounts, grant, target};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use prost::Message;
-use weir_admission::{AdmitOutcome, Admitted, Outcome, ShardId};
+use weir_admission::{AdmitOutcome, Admitted, Outcome, ShardId, WorkerOutcome};
 use weir_proto::convert::session::{Kind, answer};
 use weir_proto::frame::{Answers, ClientFrame, Operation, server_frame};
 use weir_proto::v1::session_operation::Operation as Wire;
@@ -110,7 +110,7 @@ proptest! {
         let (mut by_hand, mut by_prost, mut answers) = (Answers::default(), Answers::default(), Vec::new());
         for (sequence, admitted, shard) in all {
             by_hand.push_admitted(sequence, &admitted, ShardId(shard));
-            let outcome = Outcome::Admit(AdmitOutcome::Admitted(admitted));
+            let outcome = Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted)));
             let answer = answer(Kind::Admit, outcome, &target, ShardId(shard)).ok();
             by_prost.push(answers.push_mut(v1::SessionAnswer { sequence, answer }));
         }

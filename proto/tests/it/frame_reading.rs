@@ -5,7 +5,10 @@ use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use prost::Message;
-use weir_admission::{AdmitOutcome, Operation, Outcome, Principal, ShardId, TargetName};
+use weir_admission::{
+    AdmitOutcome, Operation, Outcome, Principal, ShardId, TargetName, WorkerOperation,
+    WorkerOutcome,
+};
 use weir_proto::convert::session::{NameCache, read_operation};
 use weir_proto::convert::{self, RequestContext};
 use weir_proto::frame::{Encoded, Numbered, Request, RequestReader, Requested, Response};
@@ -120,7 +123,7 @@ fn by_hand(
     with_caller(|caller| {
         RequestReader {
             names,
-            caller,
+            context: caller,
             allows,
         }
         .read(&Encoded::new(bytes))
@@ -131,7 +134,7 @@ fn by_hand(
 fn checked(mut numbered: Numbered) -> Numbered {
     if let Requested::Unchecked(Some(wire)) = &numbered.operation {
         let wire = Some((**wire).clone());
-        if let Ok(Operation::Admit(ask)) =
+        if let Ok(Operation::Worker(WorkerOperation::Admit(ask))) =
             with_caller(|it| read_operation(&mut NameCache::default(), wire, it))
         {
             numbered.operation = Requested::Checked(ask);
@@ -204,7 +207,7 @@ proptest! {
 /// A [`v1::AdmitResponse`] that admits.
 fn admission() -> impl Strategy<Value = Vec<u8>> {
     let decision = (admitted(), 0..256_u32).prop_map(|(admitted, shard)| {
-        let outcome = Outcome::Admit(AdmitOutcome::Admitted(admitted));
+        let outcome = Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted)));
         let response =
             convert::admit::answer(outcome, &TargetName::new("t").unwrap(), ShardId(shard));
         let Some(v1::admit_response::Decision::Admitted(admitted)) = response.unwrap().decision

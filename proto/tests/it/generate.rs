@@ -9,10 +9,11 @@ use weir_admission::limits::{
     WINDOW_KNOB_MAX,
 };
 use weir_admission::{
-    Admit, Amounts, AskName, Blocks, BranchId, CallOutcome, DeletePolicy, DimensionName,
-    EnforcedBy, Estimate, Extend, GrantId, Headroom, InitialUse, Kind, Limit, LimitName, Operation,
-    Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy, RegionName, Release,
-    Renew, Report, Rules, Stamp, TargetName, TenantName,
+    AdminOperation, Admit, Amounts, AskName, Blocks, BranchId, CallOutcome, DeletePolicy,
+    DimensionName, EnforcedBy, Estimate, Extend, GrantId, Headroom, InitialUse, Kind, Limit,
+    LimitName, Operation, Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy,
+    RegionName, Release, Renew, Report, Rules, Stamp, SystemOperation, TargetName, TenantName,
+    WorkerOperation,
 };
 
 /// A valid name, short or long, with or without special characters.
@@ -393,17 +394,17 @@ pub(crate) fn delete_policy() -> impl Strategy<Value = DeletePolicy> {
 
 pub(crate) fn operation() -> impl Strategy<Value = Operation> {
     prop_oneof![
-        admit().prop_map(|admit| Operation::Admit(Box::new(admit))),
-        release().prop_map(|release| Operation::Release(Box::new(release))),
-        ask_name().prop_map(|ask| Operation::Cancel(Box::new(ask))),
-        extend().prop_map(Operation::Extend),
-        ask_name().prop_map(|ask| Operation::Unwake(Box::new(ask))),
-        report().prop_map(|report| Operation::Report(Box::new(report))),
-        put_policy().prop_map(|put| Operation::PutPolicy(Box::new(put))),
-        delete_policy().prop_map(Operation::DeletePolicy),
-        any::<[u8; 16]>().prop_map(Operation::Seed),
-        target().prop_map(Operation::Resume),
-        Just(Operation::Upgrade(Rules::V2)),
-        renew().prop_map(|renew| Operation::Renew(Box::new(renew))),
+        admit().prop_map(Operation::from),
+        release().prop_map(Operation::from),
+        ask_name().prop_map(|ask| Operation::Worker(WorkerOperation::Cancel(Box::new(ask)))),
+        extend().prop_map(|it| Operation::Worker(WorkerOperation::Extend(it))),
+        ask_name().prop_map(|ask| Operation::Worker(WorkerOperation::Unwake(Box::new(ask)))),
+        report().prop_map(Operation::from),
+        put_policy().prop_map(Operation::from),
+        delete_policy().prop_map(|it| Operation::Admin(AdminOperation::DeletePolicy(it))),
+        any::<[u8; 16]>().prop_map(|it| Operation::System(SystemOperation::Seed(it))),
+        target().prop_map(|it| Operation::Admin(AdminOperation::Resume(it))),
+        Just(Operation::System(SystemOperation::Upgrade(Rules::V2))),
+        renew().prop_map(Operation::from),
     ]
 }

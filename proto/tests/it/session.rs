@@ -4,7 +4,7 @@ use crate::{generate, wire};
 use proptest::prelude::*;
 use weir_admission::{
     AdmitOutcome, CallOutcome, Operation, Outcome, Principal, Refusal, Rejected, Release,
-    ReleaseOutcome, ReportOutcome, ShardId, TargetName,
+    ReleaseOutcome, ReportOutcome, ShardId, TargetName, WorkerOperation, WorkerOutcome,
 };
 use weir_proto::convert::session::{self, Kind, NameCache};
 use weir_proto::convert::{self, RequestContext, Violations};
@@ -173,11 +173,11 @@ proptest! {
                 ask.cost.insert("\n".into(), 1);
                 (end.grant, gone.ask) = (None, 0);
             }
-            let read = |it| Operation::Admit(Box::new(it));
+            let read = |it| Operation::from(it);
             agree(names, ask, convert::admit::read, Wire::Admit, read)?;
-            let read = |it| Operation::Release(Box::new(it));
+            let read = |it| Operation::from(it);
             agree(names, end, convert::release::read, Wire::Release, read)?;
-            let read = |it| Operation::Cancel(Box::new(it));
+            let read = |it| Operation::Worker(WorkerOperation::Cancel(Box::new(it)));
             agree(names, gone, convert::cancel::read, Wire::Cancel, read)?;
         }
     }
@@ -242,13 +242,17 @@ fn wakes_need_a_session() {
 #[test]
 fn answers_match_those_of_unary_calls() {
     let target = TargetName::new("t").unwrap();
-    let stale = || Outcome::Admit(AdmitOutcome::Rejected(Rejected::Stale));
+    let stale = || {
+        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(
+            Rejected::Stale,
+        )))
+    };
     let unary = convert::admit::answer(stale(), &target, ShardId(3)).unwrap();
     assert_eq!(
         session::answer(Kind::Admit, stale(), &target, ShardId(3)),
         Ok(Answer::Admit(unary))
     );
-    let report = Outcome::Report(ReportOutcome::Already);
+    let report = Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Already));
     let statuses = vec![v1::ReportStatus::Already.into()];
     assert_eq!(
         session::answer(Kind::Report, report, &target, ShardId(3)),
@@ -261,7 +265,7 @@ fn answers_match_those_of_unary_calls() {
         Err(unary)
     );
     // A mismatched outcome is an internal error, not an answer.
-    let wrong = Outcome::Release(ReleaseOutcome::Applied);
+    let wrong = Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied));
     let error = session::answer(Kind::Extend, wrong, &target, ShardId(3)).unwrap_err();
     assert_eq!(error.reason, Reason::Internal);
 }
@@ -282,5 +286,5 @@ fn a_release_is_converted() {
     };
     let request = Some(Wire::Release(wire::release(&release, SHARDS)));
     let read = session::read_operation(&mut NameCache::default(), request, caller(&principal));
-    assert_eq!(read, Ok(Operation::Release(Box::new(release))));
+    assert_eq!(read, Ok(Operation::from(release)));
 }

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use weir_admission::limits::{BATCH_OPERATIONS_MAX, TENANT_WEIGHTS_MAX};
-use weir_admission::{Amounts, Operation, Stamp, TenantName};
+use weir_admission::{Amounts, Operation, Stamp, SystemOperation, TenantName};
 use weir_proto::limits::{STORED_BATCH_BYTES_MAX, STORED_VALUE_BYTES_MAX};
 use weir_proto::stored::{
     Kind, StoredError, decode_batch, decode_versioned, encode_batch, encode_versioned, format_of,
@@ -27,7 +27,7 @@ proptest! {
 }
 
 fn batch() -> Vec<u8> {
-    let operations = [Operation::Admit(Box::new(fixtures::admit()))];
+    let operations = [Operation::from(fixtures::admit())];
     encode_batch(Stamp::from_micros(5), &operations)
         .unwrap()
         .to_vec()
@@ -127,7 +127,7 @@ fn an_oversized_batch_is_not_written() {
     policy.policy.tenant_weights = (0..TENANT_WEIGHTS_MAX)
         .map(|i| (TenantName::new(&format!("{i:0>128}")).unwrap(), 10_000))
         .collect::<BTreeMap<_, _>>();
-    let put = Operation::PutPolicy(Box::new(policy));
+    let put = Operation::from(policy);
     let one = encode_batch(Stamp::ZERO, std::slice::from_ref(&put)).unwrap();
     assert_eq!(decode_batch(&one).unwrap().1[0], put);
     assert_eq!(
@@ -141,7 +141,7 @@ fn an_oversized_batch_is_not_written() {
 
 #[test]
 fn too_many_operations_are_neither_written_nor_read() {
-    let seeds = vec![Operation::Seed([0; 16]); BATCH_OPERATIONS_MAX + 1];
+    let seeds = vec![Operation::System(SystemOperation::Seed([0; 16])); BATCH_OPERATIONS_MAX + 1];
     let rule = "batch is invalid: operations must be at most 512, is 513";
     assert_eq!(said(encode_batch(Stamp::ZERO, &seeds).unwrap_err()), rule);
 
@@ -236,16 +236,22 @@ fn invalid_values_are_refused_with_their_field() {
 fn an_unreadable_entry_is_not_written() {
     let mut long_id = fixtures::admit();
     long_id.admission_id = Box::from([b'a'; 129]);
-    let operation = Operation::Admit(Box::new(long_id));
+    let operation = Operation::from(long_id);
     assert_eq!(
         said(encode_batch(Stamp::ZERO, &[operation]).unwrap_err()),
         "batch is invalid: operations[0].admission_id must have 1 to 128 bytes, has 129"
     );
     let mut put = fixtures::put_policy();
     put.policy.horizon = 0;
-    let operation = Operation::PutPolicy(Box::new(put));
+    let operation = Operation::from(put);
     assert_eq!(
-        said(encode_batch(Stamp::ZERO, &[Operation::Seed([0; 16]), operation]).unwrap_err()),
+        said(
+            encode_batch(
+                Stamp::ZERO,
+                &[Operation::System(SystemOperation::Seed([0; 16])), operation]
+            )
+            .unwrap_err()
+        ),
         "batch is invalid: operations[1].policy.horizon_us must be 1000 to 1000000 microseconds"
     );
 }

@@ -91,7 +91,9 @@ mod tests {
     fn proposal(stamp_us: u64, seed: u8) -> Proposal {
         Proposal::new(
             Stamp::from_micros(stamp_us),
-            vec![Operation::Seed([seed; 16])],
+            vec![Operation::System(weir_admission::SystemOperation::Seed(
+                [seed; 16],
+            ))],
         )
         .unwrap()
     }

@@ -11,7 +11,7 @@ use super::{Group, LeaderTerm};
 use crate::limits::UPGRADE_CHECK_EVERY;
 use crate::{FeatureLevel, NodeId, ProposeError};
 use futures::future::join_all;
-use weir_admission::{Operation, Rules, State};
+use weir_admission::{AdminOperation, Operation, Rules, State, SystemOperation, WorkerOperation};
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::group::upgrade";
@@ -135,8 +135,13 @@ impl Group {
     /// with the order lock held.
     async fn set_up(&self, leader_term: &LeaderTerm, rules: Rules) -> Result<(), ProposeError> {
         let (seeded, in_force) = self.peek(|state| (state.is_seeded(), state.rules()));
-        let seed = (!seeded).then(|| Operation::Seed(self.inner.replica.host().random.draw()));
-        let upgrade = (in_force < rules).then_some(Operation::Upgrade(rules));
+        let seed = (!seeded).then(|| {
+            Operation::System(SystemOperation::Seed(
+                self.inner.replica.host().random.draw(),
+            ))
+        });
+        let upgrade =
+            (in_force < rules).then_some(Operation::System(SystemOperation::Upgrade(rules)));
         let batch: Vec<Operation> = seed.into_iter().chain(upgrade).collect();
         if batch.is_empty() {
             return Ok(());
@@ -168,7 +173,7 @@ pub(super) fn restrict_to(rules: Rules, batch: &mut [Operation]) -> Result<(), P
 }
 
 fn restrict_to_v2(operation: &Operation) -> Result<(), ProposeError> {
-    let switches = matches!(operation, Operation::Upgrade(rules) if *rules > Rules::V2);
+    let switches = matches!(operation, Operation::System(SystemOperation::Upgrade(rules)) if *rules > Rules::V2);
     if switches || operation.rules_needed() > Rules::V2 {
         return Err(ProposeError::NotABatch("it needs newer rules".to_owned()));
     }
@@ -177,21 +182,20 @@ fn restrict_to_v2(operation: &Operation) -> Result<(), ProposeError> {
 
 fn restrict_to_v1(operation: &mut Operation) -> Result<(), ProposeError> {
     match operation {
-        Operation::Admit(admit) => admit.answer_within = 0,
-        Operation::Release(release) => release.sent_late = None,
-        Operation::Extend(extend) => extend.sent_late = None,
-        Operation::PutPolicy(put) if put.policy.rules_needed() == Rules::V1 => {}
-        Operation::PutPolicy(_)
-        | Operation::Resume(_)
-        | Operation::Renew(_)
-        | Operation::Upgrade(_) => {
+        Operation::Worker(WorkerOperation::Admit(admit)) => admit.answer_within = 0,
+        Operation::Worker(WorkerOperation::Release(release)) => release.sent_late = None,
+        Operation::Worker(WorkerOperation::Extend(extend)) => extend.sent_late = None,
+        Operation::Admin(AdminOperation::PutPolicy(put))
+            if put.policy.rules_needed() == Rules::V1 => {}
+        Operation::Admin(AdminOperation::PutPolicy(_) | AdminOperation::Resume(_))
+        | Operation::System(SystemOperation::Renew(_) | SystemOperation::Upgrade(_)) => {
             return Err(ProposeError::NotABatch("it needs newer rules".to_owned()));
         }
-        Operation::Cancel(_)
-        | Operation::Unwake(_)
-        | Operation::Report(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Seed(_) => {}
+        Operation::Worker(
+            WorkerOperation::Cancel(_) | WorkerOperation::Unwake(_) | WorkerOperation::Report(_),
+        )
+        | Operation::Admin(AdminOperation::DeletePolicy(_))
+        | Operation::System(SystemOperation::Seed(_)) => {}
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use crate::faulty::Faults;
 use crate::world::{PATIENCE, World, admit, eventually, propose, put};
-use weir_admission::{AdmitOutcome, Outcome, PolicyOutcome};
+use weir_admission::{AdminOutcome, AdmitOutcome, Outcome, PolicyOutcome, WorkerOutcome};
 use weir_raft::{IdentityError, NodeId, ProposeError, Role, StartError, TransferError};
 
 #[tokio::test]
@@ -11,7 +11,10 @@ async fn three_nodes_elect_a_leader_and_replicate() {
     let put = world.commit(0, vec![put("openai/gpt", 100)]).await;
     assert!(matches!(
         put.outcomes[..],
-        [Outcome::Policy(PolicyOutcome::Put { version: 1, .. })]
+        [Outcome::Admin(AdminOutcome::Policy(PolicyOutcome::Put {
+            version: 1,
+            ..
+        }))]
     ));
     let asks = world
         .commit(0, (0..50).map(|id| admit("openai/gpt", id)).collect())
@@ -128,7 +131,9 @@ async fn a_dead_leader_is_replaced_and_can_rejoin() {
     let after = world.commit(0, vec![admit("a", 2)]).await;
     assert!(matches!(
         after.outcomes[..],
-        [Outcome::Admit(AdmitOutcome::Admitted(_))]
+        [Outcome::Worker(WorkerOutcome::Admit(
+            AdmitOutcome::Admitted(_)
+        ))]
     ));
     assert_ne!(world.leader(0).await, old);
     world.start(old).await;
@@ -161,7 +166,10 @@ async fn restarts_of_one_node_or_all_lose_nothing() {
         assert_eq!(group.read(|state| state.target_count()).await, Ok(1));
     }
     let next = world.commit(0, vec![admit("a", 3)]).await;
-    assert!(matches!(next.outcomes[..], [Outcome::Admit(_)]));
+    assert!(matches!(
+        next.outcomes[..],
+        [Outcome::Worker(WorkerOutcome::Admit(_))]
+    ));
 }
 
 #[tokio::test]

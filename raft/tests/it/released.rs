@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use weir_admission::{
     Amounts, CallOutcome, GrantId, Operation, Outcome, Principal, Release, ReleaseOutcome, Rules,
-    ShardId, State,
+    ShardId, State, WorkerOutcome,
 };
 use weir_proto::stored::decode_batch;
 use weir_raft::disk::RealDisk;
@@ -73,14 +73,14 @@ async fn policies_use_places_and_grants_outlive_the_switch() {
     let group = groups.group(ShardId(0)).unwrap();
     let chat = target("demo/chat");
     let releases = GRANTS.map(|index| {
-        Operation::Release(Box::new(Release {
+        Operation::from(Release {
             target: chat.clone(),
             principal: Principal::new("anonymous").unwrap(),
             grant: GrantId { index, offset: 0 },
             actual: Amounts::default(),
             outcome: CallOutcome::Ok,
             sent_late: None,
-        }))
+        })
     });
     let first = eventually("a leader", async || {
         propose(group, releases.to_vec()).await.ok()
@@ -88,7 +88,7 @@ async fn policies_use_places_and_grants_outlive_the_switch() {
     .await;
     assert_eq!(
         first.outcomes,
-        vec![Outcome::Release(ReleaseOutcome::Applied); 2]
+        vec![Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied)); 2]
     );
     group.peek(|state| {
         assert_eq!(state.rules(), Rules::V2);

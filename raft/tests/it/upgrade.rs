@@ -2,7 +2,10 @@
 
 use crate::store::batches;
 use crate::world::{PATIENCE, World, admit, eventually, propose, put, target};
-use weir_admission::{Amounts, CallOutcome, Extend, GrantId, Operation, Outcome, Release, Rules};
+use weir_admission::{
+    AdminOperation, AdminOutcome, Amounts, CallOutcome, Extend, GrantId, Operation, Outcome,
+    Release, Rules, SystemOperation, WorkerOperation,
+};
 use weir_proto::stored::decode_batch;
 use weir_raft::{FeatureLevel, NodeId, ProposeError, UpgradeError};
 
@@ -28,7 +31,7 @@ async fn start_older(world: &mut World, node: NodeId) {
 
 /// Operations with all the hints that the first rules ignore.
 fn with_hints(id: u64) -> Vec<Operation> {
-    let Operation::Admit(mut ask) = admit("a", id) else {
+    let Operation::Worker(WorkerOperation::Admit(mut ask)) = admit("a", id) else {
         panic!("not an ask")
     };
     ask.answer_within = 50_000;
@@ -50,9 +53,9 @@ fn with_hints(id: u64) -> Vec<Operation> {
         sent_late: Some(7),
     };
     vec![
-        Operation::Admit(ask),
-        Operation::Extend(extend),
-        Operation::Release(Box::new(release)),
+        Operation::Worker(WorkerOperation::Admit(ask)),
+        Operation::Worker(WorkerOperation::Extend(extend)),
+        Operation::from(release),
     ]
 }
 
@@ -60,9 +63,15 @@ fn with_hints(id: u64) -> Vec<Operation> {
 async fn the_first_batch_of_a_new_cluster_gets_the_newest_rules() {
     for nodes in [1, 3] {
         let world = World::new(nodes, 1).await;
-        let batch = vec![put("a", 1), Operation::Resume(target("a"))];
+        let batch = vec![
+            put("a", 1),
+            Operation::Admin(AdminOperation::Resume(target("a"))),
+        ];
         let first = propose(world.group(world.leader(0).await, 0), batch).await;
-        assert_eq!(first.unwrap().outcomes[1], Outcome::Resumed { held_for: 0 });
+        assert_eq!(
+            first.unwrap().outcomes[1],
+            Outcome::Admin(AdminOutcome::Resumed { held_for: 0 })
+        );
     }
 }
 
@@ -78,8 +87,8 @@ async fn a_mixed_cluster_switches_only_when_all_voters_know_the_rules_at_once() 
     start_older(&mut world, three).await;
     held_back(&world, &[three], &[]).await;
     for new in [
-        Operation::Resume(target("a")),
-        Operation::Upgrade(Rules::V2),
+        Operation::Admin(AdminOperation::Resume(target("a"))),
+        Operation::System(SystemOperation::Upgrade(Rules::V2)),
     ] {
         let refused = propose(world.group(world.leader(0).await, 0), vec![new]).await;
         assert!(matches!(refused, Err(ProposeError::NotABatch(_))));
@@ -108,6 +117,9 @@ async fn a_mixed_cluster_switches_only_when_all_voters_know_the_rules_at_once() 
         .filter(|(_, bytes)| bytes[0] > 1)
         .map(|(_, bytes)| decode_batch(bytes).unwrap().1);
     // An older program can read everything before the switch.
-    assert_eq!(newer.next(), Some(vec![Operation::Upgrade(Rules::V2)]));
+    assert_eq!(
+        newer.next(),
+        Some(vec![Operation::System(SystemOperation::Upgrade(Rules::V2))])
+    );
     assert_eq!(newer.next_back(), Some(with_hints(3)));
 }

@@ -494,12 +494,12 @@ pub(crate) fn put(name: &str, cap: u64) -> Operation {
         policy,
         expected_version: None,
     };
-    Operation::PutPolicy(Box::new(put))
+    Operation::from(put)
 }
 
 /// Asks for one request.
 pub(crate) fn admit(name: &str, id: u64) -> Operation {
-    Operation::Admit(Box::new(Admit {
+    Operation::from(Admit {
         target: target(name),
         tenant: TenantName::new("acme").unwrap(),
         principal: Principal::new("tester").unwrap(),
@@ -518,5 +518,5 @@ pub(crate) fn admit(name: &str, id: u64) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
-    }))
+    })
 }

@@ -2,7 +2,9 @@
 
 use super::Entry;
 use std::fmt::Write;
-use weir_admission::{Admit, Amounts, AskName, Operation, Policy};
+use weir_admission::{
+    AdminOperation, Admit, Amounts, AskName, Operation, Policy, SystemOperation, WorkerOperation,
+};
 
 /// One line per operation, followed by its outcome.
 pub(crate) fn describe(entry: &Entry) -> String {
@@ -33,8 +35,8 @@ fn ask_name(ask: &AskName) -> String {
 
 fn operation_text(operation: &Operation) -> String {
     match operation {
-        Operation::Admit(admit) => ask(admit),
-        Operation::Release(release) => format!(
+        Operation::Worker(WorkerOperation::Admit(admit)) => ask(admit),
+        Operation::Worker(WorkerOperation::Release(release)) => format!(
             "release {} {:?} by {} {:?} late {:?} used{}",
             release.target,
             release.grant,
@@ -43,13 +45,13 @@ fn operation_text(operation: &Operation) -> String {
             release.sent_late,
             units(&release.actual)
         ),
-        Operation::Cancel(ask) => format!("cancel {}", ask_name(ask)),
-        Operation::Unwake(ask) => format!("unwake {}", ask_name(ask)),
-        Operation::Extend(extend) => format!(
+        Operation::Worker(WorkerOperation::Cancel(ask)) => format!("cancel {}", ask_name(ask)),
+        Operation::Worker(WorkerOperation::Unwake(ask)) => format!("unwake {}", ask_name(ask)),
+        Operation::Worker(WorkerOperation::Extend(extend)) => format!(
             "extend {} {:?} late {:?}",
             extend.target, extend.grant, extend.sent_late
         ),
-        Operation::Report(report) => format!(
+        Operation::Worker(WorkerOperation::Report(report)) => format!(
             "report {} {}/{} {} attempt {} {} us ago{}",
             report.target,
             report.tenant,
@@ -59,22 +61,22 @@ fn operation_text(operation: &Operation) -> String {
             report.age,
             units(&report.actual)
         ),
-        Operation::PutPolicy(put) => format!(
+        Operation::Admin(AdminOperation::PutPolicy(put)) => format!(
             "put {} expecting {:?}: {}",
             put.target,
             put.expected_version,
             policy(&put.policy)
         ),
-        Operation::DeletePolicy(delete) => {
+        Operation::Admin(AdminOperation::DeletePolicy(delete)) => {
             format!(
                 "delete {} expecting {:?}",
                 delete.target, delete.expected_version
             )
         }
-        Operation::Renew(renew) => format!("{renew:?}"),
-        Operation::Seed(_) => "seed".into(),
-        Operation::Resume(target) => format!("resume {target}"),
-        Operation::Upgrade(rules) => format!("upgrade {rules}"),
+        Operation::System(SystemOperation::Renew(renew)) => format!("{renew:?}"),
+        Operation::System(SystemOperation::Seed(_)) => "seed".into(),
+        Operation::Admin(AdminOperation::Resume(target)) => format!("resume {target}"),
+        Operation::System(SystemOperation::Upgrade(rules)) => format!("upgrade {rules}"),
     }
 }
 

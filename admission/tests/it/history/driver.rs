@@ -4,9 +4,9 @@ use super::policies::{DIMENSIONS, dimension, tenant};
 use super::{Act, CallRef, Cost, End, History, How, Step, Wait, Which};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
-    Admit, AdmitOutcome, Amounts, AskName, BranchId, CallOutcome, DeletePolicy, Extend, GrantId,
-    Operation, Outcome, Policy, Principal, PriorityName, PutPolicy, Release, Report, Stamp, State,
-    TargetName,
+    AdminOperation, Admit, AdmitOutcome, Amounts, AskName, BranchId, CallOutcome, DeletePolicy,
+    Extend, GrantId, Operation, Outcome, Policy, Principal, PriorityName, PutPolicy, Release,
+    Report, Stamp, State, SystemOperation, TargetName, WorkerOperation, WorkerOutcome,
 };
 
 const SECOND: u64 = 1_000_000;
@@ -62,7 +62,7 @@ impl<'a> Driver<'a> {
             grants: Vec::new(),
             renewals: BTreeMap::new(),
         };
-        let mut batch = vec![Operation::Seed([9; 16])];
+        let mut batch = vec![Operation::System(SystemOperation::Seed([9; 16]))];
         for place in 0..super::TARGETS {
             let policy = history.policies[place % history.policies.len()].clone();
             batch.push(driver.put(place, policy, None));
@@ -117,15 +117,19 @@ impl<'a> Driver<'a> {
                 call,
                 which,
                 stranger,
-            } => Operation::Cancel(self.ask_name(*call, *which, *stranger)),
+            } => Operation::Worker(WorkerOperation::Cancel(
+                self.ask_name(*call, *which, *stranger),
+            )),
             Act::Unwake {
                 call,
                 which,
                 stranger,
-            } => Operation::Unwake(self.ask_name(*call, *which, *stranger)),
+            } => Operation::Worker(WorkerOperation::Unwake(
+                self.ask_name(*call, *which, *stranger),
+            )),
             Act::Extend { grant, late } => {
                 let (target, grant, _) = self.grant(*grant)?;
-                Operation::Extend(Extend {
+                Operation::from(Extend {
                     target,
                     principal: principal(false),
                     grant,
@@ -148,13 +152,15 @@ impl<'a> Driver<'a> {
                 self.put(*target, policy, *expect)
             }
             Act::Renew(renewal) => {
-                Operation::Renew(Box::new(renewal.written(&self.state, &mut self.renewals)))
+                Operation::from(renewal.written(&self.state, &mut self.renewals))
             }
-            Act::Resume { target: place } => Operation::Resume(target(*place)),
+            Act::Resume { target: place } => {
+                Operation::Admin(AdminOperation::Resume(target(*place)))
+            }
             Act::Delete {
                 target: place,
                 expect,
-            } => Operation::DeletePolicy(DeletePolicy {
+            } => Operation::from(DeletePolicy {
                 target: target(*place),
                 expected_version: *expect,
             }),
@@ -169,7 +175,7 @@ impl<'a> Driver<'a> {
             // Asks go on with what the first one said.
             self.books.entry(call).or_default().body = known;
         }
-        Operation::Report(Box::new(Report {
+        Operation::from(Report {
             target: target(call.target),
             tenant: tenant(call.tenant),
             principal: principal(false),
@@ -178,7 +184,7 @@ impl<'a> Driver<'a> {
             attempt,
             actual,
             age,
-        }))
+        })
     }
 
     fn ask_name(&mut self, call: CallRef, which: Which, stranger: bool) -> Box<AskName> {
@@ -194,12 +200,12 @@ impl<'a> Driver<'a> {
     }
 
     fn put(&self, place: usize, policy: Policy, expected_version: Option<u64>) -> Operation {
-        Operation::PutPolicy(Box::new(PutPolicy {
+        Operation::from(PutPolicy {
             target: target(place),
             principal: principal(false),
             policy,
             expected_version,
-        }))
+        })
     }
 
     fn ask(&mut self, act: &Act) -> Option<Operation> {
@@ -217,7 +223,7 @@ impl<'a> Driver<'a> {
         };
         let (attempt, ask) = self.number(*call, *which);
         let (priority, cost, cost_max) = self.body(*call, *cost);
-        Some(Operation::Admit(Box::new(Admit {
+        Some(Operation::from(Admit {
             target: target(call.target),
             tenant: tenant(call.tenant),
             principal: principal(*stranger),
@@ -233,7 +239,7 @@ impl<'a> Driver<'a> {
             // Every third caller stays connected and can be woken.
             wake: ask % 3 == 0 && !*dry,
             answer_within: *within,
-        })))
+        }))
     }
 
     fn number(&mut self, call: CallRef, which: Which) -> (u64, u32) {
@@ -314,27 +320,27 @@ impl<'a> Driver<'a> {
                 retry_after: ms * 1_000,
             },
         };
-        Some(Operation::Release(Box::new(Release {
+        Some(Operation::from(Release {
             target,
             principal: principal(stranger),
             grant,
             actual,
             outcome,
             sent_late: end.late,
-        })))
+        }))
     }
 
     /// Records what clients learn from an answer, and the times at which it takes effect.
     fn note(&mut self, operation: &Operation, outcome: &Outcome) {
         self.moments.insert(self.now + 15 * SECOND);
-        if let Operation::DeletePolicy(_) = operation {
+        if let Operation::Admin(AdminOperation::DeletePolicy(_)) = operation {
             for policy in &self.history.policies {
                 for limit in &policy.limits {
                     self.moments.insert(self.now + limit.per);
                 }
             }
         }
-        if let Operation::Renew(renew) = operation
+        if let Operation::System(SystemOperation::Renew(renew)) = operation
             && let Some(view) = self.state.view(&renew.target, self.state.now())
         {
             let changes = view
@@ -344,7 +350,7 @@ impl<'a> Driver<'a> {
                 .chain([5 * SECOND]);
             self.moments.extend(changes.map(|after| self.now + after));
         }
-        let Operation::Admit(admit) = operation else {
+        let Operation::Worker(WorkerOperation::Admit(admit)) = operation else {
             return;
         };
         let Some(view) = self.state.view(&admit.target, self.state.now()) else {
@@ -352,7 +358,7 @@ impl<'a> Driver<'a> {
         };
         let lapse = 4 * view.policy.horizon;
         match outcome {
-            Outcome::Admit(AdmitOutcome::Admitted(admitted)) => {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => {
                 let start = self.now + admitted.start_in;
                 self.moments.insert(start);
                 self.moments.insert(start + admitted.reply_window);
@@ -370,14 +376,15 @@ impl<'a> Driver<'a> {
                     }
                 }
             }
-            Outcome::Admit(AdmitOutcome::Deferred(deferred)) => {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) => {
                 let due = self.now + deferred.retry_in;
                 self.moments.insert(due);
                 self.moments.insert(due + lapse);
                 self.moments.insert(self.now + deferred.earliest_in);
                 self.moments.insert(self.now + deferred.place_until);
             }
-            Outcome::Admit(AdmitOutcome::Rejected(_)) | Outcome::Refused(_) => {}
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(_)))
+            | Outcome::Refused(_) => {}
             other => panic!("an ask was answered {other:?}"),
         }
     }

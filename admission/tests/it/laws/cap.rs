@@ -7,9 +7,10 @@ use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
 use std::collections::BTreeMap;
 use weir_admission::{
-    Admit, AdmitOutcome, Amounts, CallOutcome, CancelOutcome, DimensionName, EnforcedBy,
-    ExtendOutcome, GrantId, InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy,
-    Priority, PriorityName, ProviderCounts, Rejected, Release, ReleaseOutcome, TargetName,
+    AdminOperation, AdminOutcome, Admit, AdmitOutcome, Amounts, CallOutcome, CancelOutcome,
+    DimensionName, EnforcedBy, ExtendOutcome, GrantId, InitialUse, Kind, Limit, LimitName,
+    Operation, Outcome, Policy, Priority, PriorityName, ProviderCounts, Rejected, Release,
+    ReleaseOutcome, TargetName, WorkerOperation, WorkerOutcome,
 };
 
 /// A call that may have been sent.
@@ -43,45 +44,56 @@ impl Fleet {
         for entry in entries {
             for (operation, outcome) in entry.batch.iter().zip(&entry.outcomes) {
                 match operation {
-                    Operation::Admit(admit) if !admit.dry_run => {
+                    Operation::Worker(WorkerOperation::Admit(admit)) if !admit.dry_run => {
                         let spread = policies.get(&admit.target).and_then(|it| it.send_spread);
                         fleet.asked(entry.now, admit, outcome, spread);
                     }
-                    Operation::Release(release) => {
+                    Operation::Worker(WorkerOperation::Release(release)) => {
                         let counts = policies.get(&release.target).map(|it| it.rejected_counts);
                         fleet.released(release, outcome, counts.unwrap_or(true));
                     }
-                    Operation::Cancel(cancel)
-                        if *outcome == Outcome::Cancel(CancelOutcome::GrantRefunded) =>
+                    Operation::Worker(WorkerOperation::Cancel(cancel))
+                        if *outcome
+                            == Outcome::Worker(WorkerOutcome::Cancel(
+                                CancelOutcome::GrantRefunded,
+                            )) =>
                     {
                         let call = (cancel.tenant.clone(), cancel.admission_id.clone());
                         fleet.undone(&cancel.target, &call, cancel.attempt);
                     }
-                    Operation::PutPolicy(put) => {
-                        if let Outcome::Policy(weir_admission::PolicyOutcome::Put { .. }) = outcome
+                    Operation::Admin(AdminOperation::PutPolicy(put)) => {
+                        if let Outcome::Admin(AdminOutcome::Policy(
+                            weir_admission::PolicyOutcome::Put { .. },
+                        )) = outcome
                         {
                             policies.insert(&put.target, &put.policy);
                         }
                     }
-                    Operation::DeletePolicy(delete) => {
-                        if *outcome == Outcome::Policy(weir_admission::PolicyOutcome::Deleted) {
+                    Operation::Admin(AdminOperation::DeletePolicy(delete)) => {
+                        if *outcome
+                            == Outcome::Admin(AdminOutcome::Policy(
+                                weir_admission::PolicyOutcome::Deleted,
+                            ))
+                        {
                             policies.remove(&delete.target);
                         }
                     }
-                    Operation::Extend(extend)
-                        if matches!(outcome, Outcome::Extend(ExtendOutcome::Extended { .. })) =>
+                    Operation::Worker(WorkerOperation::Extend(extend))
+                        if matches!(
+                            outcome,
+                            Outcome::Worker(WorkerOutcome::Extend(ExtendOutcome::Extended { .. }))
+                        ) =>
                     {
                         fleet.sent(extend.grant, extend.sent_late);
                     }
-                    Operation::Admit(_)
-                    | Operation::Cancel(_)
-                    | Operation::Extend(_)
-                    | Operation::Unwake(_)
-                    | Operation::Report(_)
-                    | Operation::Resume(_)
-                    | Operation::Renew(_)
-                    | Operation::Upgrade(_)
-                    | Operation::Seed(_) => {}
+                    Operation::Worker(WorkerOperation::Admit(_) | WorkerOperation::Cancel(_))
+                    | Operation::Worker(
+                        WorkerOperation::Extend(_)
+                        | WorkerOperation::Unwake(_)
+                        | WorkerOperation::Report(_),
+                    )
+                    | Operation::Admin(AdminOperation::Resume(_))
+                    | Operation::System(_) => {}
                 }
             }
         }
@@ -93,7 +105,7 @@ impl Fleet {
     fn asked(&mut self, now: u64, admit: &Admit, outcome: &Outcome, send_spread: Option<u64>) {
         let call = (admit.tenant.clone(), admit.admission_id.clone());
         let granted = match outcome {
-            Outcome::Admit(AdmitOutcome::Admitted(admitted)) => {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => {
                 let grant = admitted.grant.unwrap();
                 let known = self.0.entry(grant).or_insert_with(|| Sent {
                     target: admit.target.clone(),
@@ -110,10 +122,10 @@ impl Fleet {
                 known.ask = known.ask.max(admit.ask);
                 Some(grant)
             }
-            Outcome::Admit(AdmitOutcome::Deferred(_)) => None,
-            Outcome::Admit(AdmitOutcome::Rejected(
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(_))) => None,
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(
                 Rejected::NeverFits { .. } | Rejected::QueueFull { .. } | Rejected::Deadline { .. },
-            )) => None,
+            ))) => None,
             // The answer concerns another ask or another call.
             _ => return,
         };
@@ -149,7 +161,7 @@ impl Fleet {
     }
 
     fn released(&mut self, release: &Release, outcome: &Outcome, rejected_counts: bool) {
-        if *outcome != Outcome::Release(ReleaseOutcome::Applied) {
+        if *outcome != Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied)) {
             return;
         }
         let sent = self.sent(release.grant, release.sent_late);

@@ -6,7 +6,7 @@ use crate::history::{Driver, History, Scope, cases, describe, history, target};
 use proptest::prelude::*;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, AskName, CancelOutcome, DimensionName, Operation, Outcome,
-    Principal, PriorityName, Stamp, State, TargetView, TenantName,
+    Principal, PriorityName, Stamp, State, TargetView, TenantName, WorkerOperation, WorkerOutcome,
 };
 
 fn ask(view: &TargetView, tenant: &str, id: &str, priority: usize, parts: [u64; 2]) -> Admit {
@@ -78,35 +78,39 @@ fn judge(
     };
     let (mut waits, mut gives_up) = (Branch::of(state), Branch::of(state));
     let silent = ask(&view, "silent", "silent", silent.1, silent.0);
-    let mut outcome = waits.apply(now, Operation::Admit(Box::new(silent.clone())));
+    let mut outcome = waits.apply(now, Operation::from(silent.clone()));
     prop_assert_eq!(
         &outcome,
-        &gives_up.apply(now, Operation::Admit(Box::new(silent.clone())))
+        &gives_up.apply(now, Operation::from(silent.clone()))
     );
-    let Outcome::Admit(AdmitOutcome::Deferred(deferred)) = &mut outcome else {
+    let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) = &mut outcome
+    else {
         return Ok(());
     };
-    let cancel = Operation::Cancel(Box::new(AskName {
+    let cancel = Operation::Worker(WorkerOperation::Cancel(Box::new(AskName {
         target: silent.target,
         tenant: silent.tenant,
         principal: silent.principal,
         admission_id: silent.admission_id,
         attempt: 1,
         ask: 1,
-    }));
+    })));
     let cancelled = gives_up.apply(now, cancel);
-    prop_assert_eq!(cancelled, Outcome::Cancel(CancelOutcome::PlaceDropped));
+    prop_assert_eq!(
+        cancelled,
+        Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::PlaceDropped))
+    );
     waits.apply(now, sweep(&view.name));
     let late = now + deferred.retry_in + 4 * view.policy.horizon;
     for (place, (parts, priority)) in others.iter().enumerate() {
         let name = format!("other-{place}");
-        let ask = Operation::Admit(Box::new(ask(&view, &name, &name, *priority, *parts)));
+        let ask = Operation::from(ask(&view, &name, &name, *priority, *parts));
         let (mut one, other) = (
             waits.apply(late, ask.clone()),
             gives_up.apply(late, ask.clone()),
         );
-        if let Outcome::Admit(AdmitOutcome::Deferred(one)) = &mut one
-            && let Outcome::Admit(AdmitOutcome::Deferred(other)) = &other
+        if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(one))) = &mut one
+            && let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(other))) = &other
         {
             let earlier = other.retry_in.saturating_sub(one.retry_in);
             one.retry_in += earlier;

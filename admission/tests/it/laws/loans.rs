@@ -6,7 +6,7 @@ use crate::branch::{Home, SECOND, ask, branch, regional};
 use crate::history::cases;
 use proptest::prelude::*;
 use weir_admission::branch::{Branch, Debt, Route};
-use weir_admission::{Admit, AdmitOutcome, Lent, Operation, Renew};
+use weir_admission::{Admit, AdmitOutcome, Lent, Operation, Renew, WorkerOperation};
 
 const CAP: u64 = 1_000;
 const PERIOD: u64 = 20 * SECOND;
@@ -126,7 +126,8 @@ impl World {
             }
             Step::Report => {
                 for (id, report) in region.branch.reports(now) {
-                    self.home.apply(Operation::Report(report.into()));
+                    self.home
+                        .apply(Operation::Worker(WorkerOperation::Report(report.into())));
                     region.branch.reported(id);
                 }
             }

@@ -6,9 +6,9 @@ use super::UNKNOWN_GRANT;
 use crate::history::{Entry, History, Scope, cases, describe, history};
 use proptest::prelude::*;
 use weir_admission::{
-    Admit, AdmitOutcome, Amounts, AskName, CallOutcome, CancelOutcome, ExtendOutcome, GrantId,
-    Headroom, Operation, Outcome, Principal, Refusal, Rejected, Release, ReleaseOutcome, Stamp,
-    State, limits::UNITS_MAX,
+    AdminOperation, Admit, AdmitOutcome, Amounts, AskName, CallOutcome, CancelOutcome,
+    ExtendOutcome, GrantId, Headroom, Operation, Outcome, Principal, Refusal, Rejected, Release,
+    ReleaseOutcome, Stamp, State, WorkerOperation, WorkerOutcome, limits::UNITS_MAX,
 };
 
 /// An operation that must have no effect, and a check that its outcome is the intended one.
@@ -19,7 +19,7 @@ fn stranger() -> Principal {
 }
 
 fn rejected(outcome: &Outcome, is: fn(&Rejected) -> bool) -> bool {
-    matches!(outcome, Outcome::Admit(AdmitOutcome::Rejected(rejected)) if is(rejected))
+    matches!(outcome, Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(rejected))) if is(rejected))
 }
 
 fn not_owned(outcome: &Outcome) -> bool {
@@ -31,7 +31,7 @@ fn after_ask(admit: &Admit, fresh: u64) -> Vec<Extra> {
     let ask = |change: fn(&mut Admit)| {
         let mut other = admit.clone();
         change(&mut other);
-        Operation::Admit(Box::new(other))
+        Operation::from(other)
     };
     let mut new = admit.clone();
     new.admission_id = format!("extra-{fresh}").into_bytes().into();
@@ -49,7 +49,7 @@ fn after_ask(admit: &Admit, fresh: u64) -> Vec<Extra> {
     };
     let mut extras: Vec<Extra> = vec![
         (ask(|a| a.dry_run = true), |o| {
-            matches!(o, Outcome::Admit(_))
+            matches!(o, Outcome::Worker(WorkerOutcome::Admit(_)))
         }),
         (ask(|a| a.principal = stranger()), not_owned),
         (ask(|a| a.labels_digest = 77), |o| {
@@ -58,12 +58,13 @@ fn after_ask(admit: &Admit, fresh: u64) -> Vec<Extra> {
         (ask(|a| a.ask = 0), |o| {
             matches!(o, Outcome::Refused(Refusal::Malformed { .. }))
         }),
-        (Operation::Admit(Box::new(huge)), |o| {
+        (Operation::from(huge), |o| {
             rejected(o, |r| matches!(r, Rejected::NeverFits { .. }))
         }),
-        (Operation::Cancel(Box::new(cancel)), |o| {
-            *o == Outcome::Cancel(CancelOutcome::Nothing)
-        }),
+        (
+            Operation::Worker(WorkerOperation::Cancel(Box::new(cancel))),
+            |o| *o == Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::Nothing)),
+        ),
     ];
     if admit.ask > 1 {
         let stale: fn(&Outcome) -> bool = |o| rejected(o, |r| *r == Rejected::Stale);
@@ -76,7 +77,7 @@ fn after_release(release: &Release) -> Vec<Extra> {
     let again = |change: fn(&mut Release)| {
         let mut other = release.clone();
         change(&mut other);
-        Operation::Release(Box::new(other))
+        Operation::from(other)
     };
     let nobody = weir_admission::Extend {
         target: release.target.clone(),
@@ -87,13 +88,16 @@ fn after_release(release: &Release) -> Vec<Extra> {
     vec![
         (again(|r| r.outcome = CallOutcome::NotSent), |o| {
             use ReleaseOutcome::{Already, Expired, Unknown};
-            matches!(o, Outcome::Release(Already | Expired | Unknown))
+            matches!(
+                o,
+                Outcome::Worker(WorkerOutcome::Release(Already | Expired | Unknown))
+            )
         }),
         (again(|r| r.grant = UNKNOWN_GRANT), |o| {
-            *o == Outcome::Release(ReleaseOutcome::Unknown)
+            *o == Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Unknown))
         }),
-        (Operation::Extend(nobody), |o| {
-            *o == Outcome::Extend(ExtendOutcome::Unknown)
+        (Operation::Worker(WorkerOperation::Extend(nobody)), |o| {
+            *o == Outcome::Worker(WorkerOutcome::Extend(ExtendOutcome::Unknown))
         }),
     ]
 }
@@ -101,21 +105,17 @@ fn after_release(release: &Release) -> Vec<Extra> {
 /// Whether later operations refer to a grant or its admission.
 fn is_named(entries: &[Entry], admit: &Admit, grant: GrantId) -> bool {
     let names = |operation: &Operation| match operation {
-        Operation::Admit(other) => {
+        Operation::Worker(WorkerOperation::Admit(other)) => {
             other.admission_id == admit.admission_id && other.tenant == admit.tenant
         }
-        Operation::Cancel(other) | Operation::Unwake(other) => {
+        Operation::Worker(WorkerOperation::Cancel(other) | WorkerOperation::Unwake(other)) => {
             other.admission_id == admit.admission_id && other.tenant == admit.tenant
         }
-        Operation::Release(other) => other.grant == grant,
-        Operation::Extend(other) => other.grant == grant,
-        Operation::Report(_)
-        | Operation::PutPolicy(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Resume(_)
-        | Operation::Renew(_)
-        | Operation::Upgrade(_)
-        | Operation::Seed(_) => false,
+        Operation::Worker(WorkerOperation::Release(other)) => other.grant == grant,
+        Operation::Worker(WorkerOperation::Extend(other)) => other.grant == grant,
+        Operation::Worker(WorkerOperation::Report(_))
+        | Operation::Admin(_)
+        | Operation::System(_) => false,
     };
     entries.iter().flat_map(|entry| &entry.batch).any(names)
 }
@@ -127,7 +127,7 @@ fn exact_release(
     admit: &Admit,
     outcome: &Outcome,
 ) -> Option<Extra> {
-    let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = outcome else {
+    let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) = outcome else {
         return None;
     };
     let grant = admitted.grant?;
@@ -135,8 +135,12 @@ fn exact_release(
         .batch
         .iter()
         .filter(|operation| match operation {
-            Operation::Admit(other) => other.admission_id == admit.admission_id,
-            Operation::Cancel(other) => other.admission_id == admit.admission_id,
+            Operation::Worker(WorkerOperation::Admit(other)) => {
+                other.admission_id == admit.admission_id
+            }
+            Operation::Worker(WorkerOperation::Cancel(other)) => {
+                other.admission_id == admit.admission_id
+            }
             _ => false,
         });
     if later.count() > 1 || is_named(&entries[place + 1..], admit, grant) {
@@ -150,8 +154,8 @@ fn exact_release(
         outcome: CallOutcome::Ok,
         sent_late: None,
     };
-    Some((Operation::Release(Box::new(release)), |o| {
-        matches!(o, Outcome::Release(_))
+    Some((Operation::from(release), |o| {
+        matches!(o, Outcome::Worker(WorkerOutcome::Release(_)))
     }))
 }
 
@@ -162,7 +166,7 @@ fn missed_deadline(state: &State, stamp: Stamp, admit: &Admit, fresh: u64) -> Op
     ask.admission_id = format!("vain-{fresh}").into_bytes().into();
     ask.priority = view.policy.priorities.last()?.name.clone();
     ask.deadline = Some(0);
-    let ask = Operation::Admit(Box::new(ask));
+    let ask = Operation::from(ask);
     let misses = |o: &Outcome| rejected(o, |r| matches!(r, Rejected::Deadline { .. }));
     let mut copy = State::decode(&state.encode()).unwrap();
     let outcome = copy
@@ -175,7 +179,7 @@ fn missed_deadline(state: &State, stamp: Stamp, admit: &Admit, fresh: u64) -> Op
 fn unnumbered(outcomes: &[Outcome]) -> Vec<Outcome> {
     let mut outcomes = outcomes.to_vec();
     for outcome in &mut outcomes {
-        if let Outcome::Admit(AdmitOutcome::Deferred(deferred)) = outcome {
+        if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) = outcome {
             deferred.ticket = None;
         }
     }
@@ -201,7 +205,7 @@ fn judge(history: &History, choices: &[usize]) -> Result<(), TestCaseError> {
         let changes = |operation: &Operation| {
             matches!(
                 operation,
-                Operation::PutPolicy(_) | Operation::DeletePolicy(_)
+                Operation::Admin(AdminOperation::PutPolicy(_) | AdminOperation::DeletePolicy(_))
             )
         };
         let steady = !entry.batch.iter().any(changes);
@@ -209,8 +213,10 @@ fn judge(history: &History, choices: &[usize]) -> Result<(), TestCaseError> {
             fresh += 1;
             let mut possible = match (operation, outcome) {
                 (
-                    Operation::Admit(admit),
-                    Outcome::Admit(AdmitOutcome::Admitted(_) | AdmitOutcome::Deferred(_)),
+                    Operation::Worker(WorkerOperation::Admit(admit)),
+                    Outcome::Worker(WorkerOutcome::Admit(
+                        AdmitOutcome::Admitted(_) | AdmitOutcome::Deferred(_),
+                    )),
                 ) if steady && !admit.dry_run => {
                     let mut possible = after_ask(admit, fresh);
                     possible.extend(exact_release(&entries, place, admit, outcome));
@@ -219,9 +225,10 @@ fn judge(history: &History, choices: &[usize]) -> Result<(), TestCaseError> {
                     }
                     possible
                 }
-                (Operation::Release(release), Outcome::Release(_)) if steady => {
-                    after_release(release)
-                }
+                (
+                    Operation::Worker(WorkerOperation::Release(release)),
+                    Outcome::Worker(WorkerOutcome::Release(_)),
+                ) if steady => after_release(release),
                 _ => continue,
             };
             let chosen = choices.next().copied().unwrap_or(0) % possible.len();

@@ -4,7 +4,10 @@ use super::{UNKNOWN_GRANT, sweep};
 use crate::history::{Entry, Scope, TARGETS, cases, describe, history, target};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use weir_admission::{AdmitOutcome, GrantId, Operation, Outcome, Stamp, State};
+use weir_admission::{
+    AdmitOutcome, GrantId, Operation, Outcome, Stamp, State, SystemOperation, WorkerOperation,
+    WorkerOutcome,
+};
 
 /// Applies operations to a new state, in the same entries or one per entry. Grant ids are translated:
 /// operations use those of the first run.
@@ -56,10 +59,10 @@ impl Rerun {
         let renamed = |operation: &Operation| {
             let mut operation = operation.clone();
             match &mut operation {
-                Operation::Release(release) => {
+                Operation::Worker(WorkerOperation::Release(release)) => {
                     release.grant = *self.names.get(&release.grant).unwrap_or(&UNKNOWN_GRANT);
                 }
-                Operation::Extend(extend) => {
+                Operation::Worker(WorkerOperation::Extend(extend)) => {
                     extend.grant = *self.names.get(&extend.grant).unwrap_or(&UNKNOWN_GRANT);
                 }
                 _ => {}
@@ -69,7 +72,7 @@ impl Rerun {
         let operations: Vec<Operation> = batch.iter().map(|(_, op)| renamed(op)).collect();
         let mut outcomes = self.apply(stamp, &operations);
         for outcome in &mut outcomes {
-            if let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = outcome
+            if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) = outcome
                 && let Some(grant) = admitted.grant
             {
                 let named = self.names.iter().find(|(_, now)| **now == grant);
@@ -105,7 +108,7 @@ proptest! {
         entries[0].batch[0] = sweep(&target(0));
         let mut operations: Vec<_> = entries.iter_mut().flat_map(|entry| &mut entry.batch).collect();
         let place = seed.index(operations.len());
-        *operations[place] = Operation::Seed([9; 16]);
+        *operations[place] = Operation::System(SystemOperation::Seed([9; 16]));
         let (joined, one) = Rerun::of(&entries, false);
         let (split, other) = Rerun::of(&entries, true);
         prop_assert_eq!(joined, split);

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, Operation, Outcome, Policy, Principal, PutPolicy, Rejected,
-    Stamp, State, TenantName,
+    Stamp, State, TenantName, WorkerOutcome,
 };
 
 /// A call: its cost in parts of the smallest cap, its priority and tenant, and how late its caller returns
@@ -17,7 +17,7 @@ type Call = ([u64; 2], usize, usize, u64);
 fn ask(state: &State, place: usize, call: &Call, ask: u32) -> Operation {
     let view = state.view(&target(0), state.now()).unwrap();
     let priorities = &view.policy.priorities;
-    Operation::Admit(Box::new(Admit {
+    Operation::from(Admit {
         target: view.name.clone(),
         tenant: TenantName::new(["ann", "bob", "cy"][call.2]).unwrap(),
         principal: Principal::new("fleet").unwrap(),
@@ -32,7 +32,7 @@ fn ask(state: &State, place: usize, call: &Call, ask: u32) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
-    }))
+    })
 }
 
 /// An upper bound for the time until all calls are served. A call without competition waits at most one
@@ -48,12 +48,12 @@ fn patience(state: &State, calls: usize) -> u64 {
 
 fn judge(policy: Policy, calls: &[Call]) -> Result<(), TestCaseError> {
     let mut state = State::default();
-    let put = Operation::PutPolicy(Box::new(PutPolicy {
+    let put = Operation::from(PutPolicy {
         target: target(0),
         principal: Principal::new("anonymous").unwrap(),
         policy: policy.clone(),
         expected_version: None,
-    }));
+    });
     state.apply(1, Stamp::ZERO, &[put]);
     let patience = patience(&state, calls.len());
     let mut index = 1;
@@ -67,12 +67,14 @@ fn judge(policy: Policy, calls: &[Call]) -> Result<(), TestCaseError> {
         let operation = ask(&state, place, call, number);
         let stamp = Stamp::from_micros(now);
         match state.apply(index, stamp, &[operation]).remove(0) {
-            Outcome::Admit(AdmitOutcome::Admitted(_)) => {}
-            Outcome::Admit(AdmitOutcome::Deferred(deferred)) => {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(_))) => {}
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) => {
                 let late = policy.horizon * call.3;
                 due.push(Reverse((now + deferred.retry_in + late, place, number + 1)));
             }
-            Outcome::Admit(AdmitOutcome::Rejected(Rejected::NeverFits { .. })) if number == 1 => {}
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(
+                Rejected::NeverFits { .. },
+            ))) if number == 1 => {}
             other => prop_assert!(false, "call {place} was answered {other:?}"),
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, CancelOutcome, DimensionName, GrantId, Operation,
     Outcome, PriorityName, Rejected, ReleaseOutcome, ReportOutcome, Settlement, Stamp, State,
-    TargetName, TenantName,
+    TargetName, TenantName, WorkerOperation, WorkerOutcome,
 };
 
 /// Live grants, as known from the answers.
@@ -60,9 +60,10 @@ impl Book {
         (operation, outcome): (&Operation, &Outcome),
     ) -> Result<(), TestCaseError> {
         let expected = match (operation, outcome) {
-            (Operation::Admit(ask), Outcome::Admit(decided)) => {
-                self.decided(settlement.is_some(), ask, decided, own)
-            }
+            (
+                Operation::Worker(WorkerOperation::Admit(ask)),
+                Outcome::Worker(WorkerOutcome::Admit(decided)),
+            ) => self.decided(settlement.is_some(), ask, decided, own),
             _ => self.ended(settlement.as_ref(), operation, outcome),
         };
         let Some((owner, charged, change)) = expected else {
@@ -120,7 +121,10 @@ impl Book {
         outcome: &Outcome,
     ) -> Option<Expected> {
         match (operation, outcome) {
-            (Operation::Release(release), Outcome::Release(ReleaseOutcome::Applied)) => {
+            (
+                Operation::Worker(WorkerOperation::Release(release)),
+                Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied)),
+            ) => {
                 let known = self.0.remove(&(release.target.clone(), release.grant));
                 let known = known.expect("only what was granted is released");
                 let expected = match release.outcome {
@@ -133,16 +137,20 @@ impl Book {
                 };
                 Some((known.owner, known.charged, expected))
             }
-            (Operation::Cancel(cancel), Outcome::Cancel(CancelOutcome::GrantRefunded)) => {
+            (
+                Operation::Worker(WorkerOperation::Cancel(cancel)),
+                Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::GrantRefunded)),
+            ) => {
                 let of = (cancel.admission_id.clone(), cancel.attempt);
                 let known = self.of_attempt(&cancel.target, &cancel.tenant, &of);
                 let change = change(&known.charged, |_, _| 0);
                 Some((known.owner, known.charged, change))
             }
             // Grants of earlier attempts are not tracked, and have no settlement.
-            (Operation::Report(report), Outcome::Report(ReportOutcome::Settled))
-                if settlement.is_some() =>
-            {
+            (
+                Operation::Worker(WorkerOperation::Report(report)),
+                Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Settled)),
+            ) if settlement.is_some() => {
                 let of = (report.admission_id.clone(), report.attempt);
                 let known = self.of_attempt(&report.target, &report.tenant, &of);
                 let change = used(&known.charged, &report.actual);

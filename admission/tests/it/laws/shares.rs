@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, EnforcedBy, GrantId, Headroom,
     InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority,
-    PriorityName, ProviderCounts, PutPolicy, Release, Stamp, State, TenantName,
+    PriorityName, ProviderCounts, PutPolicy, Release, Stamp, State, TenantName, WorkerOutcome,
 };
 
 const CAP: u64 = 400;
@@ -169,7 +169,7 @@ impl Run<'_> {
             self.fleet.priorities.len(),
             1,
         );
-        let throttled = Operation::Release(Box::new(Release {
+        let throttled = Operation::from(Release {
             target: target(0),
             principal: admit.principal.clone(),
             grant: GrantId {
@@ -181,9 +181,9 @@ impl Run<'_> {
                 retry_after: HORIZON + 1_000,
             },
             sent_late: None,
-        }));
+        });
         self.index = 2;
-        let batch = [Operation::Admit(Box::new(admit)), throttled];
+        let batch = [Operation::from(admit), throttled];
         self.state.apply(2, Stamp::ZERO, &batch);
     }
 
@@ -218,13 +218,13 @@ impl Run<'_> {
         let mut admit = self.admit(name(tenant.0, tenant.1), tenant.0, cost);
         admit.admission_id = format!("{call}").into_bytes().into();
         admit.ask = number;
-        let operation = Operation::Admit(Box::new(admit));
+        let operation = Operation::from(admit);
         self.index += 1;
         let outcomes = self
             .state
             .apply(self.index, Stamp::from_micros(now), &[operation]);
         match &outcomes[0] {
-            Outcome::Admit(AdmitOutcome::Admitted(admitted)) => {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => {
                 let start = now + admitted.start_in;
                 let served = &mut self.served;
                 let start_ns = start * 1_000;
@@ -237,7 +237,7 @@ impl Run<'_> {
                 self.due.push(Reverse((now, self.calls, tenant, 1)));
                 self.fleet.judge(&self.served)
             }
-            Outcome::Admit(AdmitOutcome::Deferred(deferred)) => {
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) => {
                 let back = now + deferred.retry_in;
                 self.due.push(Reverse((back, call, tenant, number + 1)));
                 Ok(())
@@ -260,12 +260,12 @@ fn run(fleet: &Fleet) -> Result<(), TestCaseError> {
         calls: 0,
         period: PER,
     };
-    let put = Operation::PutPolicy(Box::new(PutPolicy {
+    let put = Operation::from(PutPolicy {
         target: target(0),
         principal: Principal::new("anonymous").unwrap(),
         policy: fleet.policy(),
         expected_version: None,
-    }));
+    });
     run.state.apply(1, Stamp::ZERO, &[put]);
     run.period += run.state.view(&target(0), run.state.now()).unwrap().limits[0].guard;
     run.hold();

@@ -3,9 +3,9 @@
 
 use crate::history::{Scope, TARGETS, cases, describe, history, target};
 use proptest::prelude::*;
-use weir_admission::{CheckpointStep, Operation, Rules, Stamp, State, TargetView};
+use weir_admission::{CheckpointStep, Operation, Rules, Stamp, State, SystemOperation, TargetView};
 
-const UPGRADE: [Operation; 1] = [Operation::Upgrade(Rules::NEWEST)];
+const UPGRADE: [Operation; 1] = [Operation::System(SystemOperation::Upgrade(Rules::NEWEST))];
 
 fn restored(state: &State) -> State {
     State::decode(&state.encode()).unwrap()

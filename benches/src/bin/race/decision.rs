@@ -10,7 +10,7 @@ use std::time::Instant;
 use weir_admission::limits::TICKETS_PER_TARGET_MAX;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, AskName, DimensionName, Operation, Outcome, Principal,
-    PriorityName, PutPolicy, Stamp, State, TargetName, TenantName,
+    PriorityName, PutPolicy, Stamp, State, TargetName, TenantName, WorkerOperation, WorkerOutcome,
 };
 use weir_proto::{convert, v1};
 
@@ -69,8 +69,12 @@ pub(crate) fn admit_batches(built: u32, applied: u32) -> anyhow::Result<()> {
     for number in 0..built {
         let asks = shard.asks((0..BATCH).map(|slot| slot % TENANTS))?;
         if number < applied {
-            let is_admitted =
-                |it: &Outcome| matches!(it, Outcome::Admit(AdmitOutcome::Admitted(_)));
+            let is_admitted = |it: &Outcome| {
+                matches!(
+                    it,
+                    Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(_)))
+                )
+            };
             ensure!(shard.apply(&asks).iter().all(is_admitted), "not admitted");
         }
     }
@@ -123,7 +127,7 @@ impl Shard {
             calls: 0,
             template,
         };
-        shard.apply(&[Operation::PutPolicy(Box::new(put))]);
+        shard.apply(&[Operation::from(put)]);
         Ok(shard)
     }
 
@@ -138,11 +142,11 @@ impl Shard {
     fn asks(&mut self, tenants: impl IntoIterator<Item = u32>) -> anyhow::Result<Vec<Operation>> {
         let ask = |number| {
             self.calls += 1;
-            Ok(Operation::Admit(Box::new(Admit {
+            Ok(Operation::from(Admit {
                 tenant: TenantName::new(&tenant(number))?,
                 admission_id: format!("{:032x}", self.calls).into_bytes().into(),
                 ..self.template.clone()
-            })))
+            }))
         };
         tenants.into_iter().map(ask).collect()
     }
@@ -155,7 +159,10 @@ impl Shard {
         let us = begun.elapsed().as_secs_f64() * 1e6 / asks.len() as f64;
         for outcome in outcomes {
             ensure!(
-                matches!(outcome, Outcome::Admit(AdmitOutcome::Deferred(_))),
+                matches!(
+                    outcome,
+                    Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(_)))
+                ),
                 "not deferred: {outcome:?}"
             );
         }
@@ -165,15 +172,17 @@ impl Shard {
 }
 
 fn cancel(ask: Operation) -> Option<Operation> {
-    let Operation::Admit(ask) = ask else {
+    let Operation::Worker(WorkerOperation::Admit(ask)) = ask else {
         return None;
     };
-    Some(Operation::Cancel(Box::new(AskName {
-        target: ask.target,
-        tenant: ask.tenant,
-        principal: ask.principal,
-        admission_id: ask.admission_id,
-        attempt: ask.attempt,
-        ask: ask.ask,
-    })))
+    Some(Operation::Worker(WorkerOperation::Cancel(Box::new(
+        AskName {
+            target: ask.target,
+            tenant: ask.tenant,
+            principal: ask.principal,
+            admission_id: ask.admission_id,
+            attempt: ask.attempt,
+            ask: ask.ask,
+        },
+    ))))
 }

@@ -5,7 +5,9 @@ use super::world::{Life, Local, Purpose, World};
 use super::{messages, net};
 use crate::fleet::{MS, SECOND};
 use weir_admission::branch::{Debt, Route};
-use weir_admission::{Admit, AdmitOutcome, Admitted, GrantId, Micros, Operation, Stamp};
+use weir_admission::{
+    Admit, AdmitOutcome, Admitted, GrantId, Micros, Operation, Stamp, WorkerOperation,
+};
 
 /// An ask without an answer is repeated after this time.
 const TIMEOUT: Micros = 600 * MS;
@@ -157,7 +159,7 @@ impl World<'_> {
         call.is_local &= call.way != Way::Home || region == self.home.region;
         self.send_home(
             region,
-            Operation::Admit(admit.into()),
+            Operation::Worker(WorkerOperation::Admit(admit.into())),
             Some(Purpose::Ask(ask)),
         );
         self.then(id, TIMEOUT, Step::TimesOut(ask));

@@ -4,7 +4,7 @@ use super::home::Home;
 use super::{Load, messages};
 use crate::fleet::SECOND;
 use weir_admission::branch::Branch;
-use weir_admission::{Operation, Outcome, RenewOutcome, Stamp};
+use weir_admission::{Operation, Outcome, RenewOutcome, Stamp, SystemOperation, SystemOutcome};
 
 impl Load {
     /// A branch under this load's policy that has completed calls at the cap's pace for one period, and then was asked
@@ -17,8 +17,8 @@ impl Load {
         branch.ask(now, &admit);
         let answer = branch
             .renew(now)
-            .and_then(|it| home.apply(0, Operation::Renew(it.into())));
-        if let Some(Outcome::Renew(RenewOutcome::Lent(lent))) = answer {
+            .and_then(|it| home.apply(0, Operation::System(SystemOperation::Renew(it.into()))));
+        if let Some(Outcome::System(SystemOutcome::Renew(RenewOutcome::Lent(lent)))) = answer {
             branch.lent(now, *lent);
         }
         for call in 0..self.caps[0] {

@@ -4,7 +4,7 @@ use super::net::drifted;
 use super::{Load, messages};
 use crate::fleet::names::target;
 use std::collections::BTreeMap;
-use weir_admission::{AdmitOutcome, Micros, Operation, Outcome, Stamp, State};
+use weir_admission::{AdmitOutcome, Micros, Operation, Outcome, Stamp, State, WorkerOutcome};
 
 /// A call, and the number of one of its asks.
 pub(super) type AskId = (usize, u32);
@@ -51,7 +51,7 @@ impl Home {
     }
 
     pub(super) fn wake_if_deferred(&mut self, ask: AskId, outcome: &Outcome) {
-        if let Outcome::Admit(AdmitOutcome::Deferred(deferred)) = outcome {
+        if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) = outcome {
             self.to_wake
                 .extend(deferred.ticket.map(|ticket| (ticket, ask)));
         }

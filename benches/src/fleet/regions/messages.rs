@@ -6,7 +6,7 @@ use crate::fleet::{Cap, Dimension, MS};
 use weir_admission::branch::Branch;
 use weir_admission::{
     Admit, Amounts, AskName, BranchId, CallOutcome, GrantId, Micros, Operation, Policy, Priority,
-    PutPolicy, RegionName, Release,
+    PutPolicy, RegionName, Release, WorkerOperation,
 };
 
 const DIMENSIONS: [Dimension; 2] = [Dimension::Requests, Dimension::Tokens];
@@ -48,12 +48,12 @@ pub(super) fn put(load: &Load) -> Operation {
         let tenants = (0..).map(|number| tenant(rank, number));
         policy.tenant_weights.extend(tenants.zip(TENANTS));
     }
-    Operation::PutPolicy(Box::new(PutPolicy {
+    Operation::from(PutPolicy {
         target: target(),
         principal: principal(),
         policy,
         expected_version: None,
-    }))
+    })
 }
 
 /// A call before its first ask, with the bounds of its tokens.
@@ -77,23 +77,23 @@ pub(super) fn call(number: usize, group: &Group, [least, most]: [u64; 2], window
 }
 
 pub(super) fn cancel(admit: &Admit) -> Operation {
-    Operation::Cancel(Box::new(AskName {
+    Operation::Worker(WorkerOperation::Cancel(Box::new(AskName {
         target: target(),
         tenant: admit.tenant.clone(),
         principal: principal(),
         admission_id: admit.admission_id.clone(),
         attempt: admit.attempt,
         ask: admit.ask,
-    }))
+    })))
 }
 
 pub(super) fn release(grant: GrantId, tokens: u64, late: Micros) -> Operation {
-    Operation::Release(Box::new(Release {
+    Operation::from(Release {
         target: target(),
         principal: principal(),
         grant,
         actual: cost(tokens),
         outcome: CallOutcome::Ok,
         sent_late: Some(late),
-    }))
+    })
 }

@@ -7,7 +7,10 @@ use crate::fleet::random::Random;
 use crate::fleet::{MS, SECOND};
 use std::collections::BTreeMap;
 use weir_admission::branch::{Branch, Debt};
-use weir_admission::{GrantId, Micros, Operation, Outcome, RenewOutcome, Stamp};
+use weir_admission::{
+    GrantId, Micros, Operation, Outcome, RenewOutcome, Stamp, SystemOperation, SystemOutcome,
+    WorkerOperation, WorkerOutcome,
+};
 
 const WAKE_EVERY: Micros = 10 * MS;
 const BRANCH_TIMER: Micros = 100 * MS;
@@ -188,10 +191,13 @@ impl<'a> World<'a> {
             Local::Begins => self.begin(region),
             Local::Timer => self.tend_branch(region),
             Local::Worker(step) => self.step(step),
-            Local::Answer(Purpose::Ask(ask), Outcome::Admit(outcome)) => {
+            Local::Answer(Purpose::Ask(ask), Outcome::Worker(WorkerOutcome::Admit(outcome))) => {
                 self.answered(ask, outcome)
             }
-            Local::Answer(Purpose::Renewal, Outcome::Renew(RenewOutcome::Lent(lent))) => {
+            Local::Answer(
+                Purpose::Renewal,
+                Outcome::System(SystemOutcome::Renew(RenewOutcome::Lent(lent))),
+            ) => {
                 branch.lent(now, *lent);
             }
             Local::Answer(Purpose::Report(id), _) => branch.reported(id),
@@ -224,14 +230,14 @@ impl<'a> World<'a> {
         for (id, report) in reports {
             self.send_home(
                 region,
-                Operation::Report(report.into()),
+                Operation::Worker(WorkerOperation::Report(report.into())),
                 Some(Purpose::Report(id)),
             );
         }
         if let Some(renew) = renew {
             self.send_home(
                 region,
-                Operation::Renew(renew.into()),
+                Operation::System(SystemOperation::Renew(renew.into())),
                 Some(Purpose::Renewal),
             );
         }

@@ -38,17 +38,17 @@ pub(super) fn put(load: &Load, first_cap: u64) -> Operation {
                 .insert(tenant(group.priority, number), weight);
         }
     }
-    Operation::PutPolicy(Box::new(PutPolicy {
+    Operation::from(PutPolicy {
         target: target(),
         principal: principal(),
         policy,
         expected_version: None,
-    }))
+    })
 }
 
 pub(super) fn ask(load: &Load, caller: &Caller) -> Operation {
     let group = &load.groups[caller.group];
-    Operation::Admit(Box::new(Admit {
+    Operation::from(Admit {
         target: target(),
         tenant: tenant(group.priority, caller.tenant),
         principal: principal(),
@@ -63,11 +63,11 @@ pub(super) fn ask(load: &Load, caller: &Caller) -> Operation {
         dry_run: false,
         wake: group.back == Back::Woken || caller.only_queues,
         answer_within: if group.name_windows { caller.window } else { 0 },
-    }))
+    })
 }
 
 pub(super) fn extend(grant: GrantId, sent_late: Option<Micros>) -> Operation {
-    Operation::Extend(Extend {
+    Operation::from(Extend {
         target: target(),
         principal: principal(),
         grant,
@@ -81,12 +81,12 @@ pub(super) fn release(
     tokens: u64,
     sent_late: Option<Micros>,
 ) -> Operation {
-    Operation::Release(Box::new(Release {
+    Operation::from(Release {
         target: target(),
         principal: principal(),
         grant,
         actual: cost(load, tokens),
         outcome: CallOutcome::Ok,
         sent_late,
-    }))
+    })
 }

@@ -9,6 +9,7 @@ use super::{Back, Figures, Group, Load, MS, SECOND};
 use std::collections::{BTreeMap, VecDeque};
 use weir_admission::{
     AdmitOutcome, Admitted, Deferred, Micros, Operation, Outcome, Rules, Stamp, State,
+    WorkerOutcome,
 };
 
 /// A leader looks this often for callers to wake.
@@ -193,10 +194,11 @@ impl<'a> Run<'a> {
         caller.answered = answered;
         self.trips[caller.group].push_front(answered - caller.asked);
         self.trips[caller.group].truncate(100);
-        if let Outcome::Admit(AdmitOutcome::Deferred(deferred)) = &outcome {
+        if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) = &outcome {
             return self.sleep(number, deferred);
         }
-        let Outcome::Admit(AdmitOutcome::Admitted(admitted)) = &outcome else {
+        let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) = &outcome
+        else {
             unreachable!("an ask was answered {outcome:?}");
         };
         if caller.only_queues {

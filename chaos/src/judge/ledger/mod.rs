@@ -10,9 +10,10 @@ pub(super) use charge::{Charge, Standing};
 use std::collections::BTreeMap;
 use weir_admission::limits::{EXPIRE_MIN, RELEASED_MEMORY};
 use weir_admission::{
-    Admit, AdmitOutcome, Admitted, AskName, CallOutcome, CancelOutcome, Deferred, Extend,
-    ExtendOutcome, Kind, Operation, Outcome, Policy, PolicyOutcome, Rejected, Release,
-    ReleaseOutcome, Report, ReportOutcome,
+    AdminOperation, AdminOutcome, Admit, AdmitOutcome, Admitted, AskName, CallOutcome,
+    CancelOutcome, Deferred, Extend, ExtendOutcome, Kind, Operation, Outcome, Policy,
+    PolicyOutcome, Rejected, Release, ReleaseOutcome, Report, ReportOutcome, WorkerOperation,
+    WorkerOutcome,
 };
 
 /// The ledger of each target that has a policy.
@@ -120,8 +121,10 @@ fn book<'a>(
     operation: &'a Operation,
     outcome: &'a Outcome,
 ) -> Booked {
-    if let (Operation::PutPolicy(put), Outcome::Policy(PolicyOutcome::Put { changed: true, .. })) =
-        (operation, outcome)
+    if let (
+        Operation::Admin(AdminOperation::PutPolicy(put)),
+        Outcome::Admin(AdminOutcome::Policy(PolicyOutcome::Put { changed: true, .. })),
+    ) = (operation, outcome)
     {
         let ledger = ledgers
             .entry(put.target.as_str())
@@ -136,17 +139,26 @@ fn book<'a>(
         return Ok(());
     };
     match (operation, outcome) {
-        (Operation::Admit(ask), Outcome::Admit(outcome)) if !ask.dry_run => {
-            ledger.ask(at, ask, outcome)
-        }
-        (Operation::Release(release), Outcome::Release(outcome)) => {
-            ledger.release(at, release, *outcome)
-        }
-        (Operation::Cancel(name), Outcome::Cancel(outcome)) => ledger.cancel(at, name, *outcome),
-        (Operation::Extend(extend), Outcome::Extend(outcome)) => ledger.extend(extend, *outcome),
-        (Operation::Report(report), Outcome::Report(outcome)) => {
-            ledger.report(at, report, *outcome)
-        }
+        (
+            Operation::Worker(WorkerOperation::Admit(ask)),
+            Outcome::Worker(WorkerOutcome::Admit(outcome)),
+        ) if !ask.dry_run => ledger.ask(at, ask, outcome),
+        (
+            Operation::Worker(WorkerOperation::Release(release)),
+            Outcome::Worker(WorkerOutcome::Release(outcome)),
+        ) => ledger.release(at, release, *outcome),
+        (
+            Operation::Worker(WorkerOperation::Cancel(name)),
+            Outcome::Worker(WorkerOutcome::Cancel(outcome)),
+        ) => ledger.cancel(at, name, *outcome),
+        (
+            Operation::Worker(WorkerOperation::Extend(extend)),
+            Outcome::Worker(WorkerOutcome::Extend(outcome)),
+        ) => ledger.extend(extend, *outcome),
+        (
+            Operation::Worker(WorkerOperation::Report(report)),
+            Outcome::Worker(WorkerOutcome::Report(outcome)),
+        ) => ledger.report(at, report, *outcome),
         _ => Ok(()),
     }
 }

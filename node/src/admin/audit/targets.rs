@@ -1,7 +1,9 @@
 //! What the trail says of changes to targets.
 
 use super::Described;
-use weir_admission::{DeletePolicy, Operation, Principal, PutPolicy, TargetName, TargetView};
+use weir_admission::{
+    AdminOperation, DeletePolicy, Operation, Principal, PutPolicy, TargetName, TargetView,
+};
 use weir_policy::diff::{Change, Field, changes};
 use weir_policy::write_span;
 use weir_proto::convert::policy::write;
@@ -66,9 +68,9 @@ impl TargetChange {
 impl From<TargetChange> for Operation {
     fn from(change: TargetChange) -> Self {
         match change {
-            TargetChange::Put(put) => Self::PutPolicy(put),
-            TargetChange::Delete(delete) => Self::DeletePolicy(delete),
-            TargetChange::Resume(target) => Self::Resume(target),
+            TargetChange::Put(put) => Self::Admin(AdminOperation::PutPolicy(put)),
+            TargetChange::Delete(delete) => Self::Admin(AdminOperation::DeletePolicy(delete)),
+            TargetChange::Resume(target) => Self::Admin(AdminOperation::Resume(target)),
         }
     }
 }

@@ -17,7 +17,8 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use weir_admission::{
-    Operation, Outcome, PolicyOutcome, Principal, Rules, ShardId, Stamp, State, TargetName,
+    AdminOutcome, Operation, Outcome, PolicyOutcome, Principal, Rules, ShardId, Stamp, State,
+    TargetName,
 };
 use weir_proto::convert::page::Page;
 use weir_proto::convert::target::{answer_delete, answer_put, answer_resume};
@@ -122,7 +123,10 @@ impl Targets {
         // A job that applies the same file every minute must not push everything else out of the trail.
         if change.repeats(before.as_ref()) {
             let outcome = self.submit(&target, change.into(), deadline).await?;
-            if let Outcome::Policy(PolicyOutcome::Put { changed: true, .. }) = outcome {
+            if let Outcome::Admin(AdminOutcome::Policy(PolicyOutcome::Put {
+                changed: true, ..
+            })) = outcome
+            {
                 // Another leader came in between.
                 record(groups, intent).await;
             }
@@ -321,7 +325,7 @@ impl TargetsService for Targets {
             .map_err(WireError::from)?;
         let (target, shard) = (ask.target.clone(), self.shards.shard_of(&ask.target));
         // The dry run first advances the target to the current time, and rejects invalid requests.
-        let dry_run = Operation::Admit(Box::new(ask.clone()));
+        let dry_run = Operation::from(ask.clone());
         let outcome = self.submit(&target, dry_run, deadline).await?;
         convert::admit::answer(outcome, &target, shard)
             .map_err(|error| list_in_policy(&self.shards, &ask, error))

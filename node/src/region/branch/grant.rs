@@ -3,7 +3,7 @@
 //! They have the form of home's, so that every client can store and settle them. From the top, the index holds a mark
 //! that no log reaches, the low 24 bits of the node's id, and a serial number.
 
-use weir_admission::{GrantId, Operation};
+use weir_admission::{GrantId, Operation, WorkerOperation};
 use weir_proto::v1 as wire;
 use weir_proto::v1::session_answer::Answer;
 use weir_raft::NodeId;
@@ -27,9 +27,9 @@ pub(super) fn is_from(id: GrantId, node: NodeId) -> bool {
 
 /// The grant that an operation settles or extends, if a branch numbered it.
 pub(super) fn named_by(operation: &Operation) -> Option<GrantId> {
-    let id = if let Operation::Release(release) = operation {
+    let id = if let Operation::Worker(WorkerOperation::Release(release)) = operation {
         release.grant
-    } else if let Operation::Extend(extend) = operation {
+    } else if let Operation::Worker(WorkerOperation::Extend(extend)) = operation {
         extend.grant
     } else {
         return None;
@@ -39,7 +39,7 @@ pub(super) fn named_by(operation: &Operation) -> Option<GrantId> {
 
 /// The answer to such an operation if its branch is gone, or has forgotten the grant.
 pub(super) fn unknown(operation: &Operation) -> Answer {
-    if let Operation::Extend(_) = operation {
+    if let Operation::Worker(WorkerOperation::Extend(_)) = operation {
         Answer::Extend(wire::ExtendResponse {
             status: wire::ExtendStatus::Unknown.into(),
             expires_in_us: 0,

@@ -2,7 +2,7 @@
 
 use crate::request::Answered;
 use crate::request::error::internal;
-use weir_admission::{DimensionName, Operation, Stamp, TargetName};
+use weir_admission::{DimensionName, Operation, Stamp, SystemOperation, TargetName};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::peer::v1::CheckedOperation;
 use weir_proto::stored::{decode_batch, encode_batch};
@@ -46,13 +46,8 @@ impl Checked {
         match <[Operation; 1]>::try_from(operations) {
             Ok(
                 [
-                    operation @ (Operation::Admit(_)
-                    | Operation::Release(_)
-                    | Operation::Cancel(_)
-                    | Operation::Extend(_)
-                    | Operation::Report(_)
-                    | Operation::Unwake(_)
-                    | Operation::Renew(_)),
+                    operation @ (Operation::Worker(_)
+                    | Operation::System(SystemOperation::Renew(_))),
                 ],
             ) => Ok(Checked {
                 operation,

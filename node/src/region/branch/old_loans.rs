@@ -127,7 +127,7 @@ impl Branches {
             used: Vec::new(),
             alone: false,
         };
-        Some(Operation::Renew(Box::new(renew)).into())
+        Some(Operation::from(renew).into())
     }
 
     /// `None` unless home has answered each. The next list lacks a target that was deleted meanwhile.

@@ -9,7 +9,10 @@ use crate::request::batch::Decided;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use weir_admission::{AdmitOutcome, Operation, Outcome, RegionName, ShardId, State, pool_of};
+use weir_admission::{
+    AdmitOutcome, Operation, Outcome, RegionName, ShardId, State, WorkerOperation, WorkerOutcome,
+    pool_of,
+};
 use weir_raft::catalog::{Audit, Catalog, Chosen, GroupId, Home};
 use weir_raft::{Group, Groups, NodeId};
 
@@ -26,7 +29,7 @@ pub(crate) struct Demand(Arc<Mutex<BTreeMap<ShardId, Calls>>>);
 impl Demand {
     /// Counts grants, not asks: how often a waiting call asks depends on its distance.
     pub(crate) fn count(&self, shard: ShardId, region: Option<&RegionName>, decided: &Decided) {
-        let is_grant = |decided: &&_| matches!(decided, (Operation::Admit(ask), Outcome::Admit(AdmitOutcome::Admitted(_))) if !ask.dry_run);
+        let is_grant = |decided: &&_| matches!(decided, (Operation::Worker(WorkerOperation::Admit(ask)), Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(_)))) if !ask.dry_run);
         let grants = decided.iter().filter(is_grant).count() as u64;
         *self
             .lock()

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::Span;
-use weir_admission::Operation;
+use weir_admission::{Operation, SystemOperation, WorkerOperation};
 
 /// Operations of one caller that belong to one entry and share one answer.
 #[derive(Debug)]
@@ -124,18 +124,13 @@ impl Queued {
 /// True for operations that free capacity or report use: they have a reserved part of the queue.
 pub(crate) fn frees_capacity(operation: &Operation) -> bool {
     match operation {
-        Operation::Release(_)
-        | Operation::Cancel(_)
-        | Operation::Extend(_)
-        | Operation::Unwake(_)
-        | Operation::Renew(_)
-        | Operation::Report(_) => true,
-        Operation::Admit(_)
-        | Operation::PutPolicy(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Resume(_)
-        | Operation::Upgrade(_)
-        | Operation::Seed(_) => false,
+        Operation::Worker(WorkerOperation::Release(_) | WorkerOperation::Cancel(_))
+        | Operation::Worker(WorkerOperation::Extend(_) | WorkerOperation::Unwake(_))
+        | Operation::System(SystemOperation::Renew(_))
+        | Operation::Worker(WorkerOperation::Report(_)) => true,
+        Operation::Worker(WorkerOperation::Admit(_))
+        | Operation::Admin(_)
+        | Operation::System(SystemOperation::Upgrade(_) | SystemOperation::Seed(_)) => false,
     }
 }
 

@@ -1,6 +1,8 @@
 //! Estimates the size of an operation in a log entry, to bound entries and queues.
 
-use weir_admission::{Amounts, Operation, Policy};
+use weir_admission::{
+    AdminOperation, Amounts, Operation, Policy, SystemOperation, WorkerOperation,
+};
 
 /// Fixed fields and length prefixes of an operation.
 const FIXED_BYTES: usize = 64;
@@ -13,7 +15,7 @@ const POLICY_ITEM_BYTES: usize = 48;
 pub(super) fn stored_bytes(operation: &Operation) -> usize {
     FIXED_BYTES
         + match operation {
-            Operation::Admit(admit) => {
+            Operation::Worker(WorkerOperation::Admit(admit)) => {
                 admit.target.as_str().len()
                     + admit.tenant.as_str().len()
                     + admit.principal.as_str().len()
@@ -22,21 +24,21 @@ pub(super) fn stored_bytes(operation: &Operation) -> usize {
                     + amounts(&admit.cost)
                     + amounts(&admit.cost_max)
             }
-            Operation::Release(release) => {
+            Operation::Worker(WorkerOperation::Release(release)) => {
                 release.target.as_str().len()
                     + release.principal.as_str().len()
                     + amounts(&release.actual)
             }
-            Operation::Cancel(ask) | Operation::Unwake(ask) => {
+            Operation::Worker(WorkerOperation::Cancel(ask) | WorkerOperation::Unwake(ask)) => {
                 ask.target.as_str().len()
                     + ask.tenant.as_str().len()
                     + ask.principal.as_str().len()
                     + ask.admission_id.len()
             }
-            Operation::Extend(extend) => {
+            Operation::Worker(WorkerOperation::Extend(extend)) => {
                 extend.target.as_str().len() + extend.principal.as_str().len()
             }
-            Operation::Report(report) => {
+            Operation::Worker(WorkerOperation::Report(report)) => {
                 report.target.as_str().len()
                     + report.tenant.as_str().len()
                     + report.principal.as_str().len()
@@ -44,18 +46,20 @@ pub(super) fn stored_bytes(operation: &Operation) -> usize {
                     + report.admission_id.len()
                     + amounts(&report.actual)
             }
-            Operation::PutPolicy(put) => put.target.as_str().len() + policy(&put.policy),
-            Operation::DeletePolicy(delete) => delete.target.as_str().len(),
-            Operation::Seed(secret) => secret.len(),
-            Operation::Resume(target) => target.as_str().len(),
-            Operation::Renew(renew) => {
+            Operation::Admin(AdminOperation::PutPolicy(put)) => {
+                put.target.as_str().len() + policy(&put.policy)
+            }
+            Operation::Admin(AdminOperation::DeletePolicy(delete)) => delete.target.as_str().len(),
+            Operation::System(SystemOperation::Seed(secret)) => secret.len(),
+            Operation::Admin(AdminOperation::Resume(target)) => target.as_str().len(),
+            Operation::System(SystemOperation::Renew(renew)) => {
                 renew.target.as_str().len()
                     + renew.region.as_str().len()
                     + amounts(&renew.call)
                     + amounts(&renew.holds)
                     + renew.used.len() * AMOUNT_BYTES
             }
-            Operation::Upgrade(_) => 0,
+            Operation::System(SystemOperation::Upgrade(_)) => 0,
         }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use weir_admission::{
     Admit, Amounts, DimensionName, Extend, ExtendOutcome, GrantId, Principal, PriorityName, Stamp,
-    TargetName, TenantName,
+    TargetName, TenantName, WorkerOperation, WorkerOutcome,
 };
 
 /// What happens to an entry that is proposed.
@@ -43,10 +43,10 @@ impl Log {
 
 /// The number by which tests identify an operation.
 fn number_of(operation: &Operation) -> u64 {
-    if let Operation::Extend(extend) = operation {
+    if let Operation::Worker(WorkerOperation::Extend(extend)) = operation {
         return extend.grant.index;
     }
-    let Operation::Admit(admit) = operation else {
+    let Operation::Worker(WorkerOperation::Admit(admit)) = operation else {
         panic!("not a test operation: {operation:?}")
     };
     admit.attempt
@@ -87,9 +87,9 @@ impl Propose for Log {
                     let outcomes = numbers
                         .iter()
                         .map(|number| {
-                            Outcome::Extend(ExtendOutcome::Extended {
+                            Outcome::Worker(WorkerOutcome::Extend(ExtendOutcome::Extended {
                                 expires_in: *number,
-                            })
+                            }))
                         })
                         .collect();
                     Ok(Committed {
@@ -113,7 +113,7 @@ impl Propose for Log {
 }
 
 fn extend(number: u64) -> Operation {
-    Operation::Extend(Extend {
+    Operation::from(Extend {
         target: TargetName::new("demo/chat").unwrap(),
         principal: Principal::new("anonymous").unwrap(),
         grant: GrantId {
@@ -126,7 +126,7 @@ fn extend(number: u64) -> Operation {
 
 fn admit(number: u64) -> Operation {
     let requests = DimensionName::new("requests").unwrap();
-    Operation::Admit(Box::new(Admit {
+    Operation::from(Admit {
         target: TargetName::new("demo/chat").unwrap(),
         tenant: TenantName::new("t").unwrap(),
         principal: Principal::new("anonymous").unwrap(),
@@ -141,7 +141,7 @@ fn admit(number: u64) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
-    }))
+    })
 }
 
 fn numbers(answer: &Answer) -> Vec<u64> {
@@ -150,7 +150,9 @@ fn numbers(answer: &Answer) -> Vec<u64> {
         .unwrap()
         .iter()
         .map(|(operation, outcome)| {
-            let Outcome::Extend(ExtendOutcome::Extended { expires_in }) = outcome else {
+            let Outcome::Worker(WorkerOutcome::Extend(ExtendOutcome::Extended { expires_in })) =
+                outcome
+            else {
                 panic!("not a test outcome: {outcome:?}")
             };
             assert_eq!(number_of(operation), *expires_in);
@@ -402,12 +404,12 @@ async fn the_queue_is_bounded_in_bytes() {
             .tenant_weights
             .insert(TenantName::new(&format!("{number:0>100}")).unwrap(), 1);
     }
-    let put = Operation::PutPolicy(Box::new(weir_admission::PutPolicy {
+    let put = Operation::from(weir_admission::PutPolicy {
         principal: weir_admission::Principal::new("anonymous").unwrap(),
         target: TargetName::new("demo/chat").unwrap(),
         policy,
         expected_version: None,
-    }));
+    });
     let mut accepted = 0;
     let refused = loop {
         match batcher.submit(vec![put.clone()], None) {

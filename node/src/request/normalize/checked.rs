@@ -4,7 +4,9 @@ use super::names::Names;
 use super::{follow_policy, peek};
 use crate::request::shards::Shards;
 use std::collections::BTreeMap;
-use weir_admission::{Amounts, DimensionName, Operation, PriorityName, TargetName, TenantName};
+use weir_admission::{
+    Amounts, DimensionName, Operation, PriorityName, TargetName, TenantName, WorkerOperation,
+};
 use weir_proto::error::WireError;
 
 /// Like [`super::normalize`], except for the target, which any node can spell.
@@ -13,7 +15,7 @@ pub(crate) fn normalize_checked(
     operation: &mut Operation,
 ) -> Result<(), WireError> {
     match operation {
-        Operation::Admit(it) => {
+        Operation::Worker(WorkerOperation::Admit(it)) => {
             follow(
                 shards,
                 &it.target,
@@ -23,24 +25,22 @@ pub(crate) fn normalize_checked(
             )?;
             follow(shards, &it.target, None, None, Some(&mut it.cost_max))
         }
-        Operation::Report(it) => follow(
+        Operation::Worker(WorkerOperation::Report(it)) => follow(
             shards,
             &it.target,
             Some(&mut it.tenant),
             Some(&mut it.priority),
             Some(&mut it.actual),
         ),
-        Operation::Release(it) => follow(shards, &it.target, None, None, Some(&mut it.actual)),
-        Operation::Cancel(it) | Operation::Unwake(it) => {
+        Operation::Worker(WorkerOperation::Release(it)) => {
+            follow(shards, &it.target, None, None, Some(&mut it.actual))
+        }
+        Operation::Worker(WorkerOperation::Cancel(it) | WorkerOperation::Unwake(it)) => {
             follow(shards, &it.target, Some(&mut it.tenant), None, None)
         }
-        Operation::Extend(_)
-        | Operation::Renew(_)
-        | Operation::PutPolicy(_)
-        | Operation::DeletePolicy(_)
-        | Operation::Resume(_)
-        | Operation::Upgrade(_)
-        | Operation::Seed(_) => Ok(()),
+        Operation::Worker(WorkerOperation::Extend(_))
+        | Operation::System(_)
+        | Operation::Admin(_) => Ok(()),
     }
 }
 

@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use weir_admission::{
     Admit, AdmitOutcome, AskName, CancelOutcome, Operation, Outcome, Rejected, ShardId, TargetName,
-    TenantName,
+    TenantName, WorkerOperation, WorkerOutcome,
 };
 
 /// The queue of one target.
@@ -81,25 +81,24 @@ pub(crate) fn ask_name(admit: &Admit) -> AskName {
 fn ends_wait(waits: &AskName, ask: &AskName, outcome: &Outcome) -> bool {
     match outcome {
         // Repeating the same ask changes nothing.
-        Outcome::Admit(AdmitOutcome::Deferred(_)) => {
+        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(_))) => {
             (waits.attempt, waits.ask) != (ask.attempt, ask.ask)
         }
-        Outcome::Admit(AdmitOutcome::Admitted(_))
-        | Outcome::Admit(AdmitOutcome::Rejected(
+        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(_)))
+        | Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(
             Rejected::NeverFits { .. } | Rejected::Deadline { .. } | Rejected::QueueFull { .. },
-        ))
-        | Outcome::Cancel(CancelOutcome::PlaceDropped | CancelOutcome::GrantRefunded) => true,
-        Outcome::Admit(AdmitOutcome::Rejected(Rejected::IdConflict | Rejected::Stale))
-        | Outcome::Cancel(CancelOutcome::Nothing | CancelOutcome::Stale)
-        | Outcome::Release(_)
-        | Outcome::Extend(_)
-        | Outcome::Report(_)
-        | Outcome::Unwoken
-        | Outcome::Policy(_)
-        | Outcome::Resumed { .. }
-        | Outcome::Upgraded
-        | Outcome::Renew(_)
-        | Outcome::Seeded
+        )))
+        | Outcome::Worker(WorkerOutcome::Cancel(
+            CancelOutcome::PlaceDropped | CancelOutcome::GrantRefunded,
+        )) => true,
+        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(
+            Rejected::IdConflict | Rejected::Stale,
+        )))
+        | Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::Nothing | CancelOutcome::Stale))
+        | Outcome::Worker(WorkerOutcome::Release(_) | WorkerOutcome::Extend(_))
+        | Outcome::Worker(WorkerOutcome::Report(_) | WorkerOutcome::Unwoken)
+        | Outcome::Admin(_)
+        | Outcome::System(_)
         | Outcome::Refused(_) => false,
     }
 }
@@ -334,7 +333,7 @@ impl Wakes {
         while operations.len() < UNREACHABLE_BATCH_MAX
             && let Some((_, unwake)) = registry.unreachable.pop_front_if(|(of, _)| *of == shard)
         {
-            operations.push(Operation::Unwake(unwake));
+            operations.push(Operation::Worker(WorkerOperation::Unwake(unwake)));
         }
         Some((shard, operations))
     }
@@ -342,7 +341,7 @@ impl Wakes {
     fn retry_unreachable(&self, shard: ShardId, operations: Vec<Operation>) {
         let mut registry = self.registry();
         for operation in operations {
-            if let Operation::Unwake(unwake) = operation {
+            if let Operation::Worker(WorkerOperation::Unwake(unwake)) = operation {
                 registry.add_unreachable(shard, unwake);
             }
         }

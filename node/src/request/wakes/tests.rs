@@ -4,7 +4,7 @@ use super::*;
 use crate::limits::{WAKE_DELAY_MAX, WAKE_DELAY_MIN};
 use proptest::prelude::*;
 use weir_admission::limits::RETRY_IN_MAX;
-use weir_admission::{Admitted, Amounts, Deferred, Principal};
+use weir_admission::{Admitted, Amounts, Deferred, Principal, WorkerOperation, WorkerOutcome};
 
 /// A waker that records its calls.
 #[derive(Default)]
@@ -61,7 +61,7 @@ fn unreachable(wakes: &Wakes) -> Vec<u64> {
         batch
     });
     all.map(|operation| {
-        let Operation::Unwake(unwake) = operation else {
+        let Operation::Worker(WorkerOperation::Unwake(unwake)) = operation else {
             panic!("{operation:?}")
         };
         unwake.attempt
@@ -270,18 +270,18 @@ async fn waiters_beyond_the_limit_are_not_woken() {
 }
 
 fn admitted() -> Outcome {
-    Outcome::Admit(AdmitOutcome::Admitted(Admitted {
+    Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(Admitted {
         start_in: 0,
         reply_window: 0,
         grant: None,
         charged: Amounts::default(),
         policy_version: 1,
         confirm_after: 0,
-    }))
+    })))
 }
 
 fn deferred() -> Outcome {
-    Outcome::Admit(AdmitOutcome::Deferred(Deferred {
+    Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(Deferred {
         retry_in: 1,
         earliest_in: 1,
         place: 0,
@@ -289,17 +289,18 @@ fn deferred() -> Outcome {
         place_until: 1,
         ticket: Some(10),
         policy_version: 1,
-    }))
+    })))
 }
 
 /// Outcomes of asks and cancels for an admission that already waits, from the same or another attempt.
 #[tokio::test(start_paused = true)]
 async fn a_place_taken_over_by_another_attempt_is_not_woken() {
-    let rejected = |rejected| Outcome::Admit(AdmitOutcome::Rejected(rejected));
-    let dropped = Outcome::Cancel(CancelOutcome::PlaceDropped);
+    let rejected =
+        |rejected| Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(rejected)));
+    let dropped = Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::PlaceDropped));
     let late = rejected(Rejected::Deadline { earliest_in: 1 });
     let stale = rejected(Rejected::Stale);
-    let nothing = Outcome::Cancel(CancelOutcome::Nothing);
+    let nothing = Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::Nothing));
     let (again, other) = (ask_of(7, 1), ask_of(7, 2));
     for (by, outcome, waits) in [
         (&other, admitted(), false),

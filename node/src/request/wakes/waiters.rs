@@ -4,7 +4,7 @@ use super::{AdmissionKey, TicketRef, Waiter, Wakes};
 use crate::limits::{WAKE_DELAY_MAX, WAKE_DELAY_MIN, WAKES_MAX};
 use crate::request::shards::Shards;
 use tokio::time::Instant;
-use weir_admission::{AdmitOutcome, AskName, Outcome, ShardId};
+use weir_admission::{AdmitOutcome, AskName, Outcome, ShardId, WorkerOutcome};
 
 /// The waiters of one session. Dropping it reports them as unreachable.
 #[derive(Debug)]
@@ -58,7 +58,10 @@ impl Waiters {
     /// nor does any other caller whose wait it ended.
     pub fn end(&self, ask: &AskName, outcome: &Outcome) {
         self.wakes.decided(ask, outcome);
-        if !matches!(outcome, Outcome::Admit(AdmitOutcome::Deferred(_))) {
+        if !matches!(
+            outcome,
+            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(_)))
+        ) {
             self.done(ask.attempt);
         }
     }

@@ -297,10 +297,7 @@ mod tests {
             policy,
             expected_version: None,
         };
-        let batch = [
-            Operation::PutPolicy(put.into()),
-            Operation::Renew(renew.into()),
-        ];
+        let batch = [put.into(), Operation::from(renew)];
         let mut state = State::default();
         state.apply(1, Stamp::ZERO, &batch);
         for (seconds, expected) in [(1, [570, 30, 0]), (5, [570, 30, 1]), (130, [600, 0, 0])] {

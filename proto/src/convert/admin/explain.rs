@@ -6,7 +6,7 @@ use crate::error::WireError;
 use crate::v1;
 use weir_admission::{
     Admit, Explanation, Holds, KnownAdmission, LimitAhead, Outcome, PriorityAhead, ShardId,
-    TargetName,
+    TargetName, WorkerOutcome,
 };
 
 /// Reads the ask to explain, as a dry run. `new_id` makes an id if the request has none.
@@ -51,7 +51,7 @@ pub fn answer(
         limits: explanation.limits.iter().map(write_limit).collect(),
         priorities: explanation.priorities.iter().map(write_priority).collect(),
         answer: Some(admit::answer(
-            Outcome::Admit(explanation.outcome),
+            Outcome::Worker(WorkerOutcome::Admit(explanation.outcome)),
             target,
             shard,
         )?),

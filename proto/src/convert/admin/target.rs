@@ -6,8 +6,8 @@ use crate::convert::{RequestContext, Violations, amounts, outcome};
 use crate::error::{Reason, WireError};
 use crate::v1;
 use weir_admission::{
-    DeletePolicy, LimitUse, LoanView, Outcome, PolicyOutcome, PolicyVersion, PriorityUse,
-    PutPolicy, ShardId, TargetName, TargetView, Violation,
+    AdminOutcome, DeletePolicy, LimitUse, LoanView, Outcome, PolicyOutcome, PolicyVersion,
+    PriorityUse, PutPolicy, ShardId, TargetName, TargetView, Violation,
 };
 
 /// Reads a put.
@@ -137,7 +137,7 @@ pub fn answer_resume(
     outcome: Outcome,
     target: &TargetName,
 ) -> Result<v1::ResumeTargetResponse, WireError> {
-    let Outcome::Resumed { held_for } = outcome else {
+    let Outcome::Admin(AdminOutcome::Resumed { held_for }) = outcome else {
         return Err(outcome::error(outcome, target, ""));
     };
     Ok(v1::ResumeTargetResponse {
@@ -151,7 +151,7 @@ enum Changed {
 }
 
 fn policy_outcome(outcome: Outcome, target: &TargetName) -> Result<Changed, WireError> {
-    let Outcome::Policy(outcome) = outcome else {
+    let Outcome::Admin(AdminOutcome::Policy(outcome)) = outcome else {
         return Err(outcome::error(outcome, target, ""));
     };
     match outcome {

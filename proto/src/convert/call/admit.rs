@@ -9,7 +9,7 @@ use crate::v1;
 use v1::admit_response::Decision;
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, Deferred, LimitName, Outcome, PriorityName, Rejected, ShardId,
-    TargetName, TenantName,
+    TargetName, TenantName, WorkerOutcome,
 };
 
 /// Reads an ask.
@@ -131,7 +131,7 @@ pub fn answer(
     target: &TargetName,
     shard: ShardId,
 ) -> Result<v1::AdmitResponse, WireError> {
-    let Outcome::Admit(decided) = outcome else {
+    let Outcome::Worker(WorkerOutcome::Admit(decided)) = outcome else {
         return Err(outcome::error(outcome, target, "cost"));
     };
     let (decision, policy_version) = match decided {

@@ -4,7 +4,7 @@ use crate::convert::fields::Fields;
 use crate::convert::{RequestContext, Violations, outcome};
 use crate::error::WireError;
 use crate::v1;
-use weir_admission::{AskName, CancelOutcome, Outcome, TargetName};
+use weir_admission::{AskName, CancelOutcome, Outcome, TargetName, WorkerOutcome};
 
 /// Reads a cancel.
 ///
@@ -38,7 +38,7 @@ pub fn read(
 /// # Errors
 /// The refusal, if the rules refused the operation.
 pub fn answer(outcome: Outcome, target: &TargetName) -> Result<v1::CancelResponse, WireError> {
-    let Outcome::Cancel(cancelled) = outcome else {
+    let Outcome::Worker(WorkerOutcome::Cancel(cancelled)) = outcome else {
         return Err(outcome::error(outcome, target, ""));
     };
     let status = match cancelled {

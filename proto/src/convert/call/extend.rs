@@ -4,7 +4,7 @@ use crate::convert::fields::Fields;
 use crate::convert::{RequestContext, Violations, grant, outcome};
 use crate::error::WireError;
 use crate::v1;
-use weir_admission::{Extend, ExtendOutcome, Outcome, TargetName};
+use weir_admission::{Extend, ExtendOutcome, Outcome, TargetName, WorkerOutcome};
 
 /// Reads an extension.
 ///
@@ -34,7 +34,7 @@ pub fn read(
 /// # Errors
 /// The refusal, if the rules refused the operation.
 pub fn answer(outcome: Outcome, target: &TargetName) -> Result<v1::ExtendResponse, WireError> {
-    let Outcome::Extend(extended) = outcome else {
+    let Outcome::Worker(WorkerOutcome::Extend(extended)) = outcome else {
         return Err(outcome::error(outcome, target, ""));
     };
     let (status, expires_in_us) = match extended {

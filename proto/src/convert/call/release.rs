@@ -5,7 +5,9 @@ use crate::convert::{RequestContext, Violations, amounts, grant, outcome};
 use crate::error::WireError;
 use crate::name_cache::NameCache;
 use crate::v1;
-use weir_admission::{CallOutcome, DimensionName, Outcome, Release, ReleaseOutcome, TargetName};
+use weir_admission::{
+    CallOutcome, DimensionName, Outcome, Release, ReleaseOutcome, TargetName, WorkerOutcome,
+};
 
 /// Reads a release.
 ///
@@ -87,7 +89,7 @@ fn read_outcome(fields: &mut Fields<'_>, outcome: i32, retry_after_us: u64) -> O
 /// # Errors
 /// The refusal, if the rules refused the operation.
 pub fn answer(outcome: Outcome, target: &TargetName) -> Result<v1::ReleaseResponse, WireError> {
-    let Outcome::Release(settled) = outcome else {
+    let Outcome::Worker(WorkerOutcome::Release(settled)) = outcome else {
         return Err(outcome::error(outcome, target, "actual"));
     };
     let status = match settled {

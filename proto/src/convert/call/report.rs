@@ -5,7 +5,7 @@ use crate::convert::{RequestContext, Violations, amounts, outcome};
 use crate::error::WireError;
 use crate::limits::REPORT_CALLS_MAX;
 use crate::v1;
-use weir_admission::{Outcome, Refusal, Report, ReportOutcome, TargetName, pool_of};
+use weir_admission::{Outcome, Refusal, Report, ReportOutcome, TargetName, WorkerOutcome, pool_of};
 
 /// Reads a report: one operation per call, all of one pool, so that they go to one shard.
 ///
@@ -84,17 +84,12 @@ fn read_call(
 pub fn answer(outcome: Outcome, target: &TargetName) -> Result<v1::ReportStatus, WireError> {
     let outcome = match outcome {
         Outcome::Refused(refusal) => return Ok(write_refusal(&refusal)),
-        Outcome::Report(outcome) => outcome,
-        Outcome::Admit(_)
-        | Outcome::Release(_)
-        | Outcome::Cancel(_)
-        | Outcome::Extend(_)
-        | Outcome::Policy(_)
-        | Outcome::Unwoken
-        | Outcome::Resumed { .. }
-        | Outcome::Upgraded
-        | Outcome::Renew(_)
-        | Outcome::Seeded => return Err(outcome::error(outcome, target, "actual")),
+        Outcome::Worker(WorkerOutcome::Report(outcome)) => outcome,
+        Outcome::Worker(WorkerOutcome::Admit(_) | WorkerOutcome::Release(_))
+        | Outcome::Worker(WorkerOutcome::Cancel(_) | WorkerOutcome::Extend(_))
+        | Outcome::Admin(_)
+        | Outcome::Worker(WorkerOutcome::Unwoken)
+        | Outcome::System(_) => return Err(outcome::error(outcome, target, "actual")),
     };
     Ok(match outcome {
         ReportOutcome::Charged => v1::ReportStatus::Charged,

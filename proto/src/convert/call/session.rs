@@ -12,7 +12,7 @@ pub use crate::name_cache::NameCache;
 use crate::v1;
 use v1::session_answer::Answer;
 use weir_admission::limits::NAME_BYTES_MAX;
-use weir_admission::{Operation, Outcome, ShardId, TargetName, first_control};
+use weir_admission::{Operation, Outcome, ShardId, TargetName, WorkerOperation, first_control};
 
 /// The protocol version that this code implements.
 pub const PROTOCOL_VERSION: u32 = 1;
@@ -111,19 +111,18 @@ pub fn read_operation(
     match operation {
         Some(Wire::Admit(ask)) => {
             let ask = admit::read_among(Some(names), &ask, context);
-            ask.map(|it| Operation::Admit(Box::new(it)))
+            ask.map(Operation::from)
         }
         Some(Wire::Release(request)) => {
             let release = release::read_among(Some(names), request, context);
-            release.map(|it| Operation::Release(Box::new(it)))
+            release.map(Operation::from)
         }
-        Some(Wire::Cancel(request)) => {
-            cancel::read(request, context).map(|it| Operation::Cancel(Box::new(it)))
+        Some(Wire::Cancel(request)) => cancel::read(request, context)
+            .map(|it| Operation::Worker(WorkerOperation::Cancel(Box::new(it)))),
+        Some(Wire::Extend(request)) => {
+            extend::read(&request, context).map(|it| Operation::Worker(WorkerOperation::Extend(it)))
         }
-        Some(Wire::Extend(request)) => extend::read(&request, context).map(Operation::Extend),
-        Some(Wire::Report(call)) => {
-            report::read_one(call, context).map(|it| Operation::Report(Box::new(it)))
-        }
+        Some(Wire::Report(call)) => report::read_one(call, context).map(Operation::from),
         None => {
             let mut fields = Fields::new();
             fields.refuse("operation", "must be one that this node knows");

@@ -3,7 +3,7 @@ use crate::Clock;
 use crate::shard::proposals::Proposal;
 use bytes::Bytes;
 use std::sync::atomic::{AtomicU64, Ordering};
-use weir_admission::{DeletePolicy, TargetName};
+use weir_admission::{AdminOperation, DeletePolicy, SystemOperation, TargetName};
 use weir_proto::stored::encode_batch;
 
 fn replica(bytes: u64) -> Replica {
@@ -32,7 +32,7 @@ fn batch(stamp_us: u64) -> Bytes {
         target,
         expected_version: None,
     };
-    let operations = [Operation::DeletePolicy(delete)];
+    let operations = [Operation::Admin(AdminOperation::DeletePolicy(delete))];
     encode_batch(Stamp::from_micros(stamp_us), &operations).unwrap()
 }
 
@@ -64,7 +64,11 @@ fn an_undecodable_entry_is_an_error_and_changes_nothing() {
 fn a_proposer_applies_what_the_log_holds_whatever_it_proposed() {
     let (proposer, follower) = (replica(u64::MAX), replica(u64::MAX));
     let [own, foreign] = [1, 2].map(|seed| {
-        Proposal::new(Stamp::from_micros(5), vec![Operation::Seed([seed; 16])]).unwrap()
+        Proposal::new(
+            Stamp::from_micros(5),
+            vec![Operation::System(SystemOperation::Seed([seed; 16]))],
+        )
+        .unwrap()
     });
     let log = [
         (1, foreign.encoded().clone(), 0),

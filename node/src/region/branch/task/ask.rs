@@ -7,7 +7,10 @@ use crate::request::wakes::ask_name;
 use std::cmp::Ordering;
 use tokio::sync::OwnedSemaphorePermit;
 use weir_admission::branch::Route;
-use weir_admission::{Admit, AdmitOutcome, Admitted, Operation, Outcome, Refusal, Rejected, Stamp};
+use weir_admission::{
+    Admit, AdmitOutcome, Admitted, Operation, Outcome, Refusal, Rejected, Stamp, WorkerOperation,
+    WorkerOutcome,
+};
 use weir_proto::region::{ASK_STRIDE, spare_numbers};
 
 const STALE: AdmitOutcome = AdmitOutcome::Rejected(Rejected::Stale);
@@ -19,7 +22,7 @@ impl BranchTask {
             return None;
         }
         self.recognise(ask)
-            .or_else(|| self.route(ask).map(Outcome::Admit))
+            .or_else(|| self.route(ask).map(Outcome::from))
     }
 
     /// The answer that follows from an earlier start of the same admission here, as it would at home.
@@ -30,15 +33,17 @@ impl BranchTask {
             return Some(Outcome::Refused(Refusal::NotOwner));
         }
         if !is_same_call(&call.ask, ask) {
-            return Some(Outcome::Admit(AdmitOutcome::Rejected(Rejected::IdConflict)));
+            return Some(Outcome::Worker(WorkerOutcome::Admit(
+                AdmitOutcome::Rejected(Rejected::IdConflict),
+            )));
         }
         if call.ask.attempt == ask.attempt {
             match (ask.ask.cmp(&call.ask.ask), call.stage) {
                 (Ordering::Equal, Stage::Running) => {
-                    return Some(Outcome::Admit(repeat(call, now)));
+                    return Some(Outcome::Worker(WorkerOutcome::Admit(repeat(call, now))));
                 }
                 (Ordering::Less | Ordering::Equal, _) | (_, Stage::Released) => {
-                    return Some(Outcome::Admit(STALE));
+                    return Some(Outcome::Worker(WorkerOutcome::Admit(STALE)));
                 }
                 // The call was not sent. This ask undoes its grant, and keeps its place.
                 (Ordering::Greater, _) => self.take_back(id, Stage::Cancelled),
@@ -67,7 +72,9 @@ impl BranchTask {
             Route::Alone(AdmitOutcome::Admitted(admitted)) => {
                 // Home may have granted an earlier ask, or keep its place.
                 if ![1, ASK_STRIDE].contains(&ask.ask) {
-                    self.tell_home(Operation::Cancel(Box::new(ask_name(ask))));
+                    self.tell_home(Operation::Worker(WorkerOperation::Cancel(Box::new(
+                        ask_name(ask),
+                    ))));
                 }
                 let cover = admitted.grant.map_or(Cover::Nothing, Cover::Alone);
                 self.count(ask, Source::Alone);

@@ -17,7 +17,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, AskName, CallOutcome, Deferred, GrantId, Operation, Outcome,
-    Release, Stamp,
+    Release, Stamp, WorkerOperation, WorkerOutcome,
 };
 use weir_proto::convert::link::read_decision;
 use weir_proto::v1::ReleaseStatus;
@@ -50,7 +50,7 @@ impl Passed {
 
 impl BranchTask {
     pub(super) fn pass(&mut self, mut visit: WorkerRequest) {
-        if let Operation::Admit(ask) = &mut visit.request.operation {
+        if let Operation::Worker(WorkerOperation::Admit(ask)) = &mut visit.request.operation {
             // The worker has measured answers from the block, so a grant from home would always come too late.
             let needed = self.home.round_trip() * 3 / 2 + WINDOW_IN_REGION;
             let wanted = match ask.answer_within {
@@ -68,21 +68,25 @@ impl BranchTask {
 
     pub(super) fn pass_back(&mut self, visit: WorkerRequest, answered: Answered) {
         match (&visit.request.operation, &answered) {
-            (Operation::Admit(ask), Ok(Answer::Admit(response))) if !ask.dry_run => {
+            (Operation::Worker(WorkerOperation::Admit(ask)), Ok(Answer::Admit(response)))
+                if !ask.dry_run =>
+            {
                 if let Some(outcome) = read_decision(response) {
                     self.note_decision(ask, outcome, visit.waker.clone());
                 }
             }
-            (Operation::Admit(ask), Err(error)) if is_silence(error) => {
+            (Operation::Worker(WorkerOperation::Admit(ask)), Err(error)) if is_silence(error) => {
                 if let Some(deferred) = self.put_off(ask) {
-                    return self.decide(visit, Outcome::Admit(AdmitOutcome::Deferred(deferred)));
+                    return self.decide(
+                        visit,
+                        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))),
+                    );
                 }
             }
-            (Operation::Release(release), Ok(Answer::Release(response)))
-                if response.status() == ReleaseStatus::Applied =>
-            {
-                self.note_release(release)
-            }
+            (
+                Operation::Worker(WorkerOperation::Release(release)),
+                Ok(Answer::Release(response)),
+            ) if response.status() == ReleaseStatus::Applied => self.note_release(release),
             _ => {}
         }
         self.answer(visit, answered);
@@ -201,7 +205,9 @@ impl BranchTask {
 
     /// Tells home not to hold up the line for a caller that nobody wakes.
     fn unwake(&mut self, ask: AskName) {
-        self.home
-            .send(&Operation::Unwake(Box::new(ask)).into(), Purpose::Unheeded);
+        self.home.send(
+            &Operation::Worker(WorkerOperation::Unwake(Box::new(ask))).into(),
+            Purpose::Unheeded,
+        );
     }
 }

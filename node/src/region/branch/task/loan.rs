@@ -54,13 +54,11 @@ impl BranchTask {
         let now = self.now();
         if let Some(renew) = self.rules.renew(now) {
             self.home
-                .send(&Operation::Renew(Box::new(renew)).into(), Purpose::Renew);
+                .send(&Operation::from(renew).into(), Purpose::Renew);
         }
         for (id, report) in self.rules.reports(now) {
-            self.home.send(
-                &Operation::Report(Box::new(report)).into(),
-                Purpose::Report(id),
-            );
+            self.home
+                .send(&Operation::from(report).into(), Purpose::Report(id));
         }
     }
 

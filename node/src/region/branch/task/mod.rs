@@ -24,7 +24,7 @@ use self::calls::Calls;
 use self::forward::Passed;
 use self::loan::Loan;
 use self::report::Unreported;
-use self::upstream::{Event, Home, Purpose, Reply, Retry};
+use self::upstream::{Event, Home, Purpose, Reply, RetriedRequest};
 use super::message::Checked;
 use super::{Branches, Phase};
 use crate::limits::{BRANCH_TASK_LINGER, BRANCH_TASK_TICK, WAKE_SPREAD};
@@ -36,7 +36,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use weir_admission::branch::Branch;
 use weir_admission::{
-    BranchId, Micros, Operation, Outcome, RegionName, ShardId, Stamp, TargetName,
+    BranchId, Micros, Operation, Outcome, RegionName, ShardId, Stamp, TargetName, WorkerOperation,
 };
 use weir_proto::v1::session_answer::Answer;
 
@@ -128,19 +128,16 @@ impl BranchTask {
         let request = &visit.request;
         let outcome = match &request.operation {
             // Nobody could use its grant.
-            Operation::Admit(_) if visit.reply.is_closed() => return,
-            Operation::Admit(ask) => self.ask(ask),
-            Operation::Release(release) => self.release(release, request.throttled.as_ref()),
-            Operation::Cancel(ask) => self.cancel(ask),
-            Operation::Extend(extend) => self.extend(extend),
-            Operation::Report(_)
-            | Operation::Unwake(_)
-            | Operation::Renew(_)
-            | Operation::PutPolicy(_)
-            | Operation::DeletePolicy(_)
-            | Operation::Resume(_)
-            | Operation::Upgrade(_)
-            | Operation::Seed(_) => None,
+            Operation::Worker(WorkerOperation::Admit(_)) if visit.reply.is_closed() => return,
+            Operation::Worker(WorkerOperation::Admit(ask)) => self.ask(ask),
+            Operation::Worker(WorkerOperation::Release(release)) => {
+                self.release(release, request.throttled.as_ref())
+            }
+            Operation::Worker(WorkerOperation::Cancel(ask)) => self.cancel(ask),
+            Operation::Worker(WorkerOperation::Extend(extend)) => self.extend(extend),
+            Operation::Worker(WorkerOperation::Report(_) | WorkerOperation::Unwake(_))
+            | Operation::System(_)
+            | Operation::Admin(_) => None,
         };
         match outcome {
             Some(outcome) => self.decide(visit, outcome),
@@ -185,7 +182,7 @@ impl BranchTask {
 
     /// Tells home something that no worker waits for, however many tries it takes.
     fn tell_home(&mut self, request: impl Into<Checked>) {
-        self.home.run(Retry::new(request.into()));
+        self.home.run(RetriedRequest::new(request.into()));
     }
 
     fn attend_to_due(&mut self) {

@@ -73,7 +73,7 @@ impl BranchTask {
         if let Some(number) = owed.numbers.as_mut().and_then(Iterator::next) {
             owed.ask.ask = number;
             owed.is_asking = true;
-            let ask = Operation::Admit(Box::new(owed.ask.clone()));
+            let ask = Operation::from(owed.ask.clone());
             self.home.send(&ask.into(), Purpose::Repay(id));
         }
     }

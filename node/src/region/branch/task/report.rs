@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::limits::{CALLER_DURATION_MAX, REPORTS_AT_ONCE_MAX};
 use weir_admission::{
     Admit, Admitted, Amounts, CallOutcome, GrantId, Operation, Policy, ProviderCounts, Release,
-    Report,
+    Report, WorkerOperation,
 };
 
 /// The reports that home has not answered, by the ids of their calls. Those are forgotten sooner than a cut may end.
@@ -123,7 +123,7 @@ impl BranchTask {
             None => Some(call.admitted.charged.clone()),
         };
         let Some(units) = units.filter(|_| self.unreported.calls.len() < BRANCH_CALLS_MAX) else {
-            let cancel = Operation::Cancel(Box::new(ask_name(&owed.ask)));
+            let cancel = Operation::Worker(WorkerOperation::Cancel(Box::new(ask_name(&owed.ask))));
             self.tell_home(cancel);
             return false;
         };
@@ -175,7 +175,7 @@ impl BranchTask {
                 actual: call.units.clone(),
                 age: age.min(CALLER_DURATION_MAX),
             };
-            let report = Operation::Report(Box::new(report));
+            let report = Operation::from(report);
             self.home.send(&report.into(), Purpose::HandIn(*id));
         }
     }

@@ -12,6 +12,7 @@ use weir_admission::limits::UNRELEASED_MEMORY_MIN;
 use weir_admission::{
     Admitted, Amounts, AskName, CallOutcome, CancelOutcome, DimensionName, Extend, ExtendOutcome,
     GrantId, Operation, Outcome, Principal, Refusal, Release, ReleaseOutcome, Stamp,
+    WorkerOperation, WorkerOutcome,
 };
 
 const NOT_OWNER: Option<Outcome> = Some(Outcome::Refused(Refusal::NotOwner));
@@ -46,13 +47,17 @@ impl BranchTask {
         let id = release.grant;
         let Some(call) = self.calls.get(id) else {
             let is_own = grant::is_from(id, self.branches.node());
-            return is_own.then_some(Outcome::Release(ReleaseOutcome::Unknown));
+            return is_own.then_some(Outcome::Worker(WorkerOutcome::Release(
+                ReleaseOutcome::Unknown,
+            )));
         };
         if !call.belongs_to(&release.principal) {
             return NOT_OWNER;
         }
         if call.stage != Stage::Running {
-            return Some(Outcome::Release(ReleaseOutcome::Already));
+            return Some(Outcome::Worker(WorkerOutcome::Release(
+                ReleaseOutcome::Already,
+            )));
         }
         call.stage = Stage::Released;
         if let CallOutcome::Throttled { .. } = release.outcome {
@@ -60,7 +65,9 @@ impl BranchTask {
         }
         self.deliver_release(release.clone(), throttled.cloned());
         self.calls.keep(id, Duration::ZERO);
-        Some(Outcome::Release(ReleaseOutcome::Applied))
+        Some(Outcome::Worker(WorkerOutcome::Release(
+            ReleaseOutcome::Applied,
+        )))
     }
 
     /// Takes a release to whatever covers its call now.
@@ -73,7 +80,8 @@ impl BranchTask {
             .correct(&release, &call.admitted, self.rules.policy());
         match call.cover {
             Cover::Block(ref owed) if release.outcome == CallOutcome::NotSent => {
-                let cancel = Operation::Cancel(Box::new(ask_name(&owed.ask)));
+                let cancel =
+                    Operation::Worker(WorkerOperation::Cancel(Box::new(ask_name(&owed.ask))));
                 self.take_back(id, Stage::Released);
                 self.tell_home(cancel);
             }
@@ -85,14 +93,14 @@ impl BranchTask {
             }
             Cover::Home(grant) => {
                 complete(&mut self.rules, call.started, &call.admitted, &release);
-                let operation = Operation::Release(Box::new(Release { grant, ..release }));
+                let operation = Operation::from(Release { grant, ..release });
                 self.tell_home(Checked {
                     operation,
                     throttled,
                 });
             }
             Cover::Alone(grant) => {
-                let operation = Operation::Release(Box::new(Release { grant, ..release }));
+                let operation = Operation::from(Release { grant, ..release });
                 self.rules.settle_alone(now, &operation);
             }
             Cover::Nothing => {}
@@ -100,7 +108,7 @@ impl BranchTask {
     }
 
     pub(super) fn cancel(&mut self, ask: &AskName) -> Option<Outcome> {
-        let operation = Operation::Cancel(Box::new(ask.clone()));
+        let operation = Operation::Worker(WorkerOperation::Cancel(Box::new(ask.clone())));
         let call = self.calls.of_admission(&ask.tenant, &ask.admission_id);
         let outcome = match call.filter(|(_, call)| call.ask.attempt == ask.attempt) {
             None => {
@@ -110,16 +118,18 @@ impl BranchTask {
             }
             Some((_, call)) if !call.belongs_to(&ask.principal) => return NOT_OWNER,
             Some((_, call)) if ask.ask < call.ask.ask => {
-                return Some(Outcome::Cancel(CancelOutcome::Stale));
+                return Some(Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::Stale)));
             }
             Some((_, call)) if call.stage != Stage::Running => {
-                return Some(Outcome::Cancel(CancelOutcome::Nothing));
+                return Some(Outcome::Worker(WorkerOutcome::Cancel(
+                    CancelOutcome::Nothing,
+                )));
             }
             Some((id, call)) => {
                 call.ask.ask = ask.ask;
                 self.take_back(id, Stage::Cancelled);
                 self.rules.settle_alone(self.now(), &operation);
-                Outcome::Cancel(CancelOutcome::GrantRefunded)
+                Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::GrantRefunded))
             }
         };
         self.tell_home(operation);
@@ -142,16 +152,18 @@ impl BranchTask {
         let id = extend.grant;
         let Some(call) = self.calls.get(id) else {
             let is_own = grant::is_from(id, self.branches.node());
-            return is_own.then_some(Outcome::Extend(ExtendOutcome::Unknown));
+            return is_own.then_some(Outcome::Worker(WorkerOutcome::Extend(
+                ExtendOutcome::Unknown,
+            )));
         };
         if !call.belongs_to(&extend.principal) {
             return NOT_OWNER;
         }
         if call.stage != Stage::Running {
-            return Some(Outcome::Extend(ExtendOutcome::Ended));
+            return Some(Outcome::Worker(WorkerOutcome::Extend(ExtendOutcome::Ended)));
         }
         let of = |grant| {
-            Operation::Extend(Extend {
+            Operation::from(Extend {
                 grant,
                 ..extend.clone()
             })
@@ -165,7 +177,9 @@ impl BranchTask {
         let lifetime = self.grant_lifetime();
         self.calls.keep(id, lifetime);
         let expires_in = micros(lifetime);
-        Some(Outcome::Extend(ExtendOutcome::Extended { expires_in }))
+        Some(Outcome::Worker(WorkerOutcome::Extend(
+            ExtendOutcome::Extended { expires_in },
+        )))
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) enum Purpose {
     WorkerRequest(WorkerRequest),
     /// To get the grant for this call on the block.
     Repay(GrantId),
-    Retry(Retry),
+    Retry(RetriedRequest),
     Position,
     Renew,
     /// To report this start of the rules.
@@ -46,15 +46,15 @@ pub(super) enum Purpose {
 }
 
 /// A request that is sent until home has it.
-pub(super) struct Retry {
+pub(super) struct RetriedRequest {
     request: Checked,
     since: Instant,
 }
 
-impl Retry {
-    pub(super) fn new(request: Checked) -> Retry {
+impl RetriedRequest {
+    pub(super) fn new(request: Checked) -> RetriedRequest {
         let since = Instant::now();
-        Retry { request, since }
+        RetriedRequest { request, since }
     }
 }
 
@@ -111,7 +111,7 @@ pub(super) struct Home {
     /// When the visits among them have to be answered.
     deadlines: BTreeSet<(Instant, u64)>,
     events: VecDeque<Event>,
-    postponed: VecDeque<Retry>,
+    postponed: VecDeque<RetriedRequest>,
     /// The longest of the recent ones.
     round_trip: Duration,
     /// When the first request since home's last answer was made.
@@ -175,7 +175,7 @@ impl Home {
         self.start(Ok(Request::PositionOf(shard.0)), Purpose::Position);
     }
 
-    pub(super) fn run(&mut self, retry: Retry) {
+    pub(super) fn run(&mut self, retry: RetriedRequest) {
         self.start(
             retry.request.write().map(Request::Operation),
             Purpose::Retry(retry),
@@ -183,7 +183,7 @@ impl Home {
     }
 
     /// Keeps an errand for the next tick at which home answers. Without room, its call keeps its charge.
-    pub(super) fn postpone(&mut self, retry: Retry) {
+    pub(super) fn postpone(&mut self, retry: RetriedRequest) {
         if self.postponed.len() < BRANCH_RETRIES_MAX {
             self.postponed.push_back(retry);
         }
@@ -328,7 +328,7 @@ impl Home {
         {
             self.unlink();
         }
-        let is_old = |retry: &mut Retry| retry.since.elapsed() >= BRANCH_RETRY_AGE_MAX;
+        let is_old = |retry: &mut RetriedRequest| retry.since.elapsed() >= BRANCH_RETRY_AGE_MAX;
         while self.postponed.pop_front_if(is_old).is_some() {}
         // Half of the link stays free for workers.
         while !self.is_cut_off

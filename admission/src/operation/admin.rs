@@ -1,0 +1,94 @@
+//! What operators do to a target, and what they are told.
+
+use crate::{Micros, Policy, Principal, Rules, TargetName};
+
+/// An operator's change to a target.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AdminOperation {
+    /// Create or replace a target's policy.
+    PutPolicy(Box<PutPolicy>),
+    /// Remove a target's policy.
+    DeletePolicy(DeletePolicy),
+    /// End a target's hold after a Retry-After. Needs [`Rules::V2`].
+    Resume(TargetName),
+}
+
+impl AdminOperation {
+    /// The target that is changed.
+    pub fn target(&self) -> &TargetName {
+        match self {
+            AdminOperation::PutPolicy(put) => &put.target,
+            AdminOperation::DeletePolicy(delete) => &delete.target,
+            AdminOperation::Resume(target) => target,
+        }
+    }
+
+    /// The oldest rules that know the operation and everything in it.
+    pub fn rules_needed(&self) -> Rules {
+        match self {
+            AdminOperation::PutPolicy(put) => put.policy.rules_needed(),
+            AdminOperation::DeletePolicy(_) => Rules::V1,
+            AdminOperation::Resume(_) => Rules::V2,
+        }
+    }
+}
+
+/// The answer to an [`AdminOperation`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AdminOutcome {
+    /// To [`AdminOperation::PutPolicy`] and [`AdminOperation::DeletePolicy`].
+    Policy(PolicyOutcome),
+    /// To [`AdminOperation::Resume`].
+    Resumed {
+        /// What was left of the hold; 0 if the target was not held.
+        held_for: Micros,
+    },
+}
+
+/// Creates or replaces a policy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PutPolicy {
+    /// The target.
+    pub target: TargetName,
+    /// The author; kept with the policy.
+    pub principal: Principal,
+    /// The policy.
+    pub policy: Policy,
+    /// Compare-and-set: `None` replaces any version, 0 only creates, n replaces only version n.
+    pub expected_version: Option<u64>,
+}
+
+/// Removes a policy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeletePolicy {
+    /// The target.
+    pub target: TargetName,
+    /// Compare-and-set as in [`PutPolicy`].
+    pub expected_version: Option<u64>,
+}
+
+/// The answer to a put or a delete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PolicyOutcome {
+    /// The policy is in force.
+    Put {
+        /// Its version, from 1. Not reused while the target's use is remembered.
+        version: u64,
+        /// False if an equal policy was already in force.
+        changed: bool,
+    },
+    /// The policy was removed.
+    Deleted,
+    /// Another version is in force.
+    Conflict {
+        /// The version in force, 0 if none.
+        version: u64,
+    },
+    /// The shard has [`crate::limits::TARGETS_MAX`] targets.
+    Full,
+    /// The policy is invalid. The edge reports all violations.
+    Invalid {
+        /// The first violation, as `field: rule`.
+        violation: String,
+    },
+}

@@ -1,0 +1,43 @@
+//! What nodes send on behalf of the cluster, and what they are told.
+
+use crate::{Renew, RenewOutcome, Rules, TargetName};
+
+/// An operation that no user asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SystemOperation {
+    /// Set the secret for the digests of ids. Only the first one has an effect.
+    Seed([u8; 16]),
+    /// Decide all later operations by these rules. No effect if they or newer ones are in force.
+    Upgrade(Rules),
+    /// Extend a branch's loan. Needs [`Rules::V3`].
+    Renew(Box<Renew>),
+}
+
+impl SystemOperation {
+    /// The target of the operation; `None` if it concerns the whole shard.
+    pub fn target(&self) -> Option<&TargetName> {
+        match self {
+            SystemOperation::Renew(renew) => Some(&renew.target),
+            SystemOperation::Seed(_) | SystemOperation::Upgrade(_) => None,
+        }
+    }
+
+    /// The oldest rules that know the operation.
+    pub fn rules_needed(&self) -> Rules {
+        match self {
+            SystemOperation::Seed(_) | SystemOperation::Upgrade(_) => Rules::V1,
+            SystemOperation::Renew(_) => Rules::V3,
+        }
+    }
+}
+
+/// The answer to a [`SystemOperation`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SystemOutcome {
+    /// To [`SystemOperation::Seed`].
+    Seeded,
+    /// To [`SystemOperation::Upgrade`], whether or not it had an effect.
+    Upgraded,
+    /// To [`SystemOperation::Renew`].
+    Renew(RenewOutcome),
+}

@@ -1,0 +1,313 @@
+//! What workers send about their calls, and what they are told.
+
+use crate::{Amounts, LimitName, Micros, Principal, PriorityName, TargetName, TenantName};
+
+/// An operation about one call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WorkerOperation {
+    /// Ask whether an attempt may start.
+    Admit(Box<Admit>),
+    /// End a grant and report the actual use.
+    Release(Box<Release>),
+    /// Give up the place or the unused grant of an attempt. Names the highest ask sent.
+    Cancel(Box<AskName>),
+    /// Keep a grant alive.
+    Extend(Extend),
+    /// Withdraw the [`wake`](Admit::wake) of a deferred ask: its caller is now due back by timer.
+    ///
+    /// Sent by the node that answered the ask when its session ends. Callers waiting for a wake get more
+    /// time, and one that died with its session must not block the line that long. No effect once a newer ask
+    /// was seen.
+    Unwake(Box<AskName>),
+    /// Charge a call that a client sent ungated, without a decision.
+    Report(Box<Report>),
+}
+
+impl WorkerOperation {
+    /// The target of the call.
+    pub fn target(&self) -> &TargetName {
+        match self {
+            WorkerOperation::Admit(ask) => &ask.target,
+            WorkerOperation::Release(release) => &release.target,
+            WorkerOperation::Cancel(ask) | WorkerOperation::Unwake(ask) => &ask.target,
+            WorkerOperation::Extend(extend) => &extend.target,
+            WorkerOperation::Report(report) => &report.target,
+        }
+    }
+}
+
+/// The answer to a [`WorkerOperation`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WorkerOutcome {
+    /// To [`WorkerOperation::Admit`].
+    Admit(AdmitOutcome),
+    /// To [`WorkerOperation::Release`].
+    Release(ReleaseOutcome),
+    /// To [`WorkerOperation::Cancel`].
+    Cancel(CancelOutcome),
+    /// To [`WorkerOperation::Extend`].
+    Extend(ExtendOutcome),
+    /// To [`WorkerOperation::Report`].
+    Report(ReportOutcome),
+    /// To [`WorkerOperation::Unwake`], whether or not it had an effect.
+    Unwoken,
+}
+
+/// Identifies a grant permanently, by the position of its ask in the shard's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct GrantId {
+    /// Index of the log entry.
+    pub index: u64,
+    /// Offset of the operation in the entry.
+    pub offset: u32,
+}
+
+/// Asks whether an attempt may start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Admit {
+    /// The target to call.
+    pub target: TargetName,
+    /// The tenant that is charged.
+    pub tenant: TenantName,
+    /// The caller.
+    pub principal: Principal,
+    /// A priority of the policy.
+    pub priority: PriorityName,
+    /// The caller's id for this logical call, 1-128 bytes. An idempotency key.
+    pub admission_id: Box<[u8]>,
+    /// The attempt: one intention to send.
+    pub attempt: u64,
+    /// Number of this ask within its attempt, from 1.
+    pub ask: u32,
+    /// Cost, or its lower bound in dimensions that `cost_max` has too.
+    pub cost: Amounts,
+    /// Upper bounds of the cost.
+    pub cost_max: Amounts,
+    /// Digest of the labels, 0 without any. Asks of one admission must agree on it.
+    pub labels_digest: u64,
+    /// Reject the ask if it cannot start within this time from now. `None`: no deadline.
+    pub deadline: Option<Micros>,
+    /// Answer without changing anything.
+    pub dry_run: bool,
+    /// The caller is woken when its turn is near ([`crate::State::near`]), so it may return later than by
+    /// timer.
+    pub wake: bool,
+    /// The reply window that the caller wants; it gets at most [`crate::TargetView::reply_window_max`]. 0: it names
+    /// none. Ignored by [`Rules::V1`].
+    pub answer_within: Micros,
+}
+
+/// The answer to an ask.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AdmitOutcome {
+    /// The call may start, after `start_in`.
+    Admitted(Admitted),
+    /// Ask again later.
+    Deferred(Deferred),
+    /// The call cannot be admitted like this.
+    Rejected(Rejected),
+}
+
+/// Permission to send once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Admitted {
+    /// The grant's id. `None` in a dry run.
+    pub grant: Option<GrantId>,
+    /// Wait this long after receiving the answer, then send.
+    pub start_in: Micros,
+    /// If the answer took longer than this, measured from sending the ask, do not send: ask again.
+    pub reply_window: Micros,
+    /// If the call still runs this long after its start, send one [`Extend`] with `sent_late`. 0: no need.
+    pub confirm_after: Micros,
+    /// The charge.
+    pub charged: Amounts,
+    /// Version of the policy used.
+    pub policy_version: u64,
+}
+
+/// A place in line and when to return.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Deferred {
+    /// Ask again after this.
+    pub retry_in: Micros,
+    /// First possible start if no other ask arrives, rounded up.
+    pub earliest_in: Micros,
+    /// Number of tickets ahead.
+    pub place: u64,
+    /// The limit that delays the call; `None` if another rule does, such as the hold after a Retry-After.
+    pub limit: Option<LimitName>,
+    /// How long the place is kept.
+    pub place_until: Micros,
+    /// Number of the ticket, unique within its target while the admission waits; see [`crate::State::near`].
+    /// `None` in a dry run.
+    pub ticket: Option<u64>,
+    /// Version of the policy used.
+    pub policy_version: u64,
+}
+
+/// Why an ask is rejected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rejected {
+    /// The cost exceeds what this limit can ever admit.
+    NeverFits {
+        /// The limit.
+        limit: LimitName,
+        /// The largest cost that it can admit, in units.
+        cap: u64,
+        /// The call's cost in units.
+        cost: u64,
+        /// Version of the policy used.
+        policy_version: u64,
+    },
+    /// Too many tickets wait at this target, or of this tenant.
+    QueueFull {
+        /// True if the tenant's own bound was reached.
+        tenant: bool,
+    },
+    /// The earliest start is after the deadline. The place in line is lost.
+    Deadline {
+        /// First possible start.
+        earliest_in: Micros,
+    },
+    /// The id was used for a different call: its priority, costs or labels differ.
+    IdConflict,
+    /// A newer ask or attempt was seen, or the earlier answer can no longer be used.
+    Stale,
+}
+
+/// Ends a grant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Release {
+    /// The grant's target.
+    pub target: TargetName,
+    /// The caller.
+    pub principal: Principal,
+    /// The grant.
+    pub grant: GrantId,
+    /// Units used. Missing dimensions keep their estimate; dimensions that no limit counts are ignored.
+    pub actual: Amounts,
+    /// How the call ended.
+    pub outcome: CallOutcome,
+    /// How long after its start the call was sent, at most. It then counts for that time instead of its whole reply
+    /// window. `None`: unknown. Ignored by [`Rules::V1`].
+    pub sent_late: Option<Micros>,
+}
+
+/// How a call ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallOutcome {
+    /// The provider served it.
+    Ok,
+    /// The provider answered 429.
+    Throttled {
+        /// Its Retry-After.
+        retry_after: Micros,
+    },
+    /// It was sent and failed in another way.
+    Failed,
+    /// It was certainly not sent; the charge is refunded.
+    NotSent,
+}
+
+/// The answer to a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReleaseOutcome {
+    /// The grant was settled now.
+    Applied,
+    /// The grant had been settled before.
+    Already,
+    /// The grant had expired; its charge stays.
+    Expired,
+    /// The grant is unknown or forgotten.
+    Unknown,
+}
+
+/// Identifies one ask.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AskName {
+    /// The admission's target.
+    pub target: TargetName,
+    /// The admission's tenant.
+    pub tenant: TenantName,
+    /// The caller.
+    pub principal: Principal,
+    /// The admission's id.
+    pub admission_id: Box<[u8]>,
+    /// The attempt.
+    pub attempt: u64,
+    /// Number of the ask within the attempt.
+    pub ask: u32,
+}
+
+/// The answer to a cancel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CancelOutcome {
+    /// The place in line was given up.
+    PlaceDropped,
+    /// The grant was given up and its charge refunded.
+    GrantRefunded,
+    /// There was nothing to cancel. The attempt's asks up to this number are now stale; all of its asks, if
+    /// another attempt of the admission is known.
+    Nothing,
+    /// A newer ask or attempt was seen.
+    Stale,
+}
+
+/// Keeps a grant alive.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Extend {
+    /// The grant's target.
+    pub target: TargetName,
+    /// The caller.
+    pub principal: Principal,
+    /// The grant.
+    pub grant: GrantId,
+    /// As [`Release::sent_late`].
+    pub sent_late: Option<Micros>,
+}
+
+/// The answer to an extend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExtendOutcome {
+    /// The grant was extended.
+    Extended {
+        /// Time until it expires, from now.
+        expires_in: Micros,
+    },
+    /// The grant was released or expired before.
+    Ended,
+    /// The grant is unknown or forgotten.
+    Unknown,
+}
+
+/// Charges one call that a client sent ungated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The target that was called.
+    pub target: TargetName,
+    /// The tenant that is charged.
+    pub tenant: TenantName,
+    /// The caller.
+    pub principal: Principal,
+    /// A priority of the policy.
+    pub priority: PriorityName,
+    /// The admission's id.
+    pub admission_id: Box<[u8]>,
+    /// The attempt that was sent.
+    pub attempt: u64,
+    /// Units used. Dimensions without a limit are ignored.
+    pub actual: Amounts,
+    /// How long ago it was sent.
+    pub age: Micros,
+}
+
+/// The answer to a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReportOutcome {
+    /// The call was charged now.
+    Charged,
+    /// The attempt had a grant after all; that was settled instead.
+    Settled,
+    /// The call had been reported or settled before.
+    Already,
+}

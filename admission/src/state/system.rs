@@ -1,0 +1,44 @@
+//! Applies the operations that nodes send on behalf of the cluster.
+
+use super::State;
+use crate::types::time::Time;
+use crate::{Refusal, Renew, RenewOutcome, Rules, SystemOperation, SystemOutcome};
+
+impl State {
+    pub(super) fn apply_system(
+        &mut self,
+        operation: &SystemOperation,
+    ) -> Result<SystemOutcome, Refusal> {
+        if operation.rules_needed() > self.rules {
+            return Err(Refusal::RulesTooOld);
+        }
+        match operation {
+            SystemOperation::Seed(secret) => {
+                self.secret.get_or_insert(u128::from_le_bytes(*secret));
+                Ok(SystemOutcome::Seeded)
+            }
+            SystemOperation::Upgrade(rules) => {
+                self.upgrade(*rules);
+                Ok(SystemOutcome::Upgraded)
+            }
+            SystemOperation::Renew(renew) => self.renew(renew).map(SystemOutcome::Renew),
+        }
+    }
+
+    /// Takes time in proportion to the number of tenants, once.
+    fn upgrade(&mut self, rules: Rules) {
+        if rules > self.rules {
+            self.rules = rules;
+            self.targets.change_each(|target| target.upgrade(rules));
+        }
+    }
+
+    fn renew(&mut self, renew: &Renew) -> Result<RenewOutcome, Refusal> {
+        self.sweep(&renew.target);
+        if let Some((field, rule)) = renew.violation() {
+            return Err(Refusal::Malformed { field, rule });
+        }
+        let now = Time::from(self.now);
+        Ok(self.with_policy(&renew.target)?.renew(now, renew))
+    }
+}
