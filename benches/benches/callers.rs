@@ -1,6 +1,6 @@
 //! What callers get who sleep, answer late or die: `cargo bench -p weir-benches --bench callers`.
 //!
-//! Prints the tables of `RESULTS.md`, with means over four seeds. Time is simulated, so they are the same on every
+//! Prints the tables of `docs/performance.md`, with means over four seeds. Time is simulated, so they are the same on every
 //! machine.
 
 use weir_admission::Rules;

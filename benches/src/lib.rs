@@ -1,3 +1,3 @@
-//! Measures the rules and whole clusters; the results are in `RESULTS.md`.
+//! Measures the rules and whole clusters; the results are in `docs/performance.md`.
 
 pub mod fleet;

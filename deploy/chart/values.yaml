@@ -1,4 +1,4 @@
-# The manual is deploy/kubernetes.md.
+# The manual is docs/operate/kubernetes.md.
 
 # Built from deploy/Dockerfile. No image is published, so name your own registry.
 image:

@@ -14,4 +14,4 @@ tests:
           - exp_labels: {severity: warning, job: weir}
             exp_annotations:
               summary: "Clients whose certificates are overdue for renewal: 2"
-              runbook: deploy/runbook.md#a-workers-certificate-expires
+              runbook: docs/operate/runbook.md#a-workers-certificate-expires

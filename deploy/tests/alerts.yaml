@@ -15,7 +15,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, instance: a}
             exp_annotations:
               summary: "a does not answer"
-              runbook: deploy/runbook.md#a-node-is-lost
+              runbook: docs/operate/runbook.md#a-node-is-lost
 
   - name: WeirMemberMissing, though never scraped, but not a restart, or a node that is known to be down
     interval: 30s
@@ -34,7 +34,7 @@ tests:
           - exp_labels: {severity: warning, job: weir}
             exp_annotations:
               summary: "Members that do not answer the others: 1"
-              runbook: deploy/runbook.md#a-member-does-not-come-up
+              runbook: docs/operate/runbook.md#a-member-does-not-come-up
 
   - name: WeirNodeStillStarting, but not one that replays its log for five minutes
     interval: 30s
@@ -48,7 +48,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, instance: a}
             exp_annotations:
               summary: a has not finished starting
-              runbook: deploy/runbook.md#a-node-does-not-finish-starting
+              runbook: docs/operate/runbook.md#a-node-does-not-finish-starting
 
   - name: WeirMemberNotJoined, but not one that takes ten minutes
     interval: 30s
@@ -63,7 +63,7 @@ tests:
           - exp_labels: {severity: warning, job: weir}
             exp_annotations:
               summary: "Members that were invited and have not joined: 1"
-              runbook: deploy/runbook.md#a-member-does-not-come-up
+              runbook: docs/operate/runbook.md#a-member-does-not-come-up
 
   - name: WeirPodPending, but not one that starts, or another service's
     interval: 30s
@@ -81,7 +81,7 @@ tests:
           - exp_labels: {severity: warning, namespace: "n", pod: weir-4}
             exp_annotations:
               summary: "The pod n/weir-4 does not start"
-              runbook: deploy/runbook.md#a-member-does-not-come-up
+              runbook: docs/operate/runbook.md#a-member-does-not-come-up
 
   - name: WeirMemberNotScraped, but not one that is missing
     interval: 30s
@@ -101,7 +101,7 @@ tests:
           - exp_labels: {severity: warning, job: weir}
             exp_annotations:
               summary: "Members that run and are not scraped: 2"
-              runbook: deploy/runbook.md#a-member-is-not-scraped
+              runbook: docs/operate/runbook.md#a-member-is-not-scraped
 
   - name: WeirClusterDown, when its targets vanish and another cluster runs
     interval: 30s
@@ -118,7 +118,7 @@ tests:
           - exp_labels: {severity: critical, job: weir}
             exp_annotations:
               summary: "No node answers"
-              runbook: deploy/runbook.md#the-quorum-is-lost
+              runbook: docs/operate/runbook.md#the-quorum-is-lost
 
   - name: WeirClusterDown, when no node was ever scraped
     interval: 30s
@@ -131,7 +131,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: "No node answers"
-              runbook: deploy/runbook.md#the-quorum-is-lost
+              runbook: docs/operate/runbook.md#the-quorum-is-lost
 
   - name: WeirClusterDown, but not while one node answers
     interval: 30s
@@ -146,7 +146,7 @@ tests:
           - exp_labels: {severity: critical, job: weir}
             exp_annotations:
               summary: "No node answers"
-              runbook: deploy/runbook.md#the-quorum-is-lost
+              runbook: docs/operate/runbook.md#the-quorum-is-lost
 
   - name: WeirNoLeader, counts only shards whose leader no node knows
     interval: 30s
@@ -161,7 +161,7 @@ tests:
           - exp_labels: {severity: critical, job: weir}
             exp_annotations:
               summary: "Shards without a leader: 1"
-              runbook: deploy/runbook.md#the-quorum-is-lost
+              runbook: docs/operate/runbook.md#the-quorum-is-lost
 
   - name: WeirCallsFindNoQuorum, but not an election
     interval: 30s
@@ -175,7 +175,7 @@ tests:
           - exp_labels: {severity: critical, job: weir, instance: a}
             exp_annotations:
               summary: "a refuses calls for lack of a quorum"
-              runbook: deploy/runbook.md#the-quorum-is-lost
+              runbook: docs/operate/runbook.md#the-quorum-is-lost
 
   - name: WeirUnderReplicated, once for a cluster
     interval: 30s
@@ -190,7 +190,7 @@ tests:
           - exp_labels: {severity: warning, job: weir}
             exp_annotations:
               summary: "Shards that lack a replica: 1"
-              runbook: deploy/runbook.md#a-node-is-lost
+              runbook: docs/operate/runbook.md#a-node-is-lost
 
   - name: WeirMovesStuck, but not slow progress
     interval: 30s
@@ -204,7 +204,7 @@ tests:
           - exp_labels: {severity: warning, job: weir}
             exp_annotations:
               summary: "Shards that do not finish moving: 1"
-              runbook: deploy/runbook.md#replicas-do-not-finish-moving
+              runbook: docs/operate/runbook.md#replicas-do-not-finish-moving
 
   - name: WeirDiskFull, until space is freed
     interval: 30s
@@ -218,7 +218,7 @@ tests:
           - exp_labels: {severity: critical, job: weir, instance: a}
             exp_annotations:
               summary: "The disk of a is full"
-              runbook: deploy/runbook.md#a-disk-is-full-or-failing
+              runbook: docs/operate/runbook.md#a-disk-is-full-or-failing
 
   - name: WeirDiskFilling, but not one that lasts a day
     interval: 30s
@@ -232,7 +232,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, instance: a}
             exp_annotations:
               summary: "The disk of a will be full within four hours"
-              runbook: deploy/runbook.md#a-disk-is-full-or-failing
+              runbook: docs/operate/runbook.md#a-disk-is-full-or-failing
 
   - name: WeirOverloaded, but not redirects
     interval: 30s
@@ -246,7 +246,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, instance: a}
             exp_annotations:
               summary: "a sheds load"
-              runbook: deploy/runbook.md#a-node-is-overloaded
+              runbook: docs/operate/runbook.md#a-node-is-overloaded
 
   - name: WeirConnectionsRefused, but not idle ones
     interval: 30s
@@ -260,7 +260,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, instance: a}
             exp_annotations:
               summary: "a has no room for connections"
-              runbook: deploy/runbook.md#connections-are-refused
+              runbook: docs/operate/runbook.md#connections-are-refused
 
   - name: WeirHistoryFailing, but not after one error
     interval: 30s
@@ -274,7 +274,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, instance: a}
             exp_annotations:
               summary: "a cannot store its usage history"
-              runbook: deploy/runbook.md#the-usage-history-is-incomplete
+              runbook: docs/operate/runbook.md#the-usage-history-is-incomplete
 
   - name: WeirProviderThrottles, at 2 %, not at 0.5 %
     interval: 30s
@@ -291,7 +291,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, target: t}
             exp_annotations:
               summary: "Over 1 % of the calls to t get a 429"
-              runbook: deploy/runbook.md#a-policy-is-wrong
+              runbook: docs/operate/runbook.md#a-policy-is-wrong
 
   - name: WeirTargetStalled, but not a queue that moves
     interval: 30s
@@ -306,7 +306,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, target: t}
             exp_annotations:
               summary: "Calls wait for t, and none is admitted"
-              runbook: deploy/runbook.md#a-call-waits-too-long
+              runbook: docs/operate/runbook.md#a-call-waits-too-long
 
   - name: WeirGrantsLate, at 20 %, not at 5 %
     interval: 30s
@@ -322,7 +322,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, target: t}
             exp_annotations:
               summary: "Over 10 % of the grants of t come too late"
-              runbook: deploy/runbook.md#grants-come-too-late
+              runbook: docs/operate/runbook.md#grants-come-too-late
 
   - name: WeirCertificateExpires, with certificates of an hour only if a renewal is missed
     interval: 30s
@@ -341,7 +341,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, instance: a}
             exp_annotations:
               summary: "The certificate of a, or its authority, is overdue for renewal"
-              runbook: deploy/runbook.md#a-nodes-certificate-expires
+              runbook: docs/operate/runbook.md#a-nodes-certificate-expires
       - alertname: WeirCertificateExpired
         eval_time: 59m
         exp_alerts: []
@@ -351,7 +351,7 @@ tests:
           - exp_labels: {severity: critical, job: weir, instance: a}
             exp_annotations:
               summary: "The certificate of a has expired"
-              runbook: deploy/runbook.md#a-nodes-certificate-expires
+              runbook: docs/operate/runbook.md#a-nodes-certificate-expires
 
   - name: WeirCertificateExpires, for the node's authority, not for a retired one
     interval: 30s
@@ -367,7 +367,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, instance: a}
             exp_annotations:
               summary: "The certificate of a, or its authority, is overdue for renewal"
-              runbook: deploy/runbook.md#a-nodes-certificate-expires
+              runbook: docs/operate/runbook.md#a-nodes-certificate-expires
       - alertname: WeirCertificateExpired
         eval_time: 30m
         exp_alerts: []
@@ -384,7 +384,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, instance: a}
             exp_annotations:
               summary: "The certificate of a, or its authority, is overdue for renewal"
-              runbook: deploy/runbook.md#a-nodes-certificate-expires
+              runbook: docs/operate/runbook.md#a-nodes-certificate-expires
 
   - name: WeirClientCertificateExpired, from the first refusal until ten minutes after the last
     interval: 30s
@@ -399,7 +399,7 @@ tests:
           - exp_labels: {severity: critical, job: weir}
             exp_annotations:
               summary: "Calls are refused because a client's certificate has expired"
-              runbook: deploy/runbook.md#a-workers-certificate-expires
+              runbook: docs/operate/runbook.md#a-workers-certificate-expires
       - alertname: WeirClientCertificateExpired
         eval_time: 40m
         exp_alerts: []
@@ -416,7 +416,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, port: peer, reason: untrusted}
             exp_annotations:
               summary: "Calls to the peer port keep being refused as untrusted"
-              runbook: deploy/tls.md#refusals
+              runbook: docs/operate/tls.md#refusals
 
   - name: WeirCertificateNotLoaded, but not while files are being replaced
     interval: 30s
@@ -430,7 +430,7 @@ tests:
           - exp_labels: {severity: warning, job: weir, instance: a}
             exp_annotations:
               summary: "a cannot load its new TLS files"
-              runbook: deploy/tls.md#renewal
+              runbook: docs/operate/tls.md#renewal
 
   - name: WeirCallsDenied, but not one mistake
     interval: 30s
@@ -444,7 +444,7 @@ tests:
           - exp_labels: {severity: warning, job: weir}
             exp_annotations:
               summary: "Calls keep being denied"
-              runbook: deploy/runbook.md#calls-are-denied
+              runbook: docs/operate/runbook.md#calls-are-denied
 
   - name: WeirRegionCutOff, but not an election
     interval: 30s
@@ -458,7 +458,7 @@ tests:
           - exp_labels: {severity: critical, job: weir, instance: a}
             exp_annotations:
               summary: "a cannot reach the home of its targets"
-              runbook: deploy/runbook.md#a-region-is-cut-off
+              runbook: docs/operate/runbook.md#a-region-is-cut-off
 
   - name: WeirBranchSilent, but not a restart
     interval: 30s
@@ -472,4 +472,4 @@ tests:
           - exp_labels: {severity: warning, job: weir, target: t}
             exp_annotations:
               summary: "A branch of t holds a block and is not heard"
-              runbook: deploy/runbook.md#a-region-is-cut-off
+              runbook: docs/operate/runbook.md#a-region-is-cut-off

@@ -1,4 +1,4 @@
-"""The life of a release, as deploy/kubernetes.md tells it."""
+"""The life of a release, as docs/operate/kubernetes.md tells it."""
 
 import json
 import re

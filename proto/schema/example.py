@@ -1,4 +1,4 @@
-"""Admits and releases a call by the rules in README.md, except for `Cancel`, `Extend`, `Report` and the retry budget.
+"""Admits and releases a call by docs/reference/protocol.md, without `Cancel`, `Extend`, `Report` and the retry budget.
 
 With `weir dev` running: python example.py 127.0.0.1:7400 127.0.0.1:7410 127.0.0.1:7420
 """

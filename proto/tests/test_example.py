@@ -1,4 +1,4 @@
-"""schema/example.py against a slow node, in simulated time. Needs the packages that schema/README.md names."""
+"""schema/example.py against a slow node, in simulated time. docs/reference/protocol.md names what it needs."""
 import runpy
 import sys
 import tempfile

@@ -192,7 +192,7 @@ pub const PEER_SNAPSHOT_WITHIN: Duration = Duration::from_secs(120);
 pub const PEER_CHUNK_WITHIN: Duration = Duration::from_secs(5);
 
 /// States with more records have no digest in their status: all of the state is read for it, and nothing else runs on
-/// the node meanwhile. By the size of a remembered call (benches/RESULTS.md) this many take about 6 MB.
+/// the node meanwhile. By the size of a remembered call (docs/performance.md) this many take about 6 MB.
 pub const DIGEST_RECORDS_MAX: usize = 16_384;
 
 /// How often a group's log size and leader are checked, and whether a snapshot is due.

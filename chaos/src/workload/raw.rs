@@ -1,4 +1,4 @@
-//! Callers that speak gRPC themselves. They keep the rules of proto/schema/README.md on which the cap depends, and
+//! Callers that speak gRPC themselves. They keep the rules of docs/reference/protocol.md on which the cap depends, and
 //! otherwise do what retries, proxies and crashes do to real ones.
 
 use super::nodes::Nodes;

@@ -58,9 +58,9 @@ POLICIES = [(name, text) for name, text in POLICIES if re.search(r"^\[\[target\]
 
 
 def test_the_known_examples_are_found() -> None:
-    pages = {"README.md", "client/python/README.md", "client/python/weir_client/__init__.py", "deploy/regions.md"}
+    pages = {"README.md", "client/python/README.md", "client/python/weir_client/__init__.py", "docs/operate/regions.md"}
     assert dict(SNIPPETS).keys() >= pages
-    assert dict(POLICIES).keys() >= {"README.md", "deploy/policy.md", "deploy/config/policy.toml"}
+    assert dict(POLICIES).keys() >= {"README.md", "docs/reference/policy.md", "deploy/config/policy.toml"}
 
 
 @pytest.mark.parametrize(("page", "snippet"), SNIPPETS, ids=[page for page, _ in SNIPPETS])

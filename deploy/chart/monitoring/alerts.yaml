@@ -9,7 +9,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          runbook: deploy/runbook.md#a-node-is-lost
+          runbook: docs/operate/runbook.md#a-node-is-lost
 
       # A pod without an address is no target of Prometheus, so `up` says nothing about it. The other nodes do.
       - alert: WeirMemberMissing
@@ -20,7 +20,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Members that do not answer the others: {{ $value }}"
-          runbook: deploy/runbook.md#a-member-does-not-come-up
+          runbook: docs/operate/runbook.md#a-member-does-not-come-up
 
       # Such a node answers scrapes, so WeirNodeDown is silent.
       - alert: WeirNodeStillStarting
@@ -29,7 +29,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has not finished starting"
-          runbook: deploy/runbook.md#a-node-does-not-finish-starting
+          runbook: docs/operate/runbook.md#a-node-does-not-finish-starting
 
       - alert: WeirMemberNotJoined
         expr: min by (job) (weir_members{state="invited"}) > 0
@@ -37,7 +37,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Members that were invited and have not joined: {{ $value }}"
-          runbook: deploy/runbook.md#a-member-does-not-come-up
+          runbook: docs/operate/runbook.md#a-member-does-not-come-up
 
       # For a pod that no node knows of yet. It needs kube-state-metrics, which names the containers of a pod that is
       # not scheduled only by their requests.
@@ -50,7 +50,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The pod {{ $labels.namespace }}/{{ $labels.pod }} does not start"
-          runbook: deploy/runbook.md#a-member-does-not-come-up
+          runbook: docs/operate/runbook.md#a-member-does-not-come-up
 
       - alert: WeirMemberNotScraped
         expr: |
@@ -60,7 +60,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Members that run and are not scraped: {{ $value }}"
-          runbook: deploy/runbook.md#a-member-is-not-scraped
+          runbook: docs/operate/runbook.md#a-member-is-not-scraped
 
       # A cluster whose targets have all vanished is remembered for an hour.
       - alert: WeirClusterDown
@@ -71,7 +71,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node answers"
-          runbook: deploy/runbook.md#the-quorum-is-lost
+          runbook: docs/operate/runbook.md#the-quorum-is-lost
 
       - alert: WeirNoLeader
         expr: count by (job) (max by (job, shard) (weir_raft_has_leader) == 0)
@@ -79,7 +79,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Shards without a leader: {{ $value }}"
-          runbook: deploy/runbook.md#the-quorum-is-lost
+          runbook: docs/operate/runbook.md#the-quorum-is-lost
 
       - alert: WeirCallsFindNoQuorum
         expr: sum by (job, instance) (rate(weir_refused_calls_total{reason="NO_QUORUM"}[1m])) > 0
@@ -87,7 +87,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses calls for lack of a quorum"
-          runbook: deploy/runbook.md#the-quorum-is-lost
+          runbook: docs/operate/runbook.md#the-quorum-is-lost
 
       - alert: WeirUnderReplicated
         expr: max by (job) (weir_shards_under_replicated) > 0
@@ -95,7 +95,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Shards that lack a replica: {{ $value }}"
-          runbook: deploy/runbook.md#a-node-is-lost
+          runbook: docs/operate/runbook.md#a-node-is-lost
 
       - alert: WeirMovesStuck
         expr: max by (job) (weir_shards_moving > 0 and changes(weir_shards_moving[10m]) == 0)
@@ -103,7 +103,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Shards that do not finish moving: {{ $value }}"
-          runbook: deploy/runbook.md#replicas-do-not-finish-moving
+          runbook: docs/operate/runbook.md#replicas-do-not-finish-moving
 
       - alert: WeirDiskFull
         expr: weir_disk_full == 1
@@ -111,7 +111,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
-          runbook: deploy/runbook.md#a-disk-is-full-or-failing
+          runbook: docs/operate/runbook.md#a-disk-is-full-or-failing
 
       - alert: WeirDiskFilling
         expr: predict_linear(weir_disk_available_bytes[1h], 4 * 3600) < 0
@@ -119,7 +119,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within four hours"
-          runbook: deploy/runbook.md#a-disk-is-full-or-failing
+          runbook: docs/operate/runbook.md#a-disk-is-full-or-failing
 
       - alert: WeirOverloaded
         expr: sum by (job, instance) (rate(weir_refused_calls_total{reason="OVERLOADED"}[2m])) > 0
@@ -127,7 +127,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} sheds load"
-          runbook: deploy/runbook.md#a-node-is-overloaded
+          runbook: docs/operate/runbook.md#a-node-is-overloaded
 
       - alert: WeirConnectionsRefused
         expr: sum by (job, instance) (rate(weir_closed_connections_total{reason="full"}[2m])) > 0
@@ -135,7 +135,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no room for connections"
-          runbook: deploy/runbook.md#connections-are-refused
+          runbook: docs/operate/runbook.md#connections-are-refused
 
       - alert: WeirHistoryFailing
         expr: rate(weir_history_store_errors_total[2m]) > 0
@@ -143,7 +143,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot store its usage history"
-          runbook: deploy/runbook.md#the-usage-history-is-incomplete
+          runbook: docs/operate/runbook.md#the-usage-history-is-incomplete
 
       - alert: WeirProviderThrottles
         expr: |
@@ -153,7 +153,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Over 1 % of the calls to {{ $labels.target }} get a 429"
-          runbook: deploy/runbook.md#a-policy-is-wrong
+          runbook: docs/operate/runbook.md#a-policy-is-wrong
 
       - alert: WeirTargetStalled
         expr: |
@@ -163,7 +163,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Calls wait for {{ $labels.target }}, and none is admitted"
-          runbook: deploy/runbook.md#a-call-waits-too-long
+          runbook: docs/operate/runbook.md#a-call-waits-too-long
 
       - alert: WeirGrantsLate
         expr: |
@@ -173,7 +173,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Over 10 % of the grants of {{ $labels.target }} come too late"
-          runbook: deploy/runbook.md#grants-come-too-late
+          runbook: docs/operate/runbook.md#grants-come-too-late
 
       # A node says when a renewal is overdue, by the certificate's lifetime. The second part is for older nodes.
       - alert: WeirCertificateExpires
@@ -187,7 +187,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }}, or its authority, is overdue for renewal"
-          runbook: deploy/runbook.md#a-nodes-certificate-expires
+          runbook: docs/operate/runbook.md#a-nodes-certificate-expires
 
       - alert: WeirCertificateExpired
         expr: min by (job, instance) (weir_tls_expiry_timestamp_seconds{file="cert"}) < time()
@@ -195,7 +195,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} has expired"
-          runbook: deploy/runbook.md#a-nodes-certificate-expires
+          runbook: docs/operate/runbook.md#a-nodes-certificate-expires
 
       # Other clients than Weir's keep a connection after a renewal, so a shorter wait would fire with every short-lived
       # certificate.
@@ -205,7 +205,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Clients whose certificates are overdue for renewal: {{ $value }}"
-          runbook: deploy/runbook.md#a-workers-certificate-expires
+          runbook: docs/operate/runbook.md#a-workers-certificate-expires
 
       # One refusal is enough: a worker may crash on it, or call only now and then.
       - alert: WeirClientCertificateExpired
@@ -214,7 +214,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Calls are refused because a client's certificate has expired"
-          runbook: deploy/runbook.md#a-workers-certificate-expires
+          runbook: docs/operate/runbook.md#a-workers-certificate-expires
 
       # These calls are refused before they are read, so WeirCallsDenied does not count them.
       - alert: WeirCallsFailTls
@@ -223,7 +223,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Calls to the {{ $labels.port }} port keep being refused as {{ $labels.reason }}"
-          runbook: deploy/tls.md#refusals
+          runbook: docs/operate/tls.md#refusals
 
       - alert: WeirCertificateNotLoaded
         expr: weir_tls_reload_failing == 1
@@ -231,7 +231,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot load its new TLS files"
-          runbook: deploy/tls.md#renewal
+          runbook: docs/operate/tls.md#renewal
 
       - alert: WeirCallsDenied
         expr: sum by (job) (rate(weir_refused_calls_total{reason=~"UNAUTHENTICATED|FORBIDDEN"}[2m])) > 0
@@ -239,7 +239,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Calls keep being denied"
-          runbook: deploy/runbook.md#calls-are-denied
+          runbook: docs/operate/runbook.md#calls-are-denied
 
       - alert: WeirRegionCutOff
         expr: weir_branch_cut_off_targets > 0
@@ -247,7 +247,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot reach the home of its targets"
-          runbook: deploy/runbook.md#a-region-is-cut-off
+          runbook: docs/operate/runbook.md#a-region-is-cut-off
 
       - alert: WeirBranchSilent
         expr: max by (job, target) (weir_silent_loans) > 0
@@ -255,4 +255,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A branch of {{ $labels.target }} holds a block and is not heard"
-          runbook: deploy/runbook.md#a-region-is-cut-off
+          runbook: docs/operate/runbook.md#a-region-is-cut-off

@@ -27,7 +27,7 @@
   {{- end }}
 
   {{- $claim := (first .spec.volumeClaimTemplates).spec }}
-  {{- $remedy := printf "Kubernetes cannot change that in a StatefulSet. Run `kubectl delete statefulset %s --cascade=orphan`, upgrade again, and see Storage in deploy/kubernetes.md" $name }}
+  {{- $remedy := printf "Kubernetes cannot change that in a StatefulSet. Run `kubectl delete statefulset %s --cascade=orphan`, upgrade again, and see Storage in docs/operate/kubernetes.md" $name }}
   {{- if ne (include "weir.bytes" $claim.resources.requests.storage) (include "weir.bytes" $.Values.storage.size) }}
     {{- fail (printf "storage.size: is %s now. %s" $claim.resources.requests.storage $remedy) }}
   {{- end }}

@@ -1,5 +1,5 @@
 //! The keys of policy files. Parser, error messages, diffs, JSON, `weir ctl policy-keys` and the tables in
-//! `deploy/policy.md` all follow from this list.
+//! `docs/reference/policy.md` all follow from this list.
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! Policy files: TOML with several targets and human-readable units. `deploy/policy.md` is their reference.
+//! Policy files: TOML with several targets and human-readable units. `docs/reference/policy.md` is their reference.
 //!
 //! [`parse`] reads a file into the policies of the wire; [`settings`] lists their values, and [`diff`] compares them. A new
 //! key goes into `keys.rs`.

@@ -1,4 +1,4 @@
-//! Who may do what. `deploy/access.md` is the manual.
+//! Who may do what. `docs/operate/access.md` is the manual.
 //!
 //! The `policy` is `stored` in the catalog, so every node decides by its own copy, with or without a quorum. The `layer`
 //! looks up each call in the table of `methods` and has the `verifier` check its `credential`. The service then gets a

@@ -77,7 +77,7 @@ pub const SESSION_ASKS_MAX: usize = 1024;
 /// without room for a full frame the session is not read.
 pub const SESSION_OPERATIONS_MAX: usize = SESSION_ASKS_MAX + 2 * SUBMISSION_OPERATIONS_MAX;
 /// Refusing asks may use at most 1/N of one CPU in total, not counting about as much again for receiving their
-/// frames. Larger shares left less for decisions and served small sessions worse (benches/RESULTS.md).
+/// frames. Larger shares left less for decisions and served small sessions worse (docs/performance.md).
 pub const REFUSAL_CPU_DIVISOR: u32 = 100;
 /// Longest pause in reading a session whose asks were refused. The first refusal, of a frame of the usual size,
 /// pauses it for a few milliseconds.

@@ -40,7 +40,7 @@ pub(crate) const LOCK: &str = "lock";
 /// Hex digits of a cluster id.
 const CLUSTER_DIGITS: usize = 32;
 /// What to do with a node whose directory is of no use.
-const REPLACE: &str = "treat it as lost, as deploy/runbook.md describes: run `weir ctl member replace` with its id, and \
+const REPLACE: &str = "treat it as lost, as docs/operate/runbook.md describes: run `weir ctl member replace` with its id, and \
                        start it with --join on an empty directory";
 
 /// The identity of a node: cluster, number and shards.
@@ -126,7 +126,7 @@ pub enum IdentityError {
         /// The data found.
         data: PathBuf,
     },
-    /// The directory was in use, but its log is gone. Treat the node as lost: see `deploy/runbook.md`.
+    /// The directory was in use, but its log is gone. Treat the node as lost: see `docs/operate/runbook.md`.
     #[error(
         "{path} and the log are missing: the node has lost its votes and acknowledged entries and must not vote again; \
          {REPLACE}",

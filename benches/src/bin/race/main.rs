@@ -1,6 +1,6 @@
 //! Races Weir against a gate on one Valkey primary, with real processes on loopback. Needs Linux.
 //!
-//! Each command prints Markdown; `benches/RESULTS.md` explains the method. Start at [`speed`].
+//! Each command prints Markdown; `docs/performance.md` explains the method. Start at [`speed`].
 
 mod cluster;
 mod counts;

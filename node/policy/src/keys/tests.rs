@@ -216,7 +216,8 @@ fn as_markdown(keys: &[Description]) -> String {
 /// `WEIR_GOLDEN=write cargo test --package weir-policy` rewrites the tables.
 #[test]
 fn the_reference_is_up_to_date() {
-    let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/policy.md");
+    let file =
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/policy.md");
     let mut page = std::fs::read_to_string(&file).unwrap();
     for keys in reference().chunk_by(|one, next| one.table == next.table) {
         let table = as_markdown(keys);

@@ -78,7 +78,7 @@ pub enum OpenError {
         /// The error.
         source: io::Error,
     },
-    /// Durable bytes are missing or unreadable. Treat the node as lost: see `deploy/runbook.md`.
+    /// Durable bytes are missing or unreadable. Treat the node as lost: see `docs/operate/runbook.md`.
     #[error(
         "{path}: unreadable from byte {offset}, but {synced} bytes were durable; \
          acknowledged entries or votes may be lost",
