@@ -18,13 +18,12 @@ from weir_client import sync
 ROOT = PACKAGE.parents[1]
 # What is built or installed, and what only tests read.
 SKIPPED = {"target", "node_modules", "site-packages", "tests", "fuzz"}
-# Snippets that need an engine's server: their page, a text that they contain, and the test that runs them.
-RUN_ELSEWHERE = [
-    ("README.md", "temporalio", "temporal/test_readme.py"),
-    ("client/python/temporal.md", "", "temporal/test_manual.py"),
-    ("client/python/engines.md", "", "test_engines.py"),
-]
-# What the providers that examples name count against their token limits: see "Use or reservation?" in policy.md.
+# Pages whose snippets need an engine, and the tests that run them.
+RUN_ELSEWHERE = {
+    "docs/guides/temporal.md": "temporal/test_manual.py",
+    "docs/guides/engines.md": "test_engines.py",
+}
+# What the providers that examples name count against their token limits, as docs/guides/limits.md says.
 PROVIDER_COUNTS = {"openai": "reservation", "azure": "reservation", "anthropic": "use", "bedrock": "use"}
 MADE_UP_PROVIDERS = {"demo", "payments", "search"}
 
@@ -58,9 +57,10 @@ POLICIES = [(name, text) for name, text in POLICIES if re.search(r"^\[\[target\]
 
 
 def test_the_known_examples_are_found() -> None:
-    pages = {"README.md", "client/python/README.md", "client/python/weir_client/__init__.py", "docs/operate/regions.md"}
-    assert dict(SNIPPETS).keys() >= pages
-    assert dict(POLICIES).keys() >= {"README.md", "docs/reference/policy.md", "deploy/config/policy.toml"}
+    pages = {"README.md", "docs/guides/python.md", "client/python/README.md", "client/python/weir_client/__init__.py"}
+    assert dict(SNIPPETS).keys() >= pages | RUN_ELSEWHERE.keys()
+    policies = {"docs/tutorial.md", "docs/guides/limits.md", "docs/reference/policy.md", "deploy/config/policy.toml"}
+    assert dict(POLICIES).keys() >= policies
 
 
 @pytest.mark.parametrize(("page", "snippet"), SNIPPETS, ids=[page for page, _ in SNIPPETS])
@@ -68,10 +68,9 @@ def test_a_snippet_runs_as_written_but_for_its_addresses(
     weir: Cluster, tmp_path: Path, page: str, snippet: str
 ) -> None:
     compile(snippet, page, "exec")
-    for other_page, text, test in RUN_ELSEWHERE:
-        if page == other_page and text in snippet:
-            assert Path(page).name in (PACKAGE / "tests" / test).read_text(), f"{test} should run it"
-            return
+    if test := RUN_ELSEWHERE.get(page):
+        assert page in (PACKAGE / "tests" / test).read_text(), f"{test} should run it"
+        return
     weir.apply((ROOT / "node/src/bin/weir/dev/sample.toml").read_text())
     program = tmp_path / "snippet.py"
     program.write_text(re.sub(r'"[\w.-]+:7400"', f'"{weir.seeds[0]}"', snippet))
@@ -100,8 +99,8 @@ def test_a_policy_counts_as_its_provider_does(tmp_path: Path, file: str, policy:
             assert limit.get("provider_counts", "use") == (PROVIDER_COUNTS[provider] if is_theirs else "use"), limit
 
 
-def test_the_readmes_policy_counts_what_openai_counts_on_arrival(weir: Cluster) -> None:
-    weir.apply(dict(POLICIES)["README.md"])
+def test_the_guides_policy_counts_what_openai_counts_on_arrival(weir: Cluster) -> None:
+    weir.apply(dict(POLICIES)["docs/guides/limits.md"])
     client, cost = sync.Client(weir.seeds), {"requests": 1, "tokens": 100}
     with client, client.admit("openai/gpt-5", priority="batch", cost=cost, cost_max={"tokens": 2100}) as grant:
         grant.settle(tokens=140)

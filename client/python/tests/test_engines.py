@@ -234,7 +234,7 @@ def test_celery_renames_a_429_only_for_a_task_that_needs_it(
 
 
 def test_the_manual_runs_as_written_but_for_its_port(tmp_path: Path) -> None:
-    [(language, program)] = blocks(PACKAGE / "engines.md")
+    [(language, program)] = blocks(PACKAGE.parents[1] / "docs/guides/engines.md")
     with dev_cluster(tmp_path) as weir:
         assert (language, "Hello!" in weir.python(program), weir.admitted()) == ("python", True, 1)
 

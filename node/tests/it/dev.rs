@@ -1,6 +1,6 @@
 //! `weir dev`, and `weir ctl` against any node.
 
-mod readme;
+mod guide;
 
 use crate::command::{file, run, weir};
 use crate::support::*;

@@ -1,4 +1,4 @@
-"""The snippets of temporal.md and of the experiment's README, as a reader would paste them."""
+"""The snippets of the guide to Temporal and of the experiment's README, as a reader would paste them."""
 
 import shlex
 import subprocess
@@ -10,7 +10,7 @@ from servers import PACKAGE
 
 from .test_experiment import EXAMPLE
 
-MANUAL = PACKAGE / "temporal.md"
+MANUAL = PACKAGE.parents[1] / "docs/guides/temporal.md"
 EXPERIMENT = EXAMPLE / "README.md"
 
 

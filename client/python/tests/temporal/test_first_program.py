@@ -1,18 +1,16 @@
-"""The program in the project's README."""
+"""The first program of the guide to Temporal. It needs no package but `temporalio`, so .ci/python-lowest runs it."""
 
 import json
-import re
 import subprocess
 import sys
 from pathlib import Path
 
-from pasted import dev_port
+from pasted import blocks, dev_port
 from servers import PACKAGE, WEIR, eventually, running
 
 
-def test_the_readme_runs_as_written_but_for_its_ports(temporal: str, tmp_path: Path) -> None:
-    blocks = re.findall(r"```python\n(.*?)```", (PACKAGE.parents[1] / "README.md").read_text(), re.DOTALL)
-    [text] = [block for block in blocks if "WeirPlugin" in block]
+def test_the_first_program_is_charged_what_its_result_says(temporal: str, tmp_path: Path) -> None:
+    _, text = blocks(PACKAGE.parents[1] / "docs/guides/temporal.md")[0]
     port, program = dev_port(), tmp_path / "hello.py"
     for written, own in {"127.0.0.1:7233": temporal, "127.0.0.1:7400": f"127.0.0.1:{port}"}.items():
         assert written in text
