@@ -91,19 +91,19 @@ pub const SEEN_BYTES: u64 = 128 * MEMBERS_MAX as u64;
 /// How often that file is written while peers write to their logs. Each time costs two fsyncs.
 pub const SEEN_SAVE_EVERY: Duration = Duration::from_secs(10);
 
-/// How often a node greets each peer: in the largest cluster, about as many calls as the heartbeats of six shards ...
-pub const GREET_EVERY: Duration = Duration::from_millis(500);
-/// ... and the shortest pause when it has news, so that many new leaders share one greeting.
-pub const GREET_APART: Duration = Duration::from_millis(10);
-/// The longest time between two greetings of a peer that reaches this node: one that times out, and two pauses.
-pub const GREETED_WITHIN: Duration = Duration::from_secs(2);
-/// Time for which greetings must fail in one direction before it counts as blocked. A peer that has just died looks so for
-/// [`GREETED_WITHIN`].
+/// How often a node gossips with each peer: in the largest cluster, about as many calls as the heartbeats of six shards ...
+pub const GOSSIP_EVERY: Duration = Duration::from_millis(500);
+/// ... and the shortest pause when it has news, so that many new leaders share one message.
+pub const GOSSIP_APART: Duration = Duration::from_millis(10);
+/// The longest time between two gossip messages of a peer that reaches this node: one that times out, and two pauses.
+pub const GOSSIP_ARRIVES_WITHIN: Duration = Duration::from_secs(2);
+/// Time for which gossip must fail in one direction before it counts as blocked. A peer that has just died looks so for
+/// [`GOSSIP_ARRIVES_WITHIN`].
 pub const BLOCKED_AFTER: Duration = Duration::from_millis(2500);
 /// How often other addresses are tried while a peer is missing, and a connection is replaced on which something else than the
 /// peer answers. Each time opens connections.
-pub const SEEK_EVERY: Duration = Duration::from_secs(1);
-/// Time after its start in which a sole founder gives way to the cluster that it founded before: many greetings, and too short
+pub const DISCOVER_EVERY: Duration = Duration::from_secs(1);
+/// Time after its start in which a sole founder gives way to the cluster that it founded before: many rounds of gossip, and too short
 /// to have stored much.
 pub const FOUNDING_CONTESTED_WITHIN: Duration = Duration::from_secs(10);
 /// Time for which a restored node waits for a later copy of its cluster to stop, before it stops itself: several rounds in
@@ -160,7 +160,7 @@ pub const PEER_STREAM_WINDOW_BYTES: u32 = MIB as u32;
 /// HTTP/2 window of a connection: large enough that all groups' streams can be full without starving another.
 pub const PEER_CONNECTION_WINDOW_BYTES: u32 = 256 * MIB as u32;
 /// Concurrent streams of one connection: replication, heartbeats, votes and a snapshot for each of 256 shards, and room for
-/// the catalog and greetings.
+/// the catalog and gossip.
 pub const PEER_STREAMS: u32 = 1024 + 64;
 /// Cancelled streams of one connection that may wait to be processed; more close the connection. When a peer is
 /// slow, all groups cancel their votes at once, and that must not cost them the connection.
@@ -214,7 +214,7 @@ pub const READY_LAG_ENTRIES: u64 = 2 * IN_FLIGHT_ENTRIES as u64;
 pub const SHARDS_MAX: u32 = 256;
 /// Founders of a cluster. At first each of them votes in every group.
 pub const FOUNDERS_MAX: usize = 7;
-/// Members of a cluster. Each greets every other, and at this size leads four of the most shards.
+/// Members of a cluster. Each gossips with every other, and at this size leads four of the most shards.
 pub const MEMBERS_MAX: usize = 64;
 /// Bytes of an address, zone, region or pool in the catalog: the longest host name with a port.
 pub const PROFILE_TEXT_BYTES: usize = 260;
@@ -227,7 +227,7 @@ pub const REPLICAS: [u32; 3] = [1, 3, 5];
 pub const MOVES: u32 = 4;
 /// ... and at most: one for each node of the largest cluster.
 pub const MOVES_MAX: u32 = MEMBERS_MAX as u32;
-/// MiB per second that a node sends for moves by default: half of a gigabit link ...
+/// MiB per second that a node sends for moves by default: half of a gigabit connection ...
 pub const MOVE_MIB_PER_S: u32 = 64;
 /// ... and at most: the largest snapshot in a second.
 pub const MOVE_MIB_PER_S_MAX: u32 = 1024;
@@ -272,9 +272,10 @@ const _: () = assert!(
         <= PEER_MESSAGE_BYTES
 );
 const _: () = assert!(LOG_WRITE_BYTES <= LOG_QUEUE_BYTES);
-const _: () =
-    assert!(CONTACT_WITHIN.as_millis() + GREET_EVERY.as_millis() < GREETED_WITHIN.as_millis());
-const _: () = assert!(GREETED_WITHIN.as_millis() < BLOCKED_AFTER.as_millis());
+const _: () = assert!(
+    CONTACT_WITHIN.as_millis() + GOSSIP_EVERY.as_millis() < GOSSIP_ARRIVES_WITHIN.as_millis()
+);
+const _: () = assert!(GOSSIP_ARRIVES_WITHIN.as_millis() < BLOCKED_AFTER.as_millis());
 const _: () = assert!(LOG_FILES >= 2);
 const _: () = assert!(LOG_READ_BYTES <= LOG_WRITE_BYTES);
 // Permits of the queue's semaphore are counted in u32.

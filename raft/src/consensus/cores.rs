@@ -7,7 +7,7 @@ use crate::limits::{
 };
 use crate::membership::catalog::GroupId;
 use crate::storage::log::GroupLog;
-use crate::transport::{ForcedPurge, Links, PeerFactory};
+use crate::transport::{Connections, ForcedPurge, PeerFactory};
 use crate::types::Raft;
 use crate::{Config, Host, StartError};
 use openraft::SnapshotPolicy;
@@ -19,7 +19,7 @@ use std::time::Duration;
 pub(crate) struct Cores {
     pub(crate) config: Arc<Config>,
     pub(crate) host: Host,
-    pub(crate) links: Links,
+    pub(crate) connections: Connections,
 }
 
 impl Cores {
@@ -33,7 +33,7 @@ impl Cores {
     ) -> Result<Raft, StartError> {
         let lease = Duration::from_millis(self.config.timing.election_max_ms);
         let network = PeerFactory::new(
-            self.links.clone(),
+            self.connections.clone(),
             group,
             ANSWER_LEASES * lease,
             forced_purge,
@@ -93,7 +93,7 @@ pub(crate) fn raft_config(config: &Config) -> Result<openraft::Config, StartErro
         max_append_entries: Some(APPEND_ENTRIES),
         // Until the supervisor has seen that the log reaches its floor.
         enable_elect: false,
-        // The keeper decides when one is due.
+        // The replica's maintenance decides when one is due.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: retention.tail_entries,
         purge_batch_size: PURGE_ENTRIES,

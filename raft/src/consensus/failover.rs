@@ -57,11 +57,11 @@ impl Consensus {
 
     /// True if a call to the node fails `within` this time. Silence is no proof.
     async fn is_gone(&self, node: NodeId, within: Duration) -> bool {
-        let Ok(link) = self.links().to(node) else {
+        let Ok(connection) = self.connections().to(node) else {
             return true;
         };
         matches!(
-            timeout(within, link.takes_lead(self.lease())).await,
+            timeout(within, connection.takes_lead(self.lease())).await,
             Ok(Err(_))
         )
     }

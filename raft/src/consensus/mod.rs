@@ -16,7 +16,7 @@ use crate::consensus::leader_contact::LeaderContact;
 use crate::consensus::leadership_gate::LeadershipGate;
 use crate::membership::bootstrap;
 use crate::membership::catalog::{Floor, GroupId};
-use crate::transport::Links;
+use crate::transport::Connections;
 use crate::types::{ForwardToLeader, Metrics, Raft, StoredMembership};
 use crate::{Config, Leadership, NodeId, ProposeError};
 use openraft::async_runtime::WatchReceiver;
@@ -36,7 +36,7 @@ struct Inner {
     /// Replaced by an empty one when the replica is deleted.
     raft: RwLock<Raft>,
     config: Arc<Config>,
-    links: Links,
+    connections: Connections,
     gate: LeadershipGate,
     leadership: watch::Receiver<Leadership>,
     contact: LeaderContact,
@@ -47,7 +47,7 @@ impl Consensus {
         id: GroupId,
         raft: Raft,
         config: Arc<Config>,
-        links: Links,
+        connections: Connections,
         gate: LeadershipGate,
         leadership: watch::Receiver<Leadership>,
     ) -> Consensus {
@@ -55,7 +55,7 @@ impl Consensus {
             id,
             raft: RwLock::new(raft),
             config,
-            links,
+            connections,
             gate,
             leadership,
             contact: LeaderContact::default(),
@@ -78,8 +78,8 @@ impl Consensus {
         &self.inner.config
     }
 
-    pub(crate) fn links(&self) -> &Links {
-        &self.inner.links
+    pub(crate) fn connections(&self) -> &Connections {
+        &self.inner.connections
     }
 
     pub(crate) fn gate(&self) -> &LeadershipGate {
@@ -148,7 +148,7 @@ impl Consensus {
             return None;
         };
         let planned = self
-            .links()
+            .connections()
             .catalog()
             .placement(self.id(), |placement| placement.leader);
         planned.unwrap_or_else(|| bootstrap::preferred_leader(shard, &self.config().members))
@@ -158,7 +158,7 @@ impl Consensus {
     pub(crate) fn is_replica(&self) -> bool {
         let own = self.node();
         let is_placed = self
-            .links()
+            .connections()
             .catalog()
             .placement(self.id(), |placement| placement.involves(own));
         is_placed.unwrap_or(true) || Floor::at(*self.membership().log_id()) > self.floor()
@@ -174,7 +174,7 @@ impl Consensus {
     }
 
     pub(crate) fn floor(&self) -> Floor {
-        self.links().catalog().floor(self.id())
+        self.connections().catalog().floor(self.id())
     }
 
     /// True if this node's log reaches the [`Floor`].
@@ -194,15 +194,20 @@ impl Consensus {
 
     /// False if this node cannot connect to enough voters to win an election. It may follow a leader all the same.
     pub(crate) fn reaches_quorum(&self) -> bool {
-        let (membership, roster) = (self.membership(), self.links().roster());
+        let (membership, peer_view) = (self.membership(), self.connections().peer_view());
         let voters = || membership.voter_ids().map(NodeId);
-        let missing = voters().filter(|voter| roster.is_missing(*voter)).count();
+        let missing = voters()
+            .filter(|voter| peer_view.is_missing(*voter))
+            .count();
         missing == 0 || 2 * missing < voters().count()
     }
 
     /// True if a majority of the voters cannot connect to this node, although it connects to them.
     pub(crate) fn is_blocked_from_quorum(&self) -> bool {
-        let (membership, reachability) = (self.membership(), self.links().roster().reachability());
+        let (membership, reachability) = (
+            self.membership(),
+            self.connections().peer_view().reachability(),
+        );
         let blocked = &reachability.borrow().blocked_from;
         let voters = || membership.voter_ids().map(NodeId);
         2 * voters().filter(|voter| blocked.contains(voter)).count() > voters().count()

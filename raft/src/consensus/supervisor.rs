@@ -65,8 +65,10 @@ impl Supervisor {
 
     /// Follows the floor, and the leader where this node only hears of it.
     async fn follow_cluster(&self) {
-        let (mut catalog, mut leaders) =
-            (self.catalog.watch(), self.group.links().roster().leaders());
+        let (mut catalog, mut leaders) = (
+            self.catalog.watch(),
+            self.group.connections().peer_view().leaders(),
+        );
         loop {
             self.group.update_campaigning();
             if !self.group.is_voter() {
@@ -89,8 +91,8 @@ impl Supervisor {
             self.publish(self.in_contact().await);
             self.group.update_campaigning();
             let now = self.group.preferred_leader();
-            let roster = self.group.links().roster();
-            let available_now = now.and_then(|node| roster.available_since(node));
+            let peer_view = self.group.connections().peer_view();
+            let available_now = now.and_then(|node| peer_view.available_since(node));
             let has_returned = std::mem::replace(&mut available, available_now) != available_now;
             let is_new_plan = std::mem::replace(&mut preferred, now) != now;
             // A new plan overrules earlier transfers. So does a restart or a drain, which may fall between two checks.
@@ -127,10 +129,10 @@ impl Supervisor {
     }
 
     fn publish(&self, in_contact: bool) {
-        let (id, own, roster) = (
+        let (id, own, peer_view) = (
             self.group.id(),
             self.group.node(),
-            self.group.links().roster(),
+            self.group.connections().peer_view(),
         );
         let metrics = self.group.raft().server_metrics().borrow_watched().clone();
         let is_voter = self.group.is_voter();
@@ -141,9 +143,14 @@ impl Supervisor {
                 .filter(|_| in_contact && is_voter && self.has_met_leader()),
             term: metrics.vote.leader_id.term(),
         };
-        roster.set_lead(id, (now.leader == Some(own)).then_some(now.term));
+        peer_view.set_lead(id, (now.leader == Some(own)).then_some(now.term));
         if !is_voter {
-            now = roster.leaders().borrow().get(&id).copied().unwrap_or(now);
+            now = peer_view
+                .leaders()
+                .borrow()
+                .get(&id)
+                .copied()
+                .unwrap_or(now);
         }
         self.leadership
             .send_if_modified(|current| std::mem::replace(current, now) != now);
@@ -155,10 +162,10 @@ impl Supervisor {
         let Some(handover) = self.group.contact().take_handover() else {
             return false;
         };
-        let roster = self.group.links().roster();
+        let peer_view = self.group.connections().peer_view();
         let mut nodes = preferred.into_iter().chain([handover.from]);
         nodes.all(|node| {
-            roster
+            peer_view
                 .available_since(node)
                 .is_some_and(|since| since <= handover.at)
         })
@@ -174,10 +181,10 @@ impl Supervisor {
         let elsewhere = preferred
             .filter(|to| *to != group.node() && gate.accepts_leadership() && group.leads());
         let is_ready = |to| {
-            let roster = group.links().roster();
+            let peer_view = group.connections().peer_view();
             group.ready_peers().contains(&to)
-                && roster.available_since(to).is_some()
-                && roster.greets(to)
+                && peer_view.available_since(to).is_some()
+                && peer_view.gossip_arrives(to)
         };
         let check = Check {
             misplaced: elsewhere.is_some(),

@@ -31,20 +31,20 @@ impl Consensus {
             return Err(TransferError::NotReady(to));
         }
         // If the peer refused the transfer, the shard would have no leader.
-        let link = self
-            .links()
+        let connection = self
+            .connections()
             .to(to)
             .map_err(|_| TransferError::NotReady(to))?;
-        match link
+        match connection
             .takes_lead_of(self.id(), self.election_min())
             .await
             .ok()
         {
             Some(true) => {}
-            Some(false) if self.links().roster().greets(to) => {
+            Some(false) if self.connections().peer_view().gossip_arrives(to) => {
                 return Err(TransferError::Declined(to));
             }
-            // One whose greetings do not arrive has declined because it could not ask for votes.
+            // One whose gossip does not arrive has declined because it could not ask for votes.
             Some(false) | None => return Err(TransferError::NotReady(to)),
         }
         let term = self.metrics().current_term;

@@ -28,12 +28,12 @@ impl Groups {
 
     /// False while this node is empty and belongs to no cluster. Until then, that it has no catalog says nothing.
     pub fn is_founded(&self) -> bool {
-        self.inner.links.roster().is_founded()
+        self.inner.connections.peer_view().is_founded()
     }
 
     /// Resolves once [`Groups::is_founded`].
     pub async fn founded(&self) {
-        self.inner.links.roster().founded().await;
+        self.inner.connections.peer_view().founded().await;
     }
 
     /// Resolves when this node has been removed from the cluster. It should stop then; its directory does not start again.
@@ -41,7 +41,7 @@ impl Groups {
         // `self` holds the sender, so this cannot fail.
         drop(
             self.inner
-                .standing
+                .local_member
                 .removed
                 .subscribe()
                 .wait_for(|removed| *removed)
@@ -52,27 +52,35 @@ impl Groups {
     /// Tells the others whether this node has duties besides its groups. While it has, and answers, it is not removed
     /// for up to [`LEAVE_WITHIN`](crate::limits::LEAVE_WITHIN) after its last replica has moved away. At first it has none.
     pub fn set_duties(&self, has_duties: bool) {
-        self.inner.links.roster().set_duties(has_duties);
+        self.inner.connections.peer_view().set_duties(has_duties);
     }
 
     /// The members that have joined, this node included: by the catalog, or else by the configuration.
     pub fn members(&self) -> BTreeMap<NodeId, Profile> {
-        self.inner.founder.greeter.members()
+        self.inner.founder.gossip.members()
     }
 
-    /// The peers that answered this node's last greeting.
+    /// The peers that answered this node's last gossip.
     pub fn peers(&self) -> BTreeMap<NodeId, PeerStatus> {
-        self.inner.links.roster().peers()
+        self.inner.connections.peer_view().peers()
     }
 
     /// Follows the connections with peers that fail, in each direction.
     pub fn reachability(&self) -> watch::Receiver<Reachability> {
-        self.inner.links.roster().reachability()
+        self.inner.connections.peer_view().reachability()
     }
 
-    /// Greets all peers now, so that [`Groups::peers`] knows of a node that has just stopped. Takes up to [`CONTACT_WITHIN`].
-    pub fn greet_peers(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async { drop(self.inner.founder.greeter.greet_all(CONTACT_WITHIN).await) })
+    /// Gossips with all peers now, so that [`Groups::peers`] knows of a node that has just stopped. Takes up to [`CONTACT_WITHIN`].
+    pub fn refresh_peers(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            drop(
+                self.inner
+                    .founder
+                    .gossip
+                    .exchange_with_all(CONTACT_WITHIN)
+                    .await,
+            )
+        })
     }
 
     /// The level that a program needs to open this node's directory.
@@ -103,7 +111,7 @@ impl Groups {
 
     /// An empty message that tells a peer who this node is, for other services on the peer port.
     pub fn introduce(&self, to: NodeId) -> Envelope {
-        self.inner.links.me().envelope(to, 0, 0, Bytes::new())
+        self.inner.connections.me().envelope(to, 0, 0, Bytes::new())
     }
 
     /// Checks [an introduction](Groups::introduce) against the extensions of its request, and returns the peer.
@@ -122,6 +130,6 @@ impl Groups {
         if (introduction.from, introduction.directory) == (own.from, own.directory) {
             return Ok(node);
         }
-        self.inner.links.me().check(introduction)
+        self.inner.connections.me().check(introduction)
     }
 }

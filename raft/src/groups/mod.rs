@@ -9,11 +9,11 @@ pub use self::start::StartError;
 use crate::consensus::Consensus;
 use crate::consensus::leadership_gate::LeadershipGate;
 use crate::membership::founding::Founder;
-use crate::membership::local_member::Standing;
+use crate::membership::local_member::LocalMember;
 use crate::shard::Group;
 use crate::storage::identity::DataDir;
 use crate::storage::log::LogStore;
-use crate::transport::{Links, PeerHandler};
+use crate::transport::{Connections, PeerHandler};
 use crate::{Config, Failure, Host, Identity, NodeId};
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
@@ -36,9 +36,9 @@ pub(crate) struct Inner {
     /// The catalog's, then those of `groups`.
     pub(crate) consensus: Vec<Consensus>,
     pub(crate) founder: Founder,
-    pub(crate) standing: Standing,
+    pub(crate) local_member: LocalMember,
     pub(crate) gate: LeadershipGate,
-    pub(crate) links: Links,
+    pub(crate) connections: Connections,
     pub(crate) failure: watch::Sender<Option<Failure>>,
     /// Taken when the log is closed.
     pub(crate) log: Mutex<Option<LogStore>>,
@@ -90,12 +90,12 @@ impl Groups {
     /// [`peer_server`](crate::peer_server)`().add_routes(..)`.
     pub fn peer_service(&self) -> tonic::service::Routes {
         let Founder {
-            links,
-            greeter,
+            connections,
+            gossip,
             catalog,
             ..
         } = self.inner.founder.clone();
-        let handler = PeerHandler::new(links, greeter, catalog, self.inner.consensus.clone());
+        let handler = PeerHandler::new(connections, gossip, catalog, self.inner.consensus.clone());
         tonic::service::Routes::new(handler.into_service())
     }
 
@@ -116,7 +116,7 @@ impl Groups {
         self.inner.gate.stop();
         self.update_campaigning();
         // A single-node cluster has no peers to hand over to; that is no failure.
-        let alone = self.inner.links.all().is_empty();
+        let alone = self.inner.connections.all().is_empty();
         if !alone && !self.hand_over_all(within).await.is_empty() {
             tracing::warn!("not every shard was handed over in time");
         }
@@ -148,7 +148,7 @@ impl Groups {
     /// Peers that refuse this node, as a watch. They do if either side lost its data directory or if the nodes have
     /// different cluster configurations.
     pub fn refused_by(&self) -> watch::Receiver<BTreeSet<NodeId>> {
-        self.inner.links.roster().refusing()
+        self.inner.connections.peer_view().refusing()
     }
 
     /// True while this node is drained.
@@ -162,7 +162,7 @@ impl Groups {
             .iter()
             .for_each(Consensus::update_campaigning);
         // Peers tell by it whether a transfer from this node is meant to last.
-        self.inner.links.roster().announce();
+        self.inner.connections.peer_view().announce();
     }
 
     /// Transfers all leaderships, the catalog's too, and returns the shards that no other node has taken over.
@@ -217,6 +217,6 @@ impl Groups {
         {
             tracing::warn!(%failure, "the log did not close cleanly");
         }
-        self.inner.standing.save_seen().await;
+        self.inner.local_member.save_seen().await;
     }
 }

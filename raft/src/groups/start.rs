@@ -15,15 +15,15 @@ use crate::membership::fencing::old_copies::OldCopies;
 use crate::membership::fencing::other_clusters::OtherClusters;
 use crate::membership::founding::Founder;
 use crate::membership::join;
-use crate::membership::local_member::Standing;
+use crate::membership::local_member::LocalMember;
 use crate::membership::placement::schedule;
 use crate::shard::Group;
-use crate::shard::maintenance::Keeper;
+use crate::shard::maintenance::ReplicaMaintenance;
 use crate::shard::replica::{Replica, SnapshotInterval};
 use crate::storage::identity::{self, DataDir, DirectoryId, Identity, IdentityError};
 use crate::storage::log::{GroupLog, LogOptions, LogStore, OpenError};
 use crate::storage::snapshot::{Loaded, SnapshotError, SnapshotStore};
-use crate::transport::{ForcedPurge, Greeter, Links, PeerIdentity, endpoint};
+use crate::transport::{Connections, ForcedPurge, Gossip, PeerIdentity, endpoint};
 use crate::types::Raft;
 use crate::{Config, Failure, FeatureLevel, Host, JoinError, Leadership};
 use std::sync::{Arc, Mutex};
@@ -128,7 +128,7 @@ async fn identify(config: &Config, host: &Host) -> Result<(Identity, bool), Star
     if let Some(found) = found {
         return Ok((Identity { node, ..found }, true));
     }
-    let accepted = join::apply(config, &config.join, None, &host.connector).await?;
+    let accepted = join::request(config, &config.join, None, &host.connector).await?;
     Ok((
         Identity {
             cluster_id: accepted.lineage,
@@ -206,12 +206,12 @@ impl Starter {
             known,
             old_copies: OldCopies::open(&**disk, dir),
         };
-        let links = Links::new(me, catalog, host.connector.clone());
+        let connections = Connections::new(me, catalog, host.connector.clone());
         Ok(Self {
             cores: Cores {
                 config,
                 host,
-                links,
+                connections,
             },
             identity,
             data_dir,
@@ -227,7 +227,7 @@ impl Starter {
         let Cores {
             config,
             host,
-            links,
+            connections,
         } = self.cores.clone();
         let shards = (0..self.identity.shards).map(ShardId);
         let has_data = shards
@@ -238,7 +238,7 @@ impl Starter {
             config: Arc::clone(&config),
             connector: host.connector.clone(),
             lineage: self.identity.cluster_id.clone(),
-            catalog: links.catalog().clone(),
+            catalog: connections.catalog().clone(),
         };
         others.check().await.map_err(StartError::Config)?;
         if joins {
@@ -249,18 +249,26 @@ impl Starter {
                         .to_owned(),
                 ));
             }
-            let accepted =
-                join::apply(&config, &config.join, Some(links.me()), &host.connector).await?;
+            let accepted = join::request(
+                &config,
+                &config.join,
+                Some(connections.me()),
+                &host.connector,
+            )
+            .await?;
             tracing::info!(target: LOG, cluster = %accepted.catalog.id, "joined the cluster");
-            links.catalog().store(Arc::new(accepted.catalog)).await?;
+            connections
+                .catalog()
+                .store(Arc::new(accepted.catalog))
+                .await?;
         }
         if has_data
-            || links.catalog().get().is_some()
+            || connections.catalog().get().is_some()
             || config.feature_level_max < FeatureLevel::CATALOG
         {
-            links.roster().set_founded();
+            connections.peer_view().set_founded();
         }
-        let greeter = Greeter::new(links.clone(), Arc::clone(&config), self.gate.clone());
+        let gossip = Gossip::new(connections.clone(), Arc::clone(&config), self.gate.clone());
         let catalog = self.start_catalog().await?;
         let mut groups = Vec::new();
         for shard in shards {
@@ -273,8 +281,8 @@ impl Starter {
             Founder {
                 config,
                 host,
-                links,
-                greeter,
+                connections,
+                gossip,
                 catalog,
             },
             groups,
@@ -282,7 +290,12 @@ impl Starter {
     }
 
     async fn start_catalog(&mut self) -> Result<CatalogHandle, StartError> {
-        let (id, Cores { host, links, .. }) = (GroupId::Catalog, self.cores.clone());
+        let (
+            id,
+            Cores {
+                host, connections, ..
+            },
+        ) = (GroupId::Catalog, self.cores.clone());
         let (log, snapshots) = self.storage(id)?;
         let machine = CatalogMachine::open(snapshots, log.range().start, host.threads.clone())?;
         let raft = self
@@ -295,7 +308,7 @@ impl Starter {
             )
             .await?;
         let (group, leadership) = self.add(id, raft);
-        let catalog = CatalogHandle::new(group.clone(), machine, links, host);
+        let catalog = CatalogHandle::new(group.clone(), machine, connections, host);
         let supervisor = Supervisor {
             group,
             catalog: catalog.clone(),
@@ -333,7 +346,7 @@ impl Starter {
             .await?;
         let (consensus, leadership) = self.add(id, raft);
         let group = Group::new(replica, consensus.clone());
-        let keeper = Keeper {
+        let maintenance = ReplicaMaintenance {
             group: group.clone(),
             supervisor: Supervisor {
                 group: consensus,
@@ -347,7 +360,7 @@ impl Starter {
             forced_purge,
             machines,
         };
-        self.spawn(keeper.run());
+        self.spawn(maintenance.run());
         Ok(group)
     }
 
@@ -389,9 +402,14 @@ impl Starter {
 
     /// Counts a core among the started ones; returns it with the publisher of its leader.
     fn add(&mut self, id: GroupId, raft: Raft) -> (Consensus, watch::Sender<Leadership>) {
-        let Cores { config, links, .. } = self.cores.clone();
+        let Cores {
+            config,
+            connections,
+            ..
+        } = self.cores.clone();
         let (publisher, leadership) = watch::channel(Leadership::default());
-        let consensus = Consensus::new(id, raft, config, links, self.gate.clone(), leadership);
+        let consensus =
+            Consensus::new(id, raft, config, connections, self.gate.clone(), leadership);
         self.started.push(consensus.clone());
         (consensus, publisher)
     }
@@ -419,8 +437,8 @@ impl Starter {
         let Founder {
             config,
             host,
-            links,
-            greeter,
+            connections,
+            gossip,
             catalog,
         } = founder.clone();
         let shards = groups
@@ -428,27 +446,30 @@ impl Starter {
             .map(|group| group.consensus().clone())
             .collect();
         tokio::spawn(forward(self.log.failure(), self.failure.clone()));
-        self.spawn(greeter.clone().run());
+        self.spawn(gossip.clone().run());
         self.spawn(catalog.clone().follow());
         self.spawn(founder.clone().run(shards));
-        self.spawn(schedule::run(catalog.clone(), links.roster().clone()));
-        let standing = Standing {
+        self.spawn(schedule::run(
+            catalog.clone(),
+            connections.peer_view().clone(),
+        ));
+        let local_member = LocalMember {
             config,
             host,
-            links,
+            connections,
             failure: self.failure.clone(),
             removed: watch::Sender::new(false),
         };
-        self.spawn(standing.clone().run(catalog, greeter));
+        self.spawn(local_member.clone().run(catalog, gossip));
         let inner = Inner {
             host: self.cores.host,
             identity: self.identity,
             groups,
             consensus: self.started,
             gate: self.gate,
-            links: self.cores.links,
+            connections: self.cores.connections,
             founder,
-            standing,
+            local_member,
             failure: self.failure,
             log: Mutex::new(Some(self.log)),
             _data_dir: self.data_dir,

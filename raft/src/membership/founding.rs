@@ -11,7 +11,7 @@ use crate::membership::catalog::{
     Audit, Catalog, CatalogError, CatalogHandle, ClusterId, Floor, GroupId, Member, MemberError,
 };
 use crate::membership::join;
-use crate::transport::{Greeter, Link, Links};
+use crate::transport::{Connection, Connections, Gossip};
 use crate::{Config, FeatureLevel, Host, NodeId};
 use openraft::BasicNode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ use tokio::time::sleep;
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::founding";
 
-/// An operator's order to raise the feature level to the newest.
+/// An operator's request to raise the feature level to the newest.
 #[derive(Clone, Debug, Default)]
 pub struct Raise {
     /// Who gives it, for the trail.
@@ -57,21 +57,21 @@ pub enum RaiseError {
 pub(crate) struct Founder {
     pub(crate) config: Arc<Config>,
     pub(crate) host: Host,
-    pub(crate) links: Links,
-    pub(crate) greeter: Greeter,
+    pub(crate) connections: Connections,
+    pub(crate) gossip: Gossip,
     pub(crate) catalog: CatalogHandle,
 }
 
 impl Founder {
     /// Takes part in the founding, if that is still to do, and then starts the shards that have no log yet.
     pub(crate) async fn run(self, shards: Vec<Consensus>) {
-        if !self.links.roster().is_founded() {
+        if !self.connections.peer_view().is_founded() {
             tokio::select! {
                 biased;
-                () = self.links.catalog().arrived() => {}
+                () = self.connections.catalog().arrived() => {}
                 () = self.found() => {}
             }
-            self.links.roster().set_founded();
+            self.connections.peer_view().set_founded();
         }
         let mut empty = Vec::new();
         for shard in shards {
@@ -92,7 +92,7 @@ impl Founder {
         if self.catalog.get().is_some() {
             return Ok(());
         }
-        let id = u128::from_str_radix(&self.links.me().lineage, 16).unwrap_or_default();
+        let id = u128::from_str_radix(&self.connections.me().lineage, 16).unwrap_or_default();
         let mut first = self.first_catalog(ClusterId(id));
         first.verbatim_targets = raise.verbatim_targets;
         raise.lost.iter().try_for_each(|lost| first.remove(*lost))?;
@@ -109,8 +109,8 @@ impl Founder {
 
     /// Succeeds if all members but the lost ones say now that they allow a catalog, and are a quorum.
     async fn ask_members(&self, lost: &BTreeSet<NodeId>) -> Result<(), RaiseError> {
-        self.greeter.greet_all(CONTACT_WITHIN).await;
-        let peers = self.links.roster().peers();
+        self.gossip.exchange_with_all(CONTACT_WITHIN).await;
+        let peers = self.connections.peer_view().peers();
         let mut levels: BTreeMap<_, _> = peers
             .iter()
             .map(|(node, peer)| (*node, peer.level_max))
@@ -134,7 +134,7 @@ impl Founder {
         if !older.is_empty() || !silent.is_empty() {
             return Err(RaiseError::Members { older, silent });
         }
-        if !self.is_quorum(asked().count()) || !self.links.roster().is_founded() {
+        if !self.is_quorum(asked().count()) || !self.connections.peer_view().is_founded() {
             return Err(CatalogError::NoQuorum.into());
         }
         Ok(())
@@ -143,8 +143,8 @@ impl Founder {
     /// Tries to bring about a catalog. Returns only if the cluster is to have none.
     async fn found(&self) {
         for round in 0.. {
-            let inviting = self.greeter.greet_all(self.patience()).await;
-            let peers = self.links.roster().peers();
+            let inviting = self.gossip.exchange_with_all(self.patience()).await;
+            let peers = self.connections.peer_view().peers();
             if !inviting.is_empty() {
                 self.join(&inviting).await;
             } else if self.is_replaced() || peers.values().any(|peer| peer.catalog_version > 0) {
@@ -178,15 +178,20 @@ impl Founder {
 
     /// Joins in place of the founder that this node is configured as, whose directory was lost.
     async fn join(&self, members: &[String]) {
-        match join::apply(
+        match join::request(
             &self.config,
             members,
-            Some(self.links.me()),
+            Some(self.connections.me()),
             &self.host.connector,
         )
         .await
         {
-            Ok(accepted) => self.links.catalog().adopt(Arc::new(accepted.catalog)).await,
+            Ok(accepted) => {
+                self.connections
+                    .catalog()
+                    .adopt(Arc::new(accepted.catalog))
+                    .await
+            }
             Err(error) => {
                 tracing::warn!(target: LOG, %error, "this node is invited, but could not join")
             }
@@ -202,7 +207,7 @@ impl Founder {
             node: own,
             ..
         } = &*self.config;
-        let known = &self.links.me().known;
+        let known = &self.connections.me().known;
         let founders = members.iter().map(|(node, profile)| {
             let directory = if node == own {
                 Some(known.own())
@@ -224,9 +229,9 @@ impl Founder {
                 .get(&self.config.node)
                 .is_some_and(|member| member.founder)
         };
-        bootstrap::cluster_id(&self.config) == self.links.me().lineage
+        bootstrap::cluster_id(&self.config) == self.connections.me().lineage
             && self.catalog.get().is_none_or(is_founder)
-            && self.links.catalog().floor(group) == Floor::default()
+            && self.connections.catalog().floor(group) == Floor::default()
     }
 
     /// The preferred leader goes first, so that it usually wins the first election.
@@ -255,11 +260,14 @@ impl Founder {
     /// True if a peer knew this node with another directory. Then it must found nothing: a majority of such nodes would
     /// accept each other and begin again, empty, beside the one that has the data.
     fn is_replaced(&self) -> bool {
-        self.links.all().iter().any(Link::knew_other_directory)
+        self.connections
+            .all()
+            .iter()
+            .any(Connection::knew_other_directory)
     }
 
     async fn until_not_replaced(&self) {
-        self.greeter.greet_all(self.patience()).await;
+        self.gossip.exchange_with_all(self.patience()).await;
         while self.is_replaced() {
             sleep(CONTACT_EVERY).await;
         }

@@ -1,21 +1,21 @@
-//! Every node greets every other twice a second, and at once when it has news.
+//! Gossip: every node exchanges a message with every other twice a second, and at once when it has news.
 //!
-//! Greetings carry what must spread without a quorum: who is up, who leads the groups of which a node has no replica, new
+//! Gossip carries what must spread without a quorum: who is up, who leads the groups of which a node has no replica, new
 //! addresses, and that there is a newer catalog, which the receiver then fetches.
 
 use crate::consensus::leadership_gate::LeadershipGate;
 use crate::limits::{
-    CONTACT_WITHIN, FOUNDING_CONTESTED_WITHIN, GREET_APART, GREET_EVERY, PEER_RETRY_AFTER,
-    SEEK_EVERY,
+    CONTACT_WITHIN, DISCOVER_EVERY, FOUNDING_CONTESTED_WITHIN, GOSSIP_APART, GOSSIP_EVERY,
+    PEER_RETRY_AFTER,
 };
 use crate::membership::catalog::{Catalog, GroupId, MemberState, Profile};
 use crate::membership::dismissal::Dismissal;
 use crate::membership::fencing::known_peers::PeerRefused;
-use crate::membership::peer_view::{Leads, Miss, PeerStatus, Said};
+use crate::membership::peer_view::{Leads, Miss, PeerReport, PeerStatus};
 use crate::transport::connection::is_from_transport;
 use crate::transport::contact_log::{MissLog, log_blocks};
 use crate::transport::envelope::ANY_NODE;
-use crate::transport::{Link, Links, Method, body};
+use crate::transport::{Connection, Connections, Method, body};
 use crate::{Config, FeatureLevel, NodeId};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,7 @@ use weir_proto::peer::v1::Envelope;
 
 /// What a node tells another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Greeting {
+pub(crate) struct GossipMessage {
     pub(crate) status: PeerStatus,
     /// Its peer address.
     pub(crate) address: String,
@@ -40,26 +40,26 @@ pub(crate) struct Greeting {
     pub(crate) moved: BTreeMap<NodeId, String>,
 }
 
-/// The answer to a greeting.
+/// The answer to a [`GossipMessage`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Welcome {
-    Member(Greeting),
-    /// The greeter has an empty directory, and its id is invited: it should join.
+pub(crate) enum GossipResponse {
+    Member(GossipMessage),
+    /// The sender has an empty directory, and its id is invited: it should join.
     Invited,
     Dismissed(Dismissal),
 }
 
-/// A [`Welcome`] that this node has taken in.
+/// A [`GossipResponse`] that this node has taken in.
 enum Reply {
-    Member(Said),
+    Member(PeerReport),
     Invited,
     Dismissed,
 }
 
-/// Greets, and answers greetings. Cheap to clone.
+/// Sends gossip, and answers that of peers. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Greeter {
-    links: Links,
+pub(crate) struct Gossip {
+    connections: Connections,
     config: Arc<Config>,
     gate: LeadershipGate,
     /// The node that last named a newer catalog, and its address.
@@ -69,27 +69,31 @@ pub(crate) struct Greeter {
     founded_alone: Option<Instant>,
 }
 
-impl Greeter {
-    /// Also links the members.
-    pub(crate) fn new(links: Links, config: Arc<Config>, gate: LeadershipGate) -> Greeter {
-        let founds_alone = config.members.len() == 1 && !links.roster().is_founded();
-        let greeter = Greeter {
+impl Gossip {
+    /// Also sets up a connection to each member.
+    pub(crate) fn new(
+        connections: Connections,
+        config: Arc<Config>,
+        gate: LeadershipGate,
+    ) -> Gossip {
+        let founds_alone = config.members.len() == 1 && !connections.peer_view().is_founded();
+        let gossip = Gossip {
             founded_alone: founds_alone.then(Instant::now),
-            links,
+            connections,
             config,
             gate,
             ahead: watch::Sender::default(),
             dismissed: watch::Sender::default(),
         };
-        for (peer, address) in greeter.addresses() {
-            greeter.links.set(peer, &address);
+        for (peer, address) in gossip.addresses() {
+            gossip.connections.set(peer, &address);
         }
-        greeter
+        gossip
     }
 
     /// The members that have joined, by the catalog or else the configuration.
     pub(crate) fn members(&self) -> BTreeMap<NodeId, Profile> {
-        let Some(catalog) = self.links.catalog().get() else {
+        let Some(catalog) = self.connections.catalog().get() else {
             return self.config.members.clone();
         };
         let mut members: BTreeMap<_, _> = catalog
@@ -112,68 +116,72 @@ impl Greeter {
             .ok()?
     }
 
-    /// Greets for as long as the node runs.
+    /// Gossips for as long as the node runs.
     pub(crate) async fn run(self) {
         tokio::join!(
             self.follow_members(),
             self.fetch_catalogs(),
-            self.seek_peers(),
-            log_blocks(&self.links, self.config.profile().peer)
+            self.discover_peers(),
+            log_blocks(&self.connections, self.config.profile().peer)
         );
     }
 
-    /// Greets all peers now. Returns the addresses of those that say that this node is invited.
-    pub(crate) async fn greet_all(&self, within: Duration) -> Vec<String> {
-        let greet = async |link: Link| {
-            let is_invited = matches!(self.greet(&link, within).await, Ok(true));
-            is_invited.then(|| link.address.to_string())
+    /// Exchanges a message with all peers now. Returns the addresses of those that say that this node is invited.
+    pub(crate) async fn exchange_with_all(&self, within: Duration) -> Vec<String> {
+        let exchange = async |connection: Connection| {
+            let is_invited = matches!(self.exchange(&connection, within).await, Ok(true));
+            is_invited.then(|| connection.address.to_string())
         };
-        join_all(self.links.all().into_iter().map(greet))
+        join_all(self.connections.all().into_iter().map(exchange))
             .await
             .into_iter()
             .flatten()
             .collect()
     }
 
-    /// Answers a greeting.
-    pub(crate) fn welcome(&self, envelope: &Envelope) -> Result<Welcome, Status> {
-        self.links
+    /// Answers a peer's message.
+    pub(crate) fn respond(&self, envelope: &Envelope) -> Result<GossipResponse, Status> {
+        self.connections
             .me()
             .check_cluster(envelope)
             .inspect_err(|_| self.give_way(envelope))?;
         if envelope.to != ANY_NODE.0 {
-            self.links.me().check_receiver(envelope)?;
+            self.connections.me().check_receiver(envelope)?;
         }
-        let greeting: Greeting = body::decode(envelope.version, &envelope.body)?;
-        let status = greeting.status;
-        match self.hear(envelope, greeting) {
-            Ok(said) => {
-                self.greeted(envelope, said);
-                Ok(Welcome::Member(self.greeting()))
+        let message: GossipMessage = body::decode(envelope.version, &envelope.body)?;
+        let status = message.status;
+        match self.merge(envelope, message) {
+            Ok(report) => {
+                self.note_received(envelope, report);
+                Ok(GossipResponse::Member(self.message()))
             }
-            Err(refused) => verdict(&refused, status, self.links.catalog().get().as_deref())
-                .ok_or_else(|| refused.into()),
+            Err(refused) => verdict(
+                &refused,
+                status,
+                self.connections.catalog().get().as_deref(),
+            )
+            .ok_or_else(|| refused.into()),
         }
     }
 
-    /// Notes a member's greeting. If it did not answer before, it may have just started, and is greeted back at once.
-    fn greeted(&self, envelope: &Envelope, said: Said) {
-        let (peer, roster) = (NodeId(envelope.from), self.links.roster());
-        // One that seeks has found this node, but not at the address that it has for it.
+    /// Notes a member's message. If it did not answer before, it may have just started, and gets one back at once.
+    fn note_received(&self, envelope: &Envelope, report: PeerReport) {
+        let (peer, peer_view) = (NodeId(envelope.from), self.connections.peer_view());
+        // One that discovers peers has found this node, but not at the address that it has for it.
         if envelope.to != ANY_NODE.0 {
-            roster.greeted(peer, said);
+            peer_view.received(peer, report);
         }
-        if let Ok(link) = self.links.to(peer)
-            && !roster.answers(peer)
+        if let Ok(connection) = self.connections.to(peer)
+            && !peer_view.answers(peer)
         {
-            link.greet_now();
+            connection.gossip_now();
         }
     }
 
     /// A sole founder that has lost its directory has nobody to ask, and founds again. It learns of that when the nodes that
-    /// had joined it greet it as one of theirs. It must not stay: their clients come to its address too.
+    /// had joined it address it as one of theirs. It must not stay: their clients come to its address too.
     fn give_way(&self, foreign: &Envelope) {
-        let me = self.links.me();
+        let me = self.connections.me();
         let is_new = self
             .founded_alone
             .is_some_and(|at| at.elapsed() < FOUNDING_CONTESTED_WITHIN);
@@ -182,7 +190,7 @@ impl Greeter {
         }
     }
 
-    /// The peers' addresses, by [`Greeter::members`].
+    /// The peers' addresses, by [`Gossip::members`].
     fn addresses(&self) -> BTreeMap<NodeId, String> {
         let peers = self
             .members()
@@ -191,85 +199,97 @@ impl Greeter {
         peers.map(|(node, profile)| (node, profile.peer)).collect()
     }
 
-    fn greeting(&self) -> Greeting {
-        let (roster, catalog) = (self.links.roster(), self.links.catalog().get());
-        let answering = roster.peers();
-        let has_moved = |link: &Link| {
+    fn message(&self) -> GossipMessage {
+        let (peer_view, catalog) = (
+            self.connections.peer_view(),
+            self.connections.catalog().get(),
+        );
+        let answering = peer_view.peers();
+        let has_moved = |connection: &Connection| {
             let member = catalog
                 .as_ref()
-                .and_then(|catalog| catalog.members.get(&link.to));
-            answering.contains_key(&link.to)
-                && member.is_some_and(|member| member.profile.peer != *link.address)
+                .and_then(|catalog| catalog.members.get(&connection.to));
+            answering.contains_key(&connection.to)
+                && member.is_some_and(|member| member.profile.peer != *connection.address)
         };
-        Greeting {
+        GossipMessage {
             status: PeerStatus {
                 level_max: self.config.feature_level_max,
                 accepts_leadership: self.gate.accepts_leadership(),
                 catalog_version: catalog.as_ref().map_or(0, |catalog| catalog.version),
-                founded: roster.is_founded() || catalog.is_some(),
+                founded: peer_view.is_founded() || catalog.is_some(),
             },
             address: self.config.profile().peer,
-            leads: roster.own_leads(),
+            leads: peer_view.own_leads(),
             moved: self
-                .links
+                .connections
                 .all()
                 .into_iter()
                 .filter(has_moved)
-                .map(|link| (link.to, link.address.to_string()))
+                .map(|connection| (connection.to, connection.address.to_string()))
                 .collect(),
         }
     }
 
-    /// Follows the addresses and the catalog that a greeting from this cluster names, and returns the rest.
-    fn hear(&self, envelope: &Envelope, greeting: Greeting) -> Result<Said, PeerRefused> {
-        let checked = self.links.me().check_sender(envelope);
-        let version = self.links.catalog().version();
+    /// Follows the addresses and the catalog that a message from this cluster names, and returns the rest.
+    fn merge(
+        &self,
+        envelope: &Envelope,
+        message: GossipMessage,
+    ) -> Result<PeerReport, PeerRefused> {
+        let checked = self.connections.me().check_sender(envelope);
+        let version = self.connections.catalog().version();
         // A node that was away may know none of today's members. The drawn id, which it has if it has any version, tells it
         // whose catalog to trust.
-        if greeting.status.catalog_version > version && (checked.is_ok() || version > 0) {
+        if message.status.catalog_version > version && (checked.is_ok() || version > 0) {
             self.ahead
-                .send_replace(Some((NodeId(envelope.from), greeting.address.clone())));
+                .send_replace(Some((NodeId(envelope.from), message.address.clone())));
         }
         let peer = checked?;
-        self.links.set(peer, &greeting.address);
-        for (other, address) in greeting.moved {
-            if self.links.to(other).is_ok() && !self.links.roster().answers(other) {
-                self.links.set(other, &address);
+        self.connections.set(peer, &message.address);
+        for (other, address) in message.moved {
+            if self.connections.to(other).is_ok() && !self.connections.peer_view().answers(other) {
+                self.connections.set(other, &address);
             }
         }
-        Ok(Said {
-            status: greeting.status,
+        Ok(PeerReport {
+            status: message.status,
             run: envelope.run,
-            leads: greeting.leads,
+            leads: message.leads,
         })
     }
 
-    /// Greets one peer, and notes the result; true if it says that this node is invited.
-    async fn greet(&self, link: &Link, within: Duration) -> Result<bool, Status> {
-        let answer = link
-            .send(Method::Greet, GroupId::Catalog, &self.greeting(), within)
+    /// Exchanges a message with one peer, and notes the result; true if it says that this node is invited.
+    async fn exchange(&self, connection: &Connection, within: Duration) -> Result<bool, Status> {
+        let answer = connection
+            .send(Method::Gossip, GroupId::Catalog, &self.message(), within)
             .await;
-        link.heard(&answer);
+        connection.heard(&answer);
         let reply = match answer {
             // As in `check_answer`, so that a refusal by this node is not mistaken for one by the peer.
             Ok(envelope) => self
-                .take_answer(&envelope)
+                .take_response(&envelope)
                 .map_err(|status| Status::aborted(status.message())),
             Err(status) if status.code() == Code::Unimplemented => {
-                self.greet_older(link, within).await
+                self.probe_older(connection, within).await
             }
             Err(status) => Err(status),
         };
-        let (roster, is_invited) = (self.links.roster(), matches!(reply, Ok(Reply::Invited)));
+        let (peer_view, is_invited) = (
+            self.connections.peer_view(),
+            matches!(reply, Ok(Reply::Invited)),
+        );
         match reply {
-            _ if !self.links.is_current(link) => {}
-            Ok(Reply::Member(said)) => roster.answered(link.to, said),
-            Ok(Reply::Invited | Reply::Dismissed) => roster.missed(link.to, Miss::Unusable),
+            _ if !self.connections.is_current(connection) => {}
+            Ok(Reply::Member(report)) => peer_view.answered(connection.to, report),
+            Ok(Reply::Invited | Reply::Dismissed) => {
+                peer_view.missed(connection.to, Miss::Unusable)
+            }
             Err(status) => {
-                roster.missed(link.to, link.miss(&status));
+                peer_view.missed(connection.to, connection.miss(&status));
                 // Whatever answers keeps the connection alive, also when the address has long led elsewhere.
                 if !is_from_transport(&status) {
-                    self.links.reconnect(link.to);
+                    self.connections.reconnect(connection.to);
                 }
                 return Err(status);
             }
@@ -277,60 +297,66 @@ impl Greeter {
         Ok(is_invited)
     }
 
-    fn take_answer(&self, envelope: &Envelope) -> Result<Reply, Status> {
-        self.links.me().check_cluster(envelope)?;
+    fn take_response(&self, envelope: &Envelope) -> Result<Reply, Status> {
+        self.connections.me().check_cluster(envelope)?;
         Ok(match body::decode(envelope.version, &envelope.body)? {
-            Welcome::Member(greeting) => Reply::Member(self.hear(envelope, greeting)?),
-            Welcome::Invited => Reply::Invited,
-            Welcome::Dismissed(why) => {
+            GossipResponse::Member(message) => Reply::Member(self.merge(envelope, message)?),
+            GossipResponse::Invited => Reply::Invited,
+            GossipResponse::Dismissed(why) => {
                 self.dismissed.send_replace(Some(why));
                 Reply::Dismissed
             }
         })
     }
 
-    /// Asks a program that knows no greetings what it can tell.
-    async fn greet_older(&self, link: &Link, within: Duration) -> Result<Reply, Status> {
+    /// Asks a program that knows no gossip what it can tell.
+    async fn probe_older(
+        &self,
+        connection: &Connection,
+        within: Duration,
+    ) -> Result<Reply, Status> {
         let status = PeerStatus {
-            accepts_leadership: link.takes_lead(within).await?,
-            level_max: FeatureLevel(link.newest_rules(within).await?),
+            accepts_leadership: connection.takes_lead(within).await?,
+            level_max: FeatureLevel(connection.newest_rules(within).await?),
             catalog_version: 0,
             founded: true,
         };
-        let said = || Said {
+        let report = || PeerReport {
             status,
             run: 0,
             leads: Leads::new(),
         };
         // That it sends none says nothing about its way to this node.
-        self.links.roster().greeted(link.to, said());
-        Ok(Reply::Member(said()))
+        self.connections
+            .peer_view()
+            .received(connection.to, report());
+        Ok(Reply::Member(report()))
     }
 
-    /// Keeps a link and a task for each peer.
+    /// Keeps a connection and a task for each peer.
     async fn follow_members(&self) {
-        let mut changes = self.links.catalog().watch();
+        let mut changes = self.connections.catalog().watch();
         let mut tasks = JoinSet::new();
-        let mut greeted = BTreeMap::<NodeId, (String, AbortHandle)>::new();
+        let mut running = BTreeMap::<NodeId, (String, AbortHandle)>::new();
         loop {
             let addresses = self.addresses();
-            for (_, (_, task)) in greeted.extract_if(.., |peer, (address, _)| {
+            for (_, (_, task)) in running.extract_if(.., |peer, (address, _)| {
                 addresses.get(peer) != Some(address)
             }) {
                 task.abort();
             }
             for gone in self
-                .links
+                .connections
                 .all()
                 .iter()
-                .filter(|link| !addresses.contains_key(&link.to))
+                .filter(|connection| !addresses.contains_key(&connection.to))
             {
-                self.links.remove(gone.to);
+                self.connections.remove(gone.to);
             }
             for (peer, address) in addresses {
-                greeted.entry(peer).or_insert_with(|| {
-                    self.links.set(peer, &address);
-                    (address, tasks.spawn(self.clone().keep_greeting(peer)))
+                running.entry(peer).or_insert_with(|| {
+                    self.connections.set(peer, &address);
+                    (address, tasks.spawn(self.clone().gossip_with(peer)))
                 });
             }
             while tasks.try_join_next().is_some() {}
@@ -338,18 +364,18 @@ impl Greeter {
         }
     }
 
-    async fn keep_greeting(self, peer: NodeId) {
-        let (mut news, mut log) = (self.links.roster().news(), MissLog::default());
-        while let Ok(link) = self.links.to(peer) {
+    async fn gossip_with(self, peer: NodeId) {
+        let (mut news, mut log) = (self.connections.peer_view().news(), MissLog::default());
+        while let Ok(connection) = self.connections.to(peer) {
             news.mark_unchanged();
-            let greeted = self.greet(&link, CONTACT_WITHIN).await;
-            log.note(&link, greeted.err());
-            sleep(GREET_APART).await;
+            let exchanged = self.exchange(&connection, CONTACT_WITHIN).await;
+            log.note(&connection, exchanged.err());
+            sleep(GOSSIP_APART).await;
             tokio::select! {
                 biased;
-                () = link.greeting_due() => {}
+                () = connection.gossip_due() => {}
                 _ = news.changed() => {}
-                () = sleep(GREET_EVERY - GREET_APART) => {}
+                () = sleep(GOSSIP_EVERY - GOSSIP_APART) => {}
             }
         }
     }
@@ -369,13 +395,13 @@ impl Greeter {
 
     async fn fetch(&self, node: NodeId, address: &str) -> Option<()> {
         let known = self
-            .links
+            .connections
             .to(node)
             .ok()
-            .filter(|link| *link.address == *address);
-        let link = known.or_else(|| self.links.to_stranger(node, address))?;
-        let copy = self.links.catalog();
-        let answer = link
+            .filter(|connection| *connection.address == *address);
+        let connection = known.or_else(|| self.connections.to_unlisted(node, address))?;
+        let copy = self.connections.catalog();
+        let answer = connection
             .send(
                 Method::Fetch,
                 GroupId::Catalog,
@@ -384,29 +410,30 @@ impl Greeter {
             )
             .await
             .ok()?;
-        self.links.me().check_cluster(&answer).ok()?;
+        self.connections.me().check_cluster(&answer).ok()?;
         if let Some(newer) = body::decode::<Option<Catalog>>(answer.version, &answer.body).ok()? {
             copy.adopt(Arc::new(newer)).await;
         }
         Some(())
     }
 
-    /// While a peer is missing, greets whoever is at the other addresses of the configuration, and after a move at
+    /// While a peer is missing, gossips with whoever is at the other addresses of the configuration, and after a move at
     /// those of the catalog.
-    async fn seek_peers(&self) {
+    async fn discover_peers(&self) {
         let own = self.config.profile().peer;
         loop {
-            let (links, answering) = (self.links.all(), self.links.roster().peers());
-            if answering.len() < links.len() {
+            let (connections, answering) =
+                (self.connections.all(), self.connections.peer_view().peers());
+            if answering.len() < connections.len() {
                 let is_reached = |address: &str| {
-                    links
-                        .iter()
-                        .any(|link| *link.address == *address && answering.contains_key(&link.to))
+                    connections.iter().any(|connection| {
+                        *connection.address == *address && answering.contains_key(&connection.to)
+                    })
                 };
                 let has_moved = |(node, profile): &(&NodeId, &Profile)| {
-                    self.links
+                    self.connections
                         .to(**node)
-                        .is_ok_and(|link| *link.address != profile.peer)
+                        .is_ok_and(|connection| *connection.address != profile.peer)
                 };
                 let moved = self
                     .config
@@ -417,16 +444,16 @@ impl Greeter {
                 let mut seeds = self.addresses_before_move();
                 seeds.extend(moved.chain(&self.config.join).cloned());
                 seeds.retain(|address| *address != own && !is_reached(address));
-                join_all(seeds.iter().map(|address| self.seek(address))).await;
+                join_all(seeds.iter().map(|address| self.discover(address))).await;
             }
-            sleep(SEEK_EVERY).await;
+            sleep(DISCOVER_EVERY).await;
         }
     }
 
     /// All addresses in the catalog, if this node's own is out of date there: the members may have swapped them.
     fn addresses_before_move(&self) -> BTreeSet<String> {
         let own = self.config.profile().peer;
-        let catalog = self.links.catalog().get().filter(|catalog| {
+        let catalog = self.connections.catalog().get().filter(|catalog| {
             let entry = catalog.members.get(&self.config.node);
             entry.is_some_and(|entry| entry.profile.peer != own)
         });
@@ -434,18 +461,18 @@ impl Greeter {
         members.map(|(_, it)| it.profile.peer.clone()).collect()
     }
 
-    /// Whoever answers tells its address, at which it is then greeted like any peer.
-    async fn seek(&self, address: &str) -> Option<Reply> {
-        let link = self.links.to_stranger(ANY_NODE, address)?;
-        let answer = link
+    /// Whoever answers tells its address, at which it is then reached like any peer.
+    async fn discover(&self, address: &str) -> Option<Reply> {
+        let connection = self.connections.to_unlisted(ANY_NODE, address)?;
+        let answer = connection
             .send(
-                Method::Greet,
+                Method::Gossip,
                 GroupId::Catalog,
-                &self.greeting(),
+                &self.message(),
                 CONTACT_WITHIN,
             )
             .await;
-        self.take_answer(&answer.ok()?).ok()
+        self.take_response(&answer.ok()?).ok()
     }
 }
 
@@ -454,9 +481,9 @@ fn verdict(
     refused: &PeerRefused,
     status: PeerStatus,
     catalog: Option<&Catalog>,
-) -> Option<Welcome> {
+) -> Option<GossipResponse> {
     let peer = match refused {
-        PeerRefused::OldCopy(_) => return Some(Welcome::Dismissed(Dismissal::OldCopy)),
+        PeerRefused::OldCopy(_) => return Some(GossipResponse::Dismissed(Dismissal::OldCopy)),
         PeerRefused::NoMember(peer) | PeerRefused::Replaced { peer, .. } => peer,
         PeerRefused::NoDirectory | PeerRefused::NotRecorded { .. } => return None,
     };
@@ -467,8 +494,8 @@ fn verdict(
         !member.has_joined() || (!member.founder && matches!(refused, PeerRefused::Replaced { .. }))
     });
     if is_gone && status.founded && status.catalog_version <= catalog.version {
-        return Some(Welcome::Dismissed(Dismissal::Removed));
+        return Some(GossipResponse::Dismissed(Dismissal::Removed));
     }
     (!status.founded && matches!(member?.state, MemberState::Invited { .. }))
-        .then_some(Welcome::Invited)
+        .then_some(GossipResponse::Invited)
 }

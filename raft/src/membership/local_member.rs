@@ -1,9 +1,9 @@
-//! This node's standing as a member: its entry in the catalog, what it remembers of its peers, and its dismissal.
+//! This node as a member: its entry in the catalog, what it remembers of its peers, and its dismissal.
 
 use crate::limits::{CONTACT_EVERY, SEEN_SAVE_EVERY};
 use crate::membership::catalog::{Audit, Catalog, CatalogHandle};
 use crate::membership::dismissal::Dismissal;
-use crate::transport::{Greeter, Links};
+use crate::transport::{Connections, Gossip};
 use crate::{Config, Failure, Host};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use tokio::time::sleep;
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::standing";
 
-/// See the module. Cheap to clone.
+/// Keeps this node's entry in the catalog true, and stops the node when it may no longer take part. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Standing {
+pub(crate) struct LocalMember {
     pub(crate) config: Arc<Config>,
     pub(crate) host: Host,
-    pub(crate) links: Links,
+    pub(crate) connections: Connections,
     pub(crate) failure: watch::Sender<Option<Failure>>,
     /// Becomes true when this node has been removed.
     pub(crate) removed: watch::Sender<bool>,
 }
 
-impl Standing {
+impl LocalMember {
     /// Runs for as long as the node does.
-    pub(crate) async fn run(self, catalog: CatalogHandle, greeter: Greeter) {
+    pub(crate) async fn run(self, catalog: CatalogHandle, gossip: Gossip) {
         let save = async {
             loop {
                 sleep(SEEN_SAVE_EVERY).await;
@@ -34,23 +34,27 @@ impl Standing {
             }
         };
         tokio::join!(
-            self.keep_entry(&catalog),
-            self.accept_dismissal(&greeter),
+            self.update_entry(&catalog),
+            self.accept_dismissal(&gossip),
             save
         );
     }
 
     /// See [`OldCopies`](crate::membership::fencing::old_copies::OldCopies).
     pub(crate) async fn save_seen(&self) {
-        let Standing {
+        let LocalMember {
             config,
             host,
-            links,
+            connections,
             ..
         } = self.clone();
-        let peers: Vec<_> = links.all().iter().map(|link| link.to).collect();
+        let peers: Vec<_> = connections
+            .all()
+            .iter()
+            .map(|connection| connection.to)
+            .collect();
         let save = move || {
-            links
+            connections
                 .me()
                 .old_copies
                 .save(&*host.disk, &config.data_dir, &peers)
@@ -61,7 +65,7 @@ impl Standing {
     }
 
     /// Writes this node's addresses, zone and directory into the catalog, unless they are there.
-    async fn keep_entry(&self, handle: &CatalogHandle) {
+    async fn update_entry(&self, handle: &CatalogHandle) {
         let mut changes = handle.watch();
         loop {
             let catalog = changes.borrow_and_update().clone();
@@ -92,7 +96,7 @@ impl Standing {
     }
 
     fn correct(&self, catalog: &mut Catalog) -> Option<Audit> {
-        let (node, directory) = (self.config.node, self.links.me().known.own());
+        let (node, directory) = (self.config.node, self.connections.me().known.own());
         let member = catalog
             .members
             .get_mut(&node)
@@ -111,11 +115,11 @@ impl Standing {
         })
     }
 
-    async fn accept_dismissal(&self, greeter: &Greeter) {
-        let Some(why) = greeter.dismissed().await else {
+    async fn accept_dismissal(&self, gossip: &Gossip) {
+        let Some(why) = gossip.dismissed().await else {
             return;
         };
-        let Standing { config, host, .. } = self.clone();
+        let LocalMember { config, host, .. } = self.clone();
         if let Err(error) = self
             .host
             .threads

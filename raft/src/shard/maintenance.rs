@@ -1,4 +1,4 @@
-//! Keeps one shard's data on this node: takes snapshots, bounds the log, upgrades the rules, and deletes the replica when it
+//! Maintains one shard's replica on this node: takes snapshots, bounds the log, upgrades the rules, and deletes the replica when it
 //! has moved away.
 
 use crate::consensus::cores::Cores;
@@ -15,8 +15,8 @@ use tokio::sync::watch;
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::keeper";
 
-/// See the module.
-pub(crate) struct Keeper {
+/// The background task of one shard. It also runs the group's supervisor, since it replaces the core under it.
+pub(crate) struct ReplicaMaintenance {
     pub(crate) group: Group,
     pub(crate) supervisor: Supervisor,
     pub(crate) cores: Cores,
@@ -27,14 +27,14 @@ pub(crate) struct Keeper {
     pub(crate) machines: watch::Sender<()>,
 }
 
-impl Keeper {
+impl ReplicaMaintenance {
     /// Runs until the group's core ends.
     pub(crate) async fn run(self) {
         let why = loop {
             tokio::select! {
                 why = self.supervisor.run() => break why,
                 () = self.upgrade() => {}
-                () = self.keep_until_moved() => {}
+                () = self.maintain_until_moved() => {}
             }
             if let Err(error) = self.delete_replica().await {
                 break error.to_string();
@@ -49,7 +49,7 @@ impl Keeper {
         std::future::pending().await
     }
 
-    async fn keep_until_moved(&self) {
+    async fn maintain_until_moved(&self) {
         let mut ticks = ticks(SUPERVISE_EVERY);
         while self.group.is_replica() || self.log.range().end == 0 {
             self.group.note_first_commit();

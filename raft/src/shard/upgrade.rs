@@ -85,9 +85,9 @@ impl Group {
 
     /// The rules of the catalog's level. Without a catalog the second, unless this node holds them back.
     fn rules_wanted(&self) -> Rules {
-        let (links, config) = (self.consensus().links(), self.consensus().config());
+        let (connections, config) = (self.consensus().connections(), self.consensus().config());
         let without = config.feature_level_max.min(FeatureLevel::REPLY_WINDOWS);
-        links
+        connections
             .catalog()
             .get()
             .map_or(without, |catalog| catalog.level)
@@ -96,10 +96,14 @@ impl Group {
 
     /// Succeeds if all voters that have to be asked say now that they know these rules.
     async fn ask_voters(&self, rules: Rules) -> Result<(), UpgradeError> {
-        let (links, within) = (self.consensus().links(), self.consensus().election_min());
+        let (connections, within) = (
+            self.consensus().connections(),
+            self.consensus().election_min(),
+        );
         let voters = self.voters_to_ask();
-        let ask =
-            |voter: NodeId| async move { links.to(voter).ok()?.newest_rules(within).await.ok() };
+        let ask = |voter: NodeId| async move {
+            connections.to(voter).ok()?.newest_rules(within).await.ok()
+        };
         let answers = join_all(voters.iter().copied().map(ask)).await;
         let (mut older, mut silent) = (Vec::new(), Vec::new());
         for (voter, answer) in voters.into_iter().zip(answers) {
@@ -119,7 +123,7 @@ impl Group {
     /// None if there is a catalog. Otherwise the others by the applied membership, which is complete once an entry of the
     /// leader's term is applied.
     fn voters_to_ask(&self) -> Vec<NodeId> {
-        if self.consensus().links().catalog().get().is_some() {
+        if self.consensus().connections().catalog().get().is_some() {
             return Vec::new();
         }
         let own = self.consensus().node().0;

@@ -4,7 +4,7 @@ use super::body;
 use super::client::{ForcedPurge, unreachable, within};
 use super::closable::{StreamCloser, closable};
 use super::coalesce::Coalesce;
-use super::connection::Link;
+use super::connection::Connection;
 use crate::limits::READY_LAG_ENTRIES;
 use crate::types::{AppendAnswer, AppendRequest, RpcError};
 use futures::{Stream, StreamExt, stream};
@@ -29,7 +29,7 @@ pub(super) struct Session {
 
 /// Opens a stream to the peer and runs a session on it.
 pub(super) async fn run<'s, S>(
-    link: Link,
+    connection: Connection,
     session: Session,
     mut input: S,
 ) -> Result<BoxStream<'s, Result<AppendAnswer, RpcError>>, RpcError>
@@ -44,16 +44,16 @@ where
     let stored = Arc::new(AtomicU64::new(0));
     let (closer, input) = closable(Coalesce::new(input, Arc::clone(&stored)));
     let sent = Arc::new(AtomicU64::new(0));
-    let requests = requests(&link, session.group, first, input, Arc::clone(&sent));
-    let mut client = link.client();
+    let requests = requests(&connection, session.group, first, input, Arc::clone(&sent));
+    let mut client = connection.client();
     let opened = within(session.open_within, client.append(requests)).await;
     // A peer opens the session even of a node that it refuses. Only an answer shows that it accepts this one.
     if opened.is_err() {
-        link.heard(&opened);
+        connection.heard(&opened);
     }
     let answers = opened.map_err(|status| unreachable(&status))?.into_inner();
     let reader = Reader {
-        link,
+        connection,
         session,
         answers,
         sent,
@@ -64,7 +64,7 @@ where
     Ok(Box::pin(stream::unfold(Some(reader), |reader| async {
         let mut reader = reader?;
         let answer = reader.next().await;
-        reader.link.heard(&answer);
+        reader.connection.heard(&answer);
         match answer {
             Ok(None) => None,
             Ok(Some(answer)) => Some((Ok(answer), Some(reader))),
@@ -78,7 +78,7 @@ where
 }
 
 fn requests<S>(
-    link: &Link,
+    connection: &Connection,
     group: u32,
     first: AppendRequest,
     rest: S,
@@ -87,7 +87,7 @@ fn requests<S>(
 where
     S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
 {
-    let (sender, to) = (link.sender.clone(), link.to);
+    let (sender, to) = (connection.sender.clone(), connection.to);
     let encode = |request: &AppendRequest| {
         check(request)?;
         body::encode(request, body::append_bytes(request))
@@ -141,7 +141,7 @@ pub(super) fn backlog_bytes(request: &AppendRequest) -> usize {
 
 /// Reads the answers of a session.
 struct Reader {
-    link: Link,
+    connection: Connection,
     session: Session,
     answers: Streaming<Envelope>,
     sent: Arc<AtomicU64>,
@@ -157,7 +157,9 @@ impl Reader {
         let Some(envelope) = self.receive().await? else {
             return Ok(None);
         };
-        self.link.sender.check_answer(&envelope, self.link.to)?;
+        self.connection
+            .sender
+            .check_answer(&envelope, self.connection.to)?;
         self.answered = self.answered.wrapping_add(1);
         if envelope.sequence != self.answered {
             let text = format!(

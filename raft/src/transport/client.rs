@@ -4,7 +4,7 @@ use super::append;
 use super::body;
 use super::snapshot;
 use super::throttle::throttled;
-use super::{Link, Links, Method};
+use super::{Connection, Connections, Method};
 use crate::NodeId;
 use crate::limits::{
     CONTACT_WITHIN, PEER_CONNECT_WITHIN, PEER_RETRY_AFTER, PEER_SNAPSHOT_WITHIN,
@@ -55,7 +55,7 @@ impl ForcedPurge {
 
 /// Creates one group's clients for its peers.
 pub(crate) struct PeerFactory {
-    links: Links,
+    connections: Connections,
     group: GroupId,
     answer_within: Duration,
     forced_purge: ForcedPurge,
@@ -64,13 +64,13 @@ pub(crate) struct PeerFactory {
 impl PeerFactory {
     /// `answer_within` limits how long a peer may leave an append unanswered.
     pub(crate) fn new(
-        links: Links,
+        connections: Connections,
         group: GroupId,
         answer_within: Duration,
         forced_purge: ForcedPurge,
     ) -> Self {
         Self {
-            links,
+            connections,
             group,
             answer_within,
             forced_purge,
@@ -80,7 +80,7 @@ impl PeerFactory {
     fn client(&self, target: u64, forced_purge: ForcedPurge) -> PeerClient {
         let peer = NodeId(target);
         PeerClient::new(
-            &self.links,
+            &self.connections,
             self.group,
             peer,
             self.answer_within,
@@ -105,7 +105,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerFactory {
 /// One group's client for one peer.
 pub(crate) struct PeerClient {
     /// Asked at each call, since the address may change.
-    links: Links,
+    connections: Connections,
     to: NodeId,
     group: GroupId,
     answer_within: Duration,
@@ -134,14 +134,14 @@ pub(crate) async fn within<T>(
 
 impl PeerClient {
     fn new(
-        links: &Links,
+        connections: &Connections,
         group: GroupId,
         to: NodeId,
         answer_within: Duration,
         forced_purge: ForcedPurge,
     ) -> Self {
         Self {
-            links: links.clone(),
+            connections: connections.clone(),
             to,
             group,
             answer_within,
@@ -158,19 +158,19 @@ impl PeerClient {
     ) -> Result<SnapshotResponse, Status> {
         // A peer that has lost its directory must get no state. Its answer would be refused too late: with a second
         // such peer it could go on from the snapshot.
-        let link = self.contact().await?;
-        let throttle = self.links.throttle(self.group, self.to);
+        let connection = self.contact().await?;
+        let throttle = self.connections.throttle(self.group, self.to);
         let bytes = snapshot.snapshot.len() * PEER_SNAPSHOTS_AT_ONCE;
         let slower = throttle
             .as_ref()
             .map_or(Duration::ZERO, |throttle| throttle.time_for(bytes));
-        let chunks = snapshot::chunks(&link, self.group.number(), vote, snapshot)?;
+        let chunks = snapshot::chunks(&connection, self.group.number(), vote, snapshot)?;
         let chunks = throttled(chunks, throttle, |chunk| chunk.body.len());
-        let mut client = link.client();
+        let mut client = connection.client();
         let answer = within(PEER_SNAPSHOT_WITHIN + slower, client.snapshot(chunks))
             .await?
             .into_inner();
-        link.sender.check_answer(&answer, link.to)?;
+        connection.sender.check_answer(&answer, connection.to)?;
         body::decode(answer.version, &answer.body)
     }
 
@@ -200,10 +200,10 @@ impl PeerClient {
     }
 
     /// Succeeds if each side accepts the other's directory.
-    async fn contact(&self) -> Result<Link, Status> {
-        let link = self.links.to(self.to)?;
-        link.takes_lead(CONTACT_WITHIN).await?;
-        Ok(link)
+    async fn contact(&self) -> Result<Connection, Status> {
+        let connection = self.connections.to(self.to)?;
+        connection.takes_lead(CONTACT_WITHIN).await?;
+        Ok(connection)
     }
 
     async fn call<A: DeserializeOwned>(
@@ -212,11 +212,11 @@ impl PeerClient {
         request: &impl Serialize,
         option: RPCOption,
     ) -> Result<A, RpcError> {
-        let link = self
-            .links
+        let connection = self
+            .connections
             .to(self.to)
             .map_err(|status| unreachable(&status))?;
-        let answer = link
+        let answer = connection
             .call(method, self.group, request, option.soft_ttl())
             .await;
         answer.map_err(|status| unreachable(&status))
@@ -240,8 +240,8 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
             forced_purge: self.forced_purge.clone(),
         };
         Box::pin(async move {
-            let link = match self.links.to(self.to) {
-                Ok(link) => link,
+            let connection = match self.connections.to(self.to) {
+                Ok(connection) => connection,
                 Err(status) => {
                     // openraft's retry delay is inside the input, which is not read here.
                     tokio::time::sleep(PEER_RETRY_AFTER).await;
@@ -250,10 +250,10 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
             };
             let input = throttled(
                 input,
-                self.links.throttle(self.group, self.to),
+                self.connections.throttle(self.group, self.to),
                 append::backlog_bytes,
             );
-            append::run(link, session, input).await
+            append::run(connection, session, input).await
         })
     }
 }
@@ -297,7 +297,7 @@ impl NetSnapshot<TypeConfig> for PeerClient {
         _option: RPCOption,
     ) -> Result<SnapshotResponse, StreamingError> {
         let sending = async {
-            let free = || self.links.snapshots().try_acquire_owned().ok();
+            let free = || self.connections.snapshots().try_acquire_owned().ok();
             let sent = match self.permit.take().or_else(free) {
                 Some(_permit) => {
                     let sent = self.send_snapshot(vote, snapshot).await;
@@ -311,7 +311,7 @@ impl NetSnapshot<TypeConfig> for PeerClient {
             };
             if sent.is_err() {
                 self.until_it_answers().await;
-                self.permit = self.links.snapshots().acquire_owned().await.ok();
+                self.permit = self.connections.snapshots().acquire_owned().await.ok();
             }
             sent
         };
@@ -362,22 +362,22 @@ mod tests {
         fn exit(&self, _: &Id) {}
     }
 
-    fn links() -> Links {
+    fn connections() -> Connections {
         let identity = Identity {
             cluster_id: String::new(),
             node: NodeId(1),
             shards: 1,
         };
         let catalog = CatalogCopy::new(Host::real(), "".into(), identity, None);
-        let links = Links::new(PeerIdentity::seam(), catalog, Host::real().connector);
-        links.set(NodeId(2), "127.0.0.1:1");
-        links
+        let connections = Connections::new(PeerIdentity::seam(), catalog, Host::real().connector);
+        connections.set(NodeId(2), "127.0.0.1:1");
+        connections
     }
 
-    fn client(links: &Links, peer: u64) -> PeerClient {
+    fn client(connections: &Connections, peer: u64) -> PeerClient {
         let purge = ForcedPurge::default();
         PeerClient::new(
-            links,
+            connections,
             GroupId::from_number(1),
             NodeId(peer),
             CONTACT_WITHIN,
@@ -400,7 +400,7 @@ mod tests {
         let lines = Arc::new(AtomicUsize::new(0));
         let _scope = tracing::subscriber::set_default(Lines(Arc::clone(&lines)));
         // It has no address, so sending fails at once.
-        let mut client = client(&links(), 3);
+        let mut client = client(&connections(), 3);
         for _attempt in 0..3 {
             let sending = Box::pin(send(&mut client, Bytes::new()));
             assert!(poll!(sending).is_pending(), "it waits for the peer");
@@ -410,11 +410,11 @@ mod tests {
 
     #[tokio::test]
     async fn snapshots_that_wait_for_others_take_no_memory() {
-        let links = links();
+        let connections = connections();
         let mut under_way = Vec::new();
         for number in 1..=PEER_SNAPSHOTS_AT_ONCE + 2 {
             let state = Bytes::from(vec![1; 9]);
-            let (mut client, sent) = (client(&links, 2), state.clone());
+            let (mut client, sent) = (client(&connections, 2), state.clone());
             let mut sending = Box::pin(async move { send(&mut client, sent).await });
             assert!(poll!(&mut sending).is_pending());
             assert_eq!(state.is_unique(), number > PEER_SNAPSHOTS_AT_ONCE);

@@ -37,14 +37,15 @@ pub(crate) enum Method {
     TakesLead,
     NewestRules,
     TransferLeader,
-    Greet,
+    /// `Greet` on the wire.
+    Gossip,
     Fetch,
     Catalog,
 }
 
 /// One peer's connection. It is re-established by the next request after a failure.
 #[derive(Clone)]
-pub(crate) struct Link {
+pub(crate) struct Connection {
     pub(crate) to: NodeId,
     pub(crate) address: Arc<str>,
     pub(crate) sender: Arc<PeerIdentity>,
@@ -58,20 +59,20 @@ pub(crate) struct Link {
 struct Peer {
     /// It has said that it knew this node with another directory. Silence does not take that back.
     knew_other_directory: AtomicBool,
-    /// Notified when it should be greeted out of turn.
-    greet_now: Notify,
+    /// Notified when it should get gossip before the next is due.
+    gossip_now: Notify,
 }
 
-impl Link {
-    /// A link to a peer, in place of the `former` one to it.
+impl Connection {
+    /// A connection to a peer, in place of the `former` one to it.
     pub(crate) fn new(
         sender: Arc<PeerIdentity>,
         to: NodeId,
         address: &str,
         channel: Channel,
-        former: Option<&Link>,
-    ) -> Link {
-        Link {
+        former: Option<&Connection>,
+    ) -> Connection {
+        Connection {
             to,
             address: address.into(),
             sender,
@@ -142,14 +143,14 @@ impl Link {
             Method::TakesLead => client.takes_lead(envelope).await,
             Method::NewestRules => client.newest_rules(envelope).await,
             Method::TransferLeader => client.transfer_leader(envelope).await,
-            Method::Greet => client.greet(envelope).await,
+            Method::Gossip => client.greet(envelope).await,
             Method::Fetch => client.fetch(envelope).await,
             Method::Catalog => client.catalog(envelope).await,
         };
         Ok(answer?.into_inner())
     }
 
-    /// Notes what any call shows of this node's directory. That cannot wait for the next greeting: votes depend on it.
+    /// Notes what any call shows of this node's directory. That cannot wait for the next gossip: votes depend on it.
     pub(crate) fn heard<T>(&self, answer: &Result<T, Status>) {
         let knew_other = match answer {
             Ok(_) => false,
@@ -183,14 +184,14 @@ impl Link {
         self.peer.knew_other_directory.load(Ordering::Relaxed)
     }
 
-    /// Has the peer greeted now, or as soon as the greeting that is under way has ended.
-    pub(crate) fn greet_now(&self) {
-        self.peer.greet_now.notify_one();
+    /// Sends the peer gossip now, or as soon as the exchange that is under way has ended.
+    pub(crate) fn gossip_now(&self) {
+        self.peer.gossip_now.notify_one();
     }
 
-    /// Resolves after [`Link::greet_now`].
-    pub(crate) async fn greeting_due(&self) {
-        self.peer.greet_now.notified().await;
+    /// Resolves after [`Connection::gossip_now`].
+    pub(crate) async fn gossip_due(&self) {
+        self.peer.gossip_now.notified().await;
     }
 
     pub(crate) fn client(&self) -> PeerServiceClient<Channel> {

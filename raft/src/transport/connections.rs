@@ -1,11 +1,11 @@
 //! The connections to all peers, which follow the members and their addresses.
 
-use super::connection::{Link, endpoint};
+use super::connection::{Connection, endpoint};
 use super::envelope::{ANY_NODE, PeerIdentity};
 use super::throttle::Throttle;
-use crate::limits::{PEER_SNAPSHOTS_AT_ONCE, SEEK_EVERY};
+use crate::limits::{DISCOVER_EVERY, PEER_SNAPSHOTS_AT_ONCE};
 use crate::membership::catalog::{CatalogCopy, GroupId};
-use crate::membership::peer_view::Roster;
+use crate::membership::peer_view::PeerView;
 use crate::{Connector, NodeId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,27 +15,28 @@ use tonic::Status;
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::peer::links";
 
-/// See the module. Nothing is dialled before the first request. Cheap to clone.
+/// One connection to each peer, with what all their users need: this node's identity, its copy of the catalog and its
+/// view of the peers. Nothing is dialled before the first request. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Links {
+pub(crate) struct Connections {
     inner: Arc<Inner>,
 }
 
 struct Inner {
     me: Arc<PeerIdentity>,
     catalog: CatalogCopy,
-    roster: Roster,
+    peer_view: PeerView,
     connector: Connector,
-    by_node: Mutex<BTreeMap<NodeId, Link>>,
+    by_node: Mutex<BTreeMap<NodeId, Connection>>,
     snapshots: Arc<Semaphore>,
     throttle: Throttle,
 }
 
-impl Links {
-    /// No links yet.
-    pub(crate) fn new(me: PeerIdentity, catalog: CatalogCopy, connector: Connector) -> Links {
+impl Connections {
+    /// No connections yet.
+    pub(crate) fn new(me: PeerIdentity, catalog: CatalogCopy, connector: Connector) -> Connections {
         let inner = Inner {
-            roster: Roster::new(me.node),
+            peer_view: PeerView::new(me.node),
             me: Arc::new(me),
             throttle: Throttle::new(catalog.clone()),
             catalog,
@@ -43,7 +44,7 @@ impl Links {
             by_node: Mutex::default(),
             snapshots: Arc::new(Semaphore::new(PEER_SNAPSHOTS_AT_ONCE)),
         };
-        Links {
+        Connections {
             inner: Arc::new(inner),
         }
     }
@@ -56,8 +57,8 @@ impl Links {
         &self.inner.catalog
     }
 
-    pub(crate) fn roster(&self) -> &Roster {
-        &self.inner.roster
+    pub(crate) fn peer_view(&self) -> &PeerView {
+        &self.inner.peer_view
     }
 
     /// Permits to send snapshots.
@@ -73,66 +74,71 @@ impl Links {
         is_new.then(|| self.inner.throttle.clone())
     }
 
-    /// The links to all peers.
-    pub(crate) fn all(&self) -> Vec<Link> {
+    /// The connections to all peers.
+    pub(crate) fn all(&self) -> Vec<Connection> {
         self.lock().values().cloned().collect()
     }
 
-    pub(crate) fn to(&self, node: NodeId) -> Result<Link, Status> {
-        let link = self.lock().get(&node).cloned();
-        link.ok_or_else(|| Status::not_found(format!("node {node} is not a member")))
+    pub(crate) fn to(&self, node: NodeId) -> Result<Connection, Status> {
+        let connection = self.lock().get(&node).cloned();
+        connection.ok_or_else(|| Status::not_found(format!("node {node} is not a member")))
     }
 
     /// Reaches a peer at this address from now on.
     pub(crate) fn set(&self, node: NodeId, address: &str) {
         let mut by_node = self.lock();
         let former = by_node.get(&node);
-        if former.is_some_and(|link| *link.address == *address) {
+        if former.is_some_and(|connection| *connection.address == *address) {
             return;
         }
-        let Some(link) = self.link(node, address, former) else {
+        let Some(connection) = self.connect(node, address, former) else {
             return;
         };
-        if let Some(former) = by_node.insert(node, link) {
+        if let Some(former) = by_node.insert(node, connection) {
             tracing::info!(target: LOG, peer = %node, address, "a peer has a new address");
-            former.greet_now();
+            former.gossip_now();
         }
     }
 
-    /// True if a link's peer is still reached at its address. Otherwise what came of a call on it says nothing.
-    pub(crate) fn is_current(&self, link: &Link) -> bool {
-        let now = self.to(link.to);
-        now.is_ok_and(|now| now.address == link.address)
+    /// True if a connection's peer is still reached at its address. Otherwise what came of a call on it says nothing.
+    pub(crate) fn is_current(&self, connection: &Connection) -> bool {
+        let now = self.to(connection.to);
+        now.is_ok_and(|now| now.address == connection.address)
     }
 
     /// Makes further calls to a peer use a new connection, unless the present one is new. The name in its address is then
     /// resolved again, and certificates are checked again.
     pub(crate) fn reconnect(&self, node: NodeId) {
-        if let Some(link) = self.lock().get_mut(&node)
-            && link.created_at.elapsed() >= SEEK_EVERY
-            && let Some(new) = self.link(node, &link.address, Some(link))
+        if let Some(connection) = self.lock().get_mut(&node)
+            && connection.created_at.elapsed() >= DISCOVER_EVERY
+            && let Some(new) = self.connect(node, &connection.address, Some(connection))
         {
-            *link = new;
+            *connection = new;
         }
     }
 
     /// A node is no longer a member.
     pub(crate) fn remove(&self, node: NodeId) {
         self.lock().remove(&node);
-        self.inner.roster.forget(node);
+        self.inner.peer_view.forget(node);
     }
 
-    /// A link beside those to the peers: to a node that is not known yet, or to [`ANY_NODE`].
-    pub(crate) fn to_stranger(&self, node: NodeId, address: &str) -> Option<Link> {
-        self.link(node, address, None)
+    /// A connection beside those to the peers: to a node that is not known yet, or to [`ANY_NODE`].
+    pub(crate) fn to_unlisted(&self, node: NodeId, address: &str) -> Option<Connection> {
+        self.connect(node, address, None)
     }
 
-    fn link(&self, node: NodeId, address: &str, former: Option<&Link>) -> Option<Link> {
+    fn connect(
+        &self,
+        node: NodeId,
+        address: &str,
+        former: Option<&Connection>,
+    ) -> Option<Connection> {
         let endpoint = endpoint(address).inspect_err(
             |error| tracing::warn!(target: LOG, peer = %node, address, %error, "a peer's address is invalid"),
         );
         let channel = (self.inner.connector)(endpoint.ok()?, (node != ANY_NODE).then_some(node));
-        Some(Link::new(
+        Some(Connection::new(
             Arc::clone(&self.inner.me),
             node,
             address,
@@ -141,7 +147,7 @@ impl Links {
         ))
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Link>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Connection>> {
         self.inner
             .by_node
             .lock()

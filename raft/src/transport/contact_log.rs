@@ -1,6 +1,6 @@
 //! Logs the changes in the contact with peers: not every failed call of every group.
 
-use super::{Link, Links};
+use super::{Connection, Connections};
 use crate::Reachability;
 use crate::membership::peer_view::Miss;
 use tonic::Status;
@@ -8,19 +8,19 @@ use tonic::Status;
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::peer::contact_log";
 
-/// Why the greetings of one peer were last said to fail; `None` while it answers.
+/// Why the gossip with one peer was last said to fail; `None` while it answers.
 #[derive(Default)]
 pub(crate) struct MissLog(Option<Miss>);
 
 impl MissLog {
-    /// Takes the error of a greeting, or `None` if it was answered.
-    pub(crate) fn note(&mut self, link: &Link, error: Option<Status>) {
-        let miss = error.as_ref().map(|status| link.miss(status));
+    /// Takes the error of an exchange, or `None` if it was answered.
+    pub(crate) fn note(&mut self, connection: &Connection, error: Option<Status>) {
+        let miss = error.as_ref().map(|status| connection.miss(status));
         // That is usual while a node joins or leaves. A refusal by this node is logged where it is made.
         if miss == Some(Miss::Unusable) || std::mem::replace(&mut self.0, miss) == miss {
             return;
         }
-        let (peer, address) = (link.to, &*link.address);
+        let (peer, address) = (connection.to, &*connection.address);
         let why = error.as_ref().map_or("", Status::message);
         match miss {
             None => tracing::info!(target: LOG, %peer, "a peer answers again"),
@@ -38,16 +38,19 @@ impl MissLog {
 }
 
 /// Logs each direction that becomes blocked, with its remedy, for as long as the node runs. `own` is its peer address.
-pub(crate) async fn log_blocks(links: &Links, own: String) {
-    let (mut changes, mut before) = (links.roster().reachability(), Reachability::default());
+pub(crate) async fn log_blocks(connections: &Connections, own: String) {
+    let (mut changes, mut before) = (
+        connections.peer_view().reachability(),
+        Reachability::default(),
+    );
     loop {
         let now = changes.borrow_and_update().clone();
         let new = now.blocked_to.difference(&before.blocked_to);
-        for link in new.filter_map(|peer| links.to(*peer).ok()) {
+        for connection in new.filter_map(|peer| connections.to(*peer).ok()) {
             tracing::warn!(
                 target: LOG,
-                peer = %link.to,
-                address = &*link.address,
+                peer = %connection.to,
+                address = &*connection.address,
                 "this node cannot connect to a peer that connects to it; open the peer's address in the firewall, \
                  or correct its node.peer or listen.peer"
             );
@@ -62,7 +65,7 @@ pub(crate) async fn log_blocks(links: &Links, own: String) {
             );
         }
         for peer in before.blocked_from.difference(&now.blocked_from) {
-            if links.roster().greets(*peer) {
+            if connections.peer_view().gossip_arrives(*peer) {
                 tracing::info!(target: LOG, %peer, "a peer connects to this node again");
             }
         }

@@ -16,7 +16,7 @@ use weir_proto::peer::v1::Envelope;
 /// a new version.
 pub(crate) const BODY_VERSION: u32 = 1;
 
-/// The receiver of a greeting that is for whichever member has an address.
+/// The receiver of a gossip message that is for whichever member has an address.
 pub(crate) const ANY_NODE: NodeId = NodeId(0);
 
 /// The words by which a node knows that it has reached another node than it meant, also one of an older version.

@@ -19,10 +19,10 @@ mod service;
 mod snapshot;
 mod throttle;
 
-pub(crate) use crate::membership::gossip::Greeter;
+pub(crate) use crate::membership::gossip::Gossip;
 pub(crate) use client::{ForcedPurge, PeerFactory};
-pub(crate) use connection::{Link, Method, endpoint};
-pub(crate) use connections::Links;
+pub(crate) use connection::{Connection, Method, endpoint};
+pub(crate) use connections::Connections;
 pub(crate) use envelope::{PeerIdentity, check_certificate};
 pub use server::peer_server;
 pub(crate) use service::PeerHandler;

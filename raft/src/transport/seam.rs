@@ -5,8 +5,8 @@ use super::snapshot::{Header, receive};
 use super::{append, body};
 use crate::NodeId;
 use crate::membership::catalog;
-use crate::membership::gossip::{Greeting, Welcome};
-use crate::membership::join::Application;
+use crate::membership::gossip::{GossipMessage, GossipResponse};
+use crate::membership::join::JoinRequest;
 use crate::types::{
     AppendAnswer, AppendRequest, Batch, Entry, LogId, Payload, SnapshotMeta, SnapshotResponse,
     StoredMembership, TransferRequest, TransferResponse, Vote, VoteRequest, VoteResponse,
@@ -42,12 +42,12 @@ pub enum PeerBody {
     SnapshotAnswer,
     /// The newest rules that a node knows; the question has an empty body.
     RulesAnswer,
-    /// A greeting.
-    Greeting,
+    /// A gossip message.
+    GossipMessage,
     /// Its answer.
-    Welcome,
+    GossipResponse,
     /// A request to join.
-    Application,
+    JoinRequest,
     /// A request to the leader of group 0.
     Catalog,
     /// Its answer.
@@ -68,9 +68,9 @@ impl PeerBody {
         PeerBody::SnapshotHeader,
         PeerBody::SnapshotAnswer,
         PeerBody::RulesAnswer,
-        PeerBody::Greeting,
-        PeerBody::Welcome,
-        PeerBody::Application,
+        PeerBody::GossipMessage,
+        PeerBody::GossipResponse,
+        PeerBody::JoinRequest,
         PeerBody::Catalog,
         PeerBody::CatalogAnswer,
     ];
@@ -100,9 +100,9 @@ impl PeerBody {
             PeerBody::SnapshotHeader => again::<Header>(version, bytes),
             PeerBody::SnapshotAnswer => again::<SnapshotResponse>(version, bytes),
             PeerBody::RulesAnswer => again::<u32>(version, bytes),
-            PeerBody::Greeting => again::<Greeting>(version, bytes),
-            PeerBody::Welcome => again::<Welcome>(version, bytes),
-            PeerBody::Application => again::<Application>(version, bytes),
+            PeerBody::GossipMessage => again::<GossipMessage>(version, bytes),
+            PeerBody::GossipResponse => again::<GossipResponse>(version, bytes),
+            PeerBody::JoinRequest => again::<JoinRequest>(version, bytes),
             PeerBody::Catalog => again::<catalog::Request>(version, bytes),
             PeerBody::CatalogAnswer => again::<catalog::Answer>(version, bytes),
         }

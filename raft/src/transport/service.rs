@@ -1,6 +1,6 @@
 //! The server side of the peer protocol.
 
-use super::{Greeter, Link, Links, append, body, check_certificate, snapshot};
+use super::{Connection, Connections, Gossip, append, body, check_certificate, snapshot};
 use crate::consensus::Consensus;
 use crate::limits::{CONTACT_WITHIN, PEER_MESSAGE_BYTES, PEER_SNAPSHOTS_AT_ONCE};
 use crate::membership::catalog::{CatalogHandle, Floor};
@@ -27,8 +27,8 @@ pub(crate) struct PeerHandler {
 }
 
 struct Inner {
-    links: Links,
-    greeter: Greeter,
+    connections: Connections,
+    gossip: Gossip,
     catalog: CatalogHandle,
     /// In order of their numbers.
     groups: Vec<Consensus>,
@@ -40,16 +40,16 @@ type Answers = Pin<Box<dyn Stream<Item = Result<Envelope, Status>> + Send>>;
 
 impl PeerHandler {
     pub(crate) fn new(
-        links: Links,
-        greeter: Greeter,
+        connections: Connections,
+        gossip: Gossip,
         catalog: CatalogHandle,
         groups: Vec<Consensus>,
     ) -> Self {
         let snapshots = Semaphore::new(PEER_SNAPSHOTS_AT_ONCE);
         Self {
             inner: Arc::new(Inner {
-                links,
-                greeter,
+                connections,
+                gossip,
                 catalog,
                 groups,
                 snapshots,
@@ -65,7 +65,7 @@ impl PeerHandler {
 
     /// Checks a message, and finds its group.
     fn group(&self, envelope: &Envelope) -> Result<&Consensus, Status> {
-        self.inner.links.me().check(envelope)?;
+        self.inner.connections.me().check(envelope)?;
         let group = self.inner.groups.get(envelope.group as usize);
         let group = group.ok_or_else(|| {
             Status::not_found(format!("group {} is not on this node", envelope.group))
@@ -129,21 +129,25 @@ impl PeerHandler {
 
     /// In a cluster with a catalog, an empty node takes part in nothing before it has a copy: its id may have voted before.
     async fn await_floors(&self, envelope: &Envelope) -> Result<(), Status> {
-        let links = &self.inner.links;
-        if envelope.cluster_tag == 0 || links.roster().is_founded() {
+        let connections = &self.inner.connections;
+        if envelope.cluster_tag == 0 || connections.peer_view().is_founded() {
             return Ok(());
         }
-        if links.all().iter().any(Link::knew_other_directory) {
+        if connections
+            .all()
+            .iter()
+            .any(Connection::knew_other_directory)
+        {
             return Err(Status::unavailable("this node has lost its data directory"));
         }
-        links.roster().announce();
-        let arrived = tokio::time::timeout(CONTACT_WITHIN, links.catalog().arrived()).await;
+        connections.peer_view().announce();
+        let arrived = tokio::time::timeout(CONTACT_WITHIN, connections.catalog().arrived()).await;
         arrived.map_err(|_| Status::unavailable("this node is not a member yet"))
     }
 
     fn answer<T: serde::Serialize>(&self, request: &Envelope, value: &T) -> Answer {
         let body = body::encode(value, ANSWER_BYTES)?;
-        Ok(Response::new(self.inner.links.me().envelope(
+        Ok(Response::new(self.inner.connections.me().envelope(
             NodeId(request.from),
             request.group,
             0,
@@ -204,12 +208,12 @@ impl PeerService for PeerHandler {
     }
 
     async fn transfer_leader(&self, request: Request<Envelope>) -> Answer {
-        let (group, order) = self.open::<TransferRequest>(&request)?;
-        check_leader(group, order.from_leader())?;
+        let (group, transfer) = self.open::<TransferRequest>(&request)?;
+        check_leader(group, transfer.from_leader())?;
         group
             .contact()
-            .transfer_begins(order.from_leader().leader_id.term);
-        if *order.to_node_id() == group.node().0 {
+            .transfer_begins(transfer.from_leader().leader_id.term);
+        if *transfer.to_node_id() == group.node().0 {
             if !group.gate().accepts_leadership() {
                 return Err(Status::unavailable("this node accepts no leadership"));
             }
@@ -217,7 +221,7 @@ impl PeerService for PeerHandler {
         }
         let answer = group
             .raft()
-            .handle_transfer_leader(order)
+            .handle_transfer_leader(transfer)
             .await
             .map_err(stopped)?;
         self.answer(request.get_ref(), &answer)
@@ -225,7 +229,7 @@ impl PeerService for PeerHandler {
 
     async fn greet(&self, request: Request<Envelope>) -> Answer {
         let envelope = certified(&request)?;
-        self.answer(envelope, &self.inner.greeter.welcome(envelope)?)
+        self.answer(envelope, &self.inner.gossip.respond(envelope)?)
     }
 
     async fn fetch(&self, request: Request<Envelope>) -> Answer {
@@ -245,7 +249,8 @@ impl PeerService for PeerHandler {
 
     async fn join(&self, request: Request<Envelope>) -> Answer {
         let envelope = certified(&request)?;
-        let catalog = join::admit(self.inner.links.me(), &self.inner.catalog, envelope).await?;
+        let catalog =
+            join::respond(self.inner.connections.me(), &self.inner.catalog, envelope).await?;
         self.answer(envelope, &catalog)
     }
 
@@ -303,7 +308,7 @@ async fn append_session(
             let body = body::encode(&answer, ANSWER_BYTES)?;
             Ok(handler
                 .inner
-                .links
+                .connections
                 .me()
                 .envelope(from, id, number as u64 + 1, body))
         });

@@ -1,7 +1,7 @@
 //! Transfer of snapshots between peers: a header with length and checksum, then chunks.
 
 use super::body;
-use super::connection::Link;
+use super::connection::Connection;
 use crate::limits::{PEER_CHUNK_BYTES, PEER_CHUNK_WITHIN, SNAPSHOT_BYTES};
 use crate::types::{Snapshot, SnapshotMeta, Vote};
 use bytes::BytesMut;
@@ -25,7 +25,7 @@ pub(super) struct Header {
 
 /// The messages that carry a snapshot.
 pub(super) fn chunks(
-    link: &Link,
+    connection: &Connection,
     group: u32,
     vote: Vote,
     snapshot: Snapshot,
@@ -41,7 +41,7 @@ pub(super) fn chunks(
         crc: crc32fast::hash(&state),
     };
     let header = body::encode(&header, HEADER_BYTES)?;
-    let (sender, to) = (link.sender.clone(), link.to);
+    let (sender, to) = (connection.sender.clone(), connection.to);
     let chunks = stream::unfold(state, |mut rest| async move {
         let chunk = rest.split_to(rest.len().min(PEER_CHUNK_BYTES));
         (!chunk.is_empty()).then_some((chunk, rest))

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use weir_admission::ShardId;
 use weir_raft::NodeId;
-use weir_raft::limits::{BLOCKED_AFTER, GREETED_WITHIN};
+use weir_raft::limits::{BLOCKED_AFTER, GOSSIP_ARRIVES_WITHIN};
 
 /// Time for nodes to start and connect.
 const START_WITHIN: Duration = Duration::from_secs(1);
@@ -57,7 +57,7 @@ fn some_running(stage: &Stage, node: NodeId) -> Option<Vec<NodeId>> {
     Some(nodes)
 }
 
-/// The node goes on greeting its peers, and none of them may take that for an answer.
+/// The node goes on sending gossip to its peers, and none of them may take that for an answer.
 pub(super) async fn close_port(stage: &Stage, Aim { node, lasts, .. }: Aim) -> bool {
     let (cluster, hardware) = (&stage.cluster, stage.cluster.hardware(node));
     if hardware.turned_away().is_some() {
@@ -66,7 +66,7 @@ pub(super) async fn close_port(stage: &Stage, Aim { node, lasts, .. }: Aim) -> b
     hardware.set_peer_port_closed(true);
     let _open = Undo::new(|| hardware.set_peer_port_closed(false));
     // Answers that were on their way have arrived by then, but a node that was paused may read one later.
-    stage.sleep(GREETED_WITHIN).await;
+    stage.sleep(GOSSIP_ARRIVES_WITHIN).await;
     let mut noticed = BTreeSet::new();
     let believes_again = || {
         for other in cluster.nodes().filter(|other| *other != node) {
@@ -84,7 +84,7 @@ pub(super) async fn close_port(stage: &Stage, Aim { node, lasts, .. }: Aim) -> b
     hardware.turned_away() > Some(0)
 }
 
-/// Without entries nothing but greetings tells the others of the restart.
+/// Without entries nothing but gossip tells the others of the restart.
 pub(super) async fn quiet_restart(stage: &Stage, aim: Aim) -> bool {
     let (cluster, node) = (&stage.cluster, aim.node);
     let is_alone = stage.watch_for_other_faults();

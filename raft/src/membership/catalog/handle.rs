@@ -6,7 +6,7 @@ use crate::consensus::Consensus;
 use crate::limits::{
     ACCESS_BYTES, AUDITS_AT_ONCE, CATALOG_BYTES, CATALOG_RETRY_AFTER, CATALOG_WITHIN, CONTACT_EVERY,
 };
-use crate::transport::{Links, Method};
+use crate::transport::{Connections, Method};
 use crate::{Host, Leadership};
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub struct CatalogHandle {
 struct Inner {
     consensus: Consensus,
     machine: CatalogMachine,
-    links: Links,
+    connections: Connections,
     host: Host,
     /// Held during an update, so that those of one node do not conflict with each other.
     updating: Mutex<()>,
@@ -49,7 +49,7 @@ impl CatalogHandle {
     pub(crate) fn new(
         consensus: Consensus,
         machine: CatalogMachine,
-        links: Links,
+        connections: Connections,
         host: Host,
     ) -> CatalogHandle {
         let updating = Mutex::new(());
@@ -57,7 +57,7 @@ impl CatalogHandle {
             inner: Arc::new(Inner {
                 consensus,
                 machine,
-                links,
+                connections,
                 host,
                 updating,
             }),
@@ -72,7 +72,10 @@ impl CatalogHandle {
 
     /// True if a peer that answers has a newer version than this node.
     pub fn is_behind(&self) -> bool {
-        let (own, peers) = (self.copy().version(), self.inner.links.roster().peers());
+        let (own, peers) = (
+            self.copy().version(),
+            self.inner.connections.peer_view().peers(),
+        );
         peers.values().any(|peer| peer.catalog_version > own)
     }
 
@@ -179,7 +182,7 @@ impl CatalogHandle {
             if self.copy().version() < version {
                 sleep(CONTACT_EVERY).await;
             } else if self.inner.consensus.leads() {
-                self.inner.links.roster().announce();
+                self.inner.connections.peer_view().announce();
             }
         }
     }
@@ -189,12 +192,12 @@ impl CatalogHandle {
     }
 
     fn copy(&self) -> &CatalogCopy {
-        self.inner.links.catalog()
+        self.inner.connections.catalog()
     }
 
     /// This node's copy, once it is known whether the cluster has a catalog.
     async fn present(&self, deadline: Instant) -> Result<Arc<Catalog>, CatalogError> {
-        let founded = timeout_at(deadline, self.inner.links.roster().founded()).await;
+        let founded = timeout_at(deadline, self.inner.connections.peer_view().founded()).await;
         founded.map_err(|_| CatalogError::NoQuorum)?;
         if self.get().is_none() && self.is_behind() {
             let arrived = timeout_at(deadline, self.copy().arrived()).await;
@@ -292,13 +295,15 @@ impl CatalogHandle {
 
     async fn ask_once(&self, request: &Request) -> Option<Answer> {
         let Inner {
-            consensus, links, ..
+            consensus,
+            connections,
+            ..
         } = &*self.inner;
         let leader = consensus.route().leader?;
         if leader == consensus.node() {
             return Some(self.answer(request.clone()).await);
         }
-        links
+        connections
             .to(leader)
             .ok()?
             .call(

@@ -236,7 +236,7 @@ impl Catalog {
     }
 
     /// Makes a node with an empty directory a member. Changes nothing if it has joined with this directory.
-    pub(crate) fn admit(
+    pub(crate) fn join(
         &mut self,
         node: NodeId,
         directory: DirectoryId,

@@ -24,8 +24,8 @@ fn founded(nodes: u64, shards: u32) -> Catalog {
     )
 }
 
-fn admit(catalog: &mut Catalog, node: u64, directory: u64) -> Result<(), MemberError> {
-    catalog.admit(
+fn join(catalog: &mut Catalog, node: u64, directory: u64) -> Result<(), MemberError> {
+    catalog.join(
         NodeId(node),
         DirectoryId::new(directory).unwrap(),
         &Profile::at(format!("n{node}:1")),
@@ -71,7 +71,7 @@ proptest! {
         for (directory, (kind, node, other, completed)) in (100..).zip(events) {
             let mut next = catalog.clone();
             let edited = match kind {
-                0 | 1 => admit(&mut next, node, directory),
+                0 | 1 => join(&mut next, node, directory),
                 2 => next.invite(NodeId(node)),
                 3 => next.remove(NodeId(node)),
                 4 => next.replace(NodeId(node), NodeId(other)),
@@ -100,22 +100,22 @@ fn an_id_gets_another_directory_only_after_all_its_replicas_have_left() {
     let (mut catalog, two) = (founded(3, 2), NodeId(2));
     catalog.settings.invitation_only = true;
     assert_eq!(
-        admit(&mut catalog, 4, 40),
+        join(&mut catalog, 4, 40),
         Err(MemberError::NotInvited(NodeId(4)))
     );
-    assert_eq!(admit(&mut catalog, 2, 20), Err(MemberError::Taken(two)));
+    assert_eq!(join(&mut catalog, 2, 20), Err(MemberError::Taken(two)));
     catalog.replace(two, two).unwrap();
     let up = [1, 3].map(NodeId).into();
     work(&mut catalog, &up, |group| group > 0);
-    assert_eq!(admit(&mut catalog, 2, 20), Err(MemberError::Leaving(two)));
+    assert_eq!(join(&mut catalog, 2, 20), Err(MemberError::Leaving(two)));
     work(&mut catalog, &up, |_| true);
-    assert_eq!(admit(&mut catalog, 2, 20), Ok(()));
+    assert_eq!(join(&mut catalog, 2, 20), Ok(()));
     assert_eq!(
-        admit(&mut catalog, 2, 20),
+        join(&mut catalog, 2, 20),
         Ok(()),
         "the answer may have been lost"
     );
-    assert_eq!(admit(&mut catalog, 2, 2), Err(MemberError::Taken(two)));
+    assert_eq!(join(&mut catalog, 2, 2), Err(MemberError::Taken(two)));
 }
 
 fn change(id: u64, version: Option<u64>, after: &str) -> Change {
@@ -236,7 +236,7 @@ fn sample() -> Change {
         edge: true,
     };
     catalog
-        .admit(NodeId(4), DirectoryId::FIRST, &profile)
+        .join(NodeId(4), DirectoryId::FIRST, &profile)
         .unwrap();
     catalog.replace(NodeId(2), NodeId(2)).unwrap();
     catalog.replace(NodeId(3), NodeId(5)).unwrap();

@@ -7,7 +7,7 @@
 //!
 //! Only configured addresses are asked, never those in the backup: a trial restore must not call production.
 
-use crate::limits::{RESTORED_COPY_STOPS_WITHIN, SEEK_EVERY};
+use crate::limits::{DISCOVER_EVERY, RESTORED_COPY_STOPS_WITHIN};
 use crate::membership::catalog::{Catalog, CatalogCopy, MemberState};
 use crate::membership::join::{self, Accepted};
 use crate::{Config, Connector, Failure};
@@ -92,7 +92,7 @@ impl OtherClusters {
                     return Some(give_way(address, other));
                 }
             }
-            sleep(SEEK_EVERY).await;
+            sleep(DISCOVER_EVERY).await;
         }
     }
 

@@ -29,7 +29,7 @@ use weir_proto::v1::cluster_service_client::ClusterServiceClient;
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::peer::join";
 
-/// The sequence number of an inquiry. Older programs ignore it, and answer as to a first application.
+/// The sequence number of an inquiry. Older programs ignore it, and answer as to a first request to join.
 const INQUIRY: u64 = 1;
 /// What to do about an address that leads to the wrong port, or nowhere.
 const NAME_A_PEER: &str = "--join takes the peer address of a running member, which `weir ctl member list` shows under PEERS";
@@ -60,7 +60,7 @@ pub enum JoinError {
 
 /// The body of the request. The envelope has the node's id and, the second time, its cluster and directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Application {
+pub(crate) struct JoinRequest {
     pub(crate) profile: Profile,
     pub(crate) level_max: FeatureLevel,
 }
@@ -73,7 +73,7 @@ pub(crate) struct Accepted {
 }
 
 /// Asks the `members` in turn until one lets this node in. Without `me` it only asks whether it may.
-pub(crate) async fn apply(
+pub(crate) async fn request(
     config: &Config,
     members: &[String],
     me: Option<&PeerIdentity>,
@@ -97,7 +97,7 @@ pub(crate) async fn apply(
     while Instant::now() < deadline {
         for &address in &members {
             let status = match within(CATALOG_WITHIN + CONTACT_WITHIN, async {
-                call(address, application(config, me)?, connector).await
+                call(address, join_request(config, me)?, connector).await
             })
             .await
             {
@@ -130,18 +130,18 @@ pub(crate) async fn inquire(
 ) -> Option<Accepted> {
     let inquiry = Envelope {
         sequence: INQUIRY,
-        ..application(config, None).ok()?
+        ..join_request(config, None).ok()?
     };
     let answer = within(INQUIRY_WITHIN, call(address, inquiry, connector)).await;
     answer.ok()
 }
 
-fn application(config: &Config, me: Option<&PeerIdentity>) -> Result<Envelope, Status> {
-    let application = Application {
+fn join_request(config: &Config, me: Option<&PeerIdentity>) -> Result<Envelope, Status> {
+    let join_request = JoinRequest {
         profile: config.profile(),
         level_max: config.feature_level_max,
     };
-    let body = body::encode(&application, 0)?;
+    let body = body::encode(&join_request, 0)?;
     Ok(match me {
         Some(me) => me.envelope(ANY_NODE, 0, 0, body),
         None => Envelope {
@@ -208,13 +208,13 @@ async fn peer_address(channel: Channel) -> Option<String> {
     (!address.is_empty()).then_some(address)
 }
 
-/// Answers an application.
-pub(crate) async fn admit(
+/// Answers a request to join.
+pub(crate) async fn respond(
     me: &PeerIdentity,
     handle: &CatalogHandle,
     envelope: &Envelope,
 ) -> Result<Catalog, Status> {
-    let Application { profile, level_max } = body::decode(envelope.version, &envelope.body)?;
+    let JoinRequest { profile, level_max } = body::decode(envelope.version, &envelope.body)?;
     if envelope.sequence == INQUIRY && envelope.directory == 0 {
         return describe(handle).await;
     }
@@ -231,7 +231,7 @@ pub(crate) async fn admit(
             )));
         }
         catalog
-            .admit(node, directory, &profile)
+            .join(node, directory, &profile)
             .map_err(|error| refusal(&error, node))?;
         Ok(Some(Audit::by_node(
             node,

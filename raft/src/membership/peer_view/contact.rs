@@ -1,15 +1,15 @@
-//! What the greetings between this node and one peer show, in each direction.
+//! What the gossip between this node and one peer shows, in each direction.
 //!
 //! Each node opens its own connection to the other, so a firewall or a wrong address can block one direction alone. An answer
-//! to this node's greeting proves the outbound direction, a greeting from the peer the inbound one, and neither says anything
-//! about the other. Greetings never pause, so all of this is renewed whether or not there is traffic.
+//! to this node's message proves the outbound direction, a message from the peer the inbound one, and neither says anything
+//! about the other. Gossip never pauses, so all of this stays current whether or not there is traffic.
 
 use super::PeerStatus;
-use crate::limits::{BLOCKED_AFTER, GREET_EVERY, GREETED_WITHIN};
+use crate::limits::{BLOCKED_AFTER, GOSSIP_ARRIVES_WITHIN, GOSSIP_EVERY};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Why a greeting got no answer from its peer that this node accepts.
+/// Why a gossip message got no answer from its peer that this node accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Miss {
     /// Nothing answers at its address.
@@ -31,16 +31,16 @@ pub(super) enum Direction {
     Outbound,
 }
 
-/// See the module.
+/// The state of both directions between this node and one peer.
 #[derive(Debug, Default)]
 pub(super) struct Contact {
     /// What it last said, and the id of the run that said it.
-    said: Option<(PeerStatus, u64)>,
+    report: Option<(PeerStatus, u64)>,
     /// Since when that run has accepted leadership.
     available_since: Option<Instant>,
     answered_at: Option<Instant>,
-    greeted_at: Option<Instant>,
-    /// Why this node's last greeting failed, and since when all have.
+    received_at: Option<Instant>,
+    /// Why this node's last message failed, and since when all have.
     missed: Option<(Miss, Instant)>,
     /// The direction that fails while the other works, and since when.
     failing: Option<(Direction, Instant)>,
@@ -49,30 +49,30 @@ pub(super) struct Contact {
 }
 
 impl Contact {
-    /// The peer has told its status, in a greeting or an answer.
-    pub(super) fn said(&mut self, status: PeerStatus, run: u64, now: Instant) {
-        let is_same_run = self.said.is_some_and(|(_, before)| before == run);
+    /// The peer has told its status, in a message or an answer.
+    pub(super) fn reported(&mut self, status: PeerStatus, run: u64, now: Instant) {
+        let is_same_run = self.report.is_some_and(|(_, before)| before == run);
         let since = self.available_since.filter(|_| is_same_run);
         self.available_since = status.accepts_leadership.then(|| since.unwrap_or(now));
-        self.said = Some((status, run));
+        self.report = Some((status, run));
     }
 
-    /// The peer has greeted this node.
-    pub(super) fn greeted(&mut self, now: Instant) {
-        self.greeted_at = Some(now);
+    /// A message of the peer has arrived.
+    pub(super) fn received(&mut self, now: Instant) {
+        self.received_at = Some(now);
         if self.failing.is_some_and(|(it, _)| it == Direction::Inbound) {
             (self.failing, self.blocked) = (None, None);
         }
     }
 
-    /// A greeting of this node has ended.
+    /// An exchange that this node began has ended.
     pub(super) fn concluded(&mut self, result: Result<(), Miss>, now: Instant) {
         let since = self.missed.map_or(now, |(_, since)| since);
         self.missed = result.err().map(|miss| (miss, since));
         if result.is_ok() {
             self.answered_at = Some(now);
         }
-        let failing = match (result, self.greets(now)) {
+        let failing = match (result, self.gossip_arrives(now)) {
             (Ok(()), false) => Some(Direction::Inbound),
             (Err(Miss::Silent | Miss::OtherNode | Miss::Unusable), true) => {
                 Some(Direction::Outbound)
@@ -88,10 +88,10 @@ impl Contact {
         self.blocked = lasting.map(|(direction, _)| direction);
     }
 
-    /// What the peer last said, if it answered this node's last greeting.
+    /// What the peer last said, if it answered this node's last message.
     pub(super) fn status(&self) -> Option<PeerStatus> {
         let answers = self.answered_at.is_some() && self.missed.is_none();
-        self.said.filter(|_| answers).map(|(status, _)| status)
+        self.report.filter(|_| answers).map(|(status, _)| status)
     }
 
     pub(super) fn available_since(&self) -> Option<Instant> {
@@ -102,15 +102,16 @@ impl Contact {
         self.blocked
     }
 
-    /// True while the peer's greetings arrive.
-    pub(super) fn greets(&self, now: Instant) -> bool {
-        self.greeted_at.is_some_and(|at| now - at < GREETED_WITHIN)
+    /// True while the peer's gossip arrives.
+    pub(super) fn gossip_arrives(&self, now: Instant) -> bool {
+        self.received_at
+            .is_some_and(|at| now - at < GOSSIP_ARRIVES_WITHIN)
     }
 
-    /// True if it has gone on greeting since it stopped answering: it is not dead.
-    pub(super) fn only_greets(&self, now: Instant) -> bool {
+    /// True if its gossip has gone on since it stopped answering: it is not dead.
+    pub(super) fn only_gossip_arrives(&self, now: Instant) -> bool {
         let missed_since = self.missed.map(|(_, since)| since);
-        missed_since.is_some() && self.greeted_at > missed_since && self.greets(now)
+        missed_since.is_some() && self.received_at > missed_since && self.gossip_arrives(now)
     }
 
     /// True if it answered less than `silence` ago, and no direction is blocked.
@@ -118,10 +119,10 @@ impl Contact {
         self.blocked.is_none() && self.answered_at.is_some_and(|at| now - at < silence)
     }
 
-    /// True if more than a single greeting has failed.
+    /// True if more than a single exchange has failed.
     pub(super) fn is_missing(&self, now: Instant) -> bool {
         self.missed
-            .is_some_and(|(_, since)| now - since >= GREET_EVERY)
+            .is_some_and(|(_, since)| now - since >= GOSSIP_EVERY)
     }
 
     /// True if this node has not got through to it for [`BLOCKED_AFTER`].

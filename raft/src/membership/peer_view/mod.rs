@@ -41,8 +41,8 @@ pub struct Reachability {
     pub is_unreachable: bool,
 }
 
-/// What a peer says in a greeting, or in its answer to one.
-pub(crate) struct Said {
+/// What a peer says in its gossip, or in its answer to that of this node.
+pub(crate) struct PeerReport {
     pub(crate) status: PeerStatus,
     /// Random for each start of the peer; 0 from a program that does not tell.
     pub(crate) run: u64,
@@ -53,12 +53,12 @@ pub(crate) struct Said {
 pub(crate) type Leads = BTreeMap<u32, u64>;
 
 /// The entry among a node's [`Leads`] that says that it has duties besides its groups. No group has this number, so
-/// programs that do not know it pass over it, which they would not do for a new field of a greeting.
+/// programs that do not know it pass over it, which they would not do for a new field of a gossip message.
 const DUTIES: u32 = u32::MAX;
 
-/// See the module. Cheap to clone.
+/// This node's view of its peers, as gossip has left it. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Roster {
+pub(crate) struct PeerView {
     inner: Arc<Inner>,
 }
 
@@ -79,8 +79,8 @@ struct Heard {
     leads: BTreeMap<NodeId, Leads>,
 }
 
-impl Roster {
-    pub(crate) fn new(own: NodeId) -> Roster {
+impl PeerView {
+    pub(crate) fn new(own: NodeId) -> PeerView {
         let inner = Inner {
             own,
             heard: Mutex::default(),
@@ -90,32 +90,32 @@ impl Roster {
             news: watch::Sender::default(),
             founded: watch::Sender::default(),
         };
-        Roster {
+        PeerView {
             inner: Arc::new(inner),
         }
     }
 
-    /// A peer has greeted this node. That does not show that this node reaches it.
-    pub(crate) fn greeted(&self, peer: NodeId, said: Said) {
+    /// A peer's gossip has arrived. That does not show that this node reaches it.
+    pub(crate) fn received(&self, peer: NodeId, report: PeerReport) {
         let mut heard = self.lock();
-        self.note(&mut heard, peer, said).greeted(Instant::now());
+        self.note(&mut heard, peer, report).received(Instant::now());
         self.publish_contacts(&heard);
     }
 
-    /// A peer has answered a greeting.
-    pub(crate) fn answered(&self, peer: NodeId, said: Said) {
+    /// A peer has answered this node's gossip.
+    pub(crate) fn answered(&self, peer: NodeId, report: PeerReport) {
         let mut heard = self.lock();
-        self.note(&mut heard, peer, said)
+        self.note(&mut heard, peer, report)
             .concluded(Ok(()), Instant::now());
         self.publish_contacts(&heard);
     }
 
-    /// A peer has not answered a greeting.
+    /// A peer has not answered this node's gossip.
     pub(crate) fn missed(&self, peer: NodeId, miss: Miss) {
         let (mut heard, now) = (self.lock(), Instant::now());
         let contact = heard.contacts.entry(peer).or_default();
         contact.concluded(Err(miss), now);
-        if !contact.only_greets(now) && heard.leads.remove(&peer).is_some() {
+        if !contact.only_gossip_arrives(now) && heard.leads.remove(&peer).is_some() {
             self.publish_leaders(&heard);
         }
         self.publish_contacts(&heard);
@@ -130,23 +130,23 @@ impl Roster {
         self.publish_contacts(&heard);
     }
 
-    /// The peers that answered this node's last greeting.
+    /// The peers that answered this node's last gossip.
     pub(crate) fn peers(&self) -> BTreeMap<NodeId, PeerStatus> {
         let status = |(peer, contact): (&NodeId, &Contact)| Some((*peer, contact.status()?));
         self.lock().contacts.iter().filter_map(status).collect()
     }
 
-    /// True if a peer is among [`Roster::peers`].
+    /// True if a peer is among [`PeerView::peers`].
     pub(crate) fn answers(&self, peer: NodeId) -> bool {
         self.look(peer, Contact::status).flatten().is_some()
     }
 
-    /// True while a peer's greetings arrive.
-    pub(crate) fn greets(&self, peer: NodeId) -> bool {
-        self.look(peer, |it| it.greets(Instant::now())) == Some(true)
+    /// True while a peer's gossip arrives.
+    pub(crate) fn gossip_arrives(&self, peer: NodeId) -> bool {
+        self.look(peer, |it| it.gossip_arrives(Instant::now())) == Some(true)
     }
 
-    /// True if a peer has missed more than a single greeting.
+    /// True if a peer has missed more than a single exchange of gossip.
     pub(crate) fn is_missing(&self, peer: NodeId) -> bool {
         self.look(peer, |it| it.is_missing(Instant::now())) == Some(true)
     }
@@ -162,7 +162,7 @@ impl Roster {
         self.look(peer, Contact::available_since).flatten()
     }
 
-    /// Follows the peers that refused this node's last greeting.
+    /// Follows the peers that refused this node's last gossip.
     pub(crate) fn refusing(&self) -> watch::Receiver<BTreeSet<NodeId>> {
         self.inner.refusing.subscribe()
     }
@@ -209,12 +209,12 @@ impl Roster {
             .unwrap_or_default()
     }
 
-    /// Makes this node greet all peers now.
+    /// Makes this node gossip with all peers now.
     pub(crate) fn announce(&self) {
         self.inner.news.send_replace(());
     }
 
-    /// Follows [`Roster::announce`].
+    /// Follows [`PeerView::announce`].
     pub(crate) fn news(&self) -> watch::Receiver<()> {
         self.inner.news.subscribe()
     }
@@ -243,13 +243,13 @@ impl Roster {
         self.lock().contacts.get(&peer).map(look)
     }
 
-    fn note<'h>(&self, heard: &'h mut Heard, peer: NodeId, said: Said) -> &'h mut Contact {
-        if heard.leads.get(&peer) != Some(&said.leads) {
-            heard.leads.insert(peer, said.leads);
+    fn note<'h>(&self, heard: &'h mut Heard, peer: NodeId, report: PeerReport) -> &'h mut Contact {
+        if heard.leads.get(&peer) != Some(&report.leads) {
+            heard.leads.insert(peer, report.leads);
             self.publish_leaders(heard);
         }
         let contact = heard.contacts.entry(peer).or_default();
-        contact.said(said.status, said.run, Instant::now());
+        contact.reported(report.status, report.run, Instant::now());
         contact
     }
 
@@ -261,7 +261,7 @@ impl Roster {
             silent: heard.those(|it| it.is_silent(now)),
             blocked_to: heard.those(|it| it.blocked() == Some(Direction::Outbound)),
             is_unreachable: !blocked_from.is_empty()
-                && !heard.contacts.values().any(|it| it.greets(now)),
+                && !heard.contacts.values().any(|it| it.gossip_arrives(now)),
             blocked_from,
         };
         publish(&self.inner.reachability, reachability);

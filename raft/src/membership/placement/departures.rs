@@ -3,7 +3,7 @@
 use crate::NodeId;
 use crate::limits::{LEAVE_WITHIN, MOVE_SILENCE_MAX};
 use crate::membership::catalog::Catalog;
-use crate::membership::peer_view::Roster;
+use crate::membership::peer_view::PeerView;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
@@ -19,9 +19,9 @@ struct Departure {
 
 impl Departures {
     /// The members that are still handing over their duties.
-    pub(super) fn awaited(&mut self, catalog: &Catalog, roster: &Roster) -> BTreeSet<NodeId> {
+    pub(super) fn awaited(&mut self, catalog: &Catalog, peer_view: &PeerView) -> BTreeSet<NodeId> {
         self.0.retain(|node, _| catalog.is_departing(*node));
-        let peers = roster.peers();
+        let peers = peer_view.peers();
         let is_awaited = |node: &NodeId| {
             let departure = self.0.entry(*node).or_insert_with(|| Departure {
                 since: Instant::now(),
@@ -36,7 +36,7 @@ impl Departures {
             } else {
                 MOVE_SILENCE_MAX
             };
-            roster.has_duties(*node) && departure.since.elapsed() < patience
+            peer_view.has_duties(*node) && departure.since.elapsed() < patience
         };
         let members = catalog.members.keys().copied();
         let departing = members.filter(|node| catalog.is_departing(*node));

@@ -3,9 +3,9 @@
 use super::departures::Departures;
 use super::{Move, Placement};
 use crate::NodeId;
-use crate::limits::{GREET_EVERY, MOVE_SILENCE_MAX};
+use crate::limits::{GOSSIP_EVERY, MOVE_SILENCE_MAX};
 use crate::membership::catalog::{Audit, Catalog, CatalogHandle, GroupId};
-use crate::membership::peer_view::Roster;
+use crate::membership::peer_view::PeerView;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 
@@ -21,23 +21,23 @@ pub(crate) struct View {
 }
 
 /// Schedules whenever this node leads group 0.
-pub(crate) async fn run(handle: CatalogHandle, roster: Roster) {
+pub(crate) async fn run(handle: CatalogHandle, peer_view: PeerView) {
     let own = handle.consensus().node();
     let mut changes = handle.watch();
     let mut departures = Departures::default();
     loop {
-        drop(tokio::time::timeout(GREET_EVERY, changes.changed()).await);
+        drop(tokio::time::timeout(GOSSIP_EVERY, changes.changed()).await);
         let is_due = handle.get().is_some_and(|catalog| !catalog.is_settled());
         if !is_due || !handle.consensus().leads() {
             departures = Departures::default();
             continue;
         }
         let scheduled = handle.update(|catalog| {
-            let mut up = roster.up(MOVE_SILENCE_MAX);
+            let mut up = peer_view.up(MOVE_SILENCE_MAX);
             up.insert(own);
-            let led = roster.leaders().borrow().keys().copied().collect();
+            let led = peer_view.leaders().borrow().keys().copied().collect();
             schedule(catalog, &View { up, led });
-            let awaited = departures.awaited(catalog, &roster);
+            let awaited = departures.awaited(catalog, &peer_view);
             Ok::<_, Infallible>(finish_removal(catalog, own, &awaited))
         });
         if let Err(error) = scheduled.await {

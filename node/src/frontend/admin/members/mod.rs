@@ -33,7 +33,7 @@ impl MembersApi {
     ) -> Result<Option<wire::Membership>, Status> {
         let (principal, groups) = (principal_of(&request)?, self.0.groups());
         // The operator may have stopped a node a moment ago.
-        drop(timeout(FRESH_MEMBERS_WAIT, groups.greet_peers()).await);
+        drop(timeout(FRESH_MEMBERS_WAIT, groups.refresh_peers()).await);
         let updated = groups.catalog().update(|catalog| {
             let answering = answering(groups).into_keys().collect();
             change

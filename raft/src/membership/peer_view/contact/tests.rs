@@ -3,10 +3,10 @@ use crate::FeatureLevel;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-/// Rounds of greetings after which nothing earlier may show.
+/// Rounds of gossip after which nothing earlier may show.
 const ROUNDS: u32 = 12;
 
-/// The end of this node's greeting, and whether the peer's arrives.
+/// The end of this node's exchange, and whether the peer's arrives.
 type Round = (Result<(), Miss>, bool);
 
 fn status(accepts_leadership: bool) -> PeerStatus {
@@ -18,13 +18,13 @@ fn status(accepts_leadership: bool) -> PeerStatus {
     }
 }
 
-fn play(contact: &mut Contact, now: &mut Instant, (result, greets): Round) {
-    *now += GREET_EVERY;
-    if greets || result.is_ok() {
-        contact.said(status(true), 1, *now);
+fn play(contact: &mut Contact, now: &mut Instant, (result, gossip_arrives): Round) {
+    *now += GOSSIP_EVERY;
+    if gossip_arrives || result.is_ok() {
+        contact.reported(status(true), 1, *now);
     }
-    if greets {
-        contact.greeted(*now);
+    if gossip_arrives {
+        contact.received(*now);
     }
     contact.concluded(result, *now);
 }
@@ -51,14 +51,14 @@ proptest! {
             _ => None,
         };
         prop_assert_eq!(contact.blocked(), blocked);
-        prop_assert_eq!(contact.is_up(GREETED_WITHIN, now), present == (Ok(()), true));
+        prop_assert_eq!(contact.is_up(GOSSIP_ARRIVES_WITHIN, now), present == (Ok(()), true));
     }
 
     #[test]
-    fn a_restart_of_any_length_is_no_block(down in 0..3 * ROUNDS, greets_first: bool) {
+    fn a_restart_of_any_length_is_no_block(down in 0..3 * ROUNDS, gossips_first: bool) {
         let (mut contact, mut now) = (Contact::default(), Instant::now());
         let (up, silent) = ((Ok(()), true), Err(Miss::Silent));
-        let starting = if greets_first { (silent, true) } else { (Ok(()), false) };
+        let starting = if gossips_first { (silent, true) } else { (Ok(()), false) };
         let phases = [(up, ROUNDS), ((silent, false), down), (starting, 1), (up, ROUNDS)];
         for (round, times) in phases {
             for _ in 0..times {
@@ -77,11 +77,11 @@ fn a_peer_is_available_since_its_last_start_or_drain() {
         ("heard again", true, 7, Some(0)),
         ("drained", false, 7, None),
         ("undrained", true, 7, Some(3)),
-        ("restarted between two greetings", true, 8, Some(4)),
+        ("restarted between two messages", true, 8, Some(4)),
     ];
     for (step, (what, accepts, run, since)) in (0u32..).zip(steps) {
-        contact.said(status(accepts), run, start + GREET_EVERY * step);
-        let since = since.map(|step: u32| start + GREET_EVERY * step);
+        contact.reported(status(accepts), run, start + GOSSIP_EVERY * step);
+        let since = since.map(|step: u32| start + GOSSIP_EVERY * step);
         assert_eq!(contact.available_since(), since, "{what}");
     }
 }
