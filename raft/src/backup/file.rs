@@ -15,7 +15,7 @@
 
 use super::{Head, RestoreError, at, unfit};
 use crate::limits::{SHARDS_MAX, SNAPSHOT_BYTES};
-use crate::membership::catalog::{Floor, GroupId, codec};
+use crate::membership::catalog::{GroupId, LogPosition, codec};
 use crate::storage::disk::{Disk, DiskFile, Open};
 use bytes::{Buf, BufMut, Bytes};
 use std::io::{self, Read, Write};
@@ -34,7 +34,7 @@ const LENGTH_AT: usize = 48;
 pub(super) struct Part {
     pub(super) cluster: u128,
     pub(super) group: GroupId,
-    pub(super) position: Floor,
+    pub(super) position: LogPosition,
     pub(super) body: Bytes,
 }
 
@@ -92,7 +92,7 @@ impl Part {
         let part = Part {
             cluster: fields.get_u128_le(),
             group: GroupId::from_number(fields.get_u32_le()),
-            position: Floor {
+            position: LogPosition {
                 term: fields.get_u64_le(),
                 index: fields.get_u64_le(),
             },
@@ -191,7 +191,7 @@ impl BackupFile {
     ///
     /// # Errors
     /// `Io`, or `Unfit` if there is no such shard or this version cannot decode it.
-    pub fn shard(&self, shard: ShardId) -> Result<(Floor, State), RestoreError> {
+    pub fn shard(&self, shard: ShardId) -> Result<(LogPosition, State), RestoreError> {
         let (path, group) = (&self.path, GroupId::Shard(shard));
         let offset = self.offsets.get(shard.0 as usize);
         let mut offset = *offset.ok_or_else(|| unfit(path, format!("it has no {group}")))?;

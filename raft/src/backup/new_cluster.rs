@@ -9,7 +9,7 @@
 use super::{Head, RestoreError, at, unfit, wall_us};
 use crate::membership::bootstrap;
 use crate::membership::catalog::{
-    Audit, Catalog, CatalogCopy, ClusterId, Floor, Ledger, Member, codec,
+    Audit, Catalog, CatalogCopy, ClusterId, Ledger, Member, VoteFence, codec,
 };
 use crate::membership::fencing::known_peers::KnownPeers;
 use crate::storage::disk::DiskLock;
@@ -198,7 +198,7 @@ impl<'a> NewCluster<'a> {
             drop(new.invite(node));
         }
         for (_, placement) in new.placements_mut() {
-            placement.floor = Floor::at(Some(self.position()));
+            placement.vote_fence = VoteFence::at(Some(self.position()));
         }
         new.restored_at_ms = self.now_us / 1_000;
         new

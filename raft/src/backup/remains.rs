@@ -2,7 +2,7 @@
 
 use super::survivor::Survivor;
 use super::{BackupFile, Head, RestoreError, unfit};
-use crate::membership::catalog::Floor;
+use crate::membership::catalog::LogPosition;
 use crate::{Config, Host, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ pub struct ShardCopy {
     /// Its state.
     pub state: State,
     /// Its last entry.
-    pub position: Floor,
+    pub position: LogPosition,
     /// Where it was found.
     pub origin: Origin,
     /// True if it certainly holds all that the shard has answered.
@@ -111,7 +111,7 @@ impl Remains {
             };
             witnesses.extend(survivor.is_current.then_some(node.0));
             let (last, membership) = replica.position();
-            let position = Floor::at(last);
+            let position = LogPosition::at(last);
             if newest.as_ref().is_none_or(|(other, ..)| *other <= position) {
                 voters.clone_from(membership.membership().get_joint_config());
                 newest = Some((position, replica.into_state(), Origin::Node(node)));

@@ -3,7 +3,7 @@
 use super::file::Part;
 use super::{Head, wall_us};
 use crate::limits::{BACKUP_SNAPSHOT_WITHIN, SUPERVISE_EVERY, TRAIL_RECORDS};
-use crate::membership::catalog::{AuditRecord, CatalogError, Floor, GroupId, codec};
+use crate::membership::catalog::{AuditRecord, CatalogError, GroupId, LogPosition, codec};
 use crate::types::{Metrics, Raft, Snapshot};
 use crate::{Group, Groups};
 use bytes::Bytes;
@@ -37,7 +37,7 @@ impl Groups {
         let body =
             codec::encode(&head).map_err(|error| CatalogError::Invalid(error.to_string()))?;
         Ok(self
-            .part(GroupId::Catalog, Floor::default(), body.into())
+            .part(GroupId::Catalog, LogPosition::default(), body.into())
             .encode())
     }
 
@@ -55,14 +55,14 @@ impl Groups {
                 taken.map_err(|_| io::Error::other("no snapshot succeeded in time"))??;
             let part = self.part(
                 GroupId::Shard(group.shard()),
-                Floor::at(meta.last_log_id),
+                LogPosition::at(meta.last_log_id),
                 snapshot,
             );
             self.host().threads.offload(move || Ok(part.encode())).await
         })
     }
 
-    fn part(&self, group: GroupId, position: Floor, body: Bytes) -> Part {
+    fn part(&self, group: GroupId, position: LogPosition, body: Bytes) -> Part {
         let cluster = u128::from_str_radix(&self.cluster_id(), 16).unwrap_or_default();
         Part {
             cluster,
@@ -102,6 +102,6 @@ async fn snapshot_from(raft: &Raft, index: u64) -> io::Result<Snapshot> {
         }
     }
     let newest = raft.get_snapshot().await.map_err(io::Error::other)?;
-    let newest = newest.filter(|it| Floor::at(it.meta.last_log_id).index >= index);
+    let newest = newest.filter(|it| LogPosition::at(it.meta.last_log_id).index >= index);
     newest.ok_or_else(|| io::Error::other("the snapshot cannot be read back"))
 }

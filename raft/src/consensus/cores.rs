@@ -91,7 +91,7 @@ pub(crate) fn raft_config(config: &Config) -> Result<openraft::Config, StartErro
         install_snapshot_timeout: PEER_SNAPSHOT_WITHIN.as_millis() as u64,
         max_payload_entries: APPEND_ENTRIES,
         max_append_entries: Some(APPEND_ENTRIES),
-        // Until the supervisor has seen that the log reaches its floor.
+        // Until the supervisor has seen that the log reaches its vote fence.
         enable_elect: false,
         // The replica's maintenance decides when one is due.
         snapshot_policy: SnapshotPolicy::Never,

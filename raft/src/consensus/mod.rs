@@ -15,7 +15,7 @@ mod transfer;
 use crate::consensus::leader_contact::LeaderContact;
 use crate::consensus::leadership_gate::LeadershipGate;
 use crate::membership::bootstrap;
-use crate::membership::catalog::{Floor, GroupId};
+use crate::membership::catalog::{GroupId, LogPosition, VoteFence};
 use crate::transport::Connections;
 use crate::types::{ForwardToLeader, Metrics, Raft, StoredMembership};
 use crate::{Config, Leadership, NodeId, ProposeError};
@@ -161,7 +161,8 @@ impl Consensus {
             .connections()
             .catalog()
             .placement(self.id(), |placement| placement.involves(own));
-        is_placed.unwrap_or(true) || Floor::at(*self.membership().log_id()) > self.floor()
+        is_placed.unwrap_or(true)
+            || LogPosition::at(*self.membership().log_id()) > self.vote_fence()
     }
 
     /// True if this node votes, as far as it knows. Only then does it know the leader at first hand.
@@ -173,14 +174,14 @@ impl Consensus {
                 .any(|voter| voter == self.node().0)
     }
 
-    pub(crate) fn floor(&self) -> Floor {
-        self.connections().catalog().floor(self.id())
+    pub(crate) fn vote_fence(&self) -> VoteFence {
+        self.connections().catalog().vote_fence(self.id())
     }
 
-    /// True if this node's log reaches the [`Floor`].
-    pub(crate) fn reaches_floor(&self) -> bool {
+    /// True if this node's log reaches the [`VoteFence`].
+    pub(crate) fn reaches_vote_fence(&self) -> bool {
         let last = self.raft().data_metrics().borrow_watched().last_log;
-        Floor::at(last) >= self.floor()
+        LogPosition::at(last) >= self.vote_fence()
     }
 
     /// Lets the core campaign, or not, as is right now.
@@ -189,7 +190,7 @@ impl Consensus {
     }
 
     fn may_campaign(&self) -> bool {
-        self.gate().accepts_leadership() && self.reaches_floor()
+        self.gate().accepts_leadership() && self.reaches_vote_fence()
     }
 
     /// False if this node cannot connect to enough voters to win an election. It may follow a leader all the same.

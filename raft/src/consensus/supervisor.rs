@@ -63,7 +63,7 @@ impl Supervisor {
         }
     }
 
-    /// Follows the floor, and the leader where this node only hears of it.
+    /// Follows the vote fence, and the leader where this node only hears of it.
     async fn follow_cluster(&self) {
         let (mut catalog, mut leaders) = (
             self.catalog.watch(),
@@ -74,7 +74,7 @@ impl Supervisor {
             if !self.group.is_voter() {
                 self.publish(false);
             }
-            let is_behind = self.group.is_replica() && !self.group.reaches_floor();
+            let is_behind = self.group.is_replica() && !self.group.reaches_vote_fence();
             tokio::select! {
                 _ = catalog.changed() => {}
                 _ = leaders.changed() => {}

@@ -8,7 +8,7 @@ use crate::consensus::Consensus;
 use crate::limits::{CONTACT_EVERY, CONTACT_WITHIN, PEER_RETRY_AFTER};
 use crate::membership::bootstrap::{self, bootstrap_rank};
 use crate::membership::catalog::{
-    Audit, Catalog, CatalogError, CatalogHandle, ClusterId, Floor, GroupId, Member, MemberError,
+    Audit, Catalog, CatalogError, CatalogHandle, ClusterId, GroupId, Member, MemberError, VoteFence,
 };
 use crate::membership::join;
 use crate::transport::{Connection, Connections, Gossip};
@@ -231,7 +231,7 @@ impl Founder {
         };
         bootstrap::cluster_id(&self.config) == self.connections.me().lineage
             && self.catalog.get().is_none_or(is_founder)
-            && self.connections.catalog().floor(group) == Floor::default()
+            && self.connections.catalog().vote_fence(group) == VoteFence::default()
     }
 
     /// The preferred leader goes first, so that it usually wins the first election.

@@ -59,8 +59,9 @@ impl ReplicaMaintenance {
         }
     }
 
-    /// Deletes log, snapshots and state, and starts an empty core. The vote stays, and the
-    /// [`Floor`](crate::membership::catalog::Floor) stands in for the log. What a crash leaves is an older replica, and deleted again.
+    /// Deletes log, snapshots and state, and starts an empty core. The persisted vote stays. Without a log this node could
+    /// elect a stale candidate, so the [`VoteFence`](crate::catalog::VoteFence) makes it refuse any whose log ends before
+    /// the last move. What a crash leaves is an older replica, and is deleted again.
     async fn delete_replica(&self) -> Result<(), StartError> {
         let (consensus, replica) = (self.group.consensus(), self.group.replica());
         drop(consensus.raft().shutdown().await);

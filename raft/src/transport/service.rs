@@ -3,7 +3,7 @@
 use super::{Connection, Connections, Gossip, append, body, check_certificate, snapshot};
 use crate::consensus::Consensus;
 use crate::limits::{CONTACT_WITHIN, PEER_MESSAGE_BYTES, PEER_SNAPSHOTS_AT_ONCE};
-use crate::membership::catalog::{CatalogHandle, Floor};
+use crate::membership::catalog::{CatalogHandle, LogPosition};
 use crate::membership::join;
 use crate::storage::disk::Room;
 use crate::types::{AppendRequest, TransferRequest, Vote, VoteRequest};
@@ -100,7 +100,7 @@ impl PeerHandler {
             .ok_or_else(|| Status::invalid_argument("the stream is empty"))?;
         check_certificate(&extensions, &first)?;
         self.group(&first)?;
-        self.await_floors(&first).await?;
+        self.await_vote_fences(&first).await?;
         Ok((first, rest))
     }
 
@@ -120,15 +120,15 @@ impl PeerHandler {
         request: &Request<Envelope>,
     ) -> Result<(&Consensus, VoteRequest), Status> {
         let (group, vote) = self.open::<VoteRequest>(request)?;
-        self.await_floors(request.get_ref()).await?;
-        if Floor::at(vote.last_log_id) < group.floor() {
-            return Err(below_floor());
+        self.await_vote_fences(request.get_ref()).await?;
+        if LogPosition::at(vote.last_log_id) < group.vote_fence() {
+            return Err(below_vote_fence());
         }
         Ok((group, vote))
     }
 
     /// In a cluster with a catalog, an empty node takes part in nothing before it has a copy: its id may have voted before.
-    async fn await_floors(&self, envelope: &Envelope) -> Result<(), Status> {
+    async fn await_vote_fences(&self, envelope: &Envelope) -> Result<(), Status> {
         let connections = &self.inner.connections;
         if envelope.cluster_tag == 0 || connections.peer_view().is_founded() {
             return Ok(());
@@ -161,15 +161,15 @@ fn certified(request: &Request<Envelope>) -> Result<&Envelope, Status> {
     Ok(request.get_ref())
 }
 
-/// Refuses a leader from before the group's [`Floor`].
+/// Refuses a leader from before the group's [`VoteFence`](crate::catalog::VoteFence).
 fn check_leader(group: &Consensus, vote: &Vote) -> Result<(), Status> {
-    if vote.leader_id.term < group.floor().term {
-        return Err(below_floor());
+    if vote.leader_id.term < group.vote_fence().term {
+        return Err(below_vote_fence());
     }
     Ok(())
 }
 
-fn below_floor() -> Status {
+fn below_vote_fence() -> Status {
     Status::out_of_range("the group has moved since the sender's log ends")
 }
 

@@ -39,7 +39,7 @@ async fn settled(world: &World, members: &[NodeId]) -> Arc<Catalog> {
                     match placement.voters.contains(node) {
                         true => {
                             status.voters.iter().eq(&placement.voters)
-                                && status.applied_index >= placement.floor.index
+                                && status.applied_index >= placement.vote_fence.index
                         }
                         false => status.last_log_index == 0 && status.targets == 0,
                     }

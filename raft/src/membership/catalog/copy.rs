@@ -1,9 +1,9 @@
 //! A node's own copy of the catalog.
 //!
 //! The file `catalog` holds the stored bytes and their CRC-32, little endian. A version is durable before anything acts on
-//! it, so no restart forgets a floor or reopens access.
+//! it, so no restart forgets a vote fence or reopens access.
 
-use super::{Catalog, Floor, GroupId, Placement, codec};
+use super::{Catalog, GroupId, Placement, VoteFence, codec};
 use crate::limits::CATALOG_BYTES;
 use crate::storage::disk::{Disk, read_all, write_whole};
 use crate::{DirectoryId, Host, Identity, IdentityError};
@@ -130,8 +130,8 @@ impl CatalogCopy {
         self.newest.borrow().as_ref()?.placement(group).map(read)
     }
 
-    pub(crate) fn floor(&self, group: GroupId) -> Floor {
-        self.placement(group, |placement| placement.floor)
+    pub(crate) fn vote_fence(&self, group: GroupId) -> VoteFence {
+        self.placement(group, |placement| placement.vote_fence)
             .unwrap_or_default()
     }
 

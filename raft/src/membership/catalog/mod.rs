@@ -18,7 +18,8 @@ mod request;
 #[cfg(test)]
 mod tests;
 
-pub use crate::membership::placement::{Chosen, Floor, Home, Move, Placement, Settings};
+pub use crate::membership::fencing::vote_fence::{LogPosition, VoteFence};
+pub use crate::membership::placement::{Chosen, Home, Move, Placement, Settings};
 pub use audit::{Audit, AuditRecord};
 pub use handle::{CatalogError, CatalogHandle};
 pub use member::{Member, MemberError, MemberState, Profile};

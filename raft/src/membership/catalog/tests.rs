@@ -246,7 +246,7 @@ fn sample() -> Change {
         move_mib_per_s: 7,
         invitation_only: true,
     };
-    catalog.own.floor = Floor { term: 8, index: 9 };
+    catalog.own.vote_fence = VoteFence { term: 8, index: 9 };
     catalog.own.wanted.remove(&NodeId(2));
     catalog.own.moving = Some(Move {
         number: 10,

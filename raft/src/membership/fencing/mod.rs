@@ -3,3 +3,4 @@
 pub(crate) mod known_peers;
 pub(crate) mod old_copies;
 pub(crate) mod other_clusters;
+pub(crate) mod vote_fence;

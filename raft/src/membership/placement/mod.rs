@@ -2,7 +2,7 @@
 //!
 //! 1. Every change of the catalog [plans](plan) which nodes are *wanted*.
 //! 2. The leader of group 0 [schedules](schedule) a few *moves* at a time, and turns back those whose node has gone.
-//! 3. The leader of the group [carries out](mover) its move, and records the new *voters* with a [`Floor`].
+//! 3. The leader of the group [carries out](mover) its move, and records the new *voters* with a [`VoteFence`].
 //! 4. A node that is left behind deletes its replica.
 //!
 //! Each step reads only the catalog and the group's membership, so any later leader goes on where one was interrupted.
@@ -17,7 +17,7 @@ use crate::limits::{
     MOVE_MIB_PER_S, MOVE_MIB_PER_S_MAX, MOVES, MOVES_MAX, PROFILE_TEXT_BYTES, REPLICAS,
 };
 use crate::membership::catalog::Catalog;
-use crate::types::LogId;
+use crate::membership::fencing::vote_fence::VoteFence;
 use plan::{Site, Wanted, plan};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,7 +79,7 @@ pub struct Placement {
     /// The voters after the last move.
     pub voters: BTreeSet<NodeId>,
     /// From where in its log on the group had these voters.
-    pub floor: Floor,
+    pub vote_fence: VoteFence,
     /// The move under way.
     pub moving: Option<Move>,
     /// The voters that it should have.
@@ -88,30 +88,6 @@ pub struct Placement {
     pub leader: Option<NodeId>,
     /// Where that one should be.
     pub home: Option<Home>,
-}
-
-/// A position in a group's log that is committed, with no change of its voters under way.
-///
-/// Raft assumes that a voter never forgets its log. One that deleted its replica has, and so has a new node under an old
-/// id. A replica that slept through the move still counts them as voters, and together they could form a quorum of the
-/// past. So no node votes for a log that ends below the floor, campaigns with one, or follows a leader of an earlier
-/// term. That costs nothing: such a log lacks a committed entry, and must not win anyway.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Floor {
-    /// The entry's term.
-    pub term: u64,
-    /// Its index.
-    pub index: u64,
-}
-
-impl Floor {
-    /// The position of an entry; the lowest for none.
-    pub(crate) fn at(entry: Option<LogId>) -> Floor {
-        entry.map_or_else(Floor::default, |id| Floor {
-            term: id.committed_leader_id().term,
-            index: id.index,
-        })
-    }
 }
 
 /// A change of a group's voters.
@@ -152,7 +128,7 @@ impl Placement {
         Placement {
             wanted: voters.clone(),
             voters,
-            floor: Floor::default(),
+            vote_fence: VoteFence::default(),
             moving: None,
             leader,
             home: None,

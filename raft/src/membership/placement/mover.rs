@@ -1,10 +1,10 @@
 //! Carries out the move of a group. Its leader does this, one step at a time.
 
-use super::{Floor, Move};
+use super::Move;
 use crate::NodeId;
 use crate::consensus::Consensus;
 use crate::limits::{CATALOG_WITHIN, MOVE_CHECK_EVERY};
-use crate::membership::catalog::{Catalog, CatalogHandle};
+use crate::membership::catalog::{Catalog, CatalogHandle, VoteFence};
 use crate::types::{CommittedLeaderId, Metrics};
 use openraft::{BasicNode, ChangeMembers, Precondition, ReadPolicy};
 use std::collections::BTreeSet;
@@ -125,7 +125,7 @@ impl Mover<'_> {
             }
             Step::Finish => {
                 return self
-                    .finish(moving, Floor::at(metrics.local_committed))
+                    .finish(moving, VoteFence::at(metrics.local_committed))
                     .await;
             }
         };
@@ -178,12 +178,12 @@ impl Mover<'_> {
     }
 
     /// Records the new voters, unless the move was turned meanwhile.
-    async fn finish(&self, moving: &Move, floor: Floor) -> Option<()> {
+    async fn finish(&self, moving: &Move, vote_fence: VoteFence) -> Option<()> {
         let group = self.consensus.id();
         let finished = self.catalog.update(|catalog| {
             let placement = catalog.placement_mut(group).ok_or(())?;
             placement.voters = placement.moving.take_if(|now| now == moving).ok_or(())?.to;
-            placement.floor = floor;
+            placement.vote_fence = vote_fence;
             Ok::<_, ()>(None)
         });
         finished.await.ok()?.ok()?;
