@@ -15,7 +15,7 @@ use tonic::transport::Uri;
 use tonic::transport::server::Connected;
 use turmoil::net::{TcpListener, TcpStream};
 use weir_raft::Connector;
-use weir_raft::host::{Threads, Turn, Work};
+use weir_raft::host::{SchedulerWait, Threads, Work};
 
 /// Connects from any host of a turmoil simulation: for [`weir_client::Options::connector`].
 pub fn connector() -> weir_client::Connector {
@@ -72,8 +72,8 @@ pub(super) struct Socket {
     hardware: Arc<Hardware>,
     /// True if this machine has accepted it at its peer port.
     is_to_peer_port: bool,
-    reading: Turn,
-    writing: Turn,
+    reading: SchedulerWait,
+    writing: SchedulerWait,
 }
 
 impl Socket {
@@ -84,8 +84,8 @@ impl Socket {
             peer,
             hardware,
             is_to_peer_port: false,
-            reading: threads.turn(),
-            writing: threads.turn(),
+            reading: threads.scheduler_wait(),
+            writing: threads.scheduler_wait(),
         }
     }
 

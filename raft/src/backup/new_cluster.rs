@@ -138,7 +138,7 @@ impl<'a> NewCluster<'a> {
         LogId::new(self.vote().leader_id.to_committed(), self.now_us)
     }
 
-    async fn write_group(&self, slot: ShardId, state: Vec<u8>) -> Result<(), RestoreError> {
+    async fn write_group(&self, stored_as: ShardId, state: Vec<u8>) -> Result<(), RestoreError> {
         let (dir, position) = (&self.config.data_dir, self.position());
         let alone = BTreeMap::from([(
             self.config.node.0,
@@ -148,11 +148,12 @@ impl<'a> NewCluster<'a> {
             last_log_id: Some(position),
             last_membership: StoredMembership::new(Some(position), Membership::from(alone)),
         };
-        SnapshotStore::open(Arc::clone(&self.host.disk), dir, slot)?.save(&meta, &state.into())?;
+        SnapshotStore::open(Arc::clone(&self.host.disk), dir, stored_as)?
+            .save(&meta, &state.into())?;
         let mut log = self
             .log
-            .group(slot)
-            .ok_or_else(|| unfit(dir, format!("it has no shard {}", slot.0)))?;
+            .group(stored_as)
+            .ok_or_else(|| unfit(dir, format!("it has no shard {}", stored_as.0)))?;
         log.purge(position).await.map_err(at(dir))?;
         log.save_vote(&self.vote()).await.map_err(at(dir))
     }

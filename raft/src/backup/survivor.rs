@@ -103,15 +103,15 @@ impl Survivor {
         self.identity.seal(disk, path).map_err(at(path))
     }
 
-    fn storage(&self, slot: ShardId) -> Result<(GroupLog, SnapshotStore), RestoreError> {
+    fn storage(&self, stored_as: ShardId) -> Result<(GroupLog, SnapshotStore), RestoreError> {
         let path = self.dir.path();
         let log = self
             .log
-            .group(slot)
-            .ok_or_else(|| unfit(path, format!("it has no shard {}", slot.0)))?;
+            .group(stored_as)
+            .ok_or_else(|| unfit(path, format!("it has no shard {}", stored_as.0)))?;
         Ok((
             log,
-            SnapshotStore::open(Arc::clone(&self.host.disk), path, slot)?,
+            SnapshotStore::open(Arc::clone(&self.host.disk), path, stored_as)?,
         ))
     }
 

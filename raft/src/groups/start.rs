@@ -193,7 +193,7 @@ impl Starter {
         let gate = LeadershipGate::default();
         catalog.check_owner(known.own())?;
         let log = LogStore::open(&LogOptions {
-            disk: gate.space().patient_disk(&host),
+            disk: gate.space().waiting_disk(&host),
             ..LogOptions::of_node(&host, config.retention, dir, identity.shards)
         })?;
         let me = PeerIdentity {
@@ -366,13 +366,16 @@ impl Starter {
 
     /// A group's log and snapshots. The catalog's are stored as those of a shard after the last.
     fn storage(&self, group: GroupId) -> Result<(GroupLog, SnapshotStore), StartError> {
-        let slot = ShardId(group.shard().unwrap_or(self.identity.shards));
-        let log = self.log.group(slot).ok_or_else(|| StartError::Group {
+        let stored_as = ShardId(group.shard().unwrap_or(self.identity.shards));
+        let log = self.log.group(stored_as).ok_or_else(|| StartError::Group {
             group,
             why: "it has no log".to_owned(),
         })?;
         let disk = Arc::clone(&self.cores.host.disk);
-        Ok((log, SnapshotStore::open(disk, self.data_dir.path(), slot)?))
+        Ok((
+            log,
+            SnapshotStore::open(disk, self.data_dir.path(), stored_as)?,
+        ))
     }
 
     /// Loads the replica from its newest snapshot; openraft then applies the log.

@@ -23,7 +23,7 @@ pub trait Clock: Send + Sync {
 /// The machine's raw monotonic clock: the rate of its oscillator, which no time service adjusts.
 ///
 /// To correct the wall clock, NTP may run the ordinary monotonic clock up to 8 % fast. Windows would be as much too
-/// short, while the guard allows for 200 ppm.
+/// short, while the margin allows for 200 ppm.
 #[derive(Debug)]
 pub struct MonotonicClock {
     origin: Duration,

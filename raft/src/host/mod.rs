@@ -14,7 +14,7 @@ pub use clock::{Clock, MonotonicClock, WallClock};
 pub use observer::{AppliedEntry, Observer};
 pub use random::Random;
 pub use runtime::HostRuntime;
-pub use threads::{Scheduler, Threads, Turn, Work};
+pub use threads::{Scheduler, SchedulerWait, Threads, Work};
 
 use crate::NodeId;
 use crate::storage::disk::{Disk, RealDisk};

@@ -75,17 +75,17 @@ impl Threads {
 
     /// Waits until the scheduler lets this work begin.
     pub(crate) async fn wait(&self, work: Work) {
-        let mut turn = self.turn();
-        poll_fn(|cx| turn.poll(work, cx)).await;
+        let mut scheduler_wait = self.scheduler_wait();
+        poll_fn(|cx| scheduler_wait.poll(work, cx)).await;
     }
 
     /// The same task, with each step up to the scheduler.
     pub(crate) fn scheduled<F: Future>(&self, task: F) -> impl Future<Output = F::Output> + use<F> {
-        let mut turn = self.turn();
+        let mut scheduler_wait = self.scheduler_wait();
         async move {
             let mut task = pin!(task);
             poll_fn(|cx| {
-                ready!(turn.poll(Work::Step, cx));
+                ready!(scheduler_wait.poll(Work::Step, cx));
                 task.as_mut().poll(cx)
             })
             .await
@@ -93,8 +93,8 @@ impl Threads {
     }
 
     /// For something that is polled by hand, such as a socket.
-    pub fn turn(&self) -> Turn {
-        Turn {
+    pub fn scheduler_wait(&self) -> SchedulerWait {
+        SchedulerWait {
             threads: self.clone(),
             delay: None,
         }
@@ -102,12 +102,12 @@ impl Threads {
 }
 
 /// Waits for the scheduler, any number of times. On real threads it is always ready.
-pub struct Turn {
+pub struct SchedulerWait {
     threads: Threads,
     delay: Option<Pin<Box<Sleep>>>,
 }
 
-impl Turn {
+impl SchedulerWait {
     /// Ready when this work may begin.
     pub fn poll(&mut self, work: Work, cx: &mut Context<'_>) -> Poll<()> {
         if let (None, Threads::Simulated(scheduler)) = (&self.delay, &self.threads) {

@@ -133,7 +133,7 @@ pub enum IdentityError {
         path = path.display()
     )]
     LogMissing {
-        /// The log's high-water mark.
+        /// The log's durable mark.
         path: PathBuf,
     },
     /// The node was removed from its cluster, or its peers found the directory to be an old copy.

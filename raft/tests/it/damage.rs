@@ -18,8 +18,8 @@ use weir_raft::types::{Entry, Vote};
 
 const MARK: &str = "log.mark";
 const REWRITE: &str = "log/0000000000000001.rewrite";
-/// Offset of the mark's second slot.
-const SECOND_SLOT: usize = 4096;
+/// Offset of the mark's second copy.
+const SECOND_COPY: usize = 4096;
 
 /// A shard that is written only at the beginning ...
 const IDLE: u32 = 0;
@@ -251,22 +251,22 @@ async fn a_missing_file_is_refused() {
 async fn a_damaged_mark_is_refused_unless_one_slot_is_intact() {
     let files = sample().await;
     let (whole, len) = (files.open().await, files.0[MARK].len());
-    let slot_bytes = len - SECOND_SLOT;
+    let slot_bytes = len - SECOND_COPY;
     let refused =
         |found: Result<Contents, String>| found.unwrap_err().contains("log.mark is damaged");
-    // Nothing reads the zeros between the slots, so the first stands for all.
-    for damage in Damage::all(len).filter(|it| it.at() % SECOND_SLOT <= slot_bytes) {
+    // Nothing reads the zeros between the copies, so the first stands for all.
+    for damage in Damage::all(len).filter(|it| it.at() % SECOND_COPY <= slot_bytes) {
         let damaged = files.with(MARK, damage);
         if matches!(damage, Damage::Cut { at } if at < slot_bytes) {
             assert!(refused(damaged.open().await), "{damage:?}");
         } else {
             assert_eq!(damaged.open().await, whole, "{damage:?}");
         }
-        if damage.at() >= SECOND_SLOT {
+        if damage.at() >= SECOND_COPY {
             let both = damaged.with(
                 MARK,
                 Damage::Flip {
-                    at: damage.at() - SECOND_SLOT,
+                    at: damage.at() - SECOND_COPY,
                     bit: 0,
                 },
             );

@@ -1,9 +1,9 @@
 //! The disk interface: the real disk in production, a simulated or faulty one in tests.
 
-mod patient;
 mod real;
 pub mod sim;
 mod space;
+mod wait_for_space;
 
 pub use real::RealDisk;
 pub use space::{Capacity, Room, Space, SpaceReport};

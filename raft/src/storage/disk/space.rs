@@ -1,7 +1,7 @@
 //! How much room a node has on its disk.
 //!
 //! A node leaves a reserve free, and gives up its work in two steps as that is used up: see [`Room`]. Another program
-//! can take all space between two looks, so the log also [waits](super::patient) if a write finds none.
+//! can take all space between two looks, so the log also [waits](super::wait_for_space) if a write finds none.
 
 use crate::limits::{DISK_RESERVE_BYTES, DISK_RESERVE_PART};
 use std::sync::Arc;

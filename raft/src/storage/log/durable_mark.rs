@@ -1,7 +1,12 @@
-//! Protects durable log bytes: keeps the high-water mark, refuses truncations by the engine that would lose durable
-//! data, and records the first failure.
+//! The durable mark: how far the newest log files are known to be on disk.
+//!
+//! A log that ends in a broken record was either torn by a crash, before the record was acknowledged, or damaged
+//! later. The bytes alone cannot tell. So the mark keeps the length up to which the newest file of each kind was
+//! synced. Damage beyond that length may be truncated; damage before it is data loss, and the log is refused.
+//!
+//! [`DurableMark`] is the mark of an open log, and [`MarkFile`] its stored form.
 
-use super::mark::{Kind, LogFile, Mark};
+use super::mark_file::{Kind, LogFile, MarkFile};
 use super::{Extent, OpenError};
 use crate::Failure;
 use std::io;
@@ -20,9 +25,10 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// A file and an offset in it.
 pub(super) type Place = (PathBuf, u64);
 
-/// See the module.
-pub(super) struct Guard {
-    mark: Mutex<Mark>,
+/// The mark of an open log, shared by the writer and the engine's files. It rises with each sync and refuses a truncation
+/// below it. Nothing is known to be durable after a failed write or sync, so it also records the log's first failure.
+pub(super) struct DurableMark {
+    mark_file: Mutex<MarkFile>,
     pub(super) extent: Extent,
     failure: watch::Sender<Option<Failure>>,
     damage: Mutex<Option<Damage>>,
@@ -39,10 +45,10 @@ pub(super) struct Damage {
     pub(super) synced: u64,
 }
 
-impl Guard {
-    pub(super) fn new(mark: Mark) -> Self {
+impl DurableMark {
+    pub(super) fn new(mark_file: MarkFile) -> Self {
         Self {
-            mark: Mutex::new(mark),
+            mark_file: Mutex::new(mark_file),
             extent: Extent::default(),
             failure: watch::Sender::new(None),
             damage: Mutex::new(None),
@@ -73,14 +79,14 @@ impl Guard {
             offset,
             synced,
         };
-        let mark = lock(&self.mark);
-        for (name, synced) in mark.expected() {
+        let mark_file = lock(&self.mark_file);
+        for (name, synced) in mark_file.expected() {
             let found = size(&name)?.unwrap_or(0);
             if found < synced {
                 return Err(lost(name, found, synced));
             }
         }
-        for name in mark.filled() {
+        for name in mark_file.filled() {
             // The engine ignores whatever is before a gap.
             let Some(found) = size(&name)? else { break };
             if found < file_bytes {
@@ -92,14 +98,14 @@ impl Guard {
 
     /// Durable bytes of the file to which is appended.
     pub(super) fn appended(&self) -> u64 {
-        lock(&self.mark).appended()
+        lock(&self.mark_file).appended()
     }
 
     /// From which byte on a file may not be durable; `None` if all of it is, or if it is not a log file.
     pub(super) fn unsynced_from(&self, path: &Path) -> Option<u64> {
         let file = LogFile::parse(path)?;
-        let mark = lock(&self.mark);
-        (!mark.is_past(file)).then(|| mark.synced(file))
+        let mark_file = lock(&self.mark_file);
+        (!mark_file.is_past(file)).then(|| mark_file.synced(file))
     }
 
     /// Called before a file is truncated. While opening, the engine truncates what it cannot read, which is correct
@@ -108,7 +114,7 @@ impl Guard {
         let Some(file) = LogFile::parse(path) else {
             return Ok(());
         };
-        let synced = lock(&self.mark).synced(file);
+        let synced = lock(&self.mark_file).synced(file);
         if len >= synced {
             // Torn writes of a crash, or preallocated space in a file that is closed.
             tracing::debug!(target: LOG, path = %path.display(), len, "truncating the log file after its durable part");
@@ -155,19 +161,19 @@ impl Guard {
     }
 
     /// Notes that the first `end` bytes of a file are durable.
-    pub(super) fn synced(&self, path: &Path, end: u64) {
+    pub(super) fn raise(&self, path: &Path, end: u64) {
         let Some(file) = LogFile::parse(path) else {
             return;
         };
         self.extent.raise(file, end);
-        if let Err(error) = lock(&self.mark).raise(file, end) {
+        if let Err(error) = lock(&self.mark_file).raise(file, end) {
             self.fail("log mark", &error);
         }
     }
 
     /// Makes the mark durable.
-    pub(super) fn sync_mark(&self) {
-        if let Err(error) = lock(&self.mark).sync() {
+    pub(super) fn sync(&self) {
+        if let Err(error) = lock(&self.mark_file).sync() {
             self.fail("log mark", &error);
         }
     }
@@ -193,7 +199,7 @@ impl Guard {
     }
 
     /// Returns the recorded failure as an error.
-    pub(super) fn check(&self) -> io::Result<()> {
+    pub(super) fn check_health(&self) -> io::Result<()> {
         self.failure().map_or(Ok(()), |f| Err(io::Error::other(f)))
     }
 

@@ -6,9 +6,9 @@
 //!   [`Engine::write`] checks for the failure before it returns. A failed sync of the directory, after a new file is
 //!   begun, still panics.
 //! - A gap in a group's entries panics. The writer sends a compaction first ([`Round::compact`]).
-//! - Opening truncates whatever is unreadable at the end of the newest file. [`Guard`] refuses that if those bytes
+//! - Opening truncates whatever is unreadable at the end of the newest file. [`DurableMark`] refuses that if those bytes
 //!   were durable.
-//! - Opening does not notice that an older file is missing, or cut between two records. [`Guard::check_files`] finds
+//! - Opening does not notice that an older file is missing, or cut between two records. [`DurableMark::check_files`] finds
 //!   the cut, and the writer repeats in every file what each group should have.
 //! - Opening ignores the files before a gap, and nothing deletes them later: see [`super::orphans`].
 //! - Opening trusts what it reads, durable or not. [`Files::settle`] makes it durable first.
@@ -20,8 +20,8 @@
 //! - Entries must be protobuf messages: a `BytesValue` wraps our record.
 
 use super::OpenError;
-use super::durable_mark::{Guard, Place, lock};
-use super::mark::LogFile;
+use super::durable_mark::{DurableMark, Place, lock};
+use super::mark_file::LogFile;
 use super::record;
 use crate::limits;
 use crate::storage::disk::{Disk, DiskFile, Open, wait_for_lock};
@@ -62,7 +62,7 @@ pub(super) struct Sizes {
 /// The open engine.
 pub(super) struct Engine {
     inner: raft_engine::Engine<Files>,
-    guard: Arc<Guard>,
+    mark: Arc<DurableMark>,
     sizes: Sizes,
     /// Held while old files are removed.
     purging: Mutex<()>,
@@ -73,7 +73,7 @@ impl Engine {
     pub(super) fn open(
         dir: &Path,
         disk: Arc<dyn Disk>,
-        guard: Arc<Guard>,
+        mark: Arc<DurableMark>,
         sizes: Sizes,
     ) -> Result<Self, OpenError> {
         let config = Config {
@@ -88,7 +88,7 @@ impl Engine {
         };
         let files = Arc::new(Files {
             disk,
-            guard: guard.clone(),
+            mark: mark.clone(),
             opening: AtomicBool::new(true),
         });
         let open = || {
@@ -103,36 +103,36 @@ impl Engine {
         match opened {
             Ok(Ok(inner)) => Ok(Self {
                 inner,
-                guard,
+                mark,
                 sizes,
                 purging: Mutex::new(()),
             }),
             Ok(Err(error)) => Err(locate_error(
                 dir,
-                &guard,
-                guard.replay_failed_at(),
+                &mark,
+                mark.replay_failed_at(),
                 error.to_string(),
             )),
-            Err(panic) => Err(locate_error(dir, &guard, guard.replay_failed_at(), panic)),
+            Err(panic) => Err(locate_error(dir, &mark, mark.replay_failed_at(), panic)),
         }
     }
 
     /// Writes a round with one write and one sync. An error is permanent.
     pub(super) fn write(&self, round: &mut Round) -> io::Result<()> {
-        self.guard.check()?;
+        self.mark.check_health()?;
         let sync = !Bug::SyncSkipped.is_planted();
         let written = catch_panic(|| self.inner.write(&mut round.0, sync));
         match written {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => self.guard.fail("log write", &error),
-            Err(panic) => self.guard.fail("log write", &panic),
+            Ok(Err(error)) => self.mark.fail("log write", &error),
+            Err(panic) => self.mark.fail("log write", &panic),
         }
-        self.guard.check()
+        self.mark.check_health()
     }
 
     /// True if the next round begins a new file.
     pub(super) fn file_is_full(&self) -> bool {
-        self.guard.appended() >= self.sizes.file
+        self.mark.appended() >= self.sizes.file
     }
 
     /// Indices of the entries that the engine holds for a group.
@@ -192,8 +192,8 @@ impl Engine {
         let _purging = lock(&self.purging);
         match on_fresh_thread(|| self.inner.purge_expired_files()) {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => self.guard.fail("log purge", &error),
-            Err(panic) => self.guard.fail("log purge", &panic),
+            Ok(Err(error)) => self.mark.fail("log purge", &error),
+            Err(panic) => self.mark.fail("log purge", &panic),
         }
     }
 }
@@ -201,11 +201,11 @@ impl Engine {
 /// Turns an error during opening into one that names the damaged place.
 pub(super) fn locate_error(
     dir: &Path,
-    guard: &Guard,
+    mark: &DurableMark,
     place: Option<Place>,
     why: String,
 ) -> OpenError {
-    if let Some(damage) = guard.damage() {
+    if let Some(damage) = mark.damage() {
         return OpenError::Lost {
             path: damage.path,
             offset: damage.offset,
@@ -296,7 +296,7 @@ pub(super) fn last_hard_state(written: &[u8]) -> Option<&[u8]> {
 /// Our disk as the engine's file system.
 struct Files {
     disk: Arc<dyn Disk>,
-    guard: Arc<Guard>,
+    mark: Arc<DurableMark>,
     /// True until the engine has read its files; those that it opens later are reused, and their bytes are old.
     opening: AtomicBool,
 }
@@ -306,7 +306,7 @@ impl Files {
         Ok(FileHandle {
             file: self.disk.open(path, mode)?,
             path: path.to_path_buf(),
-            guard: self.guard.clone(),
+            mark: self.mark.clone(),
             disk: self.disk.clone(),
             written: AtomicU64::new(0),
             named: AtomicBool::new(false),
@@ -319,7 +319,7 @@ impl Files {
     /// are not on disk. Once read they count as stored: if a leader sends them again, they are acknowledged without
     /// another write. Syncing is not enough, because after a failed sync the system takes them for written.
     fn settle(&self, path: &Path) -> io::Result<()> {
-        let Some(from) = self.guard.unsynced_from(path) else {
+        let Some(from) = self.mark.unsynced_from(path) else {
             return Ok(());
         };
         let handle = self.handle(path, Open::Write)?;
@@ -343,8 +343,8 @@ impl Files {
     /// be missed.
     fn release(&self, path: &Path) -> io::Result<()> {
         if LogFile::parse(path).is_some() {
-            self.guard.sync_mark();
-            self.guard.check()?;
+            self.mark.sync();
+            self.mark.check_health()?;
         }
         Ok(())
     }
@@ -395,7 +395,7 @@ impl FileSystem for Files {
 struct FileHandle {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
-    guard: Arc<Guard>,
+    mark: Arc<DurableMark>,
     disk: Arc<dyn Disk>,
     /// End of the last write since the file was opened.
     written: AtomicU64,
@@ -405,12 +405,12 @@ struct FileHandle {
 
 impl FileHandle {
     fn truncate(&self, len: u64) -> io::Result<()> {
-        self.guard.check()?;
-        self.guard.check_truncate(&self.path, len)?;
+        self.mark.check_health()?;
+        self.mark.check_truncate(&self.path, len)?;
         self.note(self.file.truncate(len))
     }
 
-    /// Syncs the file and, the first time, its directory: the high-water mark must not cover a file that a power
+    /// Syncs the file and, the first time, its directory: the durable mark must not cover a file that a power
     /// cut could still remove.
     fn sync_all(&self) -> io::Result<()> {
         self.file.sync()?;
@@ -427,7 +427,7 @@ impl FileHandle {
     fn note<T>(&self, result: io::Result<T>) -> io::Result<T> {
         result.inspect_err(|error| {
             let what = format!("log file {}", self.path.display());
-            self.guard.fail(&what, error);
+            self.mark.fail(&what, error);
         })
     }
 }
@@ -444,8 +444,8 @@ impl Handle for FileHandle {
     fn sync(&self) -> io::Result<()> {
         // The engine does not write a file while it syncs it, so this is what the sync covers.
         let end = self.written.load(Ordering::Acquire);
-        if self.guard.failure().is_none() && self.note(self.sync_all()).is_ok() {
-            self.guard.synced(&self.path, end);
+        if self.mark.failure().is_none() && self.note(self.sync_all()).is_ok() {
+            self.mark.raise(&self.path, end);
         }
         Ok(())
     }
@@ -459,7 +459,7 @@ struct Cursor {
 
 impl Read for Cursor {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.handle.guard.reading(&self.handle.path, self.offset);
+        self.handle.mark.reading(&self.handle.path, self.offset);
         let read = self.handle.file.read_at(buffer, self.offset)?;
         self.offset += read as u64;
         Ok(read)
@@ -469,7 +469,7 @@ impl Read for Cursor {
 impl Write for Cursor {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let handle = &self.handle;
-        handle.guard.check()?;
+        handle.mark.check_health()?;
         handle.note(handle.file.write_at(bytes, self.offset))?;
         self.offset += bytes.len() as u64;
         handle.written.store(self.offset, Ordering::Release);
@@ -503,7 +503,7 @@ impl WriteExt for Cursor {
     }
 
     fn allocate(&mut self, offset: usize, size: usize) -> io::Result<()> {
-        self.handle.guard.check()?;
+        self.handle.mark.check_health()?;
         self.handle.file.reserve(offset as u64, size as u64)
     }
 }

@@ -1,7 +1,7 @@
 //! How much a node has ever written to its log, as one number that only grows: that of the newest file in the upper half,
 //! its bytes in the lower. Peers tell an old copy of the data directory by it.
 
-use super::mark::{Kind, LogFile};
+use super::mark_file::{Kind, LogFile};
 use crate::storage::disk::{Disk, Open};
 use std::io;
 use std::path::Path;

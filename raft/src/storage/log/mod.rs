@@ -12,14 +12,14 @@
 //! - Opening either restores everything that was acknowledged, or fails and names the file or the shard. It truncates
 //!   only what was never acknowledged.
 //!
-//! Files in the data directory: `log/` belongs to raft-engine, `log.mark` is the high-water mark. The mark is created
+//! Files in the data directory: `log/` belongs to raft-engine, `log.mark` is the durable mark. The mark is created
 //! with the data directory, before its identity, so that a log that is gone is not mistaken for a new one (`trace`).
 
 mod durable_mark;
 mod engine;
 mod extent;
 mod group;
-mod mark;
+mod mark_file;
 mod open;
 mod orphans;
 mod record;
@@ -33,9 +33,9 @@ pub use storage::GroupLog;
 
 use crate::Failure;
 use crate::storage::disk::{Disk, Open};
-use durable_mark::{Guard, lock};
+use durable_mark::{DurableMark, lock};
 use engine::Engine;
-use mark::Mark;
+use mark_file::MarkFile;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -47,7 +47,7 @@ use writer::{Command, Counters, SharedGroup};
 
 /// Directory of the log's files in the data directory.
 const DIR: &str = "log";
-/// Name of the high-water mark in the data directory.
+/// Name of the durable mark in the data directory.
 pub(crate) const MARK: &str = "log.mark";
 
 /// What a data directory shows of a log, without opening it.
@@ -63,7 +63,7 @@ pub(crate) enum Trace {
 
 /// Looks for a log in a data directory.
 pub(crate) fn trace(disk: &dyn Disk, data_dir: &Path) -> io::Result<Trace> {
-    if mark::has_log_files(disk, &data_dir.join(DIR))? {
+    if mark_file::has_log_files(disk, &data_dir.join(DIR))? {
         return Ok(Trace::Used);
     }
     let path = data_dir.join(MARK);
@@ -72,13 +72,13 @@ pub(crate) fn trace(disk: &dyn Disk, data_dir: &Path) -> io::Result<Trace> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Trace::None),
         Err(error) => return Err(error),
     };
-    let new = Mark::load(path, file).is_ok_and(|mark| mark.is_new());
+    let new = MarkFile::load(path, file).is_ok_and(|mark| mark.is_new());
     Ok(if new { Trace::New } else { Trace::Used })
 }
 
 /// Creates the mark of a new log.
 pub(crate) fn create(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
-    Mark::create(disk, data_dir.join(MARK)).map(drop)
+    MarkFile::create(disk, data_dir.join(MARK)).map(drop)
 }
 
 /// The open log of a node.
@@ -94,7 +94,7 @@ struct Shared {
     queue: mpsc::Sender<Command>,
     /// Permits for the bytes of queued entries.
     room: Arc<Semaphore>,
-    guard: Arc<Guard>,
+    mark: Arc<DurableMark>,
     engine: Arc<EngineCell>,
     counters: Arc<Counters>,
 }
@@ -141,7 +141,7 @@ impl LogStore {
 
     /// Becomes `Some` when the log can no longer be written. The process must exit then.
     pub fn failure(&self) -> watch::Receiver<Option<Failure>> {
-        self.shared.guard.watch()
+        self.shared.mark.watch()
     }
 
     /// Counters since the log was opened.
@@ -163,6 +163,6 @@ impl LogStore {
         // If the writer is gone already, that is fine.
         let _ = self.shared.queue.send(Command::Close).await;
         let _ = self.ended.await;
-        self.shared.guard.failure().map_or(Ok(()), Err)
+        self.shared.mark.failure().map_or(Ok(()), Err)
     }
 }

@@ -1,9 +1,9 @@
 //! Opens the log: checks, recovery, and the threads that serve it.
 
-use super::durable_mark::Guard;
+use super::durable_mark::DurableMark;
 use super::engine::{self, Engine, Sizes};
 use super::group::GroupState;
-use super::mark::Mark;
+use super::mark_file::MarkFile;
 use super::record::{self, HardState};
 use super::writer::{Command, Counters, SharedGroup, Writer, live_bytes};
 use super::{EngineCell, LogStore, Shared};
@@ -120,7 +120,7 @@ pub enum OpenError {
         /// What is wrong.
         why: String,
     },
-    /// There is a log, but no high-water mark that says how much of it was durable.
+    /// There is a log, but no durable mark that says how much of it was durable.
     #[error(
         "{path} is missing, but {log_dir} holds a log; without it a loss cannot be seen",
         path = path.display(), log_dir = log_dir.display()
@@ -167,27 +167,27 @@ impl LogStore {
         };
         disk.create_dir(&dir).map_err(at)?;
         disk.sync_dir(&options.dir).map_err(at)?;
-        let mark = Mark::open(disk.as_ref(), options.dir.join(super::MARK), &dir)?;
-        let guard = Arc::new(Guard::new(mark));
-        guard.check_files(&dir, options.file_bytes, |path| {
+        let mark_file = MarkFile::open(disk.as_ref(), options.dir.join(super::MARK), &dir)?;
+        let mark = Arc::new(DurableMark::new(mark_file));
+        mark.check_files(&dir, options.file_bytes, |path| {
             disk.open(path, Open::Read)?.size()
         })?;
         let sizes = Sizes {
             file: options.file_bytes,
             files: options.files_bytes,
         };
-        let engine = Arc::new(Engine::open(&dir, disk, guard.clone(), sizes)?);
-        let extent = guard
+        let engine = Arc::new(Engine::open(&dir, disk, mark.clone(), sizes)?);
+        let extent = mark
             .extent
             .clone()
             .measured(&*options.disk, &dir)
             .map_err(at)?;
-        let (groups, hard_states) = load(&engine, &guard, &dir, options)?;
+        let (groups, hard_states) = load(&engine, &mark, &dir, options)?;
         super::orphans::delete(&*options.disk, &dir);
         let counters = Arc::new(Counters::default());
         let writer = Writer::new(
             engine.clone(),
-            guard.clone(),
+            mark.clone(),
             groups.clone(),
             hard_states,
             counters.clone(),
@@ -195,12 +195,12 @@ impl LogStore {
         let (sender, queue) = mpsc::channel(limits::LOG_QUEUE_COMMANDS);
         let cell = Arc::new(EngineCell(RwLock::new(Some(engine))));
         let ended = match options.threads {
-            Threads::Real => start_threads(writer, queue, cell.clone(), guard.clone(), options),
+            Threads::Real => start_threads(writer, queue, cell.clone(), mark.clone(), options),
             Threads::Simulated(_) => Ok(start_task(
                 writer,
                 queue,
                 cell.clone(),
-                guard.clone(),
+                mark.clone(),
                 options,
             )),
         };
@@ -208,7 +208,7 @@ impl LogStore {
             shared: Arc::new(Shared {
                 queue: sender,
                 room: Arc::new(Semaphore::new(limits::LOG_QUEUE_BYTES)),
-                guard,
+                mark,
                 engine: cell,
                 counters,
             }),
@@ -224,7 +224,7 @@ type Loaded = (BTreeMap<u64, SharedGroup>, BTreeMap<u64, HardState>);
 /// Reads every entry of every group once, so that damage is found now and not when a peer needs the entry.
 fn load(
     engine: &Engine,
-    guard: &Guard,
+    mark: &DurableMark,
     dir: &Path,
     options: &LogOptions,
 ) -> Result<Loaded, OpenError> {
@@ -244,7 +244,7 @@ fn load(
         let hard = load_hard(engine, group).map_err(|why| wrong(group, why))?;
         let state = load_entries(engine, group, &hard, cache_limit).map_err(|why| {
             let why = format!("shard {group}, {why}");
-            engine::locate_error(dir, guard, guard.last_read(), why)
+            engine::locate_error(dir, mark, mark.last_read(), why)
         })?;
         groups.insert(group, Arc::new(Mutex::new(state)));
         hard_states.insert(group, hard);
@@ -303,31 +303,31 @@ fn start_threads(
     writer: Writer,
     queue: mpsc::Receiver<Command>,
     cell: Arc<EngineCell>,
-    guard: Arc<Guard>,
+    mark: Arc<DurableMark>,
     options: &LogOptions,
 ) -> io::Result<oneshot::Receiver<()>> {
     let (stop, stopped) = std::sync::mpsc::channel::<()>();
     let (done, ended) = oneshot::channel();
-    let (purge_cell, purge_guard) = (cell.clone(), guard.clone());
+    let (purge_cell, purge_mark) = (cell.clone(), mark.clone());
     let (purge_every, groups) = (options.purge_every, writer.groups.clone());
     let purger = options.threads.spawn("weir-log-purge", move || {
         while stopped.recv_timeout(purge_every) == Err(RecvTimeoutError::Timeout) {
             let Ok(engine) = purge_cell.get() else { break };
             engine.purge_files(live_bytes(&groups));
-            purge_guard.sync_mark();
+            purge_mark.sync();
         }
     })?;
     options.threads.spawn("weir-log-write", move || {
         // Report a panic of the writer too, so that nothing waits for it forever.
         let run = std::panic::AssertUnwindSafe(|| writer.run(queue));
         if std::panic::catch_unwind(run).is_err() {
-            guard.fail("log writer", &"panicked");
+            mark.fail("log writer", &"panicked");
         }
         drop(stop);
         if purger.join().is_err() {
-            guard.fail("log purge", &"panicked");
+            mark.fail("log purge", &"panicked");
         }
-        guard.sync_mark();
+        mark.sync();
         cell.empty();
         // Nothing waits if the log was dropped without closing it.
         let _ = done.send(());
@@ -339,14 +339,14 @@ fn start_task(
     writer: Writer,
     queue: mpsc::Receiver<Command>,
     cell: Arc<EngineCell>,
-    guard: Arc<Guard>,
+    mark: Arc<DurableMark>,
     options: &LogOptions,
 ) -> oneshot::Receiver<()> {
     let (done, ended) = oneshot::channel();
     let (threads, options) = (&options.threads, options.clone());
     tokio::spawn(threads.scheduled(async move {
         writer.run_task(queue, &options).await;
-        guard.sync_mark();
+        mark.sync();
         cell.empty();
         // Nothing waits if the log was dropped without closing it.
         let _ = done.send(());

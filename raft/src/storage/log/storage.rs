@@ -113,7 +113,7 @@ impl GroupLog {
     }
 
     async fn send(&self, command: Command) -> io::Result<()> {
-        self.shared.guard.check()?;
+        self.shared.mark.check_health()?;
         let sent = self.shared.queue.send(command).await;
         sent.map_err(|_| io::Error::other("the log is closed"))
     }
@@ -214,10 +214,10 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         if entries.is_empty() {
-            done.io_completed(self.shared.guard.check());
+            done.io_completed(self.shared.mark.check_health());
             return Ok(());
         }
-        self.shared.guard.check()?;
+        self.shared.mark.check_health()?;
         let (bytes, truncations) = {
             let mut state = lock(&self.state);
             (state.append(&entries)?, state.truncations())

@@ -4,7 +4,7 @@
 //! queues up in the meantime.
 
 use super::LogOptions;
-use super::durable_mark::{Guard, lock};
+use super::durable_mark::{DurableMark, lock};
 use super::engine::{Engine, Round};
 use super::group::GroupState;
 use super::record::{self, HardState};
@@ -80,7 +80,7 @@ struct Written {
 /// See the module.
 pub(super) struct Writer {
     engine: Arc<Engine>,
-    guard: Arc<Guard>,
+    mark: Arc<DurableMark>,
     pub(super) groups: BTreeMap<u64, SharedGroup>,
     written: BTreeMap<u64, Written>,
     counters: Arc<Counters>,
@@ -152,7 +152,7 @@ struct Voted {
 impl Writer {
     pub(super) fn new(
         engine: Arc<Engine>,
-        guard: Arc<Guard>,
+        mark: Arc<DurableMark>,
         groups: BTreeMap<u64, SharedGroup>,
         hard_states: BTreeMap<u64, HardState>,
         counters: Arc<Counters>,
@@ -166,7 +166,7 @@ impl Writer {
             .collect();
         Self {
             engine,
-            guard,
+            mark,
             groups,
             written,
             counters,
@@ -215,7 +215,7 @@ impl Writer {
                     if !is_full() {
                         self.engine.purge_files(live_bytes(&self.groups));
                     }
-                    self.guard.sync_mark();
+                    self.mark.sync();
                     purge_at = tokio::time::Instant::now() + every;
                 }
             }
@@ -269,10 +269,10 @@ impl Writer {
         for command in commands {
             // Take every command even after an error, so that all are completed.
             if let Err(error) = self.take(command, &mut round, &mut touched, waiters) {
-                self.guard.fail("log writer", &error);
+                self.mark.fail("log writer", &error);
             }
         }
-        self.guard.check()?;
+        self.mark.check_health()?;
         if touched.is_empty() {
             return Ok(());
         }

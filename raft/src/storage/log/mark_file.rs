@@ -1,11 +1,7 @@
-//! The high-water mark: how far the newest log files are known to be durable.
+//! The file `log.mark`, which stores the [durable mark](super::durable_mark).
 //!
-//! A log that ends in a broken record was either torn by a crash, before the record was acknowledged, or damaged
-//! later. The bytes alone cannot tell. So a second file keeps the length up to which the newest file of each kind
-//! was synced. Damage beyond that length may be truncated; damage before it is data loss, and the log is refused.
-//!
-//! The mark is written after each sync of the log but synced only now and then. After a power cut it may lag, but
-//! it is never ahead. Two slots are written alternately, so that a torn write leaves the other intact.
+//! It is written after each sync of the log but synced only now and then. After a power cut it may lag, but it is never
+//! ahead. Two copies are written alternately, so that a torn write leaves the other intact.
 
 use super::OpenError;
 use crate::storage::disk::{Disk, DiskFile, Open};
@@ -15,10 +11,10 @@ use std::sync::Arc;
 
 const MAGIC: [u8; 8] = *b"WEIRMARK";
 const FORMAT: u32 = 1;
-const SLOT_BYTES: usize = 56;
-/// Slots are in separate pages, so that one torn page damages one slot.
-const SLOT_STRIDE: u64 = 4096;
-const SLOTS: u64 = 2;
+const COPY_BYTES: usize = 56;
+/// Copies are in separate pages, so that one torn page damages one copy.
+const COPY_STRIDE: u64 = 4096;
+const COPIES: u64 = 2;
 
 /// The two kinds of log files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,8 +67,8 @@ struct Point {
     synced: u64,
 }
 
-/// The mark and its file.
-pub(super) struct Mark {
+/// The open file, and what it says.
+pub(super) struct MarkFile {
     path: PathBuf,
     file: Arc<dyn DiskFile>,
     generation: u64,
@@ -81,7 +77,7 @@ pub(super) struct Mark {
     unsynced: bool,
 }
 
-impl Mark {
+impl MarkFile {
     /// Opens the mark of a log directory, or creates it if there is no log yet.
     pub(super) fn open(disk: &dyn Disk, path: PathBuf, log_dir: &Path) -> Result<Self, OpenError> {
         let at = |source| OpenError::Io {
@@ -103,7 +99,7 @@ impl Mark {
         }
     }
 
-    /// Writes and syncs both slots first, so that later neither is missing and the file never grows: a full disk
+    /// Writes and syncs both copies first, so that later neither is missing and the file never grows: a full disk
     /// cannot stop the mark.
     pub(super) fn create(disk: &dyn Disk, path: PathBuf) -> io::Result<Self> {
         let temporary = path.with_extension("tmp");
@@ -116,7 +112,7 @@ impl Mark {
             unsynced: false,
             path,
         };
-        for _ in 0..SLOTS {
+        for _ in 0..COPIES {
             mark.write()?;
         }
         mark.sync()?;
@@ -133,36 +129,38 @@ impl Mark {
     }
 
     pub(super) fn load(path: PathBuf, file: Arc<dyn DiskFile>) -> Result<Self, OpenError> {
-        let mut newest: Option<Slot> = None;
-        for slot in 0..SLOTS {
-            let mut bytes = [0; SLOT_BYTES];
-            let read = file.read_at(&mut bytes, slot * SLOT_STRIDE);
+        let mut newest: Option<MarkCopy> = None;
+        for copy in 0..COPIES {
+            let mut bytes = [0; COPY_BYTES];
+            let read = file.read_at(&mut bytes, copy * COPY_STRIDE);
             let read = read.map_err(|source| OpenError::Io {
                 path: path.clone(),
                 source,
             })?;
-            let slot = (read == SLOT_BYTES).then(|| Slot::decode(&bytes)).flatten();
-            if let Some(slot) = slot.filter(|s| newest.is_none_or(|n| n.generation < s.generation))
+            let copy = (read == COPY_BYTES)
+                .then(|| MarkCopy::decode(&bytes))
+                .flatten();
+            if let Some(copy) = copy.filter(|s| newest.is_none_or(|n| n.generation < s.generation))
             {
-                newest = Some(slot);
+                newest = Some(copy);
             }
         }
-        let Some(slot) = newest else {
+        let Some(copy) = newest else {
             return Err(OpenError::MarkUnreadable { path });
         };
-        if slot.format != FORMAT {
+        if copy.format != FORMAT {
             return Err(OpenError::MarkFormat {
                 path,
-                found: slot.format,
+                found: copy.format,
                 newest: FORMAT,
             });
         }
         Ok(Self {
             path,
             file,
-            generation: slot.generation,
-            append: slot.append,
-            rewrite: slot.rewrite,
+            generation: copy.generation,
+            append: copy.append,
+            rewrite: copy.rewrite,
             unsynced: false,
         })
     }
@@ -244,30 +242,30 @@ impl Mark {
 
     fn write(&mut self) -> io::Result<()> {
         self.generation += 1;
-        let slot = Slot {
+        let copy = MarkCopy {
             format: FORMAT,
             generation: self.generation,
             append: self.append,
             rewrite: self.rewrite,
         };
         self.unsynced = true;
-        let offset = (self.generation % SLOTS) * SLOT_STRIDE;
-        self.file.write_at(&slot.encode(), offset)
+        let offset = (self.generation % COPIES) * COPY_STRIDE;
+        self.file.write_at(&copy.encode(), offset)
     }
 }
 
 /// One stored copy: magic 8, format 4, generation 8, append 16, rewrite 16, CRC-32 4; little endian.
 #[derive(Clone, Copy)]
-struct Slot {
+struct MarkCopy {
     format: u32,
     generation: u64,
     append: Point,
     rewrite: Point,
 }
 
-impl Slot {
+impl MarkCopy {
     fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(SLOT_BYTES);
+        let mut bytes = Vec::with_capacity(COPY_BYTES);
         bytes.extend_from_slice(&MAGIC);
         bytes.extend_from_slice(&self.format.to_le_bytes());
         for number in [
@@ -283,7 +281,7 @@ impl Slot {
         bytes
     }
 
-    fn decode(bytes: &[u8; SLOT_BYTES]) -> Option<Self> {
+    fn decode(bytes: &[u8; COPY_BYTES]) -> Option<Self> {
         let (body, crc) = bytes.split_last_chunk::<4>()?;
         if crc32fast::hash(body) != u32::from_le_bytes(*crc) {
             return None;

@@ -11,24 +11,24 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// A disk, or one of its files.
-struct Patient<T: ?Sized> {
+struct WaitForSpace<T: ?Sized> {
     inner: Arc<T>,
     space: Space,
 }
 
 impl Space {
     /// The disk for a host's log.
-    pub(crate) fn patient_disk(&self, host: &Host) -> Arc<dyn Disk> {
+    pub(crate) fn waiting_disk(&self, host: &Host) -> Arc<dyn Disk> {
         let (inner, space) = (Arc::clone(&host.disk), self.clone());
         match host.threads {
-            Threads::Real => Arc::new(Patient { inner, space }),
+            Threads::Real => Arc::new(WaitForSpace { inner, space }),
             // Nothing may block there. The writer's task waits before it writes.
             Threads::Simulated(_) => inner,
         }
     }
 }
 
-impl<T: ?Sized> Patient<T> {
+impl<T: ?Sized> WaitForSpace<T> {
     /// Waits only while the node watches its space: before and after, nobody would tell why it hangs.
     #[expect(
         clippy::disallowed_methods,
@@ -51,11 +51,11 @@ impl<T: ?Sized> Patient<T> {
     }
 }
 
-impl Disk for Patient<dyn Disk> {
+impl Disk for WaitForSpace<dyn Disk> {
     fn open(&self, path: &Path, mode: Open) -> io::Result<Arc<dyn DiskFile>> {
         let inner = self.persist(|disk| disk.open(path, mode))?;
         let space = self.space.clone();
-        Ok(Arc::new(Patient { inner, space }))
+        Ok(Arc::new(WaitForSpace { inner, space }))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -87,7 +87,7 @@ impl Disk for Patient<dyn Disk> {
     }
 }
 
-impl DiskFile for Patient<dyn DiskFile> {
+impl DiskFile for WaitForSpace<dyn DiskFile> {
     fn size(&self) -> io::Result<u64> {
         self.inner.size()
     }
@@ -138,7 +138,7 @@ mod tests {
                 ..Host::real()
             };
             let file = space
-                .patient_disk(&host)
+                .waiting_disk(&host)
                 .open(&dir.path().join("log"), Open::Create)
                 .unwrap();
             disk.set_fault(Fault::Full);
