@@ -25,7 +25,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// See the module. Cheap to clone.
+/// A handle to one group's openraft core, with what this node knows of its leader and voters. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Consensus {
     inner: Arc<Inner>,

@@ -13,7 +13,7 @@ use std::io;
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::machine";
 
-/// See the module.
+/// What a group replicates.
 #[derive(Clone)]
 pub(crate) enum Machine {
     Shard(ShardMachine),

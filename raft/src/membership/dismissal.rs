@@ -9,7 +9,7 @@ use std::path::Path;
 
 const NAME: &str = "dismissed";
 
-/// See the module.
+/// Why a node must stop for good. Its text is what the operator reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Dismissal {
     #[error(

@@ -52,7 +52,7 @@ pub enum RaiseError {
     Catalog(#[from] CatalogError),
 }
 
-/// See the module. Cheap to clone.
+/// Takes this node through the founding of its cluster. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Founder {
     pub(crate) config: Arc<Config>,

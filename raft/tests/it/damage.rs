@@ -251,13 +251,13 @@ async fn a_missing_file_is_refused() {
 async fn a_damaged_mark_is_refused_unless_one_slot_is_intact() {
     let files = sample().await;
     let (whole, len) = (files.open().await, files.0[MARK].len());
-    let slot_bytes = len - SECOND_COPY;
+    let copy_bytes = len - SECOND_COPY;
     let refused =
         |found: Result<Contents, String>| found.unwrap_err().contains("log.mark is damaged");
     // Nothing reads the zeros between the copies, so the first stands for all.
-    for damage in Damage::all(len).filter(|it| it.at() % SECOND_COPY <= slot_bytes) {
+    for damage in Damage::all(len).filter(|it| it.at() % SECOND_COPY <= copy_bytes) {
         let damaged = files.with(MARK, damage);
-        if matches!(damage, Damage::Cut { at } if at < slot_bytes) {
+        if matches!(damage, Damage::Cut { at } if at < copy_bytes) {
             assert!(refused(damaged.open().await), "{damage:?}");
         } else {
             assert_eq!(damaged.open().await, whole, "{damage:?}");

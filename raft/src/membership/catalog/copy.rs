@@ -17,7 +17,7 @@ const LOG: &str = "weir_raft::catalog::copy";
 
 const NAME: &str = "catalog";
 
-/// See the module. Cheap to clone.
+/// The newest version of the catalog that this node has stored. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct CatalogCopy {
     newest: watch::Sender<Option<Arc<Catalog>>>,

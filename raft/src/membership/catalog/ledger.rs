@@ -20,7 +20,7 @@ pub(crate) struct Change {
     pub(super) audits: Vec<Audit>,
 }
 
-/// See the module.
+/// What group 0 replicates. Applying a [`Change`] is its only operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ledger {
     pub(super) catalog: Option<Catalog>,

@@ -31,7 +31,7 @@ struct Seen {
     written: u64,
 }
 
-/// See the module.
+/// How much log each peer is known to have written.
 #[derive(Default)]
 pub(crate) struct OldCopies {
     seen: Mutex<BTreeMap<NodeId, Seen>>,

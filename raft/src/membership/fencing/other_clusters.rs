@@ -21,7 +21,7 @@ use weir_proto::address::is_same;
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::other_clusters";
 
-/// See the module.
+/// Asks the configured addresses which cluster they belong to, at the node's start and while it runs.
 pub(crate) struct OtherClusters {
     pub(crate) config: Arc<Config>,
     pub(crate) connector: Connector,

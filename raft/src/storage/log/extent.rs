@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// See the module. Clones share what is written.
+/// How much log this node found at its start, and how much it has written. Clones share what is written.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Extent {
     /// When the log was opened; never less than was durable before.

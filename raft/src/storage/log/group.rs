@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 
-/// See the module.
+/// The bounds and the cached tail of one group's log.
 #[derive(Debug, Default)]
 pub(super) struct GroupState {
     pub(super) vote: Option<Vote>,

@@ -77,7 +77,7 @@ struct Written {
     span: Range<u64>,
 }
 
-/// See the module.
+/// Turns the queued commands of all groups into rounds of one write and one sync.
 pub(super) struct Writer {
     engine: Arc<Engine>,
     mark: Arc<DurableMark>,
