@@ -2,6 +2,7 @@
 
 mod cluster;
 mod full_disk;
+mod identify;
 mod start;
 
 pub use self::start::StartError;

@@ -5,11 +5,11 @@ use crate::consensus::cores::{Cores, raft_config};
 use crate::consensus::leadership_gate::LeadershipGate;
 use crate::consensus::state_machine::{Machine, ShardMachine};
 use crate::consensus::supervisor::Supervisor;
+use crate::groups::identify::identify;
 use crate::groups::{Groups, Inner};
 use crate::limits::{SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_GROUP_BYTES_MIN};
 use crate::membership::bootstrap;
-use crate::membership::catalog::{Catalog, CatalogCopy, CatalogHandle, CatalogMachine, GroupId};
-use crate::membership::dismissal::Dismissal;
+use crate::membership::catalog::{CatalogCopy, CatalogHandle, CatalogMachine, GroupId};
 use crate::membership::fencing::known_peers::KnownPeers;
 use crate::membership::fencing::old_copies::OldCopies;
 use crate::membership::fencing::other_clusters::OtherClusters;
@@ -20,7 +20,7 @@ use crate::membership::placement::schedule;
 use crate::shard::Group;
 use crate::shard::maintenance::ReplicaMaintenance;
 use crate::shard::replica::{Replica, SnapshotInterval};
-use crate::storage::identity::{self, DataDir, DirectoryId, Identity, IdentityError};
+use crate::storage::identity::{DataDir, DirectoryId, Identity, IdentityError};
 use crate::storage::log::{GroupLog, LogOptions, LogStore, OpenError};
 use crate::storage::snapshot::{Loaded, SnapshotError, SnapshotStore};
 use crate::transport::{Connections, ForcedPurge, Gossip, PeerIdentity, endpoint};
@@ -32,7 +32,7 @@ use tokio::task::JoinSet;
 use weir_admission::ShardId;
 
 /// The released name of this module in log filters.
-const LOG: &str = "weir_raft::start";
+pub(super) const LOG: &str = "weir_raft::start";
 
 /// Why a node's groups did not start.
 #[derive(Debug, thiserror::Error)]
@@ -91,79 +91,6 @@ pub(crate) async fn start(config: Config, host: Host) -> Result<Groups, StartErr
             Err(error)
         }
     }
-}
-
-/// Which node of which cluster the data directory has to belong to, and whether it has yet to join that cluster.
-async fn identify(config: &Config, host: &Host) -> Result<(Identity, bool), StartError> {
-    let (disk, dir, node) = (&*host.disk, &config.data_dir, config.node);
-    let as_founder = Identity {
-        cluster_id: bootstrap::cluster_id(config),
-        node,
-        shards: config.shards,
-    };
-    let found = Identity::read(disk, dir)?;
-    Dismissal::check(disk, dir)?;
-    if let (Some(found), Some(catalog)) = (&found, CatalogCopy::read(disk, dir)?) {
-        check_founder(config, found, &catalog)?;
-        return Ok((
-            Identity {
-                node,
-                ..found.clone()
-            },
-            false,
-        ));
-    }
-    if config.join.is_empty() || found.as_ref() == Some(&as_founder) {
-        bootstrap::check_founders(config).map_err(StartError::Config)?;
-        if !config.join.is_empty() {
-            tracing::warn!(
-                target: LOG,
-                "cluster.join is not used: this data directory was begun with the founders in cluster.member, and stays \
-                 with them; to join another cluster, start the node on an empty directory"
-            );
-        }
-        return Ok((as_founder, false));
-    }
-    // A join that was interrupted.
-    if let Some(found) = found {
-        return Ok((Identity { node, ..found }, true));
-    }
-    let accepted = join::request(config, &config.join, None, &host.connector).await?;
-    Ok((
-        Identity {
-            cluster_id: accepted.lineage,
-            node,
-            shards: accepted.catalog.shards.len() as u32,
-        },
-        true,
-    ))
-}
-
-/// Refuses a founder whose configuration describes another cluster than its directory does.
-fn check_founder(
-    config: &Config,
-    found: &Identity,
-    catalog: &Catalog,
-) -> Result<(), IdentityError> {
-    let member = catalog.members.get(&found.node);
-    // The configuration of a node that joins need not describe its cluster.
-    if !member.is_some_and(|member| member.founder) || !config.join.is_empty() {
-        return Ok(());
-    }
-    let describe = |name: &str, shards: u32| format!("{name:?} with {shards} shards");
-    let (found, expected) = (
-        describe(&catalog.name, found.shards),
-        describe(&config.cluster, config.shards),
-    );
-    if found == expected {
-        return Ok(());
-    }
-    Err(IdentityError::Other {
-        path: config.data_dir.join(identity::NAME),
-        what: "cluster",
-        found,
-        expected,
-    })
 }
 
 /// What all groups share during start.

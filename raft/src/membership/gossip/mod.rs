@@ -3,12 +3,17 @@
 //! Gossip carries what must spread without a quorum: who is up, who leads the groups of which a node has no replica, new
 //! addresses, and that there is a newer catalog, which the receiver then fetches.
 
+mod discovery;
+mod message;
+
+pub(crate) use message::{GossipMessage, GossipResponse};
+
+use self::message::verdict;
 use crate::consensus::leadership_gate::LeadershipGate;
 use crate::limits::{
-    CONTACT_WITHIN, DISCOVER_EVERY, FOUNDING_CONTESTED_WITHIN, GOSSIP_APART, GOSSIP_EVERY,
-    PEER_RETRY_AFTER,
+    CONTACT_WITHIN, FOUNDING_CONTESTED_WITHIN, GOSSIP_APART, GOSSIP_EVERY, PEER_RETRY_AFTER,
 };
-use crate::membership::catalog::{Catalog, GroupId, MemberState, Profile};
+use crate::membership::catalog::{Catalog, GroupId, Profile};
 use crate::membership::dismissal::Dismissal;
 use crate::membership::fencing::known_peers::PeerRefused;
 use crate::membership::peer_view::{Leads, Miss, PeerReport, PeerStatus};
@@ -18,8 +23,7 @@ use crate::transport::envelope::ANY_NODE;
 use crate::transport::{Connection, Connections, Method, body};
 use crate::{Config, FeatureLevel, NodeId};
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -27,27 +31,6 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 use weir_proto::peer::v1::Envelope;
-
-/// What a node tells another.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct GossipMessage {
-    pub(crate) status: PeerStatus,
-    /// Its peer address.
-    pub(crate) address: String,
-    pub(crate) leads: Leads,
-    /// Where it reaches peers that are not at their address in the catalog. If most nodes move at once, they need this to
-    /// form the quorum that can change it.
-    pub(crate) moved: BTreeMap<NodeId, String>,
-}
-
-/// The answer to a [`GossipMessage`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum GossipResponse {
-    Member(GossipMessage),
-    /// The sender has an empty directory, and its id is invited: it should join.
-    Invited,
-    Dismissed(Dismissal),
-}
 
 /// A [`GossipResponse`] that this node has taken in.
 enum Reply {
@@ -416,86 +399,4 @@ impl Gossip {
         }
         Some(())
     }
-
-    /// While a peer is missing, gossips with whoever is at the other addresses of the configuration, and after a move at
-    /// those of the catalog.
-    async fn discover_peers(&self) {
-        let own = self.config.profile().peer;
-        loop {
-            let (connections, answering) =
-                (self.connections.all(), self.connections.peer_view().peers());
-            if answering.len() < connections.len() {
-                let is_reached = |address: &str| {
-                    connections.iter().any(|connection| {
-                        *connection.address == *address && answering.contains_key(&connection.to)
-                    })
-                };
-                let has_moved = |(node, profile): &(&NodeId, &Profile)| {
-                    self.connections
-                        .to(**node)
-                        .is_ok_and(|connection| *connection.address != profile.peer)
-                };
-                let moved = self
-                    .config
-                    .members
-                    .iter()
-                    .filter(has_moved)
-                    .map(|(_, profile)| &profile.peer);
-                let mut seeds = self.addresses_before_move();
-                seeds.extend(moved.chain(&self.config.join).cloned());
-                seeds.retain(|address| *address != own && !is_reached(address));
-                join_all(seeds.iter().map(|address| self.discover(address))).await;
-            }
-            sleep(DISCOVER_EVERY).await;
-        }
-    }
-
-    /// All addresses in the catalog, if this node's own is out of date there: the members may have swapped them.
-    fn addresses_before_move(&self) -> BTreeSet<String> {
-        let own = self.config.profile().peer;
-        let catalog = self.connections.catalog().get().filter(|catalog| {
-            let entry = catalog.members.get(&self.config.node);
-            entry.is_some_and(|entry| entry.profile.peer != own)
-        });
-        let members = catalog.iter().flat_map(|catalog| catalog.joined());
-        members.map(|(_, it)| it.profile.peer.clone()).collect()
-    }
-
-    /// Whoever answers tells its address, at which it is then reached like any peer.
-    async fn discover(&self, address: &str) -> Option<Reply> {
-        let connection = self.connections.to_unlisted(ANY_NODE, address)?;
-        let answer = connection
-            .send(
-                Method::Gossip,
-                GroupId::Catalog,
-                &self.message(),
-                CONTACT_WITHIN,
-            )
-            .await;
-        self.take_response(&answer.ok()?).ok()
-    }
-}
-
-/// What a refused node should do, if this node knows.
-fn verdict(
-    refused: &PeerRefused,
-    status: PeerStatus,
-    catalog: Option<&Catalog>,
-) -> Option<GossipResponse> {
-    let peer = match refused {
-        PeerRefused::OldCopy(_) => return Some(GossipResponse::Dismissed(Dismissal::OldCopy)),
-        PeerRefused::NoMember(peer) | PeerRefused::Replaced { peer, .. } => peer,
-        PeerRefused::NoDirectory | PeerRefused::NotRecorded { .. } => return None,
-    };
-    let catalog = catalog?;
-    let member = catalog.members.get(peer);
-    // It was a member in its version, and is none in a later one. A founder's id has had no other holder.
-    let is_gone = member.is_none_or(|member| {
-        !member.has_joined() || (!member.founder && matches!(refused, PeerRefused::Replaced { .. }))
-    });
-    if is_gone && status.founded && status.catalog_version <= catalog.version {
-        return Some(GossipResponse::Dismissed(Dismissal::Removed));
-    }
-    (!status.founded && matches!(member?.state, MemberState::Invited { .. }))
-        .then_some(GossipResponse::Invited)
 }
