@@ -34,7 +34,8 @@ pub struct Config {
     pub shards: u32,
     /// Replicas per shard when the catalog is created: 1, 3 or 5. `None` means 3, or 5 with five founders.
     pub replicas: Option<u32>,
-    /// The highest level to which this node lets the cluster be raised.
+    /// The highest level to which this node lets the cluster be founded or raised. It does not stop a member whose
+    /// cluster is above it already, as long as the program knows that level.
     pub feature_level_max: FeatureLevel,
     /// Timing of elections.
     pub timing: Timing,

@@ -30,9 +30,10 @@ pub use storage::disk;
 pub use storage::log;
 pub use storage::snapshot;
 
-/// Entry points for the fuzz targets and weir-chaos. Not part of the API.
+/// Entry points for tests, the fuzz targets and weir-chaos. Not part of the API.
 #[doc(hidden)]
 pub mod seam {
+    pub use crate::membership::feature_level::feature_levels;
     pub use crate::shard::seam::{current_vote, durable_vote, purge_log, take_snapshot};
     pub use crate::storage::log::seam::{
         LogWrite, hard_state, read_log_write, record_of, rewrite_hard_state, rewrite_record,
@@ -48,10 +49,10 @@ pub use failure::Failure;
 pub use groups::Groups;
 pub use groups::StartError;
 pub use host::{Certified, Clock, Connector, Host, MonotonicClock};
-pub use membership::feature_level::FeatureLevel;
-pub use membership::founding::{Raise, RaiseError};
+pub use membership::feature_level::{FeatureLevel, FeatureLevels, UnknownLevel};
 pub use membership::join::JoinError;
 pub use membership::peer_view::{PeerStatus, Reachability};
+pub use membership::raise::{Raise, RaiseError, RaiseOutcome};
 pub use shard::propose::{Committed, Pending, ProposeError};
 pub use shard::{Group, UpgradeError};
 pub use status::{GroupStatus, Leadership, Positions, Role, TransferError};

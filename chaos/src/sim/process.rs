@@ -142,6 +142,7 @@ impl Machine {
             connector: net::connector_on(hardware.clone()),
             wall: Arc::new(move || hardware.wall()),
             observer: self.observer.clone(),
+            levels: weir_raft::FeatureLevels::KNOWN,
         }
     }
 }

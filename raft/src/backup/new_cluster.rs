@@ -23,6 +23,7 @@ use openraft::vote::RaftLeaderId;
 use openraft::{BasicNode, Membership};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use weir_admission::{ShardId, State};
 
 /// A data directory that is being written. Calls block.
@@ -32,6 +33,8 @@ pub struct NewCluster<'a> {
     old: Head,
     /// Microseconds since 1970.
     now_us: u64,
+    /// The lowest feature level that allows the rules of all shards written so far.
+    level_needed: AtomicU32,
     log: LogStore,
     _lock: Box<dyn DiskLock>,
 }
@@ -43,7 +46,7 @@ impl<'a> NewCluster<'a> {
     /// See there.
     pub fn check(config: &Config, host: &Host, old: &Head) -> Result<(), RestoreError> {
         let (disk, dir) = (&*host.disk, &config.data_dir);
-        check(config, old, wall_us(host)).map_err(RestoreError::Setup)?;
+        check(config, host, old).map_err(RestoreError::Setup)?;
         let names = disk.list(dir).map_err(at(dir))?;
         let found = names.first().map(|name| dir.join(name));
         match found.or(identity::data(disk, dir)?) {
@@ -62,7 +65,8 @@ impl<'a> NewCluster<'a> {
     /// Begins the directory of the node of `config`.
     ///
     /// # Errors
-    /// The directory is not empty, the node cannot carry a cluster, or its clock is behind the old cluster's.
+    /// The directory is not empty, the node cannot carry a cluster or does not allow its feature level, or its clock
+    /// is behind the old cluster's.
     pub fn begin(config: &'a Config, host: &'a Host, old: Head) -> Result<Self, RestoreError> {
         let (disk, dir, now_us) = (&*host.disk, &config.data_dir, wall_us(host));
         NewCluster::check(config, host, &old)?;
@@ -80,6 +84,7 @@ impl<'a> NewCluster<'a> {
             host,
             old,
             now_us,
+            level_needed: AtomicU32::new(FeatureLevel::CATALOG.0),
         })
     }
 
@@ -88,6 +93,8 @@ impl<'a> NewCluster<'a> {
     /// # Errors
     /// An I/O error.
     pub async fn put(&self, shard: ShardId, state: &State) -> Result<(), RestoreError> {
+        let needed = self.host.levels.needed_for(state.rules());
+        self.level_needed.fetch_max(needed.0, Ordering::Relaxed);
         self.write_group(shard, state.encode()).await
     }
 
@@ -125,7 +132,7 @@ impl<'a> NewCluster<'a> {
             node,
             shards: self.old.shards,
         };
-        identity.seal(disk, dir).map_err(at(dir))?;
+        identity.seal(disk, dir, catalog.level).map_err(at(dir))?;
         disk.sync_dir(&dir.join("..")).map_err(at(dir))?;
         Ok(catalog.id)
     }
@@ -201,13 +208,16 @@ impl<'a> NewCluster<'a> {
         for (_, placement) in new.placements_mut() {
             placement.vote_fence = VoteFence::at(Some(self.position()));
         }
+        // The level may have been raised between the copy of the catalog and that of a shard.
+        let needed = FeatureLevel(self.level_needed.load(Ordering::Relaxed));
+        new.level = new.level.max(needed);
         new.restored_at_ms = self.now_us / 1_000;
         new
     }
 }
 
-fn check(config: &Config, old: &Head, now_us: u64) -> Result<(), String> {
-    bootstrap::check(config)?;
+fn check(config: &Config, host: &Host, old: &Head) -> Result<(), String> {
+    bootstrap::check(config, host.levels)?;
     if config.profile().edge {
         return Err(
             "node.edge: the first node of a cluster must carry replicas; leave out --edge"
@@ -218,6 +228,9 @@ fn check(config: &Config, old: &Head, now_us: u64) -> Result<(), String> {
         .catalog
         .as_ref()
         .map_or(FeatureLevel::CATALOG, |it| it.level);
+    host.levels
+        .check(level)
+        .map_err(|error| error.to_string())?;
     if config.feature_level_max < level {
         return Err(format!(
             "cluster.feature_level_max: the new cluster has feature level {level}; leave the key out"
@@ -227,7 +240,7 @@ fn check(config: &Config, old: &Head, now_us: u64) -> Result<(), String> {
         .catalog
         .as_ref()
         .map_or(0, |it| it.restored_at_ms.saturating_mul(1_000));
-    if now_us <= old.taken_at_us.max(restored_at_us) {
+    if wall_us(host) <= old.taken_at_us.max(restored_at_us) {
         return Err(
             "this machine's clock is behind that of the old cluster; set it first".to_owned(),
         );

@@ -9,7 +9,7 @@ use crate::shard::replica::{Replica, SnapshotInterval};
 use crate::storage::log::{GroupLog, LogOptions, LogStore};
 use crate::storage::snapshot::SnapshotStore;
 use crate::types::{Entry, LogId};
-use crate::{Config, DataDir, DirectoryId, Host, Identity, IdentityError};
+use crate::{Config, DataDir, DirectoryId, FeatureLevel, Host, Identity, IdentityError};
 use futures::TryStreamExt;
 use openraft::RaftLogReader;
 use std::io;
@@ -100,7 +100,9 @@ impl Survivor {
         self.log.close().await.map_err(|why| unfit(path, why))?;
         Dismissal::write_recovered(disk, path).map_err(at(path))?;
         // Older programs know no dismissal, but refuse the seal.
-        self.identity.seal(disk, path).map_err(at(path))
+        self.identity
+            .seal(disk, path, FeatureLevel::CATALOG)
+            .map_err(at(path))
     }
 
     fn storage(&self, stored_as: ShardId) -> Result<(GroupLog, SnapshotStore), RestoreError> {

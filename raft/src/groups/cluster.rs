@@ -4,7 +4,9 @@ use super::Groups;
 use crate::limits::CONTACT_WITHIN;
 use crate::membership::catalog::{CatalogHandle, Profile};
 use crate::transport::check_certificate;
-use crate::{FeatureLevel, Group, NodeId, PeerStatus, Raise, RaiseError, Reachability};
+use crate::{
+    FeatureLevel, Group, NodeId, PeerStatus, Raise, RaiseError, RaiseOutcome, Reachability,
+};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
@@ -15,7 +17,7 @@ use weir_proto::peer::v1::Envelope;
 impl Groups {
     /// The catalog.
     pub fn catalog(&self) -> &CatalogHandle {
-        &self.inner.founder.catalog
+        &self.inner.context.catalog
     }
 
     /// The cluster's id, 32 hex digits: the drawn one, or without a catalog [the lineage](crate::Identity::cluster_id).
@@ -57,7 +59,7 @@ impl Groups {
 
     /// The members that have joined, this node included: by the catalog, or else by the configuration.
     pub fn members(&self) -> BTreeMap<NodeId, Profile> {
-        self.inner.founder.gossip.members()
+        self.inner.context.gossip.members()
     }
 
     /// The peers that answered this node's last gossip.
@@ -75,7 +77,7 @@ impl Groups {
         Box::pin(async {
             drop(
                 self.inner
-                    .founder
+                    .context
                     .gossip
                     .exchange_with_all(CONTACT_WITHIN)
                     .await,
@@ -89,7 +91,9 @@ impl Groups {
             self.all()
                 .map(Group::rules)
                 .max()
-                .map_or(FeatureLevel::FIRST, |rules| FeatureLevel(rules.number()))
+                .map_or(FeatureLevel::FIRST, |rules| {
+                    self.host().levels.needed_for(rules)
+                })
         };
         self.catalog()
             .get()
@@ -98,15 +102,16 @@ impl Groups {
 
     /// The highest level that this node knows and allows.
     pub fn feature_level_max(&self) -> FeatureLevel {
-        self.inner.founder.config.feature_level_max
+        self.inner.context.config.feature_level_max
     }
 
-    /// Raises the cluster to the newest level, unless it is there. Afterwards no node can be rolled back.
+    /// Raises the cluster to the highest level that every member allows, and records that in the audit trail. Afterwards no
+    /// node can be rolled back. Does nothing if neither this program nor a peer knows a higher level than the cluster has.
     ///
     /// # Errors
     /// See [`RaiseError`].
-    pub fn raise_level(&self, raise: Raise) -> BoxFuture<'_, Result<(), RaiseError>> {
-        Box::pin(self.inner.founder.raise(raise))
+    pub fn raise_level(&self, raise: Raise) -> BoxFuture<'_, Result<RaiseOutcome, RaiseError>> {
+        Box::pin(raise.perform(&self.inner.context))
     }
 
     /// An empty message that tells a peer who this node is, for other services on the peer port.

@@ -19,6 +19,11 @@ pub(super) async fn identify(config: &Config, host: &Host) -> Result<(Identity, 
     let found = Identity::read(disk, dir)?;
     Dismissal::check(disk, dir)?;
     if let (Some(found), Some(catalog)) = (&found, CatalogCopy::read(disk, dir)?) {
+        let known = host.levels.check(catalog.level);
+        known.map_err(|source| IdentityError::Level {
+            path: dir.clone(),
+            source,
+        })?;
         check_founder(config, found, &catalog)?;
         return Ok((
             Identity {

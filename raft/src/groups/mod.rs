@@ -9,7 +9,7 @@ pub use self::start::StartError;
 
 use crate::consensus::Consensus;
 use crate::consensus::leadership_gate::LeadershipGate;
-use crate::membership::founding::Founder;
+use crate::membership::context::MemberContext;
 use crate::membership::local_member::LocalMember;
 use crate::shard::Group;
 use crate::storage::identity::DataDir;
@@ -36,7 +36,7 @@ pub(crate) struct Inner {
     pub(crate) groups: Vec<Group>,
     /// The catalog's, then those of `groups`.
     pub(crate) consensus: Vec<Consensus>,
-    pub(crate) founder: Founder,
+    pub(crate) context: MemberContext,
     pub(crate) local_member: LocalMember,
     pub(crate) gate: LeadershipGate,
     pub(crate) connections: Connections,
@@ -90,18 +90,18 @@ impl Groups {
     /// The service for peers. Mount it on the peer port with
     /// [`peer_server`](crate::peer_server)`().add_routes(..)`.
     pub fn peer_service(&self) -> tonic::service::Routes {
-        let Founder {
+        let MemberContext {
             connections,
             gossip,
             catalog,
             ..
-        } = self.inner.founder.clone();
+        } = self.inner.context.clone();
         let handler = PeerHandler::new(connections, gossip, catalog, self.inner.consensus.clone());
         tonic::service::Routes::new(handler.into_service())
     }
 
     /// Resolves when a group's core has died, the log can no longer be written, or the data directory turns out to be an old
-    /// copy. The process must exit then.
+    /// copy, or the cluster has a feature level that this program does not know. The process must exit then.
     pub async fn failed(&self) -> Failure {
         let mut failure = self.inner.failure.subscribe();
         let failed = failure.wait_for(Option::is_some).await;

@@ -10,10 +10,12 @@ use crate::groups::{Groups, Inner};
 use crate::limits::{SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_GROUP_BYTES_MIN};
 use crate::membership::bootstrap;
 use crate::membership::catalog::{CatalogCopy, CatalogHandle, CatalogMachine, GroupId};
+use crate::membership::context::MemberContext;
 use crate::membership::fencing::known_peers::KnownPeers;
 use crate::membership::fencing::old_copies::OldCopies;
 use crate::membership::fencing::other_clusters::OtherClusters;
 use crate::membership::founding::Founder;
+use crate::membership::gossip::Gossip;
 use crate::membership::join;
 use crate::membership::local_member::LocalMember;
 use crate::membership::placement::schedule;
@@ -23,7 +25,7 @@ use crate::shard::replica::{Replica, SnapshotInterval};
 use crate::storage::identity::{DataDir, DirectoryId, Identity, IdentityError};
 use crate::storage::log::{GroupLog, LogOptions, LogStore, OpenError};
 use crate::storage::snapshot::{Loaded, SnapshotError, SnapshotStore};
-use crate::transport::{Connections, ForcedPurge, Gossip, PeerIdentity, endpoint};
+use crate::transport::{Connections, ForcedPurge, PeerIdentity, endpoint};
 use crate::types::Raft;
 use crate::{Config, Failure, FeatureLevel, Host, JoinError, Leadership};
 use std::sync::{Arc, Mutex};
@@ -72,7 +74,7 @@ pub enum StartError {
 /// Starts every group, or none.
 pub(crate) async fn start(config: Config, host: Host) -> Result<Groups, StartError> {
     // Before anything is written, so that a wrong configuration leaves no directory behind.
-    bootstrap::check(&config).map_err(StartError::Config)?;
+    bootstrap::check(&config, host.levels).map_err(StartError::Config)?;
     raft_config(&config)?;
     for address in config
         .members
@@ -85,7 +87,7 @@ pub(crate) async fn start(config: Config, host: Host) -> Result<Groups, StartErr
     let (identity, joins) = identify(&config, &host).await?;
     let mut starter = Starter::open(Arc::new(config), identity, host)?;
     match starter.start_all(joins).await {
-        Ok((founder, groups)) => Ok(starter.finish(founder, groups)),
+        Ok((context, groups)) => Ok(starter.finish(context, groups)),
         Err(error) => {
             starter.abandon().await;
             Err(error)
@@ -150,7 +152,7 @@ impl Starter {
         })
     }
 
-    async fn start_all(&mut self, joins: bool) -> Result<(Founder, Vec<Group>), StartError> {
+    async fn start_all(&mut self, joins: bool) -> Result<(MemberContext, Vec<Group>), StartError> {
         let Cores {
             config,
             host,
@@ -205,7 +207,7 @@ impl Starter {
             self.spawn(others.run(self.failure.clone()));
         }
         Ok((
-            Founder {
+            MemberContext {
                 config,
                 host,
                 connections,
@@ -363,14 +365,14 @@ impl Starter {
         drop(self.log.close().await);
     }
 
-    fn finish(mut self, founder: Founder, groups: Vec<Group>) -> Groups {
-        let Founder {
+    fn finish(mut self, context: MemberContext, groups: Vec<Group>) -> Groups {
+        let MemberContext {
             config,
             host,
             connections,
             gossip,
             catalog,
-        } = founder.clone();
+        } = context.clone();
         let shards = groups
             .iter()
             .map(|group| group.consensus().clone())
@@ -378,7 +380,10 @@ impl Starter {
         tokio::spawn(forward(self.log.failure(), self.failure.clone()));
         self.spawn(gossip.clone().run());
         self.spawn(catalog.clone().follow());
-        self.spawn(founder.clone().run(shards));
+        let founder = Founder {
+            context: context.clone(),
+        };
+        self.spawn(founder.run(shards));
         self.spawn(schedule::run(
             catalog.clone(),
             connections.peer_view().clone(),
@@ -398,7 +403,7 @@ impl Starter {
             consensus: self.started,
             gate: self.gate,
             connections: self.cores.connections,
-            founder,
+            context,
             local_member,
             failure: self.failure,
             log: Mutex::new(Some(self.log)),

@@ -16,8 +16,8 @@ pub use random::Random;
 pub use runtime::HostRuntime;
 pub use threads::{Scheduler, SchedulerWait, Threads, Work};
 
-use crate::NodeId;
 use crate::storage::disk::{Disk, RealDisk};
+use crate::{FeatureLevels, NodeId};
 use std::sync::Arc;
 use tonic::transport::{Channel, Endpoint};
 
@@ -47,6 +47,8 @@ pub struct Host {
     pub connector: Connector,
     /// Sees every entry that the node applies.
     pub observer: Option<Arc<dyn Observer>>,
+    /// The feature levels that the node's program knows. Only tests have others than [`FeatureLevels::KNOWN`].
+    pub levels: FeatureLevels,
 }
 
 impl Host {
@@ -61,6 +63,7 @@ impl Host {
             threads: Threads::Real,
             connector: Arc::new(|endpoint, _| endpoint.connect_lazy()),
             observer: None,
+            levels: FeatureLevels::KNOWN,
         }
     }
 }

@@ -6,7 +6,7 @@
 
 use crate::limits::{CLUSTER_NAME_BYTES, FOUNDERS_MAX, REPLICAS, SHARDS_MAX, TAIL_ENTRIES_MIN};
 use crate::membership::catalog::Profile;
-use crate::{Config, FeatureLevel, NodeId};
+use crate::{Config, FeatureLevel, FeatureLevels, NodeId};
 use std::collections::BTreeMap;
 use weir_admission::ShardId;
 
@@ -79,8 +79,8 @@ pub(crate) fn bootstrap_rank(
     u32::try_from(rank).unwrap_or(u32::MAX)
 }
 
-/// Validates a configuration.
-pub(crate) fn check(config: &Config) -> Result<(), String> {
+/// Validates a configuration for a program that knows these `levels`.
+pub(crate) fn check(config: &Config, levels: FeatureLevels) -> Result<(), String> {
     let Config {
         cluster,
         shards,
@@ -101,7 +101,7 @@ pub(crate) fn check(config: &Config) -> Result<(), String> {
             "the number of replicas must be 1, 3 or 5, not {replicas}"
         ));
     }
-    let (first, newest) = (FeatureLevel::FIRST, FeatureLevel::NEWEST);
+    let (first, newest) = (FeatureLevel::FIRST, levels.newest());
     if !(first..=newest).contains(feature_level_max) {
         return Err(format!(
             "the highest feature level must be {first} to {newest}, not {feature_level_max}"
@@ -244,7 +244,7 @@ mod tests {
 
     #[test]
     fn invalid_configurations_are_refused() {
-        assert_eq!(check(&config()), Ok(()));
+        assert_eq!(check(&config(), FeatureLevels::KNOWN), Ok(()));
         let timing = crate::Timing {
             heartbeat_ms: 100,
             election_min_ms: 150,
@@ -293,7 +293,7 @@ mod tests {
             ),
         ];
         for (config, word) in wrong {
-            let error = check(&config).unwrap_err();
+            let error = check(&config, FeatureLevels::KNOWN).unwrap_err();
             assert!(error.contains(word), "{error}");
         }
     }
@@ -309,7 +309,7 @@ mod tests {
             .members
             .insert(NodeId(3), Profile::at("10.0.0.1:7401"));
         for (config, word) in [(many, "too many"), (twice, "address")] {
-            assert_eq!(check(&config), Ok(()));
+            assert_eq!(check(&config, FeatureLevels::KNOWN), Ok(()));
             assert!(check_founders(&config).unwrap_err().contains(word));
         }
     }

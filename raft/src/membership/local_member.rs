@@ -3,9 +3,11 @@
 use crate::limits::{CONTACT_EVERY, SEEN_SAVE_EVERY};
 use crate::membership::catalog::{Audit, Catalog, CatalogHandle};
 use crate::membership::dismissal::Dismissal;
-use crate::transport::{Connections, Gossip};
+use crate::membership::gossip::Gossip;
+use crate::transport::Connections;
 use crate::{Config, Failure, Host};
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -36,6 +38,7 @@ impl LocalMember {
         tokio::join!(
             self.update_entry(&catalog),
             self.accept_dismissal(&gossip),
+            self.stop_if_outdated(&catalog),
             save
         );
     }
@@ -115,6 +118,28 @@ impl LocalMember {
         })
     }
 
+    /// Ends the node once the cluster has a level that its program does not know. That is no dismissal: a newer program
+    /// goes on with the same directory.
+    async fn stop_if_outdated(&self, handle: &CatalogHandle) {
+        let mut changes = handle.watch();
+        loop {
+            let level = changes.borrow_and_update().as_ref().map(|it| it.level);
+            if let Some(Err(unknown)) = level.map(|level| self.host.levels.check(level)) {
+                self.fail(unknown);
+                return;
+            }
+            // `handle` holds the sender, so this cannot fail.
+            drop(changes.changed().await);
+        }
+    }
+
+    fn fail(&self, why: impl Display) {
+        self.failure.send_replace(Some(Failure {
+            what: self.config.data_dir.display().to_string(),
+            why: why.to_string(),
+        }));
+    }
+
     async fn accept_dismissal(&self, gossip: &Gossip) {
         let Some(why) = gossip.dismissed().await else {
             return;
@@ -133,13 +158,7 @@ impl LocalMember {
                 tracing::info!(target: LOG, "{why}");
                 self.removed.send_replace(true);
             }
-            Dismissal::OldCopy | Dismissal::FoundedAgain => {
-                let what = self.config.data_dir.display().to_string();
-                self.failure.send_replace(Some(Failure {
-                    what,
-                    why: why.to_string(),
-                }));
-            }
+            Dismissal::OldCopy | Dismissal::FoundedAgain => self.fail(why),
         }
     }
 }

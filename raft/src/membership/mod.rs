@@ -2,6 +2,7 @@
 
 pub(crate) mod bootstrap;
 pub mod catalog;
+pub(crate) mod context;
 pub(crate) mod dismissal;
 pub(crate) mod feature_level;
 pub(crate) mod fencing;
@@ -11,3 +12,4 @@ pub(crate) mod join;
 pub(crate) mod local_member;
 pub(crate) mod peer_view;
 pub(crate) mod placement;
+pub(crate) mod raise;

@@ -57,7 +57,7 @@ impl Group {
     /// Tries to switch whenever this node leads, until the newest rules are in force.
     pub(crate) async fn upgrade_when_possible(&self) {
         let mut leadership = self.leadership();
-        while self.rules() < Rules::NEWEST {
+        while self.rules() < self.inner.replica.host().levels.newest_rules() {
             // Errors are normal: on followers, and while nodes are upgraded one by one.
             drop(self.upgrade().await);
             let changed = tokio::time::timeout(UPGRADE_CHECK_EVERY, leadership.changed());
@@ -87,11 +87,11 @@ impl Group {
     fn rules_wanted(&self) -> Rules {
         let (connections, config) = (self.consensus().connections(), self.consensus().config());
         let without = config.feature_level_max.min(FeatureLevel::REPLY_WINDOWS);
-        connections
+        let level = connections
             .catalog()
             .get()
-            .map_or(without, |catalog| catalog.level)
-            .rules()
+            .map_or(without, |catalog| catalog.level);
+        self.inner.replica.host().levels.rules(level)
     }
 
     /// Succeeds if all voters that have to be asked say now that they know these rules.

@@ -16,13 +16,14 @@
 //! ```
 //!
 //! Format 2 differs only in its number. It says that the directory has a catalog, and keeps out programs that know none.
+//! Format 3 does the same for a catalog above feature level 3: the first programs that had a catalog do not check its level.
 
-use crate::NodeId;
 use crate::host::Random;
 use crate::limits::IDENTITY_BYTES;
 use crate::membership::fencing::known_peers::KnownPeers;
 use crate::storage::disk::{Disk, DiskLock, read_all, wait_for_lock, write_whole};
 use crate::storage::log::{self, Trace};
+use crate::{FeatureLevel, NodeId, UnknownLevel};
 use std::fmt;
 use std::io;
 use std::num::NonZeroU64;
@@ -34,6 +35,8 @@ const LOG: &str = "weir_raft::identity";
 const FORMAT: u32 = 1;
 /// The format once there is a catalog.
 const SEALED: u32 = 2;
+/// The format once the catalog is above [`FeatureLevel::CATALOG`].
+const RAISED: u32 = 3;
 const TITLE: &str = "weir data directory";
 pub(crate) const NAME: &str = "identity";
 pub(crate) const LOCK: &str = "lock";
@@ -165,6 +168,14 @@ pub enum IdentityError {
         /// The newest format that this version reads.
         newest: u32,
     },
+    /// The directory's cluster has a feature level that this program does not know.
+    #[error("{path}: {source}", path = path.display())]
+    Level {
+        /// The directory.
+        path: PathBuf,
+        /// The two levels.
+        source: UnknownLevel,
+    },
     /// The directory belongs to another node or cluster.
     #[error(
         "{path}: of {what} {found}, expected {expected}; {remedy}, or name another directory with --data-dir",
@@ -263,6 +274,15 @@ enum Found {
     Nothing,
 }
 
+/// The format of a directory whose catalog has this level.
+fn sealed_format(level: FeatureLevel) -> u32 {
+    if level > FeatureLevel::CATALOG {
+        RAISED
+    } else {
+        SEALED
+    }
+}
+
 /// The identity of a data directory with its format; `None` if it has none.
 fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<(Identity, u32)>, IdentityError> {
     let path = dir.join(NAME);
@@ -271,7 +291,7 @@ fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<(Identity, u32)>, Identity
         Ok(Err(ParseError::Format(found))) => Err(IdentityError::Format {
             path,
             found,
-            newest: SEALED,
+            newest: sealed_format(FeatureLevel::NEWEST),
         }),
         Ok(Err(ParseError::Damaged(why))) => Err(IdentityError::Unreadable {
             path,
@@ -372,14 +392,15 @@ impl Identity {
         Ok(read(disk, dir)?.map(|(identity, _)| identity))
     }
 
-    /// Records that the directory has a catalog.
-    pub(crate) fn seal(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-        write_whole(disk, &dir.join(NAME), &[self.to_text(SEALED).as_bytes()])
+    /// Records that the directory has a catalog of this level.
+    pub(crate) fn seal(&self, disk: &dyn Disk, dir: &Path, level: FeatureLevel) -> io::Result<()> {
+        let text = self.to_text(sealed_format(level));
+        write_whole(disk, &dir.join(NAME), &[text.as_bytes()])
     }
 
     /// See [`Identity::seal`].
     pub(crate) fn is_sealed(disk: &dyn Disk, dir: &Path) -> Result<bool, IdentityError> {
-        Ok(matches!(read(disk, dir)?, Some((_, SEALED))))
+        Ok(matches!(read(disk, dir)?, Some((_, SEALED | RAISED))))
     }
 
     fn to_text(&self, format: u32) -> String {
@@ -407,7 +428,7 @@ impl Identity {
         };
         let number = |text: &str| text.parse().map_err(|_| damaged("not a number"));
         let format = number(field("format")?)?;
-        if ![FORMAT, SEALED].contains(&format) {
+        if ![FORMAT, SEALED, RAISED].contains(&format) {
             return Err(ParseError::Format(format));
         }
         let cluster_id = field("cluster")?;

@@ -19,7 +19,6 @@ mod service;
 mod snapshot;
 mod throttle;
 
-pub(crate) use crate::membership::gossip::Gossip;
 pub(crate) use client::{ForcedPurge, PeerFactory};
 pub(crate) use connection::{Connection, Method, endpoint};
 pub(crate) use connections::Connections;

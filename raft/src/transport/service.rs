@@ -1,9 +1,10 @@
 //! The server side of the peer protocol.
 
-use super::{Connection, Connections, Gossip, append, body, check_certificate, snapshot};
+use super::{Connection, Connections, append, body, check_certificate, snapshot};
 use crate::consensus::Consensus;
 use crate::limits::{CONTACT_WITHIN, PEER_MESSAGE_BYTES, PEER_SNAPSHOTS_AT_ONCE};
 use crate::membership::catalog::{CatalogHandle, LogPosition};
+use crate::membership::gossip::Gossip;
 use crate::membership::join;
 use crate::storage::disk::Room;
 use crate::types::{AppendRequest, TransferRequest, Vote, VoteRequest};

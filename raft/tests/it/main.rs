@@ -14,6 +14,7 @@ mod contact;
 mod crash;
 mod damage;
 mod faulty;
+mod feature_level;
 mod gate;
 mod identity;
 mod log_suite;

@@ -13,7 +13,7 @@ use weir_raft::{FeatureLevel, NodeId, Raise, RaiseError, Role};
 const NODES: [NodeId; 5] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
 
 /// Changes the catalog through the last running node.
-async fn edit(world: &World, edit: impl Fn(&mut Catalog) -> Result<(), MemberError>) {
+pub(crate) async fn edit(world: &World, edit: impl Fn(&mut Catalog) -> Result<(), MemberError>) {
     let catalog = world.groups(*world.running().last().unwrap()).catalog();
     eventually("a change", async || {
         catalog
@@ -26,7 +26,7 @@ async fn edit(world: &World, edit: impl Fn(&mut Catalog) -> Result<(), MemberErr
 }
 
 /// Waits until exactly these nodes are members, and each has the replicas that are wanted there and no others.
-async fn settled(world: &World, members: &[NodeId]) -> Arc<Catalog> {
+pub(crate) async fn settled(world: &World, members: &[NodeId]) -> Arc<Catalog> {
     eventually("a settled placement", async || {
         let catalog = world.groups(members[0]).catalog().read().await.ok()?;
         let is_as_placed = |node: &NodeId| {
@@ -344,6 +344,7 @@ async fn an_older_cluster_keeps_its_id_and_gets_a_catalog_when_all_but_the_lost_
     world.kill(one).await;
     world.start(one).await;
     let refused = RaiseError::Members {
+        level: FeatureLevel::CATALOG,
         older: vec![two],
         silent: vec![three],
     };

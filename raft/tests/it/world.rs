@@ -20,8 +20,8 @@ use weir_admission::{
 use weir_raft::Host;
 use weir_raft::catalog::Profile;
 use weir_raft::{
-    Clock, Committed, Config, Group, Groups, MonotonicClock, NodeId, ProposeError, StartError,
-    peer_server,
+    Clock, Committed, Config, FeatureLevels, Group, Groups, MonotonicClock, NodeId, ProposeError,
+    StartError, peer_server,
 };
 
 /// Timeout of every wait: far longer than anything takes on a busy machine.
@@ -36,6 +36,8 @@ pub(crate) struct World {
     pub(crate) disks: BTreeMap<NodeId, Arc<Faults>>,
     /// Nodes that, from their next start, answer peers as a program does that knows only the first rules.
     pub(crate) older: BTreeSet<NodeId>,
+    /// The feature levels of the program with which nodes are started from now on.
+    pub(crate) levels: FeatureLevels,
     /// How many addresses of others a node that has joined is started with.
     pub(crate) seeds: usize,
     /// The nodes of the configuration that are no founders.
@@ -78,6 +80,7 @@ impl World {
             gate: Arc::new(Gate::default()),
             clocks: clocks.collect(),
             config: Config::founder("".into(), NodeId(1), members, shards),
+            levels: FeatureLevels::KNOWN,
             seeds: 1,
             joined: BTreeSet::new(),
             disks,
@@ -117,11 +120,16 @@ impl World {
 
     /// Starts a new node that joins through the first.
     pub(crate) async fn join(&mut self, node: NodeId) {
+        self.add(node).await;
+        self.start(node).await;
+    }
+
+    /// Sets up a new node, which joins through the first when it is started.
+    pub(crate) async fn add(&mut self, node: NodeId) {
         self.joined.insert(node);
         self.clocks.insert(node, Arc::new(MonotonicClock::new()));
         self.disks.insert(node, Arc::default());
         self.give_address(node).await;
-        self.start(node).await;
     }
 
     /// Gives a node a new port from its next start.
@@ -154,7 +162,7 @@ impl World {
         let address: SocketAddr = config.members[&node].peer.parse().unwrap();
         let clock = Arc::clone(&self.clocks[&node]);
         let disk = Arc::new(FaultyDisk(Arc::clone(&self.disks[&node])));
-        let older = self.older.contains(&node);
+        let (older, levels) = (self.older.contains(&node), self.levels);
         let (started, starting) = oneshot::channel();
         let (kill, killed) = oneshot::channel();
         let thread = std::thread::spawn(move || {
@@ -167,6 +175,7 @@ impl World {
                     disk,
                     clock,
                     connector,
+                    levels,
                     ..Host::real()
                 };
                 match Groups::start(config, host).await {

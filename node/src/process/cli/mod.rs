@@ -149,6 +149,7 @@ fn identity_exit(error: &IdentityError) -> Exit {
         | IdentityError::Dismissed { .. }
         | IdentityError::LogMissing { .. }
         | IdentityError::Format { .. }
+        | IdentityError::Level { .. }
         | IdentityError::Unreadable { .. }
         | IdentityError::Other { .. } => Exit::Usage,
         IdentityError::Io { .. } | IdentityError::Locked { .. } => Exit::Failed,

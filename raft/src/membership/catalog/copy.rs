@@ -6,7 +6,7 @@
 use super::{Catalog, GroupId, Placement, VoteFence, codec};
 use crate::limits::CATALOG_BYTES;
 use crate::storage::disk::{Disk, read_all, write_whole};
-use crate::{DirectoryId, Host, Identity, IdentityError};
+use crate::{DirectoryId, FeatureLevel, Host, Identity, IdentityError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -28,8 +28,8 @@ struct File {
     host: Host,
     dir: PathBuf,
     identity: Identity,
-    /// Held while the file is written; true once the identity keeps older programs out.
-    sealed: Mutex<bool>,
+    /// Held while the file is written; the level for which the identity is known to keep older programs out.
+    sealed: Mutex<Option<FeatureLevel>>,
 }
 
 impl CatalogCopy {
@@ -46,7 +46,7 @@ impl CatalogCopy {
                 host,
                 dir,
                 identity,
-                sealed: Mutex::new(false),
+                sealed: Mutex::new(None),
             }),
         }
     }
@@ -152,9 +152,9 @@ impl CatalogCopy {
             let mut sealed = sealed.lock().unwrap_or_else(PoisonError::into_inner);
             if catalog.version > copy.version() {
                 CatalogCopy::write(&*host.disk, dir, &catalog)?;
-                if !*sealed {
-                    identity.seal(&*host.disk, dir)?;
-                    *sealed = true;
+                if *sealed != Some(catalog.level) {
+                    identity.seal(&*host.disk, dir, catalog.level)?;
+                    *sealed = Some(catalog.level);
                 }
                 copy.newest.send_replace(Some(catalog));
             }

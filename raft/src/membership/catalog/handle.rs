@@ -119,6 +119,10 @@ impl CatalogHandle {
             if next == *current {
                 return Ok(Ok(current));
             }
+            if next.level < current.level {
+                let rule = "a feature level never goes back";
+                return Err(CatalogError::Invalid(rule.to_owned()));
+            }
             next.version = current.version + 1;
             if let Some(written) = self.replace(next, audit, deadline).await? {
                 return Ok(Ok(written));
@@ -152,13 +156,14 @@ impl CatalogHandle {
         Ok(page)
     }
 
-    /// Writes the first version, unless another node was faster.
-    pub(crate) async fn create(&self, first: Catalog, audit: Audit) -> Result<(), CatalogError> {
+    /// Writes the first version; false if another node was faster. Either way this node has a copy afterwards.
+    pub(crate) async fn create(&self, first: Catalog, audit: Audit) -> Result<bool, CatalogError> {
         let deadline = deadline();
-        self.replace(first, Some(audit), deadline).await?;
+        let written = self.replace(first, Some(audit), deadline).await?;
         timeout_at(deadline, self.copy().arrived())
             .await
-            .map_err(|_| CatalogError::Unknown)
+            .map_err(|_| CatalogError::Unknown)?;
+        Ok(written.is_some())
     }
 
     /// Answers a request of this node or a peer.

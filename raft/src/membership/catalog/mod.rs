@@ -93,7 +93,7 @@ pub struct Catalog {
     pub id: ClusterId,
     /// The cluster's name.
     pub name: String,
-    /// What all nodes understand.
+    /// What all nodes understand. It never goes back.
     pub level: FeatureLevel,
     /// Every node, also those that are invited or leaving; at most [`MEMBERS_MAX`](crate::limits::MEMBERS_MAX).
     pub members: BTreeMap<NodeId, Member>,
@@ -113,7 +113,8 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// The first version: every founder votes in every group.
+    /// The first version: every founder votes in every group. Its level is the lowest that has a catalog; whoever creates
+    /// the cluster sets a higher one if all founders allow it.
     pub fn new(
         id: ClusterId,
         name: String,

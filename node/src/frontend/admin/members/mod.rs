@@ -9,6 +9,7 @@ use crate::limits::FRESH_MEMBERS_WAIT;
 use crate::request::error::{catalog_error, malformed, steps_to_upgrade};
 use crate::request::normalize::{normalize, verbatim_targets};
 use crate::request::shards::Shards;
+use std::collections::BTreeSet;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use weir_admission::{TargetName, pool_of};
@@ -16,7 +17,7 @@ use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
 use weir_proto::v1::members_service_server::MembersService;
 use weir_raft::catalog::MemberState;
-use weir_raft::{FeatureLevel, Groups, NodeId, Raise, RaiseError};
+use weir_raft::{Groups, NodeId, Raise, RaiseError};
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::service::members";
@@ -83,9 +84,12 @@ fn still_members(groups: &Groups, lost: &[u64]) -> Option<NodeId> {
 
 fn raise_error(error: RaiseError) -> WireError {
     match error {
-        RaiseError::Members { older, silent } => refused(format!(
-            "every node must know feature level {}, and allow it by cluster.feature_level_max: {}",
-            FeatureLevel::NEWEST,
+        RaiseError::Members {
+            level,
+            older,
+            silent,
+        } => refused(format!(
+            "every node must know feature level {level}, and allow it by cluster.feature_level_max: {}",
             steps_to_upgrade(&older, &silent)
         )),
         RaiseError::Lost(error) => refused(error),
@@ -167,19 +171,22 @@ impl MembersService for MembersApi {
         request: Request<wire::UpgradeRequest>,
     ) -> Result<Response<wire::UpgradeResponse>, Status> {
         let (principal, groups) = (principal_of(&request)?, self.0.groups());
-        if groups.feature_level() < FeatureLevel::NEWEST {
-            let raise = Raise {
-                who: principal.to_string(),
-                lost: request.get_ref().lost.iter().copied().map(NodeId).collect(),
-                verbatim_targets: verbatim_targets(&self.0)?,
-            };
-            groups.raise_level(raise).await.map_err(raise_error)?;
-            tracing::info!(target: LOG, %principal, level = groups.feature_level().0, "feature level raised");
+        let raise = Raise {
+            who: principal.to_string(),
+            lost: request.get_ref().lost.iter().copied().map(NodeId).collect(),
+            verbatim_targets: match groups.catalog().get() {
+                Some(_) => BTreeSet::new(),
+                None => verbatim_targets(&self.0)?,
+            },
+        };
+        let outcome = groups.raise_level(raise).await.map_err(raise_error)?;
+        if outcome.was_raised {
+            tracing::info!(target: LOG, %principal, level = outcome.level.0, "feature level raised");
         } else if let Some(lost) = still_members(groups, &request.get_ref().lost) {
             return Err(refused(format!(
                 "the cluster has feature level {} already, so no upgrade removes node {lost}; run \
                  `weir ctl member remove {lost}` or `weir ctl member replace {lost}`",
-                FeatureLevel::NEWEST
+                outcome.level
             ))
             .into());
         }
