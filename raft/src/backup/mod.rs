@@ -5,6 +5,10 @@
 //!
 //! Restoring and recovering are one procedure, offline: [`Remains`] finds the newest copy of everything in a backup and in
 //! the directories of surviving nodes, and [`NewCluster`] writes it as the directory of a cluster with one node.
+//!
+//! The result is always a *new* cluster, with a new id. Nodes of the old one may still exist and remember votes that the
+//! new one knows nothing of, so the two must refuse each other. It keeps the old cluster's policies, use, access policy,
+//! audit trail and feature level, and invites the other members back with empty directories.
 
 mod file;
 mod new_cluster;

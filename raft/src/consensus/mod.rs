@@ -1,6 +1,27 @@
-//! One Raft group on this node, whatever it replicates: its core, its leader, its voters.
+//! One Raft group on this node, whatever it replicates: its core, its leader and its voters.
 //!
-//! Every node has one for every group. Where it has no replica, the core is empty and waits for a leader to add it.
+//! openraft calls the task that runs the algorithm for one group its *core*. A node has one for every group. Where it
+//! has no replica, the core is empty and waits for a leader to add it. [`cores`] starts them with Weir's settings,
+//! [`state_machine`] connects each to a shard or to the catalog, and [`reply`] carries an entry's result back to its
+//! proposer. [`Consensus`] is the handle through which the rest of the crate reaches a core. It stays valid when the
+//! core is replaced, which happens when a replica is deleted.
+//!
+//! # Who leads
+//!
+//! Raft guarantees at most one leader in a term. It does not care which node that is, or how soon it is found. The
+//! [`supervisor`], one task for each group, adds what an operator expects:
+//!
+//! - It publishes the leader that callers should be sent to. That is none while there is no contact with the one that
+//!   the core names, and on a node without a vote it is the one that gossip names.
+//! - [`failover`] campaigns early when the leader's process is gone, instead of waiting out the election timeout.
+//! - [`leader_balance`] decides when the lead goes back to the preferred node, and [`transfer`] moves it.
+//! - While this node leads, it carries out the group's move to other nodes, if the catalog has one.
+//! - If the core dies, it fails the node.
+//!
+//! A node campaigns only while its [`leadership_gate`] is open, which it is not when the node is stopping, drained or out
+//! of disk space, and only if its log reaches the group's vote fence. The gate does not keep it from voting.
+//!
+//! Apart from the vote fence, none of this bears on safety. A wrong guess here costs an election, never an entry.
 
 pub(crate) mod cores;
 mod failover;

@@ -1,4 +1,26 @@
-//! All groups of a node: start, stop, and what they share.
+//! All groups of a node: how they start and stop, and what they share.
+//!
+//! [`Groups`] is the crate's entry point. It owns the data directory, the log, the connections to peers and every
+//! background task. `cluster.rs` has its methods for members and feature levels, and `full_disk.rs` those that keep it
+//! from leading without disk space.
+//!
+//! # Starting
+//!
+//! 1. The configuration is checked, and `identify.rs` decides which cluster the directory belongs to. Nothing has been
+//!    written yet, so a mistake leaves nothing behind.
+//! 2. `start.rs` locks the directory and opens the log. A node that is to join does so now.
+//! 3. Group 0 starts, and then each shard. Each loads its newest snapshot, and openraft applies the log after it.
+//! 4. The tasks start: gossip, the founding if that is still to do, the scheduling of moves, and the upkeep of this
+//!    node's own entry in the catalog.
+//!
+//! Either all groups start or none does. The start does not wait for elections, which need the caller to serve
+//! [`Groups::peer_service`] first.
+//!
+//! # Stopping
+//!
+//! A graceful stop is [`Groups::hand_over`], while the node still serves, and then [`Groups::shutdown`]. Neither is
+//! needed for safety, since whatever was acknowledged is on disk; they spare callers an election. The node must also
+//! stop when [`Groups::failed`] or [`Groups::removed`] resolves.
 
 mod cluster;
 mod full_disk;

@@ -3,6 +3,17 @@
 //! A node gets one [`Host`] when it starts, and reaches the machine in no other way; the `clippy.toml` of this crate and
 //! of weir-node see to that. So the same code runs on [a real machine](Host::real) and in a simulation. Timeouts use
 //! tokio's timer, which a simulation owns by owning the runtime.
+//!
+//! | part | on a real machine | in a simulation |
+//! |---|---|---|
+//! | [`Host::disk`] | files | memory, with synced and unsynced parts |
+//! | [`Host::clock`], [`Host::wall`] | the raw monotonic clock and the wall clock | clocks that drift and jump |
+//! | [`Host::random`], also for openraft | seeded by the system | seeded by the run |
+//! | [`Host::threads`] | for the log's writer, snapshots and the history of use | none: tasks that a [`Scheduler`] delays |
+//! | [`Host::connector`] | TCP | a simulated network |
+//!
+//! With all of these in its hands, a simulation repeats a failure from its seed. [`HostRuntime`] puts openraft on the same
+//! host, and an [`Observer`] lets a test see every entry that a replica applies.
 
 mod clock;
 mod observer;

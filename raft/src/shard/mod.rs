@@ -1,4 +1,29 @@
 //! One shard's Raft group on this node.
+//!
+//! [`Group`] is the handle that the node uses. Behind it are a [`Consensus`], which orders entries, and a
+//! [`Replica`], which holds the [`State`] that they are applied to.
+//!
+//! # Proposing and applying
+//!
+//! 1. [`Group::submit`] takes the *order lock*, and checks that this node leads and has applied an entry of its own term.
+//!    Only then does it know the last stamp in the log, from which [`cluster_time`] continues.
+//! 2. [`upgrade`] first writes what the shard lacks: its random seed, or the switch to newer rules. The batch is then
+//!    restricted to the rules in force, so that every voter can decode it.
+//! 3. The batch is stamped, encoded and handed to openraft. The lock is released, and the caller waits on a [`Pending`]
+//!    ([`propose`]), so many entries can be in flight.
+//! 4. [`state_machine`] applies committed entries to the [`replica`]. A follower decodes them. The leader finds the
+//!    operations among its [`proposals`] instead, and returns them with their outcomes.
+//!
+//! [`maintenance`] runs beside this. It takes snapshots, bounds the log, and deletes the replica once the shard has
+//! moved away.
+//!
+//! # Invariants
+//!
+//! - Stamps never decrease along the log. The order lock is held from stamping to proposing, and an entry is bound to
+//!   the term in which it was stamped.
+//! - Leader and followers apply the same operations. What the encoding would leave out is removed before the leader
+//!   keeps its copy.
+//! - Entries and bytes in flight are bounded. Beyond that a batch is refused, not queued.
 
 pub(crate) mod cluster_time;
 pub(crate) mod maintenance;
@@ -44,7 +69,7 @@ struct Inner {
     consensus: Consensus,
     /// The first commit index that a leader confirmed after this replica started, or [`UNKNOWN`].
     first_commit: AtomicU64,
-    /// Held from stamping a batch until it is proposed, so that stamps and log have the same order.
+    /// The order lock. Held from stamping a batch until it is proposed, so that stamps and log have the same order.
     order: Mutex<()>,
     entries: Arc<Semaphore>,
     bytes: Arc<Semaphore>,

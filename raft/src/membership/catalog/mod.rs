@@ -6,6 +6,18 @@
 //!
 //! Three or five nodes vote in that group. Every node keeps a copy of the newest version that it has heard of, and
 //! serves from it: shards decide and elect while group 0 has no quorum.
+//!
+//! # The way of a change
+//!
+//! 1. [`CatalogHandle::update`] reads the newest version from the leader of group 0, lets its caller edit it, and plans
+//!    the placement for the result.
+//! 2. It sends the whole new value to that leader, with an [`Audit`] and a random id (`request.rs`).
+//! 3. Each replica of group 0 applies the entry if its version is the next one (`ledger.rs`, `machine.rs`). The id makes
+//!    it harmless to send a change twice. If another change came first, `update` begins again.
+//! 4. The nodes store the new version (`copy.rs`), and only then show it to their tasks. Those that do not vote in
+//!    group 0 hear of it by gossip, and fetch it.
+//!
+//! So [`CatalogHandle::get`] is cheap and may lag, while [`CatalogHandle::read`] is linearizable and needs a quorum.
 
 mod audit;
 pub(crate) mod codec;

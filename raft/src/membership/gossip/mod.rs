@@ -2,6 +2,14 @@
 //!
 //! Gossip carries what must spread without a quorum: who is up, who leads the groups of which a node has no replica, new
 //! addresses, and that there is a newer catalog, which the receiver then fetches.
+//!
+//! An exchange is one call, in which both sides send the same kind of [`message`]. [`Gossip`] runs a task for each
+//! member, and writes what it hears into the [peer view](super::peer_view). Nothing is passed on second hand except
+//! addresses: a cluster has at most 64 members, so each can ask all the others. While a peer is missing, [`discovery`]
+//! tries the other addresses at which it might be.
+//!
+//! Gossip is also how a node learns that it is not a member. A peer that refuses its message tells it, if it knows,
+//! whether it was removed, runs on an old copy of its directory, or is invited to join.
 
 mod discovery;
 mod message;

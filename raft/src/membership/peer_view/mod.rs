@@ -1,4 +1,8 @@
 //! What this node has heard from the others, and what it tells them. Hints only: nothing here is replicated or stored.
+//!
+//! Gossip writes the [`PeerView`], with one [`Contact`] per peer. Placement reads it to move replicas only to nodes that
+//! are up, supervisors to hand the lead only to nodes that take it, and a node without a replica to name a shard's leader.
+//! In the other direction, the groups note here what this node leads, and gossip announces it.
 
 mod contact;
 

@@ -1,4 +1,9 @@
 //! The disk interface: the real disk in production, a simulated or faulty one in tests.
+//!
+//! [`Disk`] and [`DiskFile`] have only the calls that storage needs, and make every sync explicit, also that of a
+//! directory. [`RealDisk`] passes them to the operating system. The simulated disk keeps synced and unsynced bytes apart,
+//! so a missing sync shows as lost data in a test. [`Space`] tracks how much room is left, so that a node stops leading
+//! before its disk is full, and a write of the log waits for space instead of failing.
 
 mod real;
 pub mod sim;

@@ -4,6 +4,11 @@
 //! completes them all, so that the groups share the cost of a sync. Readers get each log's tail from memory
 //! (`group`) and older entries from the engine.
 //!
+//! openraft sees one [`GroupLog`] per group (`storage`). An append is encoded (`record`), put into the group's tail
+//! and queued, and openraft is told when the writer has synced it. The files themselves are kept by raft-engine
+//! (`engine`), which reuses or deletes them once their entries are purged. After each sync the *durable mark* rises
+//! (`durable_mark`). At the next start (`open`), it tells a write that a crash has torn from damage to acknowledged data.
+//!
 //! Guarantees:
 //!
 //! - Whatever was acknowledged survives a crash of the process or the machine.
