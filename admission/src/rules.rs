@@ -43,6 +43,14 @@ impl Rules {
     }
 }
 
+impl Rules {
+    /// A caller may name its own reply window, and gets a longer one after a grant came too late. Before, all callers
+    /// had the policy's.
+    pub(crate) const fn has_own_reply_windows(self) -> bool {
+        self.number() >= Rules::V2.number()
+    }
+}
+
 impl Default for Rules {
     /// The newest.
     fn default() -> Self {

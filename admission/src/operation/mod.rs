@@ -15,6 +15,7 @@
 
 mod admin;
 mod renewal;
+mod restrict;
 mod system;
 mod worker;
 

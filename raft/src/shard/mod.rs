@@ -115,7 +115,8 @@ impl Group {
         let _order = self.inner.order.lock().await;
         let leader_term = self.leader_term().await?;
         let rules = self.prepare(&leader_term).await?;
-        upgrade::restrict_to(rules, &mut batch)?;
+        let restricted = batch.iter_mut().try_for_each(|it| it.restrict_to(rules));
+        restricted.map_err(|_| ProposeError::NotABatch("it needs newer rules".to_owned()))?;
         if Bug::AnswerBeforeCommit.is_planted()
             && let Some(early) = self.predict(&leader_term, &batch)
         {

@@ -11,7 +11,7 @@ use super::{Group, LeaderTerm};
 use crate::limits::UPGRADE_CHECK_EVERY;
 use crate::{FeatureLevel, NodeId, ProposeError};
 use futures::future::join_all;
-use weir_admission::{AdminOperation, Operation, Rules, State, SystemOperation, WorkerOperation};
+use weir_admission::{Operation, Rules, State, SystemOperation};
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::group::upgrade";
@@ -162,44 +162,4 @@ impl Group {
             Err(other) => Err(other),
         }
     }
-}
-
-/// Drops the hints that these rules ignore, so that the batch is stored in a format that all voters read.
-///
-/// # Errors
-/// An operation needs newer rules, or would switch to them without asking the voters.
-pub(super) fn restrict_to(rules: Rules, batch: &mut [Operation]) -> Result<(), ProposeError> {
-    match rules {
-        Rules::V1 => batch.iter_mut().try_for_each(restrict_to_v1),
-        Rules::V2 => batch.iter().try_for_each(restrict_to_v2),
-        Rules::V3 => Ok(()),
-    }
-}
-
-fn restrict_to_v2(operation: &Operation) -> Result<(), ProposeError> {
-    let switches = matches!(operation, Operation::System(SystemOperation::Upgrade(rules)) if *rules > Rules::V2);
-    if switches || operation.rules_needed() > Rules::V2 {
-        return Err(ProposeError::NotABatch("it needs newer rules".to_owned()));
-    }
-    Ok(())
-}
-
-fn restrict_to_v1(operation: &mut Operation) -> Result<(), ProposeError> {
-    match operation {
-        Operation::Worker(WorkerOperation::Admit(admit)) => admit.answer_within = 0,
-        Operation::Worker(WorkerOperation::Release(release)) => release.sent_late = None,
-        Operation::Worker(WorkerOperation::Extend(extend)) => extend.sent_late = None,
-        Operation::Admin(AdminOperation::PutPolicy(put))
-            if put.policy.rules_needed() == Rules::V1 => {}
-        Operation::Admin(AdminOperation::PutPolicy(_) | AdminOperation::Resume(_))
-        | Operation::System(SystemOperation::Renew(_) | SystemOperation::Upgrade(_)) => {
-            return Err(ProposeError::NotABatch("it needs newer rules".to_owned()));
-        }
-        Operation::Worker(
-            WorkerOperation::Cancel(_) | WorkerOperation::Unwake(_) | WorkerOperation::Report(_),
-        )
-        | Operation::Admin(AdminOperation::DeletePolicy(_))
-        | Operation::System(SystemOperation::Seed(_)) => {}
-    }
-    Ok(())
 }

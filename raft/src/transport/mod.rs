@@ -23,7 +23,7 @@
 //! [`service`] checks each message, finds its group, applies the vote fence and hands it to the core. Gossip, joins and
 //! requests to the catalog go to `membership` instead.
 //!
-//! Every call has a deadline, and nothing here retries: openraft, gossip and the catalog each know when to ask again.
+//! Every call has a deadline. Whether to ask again is up to its sender: openraft, gossip or the catalog.
 //! A lost connection is dialled anew by the next call, and [`contact_log`] reports it once, not for every group.
 
 mod append;

@@ -1,0 +1,53 @@
+//! Fits an operation to the rules in force, before it enters the log.
+
+use super::{Operation, SystemOperation, WorkerOperation};
+use crate::{Refusal, Rules};
+
+impl Operation {
+    /// Drops the hints that these rules ignore. The operation is then decided as before, but stored in a format that every
+    /// program with these rules reads.
+    ///
+    /// # Errors
+    /// [`Refusal::RulesTooOld`] if the operation needs newer rules, or would switch to them. Only the replication may
+    /// switch, since only it knows that all replicas can follow. The operation is unchanged then.
+    #[inline]
+    pub fn restrict_to(&mut self, rules: Rules) -> Result<(), Refusal> {
+        // The usual case, on the path of every ask.
+        if rules == Rules::NEWEST {
+            return Ok(());
+        }
+        if self.rules_to_store() > rules {
+            return Err(Refusal::RulesTooOld);
+        }
+        match self {
+            Operation::Worker(operation) => operation.drop_ignored_hints(rules),
+            Operation::Admin(_) | Operation::System(_) => {}
+        }
+        Ok(())
+    }
+
+    /// The oldest rules whose programs can read and apply the operation.
+    fn rules_to_store(&self) -> Rules {
+        if let Operation::System(SystemOperation::Upgrade(to)) = self {
+            // The first programs know no switch at all.
+            return Rules::V2.max(*to);
+        }
+        self.rules_needed()
+    }
+}
+
+impl WorkerOperation {
+    fn drop_ignored_hints(&mut self, rules: Rules) {
+        if rules.has_own_reply_windows() {
+            return;
+        }
+        match self {
+            WorkerOperation::Admit(admit) => admit.answer_within = 0,
+            WorkerOperation::Release(release) => release.sent_late = None,
+            WorkerOperation::Extend(extend) => extend.sent_late = None,
+            WorkerOperation::Cancel(_)
+            | WorkerOperation::Unwake(_)
+            | WorkerOperation::Report(_) => {}
+        }
+    }
+}
