@@ -117,10 +117,10 @@ fn read(kind: Kind, bytes: &[u8]) -> Vec<Answer> {
         Kind::Resume => decoded(bytes, |it| vec![read_resume(&it)]),
         Kind::List => decoded(bytes, |it| only_refused(convert::page::Page::read(&it, ""))),
         Kind::Get => decoded(bytes, |it: v1::GetTargetRequest| {
-            only_refused(convert::target::read_get(&it))
+            only_refused(convert::target::read_name(&it.target))
         }),
         Kind::Versions => decoded(bytes, |it: v1::ListVersionsRequest| {
-            only_refused(convert::target::read_versions(&it))
+            only_refused(convert::target::read_name(&it.target))
         }),
         Kind::Explain => decoded(bytes, |it: v1::ExplainRequest| {
             let read = with_caller(false, |caller| {
@@ -208,12 +208,16 @@ fn read_put(request: &v1::PutTargetRequest) -> Answer {
 }
 
 fn read_delete(request: &v1::DeleteTargetRequest) -> Answer {
-    let delete = convert::target::read_delete(request)?;
-    Ok(Operation::Admin(AdminOperation::DeletePolicy(delete)))
+    let delete = weir_admission::DeletePolicy {
+        target: convert::target::read_name(&request.target)?,
+        expected_version: request.expected_version,
+    };
+    Ok(Operation::from(delete))
 }
 
 fn read_resume(request: &v1::ResumeTargetRequest) -> Answer {
-    convert::target::read_resume(request).map(|it| Operation::Admin(AdminOperation::Resume(it)))
+    let target = convert::target::read_name(&request.target)?;
+    Ok(Operation::Admin(AdminOperation::Resume(target)))
 }
 
 /// An accepted operation round-trips through the log and the wire.

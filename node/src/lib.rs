@@ -15,7 +15,7 @@
 mod stderr;
 
 pub mod access;
-mod admin;
+pub mod admin;
 pub mod build_info;
 pub mod config;
 pub mod dev;
@@ -31,8 +31,6 @@ mod telemetry;
 mod text;
 
 // The paths by which other crates know these modules.
-pub use admin::membership;
-pub use frontend::admin as service;
 pub use net::descriptors as files;
 pub use net::listen;
 pub use net::tls;

@@ -2,25 +2,18 @@
 //!
 //! Everything that touches the outside world is injected ([`Parts`]), so that tests run the same code.
 
-use crate::access::{AccessApi, AccessLayer};
-use crate::admin::departure;
+use crate::access::AccessLayer;
+use crate::admin::Admin;
+use crate::admin::members::departure;
 use crate::config::Config;
-use crate::frontend::admin::audit::AuditApi;
-use crate::frontend::admin::backup::BackupApi;
-use crate::frontend::admin::cluster::ClusterApi;
-use crate::frontend::admin::history::HistoryApi;
-use crate::frontend::admin::large_responses::LargeResponses;
-use crate::frontend::admin::members::MembersApi;
-use crate::frontend::admin::targets::Targets;
 use crate::frontend::peer::Links;
 use crate::frontend::session::Sessions;
 use crate::frontend::unary::Unary;
 use crate::history::History;
 use crate::limits::{
-    ANSWER_BYTES_MAX, BROKEN_CALLS_MAX, CALL_DURATION_MAX, CLIENT_MESSAGE_BYTES_MAX, CLOSE_WITHIN,
-    DRAIN_WITHIN, HAND_OVER_WITHIN, HEADER_BYTES_MAX, HTTP2_WINDOW_BYTES, KEEPALIVE_INTERVAL,
-    KEEPALIVE_TIMEOUT, OTLP_CLOSE_WITHIN, PENDING_RESETS_MAX, POLICY_MESSAGE_BYTES_MAX,
-    STOP_WITHIN, STREAMS_PER_CONNECTION_MAX,
+    BROKEN_CALLS_MAX, CALL_DURATION_MAX, CLIENT_MESSAGE_BYTES_MAX, CLOSE_WITHIN, DRAIN_WITHIN,
+    HAND_OVER_WITHIN, HEADER_BYTES_MAX, HTTP2_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
+    OTLP_CLOSE_WITHIN, PENDING_RESETS_MAX, STOP_WITHIN, STREAMS_PER_CONNECTION_MAX,
 };
 use crate::net::descriptors::peer_connections_max;
 use crate::net::listen::{Incoming, TrackCallsLayer};
@@ -52,15 +45,8 @@ use tonic_health::pb::health_server::HealthServer;
 use weir_proto::frame::service::session_service_server::SessionServiceServer;
 use weir_proto::limits::FRAME_BYTES_MAX;
 use weir_proto::peer::v1::branch_service_server::BranchServiceServer;
-use weir_proto::v1::access_service_server::AccessServiceServer;
 use weir_proto::v1::admission_service_server::AdmissionServiceServer;
-use weir_proto::v1::audit_service_server::AuditServiceServer;
-use weir_proto::v1::backup_service_server::BackupServiceServer;
-use weir_proto::v1::cluster_service_server::ClusterServiceServer;
-use weir_proto::v1::history_service_server::HistoryServiceServer;
-use weir_proto::v1::members_service_server::MembersServiceServer;
-use weir_proto::v1::targets_service_server::TargetsServiceServer;
-use weir_raft::{Connector, Failure, Groups, Host, Retention, StartError, peer_server};
+use weir_raft::{Failure, Groups, Host, Retention, StartError, peer_server};
 
 /// The dependencies of a node.
 pub struct Parts<C, P> {
@@ -169,8 +155,7 @@ impl Server {
             &shards,
             (&metrics, handler.clone()),
             &closing,
-            parts.host.connector,
-            history.clone(),
+            &Admin::new(&shards, &history, &branches),
         );
         let counters = metrics.port_metrics("client");
         let client = transport.secure(Port::Client, parts.client);
@@ -384,8 +369,7 @@ fn client_routes(
     shards: &Shards,
     (metrics, handler): (&Metrics, Arc<Handler>),
     closing: &CancellationToken,
-    connector: Connector,
-    history: History,
+    admin: &Admin,
 ) -> Routes {
     let groups = shards.groups().clone();
     let sessions = Sessions::new(
@@ -395,35 +379,11 @@ fn client_routes(
         metrics.clone(),
         closing.clone(),
     );
-    let cluster = ClusterApi::new(shards.clone(), connector).with_branches(handler.branches());
     let admission = AdmissionServiceServer::new(Unary(handler))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let sessions = SessionServiceServer::new(sessions).max_decoding_message_size(FRAME_BYTES_MAX);
-    let targets = TargetsServiceServer::new(Targets::new(shards.clone()))
-        .max_decoding_message_size(POLICY_MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(ANSWER_BYTES_MAX);
-    let cluster =
-        ClusterServiceServer::new(cluster).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
-    let members = MembersServiceServer::new(MembersApi(shards.clone()))
-        .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
-    let history = HistoryServiceServer::new(HistoryApi::new(history, shards.clone()))
-        .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(ANSWER_BYTES_MAX);
-    let access = AccessServiceServer::new(AccessApi(shards.access().clone()))
-        .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
-    let audit = AuditServiceServer::new(AuditApi(shards.groups().clone()))
-        .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
-    let backup = BackupServiceServer::new(BackupApi::new(shards.clone()))
-        .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
     let routes = Routes::new(health)
-        .add_service(LargeResponses::new(access, AccessApi::LARGE))
-        .add_service(LargeResponses::new(audit, AuditApi::LARGE))
         .add_service(admission)
-        .add_service(sessions)
-        .add_service(backup)
-        .add_service(LargeResponses::new(targets, Targets::LARGE))
-        .add_service(cluster)
-        .add_service(members)
-        .add_service(LargeResponses::new(history, HistoryApi::LARGE));
-    crate::frontend::admin::reflection::add_to(routes)
+        .add_service(sessions);
+    crate::frontend::admin::add_to(routes, admin)
 }

@@ -3,7 +3,7 @@
 use super::credential::Credential;
 use super::freshness::Freshness;
 use super::policy::Account;
-use super::rights::{Rights, Role, Tenants};
+use super::rights::{Patterns, Rights, Role, Tenants};
 use super::verifier::anonymous;
 use crate::request::error::internal;
 use crate::request::normalize::Named;
@@ -34,6 +34,21 @@ impl Caller {
     pub(crate) fn of<T>(request: &Request<T>) -> Result<Caller, WireError> {
         let caller = request.extensions().get::<Caller>().cloned();
         caller.ok_or_else(|| internal("the caller was not identified"))
+    }
+
+    /// The caller of a method that its credential is exempt for. It has no role, and may use no target.
+    pub(super) fn without_rights(credential: Credential) -> Result<Caller, WireError> {
+        let rights = Rights {
+            targets: Patterns::new(&[]),
+            ..Rights::of([])
+        };
+        Ok(Caller {
+            credential,
+            name: anonymous()?,
+            owner: anonymous()?,
+            account: Some(Account::new(rights).into()),
+            freshness: None,
+        })
     }
 
     /// Who calls, for logs and the audit trail.

@@ -6,7 +6,7 @@ use super::policy::{Account, Policy, Token};
 use super::rights::{Patterns, Rights, Role, Tenants};
 use super::token::TokenHash;
 use super::verifier::Verifier;
-use super::{stored, view};
+use super::{Access, Caller, stored, view};
 use crate::limits::{ACCESS_BYTES_MAX, ACCESS_NAMES_MAX, PRINCIPAL_TOKENS_MAX};
 use crate::request::error::malformed;
 use std::sync::Arc;
@@ -16,6 +16,19 @@ use weir_proto::v1 as wire;
 use weir_proto::v1::change_access_request::Change;
 use weir_proto::v1::set_principal::Tenancy;
 use weir_raft::catalog::Audit;
+
+impl Access {
+    /// Makes a change on behalf of a caller, with its audit record. Returns a version of the catalog that has the result,
+    /// and whether anything changed.
+    pub(crate) async fn change(
+        &self,
+        by: &Caller,
+        change: &Change,
+    ) -> Result<(u64, bool), WireError> {
+        let edit = |policy: &Policy, now| policy.edited(change, &by.credential, now);
+        self.update(edit).await
+    }
+}
 
 impl Policy {
     /// The policy after a change that is made with the credential `by`, and what to record of it.

@@ -10,6 +10,7 @@ mod credential;
 mod edit;
 mod freshness;
 pub(crate) mod grpc;
+mod method;
 mod policy;
 mod rescue;
 mod rights;
@@ -24,8 +25,8 @@ pub use self::rescue::{RESCUE_FILE, RESCUE_PRINCIPAL};
 pub use self::token::{TokenHash, draw_token};
 
 pub(crate) use self::caller::Caller;
-pub(crate) use self::grpc::api::AccessApi;
 pub(crate) use self::grpc::layer::AccessLayer;
+pub(crate) use self::method::Method;
 
 use self::freshness::Freshness;
 use self::policy::Policy;

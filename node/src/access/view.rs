@@ -2,7 +2,10 @@
 
 use super::policy::{Account, Policy};
 use super::rights::{Role, Tenants};
+use super::{Access, Caller, stored};
+use crate::request::error::catalog_error;
 use weir_admission::Principal;
+use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
 use weir_raft::catalog::Audit;
 
@@ -13,12 +16,35 @@ const ROLES: [(wire::Role, Role); 4] = [
     (wire::Role::ClusterAdmin, Role::ClusterAdmin),
 ];
 
+impl Access {
+    /// Whose credential the caller has, by this node's copy of the policy.
+    pub(crate) fn describe(&self, caller: &Caller) -> wire::WhoAmIResponse {
+        let verifier = self.verifier();
+        let known = verifier.identify(&caller.credential);
+        wire::WhoAmIResponse {
+            enabled: verifier.policy.enabled,
+            principal: known.map(|(name, account)| principal(name, account)),
+        }
+    }
+
+    /// All principals, by a linearizable read of the catalog.
+    pub(crate) async fn describe_all(&self) -> Result<wire::GetAccessResponse, WireError> {
+        let catalog = self.groups.catalog().read().await;
+        let policy = stored::decode(&catalog.map_err(catalog_error)?.access);
+        let all = policy.principals.iter();
+        Ok(wire::GetAccessResponse {
+            enabled: policy.enabled,
+            principals: all.map(|(name, it)| principal(name, it)).collect(),
+        })
+    }
+}
+
 /// The role with this number on the wire.
 pub(super) fn read_role(number: i32) -> Option<Role> {
     Some(ROLES.iter().find(|(it, _)| i32::from(*it) == number)?.1)
 }
 
-pub(super) fn principal(name: &Principal, account: &Account) -> wire::Principal {
+fn principal(name: &Principal, account: &Account) -> wire::Principal {
     let rights = &account.rights;
     let roles = ROLES.iter().filter(|(_, it)| rights.roles.contains(it));
     let tokens = account.tokens.iter().map(|token| wire::Token {

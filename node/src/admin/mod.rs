@@ -1,5 +1,118 @@
-//! TODO-TEACH
+//! What operators can do with a cluster, apart from any protocol.
+//!
+//! `Admin` has one method for each thing that an operator can ask of a node. A method takes the `Caller` and plain
+//! arguments, and returns its result or a [`WireError`]. It does all that the request needs, so a frontend only finds
+//! out who calls, translates the arguments and translates the result. `frontend::admin` does that for gRPC.
+//!
+//! # The steps of a method
+//!
+//! 1. It **authorizes** the caller for its `Method`, by this node's copy of the access policy. The gRPC frontend has
+//!    checked the same before it read the message, but no method relies on that: a frontend that forgets a check cannot
+//!    grant anything.
+//! 2. If it names a target or a tenant, it **confines** the caller to its own. This comes before any lookup, so that a
+//!    refusal does not tell what exists.
+//! 3. It **normalizes** names to the Unicode form in which they are stored, and then **validates** its arguments.
+//! 4. It reads, or it makes its change and records that in the **audit** trail.
+//!
+//! # Where things are kept
+//!
+//! Which node can serve a method, and how its audit record is written, follows from where its subject is kept.
+//!
+//! | module | subject | kept in | served by |
+//! |---|---|---|---|
+//! | [`targets`] | policies, holds and current use | the target's shard | that shard's leader |
+//! | [`members`] | members, placement and the feature level | the catalog | any node |
+//! | `access` | principals and their credentials | the catalog | any node |
+//! | `audit` | who changed what | beside the catalog | any node |
+//! | [`cluster`] | routes, status and leadership | the memory of each node | any node; a change by the node that it affects |
+//! | [`history`] | past use | the disk of the node that decided | each node for its own part |
+//! | `backup` | all that is replicated | the catalog and the shards | any node for the catalog, the leader for a shard |
+//!
+//! A method that needs a leader refuses elsewhere with `NOT_LEADER`, and names the leader if it can.
+//!
+//! A change of the catalog and its audit record are one log entry, so neither exists without the other. A change of a
+//! shard or a node cannot be atomic with its record, and gets two: its intent before anything happens, and then its
+//! outcome. It does not begin unless the intent is stored, and once it has begun it is finished and recorded even if
+//! its caller leaves.
+//!
+//! Operators need to see the cluster most during an outage. The status, the routes, the list of members and the history
+//! are therefore served without a quorum, from what the node knows.
+//!
+//! # Views
+//!
+//! Results are the generated messages of the schema, used as plain data. [`json`] renders them as `weir ctl` prints
+//! them with `--output json`. What JSON and tables both derive from a result, such as the state of a shard, is computed
+//! once, in [`cluster::summary`], [`members::summary`] and [`targets::summary`].
+//!
+//! # Adding an operation
+//!
+//! Give it a row in the table of methods in `access`, write its method here, and translate it in each frontend. One that
+//! changes a target is also an `AdminOperation` of the rules; `targets/change.rs` shows what it has to say of itself.
 
-pub(crate) mod audit;
-pub(crate) mod departure;
-pub mod membership;
+mod access;
+mod audit;
+mod backup;
+pub mod cluster;
+pub mod history;
+pub mod json;
+pub mod members;
+pub mod names;
+pub mod targets;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use self::backup::BackupError;
+
+use self::cluster::peers::PeerStatus;
+use self::targets::TargetLocks;
+use crate::access::{Caller, Method};
+use crate::history::History;
+use crate::limits::BACKUP_PARTS_AT_ONCE;
+use crate::region::branch::Branches;
+use crate::request::shards::Shards;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+use weir_proto::error::WireError;
+use weir_raft::Groups;
+
+/// The operators' API of one node. All frontends of a node must share one, since its locks and bounds are the node's.
+/// Cheap to clone.
+///
+/// Besides its own errors, each method refuses a caller that may not call it with `UNAUTHENTICATED` or `FORBIDDEN`.
+#[derive(Clone)]
+pub(crate) struct Admin {
+    shards: Shards,
+    history: History,
+    /// A drain waits for them to give their loans back.
+    branches: Arc<Branches>,
+    target_locks: TargetLocks,
+    peer_status: PeerStatus,
+    /// One permit for each part of a backup that may be in memory.
+    backup_permits: Arc<Semaphore>,
+    started: Instant,
+}
+
+impl Admin {
+    /// The API of the node that has these parts.
+    pub(crate) fn new(shards: &Shards, history: &History, branches: &Arc<Branches>) -> Admin {
+        Admin {
+            shards: shards.clone(),
+            history: history.clone(),
+            branches: branches.clone(),
+            target_locks: TargetLocks::new(),
+            peer_status: PeerStatus::new(shards),
+            backup_permits: Arc::new(Semaphore::new(BACKUP_PARTS_AT_ONCE)),
+            started: Instant::now(),
+        }
+    }
+
+    /// The first step of every method. Returns the caller with the rights that it has now.
+    fn authorize(&self, caller: &Caller, method: Method) -> Result<Caller, WireError> {
+        self.shards.access().authorize(caller, method)
+    }
+
+    fn groups(&self) -> &Groups {
+        self.shards.groups()
+    }
+}

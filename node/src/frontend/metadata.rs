@@ -1,19 +1,12 @@
 //! What the metadata of a gRPC call says: who calls, and how long they wait.
 
-use crate::access::Caller;
 use crate::request::error::malformed;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
-use tonic::{Request, Status};
-use weir_admission::{Principal, RegionName};
+use weir_admission::RegionName;
 use weir_proto::error::WireError;
 use weir_proto::region::REGION_HEADER;
-
-/// Whose credential made a call; `anonymous` if it has none.
-pub(crate) fn principal_of<T>(request: &Request<T>) -> Result<Principal, Status> {
-    Ok(Caller::of(request)?.name().clone())
-}
 
 /// The region that the caller names.
 pub(crate) fn region_of(metadata: &MetadataMap) -> Result<Option<RegionName>, WireError> {

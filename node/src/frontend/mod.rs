@@ -4,7 +4,7 @@
 //! API, call [`Handler::perform`](crate::request::Desk::perform) in a [`road::call`](crate::telemetry::spans::call) span, and translate its
 //! response or error. Then give it a route in `server.rs`.
 
-pub mod admin;
+pub(crate) mod admin;
 pub(crate) mod metadata;
 pub(crate) mod peer;
 pub(crate) mod session;

@@ -84,7 +84,7 @@ proptest! {
         let request = wire::put(&put);
         prop_assert_eq!(convert::target::read_put(&request, caller(&put.principal)), Ok(put.clone()));
         let request = wire::delete(&delete);
-        prop_assert_eq!(convert::target::read_delete(&request), Ok(delete));
+        prop_assert_eq!(convert::target::read_name(&request.target), Ok(delete.target));
     }
 
     #[test]

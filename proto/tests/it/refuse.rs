@@ -602,14 +602,8 @@ fn settings_of_a_policy_are_checked() {
 }
 
 #[test]
-fn gets_and_deletes_are_checked() {
-    let empty = v1::GetTargetRequest::default();
-    assert_eq!(
-        said(&convert::target::read_get(&empty).unwrap_err()),
-        ["target must not be empty"]
-    );
-    let empty = v1::DeleteTargetRequest::default();
-    let violations = convert::target::read_delete(&empty).unwrap_err();
+fn the_name_of_a_target_is_checked() {
+    let violations = convert::target::read_name("").unwrap_err();
     assert_eq!(said(&violations), ["target must not be empty"]);
 }
 

@@ -1,8 +1,9 @@
 //! Checks every call on the client port before a service sees it, and before its message is read.
 
-use super::methods::{CLIENT, Need, needs_catalog};
+use super::methods::{CLIENT, Need, method_at};
 use crate::access::credential::Credential;
-use crate::access::{Access, Caller};
+use crate::access::method::not_founded;
+use crate::access::{Access, Caller, Method};
 use crate::frontend::metadata::deadline_of;
 use crate::limits::{ACCESS_CONFIRM_WAIT, ACCESS_CONFIRM_WITHIN};
 use crate::request::shards::Shards;
@@ -24,8 +25,6 @@ const LOG: &str = "weir_node::access::layer";
 
 type Request = http::Request<Body>;
 
-const ROUTES: &str = "/weir.v1.ClusterService/Routes";
-
 /// Refuses a call, or gives it a [`Caller`](crate::access::Pass).
 #[derive(Clone)]
 pub(crate) struct AccessLayer {
@@ -46,11 +45,8 @@ impl AccessLayer {
 
     /// True if the method needs a cluster, and this node belongs to none yet.
     fn cannot_serve(&self, path: &str) -> bool {
-        let groups = &self.access.groups;
-        // Founders that wait for each other know all members. One that the others have founded without may not.
-        let is_left_out =
-            || groups.catalog().is_behind() || !groups.refused_by().borrow().is_empty();
-        !groups.is_founded() && (needs_catalog(path) || (path == ROUTES && is_left_out()))
+        !self.access.groups.is_founded()
+            && method_at(path).is_some_and(|method| self.access.cannot_serve(method))
     }
 
     /// Judges a call by this node's copy of the policy.
@@ -69,6 +65,9 @@ impl AccessLayer {
                 freshness,
                 ..caller
             });
+        } else if need != Need::Public {
+            let caller = Caller::without_rights(credential)?;
+            request.extensions_mut().insert(caller);
         }
         Ok(())
     }
@@ -110,19 +109,14 @@ impl AccessLayer {
         // Not a warning: anyone who reaches the port could fill the log.
         tracing::debug!(target: LOG, method, %error, "call denied");
         self.metrics.refused(error.reason.as_str());
-        let is_for_any_node = Need::of(method) != CLIENT && !needs_catalog(method);
+        let needs_catalog = method_at(method).is_some_and(Method::needs_catalog);
+        let is_for_any_node = Need::of(method) != CLIENT && !needs_catalog;
         if error.reason == Reason::NoQuorum && is_for_any_node && is_older_client(request) {
             // It would take such a request to another node only if this one does not answer as a Weir node.
             return Status::unavailable(&error.message);
         }
         error.to_status()
     }
-}
-
-/// An empty node knows no policy, and no members but those of its configuration.
-fn not_founded() -> WireError {
-    let message = "this node does not belong to a cluster yet; nothing happened";
-    WireError::new(Reason::NoQuorum, message)
 }
 
 /// True for the Weir clients that do not name themselves. They would take an unconfirmed refusal for an outage, and let

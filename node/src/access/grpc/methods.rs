@@ -1,5 +1,6 @@
 //! What each method on the client port requires of its caller. One that is not listed is denied to everyone.
 
+use crate::access::Method;
 use crate::access::rights::Role;
 
 /// Who may call a method while access control is on.
@@ -21,12 +22,12 @@ pub(crate) enum Need {
 }
 
 pub(in crate::access) const CLIENT: Need = Need::Roles(&[Role::Client]);
-const OBSERVER: Need = Need::Roles(&[Role::Observer]);
-const ANY_ROLE: Need = Need::Roles(&[Role::Client, Role::Observer]);
-const POLICY_ADMIN: Need = Need::Roles(&[Role::PolicyAdmin]);
+pub(in crate::access) const OBSERVER: Need = Need::Roles(&[Role::Observer]);
+pub(in crate::access) const ANY_ROLE: Need = Need::Roles(&[Role::Client, Role::Observer]);
+pub(in crate::access) const POLICY_ADMIN: Need = Need::Roles(&[Role::PolicyAdmin]);
 pub(in crate::access) const CLUSTER_ADMIN: Need = Need::Roles(&[Role::ClusterAdmin]);
 
-/// The methods of the package `weir.v1`, the frequent ones first.
+/// The workers' methods in the package `weir.v1`, the frequent ones first. Each of the others is a [`Method`].
 const METHODS: &[(&str, Need)] = &[
     ("AdmissionService/Admit", CLIENT),
     ("AdmissionService/Release", CLIENT),
@@ -34,32 +35,6 @@ const METHODS: &[(&str, Need)] = &[
     ("AdmissionService/Extend", CLIENT),
     ("AdmissionService/Report", CLIENT),
     ("SessionService/Session", CLIENT),
-    ("ClusterService/Routes", Need::AnyRoleOrPlain),
-    ("ClusterService/Status", Need::ObserverOrNode),
-    ("ClusterService/Transfer", CLUSTER_ADMIN),
-    ("ClusterService/Drain", Need::AdminOrSelf),
-    ("ClusterService/Undrain", Need::AdminOrSelf),
-    // Clients derive their local shares from the policy.
-    ("TargetsService/GetTarget", ANY_ROLE),
-    ("TargetsService/Explain", ANY_ROLE),
-    ("TargetsService/ListTargets", OBSERVER),
-    ("TargetsService/ListVersions", OBSERVER),
-    ("TargetsService/PutTarget", POLICY_ADMIN),
-    ("TargetsService/DeleteTarget", POLICY_ADMIN),
-    ("TargetsService/ResumeTarget", POLICY_ADMIN),
-    ("HistoryService/ReadHistory", OBSERVER),
-    ("MembersService/ListMembers", OBSERVER),
-    ("MembersService/AddMember", CLUSTER_ADMIN),
-    ("MembersService/RemoveMember", CLUSTER_ADMIN),
-    ("MembersService/ReplaceMember", CLUSTER_ADMIN),
-    ("MembersService/SetPlacement", CLUSTER_ADMIN),
-    ("MembersService/SetHome", CLUSTER_ADMIN),
-    ("MembersService/Upgrade", CLUSTER_ADMIN),
-    ("AccessService/WhoAmI", ANY_ROLE),
-    ("AccessService/GetAccess", CLUSTER_ADMIN),
-    ("AccessService/ChangeAccess", CLUSTER_ADMIN),
-    ("AuditService/ReadAudit", CLUSTER_ADMIN),
-    ("BackupService/Backup", CLUSTER_ADMIN),
 ];
 
 /// Standard methods: load balancers have no credential, and the schema is published.
@@ -70,13 +45,11 @@ const STANDARD: &[&str] = &[
     "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
 ];
 
-/// True for the methods that a node cannot serve before it belongs to a cluster. Those of cluster admins would wait for
-/// that and then act unchecked; the others would describe a cluster that does not exist.
-pub(in crate::access) fn needs_catalog(path: &str) -> bool {
-    Need::of(path).roles() == [Role::ClusterAdmin]
-        || ["/WhoAmI", "/ListMembers"]
-            .iter()
-            .any(|method| path.ends_with(method))
+/// The operators' method at this path of HTTP/2, if it is one.
+pub(in crate::access) fn method_at(path: &str) -> Option<Method> {
+    let own = path.strip_prefix("/weir.v1.")?;
+    let found = Method::ALL.iter().find(|(name, _)| *name == own);
+    found.map(|(_, method)| *method)
 }
 
 impl Need {
@@ -97,7 +70,7 @@ impl Need {
         match METHODS.iter().find(|(method, _)| own == Some(method)) {
             Some((_, need)) => *need,
             None if STANDARD.contains(&path) => Need::Public,
-            None => Need::Unlisted,
+            None => method_at(path).map_or(Need::Unlisted, Method::need),
         }
     }
 }
@@ -118,6 +91,7 @@ mod tests {
             methods.extend(names.map(|name| format!("{}/{name}", service.name())));
         }
         let mut listed = Vec::from_iter(METHODS.iter().map(|(method, _)| *method));
+        listed.extend(Method::ALL.iter().map(|(method, _)| *method));
         methods.sort();
         listed.sort_unstable();
         assert_eq!(listed, methods);

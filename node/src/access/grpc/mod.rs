@@ -1,5 +1,4 @@
 //! TODO-TEACH
 
-pub(super) mod api;
 pub(super) mod layer;
 pub(super) mod methods;

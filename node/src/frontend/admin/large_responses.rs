@@ -36,7 +36,7 @@ const LOG: &str = "weir_node::service::large_responses";
 
 /// A unary service whose large responses are counted against a budget until the client has read them.
 #[derive(Clone)]
-pub struct LargeResponses<S> {
+pub(super) struct LargeResponses<S> {
     inner: S,
     /// Names of the methods with large responses.
     large: &'static [&'static str],
@@ -45,7 +45,7 @@ pub struct LargeResponses<S> {
 
 impl<S> LargeResponses<S> {
     /// Wraps `inner`; its methods `large` have large responses.
-    pub fn new(inner: S, large: &'static [&'static str]) -> LargeResponses<S> {
+    pub(super) fn new(inner: S, large: &'static [&'static str]) -> LargeResponses<S> {
         LargeResponses {
             inner,
             large,

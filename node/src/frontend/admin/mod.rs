@@ -1,10 +1,59 @@
-//! The gRPC services for operators: policies, the cluster and the history of use. Workers come through `doors`.
+//! The gRPC services for operators.
+//!
+//! They only translate. Each method takes the caller that the access layer has identified, passes the fields of its request
+//! to the method of [`Admin`] with the same name, and wraps the result. Authorization, validation and auditing all happen
+//! there, so that another frontend gets them by calling the same methods.
+//!
+//! What is left here belongs to gRPC itself: the limits on the size of messages, the bound on `large_responses` that clients
+//! do not read, and `reflection`.
 
-pub(crate) mod audit;
-pub mod backup;
-pub mod cluster;
-pub mod history;
-pub mod large_responses;
-pub(crate) mod members;
-pub(crate) mod reflection;
-pub mod targets;
+mod access;
+mod audit;
+mod backup;
+mod cluster;
+mod history;
+mod large_responses;
+mod members;
+mod reflection;
+mod targets;
+
+use self::large_responses::LargeResponses;
+use crate::admin::Admin;
+use crate::limits::{ANSWER_BYTES_MAX, CLIENT_MESSAGE_BYTES_MAX, POLICY_MESSAGE_BYTES_MAX};
+use tonic::service::Routes;
+use weir_proto::v1::access_service_server::AccessServiceServer;
+use weir_proto::v1::audit_service_server::AuditServiceServer;
+use weir_proto::v1::backup_service_server::BackupServiceServer;
+use weir_proto::v1::cluster_service_server::ClusterServiceServer;
+use weir_proto::v1::history_service_server::HistoryServiceServer;
+use weir_proto::v1::members_service_server::MembersServiceServer;
+use weir_proto::v1::targets_service_server::TargetsServiceServer;
+
+/// Implements each of the services.
+struct AdminService(Admin);
+
+/// Adds all services for operators to those of the client port.
+pub(crate) fn add_to(routes: Routes, admin: &Admin) -> Routes {
+    let service = || AdminService(admin.clone());
+    let small = CLIENT_MESSAGE_BYTES_MAX;
+    let access = AccessServiceServer::new(service()).max_decoding_message_size(small);
+    let audit = AuditServiceServer::new(service()).max_decoding_message_size(small);
+    let backup = BackupServiceServer::new(service()).max_decoding_message_size(small);
+    let cluster = ClusterServiceServer::new(service()).max_decoding_message_size(small);
+    let members = MembersServiceServer::new(service()).max_decoding_message_size(small);
+    let history = HistoryServiceServer::new(service())
+        .max_decoding_message_size(small)
+        .max_encoding_message_size(ANSWER_BYTES_MAX);
+    let targets = TargetsServiceServer::new(service())
+        .max_decoding_message_size(POLICY_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(ANSWER_BYTES_MAX);
+    let routes = routes
+        .add_service(LargeResponses::new(access, access::LARGE))
+        .add_service(LargeResponses::new(audit, audit::LARGE))
+        .add_service(backup)
+        .add_service(cluster)
+        .add_service(members)
+        .add_service(LargeResponses::new(history, history::LARGE))
+        .add_service(LargeResponses::new(targets, targets::LARGE));
+    reflection::add_to(routes)
+}

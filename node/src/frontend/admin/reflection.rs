@@ -7,7 +7,7 @@ use tonic_reflection::server::Builder;
 const LOG: &str = "weir_node::service::reflection";
 
 /// Adds both versions of the protocol: Python's library and older tools know only `v1alpha`.
-pub(crate) fn add_to(routes: Routes) -> Routes {
+pub(super) fn add_to(routes: Routes) -> Routes {
     match (schemas().build_v1(), schemas().build_v1alpha()) {
         (Ok(v1), Ok(v1alpha)) => routes.add_service(v1).add_service(v1alpha),
         (Err(error), _) | (_, Err(error)) => {

@@ -65,9 +65,6 @@ named! {
     ExtendRequest {}
     PutTargetRequest {}
     GetTargetRequest {}
-    DeleteTargetRequest {}
-    ResumeTargetRequest {}
-    ListVersionsRequest {}
 }
 
 impl Named for Operation {

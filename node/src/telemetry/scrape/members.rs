@@ -1,7 +1,8 @@
 //! Metrics of members, placement and feature level. Every node reports the whole cluster as it sees it.
 
 use super::gauge;
-use crate::admin::membership::{has_to_move, is_silent, is_under_replicated, view};
+use crate::admin::members::summary::{has_to_move, is_silent, is_under_replicated};
+use crate::admin::members::view;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;

@@ -1,4 +1,4 @@
-//! Conversion of requests by operators: put, delete, resume and read targets.
+//! Conversion of requests by operators: those that change targets, and those that read them.
 
 use super::policy;
 use crate::convert::fields::Fields;
@@ -6,8 +6,8 @@ use crate::convert::{RequestContext, Violations, amounts, outcome};
 use crate::error::{Reason, WireError};
 use crate::v1;
 use weir_admission::{
-    AdminOutcome, DeletePolicy, LimitUse, LoanView, Outcome, PolicyOutcome, PolicyVersion,
-    PriorityUse, PutPolicy, ShardId, TargetName, TargetView, Violation,
+    AdminOutcome, LimitUse, LoanView, Outcome, PolicyOutcome, PolicyVersion, PriorityUse,
+    PutPolicy, ShardId, TargetName, TargetView, Violation,
 };
 
 /// Reads a put.
@@ -44,23 +44,13 @@ pub fn read_put(
     fields.finish(put())
 }
 
-/// Reads the target to get.
+/// Reads the field `target` of a request that has no other name in it.
 ///
 /// # Errors
 /// The name is invalid.
-pub fn read_get(request: &v1::GetTargetRequest) -> Result<TargetName, Violations> {
+pub fn read_name(target: &str) -> Result<TargetName, Violations> {
     let mut fields = Fields::new();
-    let target = fields.name("target", &request.target);
-    fields.finish(target)
-}
-
-/// Reads the target whose versions to list.
-///
-/// # Errors
-/// The name is invalid.
-pub fn read_versions(request: &v1::ListVersionsRequest) -> Result<TargetName, Violations> {
-    let mut fields = Fields::new();
-    let target = fields.name("target", &request.target);
+    let target = fields.name("target", target);
     fields.finish(target)
 }
 
@@ -75,20 +65,6 @@ pub fn write_versions(versions: &[PolicyVersion]) -> v1::ListVersionsResponse {
     v1::ListVersionsResponse {
         versions: versions.iter().map(write).collect(),
     }
-}
-
-/// Reads a delete.
-///
-/// # Errors
-/// The name is invalid.
-pub fn read_delete(request: &v1::DeleteTargetRequest) -> Result<DeletePolicy, Violations> {
-    let mut fields = Fields::new();
-    let target = fields.name("target", &request.target);
-    let expected_version = request.expected_version;
-    fields.finish(target.map(|target| DeletePolicy {
-        target,
-        expected_version,
-    }))
 }
 
 /// The response to a put of `target`.
@@ -119,30 +95,9 @@ pub fn answer_delete(
     }
 }
 
-/// Reads the target to resume.
-///
-/// # Errors
-/// The name is invalid.
-pub fn read_resume(request: &v1::ResumeTargetRequest) -> Result<TargetName, Violations> {
-    let mut fields = Fields::new();
-    let target = fields.name("target", &request.target);
-    fields.finish(target)
-}
-
-/// The response to a resume of `target`.
-///
-/// # Errors
-/// The refusal.
-pub fn answer_resume(
-    outcome: Outcome,
-    target: &TargetName,
-) -> Result<v1::ResumeTargetResponse, WireError> {
-    let Outcome::Admin(AdminOutcome::Resumed { held_for }) = outcome else {
-        return Err(outcome::error(outcome, target, ""));
-    };
-    Ok(v1::ResumeTargetResponse {
-        held_for_us: held_for,
-    })
+/// The error for an outcome that is not the one of the operation on `target`: its refusal, or else an internal error.
+pub fn unexpected(outcome: Outcome, target: &TargetName) -> WireError {
+    outcome::error(outcome, target, "")
 }
 
 enum Changed {

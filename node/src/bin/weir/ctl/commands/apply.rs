@@ -1,7 +1,7 @@
 //! `apply` and `rollback`: show the changes of a policy, then replace only the version they were shown against.
 
 use crate::ctl::progress::Progress;
-use crate::ctl::show::{self, Applied, Planned, Version};
+use crate::ctl::show;
 use crate::ctl::unknown::{self, Reference};
 use crate::ctl::{CtlError, Form, confirm};
 use clap::Args;
@@ -9,6 +9,7 @@ use futures::{StreamExt, stream};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use weir_client::{Client, Error};
+use weir_node::admin::targets::summary::Planned;
 use weir_node::exit::Exit;
 use weir_node::file_arg;
 use weir_node::limits::TOML_FILE_BYTES_MAX;
@@ -62,51 +63,41 @@ struct ChangeArgs {
     yes: bool,
 }
 
-impl Planned {
-    /// Plans to replace the version `in_force` of a policy, and warns if that closes the target for a while or opens it
-    /// wide.
-    fn new(
-        target: String,
-        in_force: u64,
-        old: Option<&wire::Policy>,
-        policy: wire::Policy,
-    ) -> Planned {
-        for limit in starting_full(old, &policy) {
-            eprintln!(
-                "warning: {target}: past use of {:?} is unknown, so limit {:?} starts as used up if the target is \
-                 busy, for {}; initial_use = \"empty\" starts it unused",
-                limit.dimension,
-                limit.name,
-                write_span(limit.per_us)
-            );
-        }
-        for (limit, known) in lengthened(old, &policy) {
-            eprintln!(
-                "warning: {target}: use of {:?} from more than {} ago is unknown, so limit {:?} counts {} more units \
-                 if the target is busy, for {}; initial_use = \"empty\" counts only what is known",
-                limit.dimension,
-                write_span(known.per_us),
-                limit.name,
-                known.cap,
-                write_span(limit.per_us - known.per_us)
-            );
-        }
-        for dimension in no_longer_limited(old, &policy) {
-            eprintln!(
-                "warning: {target}: no limit counts {dimension:?} any more, so calls may use any amount of it; under \
-                 version 1 of the rules (see `weir ctl status`) calls that name it are refused"
-            );
-        }
-        let changes = changes(old, &policy);
-        // If only the order of the limits differs, the cluster must not take it for a change.
-        let same = old.filter(|_| changes.is_empty()).cloned();
-        Planned {
-            target,
-            in_force,
-            changes,
-            policy: same.unwrap_or(policy),
-        }
+/// Plans to replace the version `in_force` of a policy, and warns if that closes the target for a while or opens it
+/// wide.
+fn plan(
+    target: String,
+    in_force: u64,
+    old: Option<&wire::Policy>,
+    policy: wire::Policy,
+) -> Planned {
+    for limit in starting_full(old, &policy) {
+        eprintln!(
+            "warning: {target}: past use of {:?} is unknown, so limit {:?} starts as used up if the target is \
+             busy, for {}; initial_use = \"empty\" starts it unused",
+            limit.dimension,
+            limit.name,
+            write_span(limit.per_us)
+        );
     }
+    for (limit, known) in lengthened(old, &policy) {
+        eprintln!(
+            "warning: {target}: use of {:?} from more than {} ago is unknown, so limit {:?} counts {} more units \
+             if the target is busy, for {}; initial_use = \"empty\" counts only what is known",
+            limit.dimension,
+            write_span(known.per_us),
+            limit.name,
+            known.cap,
+            write_span(limit.per_us - known.per_us)
+        );
+    }
+    for dimension in no_longer_limited(old, &policy) {
+        eprintln!(
+            "warning: {target}: no limit counts {dimension:?} any more, so calls may use any amount of it; under \
+             version 1 of the rules (see `weir ctl status`) calls that name it are refused"
+        );
+    }
+    Planned::new(target, in_force, old, policy)
 }
 
 pub(in crate::ctl) async fn apply(
@@ -144,7 +135,7 @@ pub(in crate::ctl) async fn apply(
             };
             let policy = target.spelt_out().unwrap_or(target.policy);
             let old = in_force.unwrap_or_default();
-            let plan = Planned::new(target.name, old.version, old.policy.as_ref(), policy);
+            let plan = plan(target.name, old.version, old.policy.as_ref(), policy);
             // Only a policy that changes ends a hold.
             if old.held_for_us > 0 && plan.changes.is_empty() {
                 let hold = show::hold(&plan.target, old.held_for_us);
@@ -179,7 +170,7 @@ pub(in crate::ctl) async fn rollback(
     };
     let policy = wanted.policy.clone().unwrap_or_default();
     let (version, old) = (in_force.version, in_force.policy.as_ref());
-    let planned = Planned::new(args.target, version, old, policy);
+    let planned = plan(args.target, version, old, policy);
     carry_out(client, vec![planned], &args.change, form).await
 }
 
@@ -265,26 +256,32 @@ async fn carry_out(
             exit = error.exit();
             error.to_string()
         });
-        applied.push(Applied { planned, result });
+        applied.push(planned.with_result(result));
     }
     Ok((show::applied(&applied, form), exit))
 }
 
-async fn put(client: &Client, planned: &Planned, expected: u64) -> Result<Version, CtlError> {
+async fn put(
+    client: &Client,
+    planned: &Planned,
+    expected: u64,
+) -> Result<wire::PutTargetResponse, CtlError> {
     let policy = planned.policy.clone();
     let answer = client
         .put_target(&planned.target, policy, Some(expected))
         .await;
     match answer {
-        Ok(put) if put.changed => Ok(Version::New(put.version)),
-        Ok(put) => Ok(Version::Same(put.version)),
+        Ok(put) => Ok(put),
         Err(conflict @ Error::Conflict { .. }) => {
             // If the first answer was lost, the client's retry conflicts with its own success.
             let now = client.get_target(&planned.target).await?;
             let own = now.version == expected.saturating_add(1)
                 && changes(now.policy.as_ref(), &planned.policy).is_empty();
             if own {
-                Ok(Version::New(now.version))
+                Ok(wire::PutTargetResponse {
+                    version: now.version,
+                    changed: true,
+                })
             } else {
                 Err(conflict.into())
             }

@@ -1,7 +1,6 @@
 //! `backup`: saves a running cluster to a file or a pipe.
 
-use crate::ctl::{CtlError, Form};
-use serde_json::json;
+use crate::ctl::{CtlError, Form, show};
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
@@ -9,7 +8,6 @@ use std::sync::Arc;
 use tempfile::NamedTempFile;
 use weir_client::Client;
 use weir_node::file_arg::Output;
-use weir_node::plural::counted;
 use weir_node::signals;
 use weir_raft::backup::BackupFile;
 use weir_raft::disk::RealDisk;
@@ -114,17 +112,7 @@ async fn to_pipe(client: &Client, pipe: File, path: &Path) -> Result<Saved, CtlE
 
 impl Saved {
     fn show(self, path: &Path, form: Form) -> String {
-        let (file, id) = (path.display().to_string(), self.cluster_id);
-        let (shards, bytes) = (self.shards, self.bytes);
-        match form {
-            Form::Table => format!(
-                "saved {} of cluster {id} to {file}: {bytes} bytes\n",
-                counted(shards as usize, "shard")
-            ),
-            Form::Json => format!(
-                "{:#}\n",
-                json!({ "file": file, "cluster_id": id, "shards": shards, "bytes": bytes })
-            ),
-        }
+        let file = path.display().to_string();
+        show::saved(&file, &self.cluster_id, self.shards, self.bytes, form)
     }
 }

@@ -68,21 +68,7 @@ pub(in crate::ctl) async fn history(
     form: Form,
 ) -> Result<(String, Exit), CtlError> {
     let range = range(&args, when::now_s())?;
-    let request = wire::ReadHistoryRequest {
-        target: args.target,
-        tenant: args.tenant,
-        priority: args.priority,
-        from_unix_s: range.from_s,
-        to_unix_s: range.to_s,
-        step_s: range.step_s,
-        by: match args.by {
-            None => wire::HistoryBy::Unspecified,
-            Some(By::Tenant) => wire::HistoryBy::Tenant,
-            Some(By::Priority) => wire::HistoryBy::Priority,
-        }
-        .into(),
-    };
-    let history = client.read_history(&request).await?;
+    let history = client.read_history(&range.query()).await?;
     // A partial history is not a success.
     let exit = if history.missing_nodes.is_empty() {
         Exit::Success

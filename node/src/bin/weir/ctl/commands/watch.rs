@@ -2,7 +2,7 @@
 
 use crate::ctl::args::parse_duration;
 use crate::ctl::progress::Progress;
-use crate::ctl::show::{self, Row, Seen};
+use crate::ctl::show::{self, Seen};
 use crate::ctl::{CtlError, Form};
 use clap::Args;
 use std::collections::BTreeMap;
@@ -10,6 +10,7 @@ use std::io::{IsTerminal, Write as _, stdout};
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use weir_client::{Client, TargetList};
+use weir_node::admin::targets::summary::Activity;
 use weir_node::exit::Exit;
 use weir_node::signals;
 use weir_proto::v1 as wire;
@@ -134,22 +135,10 @@ async fn sample(client: &Client, prefix: &str) -> Result<Sample, CtlError> {
     })
 }
 
-/// Counts restart from zero once a removed target is forgotten. A new target has no rates before its second sample.
 fn between(last: &Sample, next: &Sample) -> Seen {
     let rows = next.targets.values().map(|target| {
-        let before = last.targets.get(&target.name);
-        let since = |count: fn(&wire::PriorityUse) -> u64| {
-            let sum = |target: &wire::Target| target.priorities.iter().map(count).sum::<u64>();
-            before.map_or(0, |before| sum(target).saturating_sub(sum(before)))
-        };
-        Row {
-            leader: next.leaders.get(&target.shard).copied(),
-            admitted: since(|priority| priority.admitted),
-            deferred: since(|priority| priority.deferred),
-            rejected: since(|priority| priority.rejected),
-            throttled: since(|priority| priority.throttled),
-            target: target.clone(),
-        }
+        let leader = next.leaders.get(&target.shard).copied();
+        Activity::between(last.targets.get(&target.name), target, leader)
     });
     Seen {
         elapsed: next.at.saturating_duration_since(last.at),

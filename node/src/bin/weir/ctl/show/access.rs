@@ -1,9 +1,8 @@
 //! Principals, tokens and the audit trail.
 
-use super::{Form, json_text, lines, table, word};
+use super::{Form, json, json_text, lines, table};
 use crate::ctl::when::minute;
-use serde_json::{Value, json};
-use weir_node::access::TokenHash;
+use weir_node::admin::names::roles;
 use weir_proto::v1 as wire;
 
 pub(in crate::ctl) fn enforcement(enabled: bool) -> &'static str {
@@ -17,10 +16,7 @@ pub(in crate::ctl) fn enforcement(enabled: bool) -> &'static str {
 pub(in crate::ctl) fn principals(access: &wire::GetAccessResponse, form: Form) -> String {
     match form {
         Form::Table => listed(&access.principals, "no principals", access.enabled),
-        Form::Json => json_text(&json!({
-            "enabled": access.enabled,
-            "principals": Vec::from_iter(access.principals.iter().map(principal_json)),
-        })),
+        Form::Json => json_text(&json::principals(access)),
     }
 }
 
@@ -31,19 +27,15 @@ pub(in crate::ctl) fn who_am_i(me: &wire::WhoAmIResponse, form: Form) -> String 
             "anonymous: no known credential",
             me.enabled,
         ),
-        Form::Json => json_text(&json!({
-            "enabled": me.enabled,
-            "principal": me.principal.as_ref().map(principal_json),
-        })),
+        Form::Json => json_text(&json::who_am_i(me)),
     }
 }
 
 /// A new token. As text it stands alone, so that it can be redirected to a file.
 pub(in crate::ctl) fn token(principal: &str, token: &str, form: Form) -> String {
-    let id = TokenHash::of(token).id();
     match form {
         Form::Table => format!("{token}\n"),
-        Form::Json => json_text(&json!({ "principal": principal, "id": id, "token": token })),
+        Form::Json => json_text(&json::token(principal, token)),
     }
 }
 
@@ -81,32 +73,12 @@ fn listed(principals: &[wire::Principal], if_none: &str, enabled: bool) -> Strin
     format!("{}{state}\n", lines(&rows))
 }
 
-fn roles(principal: &wire::Principal) -> Vec<String> {
-    let name = |role: wire::Role| word(role.as_str_name(), "ROLE_").replace('_', "-");
-    principal.roles().map(name).collect()
-}
-
-fn principal_json(principal: &wire::Principal) -> Value {
-    let token = |it: &wire::Token| json!({ "id": it.id, "added_unix_s": it.added_unix_s });
-    json!({
-        "name": principal.name,
-        "roles": roles(principal),
-        "targets": principal.targets,
-        "tenants": principal.tenants,
-        "bound_tenant": Some(&principal.bound_tenant).filter(|it| !it.is_empty()),
-        "certificates": principal.certificates,
-        "tokens": Vec::from_iter(principal.tokens.iter().map(token)),
-    })
-}
-
 /// Records in the given order. As text, the lines of before and after are marked as in a diff.
 pub(in crate::ctl) fn trail(records: &[wire::AuditRecord], form: Form) -> String {
     match form {
         Form::Table if records.is_empty() => "no records\n".into(),
         Form::Table => records.iter().map(record_text).collect(),
-        Form::Json => {
-            json_text(&json!({ "records": Vec::from_iter(records.iter().map(record_json)) }))
-        }
+        Form::Json => json_text(&json::trail(records)),
     }
 }
 
@@ -118,16 +90,4 @@ fn record_text(record: &wire::AuditRecord) -> String {
         text.extend(value.lines().map(|line| format!("    {sign} {line}\n")));
     }
     text
-}
-
-fn record_json(record: &wire::AuditRecord) -> Value {
-    json!({
-        "number": record.number,
-        "at_unix_us": record.at_unix_us,
-        "node_id": record.node_id,
-        "who": record.who,
-        "what": record.what,
-        "before": record.before,
-        "after": record.after,
-    })
 }

@@ -1,7 +1,7 @@
 //! What `status`, `member` and `placement` say of nodes that run, but that others cannot connect to.
 
 use weir_node::plural::named;
-use weir_proto::v1::{Member, NodeStatus, StatusResponse};
+use weir_proto::v1::{Member, NodeStatus};
 
 /// The state of a node that these others cannot connect to.
 pub(super) fn state(from: &[u64]) -> String {
@@ -23,14 +23,6 @@ pub(super) fn among_members(members: &[Member]) -> String {
 pub(super) fn remedies_among(members: &[Member]) -> impl Iterator<Item = String> {
     let remedy = |it: &Member| remedy(it.node_id, &it.peer_address, &it.unreachable_from);
     members.iter().filter_map(remedy)
-}
-
-/// True if a shard's leader cannot connect to this voter, which therefore gets no entries.
-pub(super) fn is_cut_off(status: &StatusResponse, voter: u64, leader: Option<u64>) -> bool {
-    let voter = status.nodes.iter().find(|it| it.node_id == voter);
-    voter
-        .zip(leader)
-        .is_some_and(|(voter, leader)| voter.unreachable_from.contains(&leader))
 }
 
 fn remedy(node: u64, address: &str, from: &[u64]) -> Option<String> {
@@ -57,7 +49,7 @@ mod tests {
     use super::super::{members, placement, progress, status};
     use super::*;
     use crate::ctl::Form;
-    use weir_proto::v1::{GroupRole, GroupStatus, MemberState, Membership};
+    use weir_proto::v1::{GroupRole, GroupStatus, MemberState, Membership, StatusResponse};
 
     const REMEDY: &str =
         "node 2 runs, but node 1 cannot connect to its peer address weir-2:7401: open that";

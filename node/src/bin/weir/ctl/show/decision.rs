@@ -1,17 +1,12 @@
 //! Answers to `admit`, `release` and `cancel`.
 
 use super::hold::how_to_end;
-use super::{json_text, span, units};
+use super::{json, json_text, span, units};
 use crate::ctl::Form;
 use crate::shell::quoted;
-use serde_json::{Value, json};
+use weir_node::admin::names::grant_text;
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
-
-/// A grant in the form that `release` accepts.
-pub(super) fn grant_text(grant: &wire::Grant) -> String {
-    format!("{}:{}:{}", grant.shard, grant.index, grant.offset)
-}
 
 /// Only the grant; empty if there is none.
 pub(in crate::ctl) fn grant_only(answer: &wire::AdmitResponse) -> String {
@@ -33,7 +28,7 @@ pub(in crate::ctl) fn decision(
 ) -> String {
     match form {
         Form::Table => text(request, answer),
-        Form::Json => json_text(&json_of(request, answer)),
+        Form::Json => json_text(&json::decision(request, answer)),
     }
 }
 
@@ -99,77 +94,32 @@ fn kept(request: &wire::AdmitRequest, deferred: &wire::Deferred) -> Vec<String> 
     ]
 }
 
-fn json_of(request: &wire::AdmitRequest, answer: &wire::AdmitResponse) -> Value {
-    let mut object = match &answer.decision {
-        Some(Decision::Admitted(admitted)) => json!({
-            "decision": "admitted",
-            "start_in_us": admitted.start_in_us,
-            "reply_window_us": admitted.reply_window_us,
-            "grant": admitted.grant.as_ref().map(grant_text),
-            "charged": admitted.charged,
-        }),
-        Some(Decision::Deferred(deferred)) => json!({
-            "decision": "deferred",
-            "retry_in_us": deferred.retry_in_us,
-            "earliest_in_us": deferred.earliest_in_us,
-            "place": deferred.place,
-            "limit": deferred.limit,
-            "place_until_us": deferred.place_until_us,
-        }),
-        Some(Decision::Rejected(rejected)) => json!({
-            "decision": "rejected",
-            "reason": rejected.reason().as_str_name(),
-            "limit": rejected.limit,
-            "cap": rejected.cap,
-            "cost": rejected.cost,
-            "earliest_in_us": rejected.earliest_in_us,
-            "message": rejected.message,
-        }),
-        None => json!({ "decision": Value::Null }),
-    };
-    if let Value::Object(map) = &mut object {
-        map.insert("policy_version".into(), answer.policy_version.into());
-        map.insert("admission_id".into(), request.admission_id.clone().into());
-        // A string, since JSON parsers that use doubles would round it.
-        map.insert("attempt".into(), request.attempt.to_string().into());
-        map.insert("ask".into(), request.ask.into());
-    }
-    object
-}
-
 /// The answer to a release.
 pub(in crate::ctl) fn released(answer: &wire::ReleaseResponse, form: Form) -> String {
-    let (word, sentence) = match answer.status() {
-        wire::ReleaseStatus::Applied => ("applied", "released"),
-        wire::ReleaseStatus::Already => ("already", "already released, nothing changed"),
-        wire::ReleaseStatus::Expired => ("expired", "the grant had expired, its charge remains"),
-        wire::ReleaseStatus::Unknown => {
-            ("unknown", "unknown grant: mistyped, or ended too long ago")
-        }
-        wire::ReleaseStatus::Unspecified => ("unspecified", "the cluster returned no status"),
+    let sentence = match answer.status() {
+        wire::ReleaseStatus::Applied => "released",
+        wire::ReleaseStatus::Already => "already released, nothing changed",
+        wire::ReleaseStatus::Expired => "the grant had expired, its charge remains",
+        wire::ReleaseStatus::Unknown => "unknown grant: mistyped, or ended too long ago",
+        wire::ReleaseStatus::Unspecified => "the cluster returned no status",
     };
     match form {
         Form::Table => format!("{sentence}\n"),
-        Form::Json => json_text(&json!({ "status": word })),
+        Form::Json => json_text(&json::released(answer)),
     }
 }
 
 /// The answer to a cancel.
 pub(in crate::ctl) fn cancelled(answer: &wire::CancelResponse, form: Form) -> String {
-    let (word, sentence) = match answer.status() {
-        wire::CancelStatus::PlaceDropped => ("place_dropped", "removed from the queue"),
-        wire::CancelStatus::GrantRefunded => {
-            ("grant_refunded", "grant returned and its charge refunded")
-        }
-        wire::CancelStatus::Nothing => ("nothing", "nothing to cancel for this attempt"),
-        wire::CancelStatus::Stale => (
-            "stale",
-            "nothing cancelled: the caller has asked again since",
-        ),
-        wire::CancelStatus::Unspecified => ("unspecified", "the cluster returned no status"),
+    let sentence = match answer.status() {
+        wire::CancelStatus::PlaceDropped => "removed from the queue",
+        wire::CancelStatus::GrantRefunded => "grant returned and its charge refunded",
+        wire::CancelStatus::Nothing => "nothing to cancel for this attempt",
+        wire::CancelStatus::Stale => "nothing cancelled: the caller has asked again since",
+        wire::CancelStatus::Unspecified => "the cluster returned no status",
     };
     match form {
         Form::Table => format!("{sentence}\n"),
-        Form::Json => json_text(&json!({ "status": word })),
+        Form::Json => json_text(&json::cancelled(answer)),
     }
 }

@@ -1,10 +1,10 @@
 //! The answer to `explain`.
 
-use super::decision::grant_text;
 use super::target::{by_limit, if_counted};
-use super::{hold, json_text, lines, span, table, word};
+use super::{hold, json, json_text, lines, span, table};
 use crate::ctl::Form;
-use serde_json::{Value, json};
+use weir_node::admin::names::grant_text;
+use weir_node::admin::targets::summary::{binding_limit, earliest_by};
 use weir_node::plural::counted;
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
@@ -17,7 +17,7 @@ pub(in crate::ctl) fn explained(
 ) -> String {
     match form {
         Form::Table => text(request, answer),
-        Form::Json => json_text(&json_of(request, answer)),
+        Form::Json => json_text(&json::explained(request, answer)),
     }
 }
 
@@ -114,15 +114,6 @@ fn binds(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> String 
     }
 }
 
-fn binding_limit(decision: Option<&Decision>) -> Option<&str> {
-    let limit = match decision {
-        Some(Decision::Deferred(deferred)) => deferred.limit.as_str(),
-        Some(Decision::Rejected(rejected)) => rejected.limit.as_str(),
-        Some(Decision::Admitted(_)) | None => "",
-    };
-    Some(limit).filter(|limit| !limit.is_empty())
-}
-
 fn limits_table(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> String {
     let mut table = table(&[
         "LIMIT",
@@ -147,17 +138,6 @@ fn limits_table(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> 
     lines(&table)
 }
 
-/// The earliest start by one limit; `None` if the cost is above what it ever allows.
-fn earliest_by(decision: Option<&Decision>, limit: &wire::LimitAhead) -> Option<u64> {
-    let never = match decision {
-        Some(Decision::Rejected(rejected)) => {
-            rejected.reason() == wire::RejectReason::NeverFits && rejected.limit == limit.name
-        }
-        Some(Decision::Admitted(_) | Decision::Deferred(_)) | None => false,
-    };
-    (!never).then_some(limit.earliest_in_us)
-}
-
 fn priorities_table(answer: &wire::ExplainResponse) -> String {
     let mut table = table(&[
         "PRIORITY",
@@ -178,63 +158,4 @@ fn priorities_table(answer: &wire::ExplainResponse) -> String {
         ]);
     }
     lines(&table)
-}
-
-fn json_of(request: &wire::ExplainRequest, answer: &wire::ExplainResponse) -> Value {
-    let decision = answer.answer.as_ref();
-    let version = decision.map_or(0, |decision| decision.policy_version);
-    let decision = decision.and_then(|decision| decision.decision.as_ref());
-    let (answered, earliest_in_us, message) = match decision {
-        Some(Decision::Admitted(admitted)) => ("admitted", Some(admitted.start_in_us), None),
-        Some(Decision::Deferred(deferred)) => ("deferred", Some(deferred.earliest_in_us), None),
-        Some(Decision::Rejected(rejected)) => ("rejected", None, Some(&rejected.message)),
-        None => ("unknown", None, None),
-    };
-    let known = answer.known.as_ref().map(|known| {
-        json!({
-            // A string, since JSON parsers that use doubles would round it.
-            "attempt": known.attempt.to_string(),
-            "ask": known.ask,
-            "holds": word(known.holds().as_str_name(), "HOLDING_"),
-            "grant": known.grant.as_ref().map(grant_text),
-        })
-    });
-    let limits = answer.limits.iter().map(|limit| {
-        json!({
-            "name": limit.name,
-            "dimension": limit.dimension,
-            "cost": limit.cost,
-            "ahead": limit.ahead,
-            "used": limit.used,
-            "lent": limit.lent,
-            "cap": limit.cap,
-            "earliest_in_us": earliest_by(decision, limit),
-        })
-    });
-    let priorities = answer.priorities.iter().map(|priority| {
-        json!({
-            "name": priority.name,
-            "waiting": priority.waiting,
-            "ahead": priority.ahead,
-            "share_ns": priority.share_ns,
-            "here": priority.here,
-            "ahead_here": priority.ahead_here,
-        })
-    });
-    json!({
-        "target": request.target,
-        "tenant": request.tenant,
-        "priority": request.priority,
-        "decision": answered,
-        "earliest_in_us": earliest_in_us,
-        "message": message,
-        "limit": binding_limit(decision),
-        "waits": answer.waits,
-        "known": known,
-        "held_for_us": answer.held_for_us,
-        "returns_percent": answer.returns_percent,
-        "policy_version": version,
-        "limits": limits.collect::<Vec<_>>(),
-        "priorities": priorities.collect::<Vec<_>>(),
-    })
 }

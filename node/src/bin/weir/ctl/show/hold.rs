@@ -1,9 +1,8 @@
 //! Holds after a Retry-After, and how to end them.
 
-use super::{json_text, span};
+use super::{json, json_text, span};
 use crate::ctl::Form;
 use crate::shell::quoted;
-use serde_json::json;
 
 /// How long a target is held, and how to end that.
 pub(in crate::ctl) fn hold(target: &str, held_for_us: u64) -> String {
@@ -23,7 +22,7 @@ pub(super) fn how_to_end(target: &str) -> String {
 /// The answer to `resume`.
 pub(in crate::ctl) fn resumed(target: &str, held_for_us: u64, form: Form) -> String {
     match form {
-        Form::Json => json_text(&json!({ "target": target, "held_for_us": held_for_us })),
+        Form::Json => json_text(&json::resumed(target, held_for_us)),
         Form::Table if held_for_us == 0 => format!("target {target:?} is not held\n"),
         Form::Table => format!("target {target:?} resumed, {} early\n", span(held_for_us)),
     }

@@ -1,9 +1,8 @@
 //! The output of `policy-keys`.
 
-use super::json_text;
+use super::{json, json_text};
 use crate::ctl::Form;
-use serde_json::{Value, json};
-use weir_policy::{Description, reference};
+use weir_policy::reference;
 
 /// Line width, and the indentation of descriptions.
 const WIDTH: usize = 100;
@@ -13,10 +12,7 @@ const INDENT: &str = "      ";
 pub(in crate::ctl) fn keys(form: Form) -> String {
     match form {
         Form::Table => text(),
-        Form::Json => {
-            let keys: Vec<Value> = reference().iter().map(json_of).collect();
-            json_text(&json!({ "keys": keys }))
-        }
+        Form::Json => json_text(&json::policy_keys()),
     }
 }
 
@@ -52,15 +48,4 @@ fn wrapped(sentence: &str) -> String {
         }
     }
     lines.iter().map(|line| format!("{line}\n")).collect()
-}
-
-fn json_of(key: &Description) -> Value {
-    json!({
-        "table": key.table,
-        "key": key.name,
-        "kind": key.kind,
-        "range": key.range,
-        "default": key.default,
-        "what": key.what,
-    })
 }

@@ -1,12 +1,12 @@
 //! The output of `member`, `placement` and `upgrade`. As JSON, all of them show the same whole.
 
-use super::{blocked, json_text, lines, table, word};
+use super::{blocked, json, json_text, lines, table};
 use crate::ctl::Form;
 use crate::shell;
-use serde_json::{Value, json};
-use weir_node::membership::{has_to_move, is_silent, is_under_replicated};
+use weir_node::admin::members::summary::{Share, group_state, has_to_move, is_silent};
+use weir_node::admin::names::{self, if_set};
 use weir_node::plural::{counted, named};
-use weir_proto::v1::{GroupPlacement, Member, MemberState, Membership};
+use weir_proto::v1::{Member, MemberState, Membership};
 
 /// Addresses that are suggested for `--join`.
 const SEEDS_SHOWN: usize = 3;
@@ -64,7 +64,7 @@ pub(in crate::ctl) fn members_changed(all: &Membership, nodes: &[u64], form: For
                 let replicas = counted(Share::of(all, member).replicas, "replica");
                 format!(
                     "node {node} is {} and holds {replicas}\n",
-                    state_word(member)
+                    names::member_state(member)
                 )
             }
         };
@@ -172,30 +172,8 @@ fn moves(all: &Membership) -> String {
     text
 }
 
-/// The numbers of shards in which a member votes, should vote, and leads.
-struct Share {
-    replicas: usize,
-    wanted: usize,
-    leads: usize,
-}
-
-impl Share {
-    fn of(all: &Membership, Member { node_id, .. }: &Member) -> Share {
-        let shards = || all.shards.iter();
-        Share {
-            replicas: shards().filter(|it| it.voters.contains(node_id)).count(),
-            wanted: shards().filter(|it| it.wanted.contains(node_id)).count(),
-            leads: shards().filter(|it| it.leader == *node_id).count(),
-        }
-    }
-}
-
-fn state_word(member: &Member) -> String {
-    word(member.state().as_str_name(), "MEMBER_STATE_")
-}
-
 fn member_state(member: &Member) -> String {
-    let mut text = state_word(member);
+    let mut text = names::member_state(member);
     if let Some(old) = if_set(member.replaces) {
         text += &format!(" to replace {old}");
     }
@@ -210,81 +188,11 @@ fn member_state(member: &Member) -> String {
     text
 }
 
-fn group_state(all: &Membership, group: &GroupPlacement) -> &'static str {
-    if group.leader == 0 {
-        "no leader"
-    } else if !group.moving_to.is_empty() {
-        "moving"
-    } else if has_to_move(group) {
-        "waiting"
-    } else if is_under_replicated(group, &all.members) {
-        "degraded"
-    } else {
-        "ok"
-    }
-}
-
 fn either(all: &Membership, form: Form, text: String) -> String {
     match form {
         Form::Table => text,
-        Form::Json => json_text(&json!({
-            "feature_level": all.feature_level,
-            "version": if_set(all.version),
-            "settled": all.settled,
-            "settings": all.settings.map(|it| json!({
-                "replicas": it.replicas,
-                "moves": it.moves,
-                "move_mib_per_s": it.move_mib_per_s,
-                "invitation_only": it.invitation_only,
-            })),
-            "members": Vec::from_iter(all.members.iter().map(|it| member_json(all, it))),
-            "catalog": all.catalog.as_ref().map(|it| group_json(all, None, it)),
-            "shards": Vec::from_iter((0..).zip(&all.shards).map(|(shard, it)| group_json(all, Some(shard), it))),
-        })),
+        Form::Json => json_text(&json::membership(all)),
     }
-}
-
-fn member_json(all: &Membership, member: &Member) -> Value {
-    let share = Share::of(all, member);
-    json!({
-        "node": member.node_id,
-        "state": state_word(member),
-        "replaces": if_set(member.replaces),
-        "address": member.address,
-        "peer_address": member.peer_address,
-        "admin_address": member.admin_address,
-        "zone": member.zone,
-        "region": member.region,
-        "edge": member.edge,
-        "reachable": member.reachable,
-        "unreachable_from": member.unreachable_from,
-        "feature_level_max": if_set(member.feature_level_max.into()),
-        "replicas": share.replicas,
-        "wanted_replicas": share.wanted,
-        "leads": share.leads,
-    })
-}
-
-fn group_json(all: &Membership, shard: Option<u32>, group: &GroupPlacement) -> Value {
-    json!({
-        "shard": shard,
-        "state": group_state(all, group),
-        "voters": group.voters,
-        "moving_to": group.moving_to,
-        "wanted": group.wanted,
-        "leader": if_set(group.leader),
-        "wanted_leader": if_set(group.wanted_leader),
-        "home": group.home.as_ref().map(|home| json!({
-            "place": home.place,
-            "pool": home.pool,
-            "source": word(home.source().as_str_name(), "HOME_SOURCE_"),
-        })),
-    })
-}
-
-/// On the wire, 0 stands for none.
-fn if_set(number: u64) -> Option<u64> {
-    (number != 0).then_some(number)
 }
 
 fn list(numbers: &[u64]) -> String {
@@ -299,7 +207,7 @@ fn or_dash(cell: String) -> String {
 mod tests {
     use super::super::tests::{check, check_both};
     use super::*;
-    use weir_proto::v1::{HomeSource, PlacementSettings, ShardHome};
+    use weir_proto::v1::{GroupPlacement, HomeSource, PlacementSettings, ShardHome};
 
     /// Node 3 is lost and leaves, 4 takes over from it, and 5 is invited.
     fn changing() -> Membership {

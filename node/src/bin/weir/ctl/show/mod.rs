@@ -1,4 +1,7 @@
-//! Formats answers as tables and JSON.
+//! Formats answers for people, as tables and sentences.
+//!
+//! Each function takes the [`Form`] that the operator asked for, and passes JSON on to [`json`], where other frontends can
+//! use it too. The tests compare both forms with the golden files in `node/tests/golden`.
 
 mod access;
 mod blocked;
@@ -6,7 +9,6 @@ mod decision;
 mod explain;
 mod history;
 mod hold;
-mod json;
 mod keys;
 mod members;
 mod policy;
@@ -24,17 +26,19 @@ pub(super) use self::history::{By, Range, history};
 pub(super) use self::hold::{hold, resumed};
 pub(super) use self::keys::keys;
 pub(super) use self::members::{members, members_changed, placement, progress, upgraded};
-pub(super) use self::policy::{Applied, Planned, Version, applied, planned, versions};
+pub(super) use self::policy::{applied, planned, versions};
 pub(super) use self::status::{status, status_exit};
 pub(super) use self::target::{list_exit, target, targets};
-pub(super) use self::watch::{Row, Seen, watched};
+pub(super) use self::watch::{Seen, watched};
 
 use super::Form;
 use comfy_table::{ContentArrangement, Table, presets};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::fmt::Display;
 use std::time::Duration;
-use weir_node::plural::named;
+use weir_node::admin::json;
+use weir_node::admin::names::word;
+use weir_node::plural::{counted, named};
 
 /// A table without borders: easy to read, and to process with `awk`.
 fn table(head: &[&str]) -> Table {
@@ -44,11 +48,6 @@ fn table(head: &[&str]) -> Table {
         .set_content_arrangement(ContentArrangement::Disabled);
     table.set_header(head.to_vec());
     table
-}
-
-/// An enum value as policy files write it.
-fn word(name: &str, prefix: &str) -> String {
-    name.strip_prefix(prefix).unwrap_or(name).to_lowercase()
 }
 
 /// The table's text, without trailing spaces.
@@ -69,11 +68,22 @@ fn json_text(value: &Value) -> String {
     format!("{value:#}\n")
 }
 
+/// The answer to `backup`.
+pub(super) fn saved(file: &str, cluster_id: &str, shards: u32, bytes: usize, form: Form) -> String {
+    match form {
+        Form::Table => {
+            let shards = counted(shards, "shard");
+            format!("saved {shards} of cluster {cluster_id} to {file}: {bytes} bytes\n")
+        }
+        Form::Json => json_text(&json::saved(file, cluster_id, shards, bytes)),
+    }
+}
+
 /// Reports a completed action.
 pub(super) fn done(form: Form, sentence: &str) -> String {
     match form {
         Form::Table => format!("{sentence}\n"),
-        Form::Json => json_text(&json!({ "done": sentence })),
+        Form::Json => json_text(&json::done(sentence)),
     }
 }
 

@@ -20,10 +20,7 @@ pub(in crate::ctl) fn list_exit(list: &TargetList) -> Exit {
 /// One line per target.
 pub(in crate::ctl) fn targets(list: &TargetList, form: Form) -> String {
     match form {
-        Form::Json => json_text(&json!({
-            "targets": list.targets.iter().map(json::target).collect::<Vec<_>>(),
-            "missing_shards": list.missing_shards,
-        })),
+        Form::Json => json_text(&json::targets(&list.targets, &list.missing_shards)),
         Form::Table if list.targets.is_empty() && list.missing_shards.is_empty() => {
             "no targets\n".into()
         }

@@ -3,7 +3,8 @@
 use super::*;
 use std::path::PathBuf;
 use weir_client::TargetList;
-use weir_policy::diff::changes;
+use weir_node::admin::cluster::summary::ShardView;
+use weir_node::admin::targets::summary::{Activity, Planned};
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
 
@@ -207,13 +208,13 @@ fn a_refused_node_counts_as_lost() {
         ],
         ..cluster()
     };
-    assert_eq!(status::ShardView::of(&cluster, 0).state(), "ok");
+    assert_eq!(ShardView::of(&cluster, 0).state(), "ok");
     cluster.nodes[2].refused_by = vec![1, 2];
-    assert_eq!(status::ShardView::of(&cluster, 0).state(), "degraded");
+    assert_eq!(ShardView::of(&cluster, 0).state(), "degraded");
     cluster
         .nodes
         .push(node(4, vec![group(0, wire::GroupRole::Learner, 9, "aa")]));
-    let state = status::ShardView::of(&cluster, 0).state();
+    let state = ShardView::of(&cluster, 0).state();
     assert_eq!(state, "degraded", "a learner stands in for no voter");
 }
 
@@ -355,13 +356,7 @@ fn releases_show_the_resulting_status() {
 }
 
 fn plan(target: &str, in_force: u64, old: Option<&wire::Policy>) -> Planned {
-    let policy = a_policy();
-    Planned {
-        target: target.into(),
-        in_force,
-        changes: changes(old, &policy),
-        policy,
-    }
+    Planned::new(target.into(), in_force, old, a_policy())
 }
 
 /// The policy with another cap, one tenant fewer and another setting.
@@ -386,19 +381,11 @@ fn plans_show_every_changed_field() {
 
 #[test]
 fn applying_shows_the_result_for_each_target() {
+    let put = |version, changed| Ok(wire::PutTargetResponse { version, changed });
     let list = [
-        Applied {
-            planned: plan("openai/gpt-5", 4, Some(&an_older_policy())),
-            result: Ok(Version::New(5)),
-        },
-        Applied {
-            planned: plan("payments/charge", 1, Some(&a_policy())),
-            result: Ok(Version::Same(1)),
-        },
-        Applied {
-            planned: plan("other", 2, Some(&a_policy())),
-            result: Err("the cluster is overloaded".into()),
-        },
+        plan("openai/gpt-5", 4, Some(&an_older_policy())).with_result(put(5, true)),
+        plan("payments/charge", 1, Some(&a_policy())).with_result(put(1, false)),
+        plan("other", 2, Some(&a_policy())).with_result(Err("the cluster is overloaded".into())),
     ];
     check_both("applied", |form| applied(&list, form));
     check_both("done", |form| done(form, "node 2 leads shard 1"));
@@ -544,13 +531,10 @@ fn watch_shows_rates_queues_and_use() {
     closed.name = "payments/charge".into();
     closed.held_for_us = 0;
     closed.limits[0].cap = 0;
-    let row = |target, leader| Row {
-        target,
-        leader,
-        admitted: 25,
-        deferred: 5,
-        rejected: 1,
-        throttled: 0,
+    let row = |target, leader| {
+        let mut row = Activity::between(None, &target, leader);
+        (row.admitted, row.deferred, row.rejected) = (25, 5, 1);
+        row
     };
     let seen = Seen {
         elapsed: Duration::from_millis(2_000),

@@ -1,37 +1,26 @@
 //! The output of `watch`.
 
-use super::{incomplete, lines, table};
+use super::{incomplete, json, lines, table};
 use crate::ctl::Form;
-use serde_json::{Value, json};
 use std::time::Duration;
-use weir_proto::v1 as wire;
+use weir_node::admin::targets::summary::Activity;
 
 /// The difference between two samples.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::ctl) struct Seen {
     pub(in crate::ctl) elapsed: Duration,
-    pub(in crate::ctl) rows: Vec<Row>,
+    pub(in crate::ctl) rows: Vec<Activity>,
     pub(in crate::ctl) missing_shards: Vec<u32>,
-}
-
-/// One target in an interval.
-#[derive(Clone, Debug, PartialEq)]
-pub(in crate::ctl) struct Row {
-    pub(in crate::ctl) target: wire::Target,
-    /// The shard's leader, if there is one.
-    pub(in crate::ctl) leader: Option<u64>,
-    /// Decisions and 429s since the last sample.
-    pub(in crate::ctl) admitted: u64,
-    pub(in crate::ctl) deferred: u64,
-    pub(in crate::ctl) rejected: u64,
-    pub(in crate::ctl) throttled: u64,
 }
 
 /// One interval; as JSON on a single line.
 pub(in crate::ctl) fn watched(seen: &Seen, form: Form) -> String {
     match form {
         Form::Table => text(seen),
-        Form::Json => format!("{}\n", json_of(seen)),
+        Form::Json => {
+            let line = json::watched(seen.elapsed, &seen.rows, &seen.missing_shards);
+            format!("{line}\n")
+        }
     }
 }
 
@@ -81,7 +70,7 @@ fn rate(count: u64, elapsed: Duration) -> f64 {
     }
 }
 
-fn waiting(row: &Row) -> String {
+fn waiting(row: &Activity) -> String {
     let priorities = row.target.priorities.iter();
     let list: Vec<String> = priorities
         .map(|priority| format!("{}: {}", priority.name, priority.waiting))
@@ -89,7 +78,7 @@ fn waiting(row: &Row) -> String {
     list.join(", ")
 }
 
-fn used(row: &Row) -> String {
+fn used(row: &Activity) -> String {
     let limits = row.target.limits.iter();
     let list: Vec<String> = limits
         .map(|limit| match limit.cap {
@@ -106,38 +95,4 @@ fn used(row: &Row) -> String {
         ""
     };
     list.join(", ") + held
-}
-
-fn json_of(seen: &Seen) -> Value {
-    let targets = seen.rows.iter().map(|row| {
-        let target = &row.target;
-        let priorities = target
-            .priorities
-            .iter()
-            .map(|priority| json!({ "name": priority.name, "waiting": priority.waiting }));
-        let limits = target
-            .limits
-            .iter()
-            .map(|limit| json!({ "name": limit.name, "used": limit.used, "cap": limit.cap }));
-        json!({
-            "target": target.name,
-            "version": target.version,
-            "shard": target.shard,
-            "leader": row.leader,
-            "admitted": row.admitted,
-            "deferred": row.deferred,
-            "rejected": row.rejected,
-            "throttled": row.throttled,
-            "waiting": target.waiting,
-            "grants": target.grants,
-            "held_for_us": target.held_for_us,
-            "limits": limits.collect::<Vec<_>>(),
-            "priorities": priorities.collect::<Vec<_>>(),
-        })
-    });
-    json!({
-        "elapsed_us": u64::try_from(seen.elapsed.as_micros()).unwrap_or(u64::MAX),
-        "targets": targets.collect::<Vec<_>>(),
-        "missing_shards": seen.missing_shards,
-    })
 }

@@ -1,14 +1,13 @@
-//! The usage history as a table and as JSON.
+//! The usage history as a table, or as a `plot`.
 
 pub(super) mod plot;
 
-use super::{json_text, lines, table, units};
+use super::{json, json_text, lines, table, units};
 use crate::ctl::Form;
 use crate::ctl::when;
 use clap::ValueEnum;
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use weir_client::History;
+use weir_node::admin::history::used;
 use weir_proto::v1 as wire;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -33,6 +32,24 @@ pub(in crate::ctl) struct Range {
 }
 
 impl Range {
+    /// The range as the nodes are asked for it.
+    pub(in crate::ctl) fn query(&self) -> wire::ReadHistoryRequest {
+        let by = match self.by {
+            None => wire::HistoryBy::Unspecified,
+            Some(By::Tenant) => wire::HistoryBy::Tenant,
+            Some(By::Priority) => wire::HistoryBy::Priority,
+        };
+        wire::ReadHistoryRequest {
+            target: self.target.clone(),
+            tenant: self.tenant.clone(),
+            priority: self.priority.clone(),
+            from_unix_s: self.from_s,
+            to_unix_s: self.to_s,
+            step_s: self.step_s,
+            by: by.into(),
+        }
+    }
+
     /// What the history is about: the target, and the tenant and priority if there are others.
     pub(in crate::ctl) fn subject(&self) -> String {
         let mut subject = self.target.clone();
@@ -48,7 +65,7 @@ impl Range {
 pub(in crate::ctl) fn history(range: &Range, history: &History, form: Form) -> String {
     match form {
         Form::Table => text(range, history),
-        Form::Json => json_text(&json_of(range, history)),
+        Form::Json => json_text(&json::history(&range.query(), history)),
     }
 }
 
@@ -103,58 +120,6 @@ pub(super) fn notes(range: &Range, history: &History) -> String {
         notes.push(format!("no history before {oldest}"));
     }
     notes.iter().map(|note| format!("{note}\n")).collect()
-}
-
-/// Units used per dimension: charges, adjusted by releases. Negative if a step refunds more than it charges.
-pub(super) fn used(point: &wire::HistoryPoint) -> BTreeMap<&str, i64> {
-    let mut used: BTreeMap<&str, i64> = BTreeMap::new();
-    for (dimension, units) in &point.charged {
-        let units = i64::try_from(*units).unwrap_or(i64::MAX);
-        let sum = used.entry(dimension).or_default();
-        *sum = sum.saturating_add(units);
-    }
-    for (dimension, units) in &point.corrected {
-        let sum = used.entry(dimension).or_default();
-        *sum = sum.saturating_add(*units);
-    }
-    used
-}
-
-fn json_of(range: &Range, history: &History) -> Value {
-    let points = history.points.iter().map(|point| {
-        let mut value = json!({
-            "start_unix_s": point.start_unix_s,
-            "admitted": point.admitted,
-            "deferred": point.deferred,
-            "rejected": point.rejected,
-            "throttled": point.throttled,
-            "ungated": point.ungated,
-            "charged": point.charged,
-            "corrected": point.corrected,
-            "used": used(point),
-        });
-        if let Some(wire::Starts { block, home, alone }) = point.starts {
-            value["starts"] = json!({ "block": block, "home": home, "alone": alone });
-        }
-        match range.by {
-            None => {}
-            Some(By::Tenant) => value["tenant"] = json!(point.tenant),
-            Some(By::Priority) => value["priority"] = json!(point.priority),
-        }
-        value
-    });
-    let troubled = history.troubled_nodes.iter();
-    let troubled = troubled.map(|(node, trouble)| json!({ "node": node, "trouble": trouble }));
-    json!({
-        "target": range.target,
-        "from_unix_s": range.from_s,
-        "to_unix_s": range.to_s,
-        "step_s": range.step_s,
-        "oldest_unix_s": (history.oldest_unix_s > 0).then_some(history.oldest_unix_s),
-        "points": points.collect::<Vec<_>>(),
-        "missing_nodes": history.missing_nodes,
-        "troubled_nodes": troubled.collect::<Vec<_>>(),
-    })
 }
 
 /// Why the history is incomplete.

@@ -40,14 +40,14 @@ mod tests {
             ("peer port cut both ways", 60_000_000, false, &[1, 2]),
             ("all its ports closed", 0, true, &[1, 2]),
         ];
-        for (what, uptime_us, greets, expected) in cases {
+        for (what, uptime_us, connects, expected) in cases {
             let mut nodes = [1, 2, 3].map(|node_id| NodeStatus {
                 node_id,
                 uptime_us: if node_id == 3 { uptime_us } else { 60_000_000 },
                 cannot_reach: Vec::from_iter((node_id != 3).then_some(3)),
                 ..NodeStatus::default()
             });
-            let blocked_to = BTreeSet::from_iter(greets.then_some(NodeId(3)));
+            let blocked_to = BTreeSet::from_iter(connects.then_some(NodeId(3)));
             combine(&mut nodes, NodeId(1), &blocked_to);
             let found = nodes.map(|node| node.unreachable_from);
             assert_eq!(found, [vec![], vec![], expected.to_vec()], "{what}");

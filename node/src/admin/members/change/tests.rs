@@ -125,3 +125,14 @@ fn pools_of_one_shard_cannot_have_different_homes() {
     leader_after("a", "").unwrap();
     assert_eq!(leader_after("b", "z3"), Ok(3));
 }
+
+#[test]
+fn a_home_in_a_cluster_without_zones_says_how_to_get_some() {
+    let mut catalog = founded(3);
+    for member in catalog.members.values_mut() {
+        member.profile.zone.clear();
+    }
+    let error = apply(&mut catalog, &home("a", "z1"), &[1, 2, 3]).unwrap_err();
+    let advice = "none has one; start the nodes with --zone or --region";
+    assert!(error.ends_with(advice), "{error}");
+}

@@ -1,40 +1,64 @@
-//! Records administrative operations that take effect outside the catalog, in a shard or on a node.
+//! Reads the audit trail, and records the operations that take effect outside the catalog, in a shard or on a node.
 //!
-//! They cannot be atomic with a record in group 0, so each gets two: the intent before anything happens, then the outcome.
-//! If the node dies in between, the intent stands alone. Changes of the catalog bring their own record.
+//! Those cannot be atomic with a record in the catalog's group, so each gets two: the intent before anything happens, then
+//! the outcome. If the node dies in between, the intent stands alone. Changes of the catalog bring their own record.
 
-pub(crate) mod targets;
-
-use crate::limits::{AUDIT_INTENT_WITHIN, AUDIT_OUTCOME_WAIT};
-use crate::request::error::internal;
+use super::Admin;
+use crate::access::{Caller, Method};
+use crate::limits::{AUDIT_INTENT_WITHIN, AUDIT_OUTCOME_WAIT, AUDIT_PAGE_RECORDS_MAX};
+use crate::request::error::{catalog_error, internal};
+use std::num::{NonZeroU32, NonZeroU64};
 use tokio::time::timeout;
 use tracing::Instrument;
 use weir_proto::error::{Reason, WireError};
+use weir_proto::v1 as wire;
 use weir_raft::Groups;
 use weir_raft::catalog::{Audit, CatalogError};
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::audit";
 
-/// The answer to an operation.
-pub(crate) trait Described: Send + 'static {
-    /// What it tells beyond the intent.
-    fn describe(&self) -> String {
-        String::new()
+impl Admin {
+    /// One page of the trail, newest first: the records with numbers below `before`, or else the newest. A page has at most
+    /// `page_size` and at most [`AUDIT_PAGE_RECORDS_MAX`] records, and is empty only if there are no more.
+    ///
+    /// # Errors
+    /// The cluster has no catalog, or that has no quorum.
+    pub(crate) async fn read_audit(
+        &self,
+        caller: &Caller,
+        before: Option<NonZeroU64>,
+        page_size: Option<NonZeroU32>,
+    ) -> Result<Vec<wire::AuditRecord>, WireError> {
+        self.authorize(caller, Method::ReadAudit)?;
+        let before = before.map_or(u64::MAX, NonZeroU64::get);
+        let wanted = page_size.map_or(usize::MAX, |size| size.get() as usize);
+        let most = wanted.min(AUDIT_PAGE_RECORDS_MAX);
+        let page = self.groups().catalog().trail(before, most).await;
+        let page = page.map_err(catalog_error)?.into_iter();
+        let records = page.map(|record| wire::AuditRecord {
+            number: record.number,
+            node_id: record.node.0,
+            at_unix_us: record.at_us,
+            who: record.audit.who,
+            what: record.audit.what,
+            before: record.audit.before,
+            after: record.audit.after,
+        });
+        Ok(records.collect())
     }
 }
 
-impl Described for () {}
-
-/// Records `intent`, runs `operation`, and records its result. An operation that has begun is
-/// finished and recorded even if the caller leaves. A cluster without a catalog has no trail, and just runs it.
+/// Records `intent`, runs `operation`, and records its result, with what `describe` says of a success. An operation that
+/// has begun is finished and recorded even if the caller leaves. A cluster without a catalog has no trail, and just runs it.
 ///
 /// # Errors
 /// Those of the operation, or `NO_QUORUM` if it was not run because the intent could not be recorded.
-pub(crate) async fn audited<T: Described>(
+pub(super) async fn audited<T: Send + 'static>(
     groups: &Groups,
     intent: Audit,
     operation: impl Future<Output = Result<T, WireError>> + Send + 'static,
+    describe: fn(&T) -> String,
 ) -> Result<T, WireError> {
     let (who, what) = (intent.who.clone(), intent.what.clone());
     let begin = Audit {
@@ -49,7 +73,7 @@ pub(crate) async fn audited<T: Described>(
     let finish = async move {
         let result = operation.await;
         let (outcome, after) = match &result {
-            Ok(answer) => ("done", answer.describe()),
+            Ok(answer) => ("done", describe(answer)),
             Err(error) if error.reason.may_have_happened() => ("unknown", error.to_string()),
             Err(error) => ("failed", error.to_string()),
         };
@@ -70,8 +94,13 @@ pub(crate) async fn audited<T: Described>(
     finished.map_err(|error| internal(&error.to_string()))?
 }
 
+/// Describes a success that tells nothing beyond its intent.
+pub(super) fn as_intended<T>(_: &T) -> String {
+    String::new()
+}
+
 /// Records what happens whether or not it can be recorded, and waits only briefly. What the trail does not take is logged.
-pub(crate) async fn record(groups: &Groups, audit: Audit) {
+pub(super) async fn record(groups: &Groups, audit: Audit) {
     let groups = groups.clone();
     let recorded = tokio::spawn(async move {
         if let Err(error) = write(&groups, audit.clone()).await {
@@ -81,7 +110,8 @@ pub(crate) async fn record(groups: &Groups, audit: Audit) {
     drop(timeout(AUDIT_OUTCOME_WAIT, recorded).await);
 }
 
-async fn write(groups: &Groups, audit: Audit) -> Result<(), CatalogError> {
+/// Stores a record, unless the cluster has no catalog and therefore no trail.
+pub(super) async fn write(groups: &Groups, audit: Audit) -> Result<(), CatalogError> {
     match groups.catalog().record(vec![audit]).await {
         Err(CatalogError::Absent) => Ok(()),
         written => written,
@@ -109,7 +139,7 @@ mod tests {
             std::future::pending().await
         };
         tokio::select! {
-            ended = audited::<()>(&first, intent.clone(), endless) => panic!("{ended:?}"),
+            ended = audited::<()>(&first, intent.clone(), endless, as_intended) => panic!("{ended:?}"),
             Ok(()) = begun => cluster.kill(NodeId(1)).await.unwrap(),
         }
         let trail = second.catalog().trail(u64::MAX, 10).await.unwrap();
@@ -118,7 +148,7 @@ mod tests {
         assert_eq!(own, [["begin it", "old", "new"]]);
 
         cluster.kill(NodeId(3)).await.unwrap();
-        let refused = audited(&second, intent, async { Ok(()) }).await;
+        let refused = audited(&second, intent, async { Ok(()) }, as_intended).await;
         assert_eq!(refused.unwrap_err().reason, Reason::NoQuorum);
     }
 }

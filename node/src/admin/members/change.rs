@@ -159,11 +159,12 @@ fn set_home(
     let places = takers.flat_map(|it| [it.profile.zone.as_str(), it.profile.region.as_str()]);
     let places: BTreeSet<&str> = places.filter(|it| !it.is_empty()).collect();
     if !place.is_empty() && !places.contains(place) {
-        let places = Vec::from_iter(places);
-        return Err(malformed(
-            "place",
-            format!("must be the zone or region of a member that takes replicas: {places:?}"),
-        ));
+        let choices = match Vec::from_iter(places).as_slice() {
+            [] => "none has one; start the nodes with --zone or --region".to_owned(),
+            places => format!("{places:?}"),
+        };
+        let rule = format!("must be the zone or region of a member that takes replicas: {choices}");
+        return Err(malformed("place", rule));
     }
     let group = GroupId::Shard(shard);
     let home = &mut catalog

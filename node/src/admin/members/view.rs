@@ -6,7 +6,7 @@ use weir_raft::catalog::{Catalog, Chosen, Home, MemberState, Placement, Profile}
 use weir_raft::{FeatureLevel, Groups, NodeId};
 
 /// This node and the members that answer it, each with the highest level that it allows.
-pub(crate) fn answering(groups: &Groups) -> BTreeMap<NodeId, FeatureLevel> {
+pub(super) fn answering(groups: &Groups) -> BTreeMap<NodeId, FeatureLevel> {
     let peers = groups.peers().into_iter();
     let own = (groups.identity().node, groups.feature_level_max());
     peers
@@ -42,22 +42,6 @@ pub(crate) fn view(groups: &Groups) -> wire::Membership {
         placement.leader = number(groups.catalog().leadership().borrow().leader);
     }
     view
-}
-
-/// True until a group's replicas are where they are wanted.
-pub fn has_to_move(group: &wire::GroupPlacement) -> bool {
-    !group.moving_to.is_empty() || group.voters != group.wanted
-}
-
-/// True if fewer voters of a group answer than it should have.
-pub fn is_under_replicated(group: &wire::GroupPlacement, members: &[wire::Member]) -> bool {
-    let votes = |member: &&wire::Member| member.reachable && group.voters.contains(&member.node_id);
-    members.iter().filter(votes).count() < group.wanted.len()
-}
-
-/// True for a member that has joined, but does not answer.
-pub fn is_silent(member: &wire::Member) -> bool {
-    !member.reachable && member.state() != wire::MemberState::Invited
 }
 
 fn of_catalog(catalog: &Catalog) -> wire::Membership {

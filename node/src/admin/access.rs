@@ -1,0 +1,62 @@
+//! Principals and their credentials.
+
+use super::Admin;
+use crate::access::{Caller, Method};
+use crate::limits::{ACCESS_SPREAD_POLL, ACCESS_SPREAD_WITHIN};
+use tokio::time::{Instant, sleep};
+use weir_proto::error::WireError;
+use weir_proto::v1 as wire;
+use weir_proto::v1::change_access_request::Change;
+
+impl Admin {
+    /// The principal to which the caller's credential belongs, by this node's copy of the policy.
+    pub(crate) fn who_am_i(&self, caller: &Caller) -> Result<wire::WhoAmIResponse, WireError> {
+        let caller = self.authorize(caller, Method::WhoAmI)?;
+        Ok(self.shards.access().describe(&caller))
+    }
+
+    /// All principals of the newest policy.
+    ///
+    /// # Errors
+    /// The cluster has no catalog, or that has no quorum.
+    pub(crate) async fn get_access(
+        &self,
+        caller: &Caller,
+    ) -> Result<wire::GetAccessResponse, WireError> {
+        self.authorize(caller, Method::GetAccess)?;
+        self.shards.access().describe_all().await
+    }
+
+    /// Changes who may do what, and waits briefly for the other nodes to learn of it.
+    ///
+    /// # Errors
+    /// The change is invalid or would lock the caller out; the cluster has no catalog, or that has no quorum.
+    pub(crate) async fn change_access(
+        &self,
+        caller: &Caller,
+        change: &Change,
+    ) -> Result<wire::ChangeAccessResponse, WireError> {
+        let caller = self.authorize(caller, Method::ChangeAccess)?;
+        let (version, changed) = self.shards.access().change(&caller, change).await?;
+        Ok(wire::ChangeAccessResponse {
+            changed,
+            nodes_behind: self.spread(version).await,
+        })
+    }
+
+    /// Waits for the nodes that answer to have this version of the catalog, so that a new token works, and a revoked one
+    /// fails, once the change is confirmed. Returns the nodes that are not known to have it.
+    async fn spread(&self, version: u64) -> Vec<u64> {
+        let groups = self.groups();
+        let deadline = Instant::now() + ACCESS_SPREAD_WITHIN;
+        let mut peers = groups.peers();
+        while peers.values().any(|it| it.catalog_version < version) && Instant::now() < deadline {
+            sleep(ACCESS_SPREAD_POLL).await;
+            peers = groups.peers();
+        }
+        peers.retain(|_, peer| peer.catalog_version >= version);
+        let mut behind = groups.members();
+        behind.retain(|node, _| *node != groups.identity().node && !peers.contains_key(node));
+        behind.keys().map(|node| node.0).collect()
+    }
+}

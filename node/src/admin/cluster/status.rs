@@ -1,0 +1,140 @@
+//! Routes and the status of nodes. Both need no quorum.
+
+use super::reachability;
+use crate::access::{Caller, Method};
+use crate::admin::Admin;
+use crate::build_info::{COMMIT, VERSION};
+use futures::future::join_all;
+use weir_proto::error::WireError;
+use weir_proto::v1 as wire;
+use weir_raft::{GroupStatus, NodeId, Role};
+
+impl Admin {
+    /// The address of each member and the leader of each shard, as far as this node knows.
+    pub(crate) fn routes(&self, caller: &Caller) -> Result<wire::RoutesResponse, WireError> {
+        self.authorize(caller, Method::Routes)?;
+        let (groups, identity) = (self.groups(), self.shards.identity());
+        let members = self.shards.members().into_iter();
+        let nodes = members.map(|(id, member)| wire::NodeAddress {
+            node_id: id.0,
+            address: member.client,
+            region: member.region,
+        });
+        let routes = groups.all().map(|group| {
+            let leadership = group.route();
+            wire::ShardRoute {
+                shard: group.shard().0,
+                leader: leadership.leader.map_or(0, |leader| leader.0),
+                term: leadership.term,
+            }
+        });
+        Ok(wire::RoutesResponse {
+            cluster_id: identity.cluster_id.clone(),
+            shards: identity.shards,
+            nodes: nodes.collect(),
+            routes: routes.collect(),
+            drawn_id: groups.cluster_id(),
+            restored_at_ms: groups.catalog().get().map_or(0, |it| it.restored_at_ms),
+        })
+    }
+
+    /// The status of every member. One that does not answer in time is listed as unreachable.
+    pub(crate) async fn status(&self, caller: &Caller) -> Result<wire::StatusResponse, WireError> {
+        self.authorize(caller, Method::Status)?;
+        let members = self.shards.members();
+        self.peer_status.retain(&members).await;
+        let mut nodes = join_all(members.keys().map(|node| self.status_of(*node))).await;
+        let blocked_to = self.groups().reachability().borrow().blocked_to.clone();
+        reachability::combine(&mut nodes, self.shards.identity().node, &blocked_to);
+        Ok(self.status_with(nodes))
+    }
+
+    /// The status of this node alone.
+    pub(crate) async fn local_status(
+        &self,
+        caller: &Caller,
+    ) -> Result<wire::StatusResponse, WireError> {
+        self.authorize(caller, Method::Status)?;
+        Ok(self.status_with(vec![self.own_status().await]))
+    }
+
+    fn status_with(&self, nodes: Vec<wire::NodeStatus>) -> wire::StatusResponse {
+        wire::StatusResponse {
+            cluster_id: self.groups().cluster_id(),
+            shards: self.shards.identity().shards,
+            nodes,
+        }
+    }
+
+    async fn status_of(&self, node: NodeId) -> wire::NodeStatus {
+        if node == self.shards.identity().node {
+            return self.own_status().await;
+        }
+        let status = self.peer_status.of(node).await;
+        status.unwrap_or_else(|| self.unreachable_status(node))
+    }
+
+    async fn own_status(&self) -> wire::NodeStatus {
+        let groups = self.groups();
+        let mut replicas = Vec::new();
+        for group in groups.all().filter(|it| it.is_replica()) {
+            replicas.push(group_status(group.status()));
+            // Other work goes on between two digests.
+            tokio::task::yield_now().await;
+        }
+        let level_max = groups.feature_level_max();
+        let reachability = groups.reachability().borrow().clone();
+        let refused_by = groups.refused_by().borrow().clone();
+        wire::NodeStatus {
+            reachable: true,
+            unreachable_from: reachability.blocked_from.iter().map(|it| it.0).collect(),
+            cannot_reach: reachability.silent.iter().map(|it| it.0).collect(),
+            drained: groups.is_drained(),
+            refused_by: refused_by.iter().map(|it| it.0).collect(),
+            version: VERSION.into(),
+            commit: COMMIT.into(),
+            uptime_us: u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX),
+            groups: replicas,
+            newest_rules: level_max.rules().number(),
+            feature_level: groups.feature_level().0,
+            feature_level_max: level_max.0,
+            ..self.unreachable_status(groups.identity().node)
+        }
+    }
+
+    /// The status of a node that does not answer.
+    fn unreachable_status(&self, node: NodeId) -> wire::NodeStatus {
+        let member = self.shards.members().remove(&node).unwrap_or_default();
+        wire::NodeStatus {
+            node_id: node.0,
+            address: member.client,
+            peer_address: member.peer,
+            ..wire::NodeStatus::default()
+        }
+    }
+}
+
+fn group_status(group: GroupStatus) -> wire::GroupStatus {
+    wire::GroupStatus {
+        shard: group.shard.0,
+        role: match group.role {
+            Role::Leader => wire::GroupRole::Leader,
+            Role::Follower => wire::GroupRole::Follower,
+            Role::Candidate => wire::GroupRole::Candidate,
+            Role::Learner => wire::GroupRole::Learner,
+        }
+        .into(),
+        leader: group.leader.map_or(0, |leader| leader.0),
+        term: group.term,
+        last_log_index: group.last_log_index,
+        applied_index: group.applied_index,
+        snapshot_index: group.snapshot_index,
+        purged_index: group.purged_index,
+        voters: group.voters.iter().map(|voter| voter.0).collect(),
+        digest: group
+            .digest
+            .map_or_else(String::new, |digest| format!("{digest:032x}")),
+        targets: group.targets,
+        rules: group.rules.number(),
+    }
+}

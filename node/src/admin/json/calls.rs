@@ -1,0 +1,116 @@
+//! Answers about single calls.
+
+use crate::admin::names::{grant_text, word};
+use crate::admin::targets::summary::{binding_limit, earliest_by};
+use serde_json::{Value, json};
+use weir_proto::v1 as wire;
+use weir_proto::v1::admit_response::Decision;
+
+/// The answer to an ask, with what its caller needs to ask again.
+pub fn decision(request: &wire::AdmitRequest, answer: &wire::AdmitResponse) -> Value {
+    let mut object = match &answer.decision {
+        Some(Decision::Admitted(admitted)) => json!({
+            "decision": "admitted",
+            "start_in_us": admitted.start_in_us,
+            "reply_window_us": admitted.reply_window_us,
+            "grant": admitted.grant.as_ref().map(grant_text),
+            "charged": admitted.charged,
+        }),
+        Some(Decision::Deferred(deferred)) => json!({
+            "decision": "deferred",
+            "retry_in_us": deferred.retry_in_us,
+            "earliest_in_us": deferred.earliest_in_us,
+            "place": deferred.place,
+            "limit": deferred.limit,
+            "place_until_us": deferred.place_until_us,
+        }),
+        Some(Decision::Rejected(rejected)) => json!({
+            "decision": "rejected",
+            "reason": rejected.reason().as_str_name(),
+            "limit": rejected.limit,
+            "cap": rejected.cap,
+            "cost": rejected.cost,
+            "earliest_in_us": rejected.earliest_in_us,
+            "message": rejected.message,
+        }),
+        None => json!({ "decision": Value::Null }),
+    };
+    if let Value::Object(map) = &mut object {
+        map.insert("policy_version".into(), answer.policy_version.into());
+        map.insert("admission_id".into(), request.admission_id.clone().into());
+        // A string, since JSON parsers that use doubles would round it.
+        map.insert("attempt".into(), request.attempt.to_string().into());
+        map.insert("ask".into(), request.ask.into());
+    }
+    object
+}
+
+/// The answer to a release.
+pub fn released(answer: &wire::ReleaseResponse) -> Value {
+    json!({ "status": word(answer.status().as_str_name(), "RELEASE_STATUS_") })
+}
+
+/// The answer to a cancel.
+pub fn cancelled(answer: &wire::CancelResponse) -> Value {
+    json!({ "status": word(answer.status().as_str_name(), "CANCEL_STATUS_") })
+}
+
+/// How a call would be answered, with each limit and each priority.
+pub fn explained(request: &wire::ExplainRequest, answer: &wire::ExplainResponse) -> Value {
+    let decision = answer.answer.as_ref();
+    let version = decision.map_or(0, |decision| decision.policy_version);
+    let decision = decision.and_then(|decision| decision.decision.as_ref());
+    let (answered, earliest_in_us, message) = match decision {
+        Some(Decision::Admitted(admitted)) => ("admitted", Some(admitted.start_in_us), None),
+        Some(Decision::Deferred(deferred)) => ("deferred", Some(deferred.earliest_in_us), None),
+        Some(Decision::Rejected(rejected)) => ("rejected", None, Some(&rejected.message)),
+        None => ("unknown", None, None),
+    };
+    let known = answer.known.as_ref().map(|known| {
+        json!({
+            // A string, since JSON parsers that use doubles would round it.
+            "attempt": known.attempt.to_string(),
+            "ask": known.ask,
+            "holds": word(known.holds().as_str_name(), "HOLDING_"),
+            "grant": known.grant.as_ref().map(grant_text),
+        })
+    });
+    let limits = answer.limits.iter().map(|limit| {
+        json!({
+            "name": limit.name,
+            "dimension": limit.dimension,
+            "cost": limit.cost,
+            "ahead": limit.ahead,
+            "used": limit.used,
+            "lent": limit.lent,
+            "cap": limit.cap,
+            "earliest_in_us": earliest_by(decision, limit),
+        })
+    });
+    let priorities = answer.priorities.iter().map(|priority| {
+        json!({
+            "name": priority.name,
+            "waiting": priority.waiting,
+            "ahead": priority.ahead,
+            "share_ns": priority.share_ns,
+            "here": priority.here,
+            "ahead_here": priority.ahead_here,
+        })
+    });
+    json!({
+        "target": request.target,
+        "tenant": request.tenant,
+        "priority": request.priority,
+        "decision": answered,
+        "earliest_in_us": earliest_in_us,
+        "message": message,
+        "limit": binding_limit(decision),
+        "waits": answer.waits,
+        "known": known,
+        "held_for_us": answer.held_for_us,
+        "returns_percent": answer.returns_percent,
+        "policy_version": version,
+        "limits": limits.collect::<Vec<_>>(),
+        "priorities": priorities.collect::<Vec<_>>(),
+    })
+}

@@ -1,0 +1,96 @@
+//! Policies: their keys, planned changes, results and earlier versions.
+
+use crate::admin::targets::summary::{Applied, Planned};
+use serde_json::{Value, json};
+use weir_policy::diff::{Change, Field};
+use weir_policy::{Description, Setting, limit_settings, reference, settings};
+use weir_proto::v1 as wire;
+
+/// A policy, with every key.
+pub fn policy(policy: &wire::Policy) -> Value {
+    let priorities = policy
+        .priorities
+        .iter()
+        .map(|p| json!({ "name": p.name, "weight": p.weight }));
+    let limits = policy.limits.iter().map(limit);
+    let lists = [
+        ("limits", limits.collect()),
+        ("priorities", priorities.collect()),
+        ("tenant_weights", json!(policy.tenant_weights)),
+    ];
+    object(lists, settings(policy))
+}
+
+fn limit(limit: &wire::Limit) -> Value {
+    object([("name", json!(limit.name))], limit_settings(limit))
+}
+
+fn object<const N: usize>(fields: [(&str, Value); N], settings: Vec<Setting>) -> Value {
+    let fields = fields.map(|(field, value)| (field.to_owned(), value));
+    let settings = settings.into_iter().map(|it| (it.field, it.json));
+    settings.chain(fields).collect()
+}
+
+/// The versions of a target's policy, of which the first is in force.
+pub fn versions(target: &str, versions: &[wire::PolicyVersion]) -> Value {
+    let list = versions.iter().enumerate().map(|(place, version)| {
+        json!({
+            "version": version.version,
+            "in_force": place == 0,
+            "age_us": version.age_us,
+            "put_by": version.put_by,
+            "policy": version.policy.as_ref().map(policy),
+        })
+    });
+    json!({ "target": target, "versions": list.collect::<Vec<_>>() })
+}
+
+/// What a dry run would change.
+pub fn planned(planned: &[Planned]) -> Value {
+    let list = planned.iter().map(|one| {
+        json!({
+            "target": one.target,
+            "version": one.in_force,
+            "changes": one.changes.iter().map(change_json).collect::<Vec<_>>(),
+        })
+    });
+    json!({ "dry_run": true, "targets": list.collect::<Vec<_>>() })
+}
+
+/// What became of each planned change.
+pub fn applied(applied: &[Applied]) -> Value {
+    json!({ "targets": applied.iter().map(applied_json).collect::<Vec<_>>() })
+}
+
+fn applied_json(Applied { planned, result }: &Applied) -> Value {
+    let changes: Vec<Value> = planned.changes.iter().map(change_json).collect();
+    match result {
+        Ok(put) => json!({
+            "target": planned.target, "version": put.version, "changed": put.changed, "changes": changes,
+        }),
+        Err(error) => json!({
+            "target": planned.target, "error": error, "changes": changes,
+        }),
+    }
+}
+
+fn change_json(change: &Change) -> Value {
+    let value = |field: &Option<Field>| field.as_ref().map(|field| field.json.clone());
+    json!({ "field": change.field, "old": value(&change.old), "new": value(&change.new) })
+}
+
+/// Every key of policy files with its type, range, default and description.
+pub fn policy_keys() -> Value {
+    json!({ "keys": reference().iter().map(key_json).collect::<Vec<_>>() })
+}
+
+fn key_json(key: &Description) -> Value {
+    json!({
+        "table": key.table,
+        "key": key.name,
+        "kind": key.kind,
+        "range": key.range,
+        "default": key.default,
+        "what": key.what,
+    })
+}

@@ -1,0 +1,210 @@
+//! Members, placement and the feature level.
+//!
+//! All three are kept in the catalog. A `change` only edits the catalog's plan, and is refused if a group would lose its
+//! quorum by it; the replicas move afterwards, and the `view` shows how far they are. A node that is removed stays a member
+//! until its replicas have moved and its `departure` has handed over everything else.
+
+mod change;
+pub(crate) mod departure;
+pub mod summary;
+mod view;
+
+pub(crate) use self::view::view;
+
+use self::change::{Change, refused};
+use self::view::answering;
+use super::Admin;
+use crate::access::{Caller, Method};
+use crate::limits::FRESH_MEMBERS_WAIT;
+use crate::request::error::{catalog_error, malformed, steps_to_upgrade};
+use crate::request::normalize::verbatim_targets;
+use std::collections::BTreeSet;
+use tokio::time::timeout;
+use weir_admission::{TargetName, pool_of};
+use weir_proto::error::WireError;
+use weir_proto::v1 as wire;
+use weir_raft::catalog::MemberState;
+use weir_raft::{Groups, NodeId, Raise, RaiseError};
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_node::service::members";
+
+/// A change returns once it is decided, with the cluster as it is then, and may be repeated. One that is unsafe or
+/// impossible now is `CHANGE_REFUSED`. All but an upgrade need a catalog, and a quorum for it.
+impl Admin {
+    /// Members and placement as this node knows them, also without a quorum.
+    pub(crate) async fn list_members(
+        &self,
+        caller: &Caller,
+    ) -> Result<wire::Membership, WireError> {
+        self.authorize(caller, Method::ListMembers)?;
+        // Brings this node's copy up to date. An old one will do: an outage is when operators need the list most.
+        drop(timeout(FRESH_MEMBERS_WAIT, self.groups().catalog().read()).await);
+        Ok(view(self.groups()))
+    }
+
+    /// Invites a node to join, or takes back a removal that is not complete.
+    pub(crate) async fn add_member(
+        &self,
+        caller: &Caller,
+        node: NodeId,
+    ) -> Result<wire::Membership, WireError> {
+        let caller = self.authorize(caller, Method::AddMember)?;
+        let change = Change::Add(valid("node_id", node)?);
+        self.change_members(&caller, change).await
+    }
+
+    /// Moves the replicas of a member to the others, and then removes it. With `force` it does so even if a group that has
+    /// to move lacks a quorum of answering nodes, before or after.
+    pub(crate) async fn remove_member(
+        &self,
+        caller: &Caller,
+        node: NodeId,
+        force: bool,
+    ) -> Result<wire::Membership, WireError> {
+        let caller = self.authorize(caller, Method::RemoveMember)?;
+        let node = valid("node_id", node)?;
+        let change = Change::Remove { node, force };
+        self.change_members(&caller, change).await
+    }
+
+    /// Gives the replicas of a member to `successor` once that has joined. `force` is as in [`Admin::remove_member`].
+    pub(crate) async fn replace_member(
+        &self,
+        caller: &Caller,
+        node: NodeId,
+        successor: NodeId,
+        force: bool,
+    ) -> Result<wire::Membership, WireError> {
+        let caller = self.authorize(caller, Method::ReplaceMember)?;
+        let change = Change::Replace {
+            node: valid("node_id", node)?,
+            successor: valid("successor", successor)?,
+            force,
+        };
+        self.change_members(&caller, change).await
+    }
+
+    /// Changes the settings that are given, and keeps the others.
+    pub(crate) async fn set_placement(
+        &self,
+        caller: &Caller,
+        settings: wire::PlacementSettings,
+    ) -> Result<wire::Membership, WireError> {
+        let caller = self.authorize(caller, Method::SetPlacement)?;
+        let change = Change::Settings(settings);
+        self.change_members(&caller, change).await
+    }
+
+    /// Has the shard of a pool led in a zone or region; `None` takes that back.
+    pub(crate) async fn set_home(
+        &self,
+        caller: &Caller,
+        pool: &str,
+        place: Option<&str>,
+    ) -> Result<wire::Membership, WireError> {
+        let caller = self.authorize(caller, Method::SetHome)?;
+        let pool = self.resolve_pool(pool)?;
+        let change = Change::Home {
+            shard: self.shards.shard_of(&pool),
+            pool: pool.to_string(),
+            place: place.unwrap_or_default().to_owned(),
+        };
+        self.change_members(&caller, change).await
+    }
+
+    /// Raises the feature level, which cannot be undone. All members but the `lost` ones must answer and allow it.
+    pub(crate) async fn upgrade(
+        &self,
+        caller: &Caller,
+        lost: &[NodeId],
+    ) -> Result<wire::Membership, WireError> {
+        let caller = self.authorize(caller, Method::Upgrade)?;
+        let (principal, groups) = (caller.name(), self.groups());
+        let raise = Raise {
+            who: principal.to_string(),
+            lost: lost.iter().copied().collect(),
+            verbatim_targets: match groups.catalog().get() {
+                Some(_) => BTreeSet::new(),
+                None => verbatim_targets(&self.shards)?,
+            },
+        };
+        let outcome = groups.raise_level(raise).await.map_err(raise_error)?;
+        if outcome.was_raised {
+            tracing::info!(target: LOG, %principal, level = outcome.level.0, "feature level raised");
+        } else if let Some(lost) = still_members(groups, lost) {
+            return Err(refused(format!(
+                "the cluster has feature level {} already, so no upgrade removes node {lost}; run \
+                 `weir ctl member remove {lost}` or `weir ctl member replace {lost}`",
+                outcome.level
+            )));
+        }
+        Ok(view(groups))
+    }
+
+    /// Makes a change together with its audit record, and returns the cluster after it.
+    async fn change_members(
+        &self,
+        caller: &Caller,
+        change: Change,
+    ) -> Result<wire::Membership, WireError> {
+        let (principal, groups) = (caller.name(), self.groups());
+        // The operator may have stopped a node a moment ago.
+        drop(timeout(FRESH_MEMBERS_WAIT, groups.refresh_peers()).await);
+        let updated = groups.catalog().update(|catalog| {
+            let answering = answering(groups).into_keys().collect();
+            change
+                .apply(catalog, &answering, principal.as_str())
+                .map(Some)
+        });
+        updated.await.map_err(catalog_error)??;
+        tracing::info!(target: LOG, %principal, ?change, "change of members or placement accepted");
+        Ok(view(groups))
+    }
+
+    /// A pool in the spelling of its targets.
+    fn resolve_pool(&self, pool: &str) -> Result<TargetName, WireError> {
+        match TargetName::new(&self.normalize_target(pool)?) {
+            Ok(name) if pool_of(&name) == name.as_str() => Ok(name),
+            Ok(name) => Err(malformed(
+                "pool",
+                format!(
+                    "must end before the first \"/\", as {:?} does",
+                    pool_of(&name)
+                ),
+            )),
+            Err(rule) => Err(malformed("pool", rule.to_string())),
+        }
+    }
+}
+
+fn valid(field: &str, node: NodeId) -> Result<NodeId, WireError> {
+    match node {
+        NodeId(0) => Err(malformed(field, "must be at least 1".into())),
+        node => Ok(node),
+    }
+}
+
+/// The first of the nodes called `lost` that is an active member and does not answer. An upgrade that is repeated finds none.
+fn still_members(groups: &Groups, lost: &[NodeId]) -> Option<NodeId> {
+    let (catalog, answering) = (groups.catalog().get()?, answering(groups));
+    lost.iter().copied().find(|node| {
+        let state = catalog.members.get(node).map(|member| member.state);
+        state == Some(MemberState::Active) && !answering.contains_key(node)
+    })
+}
+
+fn raise_error(error: RaiseError) -> WireError {
+    match error {
+        RaiseError::Members {
+            level,
+            older,
+            silent,
+        } => refused(format!(
+            "every node must know feature level {level}, and allow it by cluster.feature_level_max: {}",
+            steps_to_upgrade(&older, &silent)
+        )),
+        RaiseError::Lost(error) => refused(error),
+        RaiseError::Catalog(error) => catalog_error(error),
+    }
+}

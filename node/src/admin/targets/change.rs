@@ -1,0 +1,178 @@
+//! The changes that operators make to a target. Each is a method, and a [`TargetChange`] below it.
+
+use super::submit::{Intent, TargetChange};
+use crate::access::{Caller, Method};
+use crate::admin::Admin;
+use tokio::time::Instant;
+use weir_admission::{
+    AdminOperation, AdminOutcome, DeletePolicy, Micros, Outcome, PutPolicy, TargetName, TargetView,
+};
+use weir_policy::diff::{Change, Field, changes};
+use weir_policy::write_span;
+use weir_proto::convert::policy::write;
+use weir_proto::convert::target::{answer_delete, answer_put, read_put, unexpected};
+use weir_proto::error::WireError;
+use weir_proto::v1 as wire;
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_node::service::targets";
+
+/// A change that is not proposed by its `deadline` never will be. Each fails with `NOT_LEADER` unless this node leads the
+/// target's shard, with `NO_QUORUM` if the shard or the audit trail has none, and with `RULES_TOO_OLD` if it needs rules
+/// that not all nodes know.
+impl Admin {
+    /// Creates or replaces a policy.
+    ///
+    /// # Errors
+    /// `MALFORMED` with all that is wrong with the policy; another version is in force than expected; the shard is full.
+    pub(crate) async fn put_target(
+        &self,
+        caller: &Caller,
+        mut put: wire::PutTargetRequest,
+        deadline: Option<Instant>,
+    ) -> Result<wire::PutTargetResponse, WireError> {
+        let caller = self.authorize(caller, Method::PutTarget)?;
+        let principal = caller.name();
+        self.resolve_names(&caller, &mut put)?;
+        let put = read_put(&put, self.context(principal))?;
+        let target = put.target.clone();
+        let answer = self.change_target(principal, put, deadline).await?;
+        if answer.changed {
+            tracing::info!(target: LOG, %target, version = answer.version, %principal, "policy applied");
+        }
+        Ok(answer)
+    }
+
+    /// Removes a policy: any, or only the `expected_version`.
+    ///
+    /// # Errors
+    /// The target is unknown, or another version is in force.
+    pub(crate) async fn delete_target(
+        &self,
+        caller: &Caller,
+        target: &str,
+        expected_version: Option<u64>,
+        deadline: Option<Instant>,
+    ) -> Result<(), WireError> {
+        let caller = self.authorize(caller, Method::DeleteTarget)?;
+        let (principal, target) = (caller.name(), self.resolve_target(&caller, target)?);
+        let delete = DeletePolicy {
+            target: target.clone(),
+            expected_version,
+        };
+        self.change_target(principal, delete, deadline).await?;
+        tracing::info!(target: LOG, %target, %principal, "target removed");
+        Ok(())
+    }
+
+    /// Ends a target's hold after a Retry-After. Returns what was left of it, which is zero if there was none.
+    ///
+    /// # Errors
+    /// The target is unknown.
+    pub(crate) async fn resume_target(
+        &self,
+        caller: &Caller,
+        target: &str,
+        deadline: Option<Instant>,
+    ) -> Result<Micros, WireError> {
+        let caller = self.authorize(caller, Method::ResumeTarget)?;
+        let (principal, target) = (caller.name(), self.resolve_target(&caller, target)?);
+        let resume = Resume(target.clone());
+        let left_us = self.change_target(principal, resume, deadline).await?;
+        if left_us > 0 {
+            tracing::info!(target: LOG, %target, left_us, %principal, "hold ended");
+        }
+        Ok(left_us)
+    }
+}
+
+impl TargetChange for PutPolicy {
+    type Answer = wire::PutTargetResponse;
+
+    fn operation(&self) -> AdminOperation {
+        AdminOperation::PutPolicy(Box::new(self.clone()))
+    }
+
+    /// Lists only the keys that change; of a new target, those that differ from their defaults.
+    fn intent(&self, now: Option<&TargetView>) -> Intent {
+        let old = now.map(|target| write(&target.policy));
+        let changes = changes(old.as_ref(), &write(&self.policy));
+        Intent {
+            verb: "put",
+            before: lines(&changes, |it| &it.old),
+            after: lines(&changes, |it| &it.new),
+        }
+    }
+
+    fn answer(outcome: Outcome, target: &TargetName) -> Result<Self::Answer, WireError> {
+        answer_put(outcome, target)
+    }
+
+    fn describe(answer: &Self::Answer) -> String {
+        format!("version = {}", answer.version)
+    }
+
+    fn repeats(&self, now: &TargetView) -> bool {
+        self.policy == now.policy
+    }
+
+    fn has_changed(answer: &Self::Answer) -> bool {
+        answer.changed
+    }
+}
+
+impl TargetChange for DeletePolicy {
+    type Answer = ();
+
+    fn operation(&self) -> AdminOperation {
+        AdminOperation::DeletePolicy(self.clone())
+    }
+
+    /// Lists the keys that differ from their defaults, from which the policy can be written again.
+    fn intent(&self, now: Option<&TargetView>) -> Intent {
+        let keys = now.map(|target| changes(None, &write(&target.policy)));
+        Intent {
+            verb: "delete",
+            before: lines(&keys.unwrap_or_default(), |it| &it.new),
+            after: Vec::new(),
+        }
+    }
+
+    fn answer(outcome: Outcome, target: &TargetName) -> Result<(), WireError> {
+        answer_delete(outcome, target).map(drop)
+    }
+}
+
+struct Resume(TargetName);
+
+impl TargetChange for Resume {
+    /// What was left of the hold.
+    type Answer = Micros;
+
+    fn operation(&self) -> AdminOperation {
+        AdminOperation::Resume(self.0.clone())
+    }
+
+    fn intent(&self, now: Option<&TargetView>) -> Intent {
+        let held_for = |us| format!("held_for = {}", write_span(us));
+        Intent {
+            verb: "resume",
+            before: Vec::from_iter(now.map(|target| held_for(target.held_for))),
+            after: vec![held_for(0)],
+        }
+    }
+
+    fn answer(outcome: Outcome, target: &TargetName) -> Result<Micros, WireError> {
+        let Outcome::Admin(AdminOutcome::Resumed { held_for }) = outcome else {
+            return Err(unexpected(outcome, target));
+        };
+        Ok(held_for)
+    }
+}
+
+/// `key = value` for one side of each change.
+fn lines(changes: &[Change], side: fn(&Change) -> &Option<Field>) -> Vec<String> {
+    let chosen = changes.iter().filter(|change| !change.is_default);
+    let line = |it: &Change| Some(format!("{} = {}", it.key, side(it).as_ref()?.text));
+    chosen.filter_map(line).collect()
+}

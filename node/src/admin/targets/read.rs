@@ -1,0 +1,147 @@
+//! What operators, and workers that derive their local shares, read of targets.
+
+use crate::access::{Caller, Method};
+use crate::admin::Admin;
+use crate::request::batch::SubmitError;
+use crate::request::choices::{list_in_policy, list_targets};
+use crate::request::error::wire_error;
+use crate::request::priority;
+use tokio::time::Instant;
+use weir_admission::{Operation, Rules, ShardId, Stamp, State, TargetName};
+use weir_proto::convert;
+use weir_proto::convert::page::Page;
+use weir_proto::error::WireError;
+use weir_proto::v1 as wire;
+use weir_raft::Role;
+
+/// A policy is shown without the names of tenants that are not the caller's. The methods that name a target fail with
+/// `TARGET_UNKNOWN` if it has no policy, and with `NOT_LEADER` or `NO_QUORUM` unless this node leads its shard.
+impl Admin {
+    /// The policy and the current use of a target.
+    pub(crate) async fn get_target(
+        &self,
+        caller: &Caller,
+        target: &str,
+    ) -> Result<wire::Target, WireError> {
+        let caller = self.authorize(caller, Method::GetTarget)?;
+        let target = self.resolve_target(&caller, target)?;
+        let shard = self.shards.shard_of(&target);
+        let read = |state: &State, now| view(state, &target, shard, now, &caller);
+        let found = self.read_shard(&target, read).await?;
+        found.ok_or_else(|| self.unknown(&caller, &target))
+    }
+
+    /// Fills a page with the targets that the caller may see, of the shards that this node leads. The result names those
+    /// shards, so that the caller can ask other nodes for the rest.
+    pub(crate) async fn list_targets(
+        &self,
+        caller: &Caller,
+        mut page: Page,
+    ) -> Result<wire::ListTargetsResponse, WireError> {
+        let caller = self.authorize(caller, Method::ListTargets)?;
+        for group in self.groups().all() {
+            let shard = group.shard();
+            if !page.wants(shard) || group.positions().role != Role::Leader {
+                continue;
+            }
+            let now = group.now();
+            let read = self.shards.read(shard, |state| {
+                let names = state.target_names().filter(|it| caller.sees(it.as_str()));
+                page.fill(shard, names, |name| view(state, name, shard, now, &caller));
+            });
+            match read.await {
+                Ok(()) => {}
+                // Leadership was lost: the caller sees that the shard is missing.
+                Err(SubmitError::NotLeader { .. } | SubmitError::NoQuorum) => {}
+                Err(error) => return Err(wire_error(error, &self.shards)),
+            }
+        }
+        Ok(page.answer())
+    }
+
+    /// The policy in force and the earlier ones that are still stored, newest first.
+    pub(crate) async fn list_versions(
+        &self,
+        caller: &Caller,
+        target: &str,
+    ) -> Result<Vec<wire::PolicyVersion>, WireError> {
+        let caller = self.authorize(caller, Method::ListVersions)?;
+        let target = self.resolve_target(&caller, target)?;
+        let found = self.read_shard(&target, |state, now| state.versions(&target, now));
+        let found = found.await?.ok_or_else(|| self.unknown(&caller, &target))?;
+        let mut versions = convert::target::write_versions(&found).versions;
+        for version in &mut versions {
+            caller.redact(&mut version.policy);
+        }
+        Ok(versions)
+    }
+
+    /// How a call would be answered, and what is ahead of it. Charges and queues nothing.
+    ///
+    /// # Errors
+    /// Those of an ask for the same call.
+    pub(crate) async fn explain(
+        &self,
+        caller: &Caller,
+        mut call: wire::ExplainRequest,
+        deadline: Option<Instant>,
+    ) -> Result<wire::ExplainResponse, WireError> {
+        let caller = self.authorize(caller, Method::Explain)?;
+        self.resolve_names(&caller, &mut call)?;
+        let (shards, viewer) = (&self.shards, caller.viewer()?);
+        priority::fill_in(shards, &call.target, &mut call.priority, priority::only)?;
+        let random = &self.groups().host().random;
+        let new_id = || format!("explain-{:032x}", random.draw::<u128>());
+        let ask = convert::explain::read(call, new_id, self.context(&viewer))?;
+        let (target, shard) = (&ask.target, shards.shard_of(&ask.target));
+        // The dry run first advances the target to the current time, and rejects invalid requests.
+        let dry_run = Operation::from(ask.clone());
+        let outcome = self.submit(target, dry_run, deadline).await?;
+        convert::admit::answer(outcome, target, shard)
+            .map_err(|error| list_in_policy(shards, &ask, error))
+            .map_err(|error| list_targets(shards, &caller, error))?;
+        let read = |state: &State, _| (state.explain(&ask), state.rules());
+        let (explained, rules) = self.read_shard(target, read).await?;
+        let explanation = explained.map_err(|it| convert::explain::refused(it, target))?;
+        let mut answer = convert::explain::answer(explanation, target, shard)?;
+        answer.returns_percent = if_counted(answer.returns_percent, rules);
+        Ok(answer)
+    }
+
+    /// Reads the state of a target's shard, which this node must lead. `read` also gets the shard's time.
+    pub(super) async fn read_shard<R>(
+        &self,
+        target: &TargetName,
+        read: impl FnOnce(&State, Stamp) -> R,
+    ) -> Result<R, WireError> {
+        let shard = self.shards.shard_of(target);
+        let now = self.shards.now(shard);
+        let result = self.shards.read(shard, |state| read(state, now)).await;
+        result.map_err(|error| wire_error(error, &self.shards))
+    }
+
+    /// The error for a target without a policy. It names some that the caller may use.
+    fn unknown(&self, caller: &Caller, target: &TargetName) -> WireError {
+        let error = WireError::target_unknown(target.as_str());
+        list_targets(&self.shards, caller, error)
+    }
+}
+
+/// A target at `now`, as the `caller` may see it; `None` if it has no policy.
+fn view(
+    state: &State,
+    name: &TargetName,
+    shard: ShardId,
+    now: Stamp,
+    caller: &Caller,
+) -> Option<wire::Target> {
+    let mut target = convert::target::write(&state.view(name, now)?, shard);
+    target.returns_percent = if_counted(target.returns_percent, state.rules());
+    caller.redact(&mut target.policy);
+    Some(target)
+}
+
+/// The first rules do not count who returns, and 0 % would look like a dead fleet.
+fn if_counted(returns_percent: Option<u32>, rules: Rules) -> Option<u32> {
+    returns_percent.filter(|_| rules > Rules::V1)
+}

@@ -1,0 +1,168 @@
+//! The steps that all changes of a target share: lock, read, record, submit, record.
+
+use crate::admin::Admin;
+use crate::admin::audit::{as_intended, audited, record};
+use crate::limits::TARGET_CHANGES_MAX;
+use crate::request::error::{internal, upgrade_error, wire_error};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::time::Instant;
+use weir_admission::{
+    AdminOperation, Operation, Outcome, Principal, Rules, ShardId, TargetName, TargetView,
+};
+use weir_proto::error::{Reason, WireError};
+use weir_raft::UpgradeError;
+use weir_raft::catalog::{Audit, CatalogError};
+
+/// A change that an operator asks for, as the rules, the audit trail and the operator see it.
+pub(super) trait TargetChange: Send + Sync + 'static {
+    /// What the operator is told of a success.
+    type Answer: Send + 'static;
+
+    /// What the rules are to do.
+    fn operation(&self) -> AdminOperation;
+
+    /// What it would do to the target as that is `now`; `None` stands for a target without a policy.
+    fn intent(&self, now: Option<&TargetView>) -> Intent;
+
+    /// Reads the outcome of its operation.
+    fn answer(outcome: Outcome, target: &TargetName) -> Result<Self::Answer, WireError>;
+
+    /// What the audit trail says of a success, beyond the intent.
+    fn describe(answer: &Self::Answer) -> String {
+        as_intended(answer)
+    }
+
+    /// True if it only repeats what is in force. It is then recorded only if it [has changed](TargetChange::has_changed)
+    /// something after all: a job that applies the same file every minute must not push everything else out of the trail.
+    fn repeats(&self, _now: &TargetView) -> bool {
+        false
+    }
+
+    /// False if the answer says that everything is as before.
+    fn has_changed(_answer: &Self::Answer) -> bool {
+        true
+    }
+}
+
+/// What the audit trail says that a change is about to do.
+pub(super) struct Intent {
+    /// The word for the change, as in `target VERB NAME`.
+    pub(super) verb: &'static str,
+    /// Lines of `key = value` for what it replaces. The version of the policy is put before them.
+    pub(super) before: Vec<String>,
+    /// The same for what it sets.
+    pub(super) after: Vec<String>,
+}
+
+/// Makes the changes of a target wait for each other, so that the audit trail shows what each replaced. Targets share a
+/// fixed number of locks, by their hash. Cheap to clone.
+#[derive(Clone)]
+pub(in crate::admin) struct TargetLocks(Arc<[Arc<Mutex<()>>; TARGET_CHANGES_MAX]>);
+
+impl TargetLocks {
+    pub(in crate::admin) fn new() -> TargetLocks {
+        TargetLocks(Arc::new(std::array::from_fn(|_| Arc::default())))
+    }
+
+    async fn lock(&self, target: &TargetName) -> OwnedMutexGuard<()> {
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(target) as usize;
+        self.0[hash % TARGET_CHANGES_MAX].clone().lock_owned().await
+    }
+}
+
+impl Admin {
+    /// Makes a change that `who` asked for, and records it in the audit trail.
+    pub(super) async fn change_target<C: TargetChange>(
+        &self,
+        who: &Principal,
+        change: C,
+        deadline: Option<Instant>,
+    ) -> Result<C::Answer, WireError> {
+        let operation = change.operation();
+        let target = operation.target().clone();
+        let lock = self.target_locks.lock(&target).await;
+        let now = self.read_shard(&target, |state, now| state.view(&target, now));
+        let now = now.await?;
+        let intent = audit_of(who, &target, change.intent(now.as_ref()), now.as_ref());
+        let this = self.clone();
+        let perform = async move {
+            let outcome = this.submit(&target, Operation::Admin(operation), deadline);
+            C::answer(outcome.await?, &target)
+        };
+        if now.is_some_and(|now| change.repeats(&now)) {
+            let answer = perform.await?;
+            if C::has_changed(&answer) {
+                // Another leader came in between.
+                record(self.groups(), intent).await;
+            }
+            return Ok(answer);
+        }
+        // The change goes on if its caller leaves, and so must the lock.
+        let perform = async move {
+            let _lock = lock;
+            perform.await
+        };
+        audited(self.groups(), intent, perform, C::describe).await
+    }
+
+    /// Has the target's shard decide one operation.
+    pub(super) async fn submit(
+        &self,
+        target: &TargetName,
+        operation: Operation,
+        deadline: Option<Instant>,
+    ) -> Result<Outcome, WireError> {
+        let shard = self.shards.shard_of(target);
+        // Here, because the group would refuse the whole entry, with the operations of other callers.
+        self.require_rules(shard, operation.rules_needed()).await?;
+        let outcomes = self.shards.submit(shard, vec![operation], deadline).await;
+        let outcomes = outcomes.map_err(|error| wire_error(error, &self.shards))?;
+        let [outcome] =
+            <[Outcome; 1]>::try_from(outcomes).map_err(|_| internal("wrong number of outcomes"))?;
+        Ok(outcome)
+    }
+
+    /// Switches a shard to newer rules, if it needs them and the feature level has them.
+    async fn require_rules(&self, shard: ShardId, needed: Rules) -> Result<(), WireError> {
+        let groups = self.groups();
+        let Some(group) = groups.group(shard).filter(|it| it.rules() < needed) else {
+            return Ok(());
+        };
+        if needed > Rules::V2 && groups.is_founded() && groups.catalog().get().is_none() {
+            if groups.catalog().is_behind() {
+                let message =
+                    "this node has not caught up with the feature level; nothing happened";
+                return Err(WireError::new(Reason::NoQuorum, message));
+            }
+            let message = format!("blocks, alone_for or home: {}", CatalogError::Absent);
+            return Err(WireError::new(Reason::RulesTooOld, message));
+        }
+        let mut upgraded = group.upgrade().await;
+        if upgraded.is_ok() && group.rules() < needed {
+            // This node itself holds the level.
+            let older = vec![groups.identity().node];
+            upgraded = Err(UpgradeError::Voters {
+                older,
+                silent: Vec::new(),
+            });
+        }
+        upgraded.map_err(|error| upgrade_error(error, &self.shards))
+    }
+}
+
+fn audit_of(
+    who: &Principal,
+    target: &TargetName,
+    intent: Intent,
+    now: Option<&TargetView>,
+) -> Audit {
+    let version = now.map(|it| format!("version = {}", it.version));
+    Audit {
+        who: who.to_string(),
+        what: format!("target {} {target}", intent.verb),
+        before: Vec::from_iter(version.into_iter().chain(intent.before)).join("\n"),
+        after: intent.after.join("\n"),
+    }
+}

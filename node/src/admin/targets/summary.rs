@@ -1,0 +1,117 @@
+//! What tables and JSON conclude from targets, policies and explanations.
+
+use weir_policy::diff::{Change, changes};
+use weir_proto::v1 as wire;
+use weir_proto::v1::admit_response::Decision;
+
+/// A policy that is about to be put, and what that changes.
+#[non_exhaustive]
+pub struct Planned {
+    /// The target's name.
+    pub target: String,
+    /// The current version, 0 if there is none.
+    pub in_force: u64,
+    /// The keys that differ from that version.
+    pub changes: Vec<Change>,
+    /// The policy to put.
+    pub policy: wire::Policy,
+}
+
+impl Planned {
+    /// Plans to replace the `old` policy, whose version is `in_force`.
+    pub fn new(
+        target: String,
+        in_force: u64,
+        old: Option<&wire::Policy>,
+        policy: wire::Policy,
+    ) -> Planned {
+        let changes = changes(old, &policy);
+        // If only the order of the limits differs, the cluster must not take it for a change.
+        let same = old.filter(|_| changes.is_empty()).cloned();
+        Planned {
+            target,
+            in_force,
+            changes,
+            policy: same.unwrap_or(policy),
+        }
+    }
+
+    /// The plan with what became of it.
+    pub fn with_result(self, result: Result<wire::PutTargetResponse, String>) -> Applied {
+        Applied {
+            planned: self,
+            result,
+        }
+    }
+}
+
+/// A planned change and its result.
+#[non_exhaustive]
+pub struct Applied {
+    /// What was put.
+    pub planned: Planned,
+    /// The version that is in force now, or the text of the error.
+    pub result: Result<wire::PutTargetResponse, String>,
+}
+
+/// What happened at a target between two samples.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Activity {
+    /// The later sample.
+    pub target: wire::Target,
+    /// The shard's leader, if there is one.
+    pub leader: Option<u64>,
+    /// Asks that were admitted.
+    pub admitted: u64,
+    /// Asks that were deferred.
+    pub deferred: u64,
+    /// Asks that were rejected.
+    pub rejected: u64,
+    /// Calls that the provider answered with 429.
+    pub throttled: u64,
+}
+
+impl Activity {
+    /// The difference of two samples. It is zero without a sample `before`, and if the counts have fallen: they restart
+    /// once a removed target is forgotten.
+    pub fn between(
+        before: Option<&wire::Target>,
+        now: &wire::Target,
+        leader: Option<u64>,
+    ) -> Activity {
+        let since = |count: fn(&wire::PriorityUse) -> u64| {
+            let sum = |target: &wire::Target| target.priorities.iter().map(count).sum::<u64>();
+            before.map_or(0, |before| sum(now).saturating_sub(sum(before)))
+        };
+        Activity {
+            target: now.clone(),
+            leader,
+            admitted: since(|priority| priority.admitted),
+            deferred: since(|priority| priority.deferred),
+            rejected: since(|priority| priority.rejected),
+            throttled: since(|priority| priority.throttled),
+        }
+    }
+}
+
+/// The limit that defers or rejects a call, if one does.
+pub fn binding_limit(decision: Option<&Decision>) -> Option<&str> {
+    let limit = match decision {
+        Some(Decision::Deferred(deferred)) => deferred.limit.as_str(),
+        Some(Decision::Rejected(rejected)) => rejected.limit.as_str(),
+        Some(Decision::Admitted(_)) | None => "",
+    };
+    Some(limit).filter(|limit| !limit.is_empty())
+}
+
+/// Microseconds until the earliest start by one limit; `None` if the cost is above what it ever allows.
+pub fn earliest_by(decision: Option<&Decision>, limit: &wire::LimitAhead) -> Option<u64> {
+    let never = match decision {
+        Some(Decision::Rejected(rejected)) => {
+            rejected.reason() == wire::RejectReason::NeverFits && rejected.limit == limit.name
+        }
+        Some(Decision::Admitted(_) | Decision::Deferred(_)) | None => false,
+    };
+    (!never).then_some(limit.earliest_in_us)
+}
