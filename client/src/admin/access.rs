@@ -1,7 +1,17 @@
 //! Requests about principals and the audit trail.
 
+use crate::transport::rpc::{rpc, too_old};
 use crate::wire::change_access_request::Change;
 use crate::{Client, Error, wire};
+use weir_proto::v1::access_service_client::AccessServiceClient;
+use weir_proto::v1::audit_service_client::AuditServiceClient;
+
+rpc! {
+    AccessServiceClient.who_am_i(WhoAmIRequest) -> WhoAmIResponse, commits false, on error too_old;
+    AccessServiceClient.get_access(GetAccessRequest) -> GetAccessResponse, commits false, on error too_old;
+    AccessServiceClient.change_access(ChangeAccessRequest) -> ChangeAccessResponse, commits false, on error too_old;
+    AuditServiceClient.read_audit(ReadAuditRequest) -> ReadAuditResponse, commits false, on error too_old;
+}
 
 impl Client {
     /// The principal that this client's credential belongs to.

@@ -1,7 +1,18 @@
 //! Requests about members and placement.
 
-use crate::transport::rpc::Rpc;
+use crate::transport::rpc::{Rpc, rpc, too_old};
 use crate::{Client, Error, wire};
+use weir_proto::v1::members_service_client::MembersServiceClient;
+
+rpc! {
+    MembersServiceClient.list_members(ListMembersRequest) -> ListMembersResponse, commits false, on error too_old;
+    MembersServiceClient.add_member(AddMemberRequest) -> AddMemberResponse, commits false, on error too_old;
+    MembersServiceClient.remove_member(RemoveMemberRequest) -> RemoveMemberResponse, commits false, on error too_old;
+    MembersServiceClient.replace_member(ReplaceMemberRequest) -> ReplaceMemberResponse, commits false, on error too_old;
+    MembersServiceClient.set_placement(SetPlacementRequest) -> SetPlacementResponse, commits false, on error too_old;
+    MembersServiceClient.set_home(SetHomeRequest) -> SetHomeResponse, commits false, on error too_old;
+    MembersServiceClient.upgrade(UpgradeRequest) -> UpgradeResponse, commits false, on error too_old;
+}
 
 /// A change returns once it is decided, with the cluster as it is then; [`Client::members`] shows how replicas move
 /// afterwards. Each may be repeated. One that is unsafe or impossible now is [`Error::Conflict`], and one that the

@@ -1,4 +1,6 @@
-//! The RPCs of the client. tonic's generated clients are used only here, and where sessions are opened.
+//! What the client has to know of a request in order to send it, and that for the workers' requests.
+//!
+//! The operators' requests are declared with `rpc!` in `admin`, each beside the method that sends it.
 
 use crate::Channel;
 use crate::call::CheckedCall;
@@ -8,14 +10,8 @@ use std::sync::Arc;
 use tonic::{Code, Request, Response, Status};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::frame::{Answer, AskAnswer, AskNumbers, Operation};
-use weir_proto::v1::access_service_client::AccessServiceClient;
-use weir_proto::v1::audit_service_client::AuditServiceClient;
-use weir_proto::v1::session_answer;
-use weir_proto::v1::{
-    self, admission_service_client::AdmissionServiceClient,
-    cluster_service_client::ClusterServiceClient, history_service_client::HistoryServiceClient,
-    members_service_client::MembersServiceClient, targets_service_client::TargetsServiceClient,
-};
+use weir_proto::v1::admission_service_client::AdmissionServiceClient;
+use weir_proto::v1::{self, session_answer};
 
 /// A request that knows its service, its method and its answer type.
 pub(crate) trait Rpc: Clone + Send + Sync + 'static {
@@ -125,22 +121,23 @@ impl Rpc for v1::AdmitRequest {
     }
 }
 
+/// Implements [`Rpc`] for requests of the schema, each by a method of a generated client.
 macro_rules! rpc {
     ($($client:ident . $method:ident ( $request:ident ) -> $answer:ident, commits $commits:literal
         $(, on error $explain:expr)?
         $(, must arrive $must_arrive:literal)?
         $(, in sessions $kind:ident)?;)*) => {$(
-        impl Rpc for v1::$request {
-            type Answer = v1::$answer;
+        impl $crate::transport::rpc::Rpc for $crate::wire::$request {
+            type Answer = $crate::wire::$answer;
             const COMMITS: bool = $commits;
             $(const MUST_ARRIVE: bool = $must_arrive;)?
 
             async fn send(
-                request: Request<Self>,
-                channel: Channel,
-            ) -> Result<Response<Self::Answer>, Status> {
-                let client = $client::new(channel);
-                client.max_decoding_message_size(ANSWER_BYTES_MAX).$method(request).await$(.map_err($explain))?
+                request: tonic::Request<Self>,
+                channel: $crate::Channel,
+            ) -> Result<tonic::Response<Self::Answer>, tonic::Status> {
+                let mut client = $client::new(channel).max_decoding_message_size($crate::limits::ANSWER_BYTES_MAX);
+                client.$method(request).await$(.map_err($explain))?
             }
 
             $(
@@ -162,6 +159,8 @@ macro_rules! rpc {
     )*};
 }
 
+pub(crate) use rpc;
+
 /// For services that older programs lack. Their refusal would otherwise pass for a node that does not answer.
 pub(crate) fn too_old(status: Status) -> Status {
     if status.code() != Code::Unimplemented {
@@ -176,26 +175,4 @@ rpc! {
     AdmissionServiceClient.cancel(CancelRequest) -> CancelResponse, commits true, must arrive true, in sessions Cancel;
     AdmissionServiceClient.extend(ExtendRequest) -> ExtendResponse, commits true, in sessions Extend;
     AdmissionServiceClient.report(ReportRequest) -> ReportResponse, commits true, must arrive true;
-    TargetsServiceClient.put_target(PutTargetRequest) -> PutTargetResponse, commits true;
-    TargetsServiceClient.get_target(GetTargetRequest) -> GetTargetResponse, commits false;
-    TargetsServiceClient.list_targets(ListTargetsRequest) -> ListTargetsResponse, commits false;
-    TargetsServiceClient.delete_target(DeleteTargetRequest) -> DeleteTargetResponse, commits true;
-    TargetsServiceClient.resume_target(ResumeTargetRequest) -> ResumeTargetResponse, commits true;
-    TargetsServiceClient.list_versions(ListVersionsRequest) -> ListVersionsResponse, commits false;
-    TargetsServiceClient.explain(ExplainRequest) -> ExplainResponse, commits true;
-    MembersServiceClient.list_members(ListMembersRequest) -> ListMembersResponse, commits false, on error too_old;
-    MembersServiceClient.add_member(AddMemberRequest) -> AddMemberResponse, commits false, on error too_old;
-    MembersServiceClient.remove_member(RemoveMemberRequest) -> RemoveMemberResponse, commits false, on error too_old;
-    MembersServiceClient.replace_member(ReplaceMemberRequest) -> ReplaceMemberResponse, commits false, on error too_old;
-    MembersServiceClient.set_placement(SetPlacementRequest) -> SetPlacementResponse, commits false, on error too_old;
-    MembersServiceClient.set_home(SetHomeRequest) -> SetHomeResponse, commits false, on error too_old;
-    MembersServiceClient.upgrade(UpgradeRequest) -> UpgradeResponse, commits false, on error too_old;
-    AccessServiceClient.who_am_i(WhoAmIRequest) -> WhoAmIResponse, commits false, on error too_old;
-    AccessServiceClient.get_access(GetAccessRequest) -> GetAccessResponse, commits false, on error too_old;
-    AccessServiceClient.change_access(ChangeAccessRequest) -> ChangeAccessResponse, commits false, on error too_old;
-    AuditServiceClient.read_audit(ReadAuditRequest) -> ReadAuditResponse, commits false, on error too_old;
-    ClusterServiceClient.routes(RoutesRequest) -> RoutesResponse, commits false;
-    ClusterServiceClient.status(StatusRequest) -> StatusResponse, commits false;
-    ClusterServiceClient.transfer(TransferRequest) -> TransferResponse, commits false;
-    HistoryServiceClient.read_history(ReadHistoryRequest) -> ReadHistoryResponse, commits false;
 }

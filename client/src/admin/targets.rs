@@ -1,0 +1,244 @@
+//! Requests about targets and their policies.
+
+use super::target_name;
+use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX};
+use crate::routing::leaders::Address;
+use crate::shared::Destination;
+use crate::transport::failure::Failure;
+use crate::transport::rpc::rpc;
+use crate::{Client, Error, wire};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use weir_admission::{Rules, ShardId};
+use weir_proto::convert;
+use weir_proto::limits::PAGE_TARGETS_MAX;
+use weir_proto::v1::targets_service_client::TargetsServiceClient;
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir_client::admin";
+
+rpc! {
+    TargetsServiceClient.put_target(PutTargetRequest) -> PutTargetResponse, commits true;
+    TargetsServiceClient.get_target(GetTargetRequest) -> GetTargetResponse, commits false;
+    TargetsServiceClient.list_targets(ListTargetsRequest) -> ListTargetsResponse, commits false;
+    TargetsServiceClient.delete_target(DeleteTargetRequest) -> DeleteTargetResponse, commits true;
+    TargetsServiceClient.resume_target(ResumeTargetRequest) -> ResumeTargetResponse, commits true;
+    TargetsServiceClient.list_versions(ListVersionsRequest) -> ListVersionsResponse, commits false;
+    TargetsServiceClient.explain(ExplainRequest) -> ExplainResponse, commits true;
+}
+
+/// The targets of a cluster, and which shards are missing.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TargetList {
+    /// Sorted by name.
+    pub targets: Vec<wire::Target>,
+    /// Shards whose leader did not answer: their targets are not listed.
+    pub missing_shards: Vec<u32>,
+}
+
+impl Client {
+    /// Creates or replaces a target's policy. `expected_version`: `None` replaces any version, 0 only creates,
+    /// n replaces only version n.
+    ///
+    /// Retried for up to ten seconds. If the first try of a conditional put took effect but its answer was
+    /// lost, the retry reports [`Error::Conflict`]: read the target, then decide.
+    ///
+    /// A policy with keys that not all nodes know is [`Error::Invalid`], which names the nodes to upgrade.
+    pub async fn put_target(
+        &self,
+        target: &str,
+        policy: wire::Policy,
+        expected_version: Option<u64>,
+    ) -> Result<wire::PutTargetResponse, Error> {
+        // What is wrong with an invalid policy is left for the cluster to say.
+        if let Ok(valid) = convert::policy::read(&policy) {
+            self.require_rules(valid.rules_needed()).await?;
+        }
+        let request = wire::PutTargetRequest {
+            target: target.to_owned(),
+            policy: Some(policy),
+            expected_version,
+        };
+        self.ask_leader(target, request).await
+    }
+
+    /// Reads the policy and current use of a target.
+    pub async fn get_target(&self, target: &str) -> Result<wire::Target, Error> {
+        let request = wire::GetTargetRequest {
+            target: target.to_owned(),
+        };
+        let answer = self.ask_leader(target, request).await?;
+        answer.target.ok_or_else(|| Error::Internal {
+            message: "answer without a target".into(),
+        })
+    }
+
+    /// Lists the targets of all shards, and the shards whose leader did not answer.
+    pub async fn list_targets(&self) -> Result<TargetList, Error> {
+        let shared = &self.owner.shared;
+        let shards = self.learn_routes().await?.shards;
+        let mut missing: BTreeSet<u32> = (0..shards).collect();
+        let mut targets: BTreeMap<String, wire::Target> = BTreeMap::new();
+        let rounds = ADMIN_FIRST_TIMEOUTS.into_iter().chain([ADMIN_TIMEOUT]);
+        let mut next_round_at = None;
+        for timeout in rounds {
+            if let Some(at) = next_round_at {
+                tokio::time::sleep_until(at).await;
+                // The node that named the leaders may be cut off from them.
+                shared.pass_over(&shared.node_for(None));
+                self.learn_routes().await?;
+            }
+            // A dead leader fails at once, but the rounds together have to outlast an election.
+            next_round_at = Some(Instant::now() + timeout);
+            let leaders: BTreeSet<_> = missing
+                .iter()
+                .map(|shard| shared.node_for(Some(ShardId(*shard))))
+                .collect();
+            for leader in leaders {
+                match self.list_at(&leader, timeout).await {
+                    Ok(list) => {
+                        missing.retain(|shard| !list.shards.contains(shard));
+                        let named = list.targets.into_iter();
+                        targets.extend(named.map(|target| (target.name.clone(), target)));
+                    }
+                    Err(failure) if failure.is_fault() => return Err(failure.into_error()),
+                    Err(failure) => {
+                        tracing::debug!(target: LOG, node = %leader, ?failure, "no target list")
+                    }
+                }
+            }
+            if missing.is_empty() {
+                break;
+            }
+        }
+        Ok(TargetList {
+            targets: targets.into_values().collect(),
+            missing_shards: missing.into_iter().collect(),
+        })
+    }
+
+    /// Lists the current policy of a target and the previous ones still stored, newest first.
+    pub async fn list_versions(&self, target: &str) -> Result<Vec<wire::PolicyVersion>, Error> {
+        let request = wire::ListVersionsRequest {
+            target: target.to_owned(),
+        };
+        Ok(self.ask_leader(target, request).await?.versions)
+    }
+
+    /// Explains how an ask would be answered and what is ahead of it. Changes nothing.
+    pub async fn explain(
+        &self,
+        request: wire::ExplainRequest,
+    ) -> Result<wire::ExplainResponse, Error> {
+        let target = request.target.clone();
+        self.ask_leader(&target, request).await
+    }
+
+    /// Deletes a target. Its use is remembered for as long as a limit could need it.
+    pub async fn delete_target(
+        &self,
+        target: &str,
+        expected_version: Option<u64>,
+    ) -> Result<(), Error> {
+        let request = wire::DeleteTargetRequest {
+            target: target.to_owned(),
+            expected_version,
+        };
+        let destination = Destination::Target(target_name(target)?);
+        match self.try_deliver(&destination, request).await {
+            Ok(_) => Ok(()),
+            // An earlier try deleted it, and its answer was lost.
+            Err(failure) => match (failure.may_have_happened, failure.into_error()) {
+                (true, Error::TargetUnknown { .. }) => Ok(()),
+                (_, error) => Err(error),
+            },
+        }
+    }
+
+    /// Ends a target's hold after a Retry-After. Returns what was left of it: zero if the target was not held, or if
+    /// an earlier try ended the hold and its answer was lost.
+    ///
+    /// Until all nodes know version 2 of the rules this is [`Error::Invalid`], which names those to upgrade.
+    pub async fn resume_target(&self, target: &str) -> Result<Duration, Error> {
+        self.require_rules(Rules::V2).await?;
+        let request = wire::ResumeTargetRequest {
+            target: target.to_owned(),
+        };
+        let answer = self.ask_leader(target, request).await?;
+        Ok(Duration::from_micros(answer.held_for_us))
+    }
+
+    /// All pages of one node's list, as one. `timeout` is for each page.
+    async fn list_at(
+        &self,
+        node: &Address,
+        timeout: Duration,
+    ) -> Result<wire::ListTargetsResponse, Failure> {
+        let mut list = wire::ListTargetsResponse::default();
+        let mut page_token = String::new();
+        for _ in 0..LIST_PAGES_MAX {
+            let request = wire::ListTargetsRequest {
+                page_size: PAGE_TARGETS_MAX,
+                page_token,
+            };
+            let page = self
+                .owner
+                .shared
+                .send(None, node, &request, timeout)
+                .await?;
+            list.targets.extend(page.targets);
+            list.shards.extend(page.shards);
+            page_token = page.next_page_token;
+            if page_token.is_empty() {
+                break;
+            }
+        }
+        Ok(list)
+    }
+
+    /// Refuses if a node says that it does not know these rules. A leader that knows them checks this itself, but one
+    /// that does not would drop the new fields of a request and report success.
+    async fn require_rules(&self, needed: Rules) -> Result<(), Error> {
+        if needed == Rules::V1 {
+            return Ok(());
+        }
+        let mut older = Vec::new();
+        // Each node is asked itself: an older one would not pass on what the others know.
+        let mut answers = JoinSet::new();
+        for node in self.routes().await?.nodes {
+            let shared = self.owner.shared.clone();
+            // All at once, so that one that hangs holds up none that can tell.
+            answers.spawn(async move {
+                let (address, request) = (node.address.into(), wire::StatusRequest { local: true });
+                let answer = shared.send(None, &address, &request, ADMIN_TIMEOUT).await;
+                Some((node.node_id, answer.ok()?.nodes.pop()?))
+            });
+        }
+        while let Some(answer) = answers.join_next().await {
+            let Ok(Some((node, status))) = answer else {
+                continue;
+            };
+            if status.groups.iter().any(|it| it.rules >= needed.number()) {
+                // A shard has switched, so all nodes know the rules.
+                return Ok(());
+            }
+            if status.newest_rules < needed.number() {
+                older.push(node);
+            }
+        }
+        if older.is_empty() {
+            return Ok(());
+        }
+        older.sort_unstable();
+        let older = Vec::from_iter(older.iter().map(|node| format!("node {node}"))).join(", ");
+        let what = match needed {
+            Rules::V1 | Rules::V2 => "provider_counts, hold_max and resume",
+            Rules::V3 => "blocks, alone_for and home",
+        };
+        let message =
+            format!("{what} need version {needed} of the rules on all nodes: upgrade {older}");
+        Err(Error::Invalid { message })
+    }
+}
