@@ -1,4 +1,7 @@
 //! The W3C trace context of a call, which continues the caller's trace.
+//!
+//! The header is parsed here rather than by the propagator of `opentelemetry_sdk`. That one allocates for each call, and it
+//! accepts what the standard tells receivers to ignore, such as ids that are too short or begin with a sign.
 
 use opentelemetry::Context;
 use opentelemetry::trace::{SpanContext, SpanId, TraceContextExt, TraceFlags, TraceId, TraceState};

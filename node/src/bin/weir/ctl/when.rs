@@ -1,10 +1,9 @@
 //! Points in time on the command line: minutes in UTC, or a time ago.
 
 use std::time::{SystemTime, UNIX_EPOCH};
+use time::UtcDateTime;
+use time::macros::format_description;
 use weir_policy::parse_span;
-
-/// Seconds of a day.
-const DAY: u64 = 86_400;
 
 /// A point in time as given by the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,64 +46,18 @@ pub(super) fn parse(text: &str) -> Result<When, String> {
 fn parse_date(text: &str) -> Option<u64> {
     let text = text.strip_suffix('Z').unwrap_or(text);
     let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
-    let numbers = |text: &str, by: char, widths: &[usize]| -> Option<Vec<u64>> {
-        let parts: Vec<&str> = text.split(by).collect();
-        let well_formed = parts.len() == widths.len()
-            && parts.iter().zip(widths).all(|(part, width)| {
-                part.len() == *width && part.bytes().all(|byte| byte.is_ascii_digit())
-            });
-        let numbers = parts.iter().map(|part| part.parse().ok());
-        well_formed.then(|| numbers.collect())?
-    };
-    let date = numbers(date, '-', &[4, 2, 2])?;
-    let time = numbers(time, ':', &[2, 2])?;
-    let (&[year, month, day], &[hour, minute]) = (date.as_slice(), time.as_slice()) else {
-        return None;
-    };
-    let exists = year >= 1970 && (1..=12).contains(&month) && hour < 24 && minute < 60;
-    if !exists || day == 0 || day > days_of(year, month) {
-        return None;
-    }
-    let days = days_before_year(year)
-        + (1..month).map(|month| days_of(year, month)).sum::<u64>()
-        + (day - 1);
-    Some(days * DAY + hour * 3_600 + minute * 60)
+    // The library would accept a sign before the year.
+    let date = Some(date).filter(|it| !it.starts_with('+'))?;
+    let date = time::Date::parse(date, format_description!("[year]-[month]-[day]")).ok()?;
+    let time = time::Time::parse(time, format_description!("[hour]:[minute]")).ok()?;
+    u64::try_from(UtcDateTime::new(date, time).unix_timestamp()).ok()
 }
 
-fn is_leap(year: u64) -> bool {
-    year.is_multiple_of(4) && !year.is_multiple_of(100) || year.is_multiple_of(400)
-}
-
-fn days_of(year: u64, month: u64) -> u64 {
-    match month {
-        2 if is_leap(year) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// Days from 1970 to the first day of a year.
-fn days_before_year(year: u64) -> u64 {
-    let leaps = |year: u64| year / 4 - year / 100 + year / 400;
-    (year - 1970) * 365 + leaps(year - 1) - leaps(1969)
-}
-
-/// Formats a minute in UTC: "2026-11-30 13:45".
+/// Formats a minute in UTC: "2026-11-30 13:45". One beyond the year 9999 is shown as that year's last.
 pub(super) fn minute(unix_s: u64) -> String {
-    let days = unix_s / DAY;
-    let mut year = 1970 + days / 366;
-    while days_before_year(year + 1) <= days {
-        year += 1;
-    }
-    let mut day = days - days_before_year(year);
-    let mut month = 1;
-    while day >= days_of(year, month) {
-        day -= days_of(year, month);
-        month += 1;
-    }
-    let (hour, minute) = (unix_s % DAY / 3_600, unix_s % 3_600 / 60);
-    format!("{year:04}-{month:02}-{:02} {hour:02}:{minute:02}", day + 1)
+    let unix_s = i64::try_from(unix_s).unwrap_or(i64::MAX);
+    let at = UtcDateTime::from_unix_timestamp(unix_s).unwrap_or(UtcDateTime::MAX);
+    format!("{} {:02}:{:02}", at.date(), at.hour(), at.minute())
 }
 
 #[cfg(test)]
@@ -129,7 +82,7 @@ mod tests {
             assert_eq!(parse(text), Ok(When::At(unix_s)), "{text}");
         }
         for day in 0..80_000 {
-            let unix_s = day * DAY + 60 * (day % 1_440);
+            let unix_s = day * 86_400 + 60 * (day % 1_440);
             assert_eq!(parse(&minute(unix_s)), Ok(When::At(unix_s)));
         }
     }
@@ -151,6 +104,9 @@ mod tests {
             "2026-11-30T1:00",
             "2026-11-30T13:45:00",
             "+026-11-30",
+            "+2026-11-30",
+            "-2026-11-30",
+            "2026-11-30T13:60",
             "yesterday",
             "",
         ] {
