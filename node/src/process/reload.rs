@@ -1,6 +1,6 @@
 //! SIGHUP: a node reads its certificates and its configuration file again. Whatever it finds, it keeps running.
 
-use crate::config::{Config, ConfigError, Overlay, Values, file_overlay};
+use crate::config::{Config, ConfigError, Overlay, Provenance, Values, file_overlay};
 use crate::net::tls::Transport;
 use crate::process::{file_arg, signals};
 use crate::telemetry::logging;
@@ -31,6 +31,33 @@ pub(crate) async fn off_thread<T: Send + 'static>(
     read: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
     Ok(tokio::task::spawn_blocking(read).await?)
+}
+
+/// A valid configuration, as it is now.
+struct Reloaded {
+    config: Config,
+    provenance: Provenance,
+    /// What all sources say together.
+    values: Values,
+    /// What the file alone says.
+    of_file: Values,
+}
+
+impl Reloaded {
+    /// Reads the file, and puts the `fixed` overlays over it. Both block: checking a configuration reads the data directory.
+    fn read(file: &Path, fixed: Vec<Overlay>) -> Result<Reloaded, ConfigError> {
+        let file = file_overlay(file)?;
+        let of_file = Values::of([&file]);
+        let overlays = Vec::from_iter([file].into_iter().chain(fixed));
+        let values = Values::of(&overlays);
+        let (config, provenance) = Config::with_provenance(overlays)?;
+        Ok(Reloaded {
+            config,
+            provenance,
+            values,
+            of_file,
+        })
+    }
 }
 
 /// Reloads the configuration file.
@@ -71,11 +98,12 @@ impl Reloader {
     }
 
     async fn reload(&self, file: &Path) {
-        let path = file.to_owned();
-        let read =
-            off_thread(move || (!file_arg::is_read_once(&path)).then(|| file_overlay(&path)));
+        let (path, fixed) = (file.to_owned(), self.fixed.clone());
+        let read = off_thread(move || {
+            (!file_arg::is_read_once(&path)).then(|| Reloaded::read(&path, fixed))
+        });
         let applied = match read.await {
-            Ok(Some(overlay)) => overlay.and_then(|overlay| self.apply(overlay)),
+            Ok(Some(reloaded)) => reloaded.map(|reloaded| self.apply(&reloaded)),
             Ok(None) => {
                 tracing::warn!(
                     target: LOG,
@@ -98,12 +126,14 @@ impl Reloader {
         }
     }
 
-    /// Puts in force what can change, and warns of all other changes since the start. On an error it does neither.
-    fn apply(&self, file: Overlay) -> Result<(), ConfigError> {
-        let of_file = Values::of([&file]);
-        let overlays = Vec::from_iter([file].into_iter().chain(self.fixed.iter().cloned()));
-        let values = Values::of(&overlays);
-        let (config, provenance) = Config::with_provenance(overlays)?;
+    /// Puts in force what can change, and warns of all other changes since the start.
+    fn apply(&self, reloaded: &Reloaded) {
+        let Reloaded {
+            config,
+            provenance,
+            values,
+            of_file,
+        } = reloaded;
         logging::set_filter(&config.log);
         provenance.log();
         let mut pending = values.changed_since(&self.started);
@@ -123,6 +153,5 @@ impl Reloader {
             }
         }
         tracing::info!(target: LOG, filter = config.log.filter, "configuration reloaded");
-        Ok(())
     }
 }
