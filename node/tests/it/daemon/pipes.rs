@@ -56,6 +56,14 @@ async fn every_input_may_be_a_pipe() {
             "named twice",
         ),
         (
+            "cat input | weir ctl --ca input --cert input --key - apply --check -f -",
+            "only one of --key and --file may read standard input",
+        ),
+        (
+            "cat input | weir ctl --ca /dev/stdin --token-file - policy-keys",
+            "only one of --ca and --token-file may read standard input",
+        ),
+        (
             "weir ctl policy-keys --token-file /dev/zero",
             "must be at most",
         ),

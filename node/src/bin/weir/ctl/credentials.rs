@@ -2,7 +2,7 @@
 
 use super::{CtlError, LAST};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use weir_client::Options;
 use weir_client::limits::TOKEN_BYTES_MAX;
 use weir_node::file_arg;
@@ -24,6 +24,31 @@ pub(super) struct CredentialArgs {
 }
 
 impl CredentialArgs {
+    /// Refuses standard input as both a file for TLS and the token or the command's `input`. One of them would get what is
+    /// meant for the other, and complain of that. The files for TLS may share it, as one PEM bundle.
+    pub(super) fn check_stdin(&self, input: Option<&Path>) -> Result<(), CtlError> {
+        let first_on_stdin = |files: &[(&'static str, Option<&Path>)]| {
+            let mut files = files.iter();
+            let found = files.find(|(_, file)| file.is_some_and(file_arg::is_stdin));
+            found.map(|(flag, _)| *flag)
+        };
+        let tls = first_on_stdin(&[
+            ("--key", self.key.as_deref()),
+            ("--cert", self.cert.as_deref()),
+            ("--ca", self.ca.as_deref()),
+        ]);
+        let other = first_on_stdin(&[
+            ("--token-file", self.token_file.as_deref()),
+            ("--file", input),
+        ]);
+        match tls.zip(other) {
+            Some((tls, other)) => Err(CtlError::Usage(format!(
+                "only one of {tls} and {other} may read standard input; name a file for the other"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn add_to(&self, mut options: Options) -> Result<Options, CtlError> {
         let [ca, cert, key] =
             [&self.ca, &self.cert, &self.key].map(|it| it.as_deref().map(weir_tls::stdin_if_dash));

@@ -30,6 +30,7 @@ use self::progress::Progress;
 use self::unknown::Reference;
 use crate::output;
 use clap::{Args, Subcommand, ValueEnum};
+use std::path::{Path, PathBuf};
 use weir_client::{Client, Options, OptionsError};
 use weir_node::exit::{EXIT_CODES, Exit};
 
@@ -129,7 +130,7 @@ enum Command {
     /// Save all shards, the catalog and the audit trail to a file, for `weir restore`.
     Backup {
         /// The file or pipe; - for standard output. An existing file is replaced once the new one is whole.
-        file: std::path::PathBuf,
+        file: PathBuf,
     },
     /// Ask once for admission of a call, as a worker does.
     Admit(AdmitArgs),
@@ -172,6 +173,14 @@ impl Command {
             Command::Release(args) => Vec::from_iter(args.reference()),
             _ => Vec::new(),
         }
+    }
+
+    /// The file that it reads, if any.
+    fn input(&self) -> Option<&Path> {
+        let Command::Apply(args) = self else {
+            return None;
+        };
+        Some(&args.file)
     }
 
     /// True if it asks questions or reports its own progress, which a [`Progress`] would write over.
@@ -230,6 +239,7 @@ fn failed(error: &CtlError) -> Exit {
 }
 
 fn client(args: &CtlArgs) -> Result<Client, CtlError> {
+    args.credentials.check_stdin(args.command.input())?;
     let mut options = args.credentials.add_to(Options::new(&args.server))?;
     if let Command::Admit(admit) = &args.command
         && let Some(region) = &admit.region

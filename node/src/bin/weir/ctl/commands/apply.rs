@@ -27,7 +27,7 @@ pub(in crate::ctl) struct ApplyArgs {
     /// The policy file: TOML with one or more [[target]]; `-` reads standard input.
     #[allow(rustdoc::broken_intra_doc_links, reason = "this is the text of --help")]
     #[arg(short, long, value_name = "FILE")]
-    file: PathBuf,
+    pub(in crate::ctl) file: PathBuf,
     /// Only validate the file. Needs no cluster.
     #[arg(long, conflicts_with = "ChangeArgs")]
     check: bool,
