@@ -19,6 +19,7 @@ const FILES: &[&str] = &[
     "weir/v1/session.proto",
     "weir/peer/v1/peer.proto",
     "weir/peer/v1/branch.proto",
+    "weir/peer/v1/forward.proto",
     "weir/peer/v1/history.proto",
 ];
 

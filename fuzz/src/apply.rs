@@ -6,7 +6,7 @@
 
 use crate::plan::{Entry, Plan};
 use weir_admission::{CheckpointStep, Operation, Outcome, Stamp, State, WorkerOperation, shard_of};
-use weir_proto::convert::session::{Kind, answer};
+use weir_proto::call::Answer;
 use weir_proto::error::Reason;
 use weir_proto::stored::{decode_batch, encode_batch};
 
@@ -87,21 +87,14 @@ fn read_target(state: &State, entry: &Entry) {
 
 /// Every outcome can be converted to an answer.
 fn check_answer(operation: &Operation, outcome: &Outcome) {
-    let kind = match operation {
-        Operation::Worker(WorkerOperation::Admit(_)) => Kind::Admit,
-        Operation::Worker(WorkerOperation::Release(_)) => Kind::Release,
-        Operation::Worker(WorkerOperation::Cancel(_)) => Kind::Cancel,
-        Operation::Worker(WorkerOperation::Extend(_)) => Kind::Extend,
-        Operation::Worker(WorkerOperation::Report(_)) => Kind::Report,
-        Operation::Worker(WorkerOperation::Unwake(_))
-        | Operation::Admin(_)
-        | Operation::System(_) => return,
-    };
+    if let None | Some(WorkerOperation::Unwake(_)) = operation.as_worker() {
+        return;
+    }
     let Some(target) = operation.target() else {
         return;
     };
     let shard = shard_of(target, crate::wire::SHARDS);
-    if let Err(error) = answer(kind, outcome.clone(), target, shard) {
+    if let Err(error) = Answer::of(operation, outcome.clone(), shard) {
         assert_ne!(error.reason, Reason::Internal, "{error}");
     }
 }

@@ -177,7 +177,10 @@ fn check_session(request: frame::Request) -> Vec<Answer> {
     let mut names = NameCache::default();
     let check = |numbered: frame::Numbered| match numbered.operation {
         Requested::Checked(ask) => Ok(Operation::Worker(WorkerOperation::Admit(ask))),
-        Requested::Unchecked(wire) => read_maybe(&mut names, wire.map(|it| *it), true),
+        Requested::Unchecked(Some(request)) => {
+            with_caller(true, |context| request.check(&mut names, context))
+        }
+        Requested::Unchecked(None) => read_maybe(&mut names, None, true),
     };
     operations.into_iter().map(check).collect()
 }

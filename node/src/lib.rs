@@ -25,7 +25,7 @@ pub mod limits;
 mod net;
 mod process;
 mod region;
-mod request;
+pub mod request;
 pub mod server;
 mod telemetry;
 mod text;

@@ -6,14 +6,16 @@ use crate::access::AccessLayer;
 use crate::admin::Admin;
 use crate::admin::members::departure;
 use crate::config::Config;
+use crate::frontend::forward::Forwards;
 use crate::frontend::peer::Links;
 use crate::frontend::session::Sessions;
 use crate::frontend::unary::Unary;
 use crate::history::History;
 use crate::limits::{
     BROKEN_CALLS_MAX, CALL_DURATION_MAX, CLIENT_MESSAGE_BYTES_MAX, CLOSE_WITHIN, DRAIN_WITHIN,
-    HAND_OVER_WITHIN, HEADER_BYTES_MAX, HTTP2_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
-    OTLP_CLOSE_WITHIN, PENDING_RESETS_MAX, STOP_WITHIN, STREAMS_PER_CONNECTION_MAX,
+    FORWARD_MESSAGE_BYTES_MAX, HAND_OVER_WITHIN, HEADER_BYTES_MAX, HTTP2_WINDOW_BYTES,
+    KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, OTLP_CLOSE_WITHIN, PENDING_RESETS_MAX, STOP_WITHIN,
+    STREAMS_PER_CONNECTION_MAX,
 };
 use crate::net::descriptors::peer_connections_max;
 use crate::net::listen::{Incoming, TrackCallsLayer};
@@ -21,6 +23,7 @@ use crate::net::tls::{Port, PresentLayer, Transport};
 use crate::process::full_disk::SpaceCollector;
 use crate::region::branch::Branches;
 use crate::region::home_region;
+use crate::region::link::Forwarder;
 use crate::request::Handler;
 use crate::request::shards::Shards;
 use crate::request::wakes::Wakes;
@@ -45,6 +48,7 @@ use tonic_health::pb::health_server::HealthServer;
 use weir_proto::frame::service::session_service_server::SessionServiceServer;
 use weir_proto::limits::FRAME_BYTES_MAX;
 use weir_proto::peer::v1::branch_service_server::BranchServiceServer;
+use weir_proto::peer::v1::forward_service_server::ForwardServiceServer;
 use weir_proto::v1::admission_service_server::AdmissionServiceServer;
 use weir_raft::{Failure, Groups, Host, Retention, StartError, peer_server};
 
@@ -97,6 +101,7 @@ where
 /// A running node. Dropping it acts like a crash: connections are cut and leaderships are not handed over.
 pub struct Server {
     shards: Shards,
+    handler: Arc<Handler>,
     health: Health,
     history: History,
     branches: Arc<Branches>,
@@ -149,7 +154,9 @@ impl Server {
 
         let [cut, closing, closing_peer] = [(); 3].map(|()| CancellationToken::new());
         let branches = Branches::new(&shards, &parts.host, &metrics, &history, &cut);
-        let handler = Arc::new(Handler::new(&shards, &metrics, &wakes, &branches));
+        let forwarder = Forwarder::new(branches.peers().clone(), cut.clone());
+        let handler = Handler::new(&shards, &metrics, &wakes, &branches, forwarder);
+        let handler = Arc::new(handler);
         let routes = client_routes(
             health_service,
             &shards,
@@ -173,7 +180,7 @@ impl Server {
         let peer = Incoming::new(peer, peers_max, counters, cut.clone());
         let peer = spawn(serve(
             peer_server(),
-            peer_routes(&shards, handler, &history),
+            peer_routes(&shards, handler.clone(), &history),
             (PEER_SERVICES, None),
             peer,
             closing_peer.clone(),
@@ -185,6 +192,7 @@ impl Server {
             _background: background_tasks(&shards, &health, &wakes, &parts.config),
             _duties: spawn(departure::keep(&groups, &branches, &history)),
             shards,
+            handler,
             health,
             history,
             branches,
@@ -200,6 +208,11 @@ impl Server {
     /// The shards of this node.
     pub fn shards(&self) -> &Shards {
         &self.shards
+    }
+
+    /// Serves workers' requests on this node, for a frontend of one's own.
+    pub fn handler(&self) -> &Arc<Handler> {
+        &self.handler
     }
 
     /// What `/readyz` answers.
@@ -355,7 +368,15 @@ async fn serve_admin(
 fn peer_routes(shards: &Shards, handler: Arc<Handler>, history: &History) -> Routes {
     let (groups, shards) = (shards.groups(), shards.clone());
     let raft = groups.peer_service();
+    let forwards = Forwards {
+        handler: handler.clone(),
+        groups: groups.clone(),
+    };
     raft.add_service(history.peer_service(groups.clone()))
+        .add_service(
+            ForwardServiceServer::new(forwards)
+                .max_decoding_message_size(FORWARD_MESSAGE_BYTES_MAX),
+        )
         .add_service(
             BranchServiceServer::new(Links { handler, shards })
                 .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX),

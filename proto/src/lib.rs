@@ -1,10 +1,12 @@
 //! Wire formats and stored formats.
 //!
-//! [`v1`] is the client API and [`peer::v1`] the protocol between nodes, both generated from `schema/`. [`convert`]
+//! [`v1`] is the client API and [`peer::v1`] the protocol between nodes, both generated from `schema/`. [`call`] has the
+//! requests of workers and their answers without any transport, [`convert`]
 //! checks all requests, [`error`] is the table of errors, [`frame`] writes and reads the frames of sessions, and
 //! [`stored`] encodes what outlives a process.
 
 pub mod address;
+pub mod call;
 mod codec;
 pub mod convert;
 pub mod error;

@@ -5,18 +5,17 @@ use super::freshness::Freshness;
 use super::policy::Account;
 use super::rights::{Patterns, Rights, Role, Tenants};
 use super::verifier::anonymous;
-use crate::request::error::internal;
-use crate::request::normalize::Named;
+
 use std::sync::Arc;
-use tonic::Request;
+
 use weir_admission::Principal;
 use weir_admission::limits::NAME_BYTES_MAX;
+use weir_proto::call::{Form, NameField, Named};
 use weir_proto::error::{Reason, WireError};
-use weir_proto::v1 as wire;
 
 /// A caller whose role was checked. Its targets and tenants are left to check. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Caller {
+pub struct Caller {
     pub(super) credential: Credential,
     pub(super) name: Principal,
     pub(super) owner: Principal,
@@ -27,13 +26,9 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// The pass of a call.
-    ///
-    /// # Errors
-    /// `INTERNAL` if its method requires no principal, or is served without the [layer](super::AccessLayer).
-    pub(crate) fn of<T>(request: &Request<T>) -> Result<Caller, WireError> {
-        let caller = request.extensions().get::<Caller>().cloned();
-        caller.ok_or_else(|| internal("the caller was not identified"))
+    /// What it presented.
+    pub(crate) fn credential(&self) -> &Credential {
+        &self.credential
     }
 
     /// The caller of a method that its credential is exempt for. It has no role, and may use no target.
@@ -52,7 +47,7 @@ impl Caller {
     }
 
     /// Who calls, for logs and the audit trail.
-    pub(crate) fn name(&self) -> &Principal {
+    pub fn name(&self) -> &Principal {
         &self.name
     }
 
@@ -77,19 +72,20 @@ impl Caller {
     /// Checks the target and tenant of a request, and puts a bound tenant in the place of the request's.
     ///
     /// # Errors
-    /// `FORBIDDEN`, or "not now" if the rights may have changed unnoticed. Call this before anything is looked up, so that the answer does not tell what exists.
-    pub(crate) fn confine(&self, request: &mut impl Named) -> Result<(), WireError> {
+    /// `FORBIDDEN`, or "not now" if the rights may have changed unnoticed. Call this before anything is looked up, so that
+    /// the answer does not tell what exists.
+    pub(crate) fn confine<F: Form>(&self, request: &mut impl Named<F>) -> Result<(), WireError> {
         let Some(rights) = self.rights() else {
             return Ok(());
         };
         let names = request.names();
-        if !rights.targets.contains(names.target) {
-            return Err(self.forbidden("target", names.target));
+        if !rights.targets.contains(names.target.text()) {
+            return Err(self.forbidden("target", names.target.text()));
         }
         match (names.tenant, &rights.tenants) {
-            (Some(tenant), Tenants::Bound(bound)) => bound.as_str().clone_into(tenant),
-            (Some(tenant), Tenants::Among(own)) if !own.contains(tenant) => {
-                return Err(self.forbidden("tenant", tenant));
+            (Some(tenant), Tenants::Bound(bound)) => tenant.set(bound.as_str()),
+            (Some(tenant), Tenants::Among(own)) if !own.contains(tenant.text()) => {
+                return Err(self.forbidden("tenant", tenant.text()));
             }
             (Some(_), Tenants::Among(_)) | (None, _) => {}
         }
@@ -112,12 +108,9 @@ impl Caller {
         self.rights().is_none_or(|it| it.targets.contains(target))
     }
 
-    /// Removes the names of other tenants from a policy that it is about to see.
-    pub(crate) fn redact(&self, policy: &mut Option<wire::Policy>) {
-        if let (Some(rights), Some(policy)) = (self.rights(), policy) {
-            let weights = &mut policy.tenant_weights;
-            weights.retain(|tenant, _| rights.tenants.contains(tenant));
-        }
+    /// True if a policy may show it this tenant.
+    pub(crate) fn sees_tenant(&self, tenant: &str) -> bool {
+        self.rights().is_none_or(|it| it.tenants.contains(tenant))
     }
 
     fn forbidden(&self, kind: &str, given: &str) -> WireError {

@@ -2,30 +2,48 @@
 
 use super::token::TokenHash;
 use crate::net::tls::Presented;
-use http::header::AUTHORIZATION;
+
 use weir_proto::error::{Reason, WireError};
 use weir_raft::NodeId;
 
-/// The credential of a call. A token counts before a certificate, which may be a proxy's or a whole machine's.
+/// What a caller presents, by whichever transport. A token counts before a certificate, which may be a proxy's or a whole
+/// machine's.
 #[derive(Clone, Debug)]
-pub(super) struct Credential {
+pub struct Credential {
     pub(super) token: Option<TokenHash>,
     pub(super) connection: Presented,
-    /// The node that was called.
-    pub(super) at: NodeId,
+    /// The node that was called, where it matters: a node's certificate may drain that node and no other.
+    pub(super) at: Option<NodeId>,
 }
 
 impl Credential {
-    pub(super) fn of<B>(request: &http::Request<B>, at: NodeId) -> Credential {
-        let header = request.headers().get(AUTHORIZATION);
-        let parts = header.and_then(|header| header.to_str().ok()?.split_once(' '));
+    /// A bearer token, if there is one, and what the connection has proved. Only the token's hash is kept.
+    pub fn new(token: Option<&str>, connection: Presented) -> Credential {
+        Credential::hashed(token.map(TokenHash::of), connection)
+    }
+
+    /// Like [`Credential::new`], from the value of an HTTP `Authorization` header. Schemes other than `Bearer` are ignored.
+    pub fn from_authorization(header: Option<&str>, connection: Presented) -> Credential {
+        let parts = header.and_then(|header| header.split_once(' '));
         let bearer = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        let connection = request.extensions().get().cloned();
+        Credential::new(bearer.map(|(_, token)| token.trim()), connection)
+    }
+
+    /// For a credential that another member forwards. A hash proves nothing if it comes from anyone else.
+    pub(crate) fn hashed(token: Option<TokenHash>, connection: Presented) -> Credential {
         Credential {
-            token: bearer.map(|(_, token)| TokenHash::of(token.trim())),
-            connection: connection.unwrap_or(Presented::Anonymous),
-            at,
+            token,
+            connection,
+            at: None,
         }
+    }
+
+    pub(crate) fn token(&self) -> Option<&TokenHash> {
+        self.token.as_ref()
+    }
+
+    pub(crate) fn connection(&self) -> &Presented {
+        &self.connection
     }
 
     /// The error if it belongs to no principal. A revoked token cannot be told from one that never existed.

@@ -1,7 +1,7 @@
 //! Changes of the policy, with every check.
 
 use super::credential::Credential;
-use super::grpc::methods::CLUSTER_ADMIN;
+use super::need::CLUSTER_ADMIN;
 use super::policy::{Account, Policy, Token};
 use super::rights::{Patterns, Rights, Role, Tenants};
 use super::token::TokenHash;

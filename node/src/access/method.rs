@@ -1,6 +1,6 @@
 //! The operators' methods, and who may call each. Every frontend is judged by this one table.
 
-use super::grpc::methods::{ANY_ROLE, CLUSTER_ADMIN, Need, OBSERVER, POLICY_ADMIN};
+use super::need::{ANY_ROLE, CLUSTER_ADMIN, Need, OBSERVER, POLICY_ADMIN};
 use super::rights::Role;
 use super::{Access, Caller};
 use weir_proto::error::{Reason, WireError};
@@ -110,7 +110,7 @@ impl Caller {
         let credential = super::credential::Credential {
             token: Some(super::TokenHash::of(token)),
             connection: crate::net::tls::Presented::Plain,
-            at,
+            at: Some(at),
         };
         Caller::without_rights(credential).unwrap()
     }

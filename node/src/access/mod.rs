@@ -5,12 +5,14 @@
 //! `caller`, with which it checks targets and tenants. A session is verified when it opens and when the catalog changes.
 //! A refusal is final only if the node can vouch for the `freshness` of its copy.
 
+mod authenticate;
 mod caller;
 mod credential;
 mod edit;
 mod freshness;
 pub(crate) mod grpc;
 mod method;
+mod need;
 mod policy;
 mod rescue;
 mod rights;
@@ -21,10 +23,11 @@ mod token;
 mod verifier;
 mod view;
 
+pub use self::caller::Caller;
+pub use self::credential::Credential;
 pub use self::rescue::{RESCUE_FILE, RESCUE_PRINCIPAL};
 pub use self::token::{TokenHash, draw_token};
 
-pub(crate) use self::caller::Caller;
 pub(crate) use self::grpc::layer::AccessLayer;
 pub(crate) use self::method::Method;
 
@@ -37,7 +40,7 @@ use bytes::Bytes;
 use futures::{Stream, stream};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
-use tonic::Request;
+
 use weir_proto::error::WireError;
 use weir_raft::Groups;
 use weir_raft::catalog::{Audit, Catalog};
@@ -110,8 +113,7 @@ impl Access {
         stream::unfold(state, |(mut catalog, access, first)| async move {
             catalog.changed().await.ok()?;
             // A refusal is by a newer version than the one that let the worker in, so it needs no confirmation.
-            let verified =
-                (access.verifier()).verify(first.credential.clone(), grpc::methods::CLIENT);
+            let verified = (access.verifier()).verify(first.credential.clone(), need::CLIENT);
             let freshness = first.freshness.clone();
             let caller = verified.map(|caller| Caller {
                 freshness,
@@ -119,18 +121,6 @@ impl Access {
             });
             Some((caller, (catalog, access, first)))
         })
-    }
-
-    /// A request for the status of another node.
-    pub(crate) fn as_node<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        let token = &self.verifier().policy.node_token;
-        if !token.is_empty()
-            && let Ok(header) = format!("Bearer {token}").parse()
-        {
-            request.metadata_mut().insert("authorization", header);
-        }
-        request
     }
 
     /// Replaces the policy by what `edit` makes of the newest one and the time in seconds since 1970. Returns a version of

@@ -1,11 +1,11 @@
 //! The policy as a value: who gets in, which changes are refused, and its bytes.
 
-use super::credential::Credential;
-use super::grpc::methods::{CLIENT, Need};
+use super::need::{CLIENT, Need};
 use super::*;
 use crate::limits::{ACCESS_BYTES_MAX, ACCESS_NAMES_MAX, PRINCIPAL_TOKENS_MAX};
 use crate::net::tls::Presented;
 use proptest::prelude::*;
+use weir_proto::call::Ask;
 use weir_proto::error::Reason;
 use weir_proto::v1::change_access_request::Change;
 use weir_proto::v1::set_principal::Tenancy;
@@ -19,7 +19,7 @@ fn credential(token: Option<&str>, connection: Presented) -> Credential {
     Credential {
         token: token.map(TokenHash::of),
         connection,
-        at: NodeId(1),
+        at: Some(NodeId(1)),
     }
 }
 
@@ -161,11 +161,8 @@ fn names_match_whole_or_by_prefix_in_any_spelling() {
         ("resume", "", false),
         (&"\u{e9}".repeat(10_000), "a", false),
     ] {
-        let mut ask = wire::AdmitRequest {
-            target: target.into(),
-            tenant: tenant.into(),
-            ..wire::AdmitRequest::default()
-        };
+        let mut ask = Ask::default();
+        (ask.target, ask.tenant) = (target.into(), tenant.into());
         let refusal = caller.confine(&mut ask).err();
         assert_eq!(refusal.is_none(), allowed, "{target} {tenant}");
         assert!(refusal.is_none_or(|error| error.message.len() < 200));

@@ -29,7 +29,7 @@ impl TokenHash {
     }
 
     /// Reverses [`TokenHash::as_bytes`]; `None` unless there are 32.
-    pub(super) fn from_bytes(bytes: &[u8]) -> Option<TokenHash> {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<TokenHash> {
         bytes.try_into().ok().map(TokenHash)
     }
 

@@ -2,7 +2,7 @@
 
 use super::caller::Caller;
 use super::credential::Credential;
-use super::grpc::methods::Need;
+use super::need::Need;
 use super::policy::{Account, Policy};
 use super::token::TokenHash;
 use crate::net::tls::Presented;
@@ -77,7 +77,8 @@ impl Verifier {
     /// `UNAUTHENTICATED` or `FORBIDDEN`. They tell callers nothing but what they presented and their own name.
     pub(super) fn verify(&self, credential: Credential, need: Need) -> Result<Caller, WireError> {
         let known = self.identify(&credential);
-        let is_self = credential.connection == Presented::Node(credential.at);
+        let is_self =
+            matches!(credential.connection, Presented::Node(node) if Some(node) == credential.at);
         if !self.policy.enabled || (need == Need::AdminOrSelf && is_self) {
             let owner = anonymous()?;
             let name = match (known, &credential.connection) {

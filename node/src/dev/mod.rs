@@ -14,9 +14,11 @@ use crate::config::{
 };
 use crate::limits::STOP_WITHIN;
 use crate::net::listen::BindError;
+use crate::request::Handler;
 use crate::server::Ended;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -269,6 +271,11 @@ impl Cluster {
     /// The shards of a running node.
     pub fn shards(&self, node: NodeId) -> Option<&crate::request::shards::Shards> {
         self.running.get(&node).map(Running::shards)
+    }
+
+    /// The handler of a running node, see [`Server::handler`](crate::server::Server::handler).
+    pub fn handler(&self, node: NodeId) -> Option<&Arc<Handler>> {
+        self.running.get(&node).map(Running::handler)
     }
 
     /// The data directory, if it is temporary.

@@ -6,11 +6,13 @@
 use crate::config::{Config, Member};
 use crate::limits::{CONNECTIONS_MAX, STOP_WITHIN};
 use crate::net::listen::{BindError, bind, tcp};
+use crate::request::Handler;
 use crate::request::shards::Shards;
 use crate::server::{Ended, Parts, Server};
 use crate::telemetry::metrics::SpanMetrics;
 use std::future::pending;
 use std::io;
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -85,9 +87,13 @@ enum Order {
     Kill,
 }
 
+/// What a node's thread reports once the node serves, or cannot.
+type Started = Result<(Shards, Arc<Handler>), NodeError>;
+
 /// A running node. Dropping it kills it and joins its thread.
 pub(super) struct Running {
     shards: Shards,
+    handler: Arc<Handler>,
     order: Option<oneshot::Sender<Order>>,
     /// Receives a value once the node has ended completely.
     ended: oneshot::Receiver<Ended>,
@@ -119,8 +125,9 @@ impl Running {
                 let _sent = ended_sender.send(end);
             })?;
         match started.await {
-            Ok(Ok(shards)) => Ok(Running {
+            Ok(Ok((shards, handler))) => Ok(Running {
                 shards,
+                handler,
                 order: Some(order),
                 ended,
                 thread: Some(thread),
@@ -132,6 +139,10 @@ impl Running {
 
     pub(super) fn shards(&self) -> &Shards {
         &self.shards
+    }
+
+    pub(super) fn handler(&self) -> &Arc<Handler> {
+        &self.handler
     }
 
     /// Stops the node as SIGTERM does, and returns how it ended.
@@ -172,7 +183,7 @@ fn node_thread(
     config: Config,
     host: Host,
     sockets: Sockets<std::net::TcpListener>,
-    serves: oneshot::Sender<Result<Shards, NodeError>>,
+    serves: oneshot::Sender<Started>,
     ordered: oneshot::Receiver<Order>,
 ) -> Ended {
     let ended = runtime.block_on(run_node(config, host, sockets, serves, ordered));
@@ -186,7 +197,7 @@ async fn run_node(
     config: Config,
     host: Host,
     sockets: Sockets<std::net::TcpListener>,
-    serves: oneshot::Sender<Result<Shards, NodeError>>,
+    serves: oneshot::Sender<Started>,
     ordered: oneshot::Receiver<Order>,
 ) -> Ended {
     let server = match open(config, host, sockets).await {
@@ -198,7 +209,8 @@ async fn run_node(
         }
     };
     let groups = server.shards().groups().clone();
-    if serves.send(Ok(server.shards().clone())).is_err() {
+    let serving = (server.shards().clone(), server.handler().clone());
+    if serves.send(Ok(serving)).is_err() {
         return Ended::Stopped;
     }
     let (stop, stopped) = oneshot::channel();

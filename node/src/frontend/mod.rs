@@ -1,10 +1,34 @@
-//! The protocols in which workers reach the [desk](crate::request), one module each.
+//! The protocols that a node speaks, one module each. A frontend decodes and encodes, and decides nothing.
 //!
-//! A door only translates. To add one, follow [`unary`]: find out who calls and how long they wait, build a request of the
-//! API, call [`Handler::perform`](crate::request::Desk::perform) in a [`road::call`](crate::telemetry::spans::call) span, and translate its
-//! response or error. Then give it a route in `server.rs`.
+//! | module | port | serves |
+//! |---|---|---|
+//! | [`unary`] | client | workers, with one gRPC call for each request |
+//! | [`session`] | client | workers, with many requests and their wakes on one gRPC stream |
+//! | [`admin`] | client | operators |
+//! | [`peer`] | peer | the branches of other nodes |
+//! | [`forward`] | peer | nodes that forward for their callers |
+//!
+//! # Adding a frontend for workers
+//!
+//! Add a module here that does four things with each request. `node/tests/it/frontend/line.rs` is a complete example.
+//!
+//! 1. Make a [`Credential`](crate::access::Credential) of the bearer token and the connection's certificate, and have
+//!    [`Handler::authenticate`](crate::request::Handler::authenticate) turn it into a caller.
+//! 2. Put the caller and its deadline into a [`Context`](crate::request::Context). Choose
+//!    [`Routing::Forward`](crate::request::Routing::Forward) unless the protocol's clients follow a `NOT_LEADER` hint.
+//! 3. Copy the fields into a request of [`weir_proto::call`] without checking them, and call the handler's method for it.
+//!    To have it traced, do so in a [`spans::call`](crate::telemetry::spans::call).
+//! 4. Encode the outcome or the error. The error's [reason](weir_proto::error::Reason) tells whether to retry.
+//!
+//! Then start its listener in `server.rs`, with a clone of the handler.
+//!
+//! The client port is different in one respect. There, a layer authenticates each call before its message is read, by the
+//! table in `access/grpc/methods.rs`, and no role permits a path that is not listed. So a service on that port needs a row
+//! in the table for each method besides its route in `server.rs`, and in step 1 takes its caller from
+//! [`Caller::of`](crate::access::Caller::of).
 
 pub(crate) mod admin;
+pub(crate) mod forward;
 pub(crate) mod metadata;
 pub(crate) mod peer;
 pub(crate) mod session;

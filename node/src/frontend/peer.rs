@@ -1,25 +1,29 @@
 //! The door for branches, on the peer port: see `branch.proto`. Their operations were checked by their own desks.
 
 use crate::limits::LINK_REQUESTS_MAX;
-use crate::region::branch::message::{Checked, write_answer};
 use crate::region::branch::{Branches, old_loans};
-use crate::request::Handler;
+use crate::region::link::message::write_answer;
 use crate::request::shards::Shards;
-use crate::request::wakes::Waker;
+use crate::request::wakes::{Waiters, Waker};
+use crate::request::{BranchReply, Checked, Handler};
+use futures::future::{BoxFuture, ready};
 use futures::stream::{BoxStream, FuturesUnordered};
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, TryFutureExt};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use weir_admission::{RegionName, ShardId};
+use weir_proto::convert::renew::write_response;
+use weir_proto::error::WireError;
 use weir_proto::peer::v1::branch_service_server::BranchService;
 use weir_proto::peer::v1::{
-    LinkRequest, LinkResponse, ListLoansRequest, ListLoansResponse, SettleRequest, SettleResponse,
-    link_request, link_response,
+    CheckedOperation, LinkRequest, LinkResponse, ListLoansRequest, ListLoansResponse,
+    SettleRequest, SettleResponse, link_request, link_response,
 };
 use weir_proto::v1::Wake;
+use weir_raft::{Groups, NodeId};
 
 /// Serves `BranchService`.
 pub(crate) struct Links {
@@ -45,18 +49,7 @@ impl BranchService for Links {
         let region = member.and_then(|it| RegionName::new(&it.region).ok());
         let (outbox, responses) = mpsc::channel(LINK_REQUESTS_MAX);
         let served = serve(self.handler.clone(), region, requests, outbox);
-        let mut catalog = self.shards.groups().catalog().watch();
-        tokio::spawn(async move {
-            let removed = catalog.wait_for(|it| {
-                it.as_ref()
-                    .is_some_and(|it| !it.members.contains_key(&node))
-            });
-            tokio::select! {
-                biased;
-                () = removed.map(drop) => {}
-                () = served => {}
-            }
-        });
+        spawn_while_member(self.shards.groups(), node, served);
         Ok(Response::new(
             ReceiverStream::new(responses).map(Ok).boxed(),
         ))
@@ -93,6 +86,26 @@ impl BranchService for Links {
     }
 }
 
+/// Runs the task that serves a node's link. It is cut short if the node is removed from the cluster.
+pub(super) fn spawn_while_member(
+    groups: &Groups,
+    node: NodeId,
+    task: impl Future<Output = ()> + Send + 'static,
+) {
+    let mut catalog = groups.catalog().watch();
+    tokio::spawn(async move {
+        let removed = catalog.wait_for(|it| {
+            it.as_ref()
+                .is_some_and(|it| !it.members.contains_key(&node))
+        });
+        tokio::select! {
+            biased;
+            () = removed.map(drop) => {}
+            () = task => {}
+        }
+    });
+}
+
 /// Serves one link until it ends, or sends what this node does not know.
 async fn serve(
     handler: Arc<Handler>,
@@ -116,9 +129,12 @@ async fn serve(
                 };
                 let reply = match request {
                     link_request::Request::Operation(operation) => {
-                        handler.decide_for_branch(&operation, region.as_ref(), &waiters).boxed()
+                        decide(&handler, &operation, region.as_ref(), &waiters)
                     }
-                    link_request::Request::PositionOf(shard) => handler.position(ShardId(shard)).boxed(),
+                    link_request::Request::PositionOf(shard) => {
+                        let position = handler.position(ShardId(shard));
+                        position.map_ok(|it| it.map(link_response::Response::Position)).boxed()
+                    }
                     link_request::Request::Sender(_) => return,
                 };
                 in_flight.push(reply.map(move |reply| {
@@ -127,6 +143,28 @@ async fn serve(
                 }));
             }
         }
+    }
+}
+
+/// Submits an operation at once, and resolves to its response.
+fn decide<'a>(
+    handler: &'a Handler,
+    message: &CheckedOperation,
+    region: Option<&'a RegionName>,
+    waiters: &'a Waiters,
+) -> BoxFuture<'a, Result<Option<link_response::Response>, WireError>> {
+    use link_response::Response::{Answer, Renew};
+    let write = |reply| match reply {
+        BranchReply::Answer(answer) => Some(Answer(write_answer(Ok(answer)))),
+        BranchReply::Loan(outcome) => Some(Renew(write_response(&outcome))),
+        BranchReply::Applied => None,
+    };
+    match Checked::read(message) {
+        Ok(checked) => handler
+            .decide_for_branch(checked, region, waiters)
+            .map_ok(write)
+            .boxed(),
+        Err(error) => ready(Err(error)).boxed(),
     }
 }
 

@@ -1,8 +1,10 @@
 //! The limits of a node, with units and reasons.
 
 mod branch;
+mod forward;
 
 pub use self::branch::*;
+pub use self::forward::*;
 
 use std::time::Duration;
 use weir_admission::limits::{BATCH_OPERATIONS_MAX, DIMENSIONS_MAX, RETRY_IN_MAX};

@@ -2,3 +2,4 @@
 
 pub(crate) mod branch;
 pub(crate) mod home_region;
+pub(crate) mod link;

@@ -1,21 +1,15 @@
 //! What follows from outcomes: metrics, who waits to be woken, and the answers.
 
-use super::check::Metadata;
 use super::choices::list_in_policy;
-use super::error::internal;
-use super::{Handler, Pending};
+use super::submission::{Metadata, Pending};
+use super::{Answered, Handler};
 use crate::request::batch::Decided;
 use crate::request::wakes::{Line, TicketRef, Waiters, ask_name};
 use weir_admission::{
     AdmitOutcome, AskName, CallOutcome, Operation, Outcome, RegionName, ReleaseOutcome, ShardId,
     WorkerOperation, WorkerOutcome,
 };
-use weir_proto::convert::session::{self, Kind};
-use weir_proto::error::WireError;
-use weir_proto::v1::session_answer::Answer;
-
-/// The answer to one operation.
-pub(crate) type Answered = Result<Answer, WireError>;
+use weir_proto::call::Answer;
 
 impl Handler {
     /// Records the outcomes of an order and returns its answers, in order. `waiters` are those of its caller, if that can be
@@ -33,14 +27,14 @@ impl Handler {
         decided.map(move |(operation, outcome)| self.answer(&operation, outcome, shard))
     }
 
-    /// The [`answer`] that an outcome stands for, with the valid names if it refuses one.
+    /// The answer that an outcome stands for, with the valid names if it refuses one.
     pub(super) fn answer(
         &self,
         operation: &Operation,
         outcome: Outcome,
         shard: ShardId,
     ) -> Answered {
-        answer(operation, outcome, shard).map_err(|error| {
+        Answer::of(operation, outcome, shard).map_err(|error| {
             let Operation::Worker(WorkerOperation::Admit(ask)) = operation else {
                 return error;
             };
@@ -71,15 +65,12 @@ impl Handler {
         });
         self.shards.demand().count(pending.shard, branch, decided);
         self.metrics.decided(decisions, pending.arrived.elapsed());
-        for ((operation, outcome), note) in decided.iter().zip(&pending.notes) {
+        for ((operation, outcome), metadata) in decided.iter().zip(&pending.metadata) {
             if let Operation::Worker(WorkerOperation::Release(release)) = operation
                 && let CallOutcome::Throttled { .. } = release.outcome
                 && let Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied)) = outcome
             {
-                let named = match note {
-                    Metadata::Throttled(dimension) => Some(dimension),
-                    Metadata::Nothing | Metadata::Wake(_) => None,
-                };
+                let named = metadata.throttled();
                 let dimensions = || self.shards.dimensions(&release.target);
                 self.metrics.throttled(&release.target, named, dimensions);
             }
@@ -88,15 +79,17 @@ impl Handler {
 
     /// Registers deferred calls to be woken, and removes those that no longer wait.
     fn update_waiters(&self, pending: Pending, decided: &Decided, waiters: Option<&Waiters>) {
-        let Pending { shard, notes, .. } = pending;
+        let Pending {
+            shard, metadata, ..
+        } = pending;
         let had_waiters = self.wakes.has_waiters();
         let mut registered = false;
-        for ((operation, outcome), note) in decided.iter().zip(notes) {
+        for ((operation, outcome), metadata) in decided.iter().zip(metadata) {
             let end = |ask: &AskName| match waiters {
                 Some(waiters) => waiters.end(ask, outcome),
                 None => self.wakes.decided(ask, outcome),
             };
-            match (note, operation, waiters.zip(ticket_of(outcome))) {
+            match (metadata, operation, waiters.zip(ticket_of(outcome))) {
                 (Metadata::Wake(ask), _, Some((waiters, ticket))) => {
                     let target = ask.target.clone();
                     let line = Line { shard, target };
@@ -124,19 +117,4 @@ fn ticket_of(outcome: &Outcome) -> Option<u64> {
         return None;
     };
     deferred.ticket
-}
-
-/// The answer that an outcome stands for.
-pub(crate) fn answer(operation: &Operation, outcome: Outcome, shard: ShardId) -> Answered {
-    let (kind, target) = match operation {
-        Operation::Worker(WorkerOperation::Admit(ask)) => (Kind::Admit, &ask.target),
-        Operation::Worker(WorkerOperation::Release(release)) => (Kind::Release, &release.target),
-        Operation::Worker(WorkerOperation::Cancel(ask)) => (Kind::Cancel, &ask.target),
-        Operation::Worker(WorkerOperation::Extend(extend)) => (Kind::Extend, &extend.target),
-        Operation::Worker(WorkerOperation::Report(call)) => (Kind::Report, &call.target),
-        Operation::Worker(WorkerOperation::Unwake(_))
-        | Operation::Admin(_)
-        | Operation::System(_) => return Err(internal("not an operation of a worker")),
-    };
-    session::answer(kind, outcome, target, shard)
 }

@@ -4,14 +4,12 @@
 //! no shard waits for another. Operations that free capacity go first and separately, since they have a reserved part of
 //! the queue and must not be dropped together with asks that time out.
 
-use super::check::{Checker, Metadata, Submission};
 use super::choices::list_targets;
-use super::conclude::Answered;
-use super::regions::checked;
-use super::{Handler, Pending};
+use super::path::{Path, Route};
+use super::submission::{Checked, Metadata, Pending, Prepared, Submission};
+use super::{Answered, Handler};
 use crate::access::Caller;
 use crate::limits::{RETRY_HINT_MIN, SESSION_ASKS_MAX, SESSION_OPERATIONS_MAX};
-use crate::region::branch::Branches;
 use crate::request::batch::{Accepted, frees_capacity};
 use crate::request::wakes::{Waiters, Waker};
 use crate::telemetry::spans;
@@ -22,14 +20,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::Status;
 use tracing::Span;
-use weir_admission::{AdmitOutcome, Outcome, RegionName, WorkerOutcome};
+use weir_admission::{AdmitOutcome, Admitted, Outcome, RegionName, ShardId, WorkerOutcome};
+use weir_proto::call::{NameCache, Numbered};
+use weir_proto::convert::RequestContext;
 use weir_proto::error::{Reason, WireError};
-use weir_proto::frame::{self, Answers, Encoded, Numbered};
 use weir_proto::limits::FRAME_OPERATIONS_MAX;
-use weir_proto::v1::session_answer::Answer;
-use weir_proto::v1::{SessionAnswer, SessionRequest};
+
+/// Where a pipeline puts answers: a frontend's buffer, which encodes each as it comes.
+pub(crate) trait AnswerSink {
+    /// An empty one, with room for about so many answers.
+    fn with_room(answers: usize) -> Self;
+    /// Adds the answer to the request with this number.
+    fn put(&mut self, sequence: u64, answered: Answered);
+    /// Adds a grant. It is the most frequent answer by far, so it is encoded from where the rules have left it.
+    fn put_admitted(&mut self, sequence: u64, admitted: &Admitted, shard: ShardId);
+}
 
 /// The unanswered requests and the waiting calls of one caller. If it is dropped, the rules learn that nobody wakes them.
 pub(crate) struct Pipeline {
@@ -52,9 +58,8 @@ pub(crate) struct Pipeline {
 }
 
 /// Requests that were answered at once, with an error.
-#[derive(Default)]
-pub(crate) struct Refusals {
-    pub(crate) answers: Answers,
+pub(crate) struct Refusals<S> {
+    pub(crate) answers: S,
     /// True if asks were refused because of overload.
     pub(crate) overloaded: bool,
 }
@@ -127,29 +132,30 @@ impl Pipeline {
         self.operations + self.at_branch.len() + FRAME_OPERATIONS_MAX <= SESSION_OPERATIONS_MAX
     }
 
-    /// Decodes a message of the caller; `None` for a kind that this node does not know. Asks in it may be checked against
-    /// the present pass, so they must be submitted before that changes.
-    pub(crate) fn read(
+    /// Runs a decoder that may check asks as it reads them. It gets what that takes: the names that were used before, the
+    /// context of the check, and the caller, who must [allow](Caller::allows) such an ask as it is. The asks must be
+    /// submitted before the caller is replaced.
+    pub(crate) fn decode<R>(
         &self,
-        message: &Encoded<SessionRequest>,
-    ) -> Result<Option<frame::Request>, Status> {
-        self.checker().read(message)
-    }
-
-    fn checker(&self) -> Checker<'_> {
-        Checker::new(&self.handler, &self.caller).with_wakes()
+        decoder: impl FnOnce(&mut NameCache, RequestContext<'_>, &Caller) -> R,
+    ) -> R {
+        let context = self.handler.check_context(&self.caller, true);
+        decoder(&mut self.handler.names(), context, &self.caller)
     }
 
     /// Submits at most [`FRAME_OPERATIONS_MAX`] requests, received in the span `receive`, without waiting. Their sequence
     /// numbers must be new. Each is answered once: here, or by [`Pipeline::answers`].
-    pub(crate) fn submit(
+    pub(crate) fn submit<S: AnswerSink>(
         &mut self,
         requests: Vec<Numbered>,
         arrived: Instant,
         receive: &Span,
-    ) -> Refusals {
+    ) -> Refusals<S> {
         let _receive = receive.enter();
-        let mut refusals = Refusals::default();
+        let mut refusals = Refusals {
+            answers: S::with_room(0),
+            overloaded: false,
+        };
         for part in self.split(requests, &mut refusals) {
             let timeout = part.timeout_us.map(Duration::from_micros);
             let deadline = timeout.and_then(|timeout| arrived.checked_add(timeout));
@@ -180,13 +186,13 @@ impl Pipeline {
     }
 
     /// The answers to the next order that is decided; `None` if the pipeline is empty. Safe to cancel.
-    pub(crate) async fn answers(&mut self) -> Option<Answers> {
+    pub(crate) async fn answers<S: AnswerSink>(&mut self) -> Option<S> {
         let (first, decided) = tokio::select! {
             biased;
             Some(decided) = self.decisions.next() => decided,
             Some((sequence, answer)) = self.at_branch.next() => {
-                let mut answers = Answers::with_capacity(1);
-                answers.push(&self.numbered(sequence, answer));
+                let mut answers = S::with_room(1);
+                answers.put(sequence, self.finish(answer));
                 return Some(answers);
             }
             else => return None,
@@ -195,7 +201,7 @@ impl Pipeline {
         self.operations -= submission.sequences.len();
         self.asks -= submission.asks;
         let _answer = spans::answer(&submission.receive).entered();
-        let mut answers = Answers::with_capacity(submission.sequences.len());
+        let mut answers = S::with_room(submission.sequences.len());
         match decided {
             Ok(decided) => {
                 let shard = submission.pending.shard;
@@ -207,17 +213,17 @@ impl Pipeline {
                     if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) =
                         &outcome
                     {
-                        answers.push_admitted(sequence, admitted, shard);
+                        answers.put_admitted(sequence, admitted, shard);
                     } else {
                         let answer = self.handler.answer(&operation, outcome, shard);
-                        answers.push(&self.numbered(sequence, answer));
+                        answers.put(sequence, self.finish(answer));
                     }
                 }
             }
             Err(error) => {
                 let error = self.handler.failure(error);
                 for sequence in submission.sequences {
-                    answers.push(&self.numbered(sequence, Err(error.clone())));
+                    answers.put(sequence, self.finish(Err(error.clone())));
                 }
             }
         }
@@ -226,9 +232,12 @@ impl Pipeline {
 
     /// Checks requests and sorts the valid ones into parts, in the order in which those are to be submitted. Those for
     /// the branch are handed over at once.
-    fn split(&self, requests: Vec<Numbered>, refusals: &mut Refusals) -> Vec<Part> {
-        let checker = self.checker();
-        let is_branch = self.handler.branches.serves(self.region.as_ref());
+    fn split(
+        &self,
+        requests: Vec<Numbered>,
+        refusals: &mut Refusals<impl AnswerSink>,
+    ) -> Vec<Part> {
+        let path = Path::of_worker(&self.handler, &self.caller, self.region.as_ref(), true);
         let mut asks = self.asks;
         let mut parts: Vec<Part> = Vec::new();
         let count = requests.len();
@@ -240,23 +249,20 @@ impl Pipeline {
                 self.refuse(request.sequence, too_many_asks(), refusals);
                 continue;
             }
-            let (shard, operation, note) = match checker.requested(request.operation) {
-                Ok(checked) => checked,
+            let Prepared {
+                shard,
+                operation,
+                metadata,
+            } = match path.streamed(request.operation) {
+                Ok(prepared) => prepared,
                 Err(error) => {
                     self.refuse(request.sequence, error, refusals);
                     continue;
                 }
             };
-            if is_branch || Branches::must_serve(&operation) {
-                let timeout =
-                    (request.timeout_us > 0).then(|| Duration::from_micros(request.timeout_us));
-                let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-                let waker = Some(Arc::downgrade(&self.waker));
-                let answer = self
-                    .handler
-                    .branches
-                    .serve(checked(operation, note), deadline, waker);
-                self.at_branch.push(join(ready(request.sequence), answer));
+            if path.route(&operation) == Route::Branch {
+                let checked = Checked::new(operation, &metadata);
+                self.hand_to_branch(request.sequence, checked, request.timeout_us);
                 continue;
             }
             let of_asks = !frees_capacity(&operation);
@@ -275,7 +281,7 @@ impl Pipeline {
                     })
                 }
             };
-            part.submission.push(operation, note);
+            part.submission.push(operation, metadata);
             part.sequences.push(request.sequence);
             let longest = part.timeout_us.filter(|_| request.timeout_us > 0);
             part.timeout_us = longest.map(|longest| longest.max(request.timeout_us));
@@ -285,26 +291,33 @@ impl Pipeline {
         parts
     }
 
-    fn refuse(&self, sequence: u64, error: WireError, refusals: &mut Refusals) {
-        refusals.overloaded |= error.reason == Reason::Overloaded;
-        refusals.answers.push(&self.numbered(sequence, Err(error)));
+    fn hand_to_branch(&self, sequence: u64, checked: Checked, timeout_us: u64) {
+        let timeout = (timeout_us > 0).then(|| Duration::from_micros(timeout_us));
+        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        let waker = Some(Arc::downgrade(&self.waker));
+        let answer = self.handler.branches.serve(checked, deadline, waker);
+        self.at_branch.push(join(ready(sequence), answer));
     }
 
-    /// Gives an answer the number of its request, and counts it if it is an error.
-    fn numbered(&self, sequence: u64, answer: Answered) -> SessionAnswer {
-        let answer = Some(answer.unwrap_or_else(|error| {
+    fn refuse(&self, sequence: u64, error: WireError, refusals: &mut Refusals<impl AnswerSink>) {
+        refusals.overloaded |= error.reason == Reason::Overloaded;
+        refusals.answers.put(sequence, self.finish(Err(error)));
+    }
+
+    /// Counts an error, and puts it into the form in which the caller gets it.
+    fn finish(&self, answered: Answered) -> Answered {
+        answered.map_err(|error| {
             self.handler.count_refusal(&error);
-            Answer::Error(list_targets(&self.handler.shards, &self.caller, error).to_session())
-        }));
-        SessionAnswer { sequence, answer }
+            list_targets(&self.handler.shards, &self.caller, error)
+        })
     }
 }
 
 impl Drop for Pipeline {
     fn drop(&mut self) {
         for InFlight { pending, .. } in std::mem::take(&mut self.in_flight).into_values() {
-            for note in pending.notes {
-                if let Metadata::Wake(ask) = note {
+            for metadata in pending.metadata {
+                if let Metadata::Wake(ask) = metadata {
                     self.handler.wakes.unreachable(pending.shard, ask);
                 }
             }

@@ -7,8 +7,8 @@
 use super::normalize::peek;
 use crate::request::shards::Shards;
 use weir_admission::{Operation, Policy, PriorityName, TargetName, WorkerOperation};
+use weir_proto::call::Request;
 use weir_proto::error::WireError;
-use weir_proto::v1::session_operation::Operation as AnyRequest;
 
 /// Stands for a priority that the caller left out.
 pub(super) const UNNAMED: &str = "(unnamed)";
@@ -49,11 +49,13 @@ pub(crate) fn fill_in(
 }
 
 /// [`fill_in`] for any request of a worker.
-pub(super) fn fill_in_request(shards: &Shards, request: &mut AnyRequest) -> Result<(), WireError> {
-    match request {
-        AnyRequest::Admit(ask) => fill_in(shards, &ask.target, &mut ask.priority, only),
-        AnyRequest::Report(call) => fill_in(shards, &call.target, &mut call.priority, lowest),
-        AnyRequest::Release(_) | AnyRequest::Cancel(_) | AnyRequest::Extend(_) => Ok(()),
+pub(super) fn fill_in_request(shards: &Shards, request: &mut Request) -> Result<(), WireError> {
+    if let Request::Admit(ask) = request {
+        fill_in(shards, &ask.target, &mut ask.priority, only)
+    } else if let Request::Report(call) = request {
+        fill_in(shards, &call.target, &mut call.priority, lowest)
+    } else {
+        Ok(())
     }
 }
 

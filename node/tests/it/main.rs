@@ -19,6 +19,7 @@ mod daemon;
 mod data_dir;
 mod dev;
 mod distant;
+mod frontend;
 mod history;
 mod members;
 mod names;

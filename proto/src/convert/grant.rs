@@ -1,21 +1,33 @@
 //! Conversion of grant ids.
 
 use super::fields::Fields;
+use crate::call::Grant;
 use crate::v1;
 use weir_admission::limits::BATCH_OPERATIONS_MAX;
 use weir_admission::{GrantId, ShardId, TargetName, shard_of};
 
+impl From<v1::Grant> for Grant {
+    fn from(
+        v1::Grant {
+            shard,
+            index,
+            offset,
+        }: v1::Grant,
+    ) -> Grant {
+        Grant::new(ShardId(shard), GrantId { index, offset })
+    }
+}
+
 /// Reads the grant in a request for `target`.
 pub(super) fn read(
     fields: &mut Fields<'_>,
-    grant: Option<v1::Grant>,
+    grant: Option<Grant>,
     target: Option<&TargetName>,
     shards: u32,
 ) -> Option<GrantId> {
-    let Some(v1::Grant {
-        shard,
-        index,
-        offset,
+    let Some(Grant {
+        shard: ShardId(shard),
+        id: GrantId { index, offset },
     }) = grant
     else {
         fields.refuse("grant", "must be set");

@@ -10,7 +10,7 @@ mod fields;
 mod grant;
 mod labels;
 mod map;
-mod outcome;
+pub(crate) mod outcome;
 mod violations;
 
 // The paths by which other crates know these modules.

@@ -15,8 +15,9 @@ mod writer;
 
 pub use self::answers::{Answers, server_frame};
 pub use self::operations::{AskNumbers, ClientFrame, Operation};
-pub use self::request::{Numbered, Request, RequestReader, Requested};
+pub use self::request::{Request, RequestReader};
 pub use self::response::{Admitted, Answer, AskAnswer, Charged, Decision, Response};
+pub use crate::call::{Numbered, Requested};
 pub use crate::codec::{Encoded, unparsable};
 
 /// `SessionService` with [`Encoded`] messages.

@@ -2,10 +2,11 @@
 
 use super::reader::{Entries, Value, fields, label, once, only, text, units};
 use super::{AskNumbers, Encoded};
+use crate::call::{Numbered, Requested};
 use crate::convert::RequestContext;
 use crate::convert::call::admit::{AskFields, read_fields};
 use crate::name_cache::NameCache;
-use crate::v1::{self, session_operation::Operation, session_request};
+use crate::v1::{self, session_request};
 use prost::{DecodeError, Message};
 use weir_admission::Admit;
 
@@ -18,42 +19,12 @@ pub enum Request {
     Frame(Vec<Numbered>),
 }
 
-/// A [`v1::SessionOperation`].
-#[derive(Debug, PartialEq)]
-#[expect(missing_docs, reason = "the schema describes them")]
-pub struct Numbered {
-    pub sequence: u64,
-    pub timeout_us: u64,
-    pub operation: Requested,
-}
-
-/// What an operation asks for.
-#[derive(Debug, PartialEq)]
-pub enum Requested {
-    /// A valid ask that the caller may make as it is. Its names are ASCII, and so have no other spelling.
-    Checked(Box<Admit>),
-    /// Anything else, still to be checked; `None` for a kind that this node does not know.
-    Unchecked(Option<Box<Operation>>),
-}
-
-impl Requested {
-    /// True for an ask, checked or not.
-    pub fn is_ask(&self) -> bool {
-        match self {
-            Requested::Checked(_) => true,
-            Requested::Unchecked(operation) => {
-                matches!(operation.as_deref(), Some(Operation::Admit(_)))
-            }
-        }
-    }
-}
-
 impl From<v1::SessionOperation> for Numbered {
     fn from(message: v1::SessionOperation) -> Numbered {
         Numbered {
             sequence: message.sequence,
             timeout_us: message.timeout_us,
-            operation: Requested::Unchecked(message.operation.map(Box::new)),
+            operation: Requested::Unchecked(message.operation.map(|it| Box::new(it.into()))),
         }
     }
 }

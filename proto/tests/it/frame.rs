@@ -5,7 +5,7 @@ use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use prost::Message;
 use weir_admission::{AdmitOutcome, Admitted, Outcome, ShardId, WorkerOutcome};
-use weir_proto::convert::session::{Kind, answer};
+use weir_proto::convert::admit::answer;
 use weir_proto::frame::{Answers, ClientFrame, Operation, server_frame};
 use weir_proto::v1::session_operation::Operation as Wire;
 use weir_proto::v1::{self, session_request, session_response};
@@ -111,7 +111,7 @@ proptest! {
         for (sequence, admitted, shard) in all {
             by_hand.push_admitted(sequence, &admitted, ShardId(shard));
             let outcome = Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted)));
-            let answer = answer(Kind::Admit, outcome, &target, ShardId(shard)).ok();
+            let answer = answer(outcome, &target, ShardId(shard)).ok().map(v1::session_answer::Answer::Admit);
             by_prost.push(answers.push_mut(v1::SessionAnswer { sequence, answer }));
         }
         by_hand.append(&by_prost);

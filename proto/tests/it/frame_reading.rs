@@ -9,7 +9,7 @@ use weir_admission::{
     AdmitOutcome, Operation, Outcome, Principal, ShardId, TargetName, WorkerOperation,
     WorkerOutcome,
 };
-use weir_proto::convert::session::{NameCache, read_operation};
+use weir_proto::convert::session::NameCache;
 use weir_proto::convert::{self, RequestContext};
 use weir_proto::frame::{Encoded, Numbered, Request, RequestReader, Requested, Response};
 use weir_proto::v1::{self, session_request};
@@ -132,10 +132,10 @@ fn by_hand(
 
 /// Checks what is left to check, so that both ways of reading can be compared.
 fn checked(mut numbered: Numbered) -> Numbered {
-    if let Requested::Unchecked(Some(wire)) = &numbered.operation {
-        let wire = Some((**wire).clone());
+    if let Requested::Unchecked(Some(request)) = &numbered.operation {
+        let request = (**request).clone();
         if let Ok(Operation::Worker(WorkerOperation::Admit(ask))) =
-            with_caller(|it| read_operation(&mut NameCache::default(), wire, it))
+            with_caller(|it| request.check(&mut NameCache::default(), it))
         {
             numbered.operation = Requested::Checked(ask);
         }

@@ -3,10 +3,12 @@
 use crate::{generate, wire};
 use proptest::prelude::*;
 use weir_admission::{
-    AdmitOutcome, CallOutcome, Operation, Outcome, Principal, Refusal, Rejected, Release,
-    ReleaseOutcome, ReportOutcome, ShardId, TargetName, WorkerOperation, WorkerOutcome,
+    AdmitOutcome, Admitted, Amounts, CallOutcome, CancelOutcome, Deferred, DimensionName,
+    ExtendOutcome, GrantId, LimitName, Operation, Outcome, Principal, Refusal, Rejected, Release,
+    ReleaseOutcome, ReportOutcome, ShardId, TargetName, WorkerOperation,
 };
-use weir_proto::convert::session::{self, Kind, NameCache};
+use weir_proto::call;
+use weir_proto::convert::session::{self, NameCache};
 use weir_proto::convert::{self, RequestContext, Violations};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::frame::Numbered;
@@ -239,35 +241,93 @@ fn wakes_need_a_session() {
     assert_eq!(said(&refused), ["wake must be false with dry_run"]);
 }
 
-#[test]
-fn answers_match_those_of_unary_calls() {
-    let target = TargetName::new("t").unwrap();
-    let stale = || {
-        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(
-            Rejected::Stale,
-        )))
+/// One outcome of each kind that an operation of a worker can have.
+fn outcomes() -> Vec<Outcome> {
+    let limit = LimitName::new("tokens").unwrap();
+    let dimension = DimensionName::new("tokens").unwrap();
+    let admitted = Admitted {
+        grant: Some(GrantId {
+            index: 7,
+            offset: 2,
+        }),
+        start_in: 1,
+        reply_window: 2,
+        confirm_after: 3,
+        charged: Amounts::new(vec![(dimension.clone(), 4)]).unwrap(),
+        policy_version: 5,
     };
-    let unary = convert::admit::answer(stale(), &target, ShardId(3)).unwrap();
-    assert_eq!(
-        session::answer(Kind::Admit, stale(), &target, ShardId(3)),
-        Ok(Answer::Admit(unary))
+    let deferred = Deferred {
+        retry_in: 1,
+        earliest_in: 2,
+        place: 3,
+        limit: Some(limit.clone()),
+        place_until: 4,
+        ticket: None,
+        policy_version: 5,
+    };
+    let rejections = [
+        Rejected::NeverFits {
+            limit,
+            cap: 1,
+            cost: 2,
+            policy_version: 3,
+        },
+        Rejected::QueueFull { tenant: false },
+        Rejected::QueueFull { tenant: true },
+        Rejected::Deadline { earliest_in: 1 },
+        Rejected::IdConflict,
+        Rejected::Stale,
+    ];
+    let mut all = vec![
+        AdmitOutcome::Admitted(admitted).into(),
+        AdmitOutcome::Deferred(deferred).into(),
+    ];
+    all.extend(rejections.map(AdmitOutcome::Rejected).map(Outcome::from));
+    use {CancelOutcome as C, ExtendOutcome as E, ReleaseOutcome as L, ReportOutcome as R};
+    all.extend([L::Applied, L::Already, L::Expired, L::Unknown].map(Outcome::from));
+    all.extend([C::PlaceDropped, C::GrantRefunded, C::Nothing, C::Stale].map(Outcome::from));
+    all.extend([E::Extended { expires_in: 1 }, E::Ended, E::Unknown].map(Outcome::from));
+    all.extend([R::Charged, R::Settled, R::Already].map(Outcome::from));
+    all.extend(
+        [Refusal::TargetUnknown, Refusal::DimensionUnknown(dimension)].map(Outcome::Refused),
     );
-    let report = Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Already));
-    let statuses = vec![v1::ReportStatus::Already.into()];
-    assert_eq!(
-        session::answer(Kind::Report, report, &target, ShardId(3)),
-        Ok(Answer::Report(v1::ReportResponse { statuses }))
-    );
-    let refused = || Outcome::Refused(Refusal::TargetUnknown);
-    let unary = convert::release::answer(refused(), &target).unwrap_err();
-    assert_eq!(
-        session::answer(Kind::Release, refused(), &target, ShardId(3)),
-        Err(unary)
-    );
-    // A mismatched outcome is an internal error, not an answer.
-    let wrong = Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied));
-    let error = session::answer(Kind::Extend, wrong, &target, ShardId(3)).unwrap_err();
-    assert_eq!(error.reason, Reason::Internal);
+    all
+}
+
+/// The answer of the unary call. It is an internal error if the outcome is of another kind than the operation.
+fn unary(operation: &WorkerOperation, outcome: Outcome, shard: ShardId) -> Option<Answer> {
+    use convert::{admit, cancel, extend, release, report};
+    let target = operation.target();
+    let answer = match operation {
+        WorkerOperation::Admit(_) => admit::answer(outcome, target, shard).map(Answer::Admit),
+        WorkerOperation::Release(_) => release::answer(outcome, target).map(Answer::Release),
+        WorkerOperation::Cancel(_) => cancel::answer(outcome, target).map(Answer::Cancel),
+        WorkerOperation::Extend(_) => extend::answer(outcome, target).map(Answer::Extend),
+        WorkerOperation::Report(_) => report::answer(outcome, target).map(|status| {
+            Answer::Report(v1::ReportResponse {
+                statuses: vec![status.into()],
+            })
+        }),
+        WorkerOperation::Unwake(_) => return None,
+    };
+    Some(answer.unwrap_or_else(|error| Answer::Error(error.to_session())))
+}
+
+proptest! {
+    #[test]
+    fn answers_match_those_of_unary_calls_and_survive_a_link(operation in generate::operation()) {
+        let shard = ShardId(3);
+        for outcome in outcomes() {
+            let answered = call::Answer::of(&operation, outcome.clone(), shard);
+            let Some(expected) = operation.as_worker().and_then(|it| unary(it, outcome, shard)) else {
+                prop_assert_eq!(answered.map_err(|it| it.reason), Err(Reason::Internal));
+                continue;
+            };
+            let message = session::write_answer(1, answered.clone());
+            prop_assert_eq!(message.answer.as_ref(), Some(&expected));
+            prop_assert_eq!(convert::link::read_answer(message, shard), Some(answered));
+        }
+    }
 }
 
 #[test]
@@ -276,7 +336,7 @@ fn a_release_is_converted() {
     let release = Release {
         target: TargetName::new("t").unwrap(),
         principal: principal.clone(),
-        grant: weir_admission::GrantId {
+        grant: GrantId {
             index: 3,
             offset: 4,
         },

@@ -1,11 +1,12 @@
 //! Checks every call on the client port before a service sees it, and before its message is read.
 
-use super::methods::{CLIENT, Need, method_at};
-use crate::access::credential::Credential;
+use super::convert::credential_of;
+use super::methods::method_at;
 use crate::access::method::not_founded;
-use crate::access::{Access, Caller, Method};
+use crate::access::need::{CLIENT, Need};
+use crate::access::rights::Role;
+use crate::access::{Access, Caller, Credential, Method};
 use crate::frontend::metadata::deadline_of;
-use crate::limits::{ACCESS_CONFIRM_WAIT, ACCESS_CONFIRM_WITHIN};
 use crate::request::shards::Shards;
 use crate::telemetry::metrics::Metrics;
 use futures::FutureExt;
@@ -13,7 +14,7 @@ use futures::future::{BoxFuture, Either};
 use http::header::USER_AGENT;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use tokio::time::Instant;
+
 use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;
@@ -25,7 +26,7 @@ const LOG: &str = "weir_node::access::layer";
 
 type Request = http::Request<Body>;
 
-/// Refuses a call, or gives it a [`Caller`](crate::access::Pass).
+/// Refuses a call, or gives it a [`Caller`].
 #[derive(Clone)]
 pub(crate) struct AccessLayer {
     access: Access,
@@ -40,7 +41,7 @@ impl AccessLayer {
     }
 
     fn credential(&self, request: &Request) -> Credential {
-        Credential::of(request, self.access.groups.identity().node)
+        credential_of(request, self.access.groups.identity().node)
     }
 
     /// True if the method needs a cluster, and this node belongs to none yet.
@@ -58,13 +59,11 @@ impl AccessLayer {
         }
         let verifier = self.access.verifier();
         if !verifier.exempts(&credential, need) {
-            let caller = verifier.verify(credential, need)?;
-            let may_doubt = caller.account.is_some() && !is_older_client(request);
-            let freshness = may_doubt.then(|| self.access.freshness.clone());
-            request.extensions_mut().insert(Caller {
-                freshness,
-                ..caller
-            });
+            let mut caller = verifier.verify(credential, need)?;
+            if caller.account.is_some() && !is_older_client(request) {
+                caller = self.access.with_freshness(caller);
+            }
+            request.extensions_mut().insert(caller);
         } else if need != Need::Public {
             let caller = Caller::without_rights(credential)?;
             request.extensions_mut().insert(caller);
@@ -74,24 +73,13 @@ impl AccessLayer {
 
     /// Judges a call again that was refused, by the newest policy if that can be had.
     async fn review(&self, request: &mut Request) -> Result<(), WireError> {
-        if !self.access.groups.is_founded() {
-            return Err(not_founded());
-        }
-        let token = self.credential(request).token;
-        if token.is_some_and(|token| self.access.has_revoked(&token)) {
-            return self.check(request);
-        }
+        let credential = self.credential(request);
         let deadline = deadline_of(&MetadataMap::from_headers(request.headers().clone()));
-        // A caller that got no answer would count that towards an outage.
-        let patience = deadline.map_or(ACCESS_CONFIRM_WAIT, |deadline| {
-            (deadline.saturating_duration_since(Instant::now()) / 2).min(ACCESS_CONFIRM_WITHIN)
-        });
-        let is_final = self.access.freshness.confirm(patience).await || is_older_client(request);
+        let is_final =
+            self.access.refresh(&credential, deadline).await? || is_older_client(request);
         let checked = self.check(request);
         let method = request.uri().path();
-        let is_for_workers = Need::of(method)
-            .roles()
-            .contains(&crate::access::rights::Role::Client);
+        let is_for_workers = Need::of(method).roles().contains(&Role::Client);
         checked.map_err(|error| {
             // The lack of a role that no worker needs must not stop its calls during an outage.
             let is_narrow = error.reason == Reason::Forbidden && !is_for_workers;

@@ -1,31 +1,7 @@
 //! What each method on the client port requires of its caller. One that is not listed is denied to everyone.
 
 use crate::access::Method;
-use crate::access::rights::Role;
-
-/// Who may call a method while access control is on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Need {
-    /// Anyone, without a credential.
-    Public,
-    /// Principals with one of these roles.
-    Roles(&'static [Role]),
-    /// Principals, nodes, and anyone without TLS. Clients from before TLS take a refusal of their routes for more of the
-    /// outage in which they started, and would go on letting calls through.
-    AnyRoleOrPlain,
-    /// Observers, and the nodes of this cluster.
-    ObserverOrNode,
-    /// Cluster admins, and the certificate of the node that is called: scripts that stop it have no other credential.
-    AdminOrSelf,
-    /// Nobody.
-    Unlisted,
-}
-
-pub(in crate::access) const CLIENT: Need = Need::Roles(&[Role::Client]);
-pub(in crate::access) const OBSERVER: Need = Need::Roles(&[Role::Observer]);
-pub(in crate::access) const ANY_ROLE: Need = Need::Roles(&[Role::Client, Role::Observer]);
-pub(in crate::access) const POLICY_ADMIN: Need = Need::Roles(&[Role::PolicyAdmin]);
-pub(in crate::access) const CLUSTER_ADMIN: Need = Need::Roles(&[Role::ClusterAdmin]);
+use crate::access::need::{CLIENT, Need};
 
 /// The workers' methods in the package `weir.v1`, the frequent ones first. Each of the others is a [`Method`].
 const METHODS: &[(&str, Need)] = &[
@@ -53,17 +29,6 @@ pub(in crate::access) fn method_at(path: &str) -> Option<Method> {
 }
 
 impl Need {
-    /// The roles of which a principal needs one.
-    pub(in crate::access) fn roles(self) -> &'static [Role] {
-        match self {
-            Need::Roles(roles) => roles,
-            Need::AnyRoleOrPlain => ANY_ROLE.roles(),
-            Need::ObserverOrNode => &[Role::Observer],
-            Need::AdminOrSelf => &[Role::ClusterAdmin],
-            Need::Public | Need::Unlisted => &[],
-        }
-    }
-
     /// What the method at this path of HTTP/2 needs.
     pub(in crate::access) fn of(path: &str) -> Need {
         let own = path.strip_prefix("/weir.v1.");

@@ -3,6 +3,7 @@
 //! A session is one task (`Session`) that passes incoming frames to its [`Pipeline`](crate::request::Pipeline), and the
 //! answers to the `outbox` of outgoing ones.
 
+mod codec;
 mod outbox;
 mod read_throttle;
 mod run;

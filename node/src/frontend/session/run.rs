@@ -1,8 +1,8 @@
 //! The task that runs one session.
 
-use super::Context;
 use super::outbox::Outbox;
 use super::read_throttle::Pause;
+use super::{Context, codec};
 use crate::access::Caller;
 use crate::limits::{
     SESSION_ASKS_MAX, SESSION_HELLO_WITHIN, SESSION_IDLE_MAX, SESSION_READ_TIMEOUT,
@@ -21,7 +21,7 @@ use tonic::{Code, Status, Streaming};
 use weir_admission::{RegionName, Violation};
 use weir_proto::convert::session::{PROTOCOL_VERSION, check_frame, read_hello};
 use weir_proto::error::{Reason, WireError};
-use weir_proto::frame::{Encoded, Request};
+use weir_proto::frame::{Answers, Encoded, Request};
 use weir_proto::limits::{FRAME_BYTES_MAX, FRAME_OPERATIONS_MAX};
 use weir_proto::v1 as wire;
 
@@ -191,7 +191,7 @@ impl Session {
                         return End::CutOff;
                     }
                 }
-                Some(answers) = self.pipeline.answers() => {
+                Some(answers) = self.pipeline.answers::<Answers>() => {
                     if !self.outbox.answers(answers) {
                         return End::CutOff;
                     }
@@ -270,7 +270,7 @@ impl Session {
             .map_err(|violations| End::Refused(WireError::from(violations).into()))?;
         self.context.metrics.session_frame(frame.len());
         let receive = spans::frame(self.last, frame.len(), self.parent);
-        let refusals = self.pipeline.submit(frame, arrived, &receive);
+        let refusals = self.pipeline.submit::<Answers>(frame, arrived, &receive);
         if refusals.overloaded {
             let now = Instant::now();
             self.pause = Some(self.context.read_throttle.pause(now, now - arrived));
@@ -285,7 +285,7 @@ impl Session {
     /// The received message, or why the session ends.
     fn received(&self, message: Incoming) -> Result<Option<Request>, End> {
         match message {
-            Some(Ok(message)) => self.pipeline.read(&message).map_err(End::Refused),
+            Some(Ok(message)) => codec::read(&self.pipeline, &message).map_err(End::Refused),
             // tonic's status for a message that is too large.
             Some(Err(status)) if status.code() == Code::OutOfRange => Err(refused(
                 "frame",

@@ -3,9 +3,8 @@
 //! They have the form of home's, so that every client can store and settle them. From the top, the index holds a mark
 //! that no log reaches, the low 24 bits of the node's id, and a serial number.
 
-use weir_admission::{GrantId, Operation, WorkerOperation};
-use weir_proto::v1 as wire;
-use weir_proto::v1::session_answer::Answer;
+use weir_admission::{ExtendOutcome, GrantId, Operation, ReleaseOutcome, WorkerOperation};
+use weir_proto::call::Answer;
 use weir_raft::NodeId;
 
 /// Not the highest bit, which some languages take for a sign.
@@ -21,7 +20,7 @@ pub(super) fn numbered(node: NodeId, serial: u64) -> GrantId {
     }
 }
 
-pub(super) fn is_from(id: GrantId, node: NodeId) -> bool {
+pub(in crate::region) fn is_from(id: GrantId, node: NodeId) -> bool {
     numbered(node, id.index).index == id.index
 }
 
@@ -38,16 +37,11 @@ pub(super) fn named_by(operation: &Operation) -> Option<GrantId> {
 }
 
 /// The answer to such an operation if its branch is gone, or has forgotten the grant.
-pub(super) fn unknown(operation: &Operation) -> Answer {
+pub(in crate::region) fn unknown(operation: &Operation) -> Answer {
     if let Operation::Worker(WorkerOperation::Extend(_)) = operation {
-        Answer::Extend(wire::ExtendResponse {
-            status: wire::ExtendStatus::Unknown.into(),
-            expires_in_us: 0,
-        })
+        Answer::Extend(ExtendOutcome::Unknown)
     } else {
-        Answer::Release(wire::ReleaseResponse {
-            status: wire::ReleaseStatus::Unknown.into(),
-        })
+        Answer::Release(ReleaseOutcome::Unknown)
     }
 }
 

@@ -5,25 +5,22 @@
 //! [the rules of a branch](weir_admission::branch) and is a client of home over a [`link`], whose other end is
 //! [`crate::frontend::peer`].
 
-mod grant;
-mod link;
-pub(crate) mod message;
+pub(super) mod grant;
 pub(crate) mod old_loans;
 mod task;
 
-use self::link::Peers;
-use self::message::Checked;
 use self::task::{BranchTask, WorkerRequest};
+use super::link::{self, Peers};
 use crate::history::{History, Recorder};
 use crate::limits::{
     BRANCH_CALLS_MAX, BRANCH_TARGETS_MAX, BRANCH_VISITS_MAX, HOME_WAIT_MAX, LEAVE_CALLS_WITHIN,
     LEAVE_LOANS_WITHIN, RETRY_HINT_MIN,
 };
-use crate::request::Answered;
 use crate::request::batch::SubmitError;
 use crate::request::error::{not_leader, wire_error};
 use crate::request::shards::Shards;
 use crate::request::wakes::Waker;
+use crate::request::{Answered, Checked};
 use crate::telemetry::metrics::{BranchMetrics, Metrics};
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
@@ -105,6 +102,11 @@ impl Branches {
             closing: CancellationToken::new(),
             cut: cut.clone(),
         })
+    }
+
+    /// This node's connections to the others.
+    pub(crate) fn peers(&self) -> &Peers {
+        &self.peers
     }
 
     fn node(&self) -> NodeId {

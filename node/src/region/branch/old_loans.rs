@@ -4,8 +4,8 @@
 //! `alone_for`. A renewal with a later start shows that they have stopped, but only a target that is called again gets one.
 
 use super::Branches;
-use super::message::Checked;
 use crate::limits::{BRANCH_TARGETS_MAX, HOME_WAIT_MAX, OLD_LOANS_RETRY};
+use crate::request::Checked;
 use crate::request::shards::Shards;
 use futures::StreamExt;
 use futures::future::join_all;

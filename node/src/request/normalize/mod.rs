@@ -5,19 +5,15 @@
 //! [`verbatim`] targets. A client that computed another shard from its own spelling is redirected like any that asks a
 //! follower.
 
-mod checked;
-mod names;
 mod verbatim;
 
-pub(crate) use self::checked::normalize_checked;
 pub(crate) use self::verbatim::{Verbatim, verbatim_targets};
+pub(crate) use weir_proto::call::Named;
 
-pub(crate) use self::names::Named;
-
-use self::names::Names;
 use super::error::not_leader;
 use crate::request::shards::Shards;
 use weir_admission::{Policy, State, TargetName, TenantName, pool_of};
+use weir_proto::call::{Form, NameField, Names, UnitsField};
 use weir_proto::error::WireError;
 use weir_proto::spelling::Spellings;
 
@@ -25,17 +21,21 @@ use weir_proto::spelling::Spellings;
 ///
 /// # Errors
 /// `NOT_LEADER` if the node has just started and cannot tell yet what is stored; never for ASCII.
-pub(crate) fn normalize(shards: &Shards, request: &mut impl Named) -> Result<(), WireError> {
+pub(crate) fn normalize<F: Form>(
+    shards: &Shards,
+    request: &mut impl Named<F>,
+) -> Result<(), WireError> {
     let names = request.names();
     if names.are_ascii() {
         return Ok(());
     }
-    if let Some(spellings) = Spellings::of(names.target)
+    if !F::HAS_STORED_TARGET
+        && let Some(spellings) = Spellings::of(names.target.text())
         && let Some(stored) = find_target(shards, &spellings)?
     {
-        *names.target = stored.to_string();
+        names.target.set(stored.as_str());
     }
-    let Ok(target) = TargetName::new(names.target) else {
+    let Ok(target) = TargetName::new(names.target.text()) else {
         return Ok(());
     };
     peek(shards, &target, |state| {
@@ -99,7 +99,7 @@ pub(super) fn peek<R: Default>(
     }
 }
 
-fn follow_policy(names: Names<'_>, policy: &Policy) {
+fn follow_policy<F: Form>(names: Names<'_, F>, policy: &Policy) {
     let is_tenant =
         |text: &str| TenantName::new(text).is_ok_and(|it| policy.tenant_weights.contains_key(&it));
     let is_priority = |text: &str| policy.priorities.iter().any(|it| it.name.as_str() == text);
@@ -108,21 +108,20 @@ fn follow_policy(names: Names<'_>, policy: &Policy) {
     replace(names.priority, is_priority);
     replace(names.dimension, is_dimension);
     for units in [names.units, names.units_max].into_iter().flatten() {
-        for (mut dimension, amount) in std::mem::take(units) {
-            replace(Some(&mut dimension), is_dimension);
-            // Given in two spellings, both amounts count.
-            let sum = units.entry(dimension).or_default();
-            *sum = sum.saturating_add(amount);
-        }
+        units.rename(|dimension| known_spelling(dimension, is_dimension));
     }
 }
 
-/// Replaces a name by the first of its spellings that is known, if any.
-fn replace(name: Option<&mut String>, is_known: impl Fn(&str) -> bool) {
-    let Some(name) = name else { return };
-    let known =
-        Spellings::of(name).and_then(|all| all.iter().find(|it| is_known(it)).map(str::to_owned));
-    if let Some(known) = known {
-        *name = known;
+fn replace(name: Option<&mut impl NameField>, is_known: impl Fn(&str) -> bool) {
+    if let Some(name) = name
+        && let Some(known) = known_spelling(name.text(), is_known)
+    {
+        name.set(&known);
     }
+}
+
+/// The first spelling of a name that is known, if it has several.
+fn known_spelling(name: &str, is_known: impl Fn(&str) -> bool) -> Option<String> {
+    let spellings = Spellings::of(name)?;
+    spellings.iter().find(|it| is_known(it)).map(str::to_owned)
 }

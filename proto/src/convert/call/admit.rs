@@ -1,5 +1,6 @@
 //! Conversion of asks.
 
+use crate::call;
 use crate::convert::fields::Fields;
 use crate::convert::{Map, RequestContext, Violations, amounts, grant, labels, outcome};
 use crate::error::WireError;
@@ -12,18 +13,54 @@ use weir_admission::{
     TargetName, TenantName, WorkerOutcome,
 };
 
+impl From<v1::AdmitRequest> for call::Ask {
+    #[inline]
+    fn from(message: v1::AdmitRequest) -> call::Ask {
+        // Every field is named, so that a new one cannot be forgotten.
+        let v1::AdmitRequest {
+            target,
+            tenant,
+            priority,
+            admission_id,
+            attempt,
+            ask,
+            cost,
+            cost_max,
+            labels,
+            deadline_us,
+            dry_run,
+            wake,
+            answer_within_us,
+        } = message;
+        call::Ask {
+            target,
+            tenant,
+            priority,
+            admission_id,
+            attempt,
+            ask,
+            cost,
+            cost_max,
+            labels,
+            deadline_us,
+            dry_run,
+            wake,
+            answer_within_us,
+        }
+    }
+}
+
 /// Reads an ask.
 ///
 /// # Errors
 /// Every field that breaks a rule.
 pub fn read(request: v1::AdmitRequest, context: RequestContext<'_>) -> Result<Admit, Violations> {
-    read_among(None, &request, context)
+    check(None, &request.into(), context)
 }
 
-/// Reads an ask that is one of several messages.
-pub(in crate::convert) fn read_among(
+pub(crate) fn check(
     names: Option<&mut NameCache>,
-    request: &v1::AdmitRequest,
+    request: &call::Ask,
     context: RequestContext<'_>,
 ) -> Result<Admit, Violations> {
     let ask = AskFields {
@@ -34,13 +71,19 @@ pub(in crate::convert) fn read_among(
         cost: &request.cost,
         cost_max: &request.cost_max,
         labels: &request.labels,
-        numbers: AskNumbers::of(request),
+        numbers: AskNumbers {
+            attempt: request.attempt,
+            ask: request.ask,
+            deadline_us: request.deadline_us,
+            wake: request.wake,
+            answer_within_us: request.answer_within_us,
+        },
         dry_run: request.dry_run,
     };
     read_fields(names, &ask, context)
 }
 
-/// A [`v1::AdmitRequest`], however it was decoded.
+/// An ask, however it was decoded.
 pub(crate) struct AskFields<'a, Units, Labels> {
     pub(crate) target: &'a str,
     pub(crate) tenant: &'a str,
@@ -134,7 +177,13 @@ pub fn answer(
     let Outcome::Worker(WorkerOutcome::Admit(decided)) = outcome else {
         return Err(outcome::error(outcome, target, "cost"));
     };
-    let (decision, policy_version) = match decided {
+    Ok(write(call::Decision::new(decided, shard)))
+}
+
+/// The response that tells a decision.
+pub fn write(decided: call::Decision) -> v1::AdmitResponse {
+    let shard = decided.shard;
+    let (decision, policy_version) = match decided.outcome {
         AdmitOutcome::Admitted(admitted) => {
             let version = admitted.policy_version;
             (
@@ -151,11 +200,11 @@ pub fn answer(
             (Decision::Rejected(write_rejected(&rejected)), version)
         }
     };
-    Ok(v1::AdmitResponse {
+    v1::AdmitResponse {
         policy_version,
         decision: Some(decision),
-        home_within_us: 0,
-    })
+        home_within_us: decided.leader_within_us,
+    }
 }
 
 fn write_admitted(admitted: &Admitted, shard: ShardId) -> v1::Admitted {

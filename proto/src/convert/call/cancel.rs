@@ -1,10 +1,32 @@
 //! Conversion of cancels.
 
+use crate::call;
 use crate::convert::fields::Fields;
 use crate::convert::{RequestContext, Violations, outcome};
 use crate::error::WireError;
 use crate::v1;
 use weir_admission::{AskName, CancelOutcome, Outcome, TargetName, WorkerOutcome};
+
+impl From<v1::CancelRequest> for call::Cancel {
+    #[inline]
+    fn from(message: v1::CancelRequest) -> call::Cancel {
+        // Every field is named, so that a new one cannot be forgotten.
+        let v1::CancelRequest {
+            target,
+            tenant,
+            admission_id,
+            attempt,
+            ask,
+        } = message;
+        call::Cancel {
+            target,
+            tenant,
+            admission_id,
+            attempt,
+            ask,
+        }
+    }
+}
 
 /// Reads a cancel.
 ///
@@ -12,6 +34,13 @@ use weir_admission::{AskName, CancelOutcome, Outcome, TargetName, WorkerOutcome}
 /// Every field that breaks a rule.
 pub fn read(
     request: v1::CancelRequest,
+    context: RequestContext<'_>,
+) -> Result<AskName, Violations> {
+    check(request.into(), context)
+}
+
+pub(crate) fn check(
+    request: call::Cancel,
     context: RequestContext<'_>,
 ) -> Result<AskName, Violations> {
     let mut fields = Fields::new();
@@ -41,13 +70,18 @@ pub fn answer(outcome: Outcome, target: &TargetName) -> Result<v1::CancelRespons
     let Outcome::Worker(WorkerOutcome::Cancel(cancelled)) = outcome else {
         return Err(outcome::error(outcome, target, ""));
     };
+    Ok(write(cancelled))
+}
+
+/// The response that tells the outcome of a cancel.
+pub fn write(cancelled: CancelOutcome) -> v1::CancelResponse {
     let status = match cancelled {
         CancelOutcome::PlaceDropped => v1::CancelStatus::PlaceDropped,
         CancelOutcome::GrantRefunded => v1::CancelStatus::GrantRefunded,
         CancelOutcome::Nothing => v1::CancelStatus::Nothing,
         CancelOutcome::Stale => v1::CancelStatus::Stale,
     };
-    Ok(v1::CancelResponse {
+    v1::CancelResponse {
         status: status.into(),
-    })
+    }
 }

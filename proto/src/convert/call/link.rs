@@ -1,14 +1,63 @@
-//! Conversion of what a home answers its branches.
+//! Reads what the leader answers a node that has asked it on a worker's behalf.
 
+use crate::call;
 use crate::convert::amounts;
 use crate::convert::fields::Fields;
+use crate::error::WireError;
 use crate::v1;
 use v1::admit_response::Decision;
-use weir_admission::{AdmitOutcome, Admitted, Deferred, GrantId, LimitName, Rejected};
+use v1::session_answer::Answer;
+use weir_admission::{
+    AdmitOutcome, Admitted, CancelOutcome, Deferred, ExtendOutcome, GrantId, LimitName, Rejected,
+    ReleaseOutcome, ReportOutcome, ShardId,
+};
 
-/// Reverses [`super::admit::answer`], except for the number of a ticket, which is not sent. `None` if the decision is
-/// invalid or unknown to this version.
-pub fn read_decision(response: &v1::AdmitResponse) -> Option<AdmitOutcome> {
+/// Reverses [`super::session::write_answer`] for an operation in `shard`, except for the number of a ticket, which is not
+/// sent. `None` if the message is invalid or unknown to this version.
+pub fn read_answer(
+    message: v1::SessionAnswer,
+    shard: ShardId,
+) -> Option<Result<call::Answer, WireError>> {
+    Some(Ok(match message.answer? {
+        Answer::Admit(response) => call::Answer::Admit(call::Decision {
+            outcome: read_decision(&response)?,
+            shard,
+            leader_within_us: response.home_within_us,
+        }),
+        Answer::Release(response) => call::Answer::Release(match response.status() {
+            v1::ReleaseStatus::Unspecified => return None,
+            v1::ReleaseStatus::Applied => ReleaseOutcome::Applied,
+            v1::ReleaseStatus::Already => ReleaseOutcome::Already,
+            v1::ReleaseStatus::Expired => ReleaseOutcome::Expired,
+            v1::ReleaseStatus::Unknown => ReleaseOutcome::Unknown,
+        }),
+        Answer::Cancel(response) => call::Answer::Cancel(match response.status() {
+            v1::CancelStatus::Unspecified => return None,
+            v1::CancelStatus::PlaceDropped => CancelOutcome::PlaceDropped,
+            v1::CancelStatus::GrantRefunded => CancelOutcome::GrantRefunded,
+            v1::CancelStatus::Nothing => CancelOutcome::Nothing,
+            v1::CancelStatus::Stale => CancelOutcome::Stale,
+        }),
+        Answer::Extend(response) => call::Answer::Extend(match response.status() {
+            v1::ExtendStatus::Unspecified => return None,
+            v1::ExtendStatus::Extended => ExtendOutcome::Extended {
+                expires_in: response.expires_in_us,
+            },
+            v1::ExtendStatus::Ended => ExtendOutcome::Ended,
+            v1::ExtendStatus::Unknown => ExtendOutcome::Unknown,
+        }),
+        Answer::Report(response) => call::Answer::Report(match response.statuses().next()? {
+            v1::ReportStatus::Unspecified => return None,
+            v1::ReportStatus::Charged => Some(ReportOutcome::Charged),
+            v1::ReportStatus::Settled => Some(ReportOutcome::Settled),
+            v1::ReportStatus::Already => Some(ReportOutcome::Already),
+            v1::ReportStatus::Dropped => None,
+        }),
+        Answer::Error(error) => return WireError::from_session(error).map(Err),
+    }))
+}
+
+fn read_decision(response: &v1::AdmitResponse) -> Option<AdmitOutcome> {
     let policy_version = response.policy_version;
     Some(match response.decision.as_ref()? {
         Decision::Admitted(admitted) => AdmitOutcome::Admitted(Admitted {

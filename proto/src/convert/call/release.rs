@@ -1,5 +1,6 @@
 //! Conversion of releases.
 
+use crate::call::{self, Ending};
 use crate::convert::fields::Fields;
 use crate::convert::{RequestContext, Violations, amounts, grant, outcome};
 use crate::error::WireError;
@@ -9,6 +10,41 @@ use weir_admission::{
     CallOutcome, DimensionName, Outcome, Release, ReleaseOutcome, TargetName, WorkerOutcome,
 };
 
+impl From<v1::ReleaseRequest> for call::Release {
+    #[inline]
+    fn from(message: v1::ReleaseRequest) -> call::Release {
+        // Every field is named, so that a new one cannot be forgotten.
+        let v1::ReleaseRequest {
+            target,
+            grant,
+            actual,
+            outcome,
+            retry_after_us,
+            throttled_dimension,
+            sent_late_us,
+        } = message;
+        call::Release {
+            target,
+            grant: grant.map(Into::into),
+            actual,
+            outcome: ending(outcome),
+            retry_after_us,
+            throttled_dimension,
+            sent_late_us,
+        }
+    }
+}
+
+fn ending(outcome: i32) -> Option<Ending> {
+    match v1::CallOutcome::try_from(outcome).ok()? {
+        v1::CallOutcome::Ok => Some(Ending::Ok),
+        v1::CallOutcome::Throttled => Some(Ending::Throttled),
+        v1::CallOutcome::Failed => Some(Ending::Failed),
+        v1::CallOutcome::NotSent => Some(Ending::NotSent),
+        v1::CallOutcome::Unspecified => None,
+    }
+}
+
 /// Reads a release.
 ///
 /// # Errors
@@ -17,13 +53,12 @@ pub fn read(
     request: v1::ReleaseRequest,
     context: RequestContext<'_>,
 ) -> Result<Release, Violations> {
-    read_among(None, request, context)
+    check(None, &request.into(), context)
 }
 
-/// Reads a release that is one of several messages.
-pub(in crate::convert) fn read_among(
+pub(crate) fn check(
     names: Option<&mut NameCache>,
-    request: v1::ReleaseRequest,
+    request: &call::Release,
     context: RequestContext<'_>,
 ) -> Result<Release, Violations> {
     let mut fields = Fields::among(names);
@@ -56,21 +91,18 @@ pub(in crate::convert) fn read_among(
     fields.finish(release())
 }
 
-/// The dimension named by the provider, for metrics. [`read`] has checked it.
-pub fn throttled_dimension(request: &v1::ReleaseRequest) -> Option<DimensionName> {
-    let name = &request.throttled_dimension;
-    // The usual case is none.
-    (!name.is_empty()).then(|| DimensionName::new(name).ok())?
-}
-
-fn read_outcome(fields: &mut Fields<'_>, outcome: i32, retry_after_us: u64) -> Option<CallOutcome> {
+fn read_outcome(
+    fields: &mut Fields<'_>,
+    ending: Option<Ending>,
+    retry_after_us: u64,
+) -> Option<CallOutcome> {
     let retry_after = fields.duration("retry_after_us", retry_after_us);
-    let outcome = match v1::CallOutcome::try_from(outcome) {
-        Ok(v1::CallOutcome::Ok) => CallOutcome::Ok,
-        Ok(v1::CallOutcome::Throttled) => return Some(CallOutcome::Throttled { retry_after }),
-        Ok(v1::CallOutcome::Failed) => CallOutcome::Failed,
-        Ok(v1::CallOutcome::NotSent) => CallOutcome::NotSent,
-        Ok(v1::CallOutcome::Unspecified) | Err(_) => {
+    let outcome = match ending {
+        Some(Ending::Ok) => CallOutcome::Ok,
+        Some(Ending::Throttled) => return Some(CallOutcome::Throttled { retry_after }),
+        Some(Ending::Failed) => CallOutcome::Failed,
+        Some(Ending::NotSent) => CallOutcome::NotSent,
+        None => {
             fields.refuse("outcome", "must say how the call ended");
             return None;
         }
@@ -92,13 +124,18 @@ pub fn answer(outcome: Outcome, target: &TargetName) -> Result<v1::ReleaseRespon
     let Outcome::Worker(WorkerOutcome::Release(settled)) = outcome else {
         return Err(outcome::error(outcome, target, "actual"));
     };
+    Ok(write(settled))
+}
+
+/// The response that tells the outcome of a release.
+pub fn write(settled: ReleaseOutcome) -> v1::ReleaseResponse {
     let status = match settled {
         ReleaseOutcome::Applied => v1::ReleaseStatus::Applied,
         ReleaseOutcome::Already => v1::ReleaseStatus::Already,
         ReleaseOutcome::Expired => v1::ReleaseStatus::Expired,
         ReleaseOutcome::Unknown => v1::ReleaseStatus::Unknown,
     };
-    Ok(v1::ReleaseResponse {
+    v1::ReleaseResponse {
         status: status.into(),
-    })
+    }
 }

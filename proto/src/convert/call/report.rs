@@ -1,11 +1,37 @@
 //! Conversion of reports of ungated calls.
 
+use crate::call;
 use crate::convert::fields::Fields;
 use crate::convert::{RequestContext, Violations, amounts, outcome};
 use crate::error::WireError;
 use crate::limits::REPORT_CALLS_MAX;
 use crate::v1;
-use weir_admission::{Outcome, Refusal, Report, ReportOutcome, TargetName, WorkerOutcome, pool_of};
+use weir_admission::{Outcome, Report, ReportOutcome, TargetName, WorkerOutcome, pool_of};
+
+impl From<v1::UngatedCall> for call::UngatedCall {
+    #[inline]
+    fn from(message: v1::UngatedCall) -> call::UngatedCall {
+        // Every field is named, so that a new one cannot be forgotten.
+        let v1::UngatedCall {
+            target,
+            tenant,
+            priority,
+            admission_id,
+            attempt,
+            actual,
+            age_us,
+        } = message;
+        call::UngatedCall {
+            target,
+            tenant,
+            priority,
+            admission_id,
+            attempt,
+            actual,
+            age_us,
+        }
+    }
+}
 
 /// Reads a report: one operation per call, all of one pool, so that they go to one shard.
 ///
@@ -15,8 +41,19 @@ pub fn read(
     request: v1::ReportRequest,
     context: RequestContext<'_>,
 ) -> Result<Vec<Report>, Violations> {
+    check(request.calls.into_iter().map(Into::into).collect(), context)
+}
+
+/// Like [`read`], for calls that came by any transport.
+///
+/// # Errors
+/// Every field that breaks a rule.
+pub fn check(
+    calls: Vec<call::UngatedCall>,
+    context: RequestContext<'_>,
+) -> Result<Vec<Report>, Violations> {
     let mut fields = Fields::new();
-    let count = request.calls.len();
+    let count = calls.len();
     if !(1..=REPORT_CALLS_MAX).contains(&count) {
         fields.refuse(
             "calls",
@@ -25,7 +62,7 @@ pub fn read(
         return fields.finish(None);
     }
     let mut reports: Vec<Report> = Vec::with_capacity(count);
-    for (i, call) in request.calls.into_iter().enumerate() {
+    for (i, call) in calls.into_iter().enumerate() {
         fields.enter(format!("calls[{i}]."));
         let Some(report) = read_call(&mut fields, call, context) else {
             continue;
@@ -47,6 +84,13 @@ pub fn read(
 /// # Errors
 /// Every field that breaks a rule.
 pub fn read_one(call: v1::UngatedCall, context: RequestContext<'_>) -> Result<Report, Violations> {
+    check_one(call.into(), context)
+}
+
+pub(crate) fn check_one(
+    call: call::UngatedCall,
+    context: RequestContext<'_>,
+) -> Result<Report, Violations> {
     let mut fields = Fields::new();
     let report = read_call(&mut fields, call, context);
     fields.finish(report)
@@ -54,7 +98,7 @@ pub fn read_one(call: v1::UngatedCall, context: RequestContext<'_>) -> Result<Re
 
 fn read_call(
     fields: &mut Fields<'_>,
-    call: v1::UngatedCall,
+    call: call::UngatedCall,
     context: RequestContext<'_>,
 ) -> Option<Report> {
     let target = fields.name("target", &call.target);
@@ -82,29 +126,21 @@ fn read_call(
 /// # Errors
 /// The outcome is not one of a report.
 pub fn answer(outcome: Outcome, target: &TargetName) -> Result<v1::ReportStatus, WireError> {
-    let outcome = match outcome {
-        Outcome::Refused(refusal) => return Ok(write_refusal(&refusal)),
-        Outcome::Worker(WorkerOutcome::Report(outcome)) => outcome,
-        Outcome::Worker(WorkerOutcome::Admit(_) | WorkerOutcome::Release(_))
-        | Outcome::Worker(WorkerOutcome::Cancel(_) | WorkerOutcome::Extend(_))
-        | Outcome::Admin(_)
-        | Outcome::Worker(WorkerOutcome::Unwoken)
-        | Outcome::System(_) => return Err(outcome::error(outcome, target, "actual")),
-    };
-    Ok(match outcome {
-        ReportOutcome::Charged => v1::ReportStatus::Charged,
-        ReportOutcome::Settled => v1::ReportStatus::Settled,
-        ReportOutcome::Already => v1::ReportStatus::Already,
-    })
+    if let Outcome::Worker(WorkerOutcome::Report(charged)) = outcome {
+        Ok(write(Some(charged)))
+    } else if let Outcome::Refused(_) = outcome {
+        Ok(write(None))
+    } else {
+        Err(outcome::error(outcome, target, "actual"))
+    }
 }
 
-fn write_refusal(refusal: &Refusal) -> v1::ReportStatus {
-    match refusal {
-        Refusal::TargetUnknown
-        | Refusal::PriorityUnknown(_)
-        | Refusal::DimensionUnknown(_)
-        | Refusal::Malformed { .. }
-        | Refusal::NotOwner
-        | Refusal::RulesTooOld => v1::ReportStatus::Dropped,
+/// The status that tells how a reported call was charged, or that it was not.
+pub fn write(charged: Option<ReportOutcome>) -> v1::ReportStatus {
+    match charged {
+        Some(ReportOutcome::Charged) => v1::ReportStatus::Charged,
+        Some(ReportOutcome::Settled) => v1::ReportStatus::Settled,
+        Some(ReportOutcome::Already) => v1::ReportStatus::Already,
+        None => v1::ReportStatus::Dropped,
     }
 }

@@ -3,16 +3,16 @@
 //! An invalid frame ends the session; an invalid operation only gets an error as its answer.
 
 use super::{admit, cancel, extend, release, report};
+use crate::call::{self, Numbered};
 use crate::convert::fields::Fields;
 use crate::convert::{RequestContext, Violations};
 use crate::error::WireError;
-use crate::frame::Numbered;
 use crate::limits::{FEATURES_MAX, FRAME_OPERATIONS_MAX};
 pub use crate::name_cache::NameCache;
 use crate::v1;
 use v1::session_answer::Answer;
 use weir_admission::limits::NAME_BYTES_MAX;
-use weir_admission::{Operation, Outcome, ShardId, TargetName, WorkerOperation, first_control};
+use weir_admission::{Operation, first_control};
 
 /// The protocol version that this code implements.
 pub const PROTOCOL_VERSION: u32 = 1;
@@ -107,64 +107,42 @@ pub fn read_operation(
     operation: Option<v1::session_operation::Operation>,
     context: RequestContext<'_>,
 ) -> Result<Operation, Violations> {
-    use v1::session_operation::Operation as Wire;
-    match operation {
-        Some(Wire::Admit(ask)) => {
-            let ask = admit::read_among(Some(names), &ask, context);
-            ask.map(Operation::from)
-        }
-        Some(Wire::Release(request)) => {
-            let release = release::read_among(Some(names), request, context);
-            release.map(Operation::from)
-        }
-        Some(Wire::Cancel(request)) => cancel::read(request, context)
-            .map(|it| Operation::Worker(WorkerOperation::Cancel(Box::new(it)))),
-        Some(Wire::Extend(request)) => {
-            extend::read(&request, context).map(|it| Operation::Worker(WorkerOperation::Extend(it)))
-        }
-        Some(Wire::Report(call)) => report::read_one(call, context).map(Operation::from),
-        None => {
-            let mut fields = Fields::new();
-            fields.refuse("operation", "must be one that this node knows");
-            fields.finish(None)
+    let request = call::Request::from(operation.ok_or_else(unknown_operation)?);
+    request.check(names, context)
+}
+
+/// The violation of an operation whose kind this node does not know.
+pub fn unknown_operation() -> Violations {
+    let mut violations = Violations::default();
+    violations.push("operation", "must be one that this node knows");
+    violations
+}
+
+impl From<v1::session_operation::Operation> for call::Request {
+    #[inline]
+    fn from(message: v1::session_operation::Operation) -> call::Request {
+        use v1::session_operation::Operation as Wire;
+        match message {
+            Wire::Admit(ask) => call::Request::Admit(ask.into()),
+            Wire::Release(release) => call::Request::Release(release.into()),
+            Wire::Cancel(cancel) => call::Request::Cancel(cancel.into()),
+            Wire::Extend(extend) => call::Request::Extend(extend.into()),
+            Wire::Report(call) => call::Request::Report(call.into()),
         }
     }
 }
 
-/// The kind of an operation and of its answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// An ask.
-    Admit,
-    /// A release.
-    Release,
-    /// A cancel.
-    Cancel,
-    /// An extension.
-    Extend,
-    /// One reported call.
-    Report,
-}
-
-/// The answer to an operation on `target`, decided by `shard`: the same message as from the unary call.
-///
-/// # Errors
-/// The refusal, if the rules refused the operation.
-pub fn answer(
-    kind: Kind,
-    outcome: Outcome,
-    target: &TargetName,
-    shard: ShardId,
-) -> Result<Answer, WireError> {
-    match kind {
-        Kind::Admit => admit::answer(outcome, target, shard).map(Answer::Admit),
-        Kind::Release => release::answer(outcome, target).map(Answer::Release),
-        Kind::Cancel => cancel::answer(outcome, target).map(Answer::Cancel),
-        Kind::Extend => extend::answer(outcome, target).map(Answer::Extend),
-        Kind::Report => report::answer(outcome, target).map(|status| {
-            Answer::Report(v1::ReportResponse {
-                statuses: vec![status.into()],
-            })
+/// The message for the answer or the error of the operation with this number. An answer is the same as from the unary call.
+pub fn write_answer(sequence: u64, answered: Result<call::Answer, WireError>) -> v1::SessionAnswer {
+    let answer = Some(match answered {
+        Ok(call::Answer::Admit(decision)) => Answer::Admit(admit::write(decision)),
+        Ok(call::Answer::Release(outcome)) => Answer::Release(release::write(outcome)),
+        Ok(call::Answer::Cancel(outcome)) => Answer::Cancel(cancel::write(outcome)),
+        Ok(call::Answer::Extend(outcome)) => Answer::Extend(extend::write(outcome)),
+        Ok(call::Answer::Report(outcome)) => Answer::Report(v1::ReportResponse {
+            statuses: vec![report::write(outcome).into()],
         }),
-    }
+        Err(error) => Answer::Error(error.to_session()),
+    });
+    v1::SessionAnswer { sequence, answer }
 }

@@ -17,11 +17,10 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, AskName, CallOutcome, Deferred, GrantId, Operation, Outcome,
-    Release, Stamp, WorkerOperation, WorkerOutcome,
+    Release, ReleaseOutcome, Stamp, WorkerOperation, WorkerOutcome,
 };
-use weir_proto::convert::link::read_decision;
-use weir_proto::v1::ReleaseStatus;
-use weir_proto::v1::session_answer::Answer;
+
+use weir_proto::call::Answer;
 
 /// What an office remembers of home's answers.
 #[derive(Default)]
@@ -68,12 +67,10 @@ impl BranchTask {
 
     pub(super) fn pass_back(&mut self, visit: WorkerRequest, answered: Answered) {
         match (&visit.request.operation, &answered) {
-            (Operation::Worker(WorkerOperation::Admit(ask)), Ok(Answer::Admit(response)))
+            (Operation::Worker(WorkerOperation::Admit(ask)), Ok(Answer::Admit(decision)))
                 if !ask.dry_run =>
             {
-                if let Some(outcome) = read_decision(response) {
-                    self.note_decision(ask, outcome, visit.waker.clone());
-                }
+                self.note_decision(ask, decision.outcome.clone(), visit.waker.clone());
             }
             (Operation::Worker(WorkerOperation::Admit(ask)), Err(error)) if is_silence(error) => {
                 if let Some(deferred) = self.put_off(ask) {
@@ -85,8 +82,8 @@ impl BranchTask {
             }
             (
                 Operation::Worker(WorkerOperation::Release(release)),
-                Ok(Answer::Release(response)),
-            ) if response.status() == ReleaseStatus::Applied => self.note_release(release),
+                Ok(Answer::Release(ReleaseOutcome::Applied)),
+            ) => self.note_release(release),
             _ => {}
         }
         self.answer(visit, answered);

@@ -25,11 +25,11 @@ use self::forward::Passed;
 use self::loan::Loan;
 use self::report::Unreported;
 use self::upstream::{Event, Home, Purpose, Reply, RetriedRequest};
-use super::message::Checked;
+
 use super::{Branches, Phase};
 use crate::limits::{BRANCH_TASK_LINGER, BRANCH_TASK_TICK, WAKE_SPREAD};
 use crate::request::wakes::Waker;
-use crate::request::{Answered, answer};
+use crate::request::{Answered, Checked};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
@@ -38,7 +38,7 @@ use weir_admission::branch::Branch;
 use weir_admission::{
     BranchId, Micros, Operation, Outcome, RegionName, ShardId, Stamp, TargetName, WorkerOperation,
 };
-use weir_proto::v1::session_answer::Answer;
+use weir_proto::call::Answer;
 
 /// A worker's request, until it is answered.
 pub(super) struct WorkerRequest {
@@ -147,13 +147,13 @@ impl BranchTask {
 
     /// Answers with an outcome of the branch's own.
     fn decide(&self, visit: WorkerRequest, outcome: Outcome) {
-        let answered = answer(&visit.request.operation, outcome, self.shard);
+        let answered = Answer::of(&visit.request.operation, outcome, self.shard);
         self.answer(visit, answered);
     }
 
     fn answer(&self, visit: WorkerRequest, mut answered: Answered) {
-        if let Ok(Answer::Admit(response)) = &mut answered {
-            response.home_within_us = micros(self.home.round_trip() * 2);
+        if let Ok(Answer::Admit(decision)) = &mut answered {
+            decision.leader_within_us = micros(self.home.round_trip() * 2);
         }
         visit.answer(answered);
     }

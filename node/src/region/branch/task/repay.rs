@@ -10,9 +10,8 @@ use std::time::Duration;
 use weir_admission::branch::Debt;
 use weir_admission::limits::RETRY_IN_MAX;
 use weir_admission::{Admit, AdmitOutcome, Admitted, GrantId, Operation, Rejected};
-use weir_proto::convert::link::read_decision;
+use weir_proto::call::Answer;
 use weir_proto::error::Retry;
-use weir_proto::v1::session_answer::Answer;
 
 impl Owed {
     pub(super) fn new(
@@ -84,7 +83,7 @@ impl BranchTask {
         };
         owed.is_asking = false;
         let outcome = match answered {
-            Ok(Answer::Admit(response)) => read_decision(&response),
+            Ok(Answer::Admit(decision)) => Some(decision.outcome),
             Err(error) if error.reason.retry() != Retry::Never => {
                 return self.calls.schedule(id, REPAY_RETRY);
             }

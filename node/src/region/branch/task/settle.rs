@@ -4,7 +4,7 @@
 use super::calls::{Call, Cover, Stage};
 use super::{BranchTask, micros};
 use crate::region::branch::grant;
-use crate::region::branch::message::Checked;
+use crate::request::Checked;
 use crate::request::wakes::ask_name;
 use std::time::Duration;
 use weir_admission::branch::Branch;

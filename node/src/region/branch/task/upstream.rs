@@ -8,21 +8,21 @@ use crate::limits::{
     ROUND_TRIP_FIRST,
 };
 use crate::region::branch::Branches;
-use crate::region::branch::link::{Link, lost, unsent};
-use crate::region::branch::message::{Checked, read_answer, unreadable};
-use crate::request::Answered;
+use crate::region::link::message::{read_answer, unreadable};
+use crate::region::link::{Link, lost, unsent};
+use crate::request::{Answered, Checked};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_admission::{GrantId, Lent, RenewOutcome, TargetName};
+use weir_admission::{GrantId, Lent, RenewOutcome, ShardId, TargetName};
+use weir_proto::call::Answer;
 use weir_proto::convert::renew::read_response;
 use weir_proto::error::{Reason, Retry, WireError};
 use weir_proto::peer::v1::link_request::Request;
 use weir_proto::peer::v1::link_response::Response;
 use weir_proto::peer::v1::{LinkRequest, LinkResponse};
-use weir_proto::v1::session_answer::Answer;
 use weir_raft::NodeId;
 
 /// The released name of this module in log filters.
@@ -101,6 +101,7 @@ pub(super) enum Event {
 pub(super) struct Home {
     branches: Arc<Branches>,
     target: TargetName,
+    shard: ShardId,
     link: Option<Link>,
     /// The leader that the last link named. This node may learn of it only later.
     hint: Option<NodeId>,
@@ -122,6 +123,7 @@ pub(super) struct Home {
 impl Home {
     pub(super) fn new(branches: Arc<Branches>, target: TargetName) -> Home {
         Home {
+            shard: branches.shards.shard_of(&target),
             branches,
             target,
             link: None,
@@ -171,8 +173,7 @@ impl Home {
     }
 
     pub(super) fn ask_position(&mut self) {
-        let shard = self.branches.shards.shard_of(&self.target);
-        self.start(Ok(Request::PositionOf(shard.0)), Purpose::Position);
+        self.start(Ok(Request::PositionOf(self.shard.0)), Purpose::Position);
     }
 
     pub(super) fn run(&mut self, retry: RetriedRequest) {
@@ -258,7 +259,7 @@ impl Home {
                 return self.events.push_back(Event::Wake(wake.attempt, spread));
             }
             Some(Response::Answer(answer)) => {
-                read_answer(answer).map_or_else(Reply::Failed, Reply::Answer)
+                read_answer(answer, self.shard).map_or_else(Reply::Failed, Reply::Answer)
             }
             Some(Response::Renew(renewed)) => match read_response(&renewed) {
                 Ok(RenewOutcome::Lent(lent)) => Reply::Lent(lent),

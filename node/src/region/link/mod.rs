@@ -1,9 +1,18 @@
-//! Connections from branches to other nodes. Nothing is retried here.
+//! The connections on which this node asks others on behalf of its workers.
+//!
+//! [`Peers`] keeps one HTTP/2 connection to each node's peer port, apart from those of Raft. On it, each branch task has a
+//! [`Link`], a stream to the leader of its target, and the [`Forwarder`] has one stream for all requests that it forwards.
+//! [`message`] has what both put on their streams. Nothing is retried here: only the sender knows whether that is safe.
 
-use super::grant;
-use super::message::{Checked, read_answer};
+mod forward;
+pub(crate) mod message;
+
+pub(crate) use self::forward::{Forwarded, Forwarder, Room};
+
+use self::message::read_answer;
+use super::branch::grant;
 use crate::limits::{HOME_WAIT_MAX, LINK_REQUESTS_MAX};
-use crate::request::Answered;
+use crate::request::{Answered, Checked};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use std::collections::BTreeMap;
@@ -13,7 +22,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
-use weir_admission::GrantId;
+use weir_admission::{GrantId, shard_of};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::peer::v1::branch_service_client::BranchServiceClient;
 use weir_proto::peer::v1::link_request::Request;
@@ -21,8 +30,9 @@ use weir_proto::peer::v1::{LinkRequest, LinkResponse, SettleRequest};
 use weir_raft::limits::{PEER_KEEP_ALIVE_EVERY, PEER_KEEP_ALIVE_WITHIN};
 use weir_raft::{Connector, Groups, NodeId};
 
-/// One connection to each node that is needed, this one included, shared by all offices.
-pub(super) struct Peers {
+/// One connection to each node that is needed, this one included, for all its links. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Peers {
     groups: Groups,
     connector: Connector,
     channels: Arc<Channels>,
@@ -49,12 +59,16 @@ impl Peers {
 
     /// `None` if the node is no member.
     pub(super) fn client(&self, node: NodeId) -> Option<BranchServiceClient<Channel>> {
+        self.channel(node).map(BranchServiceClient::new)
+    }
+
+    fn channel(&self, node: NodeId) -> Option<Channel> {
         let members = self.groups.members();
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         channels
             .retain(|node, (address, _)| members.get(node).is_some_and(|it| it.peer == *address));
         if let Some((_, channel)) = channels.get(&node) {
-            return Some(BranchServiceClient::new(channel.clone()));
+            return Some(channel.clone());
         }
         let address = members.get(&node)?.peer.clone();
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
@@ -64,7 +78,7 @@ impl Peers {
             .keep_alive_timeout(PEER_KEEP_ALIVE_WITHIN);
         let channel = (self.connector)(endpoint, Some(node));
         channels.insert(node, (address, channel.clone()));
-        Some(BranchServiceClient::new(channel))
+        Some(channel)
     }
 
     pub(super) fn link(&self, node: NodeId) -> Option<Link> {
@@ -90,6 +104,7 @@ impl Peers {
     /// If that node does not answer, the grant counts as unknown, and its charge stays. A dead branch has taken it along,
     /// and its worker would try in vain.
     pub(super) async fn settle(&self, id: GrantId, request: Checked) -> Answered {
+        let shard = shard_of(request.target()?, self.groups.identity().shards);
         let operation = Some(request.write()?);
         let answer = async {
             let node = self
@@ -106,7 +121,7 @@ impl Peers {
             settled.ok()?.into_inner().answer
         };
         match timeout(HOME_WAIT_MAX, answer).await {
-            Ok(Some(answer)) => read_answer(answer),
+            Ok(Some(answer)) => read_answer(answer, shard),
             Ok(None) | Err(_) => Ok(grant::unknown(&request.operation)),
         }
     }

@@ -1,0 +1,70 @@
+//! Identifies a caller by this node's copy of the policy, and takes a second look before it refuses one.
+
+use super::method::not_founded;
+use super::need::CLIENT;
+use super::{Access, Caller, Credential};
+use crate::limits::{ACCESS_CONFIRM_WAIT, ACCESS_CONFIRM_WITHIN};
+use tokio::time::Instant;
+use weir_proto::error::WireError;
+
+impl Access {
+    /// The worker that presents this credential and waits until `deadline`.
+    ///
+    /// # Errors
+    /// `UNAUTHENTICATED` or `FORBIDDEN`; `NO_QUORUM` in their place if this node's copy of the policy may be out of date.
+    pub(crate) async fn authenticate(
+        &self,
+        credential: Credential,
+        deadline: Option<Instant>,
+    ) -> Result<Caller, WireError> {
+        let verify = || {
+            let caller = self.verifier().verify(credential.clone(), CLIENT)?;
+            Ok::<_, WireError>(self.with_freshness(caller))
+        };
+        if let Ok(caller) = verify() {
+            return Ok(caller);
+        }
+        let is_final = self.refresh(&credential, deadline).await?;
+        verify().map_err(|error| {
+            if is_final {
+                error
+            } else {
+                error.unconfirmed("")
+            }
+        })
+    }
+
+    /// Makes the later refusals of a caller's targets and tenants say "not now" while this node doubts its copy.
+    pub(super) fn with_freshness(&self, caller: Caller) -> Caller {
+        let freshness = caller.account.is_some().then(|| self.freshness.clone());
+        Caller {
+            freshness,
+            ..caller
+        }
+    }
+
+    /// Brings the copy up to date after it has refused a credential. True if its verdict is now final.
+    ///
+    /// # Errors
+    /// `NO_QUORUM` if this node belongs to no cluster yet.
+    pub(super) async fn refresh(
+        &self,
+        credential: &Credential,
+        deadline: Option<Instant>,
+    ) -> Result<bool, WireError> {
+        if !self.groups.is_founded() {
+            return Err(not_founded());
+        }
+        if credential
+            .token
+            .is_some_and(|token| self.has_revoked(&token))
+        {
+            return Ok(true);
+        }
+        // A caller that got no answer would count that towards an outage.
+        let patience = deadline.map_or(ACCESS_CONFIRM_WAIT, |deadline| {
+            (deadline.saturating_duration_since(Instant::now()) / 2).min(ACCESS_CONFIRM_WITHIN)
+        });
+        Ok(self.freshness.confirm(patience).await)
+    }
+}

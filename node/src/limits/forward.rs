@@ -1,0 +1,39 @@
+//! Bounds of a node that forwards requests to their leaders.
+
+use super::{
+    CALL_DURATION_MAX, COMMIT_WAIT_MAX, QUEUE_OPERATIONS_MAX, QUEUE_WAIT_MAX,
+    SUBMISSION_OPERATIONS_MAX,
+};
+use std::time::Duration;
+use weir_admission::limits::{DIMENSIONS_MAX, NAME_BYTES_MAX};
+
+/// Unanswered operations that a node forwards, to all leaders together: half of a shard's queue. More are refused as
+/// overload.
+pub const FORWARD_OPERATIONS_MAX: usize = QUEUE_OPERATIONS_MAX / 2;
+/// How long a request looks for a leader, unless its deadline is sooner: about two elections.
+pub const FORWARD_LEADER_WAIT_MAX: Duration = Duration::from_secs(4);
+/// Pause before it tries again, unless a new leader is known sooner: a small part of an election.
+pub const FORWARD_PAUSE: Duration = Duration::from_millis(250);
+/// Nodes that it is offered to, one after the other: enough to last for that wait.
+pub const FORWARD_TRIES_MAX: u32 = 16;
+/// How long it waits for a node's answer, unless its deadline is sooner: the leader's own bounds, and a way around the
+/// world.
+pub const FORWARD_ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Bytes of one forwarded request: more than the largest report.
+pub const FORWARD_MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+const _: () = assert!(
+    FORWARD_PAUSE.as_millis() * FORWARD_TRIES_MAX as u128 >= FORWARD_LEADER_WAIT_MAX.as_millis()
+);
+const _: () = assert!(
+    QUEUE_WAIT_MAX.as_millis() + COMMIT_WAIT_MAX.as_millis() < FORWARD_ANSWER_WAIT_MAX.as_millis()
+);
+const _: () = assert!(
+    FORWARD_LEADER_WAIT_MAX.as_millis() + FORWARD_ANSWER_WAIT_MAX.as_millis()
+        < CALL_DURATION_MAX.as_millis()
+);
+// A reported call has five names besides its dimensions. Twice their length leaves room for its numbers.
+const _: () = assert!(
+    SUBMISSION_OPERATIONS_MAX * (5 + DIMENSIONS_MAX) * 2 * NAME_BYTES_MAX
+        < FORWARD_MESSAGE_BYTES_MAX
+);

@@ -1,0 +1,141 @@
+//! Operations, credentials and answers in the form in which they travel between nodes.
+
+use crate::access::{Credential, TokenHash};
+use crate::limits::SUBMISSION_OPERATIONS_MAX;
+use crate::net::tls::Presented;
+use crate::request::error::{internal, malformed};
+use crate::request::{Answered, Checked};
+use weir_admission::{DimensionName, Operation, ShardId, Stamp, SystemOperation};
+use weir_proto::convert::{link, session};
+use weir_proto::error::{Reason, WireError};
+use weir_proto::peer::v1::forwarded_credential::Connection;
+use weir_proto::peer::v1::{CheckedOperation, ForwardedCredential};
+use weir_proto::stored::{decode_batch, encode_batch};
+use weir_proto::v1::SessionAnswer;
+use weir_raft::NodeId;
+
+impl Checked {
+    pub(in crate::region) fn write(&self) -> Result<CheckedOperation, WireError> {
+        write_operations(
+            std::slice::from_ref(&self.operation),
+            self.throttled.as_ref(),
+        )
+    }
+
+    /// Reads what a branch sends.
+    ///
+    /// # Errors
+    /// `MALFORMED` unless it is one operation of a kind that branches send.
+    pub(crate) fn read(message: &CheckedOperation) -> Result<Checked, WireError> {
+        match <[Checked; 1]>::try_from(read_operations(message)?) {
+            Ok([checked]) if is_of_branch(&checked.operation) => Ok(checked),
+            Ok(_) | Err(_) => Err(bad_batch("must hold one operation of a branch")),
+        }
+    }
+
+    /// Reads what a forwarding node sends.
+    ///
+    /// # Errors
+    /// `MALFORMED` unless they are operations of a worker, and few enough for one submission.
+    pub(crate) fn read_forwarded(message: &CheckedOperation) -> Result<Vec<Checked>, WireError> {
+        let all = read_operations(message)?;
+        let is_valid = (1..=SUBMISSION_OPERATIONS_MAX).contains(&all.len())
+            && all.iter().all(|it| it.operation.as_worker().is_some());
+        is_valid
+            .then_some(all)
+            .ok_or_else(|| bad_batch("must hold one request of a worker"))
+    }
+}
+
+fn is_of_branch(operation: &Operation) -> bool {
+    matches!(
+        operation,
+        Operation::Worker(_) | Operation::System(SystemOperation::Renew(_))
+    )
+}
+
+pub(super) fn write_operations(
+    operations: &[Operation],
+    throttled: Option<&DimensionName>,
+) -> Result<CheckedOperation, WireError> {
+    Ok(CheckedOperation {
+        batch: encode_batch(Stamp::ZERO, operations).map_err(bad_batch)?,
+        throttled_dimension: throttled.map(ToString::to_string).unwrap_or_default(),
+    })
+}
+
+fn read_operations(message: &CheckedOperation) -> Result<Vec<Checked>, WireError> {
+    let (_, operations) = decode_batch(&message.batch).map_err(bad_batch)?;
+    let throttled = DimensionName::new(&message.throttled_dimension).ok();
+    let checked = |operation| Checked {
+        operation,
+        throttled: throttled.clone(),
+    };
+    Ok(operations.into_iter().map(checked).collect())
+}
+
+fn bad_batch(why: impl std::fmt::Display) -> WireError {
+    WireError::new(Reason::Malformed, format!("operation.batch: {why}"))
+}
+
+pub(super) fn write_credential(credential: &Credential) -> ForwardedCredential {
+    let token = credential.token().map(|it| it.as_bytes().to_vec());
+    ForwardedCredential {
+        token_sha256: token.unwrap_or_default().into(),
+        connection: match credential.connection() {
+            Presented::Plain => Some(Connection::Plain(true)),
+            Presented::Anonymous => None,
+            Presented::Client(name) => Some(Connection::Client(name.to_string())),
+            Presented::Node(node) => Some(Connection::Node(node.0)),
+        },
+    }
+}
+
+/// Reverses [`write_credential`]. An empty message is the credential that proves least.
+pub(crate) fn read_credential(message: ForwardedCredential) -> Result<Credential, WireError> {
+    let token = TokenHash::from_bytes(&message.token_sha256);
+    if token.is_none() && !message.token_sha256.is_empty() {
+        return Err(malformed(
+            "credential.token_sha256",
+            "must be 32 bytes".into(),
+        ));
+    }
+    let connection = match message.connection {
+        Some(Connection::Plain(_)) => Presented::Plain,
+        None => Presented::Anonymous,
+        Some(Connection::Client(name)) => Presented::Client(name.into()),
+        Some(Connection::Node(node)) => Presented::Node(NodeId(node)),
+    };
+    Ok(Credential::hashed(token, connection))
+}
+
+pub(crate) fn write_answer(answered: Answered) -> SessionAnswer {
+    session::write_answer(0, answered)
+}
+
+/// Reads the answer to an operation in `shard`.
+pub(in crate::region) fn read_answer(answer: SessionAnswer, shard: ShardId) -> Answered {
+    link::read_answer(answer, shard).unwrap_or_else(|| Err(unreadable()))
+}
+
+pub(in crate::region) fn unreadable() -> WireError {
+    internal("this node cannot read the answer of another")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_credential_arrives_as_it_was_presented() {
+        use Presented::{Anonymous, Client, Node, Plain};
+        for connection in [Plain, Anonymous, Client("worker".into()), Node(NodeId(7))] {
+            for token in [None, Some(""), Some("weir_0123")] {
+                let sent = Credential::new(token, connection.clone());
+                let received = read_credential(write_credential(&sent)).unwrap();
+                assert_eq!(received.token(), token.map(TokenHash::of).as_ref());
+                assert_eq!(*received.connection(), connection);
+            }
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Takes a request to the leader of its shard, for a caller that cannot follow a hint.
+//!
+//! This file decides where to try and when to give up; the [`Forwarder`](crate::region::link::Forwarder) carries each try.
+//! A try is repeated only after an error that says that nothing happened and that another node may lead. The leader never
+//! forwards in turn, so a request makes one hop.
+
+use super::batch::SubmitError;
+use super::path::Route;
+use super::submission::{Metadata, Submission};
+use super::{Answered, Context, Handler};
+use crate::limits::{
+    FORWARD_ANSWER_WAIT_MAX, FORWARD_LEADER_WAIT_MAX, FORWARD_PAUSE, FORWARD_TRIES_MAX,
+};
+use crate::region::link::{Forwarded, Room};
+use tokio::time::{Instant, timeout_at};
+use weir_proto::error::{Reason, Retry, WireError};
+use weir_raft::NodeId;
+
+impl Handler {
+    /// The answers to a submission from its branch or from its shard's leader, which may be this node.
+    pub(super) async fn forward(
+        &self,
+        context: &Context,
+        route: Route,
+        submission: Submission,
+        arrived: Instant,
+    ) -> Result<Vec<Answered>, WireError> {
+        if route == Route::Branch {
+            let answers = self
+                .hand_to_branch(submission.clone(), context.deadline)
+                .await;
+            // A branch that has no room for another target, or is stopping, sends its workers to the leader.
+            if !answers.iter().all(|it| it.as_ref().is_err_and(is_redirect)) {
+                return Ok(answers);
+            }
+        }
+        let room = self.forwarder.reserve(submission.operations.len())?;
+        let group = self.shards.groups().group(submission.shard);
+        let group = group.ok_or_else(no_leader)?;
+        let mut leadership = group.leadership();
+        let give_up_at = earlier(context.deadline, arrived + FORWARD_LEADER_WAIT_MAX);
+        let (mut tries, mut hint) = (0, None);
+        while tries < FORWARD_TRIES_MAX {
+            leadership.mark_unchanged();
+            let follows_hint = hint.is_some();
+            if let Some(leader) = hint.take().or_else(|| group.route().leader) {
+                tries += 1;
+                match self
+                    .try_at(leader, context, &submission, arrived, &room)
+                    .await
+                {
+                    // During a transfer two nodes may name each other, so only every other hint is followed at once.
+                    Err(error) if is_redirect(&error) => {
+                        hint = error
+                            .leader
+                            .filter(|_| !follows_hint)
+                            .map(|it| NodeId(it.node_id));
+                    }
+                    done => return done,
+                }
+            }
+            if hint.is_none() {
+                let until = give_up_at.min(Instant::now() + FORWARD_PAUSE);
+                if let Ok(Err(_ended)) = timeout_at(until, leadership.changed()).await {
+                    return Err(self.failure(SubmitError::Stopped));
+                }
+            }
+            if Instant::now() >= give_up_at {
+                break;
+            }
+        }
+        Err(no_leader())
+    }
+
+    /// Has one node decide a submission.
+    async fn try_at(
+        &self,
+        leader: NodeId,
+        context: &Context,
+        submission: &Submission,
+        arrived: Instant,
+        room: &Room,
+    ) -> Result<Vec<Answered>, WireError> {
+        let now = Instant::now();
+        let answer_by = earlier(context.deadline, now + FORWARD_ANSWER_WAIT_MAX);
+        if answer_by <= now {
+            return Err(self.failure(SubmitError::Expired));
+        }
+        if leader == self.shards.identity().node {
+            let decided = self.decide(submission.clone(), arrived, context.deadline);
+            let decided = timeout_at(answer_by, decided).await;
+            return decided.unwrap_or_else(|_| Err(self.failure(SubmitError::Unknown)));
+        }
+        let request = Forwarded {
+            shard: submission.shard,
+            operations: &submission.operations,
+            throttled: submission.metadata.first().and_then(Metadata::throttled),
+            credential: context.caller.credential(),
+            answer_by,
+        };
+        self.forwarder.send(leader, request, room).await
+    }
+}
+
+/// True if nothing happened, and another node may be able to decide.
+fn is_redirect(error: &WireError) -> bool {
+    error.reason.retry() == Retry::AtLeader
+}
+
+/// Turns "ask another node" into "ask again later". A node also says the former while it catches up after its start.
+pub(super) fn without_redirect(error: WireError) -> WireError {
+    if error.reason != Reason::NotLeader {
+        return error;
+    }
+    WireError::new(Reason::NoQuorum, error.message)
+        .retry_after(error.retry_after.unwrap_or(FORWARD_PAUSE))
+}
+
+fn no_leader() -> WireError {
+    let message = "this node cannot reach a leader of the shard; nothing happened";
+    WireError::new(Reason::NoQuorum, message).retry_after(FORWARD_PAUSE)
+}
+
+fn earlier(deadline: Option<Instant>, limit: Instant) -> Instant {
+    deadline.map_or(limit, |deadline| deadline.min(limit))
+}

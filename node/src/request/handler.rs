@@ -1,0 +1,312 @@
+//! The interface between frontends and the request path, for one request at a time.
+
+use super::choices::list_targets;
+use super::error::internal;
+use super::path::{Path, Route};
+use super::shards::Shards;
+use super::submission::{Checked, Submission};
+use super::wakes::Wakes;
+use super::{Answered, forward};
+use crate::access::{Caller, Credential};
+use crate::region::branch::Branches;
+use crate::region::link::Forwarder;
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::spans;
+use futures::future::join_all;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use tokio::time::Instant;
+use tracing::Span;
+use weir_admission::{CancelOutcome, ExtendOutcome, RegionName, ReleaseOutcome, ReportOutcome};
+use weir_proto::call::{
+    Answer, Ask, Cancel, Decision, Extend, NameCache, Release, Request, UngatedCall,
+};
+use weir_proto::error::WireError;
+
+/// What a node does with a request for a shard that another node leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Routing {
+    /// It answers `NOT_LEADER` with the leader's address. A caller that follows the hint saves a hop on each later request.
+    Redirect,
+    /// It has the leader decide, and waits for an election if necessary. The caller never gets `NOT_LEADER`.
+    Forward,
+}
+
+/// What a frontend knows about a request besides its content.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Context {
+    /// Who sends it, from [`Handler::authenticate`].
+    pub caller: Caller,
+    /// Whether its sender can follow a hint.
+    pub routing: Routing,
+    /// The caller's region, if it names one. A node of that region then serves it as a branch.
+    pub region: Option<RegionName>,
+    /// When the caller stops waiting. Operations that are not proposed by then never will be.
+    pub deadline: Option<Instant>,
+}
+
+impl Context {
+    /// For a caller that names no region and no deadline.
+    pub fn new(caller: Caller, routing: Routing) -> Context {
+        Context {
+            caller,
+            routing,
+            region: None,
+            deadline: None,
+        }
+    }
+}
+
+/// Serves the requests of workers on one node, for all frontends. Get it from
+/// [`Server::handler`](crate::server::Server::handler).
+///
+/// ```no_run
+/// use weir_node::access::Credential;
+/// use weir_node::request::{Context, Handler, Routing};
+/// use weir_node::tls::Presented;
+/// use weir_proto::call::Ask;
+/// use weir_proto::error::WireError;
+///
+/// async fn may_start(handler: &Handler, token: &str, ask: Ask) -> Result<bool, WireError> {
+///     let credential = Credential::new(Some(token), Presented::Plain);
+///     let caller = handler.authenticate(credential, None).await?;
+///     let decision = handler.admit(&Context::new(caller, Routing::Forward), ask).await?;
+///     Ok(decision.grant().is_some())
+/// }
+/// ```
+///
+/// # Errors
+/// A request fails if it is invalid or forbidden, if its shard cannot decide it now, or if the rules refuse it. A deferral
+/// or a rejection is an answer. The [reason](weir_proto::error::Reason) of an error tells whether to try again, and whether
+/// the request may have had an effect. The handler counts each error in the node's metrics.
+///
+/// # Cancellation
+/// If a future is dropped, its request may still take effect. An ask that is still queued on this node does not, since
+/// nobody could use its grant.
+pub struct Handler {
+    pub(super) shards: Shards,
+    pub(super) metrics: Metrics,
+    pub(super) wakes: Wakes,
+    pub(super) branches: Arc<Branches>,
+    pub(super) forwarder: Forwarder,
+    /// Shared by all callers, since many send one operation at a time.
+    pub(super) names: Mutex<NameCache>,
+}
+
+impl Handler {
+    /// Serves `shards` and records `metrics`. Decisions update the waiters in `wakes`.
+    pub(crate) fn new(
+        shards: &Shards,
+        metrics: &Metrics,
+        wakes: &Wakes,
+        branches: &Arc<Branches>,
+        forwarder: Forwarder,
+    ) -> Handler {
+        Handler {
+            shards: shards.clone(),
+            metrics: metrics.clone(),
+            wakes: wakes.clone(),
+            branches: branches.clone(),
+            forwarder,
+            names: Mutex::default(),
+        }
+    }
+
+    /// Identifies a worker by its credential. Call it for each request: the result does not notice a later revocation.
+    ///
+    /// Before it refuses, the node tries to bring its copy of the access policy up to date, for at most half the time that
+    /// is left until `deadline`.
+    ///
+    /// # Errors
+    /// `UNAUTHENTICATED` if access control is on and the credential belongs to no principal, and `FORBIDDEN` if that lacks
+    /// the role `client`. `NO_QUORUM` in place of either if the node cannot confirm its copy.
+    pub async fn authenticate(
+        &self,
+        credential: Credential,
+        deadline: Option<Instant>,
+    ) -> Result<Caller, WireError> {
+        let caller = self
+            .shards
+            .access()
+            .authenticate(credential, deadline)
+            .await;
+        caller.inspect_err(|error| self.count_refusal(error))
+    }
+
+    /// Decides whether a call may start. See [`Handler`] for the errors of this and the following methods.
+    pub async fn admit(&self, context: &Context, ask: Ask) -> Result<Decision, WireError> {
+        let answer = self.perform_one(context, Request::Admit(ask)).await?;
+        let Answer::Admit(decision) = answer else {
+            return Err(mismatch());
+        };
+        Ok(decision)
+    }
+
+    /// Ends a grant, and charges what its call really used.
+    pub async fn release(
+        &self,
+        context: &Context,
+        release: Release,
+    ) -> Result<ReleaseOutcome, WireError> {
+        let answer = self.perform_one(context, Request::Release(release)).await?;
+        let Answer::Release(outcome) = answer else {
+            return Err(mismatch());
+        };
+        Ok(outcome)
+    }
+
+    /// Gives up the place in the queue or the unused grant of an attempt.
+    pub async fn cancel(
+        &self,
+        context: &Context,
+        cancel: Cancel,
+    ) -> Result<CancelOutcome, WireError> {
+        let answer = self.perform_one(context, Request::Cancel(cancel)).await?;
+        let Answer::Cancel(outcome) = answer else {
+            return Err(mismatch());
+        };
+        Ok(outcome)
+    }
+
+    /// Keeps the grant of a long call alive.
+    pub async fn extend(
+        &self,
+        context: &Context,
+        extend: Extend,
+    ) -> Result<ExtendOutcome, WireError> {
+        let answer = self.perform_one(context, Request::Extend(extend)).await?;
+        let Answer::Extend(outcome) = answer else {
+            return Err(mismatch());
+        };
+        Ok(outcome)
+    }
+
+    /// Charges calls that were sent without a grant: from 1 to [`REPORT_CALLS_MAX`](weir_proto::limits::REPORT_CALLS_MAX),
+    /// all of one pool. Returns an outcome for each, or `None` for one that can no longer be charged.
+    pub async fn report(
+        &self,
+        context: &Context,
+        calls: Vec<UngatedCall>,
+    ) -> Result<Vec<Option<ReportOutcome>>, WireError> {
+        let performed = self.perform::<Vec<Answered>>(context, |path| path.report(calls));
+        let outcome = |answered: Answered| {
+            let Answer::Report(outcome) = answered? else {
+                return Err(mismatch());
+            };
+            Ok(outcome)
+        };
+        let outcomes: Result<Vec<_>, _> =
+            (performed.await).and_then(|all| all.into_iter().map(outcome).collect());
+        outcomes.map_err(|error| self.refuse(context, error))
+    }
+
+    async fn perform_one(&self, context: &Context, request: Request) -> Answered {
+        let performed = self.perform(context, |path| Ok(path.request(request)?.into()));
+        let answered = performed.await.and_then(|First(answered)| answered);
+        answered.map_err(|error| self.refuse(context, error))
+    }
+
+    /// Takes a request along the whole path, and collects the answers to its operations.
+    async fn perform<T: FromIterator<Answered>>(
+        &self,
+        context: &Context,
+        prepare: impl FnOnce(&Path<'_>) -> Result<Submission, WireError>,
+    ) -> Result<T, WireError> {
+        let arrived = Instant::now();
+        let path = Path::of_worker(self, &context.caller, context.region.as_ref(), false);
+        let submission = prepare(&path)?;
+        // Only a report has several operations, and they all take the same route.
+        let first = submission
+            .operations
+            .first()
+            .ok_or_else(|| internal("no operation"))?;
+        if let Some(target) = first.target() {
+            spans::about(target, submission.shard);
+        }
+        let answers = match (path.route(first), context.routing) {
+            (Route::Shard, Routing::Redirect) => {
+                return self.decide(submission, arrived, context.deadline).await;
+            }
+            (Route::Branch, Routing::Redirect) => {
+                self.hand_to_branch(submission, context.deadline).await
+            }
+            // Boxed, so that requests that are not forwarded need not carry this large future.
+            (route, Routing::Forward) => {
+                Box::pin(self.forward(context, route, submission, arrived)).await?
+            }
+        };
+        Ok(answers.into_iter().collect())
+    }
+
+    /// Submits to this node's replica, and collects the answers.
+    pub(super) async fn decide<T: FromIterator<Answered>>(
+        &self,
+        submission: Submission,
+        arrived: Instant,
+        deadline: Option<Instant>,
+    ) -> Result<T, WireError> {
+        let (pending, accepted) = self.submit(submission, arrived, deadline)?;
+        let decided = accepted.await.map_err(|error| self.failure(error))?;
+        let _answer = spans::answer(&Span::current()).entered();
+        Ok(self.conclude(pending, decided, None, None).collect())
+    }
+
+    /// The branch's answers to a submission.
+    pub(super) async fn hand_to_branch(
+        &self,
+        submission: Submission,
+        deadline: Option<Instant>,
+    ) -> Vec<Answered> {
+        let operations = submission.operations.into_iter().zip(&submission.metadata);
+        let checked = operations.map(|(operation, metadata)| Checked::new(operation, metadata));
+        let answers = join_all(checked.map(|it| self.branches.serve(it, deadline, None)));
+        answers.await
+    }
+
+    /// Puts an error into the form in which its caller gets it, and counts it.
+    fn refuse(&self, context: &Context, error: WireError) -> WireError {
+        let error = match context.routing {
+            Routing::Redirect => error,
+            Routing::Forward => forward::without_redirect(error),
+        };
+        self.count_refusal(&error);
+        list_targets(&self.shards, &context.caller, error)
+    }
+
+    pub(super) fn count_refusal(&self, error: &WireError) {
+        self.metrics.refused(error.reason.as_str());
+    }
+
+    pub(crate) fn branches(&self) -> &Arc<Branches> {
+        &self.branches
+    }
+}
+
+impl fmt::Debug for Handler {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let node = self.shards.identity().node;
+        f.debug_struct("Handler")
+            .field("node", &node)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Collects the answer to a single operation without allocating.
+struct First(Answered);
+
+impl FromIterator<Answered> for First {
+    fn from_iter<I: IntoIterator<Item = Answered>>(answers: I) -> First {
+        First(
+            answers
+                .into_iter()
+                .next()
+                .unwrap_or_else(|| Err(mismatch())),
+        )
+    }
+}
+
+fn mismatch() -> WireError {
+    internal("the answer does not fit the request")
+}

@@ -1,0 +1,211 @@
+//! The steps before an operation is submitted: authorize, normalize, check and route. Every request of a worker takes them
+//! here, whichever way it came in.
+
+use super::error::internal;
+use super::normalize::normalize;
+use super::submission::{Checked, Metadata, Prepared, Submission};
+use super::{Handler, priority};
+use crate::access::Caller;
+use crate::region::branch::Branches;
+use std::sync::{MutexGuard, PoisonError};
+use weir_admission::{DimensionName, Operation, Principal, RegionName, WorkerOperation};
+use weir_proto::call::{Form, NameCache, Named, Request, Requested, UngatedCall};
+use weir_proto::convert::session::unknown_operation;
+use weir_proto::convert::{RequestContext, report};
+use weir_proto::error::{Reason, WireError};
+
+/// Where an operation goes from this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    /// To the log of its shard.
+    Shard,
+    /// To this node's branch, which answers it or asks the leader.
+    Branch,
+}
+
+/// Who has sent a request to this node.
+#[derive(Clone, Copy)]
+enum Origin<'a> {
+    Worker {
+        caller: &'a Caller,
+        /// True if this node is the branch of the worker's region.
+        has_branch: bool,
+        /// True if its connection can carry a wake.
+        can_wake: bool,
+    },
+    /// A node that forwards for this caller.
+    Forwarder(&'a Caller),
+    /// A branch. It has authorized its workers, and also acts in their names long after they have gone.
+    Branch,
+}
+
+/// The path for requests of one origin that arrive together.
+pub(super) struct Path<'a> {
+    handler: &'a Handler,
+    origin: Origin<'a>,
+}
+
+impl<'a> Path<'a> {
+    /// For a worker that says it is in `region`.
+    pub(super) fn of_worker(
+        handler: &'a Handler,
+        caller: &'a Caller,
+        region: Option<&RegionName>,
+        can_wake: bool,
+    ) -> Path<'a> {
+        let has_branch = handler.branches.serves(region);
+        let origin = Origin::Worker {
+            caller,
+            has_branch,
+            can_wake,
+        };
+        Path { handler, origin }
+    }
+
+    pub(super) fn of_forwarder(handler: &'a Handler, caller: &'a Caller) -> Path<'a> {
+        let origin = Origin::Forwarder(caller);
+        Path { handler, origin }
+    }
+
+    pub(super) fn of_branch(handler: &'a Handler) -> Path<'a> {
+        let origin = Origin::Branch;
+        Path { handler, origin }
+    }
+
+    /// Prepares a request as its caller wrote it.
+    pub(super) fn request(&self, mut request: Request) -> Result<Prepared, WireError> {
+        self.authorize_and_normalize(&mut request)?;
+        priority::fill_in_request(&self.handler.shards, &mut request)?;
+        let throttled = request.throttled_dimension();
+        let operation = request.check(&mut self.handler.names(), self.context()?)?;
+        self.finish(operation, throttled)
+    }
+
+    /// Prepares a request from a stream. Its decoder has already checked it if the first two steps would change nothing.
+    pub(super) fn streamed(&self, requested: Requested) -> Result<Prepared, WireError> {
+        match requested {
+            Requested::Checked(ask) => {
+                self.finish(Operation::Worker(WorkerOperation::Admit(ask)), None)
+            }
+            Requested::Unchecked(Some(request)) => self.request(*request),
+            Requested::Unchecked(None) => Err(unknown_operation().into()),
+        }
+    }
+
+    /// Prepares a report of several calls, which is valid only as a whole.
+    pub(super) fn report(&self, mut calls: Vec<UngatedCall>) -> Result<Submission, WireError> {
+        let shards = &self.handler.shards;
+        for call in &mut calls {
+            self.authorize_and_normalize(call)?;
+            priority::fill_in(shards, &call.target, &mut call.priority, priority::lowest)?;
+        }
+        let calls = report::check(calls, self.context()?)?;
+        let first = calls.first().ok_or_else(|| internal("no call"))?;
+        let mut submission = Submission::with_capacity(shards.shard_of(&first.target), calls.len());
+        for call in calls {
+            submission.push(call.into(), Metadata::Nothing);
+        }
+        Ok(submission)
+    }
+
+    /// Prepares an operation that another node has checked.
+    pub(super) fn checked(&self, checked: Checked) -> Result<Prepared, WireError> {
+        let Checked {
+            mut operation,
+            throttled,
+        } = checked;
+        if let Operation::Worker(operation) = &mut operation {
+            self.authorize_and_normalize(operation)?;
+            if let Origin::Forwarder(caller) = self.origin {
+                // The sender's copy of the access policy may be older, and name another owner.
+                principal_of(operation).clone_from(caller.owner());
+            }
+        }
+        let prepared = self.finish(operation, throttled)?;
+        let group = self.handler.shards.replica(prepared.shard);
+        // It would take the other operations of its entry with it.
+        if group.is_some_and(|it| it.rules() < prepared.operation.rules_needed()) {
+            return Err(WireError::new(
+                Reason::RulesTooOld,
+                "the shard does not lend yet",
+            ));
+        }
+        Ok(prepared)
+    }
+
+    /// Where a prepared operation goes. What another node sends is never routed on, so no request can travel in a circle.
+    pub(super) fn route(&self, operation: &Operation) -> Route {
+        match self.origin {
+            Origin::Worker { has_branch, .. } if has_branch || Branches::must_serve(operation) => {
+                Route::Branch
+            }
+            Origin::Worker { .. } | Origin::Forwarder(_) | Origin::Branch => Route::Shard,
+        }
+    }
+
+    fn authorize_and_normalize<F: Form>(
+        &self,
+        request: &mut impl Named<F>,
+    ) -> Result<(), WireError> {
+        match self.origin {
+            Origin::Worker { caller, .. } | Origin::Forwarder(caller) => caller.confine(request)?,
+            Origin::Branch => {}
+        }
+        normalize(&self.handler.shards, request)
+    }
+
+    /// Finds the shard and the metadata of a valid operation.
+    fn finish(
+        &self,
+        mut operation: Operation,
+        throttled: Option<DimensionName>,
+    ) -> Result<Prepared, WireError> {
+        let shards = &self.handler.shards;
+        // Another node may have left the priority open, and a caller may spell out the name that stands for that.
+        priority::resolve(shards, &mut operation)?;
+        let target = operation.target().ok_or_else(|| internal("no target"))?;
+        Ok(Prepared {
+            shard: shards.shard_of(target),
+            metadata: Metadata::of(&operation, throttled),
+            operation,
+        })
+    }
+
+    /// What the check of a worker's request needs to know besides the request.
+    fn context(&self) -> Result<RequestContext<'a>, WireError> {
+        match self.origin {
+            Origin::Worker {
+                caller, can_wake, ..
+            } => Ok(self.handler.check_context(caller, can_wake)),
+            Origin::Forwarder(_) | Origin::Branch => Err(internal("nodes send checked operations")),
+        }
+    }
+}
+
+impl Handler {
+    pub(super) fn check_context<'a>(
+        &self,
+        caller: &'a Caller,
+        can_wake: bool,
+    ) -> RequestContext<'a> {
+        RequestContext {
+            principal: caller.owner(),
+            shards: self.shards.identity().shards,
+            wakes: can_wake,
+        }
+    }
+
+    pub(super) fn names(&self) -> MutexGuard<'_, NameCache> {
+        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn principal_of(operation: &mut WorkerOperation) -> &mut Principal {
+    match operation {
+        WorkerOperation::Admit(ask) => &mut ask.principal,
+        WorkerOperation::Release(release) => &mut release.principal,
+        WorkerOperation::Cancel(ask) | WorkerOperation::Unwake(ask) => &mut ask.principal,
+        WorkerOperation::Extend(extend) => &mut extend.principal,
+        WorkerOperation::Report(call) => &mut call.principal,
+    }
+}

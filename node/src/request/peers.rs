@@ -1,0 +1,103 @@
+//! Decides what other nodes send to the leader: the operations of branches, and forwarded requests.
+
+use super::path::Path;
+use super::submission::{Checked, Submission};
+use super::wakes::{Waiters, Waker};
+use super::{Answered, Handler};
+use crate::access::Credential;
+use crate::request::error::{internal, malformed};
+use std::sync::Arc;
+use tokio::time::Instant;
+use weir_admission::{
+    Operation, Outcome, RegionName, RenewOutcome, ShardId, SystemOperation, SystemOutcome,
+    WorkerOutcome,
+};
+use weir_proto::call::Answer;
+use weir_proto::error::WireError;
+
+/// What the leader tells a branch about an operation.
+pub(crate) enum BranchReply {
+    /// To what a worker may send.
+    Answer(Answer),
+    /// To the extension of a loan.
+    Loan(RenewOutcome),
+    /// It was applied, and there is no more to say.
+    Applied,
+}
+
+impl Handler {
+    /// Registers a branch's link, so that its deferred calls are woken through `waker`.
+    pub(crate) fn waiters(&self, waker: Arc<dyn Waker>) -> Waiters {
+        self.wakes.session(waker)
+    }
+
+    /// Submits an operation of the branch of `region` at once, which keeps the order of its link, and resolves to the reply.
+    pub(crate) fn decide_for_branch<'a>(
+        &'a self,
+        checked: Checked,
+        region: Option<&'a RegionName>,
+        waiters: &'a Waiters,
+    ) -> impl Future<Output = Result<BranchReply, WireError>> + use<'a> {
+        let prepared = Path::of_branch(self).checked(checked);
+        let submitted = prepared.and_then(|it| self.submit(it.into(), Instant::now(), None));
+        async move {
+            let (pending, accepted) = submitted?;
+            let decided = accepted.await.map_err(|error| self.failure(error))?;
+            match decided.as_slice() {
+                [(_, Outcome::System(SystemOutcome::Renew(outcome)))] => {
+                    Ok(BranchReply::Loan(outcome.clone()))
+                }
+                [(_, Outcome::Worker(WorkerOutcome::Unwoken))] => Ok(BranchReply::Applied),
+                [(Operation::System(SystemOperation::Renew(renew)), Outcome::Refused(refusal))] => {
+                    Err(WireError::from_refusal(
+                        refusal.clone(),
+                        &renew.target,
+                        "holds",
+                    ))
+                }
+                _ => {
+                    let mut answers = self.conclude(pending, decided, region, Some(waiters));
+                    answers
+                        .next()
+                        .map_or(Ok(BranchReply::Applied), |it| it.map(BranchReply::Answer))
+                }
+            }
+        }
+    }
+
+    /// Decides a request that another node forwards, as if its caller had presented `credential` here. Errors are left for
+    /// that node to count.
+    pub(crate) async fn decide_forwarded(
+        &self,
+        credential: Credential,
+        operations: Vec<Checked>,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<Answered>, WireError> {
+        let arrived = Instant::now();
+        let caller = self
+            .shards
+            .access()
+            .authenticate(credential, deadline)
+            .await?;
+        let path = Path::of_forwarder(self, &caller);
+        let mut prepared = operations.into_iter().map(|it| path.checked(it));
+        let first = prepared.next().ok_or_else(|| internal("no operation"))?;
+        let mut submission = Submission::from(first?);
+        for next in prepared {
+            let next = next?;
+            if next.shard != submission.shard {
+                return Err(malformed("operations", "must be of one shard".into()));
+            }
+            submission.push(next.operation, next.metadata);
+        }
+        self.decide(submission, arrived, deadline).await
+    }
+
+    /// The index after the last applied entry of a shard that this node leads. Linearizable.
+    pub(crate) async fn position(&self, shard: ShardId) -> Result<Option<u64>, WireError> {
+        let read = self.shards.read(shard, |_| ()).await;
+        read.map_err(|error| self.failure(error))?;
+        let group = self.shards.groups().group(shard);
+        Ok(group.map(|group| group.positions().applied_index + 1))
+    }
+}

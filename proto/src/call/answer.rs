@@ -1,0 +1,94 @@
+//! What workers are told.
+
+use super::Grant;
+use crate::convert::outcome;
+use crate::error::{Reason, WireError};
+use weir_admission::{
+    AdmitOutcome, CancelOutcome, ExtendOutcome, Micros, Operation, Outcome, ReleaseOutcome,
+    ReportOutcome, ShardId, WorkerOperation, WorkerOutcome,
+};
+
+/// The answer to a [`Request`](super::Request) of the same name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Answer {
+    /// Whether the call may start.
+    Admit(Decision),
+    /// Whether the grant was still open.
+    Release(ReleaseOutcome),
+    /// What was given up.
+    Cancel(CancelOutcome),
+    /// Whether the grant lives on, and for how long.
+    Extend(ExtendOutcome),
+    /// How the call was charged. `None` if it no longer can be, which is no error: the rest of its report still counts.
+    Report(Option<ReportOutcome>),
+}
+
+/// The answer to an ask.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Decision {
+    /// Admitted, deferred or rejected.
+    pub outcome: AdmitOutcome,
+    /// The shard of the target.
+    pub shard: ShardId,
+    /// From a branch, the timeout that an ask needs if it has to go to the leader. Otherwise 0.
+    pub leader_within_us: Micros,
+}
+
+impl Decision {
+    /// A decision of the shard's leader.
+    pub fn new(outcome: AdmitOutcome, shard: ShardId) -> Decision {
+        Decision {
+            outcome,
+            shard,
+            leader_within_us: 0,
+        }
+    }
+
+    /// The grant to release after the call; `None` unless it was admitted, and in a dry run.
+    pub fn grant(&self) -> Option<Grant> {
+        let AdmitOutcome::Admitted(admitted) = &self.outcome else {
+            return None;
+        };
+        admitted.grant.map(|id| Grant::new(self.shard, id))
+    }
+}
+
+impl Answer {
+    /// The answer that the outcome of an operation in this shard stands for.
+    ///
+    /// # Errors
+    /// The refusal, if the rules refused the operation. `INTERNAL` if no worker waits for an answer to such an operation.
+    pub fn of(
+        operation: &Operation,
+        outcome: Outcome,
+        shard: ShardId,
+    ) -> Result<Answer, WireError> {
+        use {WorkerOperation as Asked, WorkerOutcome as Got};
+        let Operation::Worker(operation) = operation else {
+            return Err(unanswerable());
+        };
+        let target = operation.target();
+        match (operation, outcome) {
+            (Asked::Admit(_), Outcome::Worker(Got::Admit(outcome))) => {
+                Ok(Answer::Admit(Decision::new(outcome, shard)))
+            }
+            (Asked::Release(_), Outcome::Worker(Got::Release(it))) => Ok(Answer::Release(it)),
+            (Asked::Cancel(_), Outcome::Worker(Got::Cancel(it))) => Ok(Answer::Cancel(it)),
+            (Asked::Extend(_), Outcome::Worker(Got::Extend(it))) => Ok(Answer::Extend(it)),
+            (Asked::Report(_), Outcome::Worker(Got::Report(it))) => Ok(Answer::Report(Some(it))),
+            (Asked::Report(_), Outcome::Refused(_)) => Ok(Answer::Report(None)),
+            (Asked::Admit(_), other) => Err(outcome::error(other, target, "cost")),
+            (Asked::Release(_) | Asked::Report(_), other) => {
+                Err(outcome::error(other, target, "actual"))
+            }
+            (Asked::Cancel(_) | Asked::Extend(_), other) => Err(outcome::error(other, target, "")),
+            (Asked::Unwake(_), _) => Err(unanswerable()),
+        }
+    }
+}
+
+fn unanswerable() -> WireError {
+    WireError::new(Reason::Internal, "not an operation of a worker")
+}

@@ -1,0 +1,246 @@
+//! Where each kind of request has its names, so that one piece of code can authorize or normalize any of them.
+
+use super::{Ask, Cancel, Extend, Release, Request, UngatedCall};
+use crate::v1;
+use std::collections::BTreeMap;
+use weir_admission::{
+    Amounts, DimensionName, PriorityName, TargetName, TenantName, WorkerOperation,
+};
+
+/// A request about one target.
+pub trait Named<F: Form = Unchecked> {
+    /// Its fields that hold names.
+    fn names(&mut self) -> Names<'_, F>;
+}
+
+/// The fields of a request that hold names; `None` where its kind has no such field.
+#[non_exhaustive]
+pub struct Names<'a, F: Form = Unchecked> {
+    /// Its target.
+    pub target: &'a mut F::Target,
+    /// Its tenant.
+    pub tenant: Option<&'a mut F::Tenant>,
+    /// Its priority.
+    pub priority: Option<&'a mut F::Priority>,
+    /// A single dimension.
+    pub dimension: Option<&'a mut String>,
+    /// Its cost or its use.
+    pub units: Option<&'a mut F::Units>,
+    /// The upper bounds of its cost.
+    pub units_max: Option<&'a mut F::Units>,
+}
+
+impl<'a, F: Form> Names<'a, F> {
+    /// Those of a request that names only its target.
+    pub fn only(target: &'a mut F::Target) -> Self {
+        Names {
+            target,
+            tenant: None,
+            priority: None,
+            dimension: None,
+            units: None,
+            units_max: None,
+        }
+    }
+
+    /// True in the common case, in which no name that is left to normalize has a second spelling.
+    pub fn are_ascii(&self) -> bool {
+        let mut maps = [&self.units, &self.units_max].into_iter().flatten();
+        (F::HAS_STORED_TARGET || self.target.text().is_ascii())
+            && self.tenant.as_ref().is_none_or(|it| it.text().is_ascii())
+            && self.priority.as_ref().is_none_or(|it| it.text().is_ascii())
+            && self.dimension.as_ref().is_none_or(|it| it.is_ascii())
+            && maps.all(|units| units.are_ascii())
+    }
+}
+
+/// The types in which a request holds its names: [`Unchecked`] or [`Valid`].
+pub trait Form {
+    /// True if the target already has the spelling in which it is stored.
+    const HAS_STORED_TARGET: bool;
+    /// Of the target.
+    type Target: NameField;
+    /// Of the tenant.
+    type Tenant: NameField;
+    /// Of the priority.
+    type Priority: NameField;
+    /// Of units by dimension.
+    type Units: UnitsField;
+}
+
+/// The form of a request as its caller wrote it. Its names may be any text.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Unchecked;
+
+impl Form for Unchecked {
+    const HAS_STORED_TARGET: bool = false;
+    type Target = String;
+    type Tenant = String;
+    type Priority = String;
+    type Units = BTreeMap<String, u64>;
+}
+
+/// The form of an operation that another node has checked. Any node can spell a target, but only one with a replica can
+/// look up the other names in the target's policy.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Valid;
+
+impl Form for Valid {
+    const HAS_STORED_TARGET: bool = true;
+    type Target = TargetName;
+    type Tenant = TenantName;
+    type Priority = PriorityName;
+    type Units = Amounts;
+}
+
+/// A field that holds one name.
+pub trait NameField {
+    /// The name.
+    fn text(&self) -> &str;
+    /// Replaces the name. A field that holds only valid names ignores an invalid one.
+    fn set(&mut self, text: &str);
+}
+
+impl NameField for String {
+    #[inline]
+    fn text(&self) -> &str {
+        self
+    }
+
+    fn set(&mut self, text: &str) {
+        text.clone_into(self);
+    }
+}
+
+macro_rules! name_fields {
+    ($($name:ident),+) => {$(
+        impl NameField for $name {
+            #[inline]
+            fn text(&self) -> &str {
+                self.as_str()
+            }
+
+            fn set(&mut self, text: &str) {
+                if let Ok(name) = $name::new(text) {
+                    *self = name;
+                }
+            }
+        }
+    )+};
+}
+
+name_fields!(TargetName, TenantName, PriorityName, DimensionName);
+
+/// A field that holds units by dimension.
+pub trait UnitsField {
+    /// True if the names of all dimensions are ASCII.
+    fn are_ascii(&self) -> bool;
+    /// Renames each dimension for which `new_name` has a name. If two get the same, their units add up.
+    fn rename(&mut self, new_name: impl Fn(&str) -> Option<String>);
+}
+
+impl UnitsField for BTreeMap<String, u64> {
+    #[inline]
+    fn are_ascii(&self) -> bool {
+        self.keys().all(|dimension| dimension.is_ascii())
+    }
+
+    fn rename(&mut self, new_name: impl Fn(&str) -> Option<String>) {
+        *self = renamed(std::mem::take(self), new_name);
+    }
+}
+
+impl UnitsField for Amounts {
+    fn are_ascii(&self) -> bool {
+        self.iter().all(|(it, _)| it.as_str().is_ascii())
+    }
+
+    fn rename(&mut self, new_name: impl Fn(&str) -> Option<String>) {
+        let units = self.iter().map(|(it, units)| (it.clone(), units));
+        if let Ok(amounts) = Amounts::new(renamed(units, new_name).into_iter().collect()) {
+            *self = amounts;
+        }
+    }
+}
+
+fn renamed<N: NameField + Ord>(
+    units: impl IntoIterator<Item = (N, u64)>,
+    new_name: impl Fn(&str) -> Option<String>,
+) -> BTreeMap<N, u64> {
+    let mut sums = BTreeMap::new();
+    for (mut dimension, amount) in units {
+        if let Some(name) = new_name(dimension.text()) {
+            dimension.set(&name);
+        }
+        let sum: &mut u64 = sums.entry(dimension).or_default();
+        *sum = sum.saturating_add(amount);
+    }
+    sums
+}
+
+/// The [`Names`] of a request, from the fields that play each role.
+macro_rules! names {
+    ($request:ident { $($role:ident: $field:ident),* }) => {
+        Names { $($role: Some(&mut $request.$field),)* ..Names::only(&mut $request.target) }
+    };
+}
+
+macro_rules! named {
+    ($($request:path => $roles:tt)+) => {$(
+        impl Named for $request {
+            #[inline]
+            fn names(&mut self) -> Names<'_> {
+                let request = self;
+                names!(request $roles)
+            }
+        }
+    )+};
+}
+
+named! {
+    Ask => { tenant: tenant, priority: priority, units: cost, units_max: cost_max }
+    Release => { dimension: throttled_dimension, units: actual }
+    Cancel => { tenant: tenant }
+    Extend => {}
+    UngatedCall => { tenant: tenant, priority: priority, units: actual }
+    v1::ExplainRequest => { tenant: tenant, priority: priority, units: cost, units_max: cost_max }
+    v1::ReadHistoryRequest => { tenant: tenant, priority: priority }
+    v1::PutTargetRequest => {}
+    v1::GetTargetRequest => {}
+    v1::DeleteTargetRequest => {}
+    v1::ResumeTargetRequest => {}
+    v1::ListVersionsRequest => {}
+}
+
+impl Named for Request {
+    #[inline]
+    fn names(&mut self) -> Names<'_> {
+        match self {
+            Request::Admit(ask) => ask.names(),
+            Request::Release(release) => release.names(),
+            Request::Cancel(cancel) => cancel.names(),
+            Request::Extend(extend) => extend.names(),
+            Request::Report(call) => call.names(),
+        }
+    }
+}
+
+impl Named<Valid> for WorkerOperation {
+    fn names(&mut self) -> Names<'_, Valid> {
+        match self {
+            WorkerOperation::Admit(ask) => names! {
+                ask { tenant: tenant, priority: priority, units: cost, units_max: cost_max }
+            },
+            WorkerOperation::Release(release) => names! { release { units: actual } },
+            WorkerOperation::Cancel(ask) | WorkerOperation::Unwake(ask) => {
+                names! { ask { tenant: tenant } }
+            }
+            WorkerOperation::Extend(extend) => Names::only(&mut extend.target),
+            WorkerOperation::Report(call) => names! {
+                call { tenant: tenant, priority: priority, units: actual }
+            },
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! The requests of workers before they are checked. `admission.proto` has the full contract of each field.
+
+use super::NameCache;
+use crate::convert::call::{admit, cancel, extend, release, report};
+use crate::convert::{RequestContext, Violations};
+use std::collections::BTreeMap;
+use weir_admission::{Admit, DimensionName, GrantId, Operation, ShardId, WorkerOperation};
+
+/// A request for one operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Request {
+    /// Asks whether a call may start.
+    Admit(Ask),
+    /// Ends a grant.
+    Release(Release),
+    /// Gives up a place in the queue or an unused grant.
+    Cancel(Cancel),
+    /// Keeps a grant alive.
+    Extend(Extend),
+    /// Charges a call that was sent without a grant.
+    Report(UngatedCall),
+}
+
+impl Request {
+    /// The operation that this request stands for. `names` spares repeated names their check and their allocation.
+    ///
+    /// # Errors
+    /// Every field that breaks a rule.
+    pub fn check(
+        self,
+        names: &mut NameCache,
+        context: RequestContext<'_>,
+    ) -> Result<Operation, Violations> {
+        Ok(match self {
+            Request::Admit(ask) => admit::check(Some(names), &ask, context)?.into(),
+            Request::Release(it) => release::check(Some(names), &it, context)?.into(),
+            Request::Cancel(it) => {
+                Operation::Worker(WorkerOperation::Cancel(cancel::check(it, context)?.into()))
+            }
+            Request::Extend(it) => extend::check(&it, context)?.into(),
+            Request::Report(call) => report::check_one(call, context)?.into(),
+        })
+    }
+
+    /// The dimension that the provider named in its 429, if this is such a release. Only metrics use it.
+    pub fn throttled_dimension(&self) -> Option<DimensionName> {
+        let Request::Release(release) = self else {
+            return None;
+        };
+        let name = &release.throttled_dimension;
+        // The usual case is none.
+        (!name.is_empty()).then(|| DimensionName::new(name).ok())?
+    }
+}
+
+/// Asks whether an attempt of a call may start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Ask {
+    /// What is called.
+    pub target: String,
+    /// Who is charged.
+    pub tenant: String,
+    /// A priority of the target's policy. May be empty if the policy has only one.
+    pub priority: String,
+    /// The caller's id of the call, the same in all its retries.
+    pub admission_id: String,
+    /// One intention to send: random and not 0.
+    pub attempt: u64,
+    /// The number of this ask within its attempt, from 1.
+    pub ask: u32,
+    /// Units by dimension: the estimate, or its lower bound where `cost_max` has the dimension too.
+    pub cost: BTreeMap<String, u64>,
+    /// Upper bounds of the cost, by dimension.
+    pub cost_max: BTreeMap<String, u64>,
+    /// Facts about the call, on which all asks with its id must agree.
+    pub labels: BTreeMap<String, String>,
+    /// The ask is rejected if the call cannot start within this time; 0 for no deadline.
+    pub deadline_us: u64,
+    /// True to get the decision without changing anything.
+    pub dry_run: bool,
+    /// True to be woken when the turn of a deferred call is near. Only a session can be.
+    pub wake: bool,
+    /// The reply window that the caller wants; 0 lets the cluster choose.
+    pub answer_within_us: u64,
+}
+
+/// Identifies a grant to the caller that owns it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Grant {
+    /// The shard of its target.
+    pub shard: ShardId,
+    /// Its id within that shard.
+    pub id: GrantId,
+}
+
+impl Grant {
+    /// The grant with this id in this shard.
+    pub fn new(shard: ShardId, id: GrantId) -> Grant {
+        Grant { shard, id }
+    }
+}
+
+/// How a call ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Ending {
+    /// The provider served it.
+    Ok,
+    /// The provider answered 429.
+    Throttled,
+    /// It was sent and failed in another way.
+    Failed,
+    /// It was certainly not sent, so its charge is refunded.
+    NotSent,
+}
+
+/// Ends a grant, and says what its call used.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Release {
+    /// The target of the grant.
+    pub target: String,
+    /// Required.
+    pub grant: Option<Grant>,
+    /// Units used, by dimension. A missing dimension keeps its estimate.
+    pub actual: BTreeMap<String, u64>,
+    /// Required.
+    pub outcome: Option<Ending>,
+    /// With [`Ending::Throttled`], the provider's Retry-After.
+    pub retry_after_us: u64,
+    /// With [`Ending::Throttled`], the dimension that the provider named, if any.
+    pub throttled_dimension: String,
+    /// How long after its start the call was sent, at most; 0 if unknown.
+    pub sent_late_us: u64,
+}
+
+/// Gives up the place in the queue or the unused grant of an attempt.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Cancel {
+    /// As in the ask.
+    pub target: String,
+    /// As in the ask.
+    pub tenant: String,
+    /// As in the ask.
+    pub admission_id: String,
+    /// As in the ask.
+    pub attempt: u64,
+    /// The number of the last ask that was sent. Newer ones are not affected.
+    pub ask: u32,
+}
+
+/// Keeps the grant of a long call alive.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Extend {
+    /// The target of the grant.
+    pub target: String,
+    /// Required.
+    pub grant: Option<Grant>,
+    /// As in a [`Release`].
+    pub sent_late_us: u64,
+}
+
+/// A call that was sent without a grant, and is charged afterwards.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UngatedCall {
+    /// What was called.
+    pub target: String,
+    /// Who is charged.
+    pub tenant: String,
+    /// Empty for the lowest priority of the target's policy.
+    pub priority: String,
+    /// As in an [`Ask`].
+    pub admission_id: String,
+    /// As in an [`Ask`].
+    pub attempt: u64,
+    /// Units used, by dimension, or the estimate if the call has not ended.
+    pub actual: BTreeMap<String, u64>,
+    /// How long ago the call was sent.
+    pub age_us: u64,
+}
+
+/// One of many requests on a stream.
+#[derive(Debug, PartialEq)]
+pub struct Numbered {
+    /// Identifies the request in its answer.
+    pub sequence: u64,
+    /// How long its caller waits; 0 for no limit.
+    pub timeout_us: u64,
+    /// What it asks for.
+    pub operation: Requested,
+}
+
+/// What a request on a stream asks for.
+#[derive(Debug, PartialEq)]
+pub enum Requested {
+    /// A valid ask that the caller may make as it is. Its names are ASCII, and so have no other spelling.
+    Checked(Box<Admit>),
+    /// Anything else, still to be checked; `None` for a kind that this node does not know.
+    Unchecked(Option<Box<Request>>),
+}
+
+impl Requested {
+    /// True for an ask, checked or not.
+    pub fn is_ask(&self) -> bool {
+        match self {
+            Requested::Checked(_) => true,
+            Requested::Unchecked(request) => matches!(request.as_deref(), Some(Request::Admit(_))),
+        }
+    }
+}
