@@ -1,10 +1,37 @@
-//! A node of Weir: services, batching and configuration around the replicated groups.
+//! A node of Weir: everything between the sockets and the replicated state, and the parts that make it a process.
 //!
-//! The path of an ask: one of the `doors` decodes it, the `handler` checks it,
-//! [`request::batch::Batcher`] batches it with others into a log entry, `weir_raft::Group` replicates the entry,
-//! `weir_admission::State` decides, and the outcome returns the same way.
+//! The rules of admission (`weir_admission`) are a pure state machine, and `weir_raft` replicates one copy of it for each
+//! shard. This crate turns them into a server. It decides who may ask, gathers requests into log entries, serves distant
+//! regions, and tells operators what is going on. It makes no decision about a limit itself.
 //!
-//! [`server::Server`] assembles a node from injected parts; [`dev::Cluster`] runs several nodes in one process.
+//! # The path of an ask
+//!
+//! 1. `net` accepts the connection, and checks its certificate if TLS is on.
+//! 2. A `frontend` decodes the request, and [`access`] identifies its caller.
+//! 3. The [`request::Handler`] authorizes, normalizes and checks it, and routes it: to its shard, to this node's branch in
+//!    `region`, or on to the leader.
+//! 4. The shard's [batcher](request::batch::Batcher) puts it into a log entry together with other operations.
+//! 5. `weir_raft::Group` replicates the entry, and `weir_admission::State` decides.
+//! 6. The outcome returns the same way, and is counted in `telemetry` and [`history`].
+//!
+//! The comment of [`request`] describes steps 3 to 6, and that of `frontend` says how to add a protocol.
+//!
+//! # The other parts
+//!
+//! | module | job |
+//! |---|---|
+//! | [`server`] | Assembles a node from injected parts, and stops it in the right order. |
+//! | `admin` | Does what operators ask for: policies, members, backups, the audit trail. |
+//! | [`config`] | Reads the configuration from files, the environment and flags. |
+//! | [`limits`] | Has the bound of every queue, map and wait, with its reason. |
+//! | `process` | Runs a node as a program: its command line, signals and exit codes. |
+//! | [`dev`] | Runs a whole cluster in one process, for trying things out and for tests. |
+//!
+//! # Rules that all parts follow
+//!
+//! A node reaches disk, clocks, randomness, threads and peers only through its `weir_raft::Host`. That is why the code that
+//! ships can also run in a seeded simulation. Everything that a caller can fill has a bound, and when it is reached the
+//! caller gets a clear refusal, so that overload does not turn into delay or a lack of memory.
 #![warn(clippy::iter_over_hash_type)]
 #![cfg_attr(
     test,

@@ -247,10 +247,10 @@ impl Server {
         let steps = async {
             self.health.stopping().await;
             let groups = self.shards.groups();
-            // Home goes on counting what the branch does not hand in.
+            // The leader goes on counting what the branch does not hand in.
             let handed_in = timeout(HAND_OVER_WITHIN, self.branches.close());
             let _ = tokio::join!(groups.hand_over(HAND_OVER_WITHIN), handed_in);
-            // A branch whose home has just moved needs longer.
+            // A branch whose leader has just moved needs longer.
             let handed_in = timeout(DRAIN_WITHIN, self.branches.close());
             let drained = timeout(DRAIN_WITHIN, self.shards.drain());
             let (drained, handed_in) = tokio::join!(drained, handed_in);

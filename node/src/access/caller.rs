@@ -1,4 +1,4 @@
-//! What a service learns of a caller that may call it.
+//! An authenticated caller, and the targets and tenants to which it is confined.
 
 use super::credential::Credential;
 use super::freshness::Freshness;

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use weir_raft::Groups;
 
-/// See the module. Cheap to clone.
+/// Tells whether the copy is in doubt, and brings it up to date on demand. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Freshness {
     groups: Groups,

@@ -1,9 +1,31 @@
-//! Who may do what. `docs/operate/access.md` is the manual.
+//! Who may do what. `docs/operate/access.md` is the operator's manual.
 //!
-//! The `policy` is `stored` in the catalog, so every node decides by its own copy, with or without a quorum. The `layer`
-//! looks up each call in the table of `methods` and has the `verifier` check its `credential`. The service then gets a
-//! `caller`, with which it checks targets and tenants. A session is verified when it opens and when the catalog changes.
-//! A refusal is final only if the node can vouch for the `freshness` of its copy.
+//! The access policy (`policy.rs`) lists the principals, each with its credentials, its roles, and the targets and tenants
+//! that it may use (`rights.rs`). It is stored in the catalog (`stored.rs`), of which every node has a durable copy. So a
+//! node decides by itself, with or without a quorum, and a request costs no round trip.
+//!
+//! # How a request is judged
+//!
+//! 1. A frontend makes a [`Credential`] of the bearer token and the connection's certificate. Only the hash of a token is
+//!    kept.
+//! 2. The verifier (`verifier.rs`) finds the principal, and checks that it has a role that the method needs (`need.rs`,
+//!    `method.rs`). The result is a [`Caller`]. For gRPC, a layer does this before the message is read (`grpc/`); other
+//!    frontends call [`Handler::authenticate`](crate::request::Handler::authenticate).
+//! 3. Once the request is decoded, the caller is confined to its targets and tenants (`caller.rs`).
+//!
+//! A session is verified when it opens and again whenever the catalog changes, so a revocation reaches open streams.
+//!
+//! # A copy may be out of date
+//!
+//! A copy that lets a caller in is good enough, since nodes must serve without a quorum. A refusal is different: clients
+//! take it as final, and the copy may lack a token that was added a moment ago. So before a node refuses, it tries to read
+//! the newest catalog (`authenticate.rs`, `freshness.rs`). If it cannot, it answers "not now" instead.
+//!
+//! # Changes
+//!
+//! `admin/` applies an operator's change to the newest policy, refuses one that would lock its author out, and
+//! describes the result for the API and the audit trail. If all admins have lost their credentials, `rescue.rs` is the way
+//! back in. While access control is off, everyone may do everything, and all calls belong to the principal `anonymous`.
 
 mod authenticate;
 mod caller;
@@ -102,7 +124,7 @@ impl Access {
         decoded.revoked.contains(token)
     }
 
-    /// The pass of a worker, or its refusal: as of now, and again after every change of the catalog.
+    /// A worker as a caller, or its refusal: as of now, and again after every change of the catalog.
     pub(crate) fn follow(
         &self,
         caller: &Caller,

@@ -14,7 +14,8 @@ pub(super) struct Policy {
     /// While false, everyone may do everything, and credentials only name their callers.
     pub(super) enabled: bool,
     pub(super) principals: BTreeMap<Principal, Arc<Account>>,
-    /// With this the nodes read each other's status, also without TLS. It permits nothing else. Empty until the first change.
+    /// With this the nodes read each other's status, also without TLS. It permits nothing else. Empty until the first
+    /// change.
     pub(super) node_token: String,
 }
 

@@ -71,7 +71,7 @@ impl Verifier {
         }
     }
 
-    /// The pass for a call that is not [exempt](Verifier::exempts).
+    /// The caller of a call that is not [exempt](Verifier::exempts).
     ///
     /// # Errors
     /// `UNAUTHENTICATED` or `FORBIDDEN`. They tell callers nothing but what they presented and their own name.

@@ -1,4 +1,4 @@
-//! The door for branches, on the peer port: see `branch.proto`. Their operations were checked by their own desks.
+//! The frontend for branches, on the peer port: see `branch.proto`. Their operations were checked by their own handlers.
 
 use crate::limits::LINK_REQUESTS_MAX;
 use crate::region::branch::{Branches, old_loans};

@@ -80,7 +80,7 @@ impl Recorder {
         let starts = &mut minutes.at(history.now()).row(key).starts;
         match source {
             Source::Block => starts.block += 1,
-            Source::Home => starts.home += 1,
+            Source::Leader => starts.home += 1,
             Source::Alone => starts.alone += 1,
         }
     }

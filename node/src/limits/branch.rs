@@ -4,35 +4,37 @@ use std::time::Duration;
 use weir_admission::limits::{RENEW_EVERY, UNRELEASED_MEMORY_MIN};
 use weir_raft::limits::PEER_STREAMS;
 
-/// Targets that a node serves as a branch at a time. Each has a stream to its home, and all may share one connection.
-/// Workers of further targets are sent home.
+/// Targets that a node serves as a branch at a time. Each has a stream to its leader, and all may share one connection.
+/// Workers of further targets are sent to the leader.
 pub const BRANCH_TARGETS_MAX: usize = 1000;
 /// Calls that a node's branches remember, at about 1 KiB each: those they admitted, until 15 s after their release, and
-/// those that wait for a wake. Further calls are decided at home, and not woken.
+/// those that wait for a wake. Further calls are decided on the leader, and not woken.
 pub const BRANCH_CALLS_MAX: usize = 256 * 1024;
-/// Unanswered requests at a node's branches: 100 000 a second, with home 300 ms away.
-pub const BRANCH_VISITS_MAX: usize = 32 * 1024;
-/// Unanswered requests of one target on their way home: half of a shard's queue.
+/// Unanswered requests at a node's branches: 100 000 a second, with the leader 300 ms away.
+pub const BRANCH_REQUESTS_MAX: usize = 32 * 1024;
+/// Unanswered requests of one target on their way to the leader: half of a shard's queue.
 pub const LINK_REQUESTS_MAX: usize = super::QUEUE_OPERATIONS_MAX / 2;
-/// Releases and cancels of one target that wait for home to come back. A call beyond them keeps its estimated charge.
+/// Releases and cancels of one target that wait for the leader to come back. A call beyond them keeps its estimated charge.
 pub const BRANCH_RETRIES_MAX: usize = LINK_REQUESTS_MAX;
 /// How long they wait: by then most grants have expired.
 pub const BRANCH_RETRY_AGE_MAX: Duration = Duration::from_micros(UNRELEASED_MEMORY_MIN);
-/// Unreleased grants from home that a branch remembers per target. Older ones do not add to what it may use alone.
-pub const PASSED_GRANTS_MAX: usize = 16 * 1024;
+/// Unreleased grants from the leader that a branch remembers per target. Older ones do not add to what it may use alone.
+pub const RELAYED_GRANTS_MAX: usize = 16 * 1024;
 /// The longest that a worker waits at a branch for another node: a new connection and a commit around the world.
-pub const HOME_WAIT_MAX: Duration = Duration::from_secs(2);
-/// Silence of home after which a branch is cut off: about one election. Until then it defers what home would decide.
+pub const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
+/// Silence of the leader after which a branch is cut off: about one election. Until then it defers what the leader would
+/// decide.
 pub const CUT_OFF_AFTER: Duration = Duration::from_secs(2);
 /// Pause before a broken link is replaced, and before its asks return: a small part of an election.
 pub const RELINK_AFTER: Duration = Duration::from_millis(100);
-/// Pause before a call on the block asks again, if home gave it no place. Its ask numbers last for four minutes of that.
+/// Pause before a call on the block asks again, if the leader gave it no place. Its ask numbers last for four minutes of
+/// that.
 pub const REPAY_RETRY: Duration = Duration::from_millis(250);
-/// The assumed time to home and back until it is measured: another continent, and a commit there.
+/// The assumed time to the leader and back until it is measured: another continent, and a commit there.
 pub const ROUND_TRIP_FIRST: Duration = Duration::from_millis(250);
 /// What the way between worker and branch adds to a reply window.
 pub const WINDOW_IN_REGION: Duration = Duration::from_millis(10);
-/// How often a branch looks for due renewals, reports and expired debts.
+/// How often a branch looks for due loan extensions, reports and expired debts.
 pub const BRANCH_TASK_TICK: Duration = Duration::from_millis(100);
 /// How long a target without a loan keeps its link after the last request. Short, since unknown targets take up room too.
 pub const BRANCH_TASK_LINGER: Duration = Duration::from_secs(10);
@@ -43,7 +45,7 @@ pub const SLEEPERS_SWEEP: Duration = Duration::from_secs(1);
 pub const LEAVE_CALLS_WITHIN: Duration = Duration::from_secs(10);
 /// How long it then tries to hand in the rest and to give its loans back: through a few elections.
 pub const LEAVE_LOANS_WITHIN: Duration = Duration::from_secs(20);
-/// How long a drain waits for that: two renewals and their way. The node goes on with it afterwards.
+/// How long a drain waits for that: two loan extensions and their way. The node goes on with it afterwards.
 pub const DRAIN_LOANS_WITHIN: Duration = Duration::from_secs(3);
 /// Pause before a node asks again for its old loans in shards whose leader did not answer. Nothing waits for it.
 pub const OLD_LOANS_RETRY: Duration = Duration::from_secs(1);

@@ -103,7 +103,7 @@ pub const WAITER_AGE_MAX: Duration = Duration::from_micros(RETRY_IN_MAX + 10_000
 /// How often the rules are asked whose turn is near: a small part of the horizon within which a turn counts as near.
 pub const WAKE_INTERVAL: Duration = Duration::from_millis(5);
 /// Queues checked each time; if there are more, each is checked less often.
-pub const WAKE_LINES_MAX: usize = 256;
+pub const WAKE_QUEUES_MAX: usize = 256;
 /// Tickets of one queue checked each time: more than are admitted per horizon at ten thousand calls per second.
 pub const WAKE_NEAR_MAX: usize = 512;
 /// Minimum time between a deferral and its wake. It doubles each time that the rules defer a woken call again although

@@ -4,7 +4,7 @@ use super::choices::list_in_policy;
 use super::submission::{Metadata, Pending};
 use super::{Answered, Handler};
 use crate::request::batch::Decided;
-use crate::request::wakes::{Line, TicketRef, Waiters, ask_name};
+use crate::request::wakes::{TargetQueue, TicketRef, Waiters, ask_name};
 use weir_admission::{
     AdmitOutcome, AskName, CallOutcome, Operation, Outcome, RegionName, ReleaseOutcome, ShardId,
     WorkerOperation, WorkerOutcome,
@@ -12,8 +12,8 @@ use weir_admission::{
 use weir_proto::call::Answer;
 
 impl Handler {
-    /// Records the outcomes of an order and returns its answers, in order. `waiters` are those of its caller, if that can be
-    /// woken; `branch` is its region if it is a branch.
+    /// Records the outcomes of a submission and returns its answers, in order. `waiters` are those of its caller, if that
+    /// can be woken; `branch` is its region if it is a branch.
     pub(super) fn conclude(
         &self,
         pending: Pending,
@@ -92,8 +92,8 @@ impl Handler {
             match (metadata, operation, waiters.zip(ticket_of(outcome))) {
                 (Metadata::Wake(ask), _, Some((waiters, ticket))) => {
                     let target = ask.target.clone();
-                    let line = Line { shard, target };
-                    waiters.wait(TicketRef { line, ticket }, ask);
+                    let queue = TargetQueue { shard, target };
+                    waiters.wait(TicketRef { queue, ticket }, ask);
                     registered = true;
                 }
                 // While nobody waits, no wait can end.

@@ -1,8 +1,8 @@
-//! Many requests of one caller at a time, for doors that stream.
+//! Many requests of one caller at a time, for frontends that stream.
 //!
-//! Requests that arrive together become at most two orders per shard, and each order is answered as soon as it is decided:
-//! no shard waits for another. Operations that free capacity go first and separately, since they have a reserved part of
-//! the queue and must not be dropped together with asks that time out.
+//! Requests that arrive together become at most two submissions per shard, and each submission is answered as soon as it is
+//! decided: no shard waits for another. Operations that free capacity go first and separately, since they have a reserved
+//! part of the queue and must not be dropped together with asks that time out.
 
 use super::choices::list_targets;
 use super::path::{Path, Route};
@@ -44,7 +44,7 @@ pub(crate) struct Pipeline {
     /// The region that the caller names.
     region: Option<RegionName>,
     waiters: Waiters,
-    /// The branch refers to it weakly, once for each of the caller's calls that it holds.
+    /// The branch refers to it weakly, once for each of the caller's calls that waits there.
     waker: Arc<dyn Waker>,
     /// The requests that the branch answers.
     at_branch: FuturesUnordered<Join<Ready<u64>, BoxFuture<'static, Answered>>>,
@@ -64,7 +64,7 @@ pub(crate) struct Refusals<S> {
     pub(crate) overloaded: bool,
 }
 
-/// An order that is being filled, either with asks or with operations that free capacity.
+/// A submission that is being filled, either with asks or with operations that free capacity.
 struct Part {
     submission: Submission,
     of_asks: bool,
@@ -74,7 +74,7 @@ struct Part {
     timeout_us: Option<u64>,
 }
 
-/// An order that was submitted.
+/// A submission that the batcher has accepted.
 struct InFlight {
     pending: Pending,
     sequences: Vec<u64>,
@@ -108,7 +108,7 @@ impl Pipeline {
         &self.caller
     }
 
-    /// Checks all later requests against this pass.
+    /// Checks all later requests against this caller.
     pub(crate) fn set_caller(&mut self, caller: Caller) {
         self.caller = caller;
     }
@@ -127,7 +127,7 @@ impl Pipeline {
         !self.waiters.is_empty() || Arc::weak_count(&self.waker) > 0
     }
 
-    /// True if more may be submitted. Otherwise the door stops reading, which holds its caller back.
+    /// True if more may be submitted. Otherwise the frontend stops reading, which holds its caller back.
     pub(crate) fn has_room(&self) -> bool {
         self.operations + self.at_branch.len() + FRAME_OPERATIONS_MAX <= SESSION_OPERATIONS_MAX
     }
@@ -185,7 +185,7 @@ impl Pipeline {
         refusals
     }
 
-    /// The answers to the next order that is decided; `None` if the pipeline is empty. Safe to cancel.
+    /// The answers to the next submission that is decided; `None` if the pipeline is empty. Safe to cancel.
     pub(crate) async fn answers<S: AnswerSink>(&mut self) -> Option<S> {
         let (first, decided) = tokio::select! {
             biased;

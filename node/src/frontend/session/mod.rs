@@ -1,7 +1,10 @@
-//! The door for sessions: one gRPC stream that carries many operations, see `session.proto`.
+//! The frontend for sessions: one gRPC stream that carries many operations, see `session.proto`.
 //!
-//! A session is one task (`Session`) that passes incoming frames to its [`Pipeline`](crate::request::Pipeline), and the
-//! answers to the `outbox` of outgoing ones.
+//! Each session is one task (`run.rs`). After the client's hello, it decodes incoming frames (`codec.rs`) and submits them
+//! to its [`Pipeline`](crate::request::Pipeline). Answers and wakes collect in the `outbox` while the previous frame is
+//! being written, so frames grow with the load and need no timer. The session stops reading while its pipeline is full, and
+//! for a moment after it was refused for overload (`read_throttle.rs`). It ends when its client leaves, loses its access or
+//! does not read, and says goodbye when it is idle or the node stops.
 
 mod codec;
 mod outbox;

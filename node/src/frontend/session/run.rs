@@ -28,7 +28,7 @@ use weir_proto::v1 as wire;
 /// The name by which log filters know this module.
 const LOG: &str = "weir_node::service::session::run";
 
-/// A session, see the module of the same name.
+/// One client's stream, from its hello to its end.
 pub(super) struct Session {
     context: Arc<Context>,
     outbox: Outbox,
@@ -101,7 +101,7 @@ impl Session {
 
     /// Runs the session and tells the client why it ended.
     pub(super) async fn run(mut self, mut incoming: Streaming<Message>) {
-        let end = match self.greet(&mut incoming).await {
+        let end = match self.handshake(&mut incoming).await {
             Ok(()) => self.serve(incoming).await,
             Err(end) => end,
         };
@@ -124,7 +124,7 @@ impl Session {
     }
 
     /// Waits for the client's hello and answers it.
-    async fn greet(&mut self, incoming: &mut Streaming<Message>) -> Result<(), End> {
+    async fn handshake(&mut self, incoming: &mut Streaming<Message>) -> Result<(), End> {
         let closing = self.context.closing.clone();
         let first = tokio::select! {
             biased;
@@ -167,7 +167,7 @@ impl Session {
         let (outbox, closing) = (self.outbox.clone(), self.context.closing.clone());
         let mut gone = pin!(outbox.gone());
         let mut closing = pin!(closing.cancelled());
-        let mut passes = pin!(self.context.access.follow(self.pipeline.caller()).fuse());
+        let mut callers = pin!(self.context.access.follow(self.pipeline.caller()).fuse());
         let mut idle = pin!(tokio::time::sleep(SESSION_IDLE_MAX));
         let mut read_check =
             interval_at(Instant::now() + SESSION_READ_TIMEOUT, SESSION_READ_TIMEOUT);
@@ -199,7 +199,7 @@ impl Session {
                 () = &mut closing, if ending.is_none() => {
                     ending = Some(End::Goodbye(wire::GoodbyeReason::Stopping));
                 }
-                Some(caller) = passes.next(), if ending.is_none() => ending = self.renew(caller).err(),
+                Some(caller) = callers.next(), if ending.is_none() => ending = self.reauthorize(caller).err(),
                 () = sleep_until(pause.unwrap_or(last_received)), if pause.is_some() => self.pause = None,
                 message = incoming.next(), if may_read => {
                     last_received = Instant::now();
@@ -221,7 +221,7 @@ impl Session {
     }
 
     /// Follows a change of access.
-    fn renew(&mut self, caller: Result<Caller, WireError>) -> Result<(), End> {
+    fn reauthorize(&mut self, caller: Result<Caller, WireError>) -> Result<(), End> {
         let caller =
             caller.inspect_err(|error| self.context.metrics.refused(error.reason.as_str()));
         self.pipeline

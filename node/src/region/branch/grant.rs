@@ -1,6 +1,6 @@
-//! Ids of the grants that a branch gives before home does.
+//! Ids of the grants that a branch gives before the leader does.
 //!
-//! They have the form of home's, so that every client can store and settle them. From the top, the index holds a mark
+//! They have the form of the leader's, so that every client can store and settle them. From the top, the index holds a mark
 //! that no log reaches, the low 24 bits of the node's id, and a serial number.
 
 use weir_admission::{ExtendOutcome, GrantId, Operation, ReleaseOutcome, WorkerOperation};

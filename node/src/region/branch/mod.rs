@@ -1,9 +1,15 @@
-//! This node as the branch of its region: it serves workers for targets whose *home*, the leader of their shard, may be
-//! far away.
+//! This node as the branch of its region: it serves workers for targets whose leader may be far away.
 //!
-//! The desk hands over what workers of the region send, checked. Each target has an [`task`], a task that applies
-//! [the rules of a branch](weir_admission::branch) and is a client of home over a [`link`], whose other end is
-//! [`crate::frontend::peer`].
+//! The handler gives [`Branches`] the checked requests of the region's workers. Each target has one [`task`], which is
+//! started by the first request and ends when it has nothing left to do. The task applies [the rules of a
+//! branch](weir_admission::branch) and is a client of the leader over a [`link`], whose other end is
+//! [`crate::frontend::peer`]. Since one task handles all requests of a target, they take effect in the order in which they
+//! arrived.
+//!
+//! A call that the branch admits itself gets a [`grant`] whose id names this node. Only this node can settle it, so any
+//! other passes the release here. When the node stops or leaves the cluster, it goes through the [`Phase`]s: it starts no
+//! more calls, tells the leader of those that it has started, and gives its loans back. [`old_loans`] ends those that an
+//! earlier process left behind.
 
 pub(super) mod grant;
 pub(crate) mod old_loans;
@@ -13,7 +19,7 @@ use self::task::{BranchTask, WorkerRequest};
 use super::link::{self, Peers};
 use crate::history::{History, Recorder};
 use crate::limits::{
-    BRANCH_CALLS_MAX, BRANCH_TARGETS_MAX, BRANCH_VISITS_MAX, HOME_WAIT_MAX, LEAVE_CALLS_WITHIN,
+    BRANCH_CALLS_MAX, BRANCH_REQUESTS_MAX, BRANCH_TARGETS_MAX, LEADER_WAIT_MAX, LEAVE_CALLS_WITHIN,
     LEAVE_LOANS_WITHIN, RETRY_HINT_MIN,
 };
 use crate::request::batch::SubmitError;
@@ -39,8 +45,8 @@ use weir_raft::{Host, NodeId};
 pub(crate) enum Source {
     /// The branch's, on its block.
     Block,
-    /// Home's.
-    Home,
+    /// The leader's.
+    Leader,
     /// The branch's, while it is cut off.
     Alone,
 }
@@ -63,14 +69,14 @@ pub(crate) struct Branches {
     metrics: BranchMetrics,
     history: Recorder,
     tasks: Mutex<BTreeMap<TargetName, mpsc::Sender<WorkerRequest>>>,
-    /// Room for [`BRANCH_CALLS_MAX`] and [`BRANCH_VISITS_MAX`], shared by all offices.
+    /// Room for [`BRANCH_CALLS_MAX`] and [`BRANCH_REQUESTS_MAX`], shared by all branch tasks.
     calls: Arc<Semaphore>,
-    visits: Arc<Semaphore>,
+    requests: Arc<Semaphore>,
     /// Set from when the node's replicas have moved away, unless its removal is taken back ...
     is_leaving: AtomicBool,
     /// ... and this once it has waited long enough for its calls.
     is_overdue: AtomicBool,
-    /// Notified when an office has ended without word from home, which may thus still count its loan.
+    /// Notified when a branch task has ended without word from the leader, which may thus still count its loan.
     abandoned: Notify,
     /// Cancelled when the node begins to stop.
     closing: CancellationToken,
@@ -95,7 +101,7 @@ impl Branches {
             history: history.recorder(),
             tasks: Mutex::default(),
             calls: Arc::new(Semaphore::new(BRANCH_CALLS_MAX)),
-            visits: Arc::new(Semaphore::new(BRANCH_VISITS_MAX)),
+            requests: Arc::new(Semaphore::new(BRANCH_REQUESTS_MAX)),
             is_leaving: AtomicBool::new(false),
             is_overdue: AtomicBool::new(false),
             abandoned: Notify::new(),
@@ -151,42 +157,42 @@ impl Branches {
         grant::named_by(operation).is_some()
     }
 
-    /// Answers a worker before its `deadline`, so that a silent home is not taken for a dead branch. Operations on one
+    /// Answers a worker before its `deadline`, so that a silent leader is not taken for a dead branch. Operations on one
     /// target take effect in the order of the calls, and all but asks even if the future is dropped.
     pub(crate) fn serve(
         self: &Arc<Self>,
-        request: Checked,
+        checked: Checked,
         deadline: Option<Instant>,
         waker: Option<Weak<dyn Waker>>,
     ) -> BoxFuture<'static, Answered> {
         let now = Instant::now();
         let patience = deadline.map(|deadline| deadline.saturating_duration_since(now) / 5 * 4);
-        let answer_by = now + patience.map_or(HOME_WAIT_MAX, |it| it.min(HOME_WAIT_MAX));
-        let Ok(room) = self.visits.clone().try_acquire_owned() else {
+        let answer_by = now + patience.map_or(LEADER_WAIT_MAX, |it| it.min(LEADER_WAIT_MAX));
+        let Ok(room) = self.requests.clone().try_acquire_owned() else {
             return ready(Err(self.overloaded())).boxed();
         };
-        if let Some(id) = grant::named_by(&request.operation)
+        if let Some(id) = grant::named_by(&checked.operation)
             && !grant::is_from(id, self.node())
         {
             let branches = self.clone();
             // In a task, so that it arrives even if the way is longer than the worker waits.
             let settled = tokio::spawn(async move {
                 let _room = room;
-                branches.peers.settle(id, request).await
+                branches.peers.settle(id, checked).await
             });
             return settled
                 .map(|it| it.unwrap_or_else(|_| Err(link::lost())))
                 .boxed();
         }
         let (reply, answer) = oneshot::channel();
-        let visit = WorkerRequest {
-            request,
+        let request = WorkerRequest {
+            checked,
             answer_by,
             waker,
             reply,
             _room: room,
         };
-        match self.deliver(visit) {
+        match self.deliver(request) {
             Ok(()) => answer
                 .map(|it| it.unwrap_or_else(|_| Err(link::lost())))
                 .boxed(),
@@ -194,34 +200,34 @@ impl Branches {
         }
     }
 
-    /// Hands a visit to the office of its target, which is opened if necessary.
-    fn deliver(self: &Arc<Self>, visit: WorkerRequest) -> Result<(), WireError> {
-        let operation = &visit.request.operation;
+    /// Hands a request to the branch task of its target, which is started if necessary.
+    fn deliver(self: &Arc<Self>, request: WorkerRequest) -> Result<(), WireError> {
+        let operation = &request.checked.operation;
         if self.closing.is_cancelled() && !Branches::must_serve(operation) {
             return Err(wire_error(SubmitError::Stopped, &self.shards));
         }
-        let target = visit.request.target()?.clone();
+        let target = request.checked.target()?.clone();
         let mut tasks = self.tasks();
         if let Some(task) = tasks.get(&target) {
-            return task.try_send(visit).map_err(|_| self.overloaded());
+            return task.try_send(request).map_err(|_| self.overloaded());
         }
         if Branches::must_serve(operation) {
             let unknown = grant::unknown(operation);
-            visit.answer(Ok(unknown));
+            request.answer(Ok(unknown));
             return Ok(());
         }
         let Some(region) = self.region().filter(|_| tasks.len() < BRANCH_TARGETS_MAX) else {
-            return Err(not_leader(self.home_of(&target), &self.shards));
+            return Err(not_leader(self.leader_of(&target), &self.shards));
         };
-        let (inbox, visits) = mpsc::channel(BRANCH_VISITS_MAX);
-        inbox.try_send(visit).map_err(|_| self.overloaded())?;
+        let (inbox, incoming) = mpsc::channel(BRANCH_REQUESTS_MAX);
+        inbox.try_send(request).map_err(|_| self.overloaded())?;
         tasks.insert(target.clone(), inbox);
-        let task = BranchTask::new(self.clone(), target, region).run(visits);
+        let task = BranchTask::new(self.clone(), target, region).run(incoming);
         tokio::spawn(self.cut.clone().run_until_cancelled_owned(task));
         Ok(())
     }
 
-    fn home_of(&self, target: &TargetName) -> Option<NodeId> {
+    fn leader_of(&self, target: &TargetName) -> Option<NodeId> {
         let group = self.shards.groups().group(self.shards.shard_of(target))?;
         group.leadership().borrow().leader
     }
@@ -231,14 +237,14 @@ impl Branches {
         wire_error(SubmitError::Overloaded { retry_in }, &self.shards)
     }
 
-    /// Refuses further calls, and resolves when home has learned of all others and has its loans back.
+    /// Refuses further calls, and resolves when the leader has learned of all others and has its loans back.
     pub(crate) async fn close(&self) {
         self.closing.cancel();
         self.tasks_ended().await;
     }
 
     /// Like [`Branches::close`], for a node that has more time: it first waits for the calls that it started, and in the
-    /// end also looks for old loans. False if home has not confirmed all of it in time.
+    /// end also looks for old loans. False if the leader has not confirmed all of it in time.
     pub(crate) async fn leave(&self) -> bool {
         self.is_leaving.store(true, Ordering::Relaxed);
         drop(timeout(LEAVE_CALLS_WITHIN, self.tasks_ended()).await);
@@ -256,7 +262,7 @@ impl Branches {
         self.is_leaving.store(false, Ordering::Relaxed);
     }
 
-    /// Resolves when the offices that are open now have ended.
+    /// Resolves when the branch tasks that are running now have ended.
     pub(crate) async fn tasks_ended(&self) {
         let tasks = Vec::from_iter(self.tasks().values().cloned());
         for task in tasks {

@@ -1,10 +1,11 @@
-//! Ends the loans that no office of this node holds: those of an earlier process, and those that lapsed in a cut.
+//! Ends the loans that no branch task of this node has: those of an earlier process, and those that lapsed in a cut.
 //!
-//! Home cannot tell them from the loan of a region that goes on alone, and would keep their part of the cap idle for
-//! `alone_for`. A renewal with a later start shows that they have stopped, but only a target that is called again gets one.
+//! The leader cannot tell them from the loan of a region that goes on alone, and would keep their part of the cap idle for
+//! `alone_for`. An extension with a later start shows that they have stopped, but only a target that is called again gets
+//! one.
 
 use super::Branches;
-use crate::limits::{BRANCH_TARGETS_MAX, HOME_WAIT_MAX, OLD_LOANS_RETRY};
+use crate::limits::{BRANCH_TARGETS_MAX, LEADER_WAIT_MAX, OLD_LOANS_RETRY};
 use crate::request::Checked;
 use crate::request::shards::Shards;
 use futures::StreamExt;
@@ -49,7 +50,7 @@ pub(crate) async fn list(shards: &Shards, node: NodeId) -> ListLoansResponse {
 }
 
 impl Branches {
-    /// Ends old loans at the node's start, and whenever an office has abandoned one. Never returns.
+    /// Ends old loans at the node's start, and whenever a branch task has abandoned one. Never returns.
     pub(crate) async fn keep_ending_old_loans(self: Arc<Self>) {
         self.shards.groups().founded().await;
         loop {
@@ -69,7 +70,7 @@ impl Branches {
         loop {
             let leaders: BTreeSet<NodeId> = missing.iter().filter_map(leader_of).collect();
             let told = leaders.into_iter().map(|leader| async move {
-                let told = timeout(2 * HOME_WAIT_MAX, self.end_old_loans_at(leader)).await;
+                let told = timeout(2 * LEADER_WAIT_MAX, self.end_old_loans_at(leader)).await;
                 told.ok().flatten().unwrap_or_default()
             });
             for shard in join_all(told).await.into_iter().flatten() {
@@ -86,8 +87,8 @@ impl Branches {
     async fn end_old_loans_at(&self, leader: NodeId) -> Option<Vec<ShardId>> {
         let groups = self.shards.groups();
         let sender = Some(groups.introduce(leader));
-        let mut home = self.peers.client(leader)?;
-        let listed = match home.list_loans(ListLoansRequest { sender }).await {
+        let mut client = self.peers.client(leader)?;
+        let listed = match client.list_loans(ListLoansRequest { sender }).await {
             Ok(listed) => listed.into_inner(),
             // An older program cannot tell. Its loans end by themselves.
             Err(status) if status.code() == Code::Unimplemented => {
@@ -96,17 +97,17 @@ impl Branches {
             }
             Err(_) => return None,
         };
-        let renewals = Vec::from_iter(listed.loans.iter().filter_map(|it| self.successor_of(it)));
-        for renewals in renewals.chunks(BRANCH_TARGETS_MAX) {
-            self.send_renewals(leader, renewals).await?;
+        let extensions = Vec::from_iter(listed.loans.iter().filter_map(|it| self.successor_of(it)));
+        for extensions in extensions.chunks(BRANCH_TARGETS_MAX) {
+            self.send_extensions(leader, extensions).await?;
         }
         Some(listed.shards.into_iter().map(ShardId).collect())
     }
 
-    /// The only renewal of a branch that follows this loan and wants nothing; `None` if an office may hold the loan.
+    /// The only extension of a branch that follows this loan and wants nothing; `None` if a branch task may have the loan.
     ///
-    /// An office that opens later has at least this start, since the loan's own renewal is in the log. So this renewal does
-    /// not stop it, and is stale if an office with the same start has renewed.
+    /// A branch task that starts later has at least this start, since the loan's own extension is in the log. So this
+    /// extension does not stop it, and is stale if a branch task with the same start has extended its loan.
     fn successor_of(&self, loan: &ListedLoan) -> Option<Checked> {
         let target = TargetName::new(&loan.target).ok()?;
         if self.tasks().contains_key(&target) {
@@ -130,15 +131,15 @@ impl Branches {
         Some(Operation::from(renew).into())
     }
 
-    /// `None` unless home has answered each. The next list lacks a target that was deleted meanwhile.
-    async fn send_renewals(&self, leader: NodeId, renewals: &[Checked]) -> Option<()> {
+    /// `None` unless the leader has answered each. The next list lacks a target that was deleted meanwhile.
+    async fn send_extensions(&self, leader: NodeId, extensions: &[Checked]) -> Option<()> {
         let mut link = self.peers.link(leader)?;
-        for (sequence, renewal) in (1..).zip(renewals) {
-            let request = Some(Request::Operation(renewal.write().ok()?));
+        for (sequence, extension) in (1..).zip(extensions) {
+            let request = Some(Request::Operation(extension.write().ok()?));
             let request = LinkRequest { sequence, request };
             link.requests.try_send(request).ok()?;
         }
-        for _ in renewals {
+        for _ in extensions {
             let response = link.responses.next().await?.ok()?.response;
             matches!(response, Some(Response::Renew(_))).then_some(())?;
         }

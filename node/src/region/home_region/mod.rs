@@ -1,4 +1,4 @@
-//! Keeps the home of each shard where its policies or its callers are. The shard's leader applies the [`rule`] and
+//! Keeps the home region of each shard where its policies or its callers are. The shard's leader applies the [`rule`] and
 //! writes the result to the catalog; placement then moves the leadership.
 
 mod rule;
@@ -44,7 +44,7 @@ impl Demand {
     }
 }
 
-/// Reviews the homes of the shards that this node leads, for ever.
+/// Reviews the home regions of the shards that this node leads, for ever.
 pub(crate) async fn keep(groups: Groups, demand: Demand) {
     let node = groups.identity().node;
     let choosers = groups.all().map(|group| HomeChooser {
@@ -56,7 +56,7 @@ pub(crate) async fn keep(groups: Groups, demand: Demand) {
     join_all(choosers.map(|chooser| chooser.run(&demand))).await;
 }
 
-/// Keeps the home of one shard.
+/// Keeps the home region of one shard.
 struct HomeChooser<'a> {
     groups: &'a Groups,
     group: &'a Group,
@@ -108,7 +108,7 @@ impl HomeChooser<'_> {
         Some(())
     }
 
-    /// Sets the home, unless someone else has done so since it was `seen`.
+    /// Sets the home region, unless someone else has done so since it was `seen`.
     async fn replace(&self, seen: Option<&Home>, wanted: Option<&Home>) {
         let edit = |catalog: &mut Catalog| {
             let unchanged = catalog

@@ -1,4 +1,4 @@
-//! Which home a shard should have.
+//! Which home region a shard should have.
 
 use crate::limits::{HOME_CALLS_MIN, HOME_LEAD_PERCENT, HOME_ROUNDS};
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,7 +6,7 @@ use weir_raft::catalog::{Chosen, Home};
 
 /// What a shard's leader knows at the end of a round.
 pub(super) struct Round<'a> {
-    /// The shard's home now.
+    /// The shard's home region now.
     pub(super) home: Option<&'a Home>,
     /// What its policies [ask for](by_policies).
     pub(super) named: Option<Home>,
@@ -18,7 +18,7 @@ pub(super) struct Round<'a> {
     pub(super) calls: BTreeMap<&'a str, u64>,
 }
 
-/// What a leader remembers between rounds: the region that is ahead of home, and for how many it has been.
+/// What a leader remembers between rounds: the region that is ahead of the home region, and for how many it has been.
 #[derive(Default)]
 pub(super) struct Challenger {
     region: String,
@@ -26,7 +26,7 @@ pub(super) struct Challenger {
 }
 
 impl Challenger {
-    /// The home after this round: an operator's, else the policies', else the region that has long had most calls.
+    /// The home region after this round: an operator's, else the policies', else the region that has long had most calls.
     pub(super) fn decide(&mut self, round: Round<'_>) -> Option<Home> {
         let chosen_by = |chosen| round.home.filter(|home| home.chosen == chosen);
         if let Some(fixed) = chosen_by(Chosen::Operator).or(round.named.as_ref()) {
@@ -65,7 +65,7 @@ impl Challenger {
     }
 }
 
-/// The home that most of a shard's targets name, given as pool and region; of equals, the first in the alphabet.
+/// The home region that most of a shard's targets name, given as pool and region; of equals, the first in the alphabet.
 pub(super) fn by_policies<'a>(named: impl IntoIterator<Item = (&'a str, &'a str)>) -> Option<Home> {
     let mut votes = BTreeMap::new();
     for (pool, region) in named {

@@ -6,7 +6,7 @@
 use super::message::{read_answer, unreadable, write_credential, write_operations};
 use super::{Peers, forget_if_refused};
 use crate::access::Credential;
-use crate::limits::{FORWARD_OPERATIONS_MAX, HOME_WAIT_MAX, RETRY_HINT_MIN};
+use crate::limits::{FORWARD_OPERATIONS_MAX, LEADER_WAIT_MAX, RETRY_HINT_MIN};
 use crate::request::Answered;
 use futures::{Stream, StreamExt};
 use std::collections::BTreeMap;
@@ -97,7 +97,7 @@ impl Forwarder {
         forwarded: Forwarded<'_>,
         room: &Room,
     ) -> Result<Vec<Answered>, WireError> {
-        let open_by = forwarded.answer_by.min(Instant::now() + HOME_WAIT_MAX);
+        let open_by = forwarded.answer_by.min(Instant::now() + LEADER_WAIT_MAX);
         let link = timeout_at(open_by, self.link(leader)).await;
         let link = link.unwrap_or_else(|_| Err(unsent(leader)))?;
         // The leader gives up a little sooner, so that its "nothing happened" can arrive in time.
@@ -159,14 +159,14 @@ impl Forwarder {
             refused(node, &status)
         })?;
         let (inbox, incoming) = mpsc::channel(FORWARD_OPERATIONS_MAX);
-        let task = relay(incoming, requests, responses.into_inner());
+        let task = serve_link(incoming, requests, responses.into_inner());
         tokio::spawn(self.cut.clone().run_until_cancelled_owned(task));
         Ok(inbox)
     }
 }
 
 /// Numbers the requests of one link and hands each its response, until the link ends.
-async fn relay(
+async fn serve_link(
     mut inbox: mpsc::Receiver<InFlight>,
     requests: mpsc::Sender<ForwardRequest>,
     mut responses: impl Stream<Item = Result<ForwardResponse, Status>> + Unpin,
@@ -257,7 +257,11 @@ mod tests {
         let (inbox, incoming) = mpsc::channel(3);
         let (requests, mut sent) = mpsc::channel(3);
         let (leader, responses) = mpsc::channel(3);
-        let task = tokio::spawn(relay(incoming, requests, ReceiverStream::new(responses)));
+        let task = tokio::spawn(serve_link(
+            incoming,
+            requests,
+            ReceiverStream::new(responses),
+        ));
         let send = || {
             let (reply, response) = oneshot::channel();
             let _permit = Arc::new(room.clone().try_acquire_owned().unwrap());

@@ -11,7 +11,7 @@ pub(crate) use self::forward::{Forwarded, Forwarder, Room};
 
 use self::message::read_answer;
 use super::branch::grant;
-use crate::limits::{HOME_WAIT_MAX, LINK_REQUESTS_MAX};
+use crate::limits::{LEADER_WAIT_MAX, LINK_REQUESTS_MAX};
 use crate::request::{Answered, Checked};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
@@ -41,7 +41,7 @@ pub(crate) struct Peers {
 /// With the address that each was made for.
 type Channels = Mutex<BTreeMap<NodeId, (String, Channel)>>;
 
-/// The stream of one office to the node that it takes for home. It opens when `responses` is polled.
+/// The stream of one branch task to the node that it takes for the leader. It opens when `responses` is polled.
 pub(super) struct Link {
     pub(super) node: NodeId,
     pub(super) requests: mpsc::Sender<LinkRequest>,
@@ -73,7 +73,7 @@ impl Peers {
         let address = members.get(&node)?.peer.clone();
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .ok()?
-            .connect_timeout(HOME_WAIT_MAX)
+            .connect_timeout(LEADER_WAIT_MAX)
             .http2_keep_alive_interval(PEER_KEEP_ALIVE_EVERY)
             .keep_alive_timeout(PEER_KEEP_ALIVE_WITHIN);
         let channel = (self.connector)(endpoint, Some(node));
@@ -120,7 +120,7 @@ impl Peers {
             let settled = settled.inspect_err(|it| forget_if_refused(&self.channels, node, it));
             settled.ok()?.into_inner().answer
         };
-        match timeout(HOME_WAIT_MAX, answer).await {
+        match timeout(LEADER_WAIT_MAX, answer).await {
             Ok(Some(answer)) => read_answer(answer, shard),
             Ok(None) | Err(_) => Ok(grant::unknown(&request.operation)),
         }
@@ -138,7 +138,7 @@ fn forget_if_refused(channels: &Channels, node: NodeId, status: &Status) {
     }
 }
 
-/// The error for a request that may have reached home.
+/// The error for a request that may have reached the leader.
 pub(super) fn lost() -> WireError {
     WireError::new(
         Reason::OutcomeUnknown,

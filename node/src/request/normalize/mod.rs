@@ -17,7 +17,7 @@ use weir_proto::call::{Form, NameField, Names, UnitsField};
 use weir_proto::error::WireError;
 use weir_proto::spelling::Spellings;
 
-/// Respells the target, and the tenant, priority and dimensions that its policy names. Invalid names stay as they are.
+/// Normalizes the target, and the tenant, priority and dimensions that its policy names. Invalid names stay as they are.
 ///
 /// # Errors
 /// `NOT_LEADER` if the node has just started and cannot tell yet what is stored; never for ASCII.

@@ -12,8 +12,8 @@ mod waiters;
 pub use self::waiters::Waiters;
 
 use crate::limits::{
-    UNREACHABLE_BATCH_MAX, UNREACHABLE_RETRY, WAITER_AGE_MAX, WAKE_INTERVAL, WAKE_LINES_MAX,
-    WAKE_NEAR_MAX, WAKE_SPREAD, WAKES_MAX,
+    UNREACHABLE_BATCH_MAX, UNREACHABLE_RETRY, WAITER_AGE_MAX, WAKE_INTERVAL, WAKE_NEAR_MAX,
+    WAKE_QUEUES_MAX, WAKE_SPREAD, WAKES_MAX,
 };
 use crate::request::batch::SubmitError;
 use crate::request::shards::Shards;
@@ -30,7 +30,7 @@ use weir_admission::{
 
 /// The queue of one target.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Line {
+pub struct TargetQueue {
     /// The target's shard.
     pub shard: ShardId,
     /// The target.
@@ -40,8 +40,8 @@ pub struct Line {
 /// A place in a queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TicketRef {
-    /// The line.
-    pub line: Line,
+    /// The queue.
+    pub queue: TargetQueue,
     /// Number of the ticket.
     pub ticket: u64,
 }
@@ -191,15 +191,15 @@ impl Registry {
     }
 
     /// The next queue with waiters after the given one, in order.
-    fn next_line(&self, after: Option<&Line>) -> Option<&Line> {
+    fn next_queue(&self, after: Option<&TargetQueue>) -> Option<&TargetQueue> {
         use std::ops::Bound::{Excluded, Unbounded};
-        let last = after.map(|line| TicketRef {
-            line: line.clone(),
+        let last = after.map(|queue| TicketRef {
+            queue: queue.clone(),
             ticket: u64::MAX,
         });
         let from = last.as_ref().map_or(Unbounded, Excluded);
         let next = self.waiters.range((from, Unbounded)).next();
-        next.map(|(place, _)| &place.line)
+        next.map(|(place, _)| &place.queue)
     }
 }
 
@@ -211,14 +211,14 @@ impl Wakes {
 
     /// Wakes the callers of these tickets, whose turn is near, once. Calls that were deferred only a moment ago are
     /// skipped for now.
-    pub fn due(&self, line: &Line, tickets: &[u64]) {
+    pub fn due(&self, queue: &TargetQueue, tickets: &[u64]) {
         let now = Instant::now();
         let mut woken = Vec::new();
         {
             let mut registry = self.registry();
             for ticket in tickets {
                 let place = TicketRef {
-                    line: line.clone(),
+                    queue: queue.clone(),
                     ticket: *ticket,
                 };
                 woken.extend(registry.mark_woken(&place, now));
@@ -248,23 +248,23 @@ impl Wakes {
     }
 
     /// At most `most` queues with waiters, starting after `after` and wrapping around.
-    fn lines(&self, after: Option<Line>, most: usize) -> Vec<Line> {
+    fn queues(&self, after: Option<TargetQueue>, most: usize) -> Vec<TargetQueue> {
         let registry = self.registry();
-        let mut lines: Vec<Line> = Vec::new();
+        let mut queues: Vec<TargetQueue> = Vec::new();
         let mut from = after.as_ref();
         let mut turned = false;
-        while lines.len() < most {
-            match registry.next_line(from) {
-                Some(next) if lines.first() == Some(next) => break,
+        while queues.len() < most {
+            match registry.next_queue(from) {
+                Some(next) if queues.first() == Some(next) => break,
                 Some(next) => {
-                    lines.push(next.clone());
+                    queues.push(next.clone());
                     from = Some(next);
                 }
                 None if turned => break,
                 None => (from, turned) = (None, true),
             }
         }
-        lines
+        queues
     }
 
     /// Wakes callers whose turn is near, as long as the node runs.
@@ -275,13 +275,13 @@ impl Wakes {
                 self.waiting.notified().await;
             }
             tokio::time::sleep(WAKE_INTERVAL).await;
-            for line in self.lines(last.take(), WAKE_LINES_MAX) {
-                let group = shards.groups().group(line.shard);
-                if let Some(near) = group.and_then(|group| group.near(&line.target, WAKE_NEAR_MAX))
+            for queue in self.queues(last.take(), WAKE_QUEUES_MAX) {
+                let group = shards.groups().group(queue.shard);
+                if let Some(near) = group.and_then(|group| group.near(&queue.target, WAKE_NEAR_MAX))
                 {
-                    self.due(&line, &near);
+                    self.due(&queue, &near);
                 }
-                last = Some(line);
+                last = Some(queue);
             }
         }
     }
@@ -353,7 +353,7 @@ impl Wakes {
             let mut registry = self.registry();
             let waiting = registry.waiters.keys();
             let places: Vec<TicketRef> = waiting
-                .filter(|place| place.line.shard == shard)
+                .filter(|place| place.queue.shard == shard)
                 .cloned()
                 .collect();
             places

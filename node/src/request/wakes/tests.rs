@@ -25,14 +25,14 @@ impl RecordingWaker {
 const NOW: Duration = Duration::ZERO;
 const SHARD: ShardId = ShardId(2);
 
-fn line(shard: ShardId) -> Line {
+fn queue(shard: ShardId) -> TargetQueue {
     let target = TargetName::new("api/x").unwrap();
-    Line { shard, target }
+    TargetQueue { shard, target }
 }
 
 fn place(ticket: u64) -> TicketRef {
-    let line = line(SHARD);
-    TicketRef { line, ticket }
+    let queue = queue(SHARD);
+    TicketRef { queue, ticket }
 }
 
 /// The first ask of an attempt, for an admission of its own.
@@ -43,7 +43,7 @@ fn ask(attempt: u64) -> Box<AskName> {
 /// The first ask of an attempt for the given admission.
 fn ask_of(admission: u64, attempt: u64) -> Box<AskName> {
     Box::new(AskName {
-        target: line(SHARD).target,
+        target: queue(SHARD).target,
         tenant: TenantName::new("t").unwrap(),
         principal: Principal::new("anonymous").unwrap(),
         admission_id: admission.to_string().into_bytes().into(),
@@ -72,7 +72,7 @@ fn unreachable(wakes: &Wakes) -> Vec<u64> {
 /// Reports that it is the turn of these tickets, after the minimum time since their deferral.
 async fn turn(wakes: &Wakes, tickets: &[u64]) {
     tokio::time::advance(WAKE_DELAY_MIN).await;
-    wakes.due(&line(SHARD), tickets);
+    wakes.due(&queue(SHARD), tickets);
 }
 
 fn session(wakes: &Wakes) -> (Waiters, Arc<RecordingWaker>) {
@@ -98,10 +98,10 @@ async fn a_call_is_not_woken_right_after_its_deferral() {
     let wakes = Wakes::default();
     let (waiters, waker) = session(&wakes);
     waiters.wait(place(10), ask(1));
-    wakes.due(&line(SHARD), &[10]);
+    wakes.due(&queue(SHARD), &[10]);
     assert_eq!((waker.take(), waiters.count()), (vec![], 1));
     tokio::time::advance(WAKE_DELAY_MIN).await;
-    wakes.due(&line(SHARD), &[10]);
+    wakes.due(&queue(SHARD), &[10]);
     assert_eq!((waker.take(), waiters.count()), (vec![(1, NOW)], 0));
 }
 
@@ -116,7 +116,7 @@ async fn a_call_that_was_woken_in_vain_is_woken_less_often() {
         waiters.wait(place(10), ask(1));
         while waker.take().is_empty() {
             tokio::time::advance(WAKE_INTERVAL).await;
-            wakes.due(&line(SHARD), &[10]);
+            wakes.due(&queue(SHARD), &[10]);
         }
     }
     let least = 10_000 / WAKE_DELAY_MAX.as_millis();
@@ -132,19 +132,19 @@ async fn a_call_that_was_woken_in_vain_is_woken_less_often() {
 fn queues_are_checked_in_turn() {
     let wakes = Wakes::default();
     let (waiters, _waker) = session(&wakes);
-    let at = |shard: u32| line(ShardId(shard));
+    let at = |shard: u32| queue(ShardId(shard));
     for shard in [3, 1, 2] {
         for ticket in 0..3 {
-            let line = at(shard);
+            let queue = at(shard);
             let admission = 10 * u64::from(shard) + ticket;
-            waiters.wait(TicketRef { line, ticket }, ask(admission));
+            waiters.wait(TicketRef { queue, ticket }, ask(admission));
         }
     }
-    assert_eq!(wakes.lines(None, 2), [at(1), at(2)]);
-    assert_eq!(wakes.lines(Some(at(2)), 2), [at(3), at(1)]);
-    assert_eq!(wakes.lines(Some(at(1)), 9), [at(2), at(3), at(1)]);
+    assert_eq!(wakes.queues(None, 2), [at(1), at(2)]);
+    assert_eq!(wakes.queues(Some(at(2)), 2), [at(3), at(1)]);
+    assert_eq!(wakes.queues(Some(at(1)), 9), [at(2), at(3), at(1)]);
     drop(waiters);
-    assert_eq!(wakes.lines(Some(at(1)), 9), []);
+    assert_eq!(wakes.queues(Some(at(1)), 9), []);
 }
 
 #[tokio::test(start_paused = true)]
@@ -241,10 +241,10 @@ fn refused_reports_are_retried() {
 fn waiters_of_a_shard_with_a_new_leader_are_sent_there_spread_out() {
     let wakes = Wakes::default();
     let (waiters, waker) = session(&wakes);
-    let elsewhere = line(ShardId(0));
+    let elsewhere = queue(ShardId(0));
     waiters.wait(
         TicketRef {
-            line: elsewhere,
+            queue: elsewhere,
             ticket: 10,
         },
         ask(1),

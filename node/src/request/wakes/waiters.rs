@@ -33,7 +33,7 @@ impl Waiters {
         }
         if registry.waiters.len() >= WAKES_MAX {
             drop(registry);
-            self.wakes.unreachable(place.line.shard, unwake);
+            self.wakes.unreachable(place.queue.shard, unwake);
             return;
         }
         let Some(session) = registry.sessions.get_mut(&self.session) else {
@@ -112,7 +112,7 @@ impl Drop for Waiters {
         if let Some(session) = registry.sessions.remove(&self.session) {
             for place in session.waiting.into_values().flatten() {
                 if let Some(waiter) = registry.remove(&place) {
-                    registry.add_unreachable(place.line.shard, waiter.unwake);
+                    registry.add_unreachable(place.queue.shard, waiter.unwake);
                 }
             }
         }

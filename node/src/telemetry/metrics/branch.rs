@@ -58,7 +58,7 @@ impl BranchMetrics {
                     priority: value_if(own, priority.as_str()),
                     source: match source {
                         Source::Block => "block",
-                        Source::Home => "home",
+                        Source::Leader => "home",
                         Source::Alone => "alone",
                     },
                 })

@@ -1,4 +1,5 @@
-//! Conversion of the answers to renewals. A renewal itself travels between nodes in its stored form.
+//! Conversion of the leader's answers to the extensions of loans. An extension itself travels between nodes in its stored
+//! form.
 
 use crate::convert::admin::policy;
 use crate::convert::fields::Fields;
@@ -7,7 +8,7 @@ use crate::v1;
 use weir_admission::limits::LIMITS_MAX;
 use weir_admission::{Lent, RenewOutcome};
 
-/// Converts home's answer.
+/// Converts the leader's answer.
 pub fn write_response(outcome: &RenewOutcome) -> v1::RenewResponse {
     let (status, lent) = match outcome {
         RenewOutcome::Lent(lent) => (v1::RenewStatus::Lent, Some(lent)),
@@ -26,7 +27,7 @@ pub fn write_response(outcome: &RenewOutcome) -> v1::RenewResponse {
     }
 }
 
-/// Reads home's answer.
+/// Reads the leader's answer.
 ///
 /// # Errors
 /// Every field that breaks a rule.

@@ -1,4 +1,4 @@
-//! Who answers a worker's ask: the block, the branch alone, or home.
+//! Who answers a worker's ask: the block, the branch alone, or the leader.
 
 use super::BranchTask;
 use super::calls::{Call, Cover, Owed, Stage};
@@ -16,7 +16,7 @@ use weir_proto::region::{ASK_STRIDE, spare_numbers};
 const STALE: AdmitOutcome = AdmitOutcome::Rejected(Rejected::Stale);
 
 impl BranchTask {
-    /// The branch's own answer; `None` if the ask goes home.
+    /// The branch's own answer; `None` if the ask goes to the leader.
     pub(super) fn ask(&mut self, ask: &Admit) -> Option<Outcome> {
         if ask.dry_run {
             return None;
@@ -25,7 +25,7 @@ impl BranchTask {
             .or_else(|| self.route(ask).map(Outcome::from))
     }
 
-    /// The answer that follows from an earlier start of the same admission here, as it would at home.
+    /// The answer that follows from an earlier start of the same admission here, as it would on the leader.
     fn recognise(&mut self, ask: &Admit) -> Option<Outcome> {
         let now = self.now();
         let (id, call) = self.calls.of_admission(&ask.tenant, &ask.admission_id)?;
@@ -54,7 +54,7 @@ impl BranchTask {
     }
 
     fn route(&mut self, ask: &Admit) -> Option<AdmitOutcome> {
-        self.passed.awake(ask.attempt, &ask.admission_id);
+        self.relayed.awake(ask.attempt, &ask.admission_id);
         self.loan.asked(ask);
         let now = self.now();
         let room = self.branches.calls.clone().try_acquire_owned().ok()?;
@@ -70,9 +70,9 @@ impl BranchTask {
                 Some(self.start(now, ask, admitted, Cover::Block(Box::new(owed)), room))
             }
             Route::Alone(AdmitOutcome::Admitted(admitted)) => {
-                // Home may have granted an earlier ask, or keep its place.
+                // The leader may have granted an earlier ask, or keep its place.
                 if ![1, ASK_STRIDE].contains(&ask.ask) {
-                    self.tell_home(Operation::Worker(WorkerOperation::Cancel(Box::new(
+                    self.tell_leader(Operation::Worker(WorkerOperation::Cancel(Box::new(
                         ask_name(ask),
                     ))));
                 }
@@ -104,7 +104,7 @@ impl BranchTask {
         };
         self.calls.add(id, call);
         self.calls.keep(id, self.grant_lifetime());
-        self.ask_home_for(id);
+        self.ask_leader_for(id);
         AdmitOutcome::Admitted(admitted)
     }
 

@@ -24,10 +24,10 @@ pub(super) struct Call {
 
 /// What counts a call against the limits.
 pub(super) enum Cover {
-    /// The block, until home grants it.
+    /// The block, until the leader grants it.
     Block(Box<Owed>),
-    /// This grant of home.
-    Home(GrantId),
+    /// This grant of the leader.
+    Leader(GrantId),
     /// This grant of the rules, which report it later.
     Alone(GrantId),
     /// It was not sent, or is [reported](super::report).
@@ -46,10 +46,10 @@ pub(super) enum Stage {
 /// A call on the block.
 pub(super) struct Owed {
     pub(super) debt: Debt,
-    /// The last ask that went home for it, and the numbers left for more. None are left after a rejection.
+    /// The last ask that went to the leader for it, and the numbers left for more. None are left after a rejection.
     pub(super) ask: Admit,
     pub(super) numbers: Option<RangeInclusive<u32>>,
-    /// True if home has rejected it because its worker has asked again, elsewhere.
+    /// True if the leader has rejected it because its worker has asked again, elsewhere.
     pub(super) is_stale: bool,
     /// True while that ask is under way. A second one would undo its grant.
     pub(super) is_asking: bool,
@@ -66,13 +66,13 @@ pub(super) struct Calls {
     /// Those on the block, by debt and by attempt.
     debts: BTreeMap<Debt, GrantId>,
     attempts: BTreeSet<(u64, GrantId)>,
-    /// When a call on the block asks home again, and when any other is forgotten.
+    /// When a call on the block asks the leader again, and when any other is forgotten.
     due: BTreeSet<(Instant, GrantId)>,
     due_of: BTreeMap<GrantId, Instant>,
 }
 
 impl Calls {
-    /// `serial` is random, so that an id of an earlier office names none of these calls.
+    /// `serial` is random, so that an id of an earlier branch task names none of these calls.
     pub(super) fn new(node: NodeId, serial: u64) -> Calls {
         Calls {
             node,
@@ -120,7 +120,7 @@ impl Calls {
     pub(super) fn owed(&mut self, id: GrantId) -> Option<&mut Owed> {
         match &mut self.get(id)?.cover {
             Cover::Block(owed) => Some(owed),
-            Cover::Home(_) | Cover::Alone(_) | Cover::Nothing => None,
+            Cover::Leader(_) | Cover::Alone(_) | Cover::Nothing => None,
         }
     }
 

@@ -1,8 +1,8 @@
-//! Keeps an office's loan: numbers it, renews it, and reports what started alone.
+//! Keeps a branch task's loan: numbers it, extends it, and reports what started alone.
 //!
-//! A branch's [start](BranchId::start) is the position of home's log when the office first reaches it. That is above
-//! the start of every earlier branch that got a loan, because its renewal is in the log. Unlike a counter on disk it
-//! survives the loss of the data directory, and unlike the time it cannot go back.
+//! A branch's [start](BranchId::start) is the position of the leader's log when the branch task first reaches it. That is
+//! above the start of every earlier branch that got a loan, because its extension is in the log. Unlike a counter on disk
+//! it survives the loss of the data directory, and unlike the time it cannot go back.
 
 use super::BranchTask;
 use super::upstream::{Purpose, Reply};
@@ -11,7 +11,7 @@ use weir_admission::{Admit, BranchId, GrantId, Operation, RegionName};
 use weir_proto::error::Reason;
 
 pub(super) struct Loan {
-    /// Set until the start is known. Meanwhile the office's rules never renew, so all asks go home.
+    /// Set until the start is known. Meanwhile the branch task's rules never extend it, so all asks go to the leader.
     opening: Option<Opening>,
     awaits_position: bool,
 }
@@ -43,21 +43,21 @@ impl Loan {
 impl BranchTask {
     /// Sends what is due.
     pub(super) fn keep_loan(&mut self) {
-        // The position is also the cheapest sign that home is back.
-        let wants_position = self.loan.opening.is_some() || self.home.is_cut_off();
+        // The position is also the cheapest sign that the leader is back.
+        let wants_position = self.loan.opening.is_some() || self.upstream.is_cut_off();
         if wants_position && !std::mem::replace(&mut self.loan.awaits_position, true) {
-            self.home.ask_position();
+            self.upstream.ask_position();
         }
         if self.loan.opening.is_some() {
             return;
         }
         let now = self.now();
         if let Some(renew) = self.rules.renew(now) {
-            self.home
-                .send(&Operation::from(renew).into(), Purpose::Renew);
+            self.upstream
+                .send(&Operation::from(renew).into(), Purpose::ExtendLoan);
         }
         for (id, report) in self.rules.reports(now) {
-            self.home
+            self.upstream
                 .send(&Operation::from(report).into(), Purpose::Report(id));
         }
     }
@@ -77,7 +77,7 @@ impl BranchTask {
         }
     }
 
-    pub(super) fn renewal_answered(&mut self, reply: Reply) {
+    pub(super) fn extension_answered(&mut self, reply: Reply) {
         match reply {
             Reply::Lent(lent) => {
                 self.rules.lent(self.now(), *lent);

@@ -1,30 +1,35 @@
 //! The task that serves one target. It owns all of its state, and waits only in [`BranchTask::run`].
 //!
+//! Three things wake it: a worker's request, a reply of the leader, and a timer. An ask is answered from the block if it
+//! fits, by the branch alone if the leader is cut off and the policy allows that, and otherwise by the leader. A worker
+//! that was admitted here also gets the answer to its release from here, and the leader is told afterwards. Each tick
+//! extends the loan when that is due and repeats what could not be sent.
+//!
 //! | file | job |
 //! |---|---|
 //! | [`ask`] | who answers a worker's ask |
 //! | [`calls`] | the calls that the branch admitted itself |
-//! | [`repay`] | getting home's grant for those on the block |
-//! | [`report`] | telling home of those that cannot wait for it |
+//! | [`repay`] | getting the leader's grant for those on the block |
+//! | [`report`] | telling the leader of those that cannot wait for it |
 //! | [`settle`] | their releases, cancels and extensions |
-//! | [`forward`] | requests that home answers, and their wakes |
-//! | [`loan`] | renewals and reports |
-//! | [`upstream`] | what is under way, and whether home answers |
+//! | [`relay`] | requests that the leader answers, and their wakes |
+//! | [`loan`] | extending the loan, and reporting the calls that started alone |
+//! | [`upstream`] | what is in flight, and whether the leader answers |
 
 mod ask;
 mod calls;
-mod forward;
 mod loan;
+mod relay;
 mod repay;
 mod report;
 mod settle;
 mod upstream;
 
 use self::calls::Calls;
-use self::forward::Passed;
 use self::loan::Loan;
+use self::relay::Relayed;
 use self::report::Unreported;
-use self::upstream::{Event, Home, Purpose, Reply, RetriedRequest};
+use self::upstream::{Event, Purpose, Reply, RetriedRequest, Upstream};
 
 use super::{Branches, Phase};
 use crate::limits::{BRANCH_TASK_LINGER, BRANCH_TASK_TICK, WAKE_SPREAD};
@@ -42,7 +47,7 @@ use weir_proto::call::Answer;
 
 /// A worker's request, until it is answered.
 pub(super) struct WorkerRequest {
-    pub(super) request: Checked,
+    pub(super) checked: Checked,
     pub(super) answer_by: Instant,
     /// Its session, if it has one.
     pub(super) waker: Option<Weak<dyn Waker>>,
@@ -63,11 +68,11 @@ pub(super) struct BranchTask {
     shard: ShardId,
     rules: Branch,
     loan: Loan,
-    home: Home,
+    upstream: Upstream,
     calls: Calls,
-    passed: Passed,
+    relayed: Relayed,
     unreported: Unreported,
-    visited_at: Instant,
+    requested_at: Instant,
 }
 
 impl BranchTask {
@@ -85,33 +90,33 @@ impl BranchTask {
             shard: branches.shards.shard_of(&target),
             rules: Branch::new(target.clone(), unnumbered, region.clone()),
             loan: Loan::new(region),
-            home: Home::new(branches.clone(), target.clone()),
+            upstream: Upstream::new(branches.clone(), target.clone()),
             calls: Calls::new(node, branches.host.random.draw()),
-            passed: Passed::default(),
+            relayed: Relayed::default(),
             unreported: Unreported::default(),
-            visited_at: Instant::now(),
+            requested_at: Instant::now(),
             target,
             branches,
         }
     }
 
     /// Serves until nothing is left to do.
-    pub(super) async fn run(mut self, mut visits: mpsc::Receiver<WorkerRequest>) {
+    pub(super) async fn run(mut self, mut requests: mpsc::Receiver<WorkerRequest>) {
         let mut tick_at = Instant::now();
         loop {
-            let due = [self.calls.next_due(), self.home.next_due()];
+            let due = [self.calls.next_due(), self.upstream.next_due()];
             let due = due.into_iter().flatten().fold(tick_at, Instant::min);
             tokio::select! {
                 biased;
                 () = sleep_until(due) => self.attend_to_due(),
-                event = self.home.next() => self.hear(event),
-                Some(visit) = visits.recv() => self.visit(visit),
+                event = self.upstream.next() => self.hear(event),
+                Some(request) = requests.recv() => self.receive(request),
             }
             if Instant::now() >= tick_at {
                 tick_at = Instant::now() + BRANCH_TASK_TICK;
                 self.tick();
-                if self.is_finished() && self.leave(&visits) {
-                    if self.home.is_cut_off() {
+                if self.is_finished() && self.leave(&requests) {
+                    if self.upstream.is_cut_off() {
                         self.branches.abandoned.notify_one();
                     }
                     return;
@@ -120,18 +125,18 @@ impl BranchTask {
         }
     }
 
-    fn visit(&mut self, mut visit: WorkerRequest) {
-        self.visited_at = Instant::now();
+    fn receive(&mut self, mut request: WorkerRequest) {
+        self.requested_at = Instant::now();
         if let Some(policy) = self.rules.policy() {
-            crate::request::priority::resolve_by(policy, &mut visit.request.operation);
+            crate::request::priority::resolve_by(policy, &mut request.checked.operation);
         }
-        let request = &visit.request;
-        let outcome = match &request.operation {
+        let checked = &request.checked;
+        let outcome = match &checked.operation {
             // Nobody could use its grant.
-            Operation::Worker(WorkerOperation::Admit(_)) if visit.reply.is_closed() => return,
+            Operation::Worker(WorkerOperation::Admit(_)) if request.reply.is_closed() => return,
             Operation::Worker(WorkerOperation::Admit(ask)) => self.ask(ask),
             Operation::Worker(WorkerOperation::Release(release)) => {
-                self.release(release, request.throttled.as_ref())
+                self.release(release, checked.throttled.as_ref())
             }
             Operation::Worker(WorkerOperation::Cancel(ask)) => self.cancel(ask),
             Operation::Worker(WorkerOperation::Extend(extend)) => self.extend(extend),
@@ -140,61 +145,61 @@ impl BranchTask {
             | Operation::Admin(_) => None,
         };
         match outcome {
-            Some(outcome) => self.decide(visit, outcome),
-            None => self.pass(visit),
+            Some(outcome) => self.decide(request, outcome),
+            None => self.relay(request),
         }
     }
 
     /// Answers with an outcome of the branch's own.
-    fn decide(&self, visit: WorkerRequest, outcome: Outcome) {
-        let answered = Answer::of(&visit.request.operation, outcome, self.shard);
-        self.answer(visit, answered);
+    fn decide(&self, request: WorkerRequest, outcome: Outcome) {
+        let answered = Answer::of(&request.checked.operation, outcome, self.shard);
+        self.answer(request, answered);
     }
 
-    fn answer(&self, visit: WorkerRequest, mut answered: Answered) {
+    fn answer(&self, request: WorkerRequest, mut answered: Answered) {
         if let Ok(Answer::Admit(decision)) = &mut answered {
-            decision.leader_within_us = micros(self.home.round_trip() * 2);
+            decision.leader_within_us = micros(self.upstream.round_trip() * 2);
         }
-        visit.answer(answered);
+        request.answer(answered);
     }
 
     fn hear(&mut self, event: Event) {
         match event {
             Event::Returned(purpose, reply) => self.returned(purpose, reply),
             Event::Wake(attempt, spread) => self.wake(attempt..=attempt, spread),
-            // Home has forgotten whom to wake.
+            // The leader has forgotten whom to wake.
             Event::Unlinked => self.wake(0..=u64::MAX, WAKE_SPREAD),
         }
     }
 
     fn returned(&mut self, purpose: Purpose, reply: Reply) {
         match purpose {
-            Purpose::WorkerRequest(visit) => self.pass_back(visit, reply.answered()),
+            Purpose::WorkerRequest(request) => self.relay_answer(request, reply.answered()),
             Purpose::Repay(id) => self.repayment_answered(id, reply.answered()),
-            Purpose::Retry(retry) if reply.may_succeed_later() => self.home.postpone(retry),
+            Purpose::Retry(retry) if reply.may_succeed_later() => self.upstream.postpone(retry),
             Purpose::Retry(_) | Purpose::Unheeded => {}
             Purpose::Position => self.position_answered(&reply),
-            Purpose::Renew => self.renewal_answered(reply),
+            Purpose::ExtendLoan => self.extension_answered(reply),
             Purpose::Report(id) => self.report_answered(id, &reply),
             Purpose::HandIn(id) => self.hand_in_answered(id, &reply),
         }
     }
 
-    /// Tells home something that no worker waits for, however many tries it takes.
-    fn tell_home(&mut self, request: impl Into<Checked>) {
-        self.home.run(RetriedRequest::new(request.into()));
+    /// Tells the leader something that no worker waits for, however many tries it takes.
+    fn tell_leader(&mut self, request: impl Into<Checked>) {
+        self.upstream.run(RetriedRequest::new(request.into()));
     }
 
     fn attend_to_due(&mut self) {
-        self.home.give_up_overdue();
+        self.upstream.give_up_overdue();
         while let Some(id) = self.calls.pop_due() {
-            self.ask_home_for(id);
+            self.ask_leader_for(id);
         }
     }
 
     fn tick(&mut self) {
         let phase = self.branches.phase();
-        self.home.tick();
+        self.upstream.tick();
         self.expire_debts();
         if phase != Phase::Open {
             self.rules.close();
@@ -202,8 +207,8 @@ impl BranchTask {
             self.wake_sleepers(0..=u64::MAX, WAKE_SPREAD);
         }
         self.send_unreported();
-        // Renewals are a second apart, and a node that stops may have time for only one. It should be the last.
-        if phase != Phase::Ending || !self.calls.has_debts() || self.home.is_cut_off() {
+        // Loan extensions are a second apart, and a node that stops may have time for only one. It should be the last.
+        if phase != Phase::Ending || !self.calls.has_debts() || self.upstream.is_cut_off() {
             self.keep_loan();
         }
         self.sweep_sleepers();
@@ -211,20 +216,22 @@ impl BranchTask {
 
     fn is_finished(&self) -> bool {
         let is_unused = match self.branches.phase() {
-            Phase::Open => self.calls.is_empty() && self.visited_at.elapsed() >= BRANCH_TASK_LINGER,
+            Phase::Open => {
+                self.calls.is_empty() && self.requested_at.elapsed() >= BRANCH_TASK_LINGER
+            }
             Phase::Closing => !self.calls.has_running(),
             Phase::Ending => true,
         };
         is_unused
             && self.unreported.is_empty()
             && self.rules.is_finished(self.now())
-            && self.home.is_idle()
+            && self.upstream.is_idle()
     }
 
-    /// Takes the office off the list, unless a visit has just arrived. Visits are sent under the same lock.
-    fn leave(&self, visits: &mpsc::Receiver<WorkerRequest>) -> bool {
+    /// Takes the branch task off the list, unless a request has just arrived. Requests are sent under the same lock.
+    fn leave(&self, requests: &mpsc::Receiver<WorkerRequest>) -> bool {
         let mut tasks = self.branches.tasks();
-        visits.is_empty() && tasks.remove(&self.target).is_some()
+        requests.is_empty() && tasks.remove(&self.target).is_some()
     }
 
     /// The time for the rules. Timers use tokio's clock, on which no cap depends.

@@ -1,4 +1,4 @@
-//! Asks home for the calls that started on the block, in their workers' names, until they are granted.
+//! Asks the leader for the calls that started on the block, in their workers' names, until they are granted.
 
 use super::BranchTask;
 use super::calls::{Cover, Owed};
@@ -52,7 +52,7 @@ impl Owed {
 
 impl BranchTask {
     /// Sends the next ask for a call, if it is on the block and can have one.
-    pub(super) fn ask_home_for(&mut self, id: GrantId) {
+    pub(super) fn ask_leader_for(&mut self, id: GrantId) {
         let is_superseded = !self.calls.is_newest(id);
         let Some(owed) = self.calls.owed(id).filter(|owed| !owed.is_asking) else {
             return;
@@ -60,7 +60,7 @@ impl BranchTask {
         if self.unreported.contains(id) {
             return;
         }
-        if self.home.is_cut_off() {
+        if self.upstream.is_cut_off() {
             return self.calls.schedule(id, REPAY_RETRY);
         }
         // Its own id may belong to another attempt or call by now. Without a grant it would take up the block for the
@@ -73,7 +73,7 @@ impl BranchTask {
             owed.ask.ask = number;
             owed.is_asking = true;
             let ask = Operation::from(owed.ask.clone());
-            self.home.send(&ask.into(), Purpose::Repay(id));
+            self.upstream.send(&ask.into(), Purpose::Repay(id));
         }
     }
 
@@ -101,14 +101,14 @@ impl BranchTask {
             Some(AdmitOutcome::Rejected(_)) | None => {
                 owed.numbers = None;
                 owed.is_stale = matches!(outcome, Some(AdmitOutcome::Rejected(Rejected::Stale)));
-                self.ask_home_for(id);
+                self.ask_leader_for(id);
             }
         }
     }
 
     fn repaid(&mut self, id: GrantId, admitted: &Admitted) {
         let Some(grant) = admitted.grant else { return };
-        if let Some(Cover::Block(owed)) = self.calls.cover(id, Cover::Home(grant)) {
+        if let Some(Cover::Block(owed)) = self.calls.cover(id, Cover::Leader(grant)) {
             self.rules.repay(self.now(), owed.debt, &owed.ask, admitted);
             self.calls.keep(id, self.grant_lifetime());
             if let Some((release, throttled)) = owed.release {

@@ -1,8 +1,8 @@
 //! Reports the calls on the block that cannot wait for their grants: no limit counts them any more, or the node is about
-//! to go. Home charges a report at the time of its call, and counts it in the history of use.
+//! to go. The leader charges a report at the time of its call, and counts it in the history of use.
 //!
-//! A report has the id and attempt of the call's last ask. So home settles a grant whose answer was lost instead of
-//! counting the call again, and drops its place in line.
+//! A report has the id and attempt of the call's last ask. So the leader settles a grant whose answer was lost instead of
+//! counting the call again, and drops its place in the queue.
 
 use super::BranchTask;
 use super::calls::{Cover, Owed};
@@ -17,9 +17,9 @@ use weir_admission::{
     Report, WorkerOperation,
 };
 
-/// The reports that home has not answered, by the ids of their calls. Those are forgotten sooner than a cut may end.
+/// The reports that the leader has not answered, by the ids of their calls. Those are forgotten sooner than a cut may end.
 ///
-/// At most [`BRANCH_CALLS_MAX`]. A cut adds none once the lease of the block is over.
+/// At most [`BRANCH_CALLS_MAX`]. A cut adds none once the term of the block is over.
 #[derive(Default)]
 pub(super) struct Unreported {
     calls: BTreeMap<GrantId, Use>,
@@ -29,7 +29,7 @@ pub(super) struct Unreported {
 struct Use {
     ask: Admit,
     units: Amounts,
-    /// The end of its reply window, on the office's clock.
+    /// The end of its reply window, on the branch task's clock.
     sent_by_us: u64,
 }
 
@@ -91,8 +91,8 @@ impl BranchTask {
         }
     }
 
-    /// Reports the calls that wait in home's line, and would keep the loan open until their turn. The block covers each
-    /// until home has answered.
+    /// Reports the calls that wait in the leader's queue, and would keep the loan open until their turn. The block covers
+    /// each until the leader has answered.
     pub(super) fn hand_in_debts(&mut self, phase: Phase) {
         for id in self.calls.owed_by(&(0..=u64::MAX)) {
             let may_go = |owed: &&mut Owed| {
@@ -124,7 +124,7 @@ impl BranchTask {
         };
         let Some(units) = units.filter(|_| self.unreported.calls.len() < BRANCH_CALLS_MAX) else {
             let cancel = Operation::Worker(WorkerOperation::Cancel(Box::new(ask_name(&owed.ask))));
-            self.tell_home(cancel);
+            self.tell_leader(cancel);
             return false;
         };
         if is_superseded || owed.is_stuck() {
@@ -158,7 +158,8 @@ impl BranchTask {
         for (id, call) in calls.iter().take(REPORTS_AT_ONCE_MAX) {
             // An age cannot be negative.
             let age = now_us.checked_sub(call.sent_by_us);
-            let Some(age) = age.filter(|_| !self.home.is_cut_off() && under_way.insert(*id)) else {
+            let Some(age) = age.filter(|_| !self.upstream.is_cut_off() && under_way.insert(*id))
+            else {
                 continue;
             };
             let ask = &call.ask;
@@ -176,7 +177,7 @@ impl BranchTask {
                 age: age.min(CALLER_DURATION_MAX),
             };
             let report = Operation::from(report);
-            self.home.send(&report.into(), Purpose::HandIn(*id));
+            self.upstream.send(&report.into(), Purpose::HandIn(*id));
         }
     }
 

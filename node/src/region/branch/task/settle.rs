@@ -1,5 +1,5 @@
 //! Releases, cancels and extensions of the calls that a branch admitted itself. Their workers are answered at once, and
-//! home learns of them afterwards. Each method returns `None` for a request that home has to answer.
+//! the leader learns of them afterwards. Each method returns `None` for a request that the leader has to answer.
 
 use super::calls::{Call, Cover, Stage};
 use super::{BranchTask, micros};
@@ -18,7 +18,7 @@ use weir_admission::{
 const NOT_OWNER: Option<Outcome> = Some(Outcome::Refused(Refusal::NotOwner));
 
 impl Call {
-    /// As at home, calls outlast a switch of access control, without which all callers are anonymous.
+    /// As on the leader, calls outlast a switch of access control, without which all callers are anonymous.
     pub(super) fn belongs_to(&self, caller: &Principal) -> bool {
         let owner = &self.ask.principal;
         owner == caller
@@ -29,7 +29,7 @@ impl Call {
 }
 
 impl BranchTask {
-    /// How long a grant lasts unless it is released or extended, as at home.
+    /// How long a grant lasts unless it is released or extended, as on the leader.
     pub(super) fn grant_lifetime(&self) -> Duration {
         let limits = self.rules.policy().into_iter().flat_map(|it| &it.limits);
         Duration::from_micros(
@@ -83,18 +83,18 @@ impl BranchTask {
                 let cancel =
                     Operation::Worker(WorkerOperation::Cancel(Box::new(ask_name(&owed.ask))));
                 self.take_back(id, Stage::Released);
-                self.tell_home(cancel);
+                self.tell_leader(cancel);
             }
             Cover::Block(ref mut owed) => {
                 owed.release = Some((release, throttled));
                 if owed.is_stuck() {
-                    self.ask_home_for(id);
+                    self.ask_leader_for(id);
                 }
             }
-            Cover::Home(grant) => {
+            Cover::Leader(grant) => {
                 complete(&mut self.rules, call.started, &call.admitted, &release);
                 let operation = Operation::from(Release { grant, ..release });
-                self.tell_home(Checked {
+                self.tell_leader(Checked {
                     operation,
                     throttled,
                 });
@@ -113,7 +113,7 @@ impl BranchTask {
         let outcome = match call.filter(|(_, call)| call.ask.attempt == ask.attempt) {
             None => {
                 self.rules.cancelled(ask);
-                self.passed.awake(ask.attempt, &ask.admission_id);
+                self.relayed.awake(ask.attempt, &ask.admission_id);
                 self.rules.settle_alone(self.now(), &operation)?
             }
             Some((_, call)) if !call.belongs_to(&ask.principal) => return NOT_OWNER,
@@ -132,7 +132,7 @@ impl BranchTask {
                 Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::GrantRefunded))
             }
         };
-        self.tell_home(operation);
+        self.tell_leader(operation);
         Some(outcome)
     }
 
@@ -169,7 +169,7 @@ impl BranchTask {
             })
         };
         match call.cover {
-            Cover::Home(grant) => self.tell_home(of(grant)),
+            Cover::Leader(grant) => self.tell_leader(of(grant)),
             Cover::Alone(grant) => drop(self.rules.settle_alone(self.now(), &of(grant))),
             // A grant that is yet to come lasts from then on.
             Cover::Block(_) | Cover::Nothing => {}
@@ -183,7 +183,7 @@ impl BranchTask {
     }
 }
 
-/// Tells the rules of a released call that home has granted, if the provider has counted it. Its worker was given
+/// Tells the rules of a released call that the leader has granted, if the provider has counted it. Its worker was given
 /// `admitted` at `answered`.
 pub(super) fn complete(
     rules: &mut Branch,

@@ -1,6 +1,6 @@
-//! An office's way home: its link, the requests under way, and whether home answers.
+//! A branch task's connection to the leader: its link, the requests under way, and whether the leader answers.
 //!
-//! Every trip returns exactly once through [`Home::next`], also one that could not be sent.
+//! Every request returns exactly once through [`Upstream::next`], also one that could not be sent.
 
 use super::WorkerRequest;
 use crate::limits::{
@@ -28,7 +28,7 @@ use weir_raft::NodeId;
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::branch::office::home";
 
-/// Why a request goes home.
+/// Why a request is sent to the leader.
 pub(super) enum Purpose {
     /// A worker waits for the answer.
     WorkerRequest(WorkerRequest),
@@ -36,16 +36,16 @@ pub(super) enum Purpose {
     Repay(GrantId),
     Retry(RetriedRequest),
     Position,
-    Renew,
-    /// To report this start of the rules.
+    ExtendLoan,
+    /// Reports a call that was admitted while the leader was unreachable.
     Report(GrantId),
     /// To report this call on the block.
     HandIn(GrantId),
-    /// Its answer tells only that home is there.
+    /// Its answer tells only that the leader is there.
     Unheeded,
 }
 
-/// A request that is sent until home has it.
+/// A request that is sent until the leader has it.
 pub(super) struct RetriedRequest {
     request: Checked,
     since: Instant,
@@ -58,7 +58,7 @@ impl RetriedRequest {
     }
 }
 
-/// How a trip ends.
+/// How a request to the leader ends.
 pub(super) enum Reply {
     Answer(Answer),
     Lent(Box<Lent>),
@@ -98,7 +98,7 @@ pub(super) enum Event {
     Unlinked,
 }
 
-pub(super) struct Home {
+pub(super) struct Upstream {
     branches: Arc<Branches>,
     target: TargetName,
     shard: ShardId,
@@ -109,20 +109,20 @@ pub(super) struct Home {
     sequence: u64,
     /// By sequence, with the time of sending.
     in_flight: BTreeMap<u64, (Instant, Purpose)>,
-    /// When the visits among them have to be answered.
+    /// When the requests among them have to be answered.
     deadlines: BTreeSet<(Instant, u64)>,
     events: VecDeque<Event>,
     postponed: VecDeque<RetriedRequest>,
     /// The longest of the recent ones.
     round_trip: Duration,
-    /// When the first request since home's last answer was made.
+    /// When the first request since the leader's last answer was made.
     silent_since: Option<Instant>,
     is_cut_off: bool,
 }
 
-impl Home {
-    pub(super) fn new(branches: Arc<Branches>, target: TargetName) -> Home {
-        Home {
+impl Upstream {
+    pub(super) fn new(branches: Arc<Branches>, target: TargetName) -> Upstream {
+        Upstream {
             shard: branches.shards.shard_of(&target),
             branches,
             target,
@@ -165,10 +165,10 @@ impl Home {
         self.start(request.write().map(Request::Operation), purpose);
     }
 
-    pub(super) fn pass(&mut self, visit: WorkerRequest) {
+    pub(super) fn relay(&mut self, request: WorkerRequest) {
         self.start(
-            visit.request.write().map(Request::Operation),
-            Purpose::WorkerRequest(visit),
+            request.checked.write().map(Request::Operation),
+            Purpose::WorkerRequest(request),
         );
     }
 
@@ -183,7 +183,7 @@ impl Home {
         );
     }
 
-    /// Keeps an errand for the next tick at which home answers. Without room, its call keeps its charge.
+    /// Keeps a retry for the next tick at which the leader answers. Without room, its call keeps its charge.
     pub(super) fn postpone(&mut self, retry: RetriedRequest) {
         if self.postponed.len() < BRANCH_RETRIES_MAX {
             self.postponed.push_back(retry);
@@ -191,13 +191,13 @@ impl Home {
     }
 
     fn start(&mut self, request: Result<Request, WireError>, purpose: Purpose) {
-        // Only these look for home. Others fail at once, so that workers need not wait to learn of it.
-        let may_go = !self.is_cut_off || matches!(purpose, Purpose::Position | Purpose::Renew);
+        // Only these look for the leader. Others fail at once, so that workers need not wait to learn of it.
+        let may_go = !self.is_cut_off || matches!(purpose, Purpose::Position | Purpose::ExtendLoan);
         let request = if may_go { request } else { Err(unsent()) };
         match request.and_then(|request| self.transmit(request)) {
             Ok(sequence) => {
-                if let Purpose::WorkerRequest(visit) = &purpose {
-                    self.deadlines.insert((visit.answer_by, sequence));
+                if let Purpose::WorkerRequest(waiting) = &purpose {
+                    self.deadlines.insert((waiting.answer_by, sequence));
                 }
                 self.in_flight.insert(sequence, (Instant::now(), purpose));
             }
@@ -215,7 +215,7 @@ impl Home {
             let leader = self
                 .hint
                 .take()
-                .or_else(|| self.branches.home_of(&self.target));
+                .or_else(|| self.branches.leader_of(&self.target));
             self.link = leader.and_then(|leader| self.branches.peers.link(leader));
         }
         self.sequence += 1;
@@ -261,7 +261,7 @@ impl Home {
             Some(Response::Answer(answer)) => {
                 read_answer(answer, self.shard).map_or_else(Reply::Failed, Reply::Answer)
             }
-            Some(Response::Renew(renewed)) => match read_response(&renewed) {
+            Some(Response::Renew(extended)) => match read_response(&extended) {
                 Ok(RenewOutcome::Lent(lent)) => Reply::Lent(lent),
                 Ok(RenewOutcome::Stale | RenewOutcome::Full) | Err(_) => Reply::Done,
             },
@@ -277,8 +277,8 @@ impl Home {
         let Some((sent_at, purpose)) = self.in_flight.remove(&sequence) else {
             return;
         };
-        if let Purpose::WorkerRequest(visit) = &purpose {
-            self.deadlines.remove(&(visit.answer_by, sequence));
+        if let Purpose::WorkerRequest(request) = &purpose {
+            self.deadlines.remove(&(request.answer_by, sequence));
         }
         self.round_trip = sent_at.elapsed().max(self.round_trip / 8 * 7);
         self.silent_since = None;
@@ -303,18 +303,18 @@ impl Home {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
-    /// Fails the visits whose workers would stop waiting. Their answers still measure the round trip.
+    /// Fails the requests whose workers would stop waiting. Their answers still measure the round trip.
     pub(super) fn give_up_overdue(&mut self) {
         while self.next_due().is_some_and(|at| at <= Instant::now())
             && let Some((_, sequence)) = self.deadlines.pop_first()
             && let Some((_, purpose)) = self.in_flight.get_mut(&sequence)
         {
-            let visit = std::mem::replace(purpose, Purpose::Unheeded);
-            self.fail(visit, lost());
+            let overdue = std::mem::replace(purpose, Purpose::Unheeded);
+            self.fail(overdue, lost());
         }
     }
 
-    /// Judges home's silence, and sends errands again.
+    /// Judges the leader's silence, and sends retries again.
     pub(super) fn tick(&mut self) {
         let silent_for = self.silent_since.map(|at| at.elapsed()).unwrap_or_default();
         if silent_for >= CUT_OFF_AFTER && !std::mem::replace(&mut self.is_cut_off, true) {
@@ -323,8 +323,10 @@ impl Home {
         }
         // A dead leader names no successor.
         if silent_for > self.round_trip * 2
-            && let Some((link, leader)) =
-                self.link.as_ref().zip(self.branches.home_of(&self.target))
+            && let Some((link, leader)) = self
+                .link
+                .as_ref()
+                .zip(self.branches.leader_of(&self.target))
             && link.node != leader
         {
             self.unlink();
@@ -341,7 +343,7 @@ impl Home {
     }
 }
 
-impl Drop for Home {
+impl Drop for Upstream {
     fn drop(&mut self) {
         self.branches.metrics.cut_off.dec_by(self.is_cut_off.into());
     }

@@ -1,10 +1,10 @@
-//! Requests that home answers, and the wakes of the calls that it defers.
+//! Requests that the leader answers, and the wakes of the calls that it defers.
 
 use super::settle::complete;
 use super::upstream::{Purpose, is_silence};
 use super::{BranchTask, WorkerRequest, micros};
 use crate::limits::{
-    PASSED_GRANTS_MAX, RELINK_AFTER, SLEEPERS_SWEEP, WAITER_AGE_MAX, WINDOW_IN_REGION,
+    RELAYED_GRANTS_MAX, RELINK_AFTER, SLEEPERS_SWEEP, WAITER_AGE_MAX, WINDOW_IN_REGION,
 };
 use crate::region::branch::Source;
 use crate::request::Answered;
@@ -22,9 +22,9 @@ use weir_admission::{
 
 use weir_proto::call::Answer;
 
-/// What an office remembers of home's answers.
+/// What a branch task remembers of the leader's answers.
 #[derive(Default)]
-pub(super) struct Passed {
+pub(super) struct Relayed {
     /// By attempt and admission id.
     sleepers: BTreeMap<(u64, Box<[u8]>), Sleeper>,
     swept_at: Option<Instant>,
@@ -40,7 +40,7 @@ struct Sleeper {
     _room: OwnedSemaphorePermit,
 }
 
-impl Passed {
+impl Relayed {
     /// Records that a call has asked again, or was cancelled.
     pub(super) fn awake(&mut self, attempt: u64, admission_id: &[u8]) {
         self.sleepers.remove(&(attempt, admission_id.into()));
@@ -48,10 +48,10 @@ impl Passed {
 }
 
 impl BranchTask {
-    pub(super) fn pass(&mut self, mut visit: WorkerRequest) {
-        if let Operation::Worker(WorkerOperation::Admit(ask)) = &mut visit.request.operation {
-            // The worker has measured answers from the block, so a grant from home would always come too late.
-            let needed = self.home.round_trip() * 3 / 2 + WINDOW_IN_REGION;
+    pub(super) fn relay(&mut self, mut request: WorkerRequest) {
+        if let Operation::Worker(WorkerOperation::Admit(ask)) = &mut request.checked.operation {
+            // The worker has measured answers from the block, so a grant from the leader would always come too late.
+            let needed = self.upstream.round_trip() * 3 / 2 + WINDOW_IN_REGION;
             let wanted = match ask.answer_within {
                 0 => self
                     .rules
@@ -62,20 +62,20 @@ impl BranchTask {
             };
             ask.answer_within = wanted.max(micros(needed));
         }
-        self.home.pass(visit);
+        self.upstream.relay(request);
     }
 
-    pub(super) fn pass_back(&mut self, visit: WorkerRequest, answered: Answered) {
-        match (&visit.request.operation, &answered) {
+    pub(super) fn relay_answer(&mut self, request: WorkerRequest, answered: Answered) {
+        match (&request.checked.operation, &answered) {
             (Operation::Worker(WorkerOperation::Admit(ask)), Ok(Answer::Admit(decision)))
                 if !ask.dry_run =>
             {
-                self.note_decision(ask, decision.outcome.clone(), visit.waker.clone());
+                self.record_decision(ask, decision.outcome.clone(), request.waker.clone());
             }
             (Operation::Worker(WorkerOperation::Admit(ask)), Err(error)) if is_silence(error) => {
                 if let Some(deferred) = self.put_off(ask) {
                     return self.decide(
-                        visit,
+                        request,
                         Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))),
                     );
                 }
@@ -83,16 +83,16 @@ impl BranchTask {
             (
                 Operation::Worker(WorkerOperation::Release(release)),
                 Ok(Answer::Release(ReleaseOutcome::Applied)),
-            ) => self.note_release(release),
+            ) => self.record_release(release),
             _ => {}
         }
-        self.answer(visit, answered);
+        self.answer(request, answered);
     }
 
-    /// Defers an ask that home has not answered, unless the worker has to learn that nobody decides. A dry run is how it
-    /// finds out whether that is over, so it gets no benefit of the doubt.
+    /// Defers an ask that the leader has not answered, unless the worker has to learn that nobody decides. A dry run is how
+    /// it finds out whether that is over, so it gets no benefit of the doubt.
     fn put_off(&self, ask: &Admit) -> Option<Deferred> {
-        let may_be_brief = !self.home.is_cut_off() && !ask.dry_run;
+        let may_be_brief = !self.upstream.is_cut_off() && !ask.dry_run;
         if !may_be_brief && !self.rules.is_alone() {
             return self.rules.unanswered(self.now());
         }
@@ -107,7 +107,7 @@ impl BranchTask {
         })
     }
 
-    fn note_decision(
+    fn record_decision(
         &mut self,
         ask: &Admit,
         outcome: AdmitOutcome,
@@ -117,14 +117,14 @@ impl BranchTask {
         self.rules.answered(now, ask, &outcome);
         match outcome {
             AdmitOutcome::Admitted(admitted) => {
-                self.count(ask, Source::Home);
+                self.count(ask, Source::Leader);
                 if let Some(grant) = admitted.grant
                     && self.rules.policy().is_none_or(|it| it.alone_for > 0)
                 {
-                    if self.passed.grants.len() >= PASSED_GRANTS_MAX {
-                        self.passed.grants.pop_first();
+                    if self.relayed.grants.len() >= RELAYED_GRANTS_MAX {
+                        self.relayed.grants.pop_first();
                     }
-                    self.passed.grants.insert(grant, (now, admitted));
+                    self.relayed.grants.insert(grant, (now, admitted));
                 }
             }
             AdmitOutcome::Deferred(_) if ask.wake => {
@@ -138,7 +138,7 @@ impl BranchTask {
                     since: Instant::now(),
                     _room: room,
                 };
-                self.passed
+                self.relayed
                     .sleepers
                     .insert((ask.attempt, ask.admission_id.clone()), sleeper);
             }
@@ -146,11 +146,11 @@ impl BranchTask {
         }
     }
 
-    fn note_release(&mut self, release: &Release) {
+    fn record_release(&mut self, release: &Release) {
         if let CallOutcome::Throttled { .. } = release.outcome {
             self.rules.suspend();
         }
-        if let Some((answered, admitted)) = self.passed.grants.remove(&release.grant) {
+        if let Some((answered, admitted)) = self.relayed.grants.remove(&release.grant) {
             complete(&mut self.rules, answered, &admitted, release);
         }
     }
@@ -158,7 +158,7 @@ impl BranchTask {
     /// Makes the calls of these attempts ask again: workers within `spread`, and those on the block at once.
     pub(super) fn wake(&mut self, attempts: RangeInclusive<u64>, spread: Duration) {
         for id in self.calls.owed_by(&attempts) {
-            self.ask_home_for(id);
+            self.ask_leader_for(id);
         }
         self.wake_sleepers(attempts, spread);
     }
@@ -167,12 +167,12 @@ impl BranchTask {
     pub(super) fn wake_sleepers(&mut self, attempts: RangeInclusive<u64>, spread: Duration) {
         let from = (*attempts.start(), Box::default());
         let keys = self
-            .passed
+            .relayed
             .sleepers
             .range(from..)
             .map(|(key, _)| key.clone());
         for key in Vec::from_iter(keys.take_while(|(attempt, _)| attempts.contains(attempt))) {
-            if let Some(sleeper) = self.passed.sleepers.remove(&key) {
+            if let Some(sleeper) = self.relayed.sleepers.remove(&key) {
                 match sleeper.session.upgrade() {
                     Some(session) => session.wake(sleeper.ask.attempt, spread),
                     None => self.unwake(sleeper.ask),
@@ -185,14 +185,14 @@ impl BranchTask {
     pub(super) fn sweep_sleepers(&mut self) {
         let now = Instant::now();
         if self
-            .passed
+            .relayed
             .swept_at
             .is_some_and(|at| now < at + SLEEPERS_SWEEP)
         {
             return;
         }
-        self.passed.swept_at = Some(now);
-        let gone = self.passed.sleepers.extract_if(.., |_, sleeper| {
+        self.relayed.swept_at = Some(now);
+        let gone = self.relayed.sleepers.extract_if(.., |_, sleeper| {
             sleeper.session.strong_count() == 0 || now >= sleeper.since + WAITER_AGE_MAX
         });
         for (_, sleeper) in Vec::from_iter(gone) {
@@ -200,9 +200,9 @@ impl BranchTask {
         }
     }
 
-    /// Tells home not to hold up the line for a caller that nobody wakes.
+    /// Tells the leader not to hold up the queue for a caller that nobody wakes.
     fn unwake(&mut self, ask: AskName) {
-        self.home.send(
+        self.upstream.send(
             &Operation::Worker(WorkerOperation::Unwake(Box::new(ask))).into(),
             Purpose::Unheeded,
         );
