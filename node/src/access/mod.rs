@@ -27,10 +27,10 @@
 //! describes the result for the API and the audit trail. If all admins have lost their credentials, `rescue.rs` is the way
 //! back in. While access control is off, everyone may do everything, and all calls belong to the principal `anonymous`.
 
+mod admin;
 mod authenticate;
 mod caller;
 mod credential;
-mod edit;
 mod freshness;
 pub(crate) mod grpc;
 mod method;
@@ -43,7 +43,6 @@ mod stored;
 mod tests;
 mod token;
 mod verifier;
-mod view;
 
 pub use self::caller::Caller;
 pub use self::credential::Credential;

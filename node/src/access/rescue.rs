@@ -2,10 +2,11 @@
 //!
 //! Who can write there could also replace the node's log, so this gives nobody a power that they lacked.
 
+use super::admin::view;
 use super::policy::{Account, Policy, Token};
 use super::rights::{Rights, Role};
 use super::verifier::principal;
-use super::{Access, TokenHash, view};
+use super::{Access, TokenHash};
 use crate::limits::RESCUE_POLL;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
 //! Principals as the API and the audit trail show them. Of a token, both show only the id.
 
-use super::policy::{Account, Policy};
-use super::rights::{Role, Tenants};
-use super::{Access, Caller, stored};
+use crate::access::policy::{Account, Policy};
+use crate::access::rights::{Role, Tenants};
+use crate::access::{Access, Caller, stored};
 use crate::request::error::catalog_error;
 use weir_admission::Principal;
 use weir_proto::error::WireError;
@@ -40,7 +40,7 @@ impl Access {
 }
 
 /// The role with this number on the wire.
-pub(super) fn read_role(number: i32) -> Option<Role> {
+pub(in crate::access) fn read_role(number: i32) -> Option<Role> {
     Some(ROLES.iter().find(|(it, _)| i32::from(*it) == number)?.1)
 }
 
@@ -67,7 +67,7 @@ fn principal(name: &Principal, account: &Account) -> wire::Principal {
 }
 
 /// Describes a change of one `principal`, or else of the whole policy, by the lines that differ.
-pub(super) fn audit(
+pub(in crate::access) fn audit(
     who: &str,
     verb: &str,
     principal: Option<&Principal>,

@@ -1,12 +1,13 @@
 //! Changes of the policy, with every check.
 
-use super::credential::Credential;
-use super::need::CLUSTER_ADMIN;
-use super::policy::{Account, Policy, Token};
-use super::rights::{Patterns, Rights, Role, Tenants};
-use super::token::TokenHash;
-use super::verifier::Verifier;
-use super::{Access, Caller, stored, view};
+use super::view;
+use crate::access::credential::Credential;
+use crate::access::need::CLUSTER_ADMIN;
+use crate::access::policy::{Account, Policy, Token};
+use crate::access::rights::{Patterns, Rights, Role, Tenants};
+use crate::access::token::TokenHash;
+use crate::access::verifier::Verifier;
+use crate::access::{Access, Caller, stored};
 use crate::limits::{ACCESS_BYTES_MAX, ACCESS_NAMES_MAX, PRINCIPAL_TOKENS_MAX};
 use crate::request::error::malformed;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ impl Policy {
     ///
     /// # Errors
     /// The change is invalid or the result too large; `by` may not change this policy, or could not change the next.
-    pub(super) fn edited(
+    pub(in crate::access) fn edited(
         &self,
         change: &Change,
         by: &Credential,
