@@ -23,7 +23,6 @@ use crate::net::tls::{Port, PresentLayer, Transport};
 use crate::process::full_disk::SpaceCollector;
 use crate::region::branch::Branches;
 use crate::region::home_region;
-use crate::region::link::Forwarder;
 use crate::request::Handler;
 use crate::request::shards::Shards;
 use crate::request::wakes::Wakes;
@@ -154,9 +153,7 @@ impl Server {
 
         let [cut, closing, closing_peer] = [(); 3].map(|()| CancellationToken::new());
         let branches = Branches::new(&shards, &parts.host, &metrics, &history, &cut);
-        let forwarder = Forwarder::new(branches.peers().clone(), cut.clone());
-        let handler = Handler::new(&shards, &metrics, &wakes, &branches, forwarder);
-        let handler = Arc::new(handler);
+        let handler = Arc::new(Handler::new(&shards, &metrics, &wakes, &branches, &cut));
         let routes = client_routes(
             health_service,
             &shards,

@@ -16,6 +16,7 @@ use futures::future::join_all;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tracing::Span;
 use weir_admission::{CancelOutcome, ExtendOutcome, RegionName, ReleaseOutcome, ReportOutcome};
 use weir_proto::call::{
@@ -96,20 +97,21 @@ pub struct Handler {
 }
 
 impl Handler {
-    /// Serves `shards` and records `metrics`. Decisions update the waiters in `wakes`.
+    /// Serves `shards` and records `metrics`. Decisions update the waiters in `wakes`. Its links to other nodes end when
+    /// `cut` is cancelled.
     pub(crate) fn new(
         shards: &Shards,
         metrics: &Metrics,
         wakes: &Wakes,
         branches: &Arc<Branches>,
-        forwarder: Forwarder,
+        cut: &CancellationToken,
     ) -> Handler {
         Handler {
             shards: shards.clone(),
             metrics: metrics.clone(),
             wakes: wakes.clone(),
             branches: branches.clone(),
-            forwarder,
+            forwarder: Forwarder::new(branches.peers().clone(), cut.clone()),
             names: Mutex::default(),
         }
     }

@@ -209,9 +209,6 @@ named! {
     v1::ReadHistoryRequest => { tenant: tenant, priority: priority }
     v1::PutTargetRequest => {}
     v1::GetTargetRequest => {}
-    v1::DeleteTargetRequest => {}
-    v1::ResumeTargetRequest => {}
-    v1::ListVersionsRequest => {}
 }
 
 impl Named for Request {
