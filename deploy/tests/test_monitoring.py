@@ -33,15 +33,10 @@ def test_an_alert_names_a_section(rule):
 
 
 def test_every_metric_exists():
-    # A test of the node holds this list to a real scrape.
-    scraped = set(re.findall(r"^\w+", (ROOT / "node/tests/it/metrics.txt").read_text(), re.MULTILINE))
+    # A test of the node holds these tables to real scrapes.
+    known = set(re.findall(r"^\| `(weir_\w+)` \|", (ROOT / "docs/reference/metrics.md").read_text(), re.MULTILINE))
     named = set(re.findall(r"\b(weir_\w+?)(?:_bucket|_sum|_count)?\b", RULES.read_text() + DASHBOARD.read_text()))
-    # The others appear only after some event. They are registered without prefix, unit and suffix.
-    files = [file for file in (ROOT / "node/src").rglob("*.rs") if "metrics" in str(file) or file.stem == "starting"]
-    source = "".join(file.read_text() for file in files)
-    registered = set(re.findall(r'"(\w+)"', source))
-    spelled = {f"weir_{name}{suffix}" for name in registered for suffix in ("", "_total", "_seconds")}
-    assert named - scraped - spelled == set()
+    assert named - known == set()
 
 
 def test_compose_mounts_files_that_exist():

@@ -37,6 +37,9 @@ use weir_raft::{FeatureLevel, NodeId, Retention, Timing};
 /// The documented example that `weir server --print-default-config` prints. It is also the source of the defaults.
 pub const DEFAULT_CONFIG: &str = include_str!("default.toml");
 
+/// The keys, as `section.key`, that take effect when SIGHUP reloads the file. All others need a restart.
+pub const RELOADABLE_KEYS: &[&str] = &["log.filter"];
+
 /// Range of `raft.heartbeat_ms`.
 const HEARTBEAT_MS: std::ops::RangeInclusive<u64> = 10..=10_000;
 /// Longest `raft.election_max_ms`.

@@ -1,6 +1,8 @@
 //! SIGHUP: a node reads its certificates and its configuration file again. Whatever it finds, it keeps running.
 
-use crate::config::{Config, ConfigError, Overlay, Provenance, Values, file_overlay};
+use crate::config::{
+    Config, ConfigError, Overlay, Provenance, RELOADABLE_KEYS, Values, file_overlay,
+};
 use crate::net::tls::Transport;
 use crate::process::{file_arg, signals};
 use crate::telemetry::logging;
@@ -10,9 +12,6 @@ use std::path::{Path, PathBuf};
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::reload";
-
-/// The keys that take effect without a restart.
-const LIVE: [&str; 1] = ["log.filter"];
 
 /// Has the certificates read at each SIGHUP from this call on.
 pub(crate) fn certificates(transport: Transport) -> impl Future<Output = ()> + Send {
@@ -137,7 +136,7 @@ impl Reloader {
         logging::set_filter(&config.log);
         provenance.log();
         let mut pending = values.changed_since(&self.started);
-        pending.retain(|key| !LIVE.contains(key));
+        pending.retain(|key| !RELOADABLE_KEYS.contains(key));
         if !pending.is_empty() {
             let keys = pending.join(", ");
             tracing::warn!(

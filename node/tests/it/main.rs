@@ -27,6 +27,7 @@ mod observe;
 mod otlp;
 mod overload;
 mod process;
+mod reference;
 mod regions;
 mod road;
 mod session;

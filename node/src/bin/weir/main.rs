@@ -15,6 +15,8 @@ mod demo;
 mod dev;
 mod manual;
 mod output;
+#[cfg(test)]
+mod reference;
 mod shell;
 
 use clap::{CommandFactory as _, Parser, Subcommand};

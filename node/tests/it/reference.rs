@@ -1,0 +1,208 @@
+//! `docs/reference/metrics.md`, from the scrapes of real nodes.
+//!
+//! A scrape shows a metric's labels only once the metric has a sample, so the test makes everything happen that a node
+//! counts. `WEIR_GOLDEN=write cargo test --package weir-node --test it reference` rewrites the page.
+
+mod page;
+
+use self::page::{code, sentence, table};
+use crate::command::{run, weir};
+use crate::ctl::ctl_json;
+use crate::observe::http;
+use crate::process::host;
+use crate::support::*;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use weir_client::{Call, Client, Options, Outcome};
+use weir_node::dev::{Cluster, ClusterOptions, Network};
+use weir_node::metrics::{ClosedConnection, Metrics};
+use weir_proto::v1::CallOutcome;
+
+/// The parts of the page, each with the beginnings of its metrics' names after `weir_`.
+const PARTS: [(&str, &[&str]); 9] = [
+    (
+        "calls",
+        &["admit_", "defer_", "estimate_", "refused_", "upstream_"],
+    ),
+    (
+        "targets",
+        &["bucket_", "late_", "queue_", "served_", "share_"],
+    ),
+    ("regions", &["branch_", "lent_", "silent_", "starts_"]),
+    ("members", &["feature_", "members", "replicas", "shards_"]),
+    ("replication", &["batch_", "log_", "raft_"]),
+    ("connections", &["closed_", "connections", "session"]),
+    ("tls", &["tls_"]),
+    ("history", &["history_"]),
+    ("process", &["build_", "disk_", "otlp_", "starting"]),
+];
+
+#[derive(Default)]
+struct Metric {
+    kind: String,
+    help: String,
+    /// `None` until a sample was seen.
+    labels: Option<Vec<String>>,
+}
+
+/// What scrapes have shown, by name.
+#[derive(Default)]
+struct Seen(BTreeMap<String, Metric>);
+
+impl Seen {
+    /// Adds a scrape in the classic format, where each metric has its help, its type, and then its samples.
+    fn add(&mut self, scrape: &str) {
+        for block in scrape.split("# HELP ").skip(1) {
+            let mut lines = block.lines();
+            let (name, help) = lines.next().unwrap().split_once(' ').unwrap();
+            let (_, kind) = lines.next().unwrap().rsplit_once(' ').unwrap();
+            let metric = self.0.entry(name.to_owned()).or_default();
+            (metric.kind, metric.help) = (kind.to_owned(), help.to_owned());
+            // The first sample of a histogram is its sum, which lacks the label of the buckets.
+            if let Some(sample) = lines.next() {
+                metric.labels = Some(label_names(sample));
+            }
+        }
+    }
+
+    /// Scrapes a process until it shows a sample of this metric.
+    async fn add_when(&mut self, admin: &str, name: &str) {
+        let deadline = Instant::now() + PATIENCE;
+        while self.0.get(name).is_none_or(|it| it.labels.is_none()) {
+            assert!(Instant::now() < deadline, "{name} never appears");
+            if let Ok(answer) = reqwest::get(format!("http://{admin}/metrics")).await {
+                self.add(&answer.text().await.unwrap());
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Takes out the metrics whose names begin so.
+    fn take_table(&mut self, beginnings: &[&str]) -> String {
+        let fits = |name: &str| {
+            beginnings
+                .iter()
+                .any(|it| name.starts_with(&format!("weir_{it}")))
+        };
+        let metrics = self.0.extract_if(.., |name, _| fits(name));
+        let rows = metrics.map(|(name, Metric { kind, help, labels })| {
+            let labels = labels.unwrap_or_else(|| panic!("make {name} count something here"));
+            [code([name]), kind, code(labels), sentence(&help)]
+        });
+        table(["metric", "type", "labels", "meaning"], rows)
+    }
+}
+
+fn label_names(sample: &str) -> Vec<String> {
+    let labels = sample.split(['{', ',']).skip(1);
+    let names = labels.filter_map(|label| Some(label.split_once("=\"")?.0.to_owned()));
+    names.collect()
+}
+
+/// A call through the branch in `eu`, and at the leader an error, a call that succeeds and one that gets a 429.
+async fn make_calls(cluster: &Cluster) {
+    let patient = Options::new(cluster.client_addresses())
+        .try_timeout(Duration::from_secs(10))
+        .answer_within(Duration::from_secs(10))
+        .ungated_after(PATIENCE);
+    let near = Client::new(patient.clone()).unwrap();
+    near.put_target(TARGET, policy(), None).await.unwrap();
+    let far = Client::new(patient.region("eu")).unwrap();
+    let call = Call::new(TARGET, "acme", "high").cost("tokens", 10);
+    let far_guard = far.admit_wait(&call).await.unwrap();
+    far_guard
+        .settle(Outcome::Ok, [("tokens", 7)])
+        .await
+        .unwrap();
+
+    let mut raw = admission(cluster, leader(cluster));
+    raw.admit(ask("")).await.unwrap_err();
+    for (id, outcome) in [("ok", CallOutcome::Ok), ("429", CallOutcome::Throttled)] {
+        let answer = raw.admit(ask(id)).await.unwrap().into_inner();
+        let mut settled = release(admitted(&answer).grant.unwrap());
+        settled.actual = units(&[("tokens", 7)]);
+        settled.outcome = outcome.into();
+        raw.release(settled).await.unwrap();
+    }
+}
+
+/// Scrapes a process with certificates, first while it waits to be invited, and then as a member.
+async fn add_a_process(cluster: &Cluster, seen: &mut Seen) {
+    let (dir, host) = (tempfile::tempdir().unwrap(), host());
+    let (exit, _, errors) = run(&[
+        "certs",
+        "--node",
+        "9",
+        "--dir",
+        dir.path().to_str().unwrap(),
+    ])
+    .await;
+    assert_eq!(exit, 0, "{errors}");
+    ctl_json(cluster, &["placement", "set", "--invitation-only", "true"]).await;
+    let (_, founder) = cluster.nodes().next().unwrap();
+    let mut server = weir(&["server", "--node-id", "9", "--edge", "--region", "us"]);
+    server.args(["--join", &founder.listen.peer]);
+    for (port, name) in (7400..).zip(["client", "peer", "admin"]) {
+        server.arg(format!("--{name}-address={host}:{port}"));
+    }
+    server.current_dir(&dir).envs([
+        ("WEIR__TLS__MODE", "allow"),
+        ("WEIR__TLS__CA", "ca.crt"),
+        ("WEIR__TLS__CERT", "node-9.crt"),
+        ("WEIR__TLS__KEY", "node-9.key"),
+    ]);
+    let mut process = server.spawn().unwrap();
+    let admin = format!("{host}:7402");
+    seen.add_when(&admin, "weir_starting").await;
+    ctl_json(cluster, &["member", "add", "9", "--no-wait"]).await;
+    seen.add_when(&admin, "weir_tls_connections_total").await;
+    process.kill().await.unwrap();
+}
+
+/// The help of each metric in a node's registry. A scrape leaves out those without samples, and only `Debug` lists all.
+fn registered(metrics: &Metrics) -> Vec<String> {
+    let all = format!("{metrics:?}");
+    let helps = all.split(", help: \"").skip(1);
+    Vec::from_iter(helps.map(|rest| rest.split_once("\", unit").unwrap().0.to_owned()))
+}
+
+#[tokio::test]
+async fn the_page_has_every_metric() {
+    let options = ClusterOptions {
+        nodes: 1,
+        shards: 1,
+        ..options()
+    };
+    let network = Network::new([("eu", Duration::from_millis(1))]);
+    let cluster = Cluster::start_in_regions(options, network, "us", ["eu"]);
+    let cluster = cluster.await.unwrap();
+    cluster.settled(PATIENCE).await.unwrap();
+    make_calls(&cluster).await;
+    let mut seen = Seen::default();
+    for (node, _) in cluster.nodes() {
+        seen.add(&http(&cluster, node, "/metrics").await.2);
+    }
+    add_a_process(&cluster, &mut seen).await;
+    cluster.shutdown().await;
+    // A real node would take seconds, or thousands of connections, to close one.
+    let metrics = Metrics::default();
+    metrics
+        .port_metrics("client")
+        .closed(ClosedConnection::Full);
+    seen.add(&metrics.render_classic().unwrap());
+
+    let registered = registered(&metrics);
+    assert!(
+        registered.contains(&"Open sessions.".to_owned()),
+        "{registered:?}"
+    );
+    for help in registered {
+        let is_seen = seen.0.values().any(|metric| metric.help == help);
+        assert!(is_seen, "make this metric count something here: {help}");
+    }
+    let parts = PARTS.map(|(name, beginnings)| (name, seen.take_table(beginnings)));
+    let left = Vec::from_iter(seen.0.keys());
+    assert!(left.is_empty(), "add these to a part of the page: {left:?}");
+    page::check("metrics.md", &parts);
+}
