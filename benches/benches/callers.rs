@@ -1,7 +1,7 @@
 //! What callers get who sleep, answer late or die: `cargo bench -p weir-benches --bench callers`.
 //!
-//! Prints the tables of `docs/performance.md`, with means over four seeds. Time is simulated, so they are the same on every
-//! machine.
+//! Prints the tables of `docs/performance.md`, with means over four seeds. Time is simulated, so they are the same on
+//! every machine.
 
 use weir_admission::Rules;
 use weir_benches::fleet::loads::{self, Table};
@@ -24,41 +24,29 @@ const WAIT: Column = ("wait p95, s", 2, |it| {
 });
 const CALLS: Column = ("calls", 0, |it| it.groups[0].calls as f64);
 
-/// The rules, and whether clients that can name a reply window do.
-type Setup = (Rules, bool);
-
-const BOTH_RULES: [Setup; 2] = [(Rules::V1, true), (Rules::V2, true)];
+/// Whether clients that can name a reply window do.
+type NameWindows = bool;
 
 fn main() {
     let usual = [USED, ASKS, SHARES, WAIT];
+    print("callers who sleep", loads::sleepers(), &[true], &usual);
+    print("workflows", loads::workflows(), &[true], &usual);
     print(
-        "sleepers: rules 1, 2",
-        loads::sleepers(),
-        &BOTH_RULES,
-        &usual,
-    );
-    print(
-        "workflows: rules 1, 2",
-        loads::workflows(),
-        &BOTH_RULES,
-        &usual,
-    );
-    print(
-        "after others died: rules 1, 2",
+        "after others died",
         loads::survivors(),
-        &BOTH_RULES,
+        &[true],
         &[CALLS, WAIT],
     );
-    let setups = [(Rules::V1, false), (Rules::V2, false), (Rules::V2, true)];
     print(
-        "period, round trip: rules 1, 2, 2 with named windows",
+        "period, round trip",
         loads::distant(),
-        &setups,
+        &[false, true],
         &[USED, LATE],
     );
 }
 
-fn print(title: &str, table: Table, setups: &[Setup], columns: &[Column]) {
+/// Each cell has one figure for each of the `setups`.
+fn print(title: &str, table: Table, setups: &[NameWindows], columns: &[Column]) {
     let headings: Vec<_> = columns.iter().map(|(heading, ..)| *heading).collect();
     println!("| {title} | {} | worst window |", headings.join(" | "));
     println!("{}|", "|---".repeat(columns.len() + 2));
@@ -69,7 +57,7 @@ fn print(title: &str, table: Table, setups: &[Setup], columns: &[Column]) {
                 .iter()
                 .map(|runs| runs.iter().map(figure).sum::<f64>() / runs.len() as f64);
             let means: Vec<_> = means.map(|mean| format!("{mean:.decimals$}")).collect();
-            means.join(", ")
+            means.join(" / ")
         };
         let cells: Vec<_> = columns.iter().map(cell).collect();
         let worst = runs
@@ -82,9 +70,9 @@ fn print(title: &str, table: Table, setups: &[Setup], columns: &[Column]) {
     println!();
 }
 
-fn run(load: &Load, (rules, name_windows): Setup) -> [Figures; SEEDS.len()] {
+fn run(load: &Load, name_windows: NameWindows) -> [Figures; SEEDS.len()] {
     let load = load
         .clone()
         .with(|group| group.name_windows &= name_windows);
-    SEEDS.map(|seed| load.run(rules, seed))
+    SEEDS.map(|seed| load.run(Rules::NEWEST, seed))
 }
