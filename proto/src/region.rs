@@ -7,8 +7,8 @@ use weir_admission::ShardId;
 pub const REGION_HEADER: &str = "weir-region-bin";
 
 /// An ask whose number is a multiple of this may start on a block: its caller has skipped the numbers since the
-/// multiple before, and the branch asks home with those. So the caller's next ask or cancel supersedes all that the
-/// branch has sent, whichever node it reaches. It is enough for a call that waits at home for hours.
+/// multiple before, and the branch asks the leader with those. So the caller's next ask or cancel supersedes all that
+/// the branch has sent, whichever node it reaches. It is enough for a call that waits at the leader for hours.
 pub const ASK_STRIDE: u32 = 1024;
 
 /// The number after `last` that leaves a branch its numbers; `None` if there is none.
@@ -17,7 +17,7 @@ pub fn next_stride(last: u32) -> Option<u32> {
         .checked_next_multiple_of(ASK_STRIDE)
 }
 
-/// The numbers with which a branch may ask home for a worker's ask, if it leaves any.
+/// The numbers with which a branch may ask the leader for a worker's ask, if it leaves any.
 pub fn spare_numbers(ask: u32) -> Option<RangeInclusive<u32>> {
     let before = ask.checked_sub(ASK_STRIDE)?;
     ask.is_multiple_of(ASK_STRIDE).then(|| before + 1..=ask)

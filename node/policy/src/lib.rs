@@ -1,7 +1,24 @@
 //! Policy files: TOML with several targets and human-readable units. `docs/reference/policy.md` is their reference.
 //!
-//! [`parse`] reads a file into the policies of the wire; [`settings`] lists their values, and [`diff`] compares them. A new
-//! key goes into `keys.rs`.
+//! This crate has no list of keys of its own. It takes the table in `weir-admission`, and finds each key's field in a
+//! message through `weir-proto`. `key.rs` puts a row of that table in the words of a file, such as `up to 10s` for a range
+//! in microseconds, and `keys.rs` arranges the rows into the three tables that a file has. A key that is added to the
+//! rules can thus be written in files, and is shown, compared and documented, without a change here.
+//!
+//! A file takes these steps on its way to a cluster:
+//!
+//! 1. [`parse`] reads it into the policies of the wire, one [`FileTarget`] for each target. It stops at a mistake of form,
+//!    such as an unknown key or a time without a unit, and names the line.
+//! 2. [`FileTarget::violations`] checks ranges and all other rules, with the very code that a node runs on a put. So a
+//!    file that passes here is valid there, and no rule is written twice. That is why files are read into messages,
+//!    which can hold invalid values, and not into the policies of the rules.
+//! 3. [`in_file_terms`] and [`FileTarget::line_of`] lead from a violation, which names a field of the wire, back to the
+//!    key, the unit and the line of the file. [`FileTarget::warnings`] adds what is valid but probably a slip.
+//! 4. [`diff`] compares the policy with the one in force. Both have all their defaults filled in by then, so writing out
+//!    a default is no change.
+//!
+//! In the other direction, [`settings`] lists the values of a policy for tables and JSON. [`reference()`] describes every
+//! key for `weir ctl policy-keys`, and a test keeps the tables of the manual equal to it.
 #![cfg_attr(
     test,
     allow(clippy::disallowed_methods, reason = "tests run on this machine")

@@ -53,7 +53,7 @@ impl Issuer {
         })
     }
 
-    /// See [`crate::Tls::warnings`].
+    /// What its files hold that is left out or may cause trouble.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }

@@ -18,7 +18,7 @@ pub struct Tls {
     pub(crate) loaded: watch::Sender<Arc<Loaded>>,
     is_failing: Arc<AtomicBool>,
     asked: Arc<Notify>,
-    /// See [`HANDSHAKES_PER_TURN`].
+    /// Lets only [`HANDSHAKES_PER_TURN`] handshakes begin before other tasks run again.
     pub(crate) turns: Arc<Semaphore>,
     pub(crate) callers: Callers,
 }

@@ -1,4 +1,10 @@
-//! TODO-TEACH
+//! The messages of operators: targets and their policies, explanations, and the history of use.
+//!
+//! [`target`] reads the requests that put, delete, resume and get a target, and writes their responses. The policy in
+//! them is converted by [`policy`], which pairs each key of the rules with its field on the wire; `keys.rs` says how each
+//! type of key travels. A policy that is read has all its defaults filled in, so the log never depends on what a default
+//! is, and a policy that is written shows them. [`page`] cuts the list of targets into pages. [`explain`] and [`history`]
+//! serve the two requests that ask why a call would wait and what a target has used.
 
 pub mod explain;
 pub mod history;

@@ -1,4 +1,18 @@
 //! Reads and checks the files of a node or client, at its start and at each reload.
+//!
+//! These files come from many tools and pass through editors, shells and secret stores, and a mistake in them otherwise
+//! shows only as a failed handshake on another machine. So reading is generous about form, strict about meaning, and
+//! every error says what helps. Each file takes the same steps:
+//!
+//! 1. `source` gets its bytes. `pipe` remembers those of a pipe, which can be read only once.
+//! 2. `pem` finds the items in the bytes, and `der` tells by its structure what `item` each one is, whatever its label
+//!    says.
+//! 3. `key` checks that the private key can be used, and `key_pair` finds its certificate and orders the intermediates.
+//! 4. This file verifies that chain against the authorities. For a node a failure is an error. For a client it is at
+//!    most a warning, because the nodes may trust other authorities than the client does.
+//!
+//! Reading is separate from parsing, so that a reload can compare bytes and usually stop there. No error or warning
+//! quotes a file, which may hold a key.
 
 pub(crate) mod der;
 pub(crate) mod item;
