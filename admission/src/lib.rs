@@ -49,8 +49,8 @@ pub use operation::{
     WorkerOutcome,
 };
 pub use policy::{
-    Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, Priority,
-    ProviderCounts, Violation,
+    Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Key, KeyDefault, KeyRange, KeySink,
+    KeySource, Kind, Limit, Policy, Priority, ProviderCounts, Violation,
 };
 pub use rules::Rules;
 pub use state::{Checkpoint, CheckpointStep, State};

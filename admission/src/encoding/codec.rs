@@ -104,7 +104,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn bytes(&mut self, count: usize, what: &'static str) -> Result<&'a [u8], DecodeError> {
+    /// Reads `count` bytes; `what` is expected if there are fewer.
+    pub(crate) fn bytes(
+        &mut self,
+        count: usize,
+        what: &'static str,
+    ) -> Result<&'a [u8], DecodeError> {
         let Some((bytes, rest)) = self.rest.split_at_checked(count) else {
             return Err(self.expected(what));
         };

@@ -1,13 +1,10 @@
 //! A target's policy in force, and earlier ones with their authors, so that operators can compare and roll back.
 
-use crate::encoding::codec::{canonical, canonical_tags};
+use crate::encoding::codec::canonical;
 use crate::invariant::{Checked, ensure};
 use crate::limits::{FORMER_DIMENSIONS_MAX, FORMER_POLICIES_MAX, FORMER_TENANT_WEIGHTS_MAX};
 use crate::types::time::Time;
-use crate::{
-    Blocks, DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy,
-    PolicyVersion, Principal, Priority, ProviderCounts,
-};
+use crate::{DimensionName, Policy, PolicyVersion, Principal};
 use std::collections::VecDeque;
 use std::sync::LazyLock;
 
@@ -156,20 +153,6 @@ impl Policies {
     }
 }
 
-canonical_tags!(Kind, "a kind" { Sliding = 0, Bucket = 1 });
-canonical_tags!(EnforcedBy, "the enforcer of a limit" { Provider = 0, Us = 1 });
-canonical_tags!(InitialUse, "an initial use" { Full = 0, Empty = 1 });
-canonical_tags!(ProviderCounts, "what a provider counts" { Use = 0, Reservation = 1 });
-canonical_tags!(Headroom, "a headroom" { Auto = 0, On = 1, Off = 2 });
-canonical_tags!(Blocks, "whether there are blocks" { On = 0, Off = 1 });
-canonical_tags!(Estimate, "an estimate" { Learned = 0, Reserve = 1 });
-
-canonical!(Priority { name, weight });
-canonical!(Limit { name, dimension, cap, per, kind, enforced_by, burst, initial_use; V2: provider_counts });
-canonical!(Policy {
-    limits, priorities, tenant_weights, default_tenant_weight, reply_window, send_spread, horizon, headroom, estimate,
-    rejected_counts, estimate_sigmas_milli; V2: hold_max; V3: blocks, alone_for, home
-});
 canonical!(Origin { at, by });
 canonical!(Former {
     version,

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use weir_admission::{Rules, ShardId};
+use weir_admission::{Policy, Rules, ShardId};
 use weir_proto::convert;
 use weir_proto::limits::PAGE_TARGETS_MAX;
 use weir_proto::v1::targets_service_client::TargetsServiceClient;
@@ -233,12 +233,19 @@ impl Client {
         }
         older.sort_unstable();
         let older = Vec::from_iter(older.iter().map(|node| format!("node {node}"))).join(", ");
-        let what = match needed {
-            Rules::V1 | Rules::V2 => "provider_counts, hold_max and resume",
-            Rules::V3 => "blocks, alone_for and home",
-        };
+        let what = added_by(needed);
         let message =
             format!("{what} need version {needed} of the rules on all nodes: upgrade {older}");
         Err(Error::Invalid { message })
+    }
+}
+
+/// What operators can use only from this version of the rules on, as a list in words.
+fn added_by(rules: Rules) -> String {
+    let mut names = Vec::from_iter(Policy::keys_added_by(rules));
+    names.extend((rules == Rules::V2).then_some("resume"));
+    match names.split_last() {
+        Some((last, others @ [_, ..])) => format!("{} and {last}", others.join(", ")),
+        Some((_, [])) | None => names.concat(),
     }
 }

@@ -92,11 +92,13 @@ fn defaults(policy: &wire::Policy) -> impl Iterator<Item = (String, Field)> {
             .limits
             .iter()
             .map(|limit| wire::Limit {
+                name: limit.name.clone(),
+                dimension: limit.dimension.clone(),
+                cap: limit.cap,
+                per_us: limit.per_us,
                 kind: wire::LimitKind::Sliding.into(),
-                burst_us: None,
-                initial_use: wire::InitialUse::Unspecified.into(),
-                provider_counts: wire::ProviderCounts::Unspecified.into(),
-                ..limit.clone()
+                enforced_by: limit.enforced_by,
+                ..wire::Limit::default()
             })
             .collect(),
         priorities: policy.priorities.clone(),

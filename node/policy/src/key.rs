@@ -1,8 +1,9 @@
-//! What there is to know about a key.
+//! A key as policy files have it: a row of the rules' table, put in the words and units of a file.
 
-use std::collections::BTreeMap;
-use weir_admission::Micros;
-use weir_proto::v1 as wire;
+use crate::span::write_span;
+use weir_admission::limits::{DIMENSIONS_MAX, NAME_BYTES_MAX};
+use weir_admission::{Key as Row, KeyDefault, KeyRange, Micros, Rules};
+use weir_proto::convert::policy::{WireTable, wire_choices};
 
 /// The [`Description::kind`] of durations.
 pub(crate) const TIME: &str = "time";
@@ -25,69 +26,114 @@ pub struct Description {
 }
 
 /// What a table of a policy file is read into.
-pub(crate) trait Table: Default + 'static {
+pub(crate) trait Table: WireTable + Default + 'static {
     /// As written in a file.
     const HEADER: &'static str;
-    const KEYS: &'static [Key<Self>];
+
+    /// In the order of the reference.
+    fn keys() -> &'static [Key];
 
     /// Fills in an optional key that a file leaves out. Most stay unset, which the cluster reads as their default.
     fn omit(&mut self, _key: &str) {}
 
     fn described() -> impl Iterator<Item = Description> {
-        Self::KEYS.iter().map(|key| Description {
+        Self::keys().iter().map(|key| Description {
             table: Self::HEADER,
             name: key.name,
-            kind: key.kind(),
-            range: key.range,
-            default: key.default,
-            what: key.what,
+            kind: key.kind,
+            range: &key.range,
+            default: key.default.as_deref(),
+            what: key.row.doc,
         })
     }
 }
 
-/// A key of the table `T`; see [`Description`].
-pub(crate) struct Key<T> {
+/// A key of a file. `name`, `kind`, `range` and `default` are those of its [`Description`].
+pub(crate) struct Key {
+    pub(crate) row: Row,
     pub(crate) name: &'static str,
-    pub(crate) field: Field<T>,
-    pub(crate) range: &'static str,
-    pub(crate) default: Option<&'static str>,
-    pub(crate) what: &'static str,
+    pub(crate) kind: &'static str,
+    pub(crate) range: String,
+    pub(crate) default: Option<String>,
+    /// The words of a choice or a flag, with their numbers on the wire.
+    pub(crate) choices: Vec<(&'static str, i32)>,
 }
 
-/// The type of a key, and where in `T` its value is kept.
-pub(crate) enum Field<T> {
-    Text(fn(&mut T) -> &mut String),
-    OptionalText(fn(&mut T) -> &mut Option<String>),
-    Units(fn(&mut T) -> &mut u64),
-    Number(fn(&mut T) -> &mut u32),
-    OptionalNumber(fn(&mut T) -> &mut Option<u32>),
-    Time(fn(&mut T) -> &mut Micros),
-    OptionalTime(fn(&mut T) -> &mut Option<Micros>),
-    /// An enum of the wire. The key's range lists its values in their order, from 1.
-    Choice(fn(&mut T) -> &mut i32),
-    /// A choice of `true, false`, without quotes.
-    Flag(fn(&mut T) -> &mut i32),
-    Weights(fn(&mut T) -> &mut BTreeMap<String, u32>),
-    Limits(fn(&mut T) -> &mut Vec<wire::Limit>),
-    Priorities(fn(&mut T) -> &mut Vec<wire::Priority>),
-}
-
-impl<T> Key<T> {
-    pub(crate) fn kind(&self) -> &'static str {
-        match self.field {
-            Field::Text(_) | Field::OptionalText(_) => "text",
-            Field::Units(_) => "number of units",
-            Field::Number(_) | Field::OptionalNumber(_) => "number",
-            Field::Time(_) | Field::OptionalTime(_) => TIME,
-            Field::Choice(_) => "choice",
-            Field::Flag(_) => "flag",
-            Field::Weights(_) => "table of tenant = weight",
-            Field::Limits(_) | Field::Priorities(_) => "tables",
+impl Key {
+    pub(crate) fn new(row: &Row) -> Key {
+        // Each table of a list has its own header, so the list is named in the singular.
+        let (name, note) = match row.name {
+            "limits" => (
+                "limit",
+                format!(", over at most {DIMENSIONS_MAX} dimensions"),
+            ),
+            "priorities" => ("priority", ", highest first".to_owned()),
+            name => (name, String::new()),
+        };
+        let choices = wire_choices(row);
+        let (kind, range) = kind_and_range(&row.range, &choices);
+        Key {
+            row: row.clone(),
+            name,
+            kind,
+            range: range + &note,
+            default: default(row),
+            choices,
         }
     }
 
-    /// The words of a choice with their numbers on the wire.
-    pub(crate) fn choices(&self) -> impl Iterator<Item = (&'static str, i32)> {
-        self.range.split(", ").zip(1..)
+    /// True if the wire takes 0 in a plain field for a default that is not 0.
+    pub(crate) fn zero_is_unset(&self) -> bool {
+        matches!((self.row.default)(), KeyDefault::Number(1..))
     }
+
+    /// True if a table that is written as a list of values has one for this key. That list cannot grow, because files
+    /// that have it must stay valid.
+    pub(crate) fn is_positional(&self) -> bool {
+        self.row.since <= Rules::V3
+    }
+}
+
+fn kind_and_range(range: &KeyRange, choices: &[(&str, i32)]) -> (&'static str, String) {
+    let name = format!("1 to {NAME_BYTES_MAX} bytes");
+    let words = Vec::from_iter(choices.iter().map(|(word, _)| *word)).join(", ");
+    match range {
+        KeyRange::Name => ("text", name),
+        KeyRange::UniqueName { .. } => ("text", format!("{name}, unique in the target")),
+        KeyRange::Number(it) => ("number", format!("{} to {}", it.start(), it.end())),
+        KeyRange::Units(it) => ("number of units", format!("{} to {}", it.start(), it.end())),
+        KeyRange::Time(it) => match (*it.start(), span(*it.end())) {
+            (0, max) => (TIME, format!("up to {max}")),
+            (min, max) => (TIME, format!("{} to {max}", span(min))),
+        },
+        KeyRange::TimeUpTo(other) => (TIME, format!("up to {other}")),
+        KeyRange::Flag => ("flag", words),
+        KeyRange::Choice(_) => ("choice", words),
+        KeyRange::Weights { each, max } => {
+            let (least, most) = (each.start(), each.end());
+            let range = format!("{least} to {most} each, at most {max} tenants");
+            ("table of tenant = weight", range)
+        }
+        KeyRange::Tables { max } => ("tables", format!("1 to {max}")),
+    }
+}
+
+fn default(row: &Row) -> Option<String> {
+    match ((row.default)(), &row.range) {
+        (KeyDefault::Required, KeyRange::UniqueName { in_files }) => in_files.map(str::to_owned),
+        (KeyDefault::Required, _) => None,
+        (KeyDefault::Words(words), _) => Some(words.to_owned()),
+        (KeyDefault::Number(number), KeyRange::Choice(words)) => {
+            let found = words.iter().find(|(_, its)| u64::from(*its) == number);
+            found.map(|(word, _)| (*word).to_owned())
+        }
+        (KeyDefault::Number(number), KeyRange::Flag) => Some((number != 0).to_string()),
+        (KeyDefault::Number(us), range) if range.is_time() => Some(span(us)),
+        (KeyDefault::Number(number), _) => Some(number.to_string()),
+    }
+}
+
+/// A duration in the reference, which writes no time at all in seconds.
+fn span(us: Micros) -> String {
+    if us == 0 { "0s".into() } else { write_span(us) }
 }

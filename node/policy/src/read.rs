@@ -1,12 +1,14 @@
 //! Reads TOML tables by their list of keys. Mistakes are explained in the words of the reference.
 
-use crate::key::{Field, Key, Table};
+use crate::key::{Key, TIME, Table};
 use crate::span::parse_span;
 use serde::de::{DeserializeOwned, IntoDeserializer as _};
 use std::fmt::Display;
 use std::iter::successors;
 use toml::Spanned;
 use toml::de::DeValue;
+use weir_admission::KeyRange;
+use weir_proto::convert::policy::Field;
 
 /// A value with its place in the file.
 pub(crate) type Item<'a> = Spanned<DeValue<'a>>;
@@ -45,9 +47,10 @@ impl Reader<'_> {
                     .collect()
             } else {
                 // All values in order, without their keys: `priority = [["batch", 100]]`.
+                let names = T::keys().iter().filter(|key| key.is_positional());
+                let names = names.map(|key| key.name);
                 let values = table.get_ref().as_array();
-                let values = values.filter(|all| all.len() == T::KEYS.len());
-                let names = T::KEYS.iter().map(|key| key.name);
+                let values = values.filter(|all| all.len() == names.clone().count());
                 names.zip(values.ok_or_else(wrong)?).collect()
             };
             tables.push(self.table(table, entries)?);
@@ -63,18 +66,20 @@ impl Reader<'_> {
         let (mut table, header) = (T::default(), T::HEADER);
         entries.sort_by_key(|(_, item)| item.span().start);
         for &(name, item) in &entries {
-            let Some(key) = T::KEYS.iter().find(|key| key.name == name) else {
-                let known = Vec::from_iter(T::KEYS.iter().map(|key| key.name)).join("`, `");
+            let Some(key) = T::keys().iter().find(|key| key.name == name) else {
+                let known = Vec::from_iter(T::keys().iter().map(|key| key.name)).join("`, `");
                 let message =
                     format!("unknown field `{name}` in {header}, expected one of `{known}`");
                 return Err(self.error(item, message));
             };
-            self.value(key, item, &mut table)?;
+            if let Some(field) = table.field(key.row.name) {
+                self.value(key, item, field)?;
+            }
         }
-        let is_omitted = |key: &&Key<T>| entries.iter().all(|(name, _)| *name != key.name);
-        for key in T::KEYS.iter().filter(is_omitted) {
+        let is_omitted = |key: &&Key| entries.iter().all(|(name, _)| *name != key.name);
+        for key in T::keys().iter().filter(is_omitted) {
             // How many tables there must be is a rule of the policy, and reported with the others.
-            let is_list = matches!(key.field, Field::Limits(_) | Field::Priorities(_));
+            let is_list = matches!(key.row.range, KeyRange::Tables { .. });
             if key.default.is_none() && !is_list {
                 return Err(self.error(at, format!("missing field `{}` in {header}", key.name)));
             }
@@ -83,55 +88,56 @@ impl Reader<'_> {
         Ok(table)
     }
 
-    fn value<T>(self, key: &Key<T>, item: &Item<'_>, table: &mut T) -> Result<(), String> {
-        let (name, range) = (key.name, key.range);
+    fn value(self, key: &Key, item: &Item<'_>, field: Field<'_>) -> Result<(), String> {
+        let (name, range) = (key.name, &key.range);
         let wrong = |expected: &str| self.wrong_type(name, expected, item);
         let no_text = || wrong(&format!("text in quotes ({range})"));
-        let no_number = || wrong(&format!("a {} ({range}) without quotes", key.kind()));
+        let no_number = || wrong(&format!("a {} ({range}) without quotes", key.kind));
         let text = item.get_ref().as_str();
-        let time = || {
+        let narrow = || typed::<u32>(item).ok_or_else(no_number);
+        let wide = || {
+            if key.kind != TIME {
+                return typed::<u64>(item).ok_or_else(no_number);
+            }
             let text = text.ok_or_else(|| wrong("a time in quotes, such as \"60s\""))?;
             parse_span(text).map_err(|rule| self.error(item, format!("{name} {rule}")))
         };
-        let choice = |word: &str| match key.choices().find(|(known, _)| *known == word) {
-            Some((_, number)) => Ok(number),
+        let choice = |word: &str| match key.choices.iter().find(|(known, _)| *known == word) {
+            Some((_, number)) => Ok(*number),
             None => Err(self.error(
                 item,
                 format!("{name}: unknown variant `{word}`, expected one of {range}"),
             )),
         };
-        match key.field {
-            Field::Text(at) => *at(table) = text.ok_or_else(no_text)?.to_owned(),
-            Field::OptionalText(at) => *at(table) = Some(text.ok_or_else(no_text)?.to_owned()),
-            Field::Units(at) => *at(table) = typed(item).ok_or_else(no_number)?,
+        match field {
+            Field::Text(at) => *at = text.ok_or_else(no_text)?.to_owned(),
+            Field::OptionalText(at) => *at = Some(text.ok_or_else(no_text)?.to_owned()),
             // The wire takes 0 for the default. A file that says 0 gets the error of another value out of range.
-            Field::Number(at) if key.default.is_some() && typed(item) == Some(0_u32) => {
-                *at(table) = u32::MAX
-            }
-            Field::Time(at) if key.default.is_some() => *at(table) = time()?.max(1),
-            Field::Number(at) => *at(table) = typed(item).ok_or_else(no_number)?,
-            Field::OptionalNumber(at) => *at(table) = Some(typed(item).ok_or_else(no_number)?),
-            Field::Time(at) => *at(table) = time()?,
-            Field::OptionalTime(at) => *at(table) = Some(time()?),
-            Field::Choice(at) => *at(table) = choice(text.ok_or_else(no_text)?)?,
-            Field::Flag(at) => {
+            Field::U32(at) if key.zero_is_unset() && narrow()? == 0 => *at = u32::MAX,
+            Field::U64(at) if key.zero_is_unset() && wide()? == 0 => *at = u64::MAX,
+            Field::U32(at) => *at = narrow()?,
+            Field::U64(at) => *at = wide()?,
+            Field::OptionalU32(at) => *at = Some(narrow()?),
+            Field::OptionalU64(at) => *at = Some(wide()?),
+            Field::Enum(at) if key.row.range == KeyRange::Flag => {
                 let flag: bool =
                     typed(item).ok_or_else(|| wrong("true or false without quotes"))?;
-                *at(table) = choice(&flag.to_string())?;
+                *at = choice(&flag.to_string())?;
             }
+            Field::Enum(at) => *at = choice(text.ok_or_else(no_text)?)?,
             Field::Weights(at) => {
                 for (tenant, weight) in item.get_ref().as_table().ok_or_else(no_number)? {
                     let weight = self.weight(key, tenant.get_ref(), weight)?;
-                    at(table).insert(tenant.get_ref().to_string(), weight);
+                    at.insert(tenant.get_ref().to_string(), weight);
                 }
             }
-            Field::Limits(at) => *at(table) = self.tables(name, item)?,
-            Field::Priorities(at) => *at(table) = self.tables(name, item)?,
+            Field::Limits(at) => *at = self.tables(name, item)?,
+            Field::Priorities(at) => *at = self.tables(name, item)?,
         }
         Ok(())
     }
 
-    fn weight<T>(self, key: &Key<T>, tenant: &str, item: &Item<'_>) -> Result<u32, String> {
+    fn weight(self, key: &Key, tenant: &str, item: &Item<'_>) -> Result<u32, String> {
         // TOML reads `acme.eu` as a table `acme` with the key `eu`.
         let nested = successors(Some((tenant, item)), |(_, item)| {
             let (name, item) = item.get_ref().as_table()?.iter().next()?;
@@ -144,7 +150,7 @@ impl Reader<'_> {
             return Err(self.error(item, message));
         }
         typed(item).ok_or_else(|| {
-            let expected = format!("a {} ({}) without quotes", key.kind(), key.range);
+            let expected = format!("a {} ({}) without quotes", key.kind, key.range);
             self.wrong_type(key.name, &expected, item) + &format!(" for {tenant:?}")
         })
     }

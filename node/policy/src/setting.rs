@@ -1,9 +1,11 @@
 //! The values of a policy by key, for showing them.
 
-use crate::key::{Field, Key, TIME, Table};
+use crate::key::{Key, TIME, Table};
 use crate::keys::Target;
 use crate::span::write_span;
 use serde_json::{Value, json};
+use weir_admission::{KeyRange, Policy};
+use weir_proto::convert::policy::Field;
 use weir_proto::v1 as wire;
 
 /// A key with its value.
@@ -23,11 +25,8 @@ pub struct Setting {
 pub fn settings(policy: &wire::Policy) -> Vec<Setting> {
     let (name, policy) = (String::new(), policy.clone());
     let mut all = settings_of(Target { name, policy });
-    // These two are shown in the order of the wire, while the reference keeps the keys of estimates together.
-    let place = |key| all.iter().position(|setting| setting.key == key);
-    if let (Some(one), Some(other)) = (place("estimate_sigmas_milli"), place("rejected_counts")) {
-        all.swap(one, other);
-    }
+    // They are shown in the order of the wire, from which that of the reference departs.
+    all.sort_by_key(|setting| Policy::KEYS.iter().position(|key| key.name == setting.key));
     all
 }
 
@@ -37,41 +36,45 @@ pub fn limit_settings(limit: &wire::Limit) -> Vec<Setting> {
 }
 
 fn settings_of<T: Table>(mut table: T) -> Vec<Setting> {
-    let keys = T::KEYS.iter().filter(|key| key.name != "name");
-    keys.filter_map(|key| setting(key, &mut table)).collect()
+    let keys = T::keys().iter().filter(|key| key.name != "name");
+    keys.filter_map(|key| setting(key, table.field(key.row.name)?))
+        .collect()
 }
 
-fn setting<T>(key: &Key<T>, table: &mut T) -> Option<Setting> {
-    let number = |it: Option<u64>| (it.map(|it| it.to_string()), json!(it));
-    let time = |us: Option<u64>| (us.map(write_span), json!(us));
+fn setting(key: &Key, field: Field<'_>) -> Option<Setting> {
+    let shown = |it: u64| {
+        if key.kind == TIME {
+            write_span(it)
+        } else {
+            it.to_string()
+        }
+    };
+    let number = |it: Option<u64>| (it.map(shown), json!(it));
     let text = |it: &str| (Some(it.to_owned()), json!(it));
     let word = |number: i32| {
         // A node that is older than a key leaves it unset.
-        let is_default = |word| number == 0 && key.default == Some(word);
-        let found = key
-            .choices()
-            .find(|&(word, its)| its == number || is_default(word));
+        let is_default = |word| number == 0 && key.default.as_deref() == Some(word);
+        let mut choices = key.choices.iter().copied();
+        let found = choices.find(|&(word, its)| its == number || is_default(word));
         found.map_or("unspecified", |(word, _)| word)
     };
-    let (text, json) = match key.field {
-        Field::Text(at) => text(at(table)),
-        Field::OptionalText(at) => (at(table).clone(), json!(at(table))),
-        Field::Units(at) => number(Some(*at(table))),
-        Field::Number(at) => number(Some(u64::from(*at(table)))),
-        Field::OptionalNumber(at) => number(at(table).map(u64::from)),
-        Field::Time(at) => time(Some(*at(table))),
-        Field::OptionalTime(at) => time(*at(table)),
-        Field::Choice(at) => text(word(*at(table))),
-        Field::Flag(at) => {
-            let on = word(*at(table)) == "true";
+    let (text, json) = match field {
+        Field::Text(it) => text(it),
+        Field::OptionalText(it) => (it.clone(), json!(it)),
+        Field::U32(it) => number(Some(u64::from(*it))),
+        Field::OptionalU32(it) => number(it.map(u64::from)),
+        Field::U64(it) => number(Some(*it)),
+        Field::OptionalU64(it) => number(*it),
+        Field::Enum(it) if key.row.range == KeyRange::Flag => {
+            let on = word(*it) == "true";
             (Some(on.to_string()), json!(if on { "yes" } else { "no" }))
         }
+        Field::Enum(it) => text(word(*it)),
         Field::Weights(_) | Field::Limits(_) | Field::Priorities(_) => return None,
     };
-    let unit = if key.kind() == TIME { "_us" } else { "" };
     Some(Setting {
         key: key.name,
-        field: format!("{}{unit}", key.name),
+        field: key.row.field.to_owned(),
         text: text.unwrap_or_else(|| "default".into()),
         json,
     })

@@ -75,10 +75,9 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Reads a name. If it is invalid, reports it and returns a placeholder, so that the rest can be checked too.
-    pub(super) fn name_or_stand_in<N: Name>(&mut self, field: &str, text: &str) -> Option<N> {
-        self.name(field, text)
-            .or_else(|| N::check(&format!("\u{fffd}{field}")).ok())
+    /// A placeholder for the name in `field`, should that be invalid, so that the rest can be checked too.
+    pub(super) fn stand_in<N: Name>(field: &str) -> Option<N> {
+        N::check(&format!("\u{fffd}{field}")).ok()
     }
 
     /// Reads an admission id.

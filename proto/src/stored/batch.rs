@@ -2,78 +2,36 @@
 
 use super::fault::Fault;
 use super::reader::Reader;
-use super::writer::Writer;
-use super::{StoredError, batch_v1, batch_v2, batch_v3, codec};
+use super::writer::{Buffer, Discard, UpperBound, Writer};
+use super::{StoredError, codec, operations};
 use crate::limits::STORED_BATCH_BYTES_MAX;
-use crate::name_cache::NameCache;
 use bytes::Bytes;
+use std::cmp::Ordering;
 use weir_admission::limits::BATCH_OPERATIONS_MAX;
-use weir_admission::{Operation, Stamp};
+use weir_admission::{Operation, Rules, Stamp};
 
 const WHAT: &str = "batch";
 
-/// The newest format of batches that this version reads.
-pub const BATCH_FORMAT: u32 = BatchFormat::NEWEST.number();
+/// The newest format of batches that this version reads. Formats are numbered as the versions of the rules.
+pub const BATCH_FORMAT: u32 = Rules::NEWEST.number();
 
 /// Initial buffer size per operation: that of a typical ask.
 const OPERATION_CAPACITY: usize = 192;
 
-/// All batch formats ever released.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum BatchFormat {
-    V1,
-    V2,
-    V3,
+/// The oldest format that holds all of these operations. A node reads it if it knows that version of the rules.
+pub fn batch_format(operations: &[Operation]) -> Rules {
+    let mut w = Writer::new(Discard, Rules::NEWEST);
+    for operation in operations {
+        operations::write(&mut w, operation);
+    }
+    w.needed()
 }
 
-impl BatchFormat {
-    const OLDEST: BatchFormat = BatchFormat::V1;
-    const NEWEST: BatchFormat = BatchFormat::V3;
-
-    const fn number(self) -> u32 {
-        match self {
-            BatchFormat::V1 => 1,
-            BatchFormat::V2 => 2,
-            BatchFormat::V3 => 3,
-        }
-    }
-
-    fn from_number(found: u32) -> Result<BatchFormat, StoredError> {
-        codec::check_format(WHAT, found, Self::OLDEST.number(), Self::NEWEST.number())?;
-        Ok(match found {
-            1 => Self::V1,
-            2 => Self::V2,
-            _ => Self::V3,
-        })
-    }
-
-    /// The oldest format that holds all of these operations.
-    fn of(operations: &[Operation]) -> BatchFormat {
-        if operations.iter().any(batch_v3::is_needed) {
-            BatchFormat::V3
-        } else if operations.iter().any(batch_v2::is_needed) {
-            BatchFormat::V2
-        } else {
-            BatchFormat::V1
-        }
-    }
-
-    fn write(self, w: &mut Writer, operation: &Operation) -> Result<(), Fault> {
-        match self {
-            BatchFormat::V1 => batch_v1::write(w, operation),
-            BatchFormat::V2 => batch_v2::write(w, operation),
-            BatchFormat::V3 => batch_v3::write(w, operation),
-        }
-    }
-
-    fn read(self, r: &mut Reader<'_>, names: &mut NameCache) -> Result<Operation, Fault> {
-        let kind = r.u32("kind")?;
-        match self {
-            BatchFormat::V1 => batch_v1::read(kind, r, names),
-            BatchFormat::V2 => batch_v2::read(kind, r, names),
-            BatchFormat::V3 => batch_v3::read(kind, r, names),
-        }
-    }
+/// The most bytes that a valid operation takes in a batch of any format. Cheap enough to be asked for every ask.
+pub fn stored_bytes_max(operation: &Operation) -> usize {
+    let mut w = Writer::new(UpperBound(0), Rules::NEWEST);
+    operations::write(&mut w, operation);
+    w.output.0
 }
 
 /// Encodes a batch with its stamp, in the oldest format that holds all of it: earlier versions can read a batch
@@ -89,23 +47,26 @@ pub fn encode_batch(stamp: Stamp, operations: &[Operation]) -> Result<Bytes, Sto
         let rule = format!("must be at most {BATCH_OPERATIONS_MAX}, is {count}");
         return Err(Fault::invalid("operations", rule).of(WHAT));
     }
-    let mut w = Writer::with_capacity(OPERATION_CAPACITY.saturating_mul(count.saturating_add(1)));
-    let format = BatchFormat::of(operations);
+    let capacity = OPERATION_CAPACITY.saturating_mul(count.saturating_add(1));
+    let format = batch_format(operations);
+    let mut w = Writer::new(Buffer::with_capacity(capacity), format);
     w.u32(format.number());
     w.u64(stamp.as_micros());
-    w.length(count);
+    w.length(count, BATCH_OPERATIONS_MAX);
     for (i, operation) in operations.iter().enumerate() {
-        format
-            .write(&mut w, operation)
-            .map_err(|fault| at(i, fault))?;
-        if w.len() > STORED_BATCH_BYTES_MAX {
+        operations::write(&mut w, operation);
+        if let Some(fault) = w.output.fault.take() {
+            return Err(at(i, fault));
+        }
+        if w.output.bytes.len() > STORED_BATCH_BYTES_MAX {
             return Err(StoredError::TooLong {
                 what: WHAT,
                 max: STORED_BATCH_BYTES_MAX,
             });
         }
     }
-    Ok(w.into_bytes())
+    // A copy without the spare capacity, which the log's cache would hold but not count.
+    Ok(Bytes::copy_from_slice(&w.output.bytes))
 }
 
 /// Decodes a batch written by this or any earlier version.
@@ -125,19 +86,19 @@ pub fn decode_batch(bytes: &[u8]) -> Result<(Stamp, Vec<Operation>), StoredError
     }
     let mut r = Reader::new(bytes);
     let found = r.u32("format").map_err(|fault| fault.of(WHAT))?;
-    let format = BatchFormat::from_number(found)?;
+    codec::check_format(WHAT, found, Rules::V1.number(), BATCH_FORMAT)?;
+    r.format = Rules::from_number(found).unwrap_or(Rules::NEWEST);
     let (stamp, count) = read_head(&mut r).map_err(|fault| fault.of(WHAT))?;
-    let mut names = NameCache::default();
     let mut operations = Vec::with_capacity(count);
     for i in 0..count {
-        operations.push(
-            format
-                .read(&mut r, &mut names)
-                .map_err(|fault| at(i, fault))?,
-        );
+        operations.push(operations::read(&mut r).map_err(|fault| at(i, fault))?);
     }
-    if format != BatchFormat::of(&operations) {
-        return Err(Fault::malformed("format", "is newer than the batch needs").of(WHAT));
+    let misfit = |detail| Err(Fault::malformed("format", detail).of(WHAT));
+    match r.format.cmp(&batch_format(&operations)) {
+        Ordering::Greater => return misfit("is newer than the batch needs"),
+        // An old key of a policy has a new choice.
+        Ordering::Less => return misfit("is older than the batch needs"),
+        Ordering::Equal => {}
     }
     match r.left() {
         0 => Ok((stamp, operations)),

@@ -5,22 +5,31 @@
 //! batches have equal bytes.
 
 use super::fault::Fault;
+use crate::name_cache::NameCache;
+use weir_admission::Rules;
 
-/// First byte of an integer that follows in 2, 4 or 8 bytes. Smaller integers are a single byte.
+/// First byte of an integer that follows in 2 bytes. Integers below this number are a single byte.
 pub(super) const TWO_BYTES: u8 = 251;
-/// See [`TWO_BYTES`].
+/// First byte of an integer that follows in 4 bytes.
 pub(super) const FOUR_BYTES: u8 = 252;
-/// See [`TWO_BYTES`].
+/// First byte of an integer that follows in 8 bytes.
 pub(super) const EIGHT_BYTES: u8 = 253;
 
 /// The bytes left to read.
 pub(super) struct Reader<'a> {
     bytes: &'a [u8],
+    /// The format of the batch, once its number has been read.
+    pub(super) format: Rules,
+    pub(super) names: NameCache,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Reader<'a> {
-        Reader { bytes }
+        Reader {
+            bytes,
+            format: Rules::V1,
+            names: NameCache::default(),
+        }
     }
 
     /// Number of bytes left.
@@ -114,15 +123,6 @@ impl<'a> Reader<'a> {
             0 => Ok(false),
             1 => Ok(true),
             _ => Err(Fault::malformed(field, "is neither 0 nor 1")),
-        }
-    }
-
-    /// An optional integer.
-    pub(super) fn optional_u64(&mut self, field: &'static str) -> Result<Option<u64>, Fault> {
-        if self.bool(field)? {
-            self.u64(field).map(Some)
-        } else {
-            Ok(None)
         }
     }
 }

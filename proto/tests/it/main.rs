@@ -14,6 +14,7 @@ mod frame;
 mod frame_reading;
 mod generate;
 mod golden;
+mod keys;
 mod page;
 mod refuse;
 mod renew;

@@ -54,6 +54,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore, watch};
 use weir_admission::planted::Bug;
 use weir_admission::{Operation, Rules, ShardId, Stamp, State, TargetName};
+use weir_proto::stored::batch_format;
 
 /// An index that is never reached.
 const UNKNOWN: u64 = u64::MAX;
@@ -116,7 +117,10 @@ impl Group {
         let leader_term = self.leader_term().await?;
         let rules = self.prepare(&leader_term).await?;
         let restricted = batch.iter_mut().try_for_each(|it| it.restrict_to(rules));
-        restricted.map_err(|_| ProposeError::NotABatch("it needs newer rules".to_owned()))?;
+        // The encoder has the last word: an entry in a newer format would stop every voter that cannot read it.
+        if restricted.is_err() || (rules < Rules::NEWEST && batch_format(&batch) > rules) {
+            return Err(ProposeError::NotABatch("it needs newer rules".to_owned()));
+        }
         if Bug::AnswerBeforeCommit.is_planted()
             && let Some(early) = self.predict(&leader_term, &batch)
         {

@@ -21,6 +21,7 @@ impl Proposal {
     /// Encodes a batch. Fails for one that followers could not decode.
     pub(crate) fn new(stamp: Stamp, operations: Vec<Operation>) -> Result<Self, StoredError> {
         let encoded = encode_batch(stamp, &operations)?;
+        // The encoder cannot leave out a field, but a new type of field could be read back wrongly.
         debug_assert_eq!(decode_batch(&encoded), Ok((stamp, operations.clone())));
         Ok(Self {
             stamp,

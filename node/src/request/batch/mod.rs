@@ -15,7 +15,6 @@
 
 mod pump;
 mod queue;
-mod size;
 #[cfg(test)]
 mod tests;
 

@@ -1,6 +1,5 @@
 //! The bounded queue in front of the log.
 
-use super::size::stored_bytes;
 use super::{Answer, Refused, SubmitError};
 use crate::limits::{
     ENTRY_BYTES_MAX, ENTRY_OPERATIONS_MAX, QUEUE_BYTES_MAX, QUEUE_BYTES_RESERVED,
@@ -14,6 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::Span;
 use weir_admission::{Operation, SystemOperation, WorkerOperation};
+use weir_proto::stored::stored_bytes_max;
 
 /// Operations of one caller that belong to one entry and share one answer.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl Queued {
         answer: oneshot::Sender<Answer>,
         since: Instant,
     ) -> Queued {
-        let bytes = operations.iter().map(stored_bytes).sum();
+        let bytes = operations.iter().map(stored_bytes_max).sum();
         let frees_capacity = operations.iter().all(frees_capacity);
         let batch = spans::batch(operations.len());
         Queued {

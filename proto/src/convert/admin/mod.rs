@@ -8,7 +8,7 @@
 
 pub mod explain;
 pub mod history;
+mod keys;
 pub mod page;
 pub mod policy;
 pub mod target;
-pub(super) mod weights;

@@ -1,0 +1,311 @@
+//! The keys of a policy, each declared once.
+//!
+//! A row has these parts:
+//!
+//! - Its doc comment is the key's entry in the manual and in `weir ctl policy-keys`.
+//! - `since` is the first version of the rules that has the key. Required keys exist since version 1.
+//! - `range` is what the key may be, and `also` names a check that involves other keys.
+//! - `default` is its value where it is not set. Words after `=>` tell users what that amounts to.
+//!
+//! Rows are stored in their order. A new one goes at the end of its table, and a released one never changes.
+
+use super::table::KeyRange::{
+    Choice, Flag, Name, Number, Tables, Time, TimeUpTo, UniqueName, Units, Weights,
+};
+use super::table::{choices, keys};
+use crate::limits::{
+    ALONE_FOR_MAX, ALONE_PERIOD_MAX, ALONE_PERIOD_MIN, CALLER_DURATION_MAX, DIMENSIONS_MAX,
+    HORIZON_DEFAULT, HORIZON_MAX, HORIZON_MIN, LIMITS_MAX, PERIOD_MAX, PERIOD_MIN, PRIORITIES_MAX,
+    SIGMAS_MILLI_DEFAULT, SIGMAS_MILLI_MAX, TENANT_WEIGHT_DEFAULT, TENANT_WEIGHTS_MAX, UNITS_MAX,
+    WEIGHT_MAX, WINDOW_KNOB_MAX,
+};
+use crate::{DimensionName, LimitName, Micros, PriorityName, RegionName, TenantName};
+use std::collections::{BTreeMap, BTreeSet};
+
+keys! {
+    /// A target's limits, and the weights by which priorities and tenants share them.
+    pub struct Policy;
+
+    required {
+        /// The limits. A call is admitted only when all of them have room for it.
+        limits: Vec<Limit> {
+            range: Tables { max: LIMITS_MAX },
+            also: few_dimensions,
+        }
+        /// The priorities. Each call names one of them, unless there is only one.
+        priorities: Vec<Priority> {
+            range: Tables { max: PRIORITIES_MAX },
+        }
+    }
+
+    optional {
+        /// Within a priority, tenants share capacity in proportion to these weights.
+        tenant_weights: BTreeMap<TenantName, u32> {
+            since: V1,
+            range: Weights { each: 1..=WEIGHT_MAX, max: TENANT_WEIGHTS_MAX },
+            default: BTreeMap::new() => "{}",
+        }
+        /// Weight of tenants that are not listed in `tenant_weights`.
+        default_tenant_weight: u32 {
+            since: V1,
+            range: Number(1..=WEIGHT_MAX),
+            default: TENANT_WEIGHT_DEFAULT,
+        }
+        /// Only for callers that name no reply window of their own: a grant whose answer takes longer than this is
+        /// discarded, and the client asks again. Each of their starts counts for that much longer.
+        reply_window: Option<Micros> {
+            since: V1,
+            range: Time(0..=WINDOW_KNOB_MAX),
+            default: None => "per/600 of each limit, 12ms to 250ms",
+        }
+        /// How much the time from start to arrival at the provider varies across the fleet. If it is too small, the
+        /// provider may see more than the cap in one period; larger values cost capacity, as with `reply_window`.
+        send_spread: Option<Micros> {
+            since: V1,
+            range: Time(0..=WINDOW_KNOB_MAX),
+            default: None => "per/600 of each limit, 10ms to 100ms",
+        }
+        // While callers oversleep, the rules stretch it up to 1 s.
+        /// A call that may start within this time is granted at once, and the client delays it until then.
+        horizon: Micros {
+            since: V1,
+            range: Time(HORIZON_MIN..=HORIZON_MAX),
+            default: HORIZON_DEFAULT,
+        }
+        /// Whether to reserve room for one call of a higher priority that rarely asks: `auto` if that costs at most
+        /// 1/200 of the cap, `on` always (up to a quarter of the cap), `off` never.
+        headroom: Headroom {
+            since: V1,
+            range: Choice(Headroom::WORDS),
+            default: Headroom::Auto,
+        }
+        /// What a call with a lower and an upper bound is charged until its release: `learned` charges a learned mean
+        /// plus a margin, `reserve` the upper bound.
+        estimate: Estimate {
+            since: V1,
+            range: Choice(Estimate::WORDS),
+            default: Estimate::Learned,
+        }
+        /// Whether the provider counts calls that it answers with 429. If not, their charge is refunded.
+        rejected_counts: bool {
+            since: V1,
+            range: Flag,
+            default: true,
+        }
+        /// Margin of learned estimates, in thousandths of a standard deviation.
+        estimate_sigmas_milli: u32 {
+            since: V1,
+            range: Number(0..=SIGMAS_MILLI_MAX),
+            default: SIGMAS_MILLI_DEFAULT,
+        }
+        /// The longest that one Retry-After holds the target; with 0s it holds nothing. `weir ctl resume` ends a hold
+        /// early.
+        hold_max: Option<Micros> {
+            since: V2,
+            range: Time(0..=CALLER_DURATION_MAX),
+            default: None => "the longest per, at least 1h",
+        }
+        /// Whether workers in other regions may start a few calls before their grants arrive. While they do and calls
+        /// wait, 1.2 % of each cap stays unused. Dimensions with a bucket get no blocks.
+        blocks: Blocks {
+            since: V3,
+            range: Choice(Blocks::WORDS),
+            default: Blocks::On,
+        }
+        /// How long a region that is cut off goes on with what it used before. If it has died instead, that part of the
+        /// cap lies idle this long and one period more. Needs blocks, and only sliding limits over 10s to 10m.
+        alone_for: Micros {
+            since: V3,
+            range: Time(0..=ALONE_FOR_MAX),
+            default: 0,
+            also: can_go_on_alone,
+        }
+        // No decision of the rules depends on it.
+        /// The region or zone in which the target's shard should be led.
+        home: Option<RegionName> {
+            since: V3,
+            range: Name,
+            default: None => "the cluster chooses",
+        }
+    }
+}
+
+keys! {
+    /// At most `cap` units of `dimension` in `per`.
+    pub struct Limit;
+
+    required {
+        /// Name of the limit in answers, tables and metrics.
+        name: LimitName {
+            range: UniqueName { in_files: Some("the dimension") },
+        }
+        /// What is counted, as named in the cost of calls. Calls without a cost in it are not limited.
+        dimension: DimensionName {
+            range: Name,
+        }
+        /// Units per period. With 0, calls that may have a cost in the dimension are rejected.
+        cap: u64 {
+            range: Units(0..=UNITS_MAX),
+        }
+        /// The period.
+        per: Micros {
+            range: Time(PERIOD_MIN..=PERIOD_MAX),
+        }
+    }
+
+    optional {
+        /// `sliding`: at most the cap in any window of one period. `bucket`: a token bucket that is refilled with the
+        /// cap per period.
+        kind: Kind {
+            since: V1,
+            range: Choice(Kind::WORDS),
+            default: Kind::Sliding,
+        }
+        /// `provider`: the provider counts arrivals, so Weir holds back capacity for `reply_window` and `send_spread`.
+        /// `us`: only Weir counts, and it counts starts.
+        enforced_by: EnforcedBy {
+            since: V1,
+            range: Choice(EnforcedBy::WORDS),
+            default: EnforcedBy::Provider,
+        }
+        /// How much may start at once after idle time, given as a part of the period: 10s of 60s is a sixth of the cap.
+        /// The rest is paced evenly. For a bucket, its depth: at least per/cap, which is one unit.
+        burst: Option<Micros> {
+            since: V1,
+            range: TimeUpTo("per"),
+            default: None => "sliding: per/10, or ten times the largest call; bucket, or over an hour: per",
+            also: burst_within_period,
+        }
+        /// Use assumed if the target has served calls within this limit's period, but their use is unknown: their
+        /// dimension was not counted, or only by limits of less than half that period. No effect on a new target.
+        initial_use: InitialUse {
+            since: V1,
+            range: Choice(InitialUse::WORDS),
+            default: InitialUse::Full => "full if the provider enforces it, empty if we do",
+        }
+        /// `use`: a call counts for what it really used. `reservation`: it counts for its upper bound (`cost_max`), and
+        /// using less frees nothing, unless it was not sent or its 429 does not count.
+        provider_counts: ProviderCounts {
+            since: V2,
+            range: Choice(ProviderCounts::WORDS),
+            default: ProviderCounts::Use,
+        }
+    }
+}
+
+keys! {
+    /// A priority and its weight. A policy lists its priorities from the highest to the lowest.
+    pub struct Priority;
+
+    required {
+        /// The name by which calls refer to it.
+        name: PriorityName {
+            range: UniqueName { in_files: None },
+        }
+        /// Its share of capacity, relative to the other priorities with demand.
+        weight: u32 {
+            range: Number(1..=WEIGHT_MAX),
+        }
+    }
+
+    optional {}
+}
+
+// Each choice has the number by which it is stored, its word in policy files, and the first rules that know it.
+choices! {
+    /// How capacity returns.
+    pub enum Kind {
+        /// A sliding window: at most `cap` in any window of `per`.
+        Sliding = 0, "sliding", since V1;
+        /// A token bucket that refills `cap` per `per`. Its depth is the burst.
+        Bucket = 1, "bucket", since V1;
+    }
+
+    /// Who counts the use.
+    pub enum EnforcedBy {
+        /// The provider counts arrivals, so a margin is added to the period.
+        Provider = 0, "provider", since V1;
+        /// We count starts; no margin is needed.
+        Us = 1, "us", since V1;
+    }
+
+    /// Use assumed where it is unknown.
+    pub enum InitialUse {
+        /// The whole cap was used.
+        Full = 0, "full", since V1;
+        /// Nothing was used.
+        Empty = 1, "empty", since V1;
+    }
+
+    /// What the provider counts against a limit.
+    pub enum ProviderCounts {
+        /// What the call really used.
+        Use = 0, "use", since V2;
+        /// What the call may use, such as its `max_tokens`. Calls are charged their `cost_max` in this dimension, and
+        /// the limit ignores corrections downwards, unless the call was not sent or its 429 does not count.
+        Reservation = 1, "reservation", since V2;
+    }
+
+    /// Whether a priority leaves room for one call of a higher priority that asked recently but does not wait.
+    pub enum Headroom {
+        /// If that takes at most 1/200 of the cap.
+        Auto = 0, "auto", since V1;
+        /// Always, up to a quarter of the cap.
+        On = 1, "on", since V1;
+        /// Never.
+        Off = 2, "off", since V1;
+    }
+
+    /// What is charged until release if a cost has a lower and an upper bound.
+    pub enum Estimate {
+        /// The tenant's learned mean, with a margin for its variance.
+        Learned = 0, "learned", since V1;
+        /// The upper bound.
+        Reserve = 1, "reserve", since V1;
+    }
+
+    /// Whether [branches](crate::branch) may start calls before their grants arrive.
+    pub enum Blocks {
+        /// They may, in dimensions that have only sliding limits.
+        On = 0, "on", since V3;
+        /// Every call waits for the leader.
+        Off = 1, "off", since V3;
+    }
+}
+
+impl Default for Policy {
+    /// No limits or priorities yet, so not valid; everything else has its default.
+    fn default() -> Self {
+        Policy::new(Vec::new(), Vec::new())
+    }
+}
+
+// The checks that involve several keys. Each returns the rules that are broken.
+
+fn few_dimensions(policy: &Policy) -> Option<String> {
+    let dimensions = BTreeSet::from_iter(policy.limits.iter().map(|limit| &limit.dimension)).len();
+    (dimensions > DIMENSIONS_MAX)
+        .then(|| format!("must name at most {DIMENSIONS_MAX} dimensions, has {dimensions}"))
+}
+
+fn burst_within_period(limit: &Limit) -> Option<String> {
+    (limit.burst? > limit.per).then(|| "must be at most per_us".into())
+}
+
+fn can_go_on_alone(policy: &Policy) -> Vec<String> {
+    let mut broken = Vec::new();
+    if policy.alone_for == 0 {
+        return broken;
+    }
+    if policy.blocks != Blocks::On {
+        broken.push("needs blocks".into());
+    }
+    let periods = ALONE_PERIOD_MIN..=ALONE_PERIOD_MAX;
+    let suits = |limit: &Limit| limit.kind == Kind::Sliding && periods.contains(&limit.per);
+    if !policy.limits.iter().all(suits) {
+        broken.push(format!(
+            "needs only sliding limits, over {ALONE_PERIOD_MIN} microseconds to {ALONE_PERIOD_MAX} microseconds"
+        ));
+    }
+    broken
+}

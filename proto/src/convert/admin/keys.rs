@@ -1,0 +1,324 @@
+//! How each type of policy key travels on the wire. `policy.rs` says which key is which field.
+//!
+//! Reading starts from a value that has all its defaults, and overwrites the keys that the message sets. A plain number
+//! or an enum is unset if it is 0, so the wire numbers its choices from 1: each is its stored number plus one.
+
+use crate::convert::fields::{Fields, entry};
+use crate::name::Name;
+use crate::v1;
+use std::collections::BTreeMap;
+use weir_admission::{
+    DimensionName, Key, KeyDefault, KeyRange, LimitName, PriorityName, RegionName, Rules,
+    TenantName,
+};
+
+/// The field of a key in a message, for code that treats all keys alike, as that of policy files does.
+#[derive(Debug)]
+pub enum Field<'a> {
+    /// A name.
+    Text(&'a mut String),
+    /// A name that may be unset.
+    OptionalText(&'a mut Option<String>),
+    /// A number; 0 stands for the default, if there is one.
+    U32(&'a mut u32),
+    /// A number that may be unset.
+    OptionalU32(&'a mut Option<u32>),
+    /// Units or microseconds; 0 stands for the default, if there is one.
+    U64(&'a mut u64),
+    /// Units or microseconds that may be unset.
+    OptionalU64(&'a mut Option<u64>),
+    /// A choice or a flag, numbered as [`wire_choices`] says; 0 is unset.
+    Enum(&'a mut i32),
+    /// Weights by tenant.
+    Weights(&'a mut BTreeMap<String, u32>),
+    /// The limits.
+    Limits(&'a mut Vec<v1::Limit>),
+    /// The priorities.
+    Priorities(&'a mut Vec<v1::Priority>),
+}
+
+macro_rules! field_from {
+    ($($variant:ident: $type:ty),+) => {$(
+        impl<'a> From<&'a mut $type> for Field<'a> {
+            fn from(field: &'a mut $type) -> Self {
+                Field::$variant(field)
+            }
+        }
+    )+};
+}
+
+field_from!(
+    Text: String,
+    OptionalText: Option<String>,
+    U32: u32,
+    OptionalU32: Option<u32>,
+    U64: u64,
+    OptionalU64: Option<u64>,
+    Enum: i32,
+    Weights: BTreeMap<String, u32>,
+    Limits: Vec<v1::Limit>,
+    Priorities: Vec<v1::Priority>
+);
+
+/// The message of a policy, a limit or a priority.
+pub trait WireTable {
+    /// The field of the key with this [name](Key::name); `None` if the message has no such key.
+    fn field(&mut self, name: &str) -> Option<Field<'_>>;
+}
+
+/// The words of a choice or a flag in policy files, each with its number on the wire. Empty for other keys.
+pub fn wire_choices(key: &Key) -> Vec<(&'static str, i32)> {
+    if let KeyRange::Choice(words) = key.range {
+        let on_wire = |&(word, number)| (word, wire_number(number));
+        words.iter().map(on_wire).collect()
+    } else if key.range == KeyRange::Flag {
+        vec![("true", YES), ("false", NO)]
+    } else {
+        Vec::new()
+    }
+}
+
+/// The number of a choice on the wire.
+pub(super) fn wire_number(stored: u8) -> i32 {
+    i32::from(stored) + 1
+}
+
+/// A flag is an enum with these values, because a `bool` could not be unset.
+const YES: i32 = 1;
+const NO: i32 = 2;
+
+/// A policy, a limit or a priority of the rules, and its message `M`.
+pub(super) trait Message<M> {
+    /// Overwrites the keys that `wire` sets. `path` is put before the fields of violations.
+    fn read_keys_of(&mut self, wire: &M, path: &str, fields: &mut Fields<'_>);
+    fn to_message(&self) -> M;
+}
+
+/// Implements [`Message`] and [`WireTable`] from pairs of key and field. Both sides are listed in full, so neither a key
+/// without a field compiles, nor a field without a key.
+macro_rules! message {
+    ($table:ident { $($key:ident => $field:ident,)+ }) => {
+        impl Message<v1::$table> for $table {
+            fn read_keys_of(&mut self, wire: &v1::$table, path: &str, fields: &mut Fields<'_>) {
+                let $table { $($key),+ } = self;
+                $(Wire::read($key, &wire.$field, &mut Place { key: &$table::$key, path, fields });)+
+            }
+
+            fn to_message(&self) -> v1::$table {
+                v1::$table { $($field: Wire::write(&self.$key, &$table::$key),)+ }
+            }
+        }
+
+        impl WireTable for v1::$table {
+            fn field(&mut self, name: &str) -> Option<Field<'_>> {
+                match name {
+                    $(stringify!($key) => Some(Field::from(&mut self.$field)),)+
+                    _ => None,
+                }
+            }
+        }
+    };
+}
+pub(super) use message;
+
+/// The key that is being read, and where its violations go.
+pub(super) struct Place<'a, 'names> {
+    pub(super) key: &'a Key,
+    /// The path of the key's table, such as `limits[1].`.
+    pub(super) path: &'a str,
+    pub(super) fields: &'a mut Fields<'names>,
+}
+
+impl Place<'_, '_> {
+    fn field(&self) -> String {
+        format!("{}{}", self.path, self.key.field)
+    }
+
+    fn refuse(&mut self, rule: &str) {
+        let field = self.field();
+        self.fields.refuse(&field, rule);
+    }
+
+    fn name<N: Name>(&mut self, text: &str) -> Option<N> {
+        let field = self.field();
+        self.fields.name(&field, text)
+    }
+
+    /// Reports a number that is none of an enum's values, whose `names` are those of the schema.
+    pub(super) fn refuse_choice(&mut self, mut names: Vec<&str>, may_be_unset: bool) {
+        names.extend(may_be_unset.then_some("unset"));
+        let last = names.pop().unwrap_or_default();
+        self.refuse(&format!("must be {} or {last}", names.join(", ")));
+    }
+
+    /// Reads a list of tables, as far as it may be long. `blank` makes a table with its defaults, given its path.
+    pub(super) fn tables<M, T: Message<M>>(
+        &mut self,
+        list: &[M],
+        blank: impl Fn(&str, &M) -> Option<T>,
+    ) -> Vec<T> {
+        let (name, max) = (self.key.name, self.key.range.entries_max());
+        if list.len() > max {
+            self.refuse(&format!("must have 1 to {max} {name}, has {}", list.len()));
+        }
+        let mut tables = Vec::with_capacity(list.len().min(max));
+        for (i, wire) in list.iter().take(max).enumerate() {
+            let path = format!("{}[{i}].", self.field());
+            if let Some(mut table) = blank(&path, wire) {
+                table.read_keys_of(wire, &path, self.fields);
+                tables.push(table);
+            }
+        }
+        tables
+    }
+}
+
+/// A type of key, and the type `W` of its field on the wire.
+pub(super) trait Wire<W> {
+    /// Takes the field's value, unless it is unset or cannot be one of this type. The latter is reported. Ranges are
+    /// checked later, with the policy as a whole.
+    fn read(&mut self, wire: &W, at: &mut Place<'_, '_>);
+    fn write(&self, key: &Key) -> W;
+}
+
+macro_rules! numbers {
+    ($($type:ty),+) => {$(
+        impl Wire<$type> for $type {
+            fn read(&mut self, wire: &$type, _: &mut Place<'_, '_>) {
+                if *wire != 0 {
+                    *self = *wire;
+                }
+            }
+
+            fn write(&self, _: &Key) -> $type {
+                *self
+            }
+        }
+
+        impl Wire<Option<$type>> for $type {
+            fn read(&mut self, wire: &Option<$type>, _: &mut Place<'_, '_>) {
+                *self = wire.unwrap_or(*self);
+            }
+
+            fn write(&self, key: &Key) -> Option<$type> {
+                Some(*self).filter(|number| !stays_unset(key, u64::from(*number)))
+            }
+        }
+
+        impl Wire<Option<$type>> for Option<$type> {
+            fn read(&mut self, wire: &Option<$type>, _: &mut Place<'_, '_>) {
+                *self = *wire;
+            }
+
+            fn write(&self, _: &Key) -> Option<$type> {
+                *self
+            }
+        }
+    )+};
+}
+
+numbers!(u32, u64);
+
+/// True for the default of a later key. Older nodes leave it unset, and the same policy should look the same from all.
+fn stays_unset(key: &Key, number: u64) -> bool {
+    key.since > Rules::V1 && (key.default)() == KeyDefault::Number(number)
+}
+
+macro_rules! names {
+    ($($type:ty),+) => {$(
+        impl Wire<String> for $type {
+            fn read(&mut self, wire: &String, at: &mut Place<'_, '_>) {
+                if let Some(name) = at.name(wire) {
+                    *self = name;
+                }
+            }
+
+            fn write(&self, _: &Key) -> String {
+                self.to_string()
+            }
+        }
+
+        impl Wire<Option<String>> for Option<$type> {
+            fn read(&mut self, wire: &Option<String>, at: &mut Place<'_, '_>) {
+                *self = wire.as_ref().and_then(|text| at.name(text));
+            }
+
+            fn write(&self, _: &Key) -> Option<String> {
+                self.as_ref().map(ToString::to_string)
+            }
+        }
+    )+};
+}
+
+names!(DimensionName, LimitName, PriorityName, RegionName);
+
+impl Wire<i32> for bool {
+    fn read(&mut self, wire: &i32, at: &mut Place<'_, '_>) {
+        match *wire {
+            0 => {}
+            YES => *self = true,
+            NO => *self = false,
+            _ => {
+                let name = at.key.name.to_uppercase();
+                at.refuse_choice(vec![&format!("{name}_YES"), &format!("{name}_NO")], true);
+            }
+        }
+    }
+
+    fn write(&self, _: &Key) -> i32 {
+        if *self { YES } else { NO }
+    }
+}
+
+/// Implements [`Wire`] from rows of: enum of the rules, enum of the wire, and whether a message has to set it.
+macro_rules! choices {
+    (@may_be_unset required) => { false };
+    (@may_be_unset optional) => { true };
+    ($($choice:ident: $wire:ident, $presence:ident;)+) => {$(
+        impl Wire<i32> for $choice {
+            fn read(&mut self, wire: &i32, at: &mut Place<'_, '_>) {
+                let may_be_unset = choices!(@may_be_unset $presence);
+                let stored = u8::try_from(wire.saturating_sub(1)).ok();
+                match stored.and_then($choice::from_number) {
+                    Some(choice) => *self = choice,
+                    None if *wire == 0 && may_be_unset => {}
+                    None => {
+                        let numbers = wire_choices(at.key).into_iter().map(|(_, number)| number);
+                        let values = numbers.filter_map(|number| v1::$wire::try_from(number).ok());
+                        at.refuse_choice(values.map(|value| value.as_str_name()).collect(), may_be_unset);
+                    }
+                }
+            }
+
+            fn write(&self, _: &Key) -> i32 {
+                super::keys::wire_number(self.number())
+            }
+        }
+    )+};
+}
+pub(super) use choices;
+
+impl Wire<BTreeMap<String, u32>> for BTreeMap<TenantName, u32> {
+    fn read(&mut self, wire: &BTreeMap<String, u32>, at: &mut Place<'_, '_>) {
+        let (count, max) = (wire.len(), at.key.range.entries_max());
+        if count > max {
+            return at.refuse(&format!("must name at most {max} tenants, names {count}"));
+        }
+        for (name, weight) in wire {
+            match TenantName::new(name) {
+                Ok(tenant) => {
+                    self.insert(tenant, *weight);
+                }
+                Err(rule) => {
+                    let field = entry(&at.field(), name);
+                    at.fields.refuse(&field, &rule.to_string());
+                }
+            }
+        }
+    }
+
+    fn write(&self, _: &Key) -> BTreeMap<String, u32> {
+        let named = |(tenant, weight): (&TenantName, &u32)| (tenant.to_string(), *weight);
+        self.iter().map(named).collect()
+    }
+}

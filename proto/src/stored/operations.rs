@@ -1,0 +1,82 @@
+//! The kinds of operations in a batch, and their fields in the order of their bytes.
+//!
+//! What is listed for a released format must never change. A new kind gets the next number, and a new field goes at the
+//! end of its list, both under the version of the rules that is not yet released.
+
+use super::fault::Fault;
+use super::reader::Reader;
+use super::values::{Stored, fields};
+use super::writer::{Output, Writer};
+use weir_admission::{
+    AdminOperation, Admit, AskName, BranchId, DeletePolicy, Extend, Operation, Release, Renew,
+    Report, Rules, SystemOperation, WorkerOperation,
+};
+
+/// Defines `write` and `read` from rows of: number, first format, pattern. Errors call the value as the pattern does.
+macro_rules! kinds {
+    ($($number:literal, since $since:ident: $audience:ident($kinds:ident::$kind:ident($value:ident));)+) => {
+        /// Writes an operation.
+        pub(super) fn write(w: &mut Writer<impl Output>, operation: &Operation) {
+            match operation {
+                $(Operation::$audience($kinds::$kind($value)) => {
+                    w.needs(Rules::$since);
+                    w.u32($number);
+                    $value.write(w);
+                })+
+            }
+        }
+
+        /// Reads an operation; refuses values that the rules do not allow.
+        pub(super) fn read(r: &mut Reader<'_>) -> Result<Operation, Fault> {
+            let unknown = || Fault::malformed("kind", "is unknown");
+            match r.u32("kind")? {
+                $($number => {
+                    if r.format < Rules::$since {
+                        return Err(unknown());
+                    }
+                    let $value = Stored::read(r, stringify!($value))?;
+                    Ok(Operation::$audience($kinds::$kind($value)))
+                })+
+                _ => Err(unknown()),
+            }
+        }
+    };
+}
+
+kinds! {
+    0, since V1: Worker(WorkerOperation::Admit(admit));
+    1, since V1: Worker(WorkerOperation::Release(release));
+    2, since V1: Worker(WorkerOperation::Cancel(ask));
+    3, since V1: Worker(WorkerOperation::Extend(extend));
+    4, since V1: Worker(WorkerOperation::Report(report));
+    5, since V1: Admin(AdminOperation::PutPolicy(put));
+    6, since V1: Admin(AdminOperation::DeletePolicy(delete));
+    7, since V1: System(SystemOperation::Seed(secret));
+    8, since V1: Worker(WorkerOperation::Unwake(ask));
+    9, since V2: Admin(AdminOperation::Resume(target));
+    10, since V2: System(SystemOperation::Upgrade(rules));
+    11, since V3: System(SystemOperation::Renew(renew));
+}
+
+// A put is in `policy.rs`.
+fields! {
+    Admit {
+        target, tenant, principal, priority, admission_id, attempt, ask, cost, cost_max, labels_digest, deadline,
+        dry_run, wake;
+        V2: answer_within
+    }
+    Release { target, principal, grant, actual, outcome; V2: sent_late }
+    AskName { target, tenant, principal, admission_id, attempt, ask }
+    Extend { target, principal, grant; V2: sent_late }
+    Report { target, tenant, principal, priority, admission_id, attempt, actual, age }
+    DeletePolicy { target, expected_version }
+    #[check(check_renew)]
+    Renew { target, branch, region, number, answered, policy_version, call, holds, used, alone }
+    BranchId { node, start }
+}
+
+fn check_renew(renew: &Renew) -> Result<(), Fault> {
+    renew
+        .violation()
+        .map_or(Ok(()), |(field, rule)| Err(Fault::invalid(field, rule)))
+}
