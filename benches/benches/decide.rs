@@ -24,10 +24,9 @@ use std::collections::VecDeque;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 use weir_admission::{
-    Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, EnforcedBy, GrantId, InitialUse,
-    Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority, PriorityName,
-    ProviderCounts, PutPolicy, Release, Stamp, State, TargetName, TenantName, WorkerOperation,
-    WorkerOutcome,
+    Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, GrantId, InitialUse, Limit,
+    LimitName, Operation, Outcome, Policy, Principal, Priority, PriorityName, PutPolicy, Release,
+    Stamp, State, TargetName, TenantName, WorkerOperation, WorkerOutcome,
 };
 
 /// The program's allocator, unless the system's is selected.
@@ -79,20 +78,17 @@ fn target() -> TargetName {
 
 fn policy() -> Policy {
     let limit = |name: &str, cap| Limit {
-        name: LimitName::new(name).unwrap(),
-        dimension: DimensionName::new(name).unwrap(),
-        cap,
-        per: 60_000_000,
-        kind: Kind::Sliding,
-        enforced_by: EnforcedBy::Provider,
         burst: Some(0),
         initial_use: InitialUse::Empty,
-        provider_counts: ProviderCounts::Use,
+        ..Limit::new(
+            LimitName::new(name).unwrap(),
+            DimensionName::new(name).unwrap(),
+            cap,
+            60_000_000,
+        )
     };
-    let priority = |(name, weight): (&str, u32)| Priority {
-        name: PriorityName::new(name).unwrap(),
-        weight,
-    };
+    let priority =
+        |(name, weight): (&str, u32)| Priority::new(PriorityName::new(name).unwrap(), weight);
     Policy {
         limits: vec![
             limit("requests", REQUESTS_PER_MINUTE),

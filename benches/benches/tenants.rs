@@ -17,10 +17,9 @@
 use std::time::{Duration, Instant};
 use weir_admission::limits::IDS_PER_TARGET_MAX;
 use weir_admission::{
-    Admit, AdmitOutcome, Amounts, CallOutcome, CheckpointStep, DimensionName, EnforcedBy,
-    InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority,
-    PriorityName, ProviderCounts, PutPolicy, Release, Stamp, State, TargetName, TenantName,
-    WorkerOutcome,
+    Admit, AdmitOutcome, Amounts, CallOutcome, CheckpointStep, DimensionName, InitialUse, Limit,
+    LimitName, Operation, Outcome, Policy, Principal, Priority, PriorityName, PutPolicy, Release,
+    Stamp, State, TargetName, TenantName, WorkerOutcome,
 };
 
 /// Counts what is allocated.
@@ -71,20 +70,16 @@ impl Run {
     fn new(cap: u64) -> Run {
         let policy = Policy {
             limits: vec![Limit {
-                name: LimitName::new("requests").unwrap(),
-                dimension: DimensionName::new("requests").unwrap(),
-                cap,
-                per: 60 * SECOND,
-                kind: Kind::Sliding,
-                enforced_by: EnforcedBy::Provider,
                 burst: Some(60 * SECOND),
                 initial_use: InitialUse::Empty,
-                provider_counts: ProviderCounts::Use,
+                ..Limit::new(
+                    LimitName::new("requests").unwrap(),
+                    DimensionName::new("requests").unwrap(),
+                    cap,
+                    60 * SECOND,
+                )
             }],
-            priorities: vec![Priority {
-                name: PriorityName::new("p1").unwrap(),
-                weight: 1,
-            }],
+            priorities: vec![Priority::new(PriorityName::new("p1").unwrap(), 1)],
             ..Policy::default()
         };
         let mut run = Run {

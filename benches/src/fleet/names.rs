@@ -2,8 +2,7 @@
 
 use super::{Cap, Dimension};
 use weir_admission::{
-    DimensionName, EnforcedBy, InitialUse, Kind, Limit, LimitName, Principal, PriorityName,
-    ProviderCounts, TargetName, TenantName,
+    DimensionName, Limit, LimitName, Principal, PriorityName, TargetName, TenantName,
 };
 
 #[expect(clippy::expect_used, reason = "all names and costs are made here")]
@@ -32,15 +31,10 @@ pub(super) fn dimension(of: Dimension) -> DimensionName {
 }
 
 pub(super) fn sliding(number: usize, cap: Cap) -> Limit {
-    Limit {
-        name: valid(LimitName::new(&number.to_string())),
-        dimension: dimension(cap.of),
-        cap: cap.units,
-        per: cap.per,
-        kind: Kind::Sliding,
-        enforced_by: EnforcedBy::Provider,
-        burst: None,
-        initial_use: InitialUse::Full,
-        provider_counts: ProviderCounts::Use,
-    }
+    Limit::new(
+        valid(LimitName::new(&number.to_string())),
+        dimension(cap.of),
+        cap.units,
+        cap.per,
+    )
 }

@@ -47,7 +47,7 @@ pub fn policy() -> wire::Policy {
         enforced_by: wire::EnforcedBy::Us.into(),
         burst_us: Some(1_000_000),
         initial_use: wire::InitialUse::Empty.into(),
-        provider_counts: wire::ProviderCounts::Use.into(),
+        ..wire::Limit::default()
     };
     wire::Policy {
         limits: vec![limit],

@@ -16,8 +16,8 @@ use weir_chaos::judge::{Cap, Promises, audit, judge};
 use weir_chaos::recorder::Recorder;
 use weir_chaos::trap::Trap;
 use weir_client::wire::{
-    EnforcedBy, GroupStatus, InitialUse, Limit, LimitKind, Policy, Priority, ProviderCounts,
-    PutTargetResponse, Target,
+    EnforcedBy, GroupStatus, InitialUse, Limit, LimitKind, Policy, Priority, PutTargetResponse,
+    Target,
 };
 use weir_client::{Client, Error};
 
@@ -344,7 +344,7 @@ fn policy(caps: &[Cap]) -> Policy {
         enforced_by: enforced_by.into(),
         burst_us,
         initial_use: InitialUse::Empty.into(),
-        provider_counts: ProviderCounts::Use.into(),
+        ..Limit::default()
     };
     let [pace, ledger] = caps else {
         panic!("two caps")

@@ -5,9 +5,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use weir_chaos::cluster::Cluster;
-use weir_client::wire::{
-    EnforcedBy, InitialUse, Limit, LimitKind, Policy, Priority, ProviderCounts,
-};
+use weir_client::wire::{EnforcedBy, InitialUse, Limit, LimitKind, Policy, Priority};
 use weir_client::{Answer, Call, Client, Error, Options};
 
 /// Time between two transfers.
@@ -74,7 +72,7 @@ fn tokens(cap: u64) -> Policy {
         enforced_by: EnforcedBy::Provider.into(),
         burst_us: Some(60_000_000),
         initial_use: InitialUse::Empty.into(),
-        provider_counts: ProviderCounts::Use.into(),
+        ..Limit::default()
     };
     Policy {
         limits: vec![limit],

@@ -51,11 +51,14 @@ impl LimitPlan {
         };
         let per = self.per.span();
         let either = |bit, set, unset| if self.shape & bit != 0 { set } else { unset };
-        Limit {
-            name: name(LimitName::new, &text),
-            dimension: name(DimensionName::new, dimension),
-            cap: self.cap.units(),
+        let dimension = name(DimensionName::new, dimension);
+        let plain = Limit::new(
+            name(LimitName::new, &text),
+            dimension,
+            self.cap.units(),
             per,
+        );
+        Limit {
             kind: match self.shape & Self::BUCKET {
                 0 => Kind::Sliding,
                 _ => Kind::Bucket,
@@ -73,6 +76,7 @@ impl LimitPlan {
                 0 => ProviderCounts::Use,
                 _ => ProviderCounts::Reservation,
             },
+            ..plain
         }
     }
 }
@@ -144,10 +148,7 @@ impl PolicyPlan {
         Policy {
             limits: self.limits.iter().map(LimitPlan::limit).collect(),
             priorities: (named.zip(PRIORITIES))
-                .map(|(of, text)| Priority {
-                    name: name(PriorityName::new, text),
-                    weight: weight(*of),
-                })
+                .map(|(of, text)| Priority::new(name(PriorityName::new, text), weight(*of)))
                 .collect(),
             tenant_weights: tenants
                 .map(|(of, text)| (name(TenantName::new, text), weight(*of)))

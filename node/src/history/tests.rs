@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, AskName, CallOutcome, CancelOutcome, DimensionName, EnforcedBy,
-    GrantId, InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority,
-    PriorityName, ProviderCounts, PutPolicy, Release, ReleaseOutcome, Report, ReportOutcome, Stamp,
-    State, TargetName, TenantName, WorkerOperation, WorkerOutcome,
+    GrantId, InitialUse, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority,
+    PriorityName, PutPolicy, Release, ReleaseOutcome, Report, ReportOutcome, Stamp, State,
+    TargetName, TenantName, WorkerOperation, WorkerOutcome,
 };
 use weir_proto::convert::history::HistoryBy;
 use weir_proto::v1 as wire;
@@ -144,20 +144,17 @@ fn principal() -> Principal {
 /// A policy with one thousand tokens per ten seconds.
 fn policy() -> Operation {
     let limit = Limit {
-        name: LimitName::new("tpm").unwrap(),
-        dimension: dimension("tokens"),
-        cap: 1_000,
-        per: 10_000_000,
-        kind: Kind::Sliding,
         enforced_by: EnforcedBy::Us,
         burst: Some(10_000_000),
         initial_use: InitialUse::Empty,
-        provider_counts: ProviderCounts::Use,
+        ..Limit::new(
+            LimitName::new("tpm").unwrap(),
+            dimension("tokens"),
+            1_000,
+            10_000_000,
+        )
     };
-    let priority = |place| Priority {
-        name: priority(place),
-        weight: 1,
-    };
+    let priority = |place| Priority::new(priority(place), 1);
     Operation::from(PutPolicy {
         target: target(),
         principal: principal(),

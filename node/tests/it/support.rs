@@ -102,7 +102,7 @@ pub(crate) fn policy() -> wire::Policy {
         enforced_by: wire::EnforcedBy::Provider.into(),
         burst_us: Some(60_000_000),
         initial_use: wire::InitialUse::Empty.into(),
-        provider_counts: wire::ProviderCounts::Use.into(),
+        ..wire::Limit::default()
     };
     let priority = |name: &str, weight| wire::Priority {
         name: name.into(),

@@ -302,15 +302,16 @@ fn report() -> Report {
 /// A policy with every field set.
 pub(crate) fn put_policy() -> PutPolicy {
     let limit = |name: &str, dimension: &str, kind, enforced_by, initial_use| Limit {
-        name: LimitName::new(name).unwrap(),
-        dimension: DimensionName::new(dimension).unwrap(),
-        cap: 500,
-        per: 60_000_000,
         kind,
         enforced_by,
         burst: Some(6_000_000),
         initial_use,
-        provider_counts: ProviderCounts::Use,
+        ..Limit::new(
+            LimitName::new(name).unwrap(),
+            DimensionName::new(dimension).unwrap(),
+            500,
+            60_000_000,
+        )
     };
     let policy = Policy {
         limits: vec![
@@ -330,14 +331,8 @@ pub(crate) fn put_policy() -> PutPolicy {
             ),
         ],
         priorities: vec![
-            Priority {
-                name: priority("interactive"),
-                weight: 700,
-            },
-            Priority {
-                name: priority("batch"),
-                weight: 300,
-            },
+            Priority::new(priority("interactive"), 700),
+            Priority::new(priority("batch"), 300),
         ],
         tenant_weights: BTreeMap::from([(tenant("acme"), 10_000), (tenant("übung"), 1)]),
         default_tenant_weight: 50,
@@ -362,20 +357,18 @@ pub(crate) fn put_policy() -> PutPolicy {
 fn put_small() -> PutPolicy {
     let policy = Policy {
         limits: vec![Limit {
-            name: LimitName::new("rps").unwrap(),
-            dimension: DimensionName::new("requests").unwrap(),
-            cap: 0,
-            per: 1_000_000,
             kind: Kind::Sliding,
             enforced_by: EnforcedBy::Provider,
             burst: None,
             initial_use: InitialUse::Full,
-            provider_counts: ProviderCounts::Use,
+            ..Limit::new(
+                LimitName::new("rps").unwrap(),
+                DimensionName::new("requests").unwrap(),
+                0,
+                1_000_000,
+            )
         }],
-        priorities: vec![Priority {
-            name: priority("p1"),
-            weight: 1,
-        }],
+        priorities: vec![Priority::new(priority("p1"), 1)],
         tenant_weights: BTreeMap::new(),
         default_tenant_weight: 100,
         reply_window: None,

@@ -240,10 +240,6 @@ fn limit() -> impl Strategy<Value = Limit> {
     )
         .prop_map(
             |(name, dimension, cap, per, kind, enforced_by, burst, initial_use, counts)| Limit {
-                name,
-                dimension,
-                cap,
-                per,
                 kind,
                 enforced_by,
                 burst: burst.map(|burst| match kind {
@@ -252,6 +248,7 @@ fn limit() -> impl Strategy<Value = Limit> {
                 }),
                 initial_use,
                 provider_counts: counts,
+                ..Limit::new(name, dimension, cap, per)
             },
         )
 }
@@ -275,7 +272,7 @@ fn limits() -> impl Strategy<Value = Vec<Limit>> {
 fn priorities() -> impl Strategy<Value = Vec<Priority>> {
     btree_map(priority(), 1..=WEIGHT_MAX, 1..=PRIORITIES_MAX).prop_map(|map| {
         map.into_iter()
-            .map(|(name, weight)| Priority { name, weight })
+            .map(|(name, weight)| Priority::new(name, weight))
             .collect()
     })
 }

@@ -12,7 +12,8 @@ use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 use weir_admission::{
     AdminOperation, Key, KeyDefault, KeyRange, KeySource, NameError, Operation, Outcome, Policy,
-    Principal, PutPolicy, Refusal, Rules, Stamp, State, SystemOperation, TargetName, WorkerOperation,
+    Principal, PutPolicy, Refusal, Rules, Stamp, State, SystemOperation, TargetName,
+    WorkerOperation,
 };
 use weir_proto::convert;
 use weir_proto::stored::{batch_format, decode_batch, encode_batch, stored_bytes_max};
@@ -136,8 +137,7 @@ fn needing_each_format() -> Vec<Operation> {
 
 /// Checks an operation in a batch of its own, and in one of each newer format.
 fn check_in_every_format(operation: &Operation) -> Result<(), TestCaseError> {
-    static OTHERS: LazyLock<Vec<Operation>> =
-        LazyLock::new(needing_each_format);
+    static OTHERS: LazyLock<Vec<Operation>> = LazyLock::new(needing_each_format);
     let own = batch_format(std::slice::from_ref(operation));
     prop_assert!(own >= operation.rules_needed());
     let mut formats = BTreeSet::new();

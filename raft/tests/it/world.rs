@@ -13,9 +13,8 @@ use tokio::sync::oneshot;
 use tonic::transport::server::TcpIncoming;
 use tower::util::MapRequestLayer;
 use weir_admission::{
-    Admit, Amounts, DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit,
-    LimitName, Operation, Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy,
-    ShardId, TargetName, TenantName, limits,
+    Admit, Amounts, DimensionName, Estimate, Headroom, InitialUse, Limit, LimitName, Operation,
+    Policy, Principal, Priority, PriorityName, PutPolicy, ShardId, TargetName, TenantName, limits,
 };
 use weir_raft::Host;
 use weir_raft::catalog::Profile;
@@ -470,22 +469,13 @@ fn requests() -> DimensionName {
 /// Puts a policy of `cap` requests per minute.
 pub(crate) fn put(name: &str, cap: u64) -> Operation {
     let limit = Limit {
-        name: LimitName::new("rpm").unwrap(),
-        dimension: requests(),
-        cap,
-        per: 60_000_000,
-        kind: Kind::Sliding,
-        enforced_by: EnforcedBy::Provider,
         burst: Some(60_000_000),
         initial_use: InitialUse::Empty,
-        provider_counts: ProviderCounts::Use,
+        ..Limit::new(LimitName::new("rpm").unwrap(), requests(), cap, 60_000_000)
     };
     let policy = Policy {
         limits: vec![limit],
-        priorities: vec![Priority {
-            name: PriorityName::new("p1").unwrap(),
-            weight: 1,
-        }],
+        priorities: vec![Priority::new(PriorityName::new("p1").unwrap(), 1)],
         tenant_weights: BTreeMap::new(),
         default_tenant_weight: limits::TENANT_WEIGHT_DEFAULT,
         reply_window: None,
