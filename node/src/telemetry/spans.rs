@@ -15,7 +15,7 @@ use weir_admission::{ShardId, TargetName};
 const LOG: &str = "weir_node::road";
 
 /// The tracing target of these spans.
-pub(crate) const TARGET: &str = module_path!();
+pub(crate) const TARGET: &str = LOG;
 /// Name of the span for a received call or frame.
 pub(crate) const RECEIVE: &str = "receive";
 
