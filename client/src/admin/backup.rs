@@ -18,7 +18,7 @@ pub struct Backup {
 }
 
 impl Client {
-    /// Begins a backup for `weir restore`. It holds everything that the cluster answered before this call.
+    /// Begins a backup for `weir restore`. It has everything that the cluster answered before this call.
     pub async fn backup(&self) -> Result<Backup, Error> {
         let head = wire::BackupRequest { shard: None };
         Ok(Backup {

@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 use weir_proto::region::{next_stride, spare_numbers};
 use weir_proto::v1::admission_service_client::AdmissionServiceClient;
 
-/// Each is routed like a worker's, and retried at other nodes for up to ten seconds. Nothing waits for a turn, goes out
+/// Each is routed like a worker's, and retried at other nodes for up to ten seconds. Nothing waits to be admitted, goes out
 /// ungated, or is released on drop: workers use [`Client::admit_wait`].
 impl Client {
     /// Sends an ask, and returns the decision. If the request names no reply window, one is chosen that suits the

@@ -1,6 +1,6 @@
-//! What the client has to know of a request in order to send it, and that for the workers' requests.
+//! What the client has to know of a request in order to send it. The workers' requests are declared here.
 //!
-//! The operators' requests are declared with `rpc!` in `admin`, each beside the method that sends it.
+//! Those of operators are declared with `rpc!` in `admin`, each beside the method that sends it.
 
 use crate::Channel;
 use crate::call::CheckedCall;

@@ -1,4 +1,26 @@
 //! A node's configuration: defaults, overridden by a file, then the environment, then flags.
+//!
+//! An operator has to be able to tell which source set a key, and a mistake has to be reported in terms of the source that
+//! has it. So the sources are kept apart for as long as possible:
+//!
+//! 1. Each file, variable and flag becomes an [`Overlay`], a small TOML document. It is checked by itself against the keys
+//!    and types in `settings`, so that an error can name its file and line, or its variable. OpenTelemetry's own variables
+//!    are translated in `otel`.
+//! 2. The overlays are merged key by key over [`DEFAULT_CONFIG`]. That file is the only place that has the defaults, and
+//!    `weir server --print-default-config` prints it with its comments.
+//! 3. The merged keys are checked against each other (`address`, `membership`, `tls`), and become a [`Config`]. Code that
+//!    has one need not check it again.
+//!
+//! What was odd but allowed, and which source decided each key, is kept as the [`Provenance`], because there is no log yet
+//! to write it to.
+//!
+//! A configuration is only half of the truth once a node has data. Some rules apply only while it is still to found a
+//! cluster (`founding`), so checking a configuration reads the data directory and may block. Afterwards the catalog has the
+//! members, and a key that the cluster decides differently draws a warning (`overruled`). For the same reason, checks that are
+//! newer than a release only warn on a node that has data: an upgrade must not keep it from starting.
+//!
+//! At a SIGHUP the file is read again. Only the log filter takes effect; `values` tells which other keys have changed and
+//! wait for a restart.
 
 mod address;
 mod founding;
@@ -13,9 +35,6 @@ mod tests;
 pub mod tilde;
 mod tls;
 mod values;
-
-// The paths by which other crates know these modules.
-pub use tilde as home;
 
 pub use self::membership::MembershipConfig;
 pub use self::overlay::{ConfigError, Overlay, env_overlay, file_overlay};

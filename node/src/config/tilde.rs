@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-/// Replaces a leading `~` by the home directory.
+/// Replaces a leading `~` by the user's directory.
 ///
-/// A directory that exists under the literal path is kept, with a warning: it holds the data of a version that took `~` for
+/// A directory that exists under the literal path is kept, with a warning: it has the data of a version that took `~` for
 /// a name, and a node must not begin empty beside it.
 ///
 /// # Errors
-/// The home directory is unknown, or the path names that of a user, as in `~weir/data`.
+/// The user's directory is unknown, or the path names that of another user, as in `~weir/data`.
 #[expect(clippy::disallowed_methods, reason = "before a node starts")]
 pub fn expand(path: &Path, warn: impl FnOnce(String)) -> Result<PathBuf, String> {
     if !path.as_os_str().as_encoded_bytes().starts_with(b"~") {

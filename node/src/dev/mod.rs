@@ -1,4 +1,11 @@
-//! A whole cluster in one process, on loopback, for trying things out, demos and tests. Each node has its own thread.
+//! A whole cluster in one process, on loopback, for trying things out, demos and tests.
+//!
+//! Nothing in it is a mock. Each node of a [`Cluster`] is the same server as in production, with real sockets and a real data
+//! directory. It runs on a thread and a runtime of its own (`node`), so that a busy node delays nobody else, and so that it can
+//! be killed as a process can. Nodes can be stopped, restarted, added and removed (`members`). A cluster can also span
+//! `regions`, between which a [`Network`] delays or cuts the connections.
+//!
+//! Time is real here. Faults that have to strike at an exact moment belong in the simulation of the crate `chaos`.
 
 mod members;
 mod network;

@@ -40,7 +40,7 @@ impl Network {
         }))
     }
 
-    /// Holds all bytes between a region and the others, as a link that loses every packet does.
+    /// Stops all bytes between a region and the others, as a link that loses every packet does.
     pub fn cut_off(&self, region: &str) {
         self.0
             .send_if_modified(|map| map.cut_off.insert(region.to_owned()));

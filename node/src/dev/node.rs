@@ -80,7 +80,7 @@ impl Sockets<std::net::TcpListener> {
 
 /// How to end a node.
 #[derive(Clone, Copy)]
-enum Order {
+enum Signal {
     /// Like SIGTERM.
     Stop,
     /// Like SIGKILL.
@@ -94,7 +94,7 @@ type Started = Result<(Shards, Arc<Handler>), NodeError>;
 pub(super) struct Running {
     shards: Shards,
     handler: Arc<Handler>,
-    order: Option<oneshot::Sender<Order>>,
+    signal: Option<oneshot::Sender<Signal>>,
     /// Receives a value once the node has ended completely.
     ended: oneshot::Receiver<Ended>,
     thread: Option<JoinHandle<()>>,
@@ -114,13 +114,13 @@ impl Running {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
-        let (order, ordered) = oneshot::channel();
+        let (signal, signalled) = oneshot::channel();
         let (serves, started) = oneshot::channel();
         let (ended_sender, ended) = oneshot::channel();
         let thread = std::thread::Builder::new()
             .name(format!("node-{node}"))
             .spawn(move || {
-                let end = node_thread(runtime, config, host, sockets, serves, ordered);
+                let end = node_thread(runtime, config, host, sockets, serves, signalled);
                 // The receiver may be gone.
                 let _sent = ended_sender.send(end);
             })?;
@@ -128,7 +128,7 @@ impl Running {
             Ok(Ok((shards, handler))) => Ok(Running {
                 shards,
                 handler,
-                order: Some(order),
+                signal: Some(signal),
                 ended,
                 thread: Some(thread),
             }),
@@ -147,18 +147,18 @@ impl Running {
 
     /// Stops the node as SIGTERM does, and returns how it ended.
     pub(super) async fn stop(self) -> Ended {
-        self.end(Order::Stop).await
+        self.end(Signal::Stop).await
     }
 
     /// Kills the node.
     pub(super) async fn kill(self) {
-        self.end(Order::Kill).await;
+        self.end(Signal::Kill).await;
     }
 
-    async fn end(mut self, order: Order) -> Ended {
-        if let Some(sender) = self.order.take() {
+    async fn end(mut self, signal: Signal) -> Ended {
+        if let Some(sender) = self.signal.take() {
             // Fails if the node has ended on its own.
-            let _sent = sender.send(order);
+            let _sent = sender.send(signal);
         }
         // If the thread panicked, the node is not running either.
         (&mut self.ended).await.unwrap_or(Ended::Stopped)
@@ -167,7 +167,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        drop(self.order.take());
+        drop(self.signal.take());
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
@@ -184,9 +184,9 @@ fn node_thread(
     host: Host,
     sockets: Sockets<std::net::TcpListener>,
     serves: oneshot::Sender<Started>,
-    ordered: oneshot::Receiver<Order>,
+    signalled: oneshot::Receiver<Signal>,
 ) -> Ended {
-    let ended = runtime.block_on(run_node(config, host, sockets, serves, ordered));
+    let ended = runtime.block_on(run_node(config, host, sockets, serves, signalled));
     // Cancels all remaining tasks, as the end of a process would.
     runtime.shutdown_timeout(STOP_WITHIN);
     ended
@@ -198,7 +198,7 @@ async fn run_node(
     host: Host,
     sockets: Sockets<std::net::TcpListener>,
     serves: oneshot::Sender<Started>,
-    ordered: oneshot::Receiver<Order>,
+    signalled: oneshot::Receiver<Signal>,
 ) -> Ended {
     let server = match open(config, host, sockets).await {
         Ok(server) => server,
@@ -215,12 +215,12 @@ async fn run_node(
     }
     let (stop, stopped) = oneshot::channel();
     let killed = async {
-        match ordered.await {
-            Ok(Order::Stop) => {
+        match signalled.await {
+            Ok(Signal::Stop) => {
                 let _sent = stop.send(());
                 pending().await
             }
-            Ok(Order::Kill) | Err(_) => {}
+            Ok(Signal::Kill) | Err(_) => {}
         }
     };
     let stopped = async {

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use weir_raft::Host;
 
 impl Cluster {
-    /// Starts the founders in the region `home`, and an edge node in each region of `edges`. These and all nodes that
+    /// Starts the founders in the `home_region`, and an edge node in each region of `edges`. These and all nodes that
     /// are added later reach each other through `network`.
     pub async fn start_in_regions(
         options: ClusterOptions,
         network: Network,
-        home: &str,
+        home_region: &str,
         edges: impl IntoIterator<Item = &str>,
     ) -> Result<Cluster, ClusterError> {
-        let founder = |config: &mut Config| config.membership.region = home.into();
+        let founder = |config: &mut Config| config.membership.region = home_region.into();
         let mut cluster = Cluster::found(options, Some(network), founder).await?;
         for region in edges {
             let edge = |config: &mut Config| {

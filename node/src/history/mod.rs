@@ -1,15 +1,26 @@
 //! The usage history: this node's decisions by target, priority, tenant and minute.
 //!
-//! It is for operators only, and each node keeps its own. It counts what the node answered as leader (`recorder`) in
-//! bounded memory (`counts`); a separate thread writes the totals every few seconds (`store_worker`, `store`). Minutes
-//! follow the node's wall clock, which is used for nothing else. No decision depends on the history, it may be lost,
-//! and its errors do not stop the node; only a panic inside sled would, since release builds abort on panic.
+//! The history answers an operator's question of who used how much, and when. No decision depends on it. It is therefore not
+//! replicated, it may be lost, and its errors do not stop the node; only a panic inside sled would, since release builds
+//! abort on panic.
 //!
-//! A node that leaves its cluster gives its rows to one that stays (`hand_over`).
+//! A count takes these steps:
 //!
-//! The effect of a release or cancel on earlier charges is read before its entry is proposed. If the grant itself is in
-//! the same entry or still in flight, there is none to read yet, and the correction is missing here (but not in the
-//! rules).
+//! 1. When an entry that this node proposed returns from the log, the `recorder` counts its outcomes. Only the leader gets
+//!    an entry back in this way, so each decision is counted once in the cluster, and not again when a log is replayed. What a
+//!    release or a cancel corrects in an earlier charge comes back with its outcome, as the rules computed it.
+//! 2. The `counts` of each minute are kept in memory. Callers choose tenant names, so the number of rows is bounded, and
+//!    whatever is beyond the bound is added to the row [`OTHER`]. The totals stay right.
+//! 3. Every few seconds a thread of its own (`store_worker`) encodes the counts (`row`), adds them to the `store`, and removes
+//!    what is too old or too much. The thread that decides never waits for this disk. While the store is unavailable the last
+//!    minutes stay in memory, and a damaged store is moved aside.
+//! 4. The same thread serves each `read`, from the store and from the counts that are not written yet.
+//!
+//! Leadership moves, so every node has a part of a target's history, and a client adds up the answers of all nodes. It does
+//! not matter which node has a row, as long as only one does: a node that leaves its cluster gives its rows to one that stays
+//! (`hand_over`).
+//!
+//! Minutes follow the wall clock of the node that counts.
 
 mod counts;
 mod hand_over;

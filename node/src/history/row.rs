@@ -11,7 +11,7 @@ const COUNTS: Kind = Kind {
     format: 1,
 };
 
-/// Format 1, then the starts on the block, by home and alone. Only branches write it, and a cluster has none while its
+/// Format 1, then the starts on the block, by the leader and alone. Only branches write it, and a cluster has none while its
 /// nodes can be rolled back.
 const COUNTS_AND_STARTS: Kind = Kind {
     format: 2,

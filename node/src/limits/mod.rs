@@ -1,4 +1,9 @@
 //! The limits of a node, with units and reasons.
+//!
+//! Every queue, map, message and wait of a node has a bound, and all of them are here, so that its use of memory and its
+//! timeouts can be reviewed in one place. They are constants rather than settings, because most depend on each other or on the
+//! limits of other crates; such relations are constant assertions. The bounds of a node as the branch of its region are in
+//! `branch.rs`.
 
 mod branch;
 mod forward;
@@ -22,8 +27,8 @@ pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
 pub const PIPELINED_OPERATIONS_MIN: usize = 32;
 /// An entry that is in flight for longer than this no longer delays the next one.
 pub const PIPELINE_WAIT_MAX: Duration = Duration::from_millis(20);
-/// Submissions of one entry that are answered before the sockets get a turn. Their callers then prepare their next asks
-/// while the rest is answered, instead of taking turns with the node.
+/// Submissions of one entry that are answered before the task yields to the sockets. Their callers then prepare their next asks
+/// while the rest is answered, instead of alternating with the node.
 pub const ANSWERS_PER_TURN: usize = 16;
 
 /// Targets that the refusal of an unknown one names: enough to spot a slip, and still one line.
@@ -45,7 +50,7 @@ pub const QUEUE_BYTES_RESERVED: usize = QUEUE_BYTES_MAX / 4;
 /// Such operations of one shard that go on waiting for room in its queue when their caller is gone: one more queue of
 /// them. Further ones wait only as long as their caller does.
 pub const QUEUE_OVERFLOW_OPERATIONS_MAX: usize = QUEUE_OPERATIONS_MAX;
-/// A queue that has held more than this (one full set of entries in flight) for [`QUEUE_CONGESTED_AFTER`] accepts asks
+/// A queue that has had more than this (one full set of entries in flight) for [`QUEUE_CONGESTED_AFTER`] accepts asks
 /// only up to it, until less than one entry waits. That keeps the log busy; a longer queue would only add latency
 /// for all, releases included. Shorter bursts may fill the queue.
 pub const QUEUE_CONGESTED_OPERATIONS: usize = ENTRIES_IN_FLIGHT_MAX * ENTRY_OPERATIONS_MAX;
@@ -100,16 +105,16 @@ pub const WAKES_MAX: usize = 256 * 1024;
 /// A waiting call is forgotten this long after it was deferred: ten seconds after the end of the longest deferral, when
 /// its caller is gone. This is also the interval of the check, so it may take twice as long.
 pub const WAITER_AGE_MAX: Duration = Duration::from_micros(RETRY_IN_MAX + 10_000_000);
-/// How often the rules are asked whose turn is near: a small part of the horizon within which a turn counts as near.
+/// How often the rules are asked whose start is near: a small part of the horizon within which a start counts as near.
 pub const WAKE_INTERVAL: Duration = Duration::from_millis(5);
 /// Queues checked each time; if there are more, each is checked less often.
 pub const WAKE_QUEUES_MAX: usize = 256;
 /// Tickets of one queue checked each time: more than are admitted per horizon at ten thousand calls per second.
 pub const WAKE_NEAR_MAX: usize = 512;
 /// Minimum time between a deferral and its wake. It doubles each time that the rules defer a woken call again although
-/// its turn seemed near, as may happen with estimated costs.
+/// its start seemed near, as may happen with estimated costs.
 pub const WAKE_DELAY_MIN: Duration = Duration::from_millis(20);
-/// The longest such time: three asks a second cost little, and a turn is not missed by much.
+/// The longest such time: three asks a second cost little, and a start is not missed by much.
 pub const WAKE_DELAY_MAX: Duration = Duration::from_millis(320);
 /// When the leader of a shard changes, waiting calls ask the new one at random times within this, to spread the load.
 pub const WAKE_SPREAD: Duration = Duration::from_millis(500);
@@ -164,7 +169,7 @@ pub const PREFACE_BYTES: usize = 24;
 /// Timeout for these bytes. Then the connection is closed as silent.
 pub const PREFACE_WITHIN: Duration = Duration::from_secs(5);
 /// A refused connection to the peer port stays open for this long, so that its caller learns why. A node then dials
-/// again, perhaps with a renewed certificate.
+/// again, perhaps with a new certificate.
 pub const REFUSED_PEER_FOR: Duration = Duration::from_secs(2);
 /// A new connection cannot be evicted for this long, so that it can make its first call: callers send it together
 /// with the HTTP/2 preface.
@@ -190,11 +195,11 @@ pub const IDLE_SCAN_EVERY: Duration = Duration::from_millis(10);
 /// second.
 pub const ACCEPT_QUEUE: u32 = 4096;
 
-/// How often a leader reviews its shard's home, for which it reads every policy of the shard.
+/// How often a leader reviews its shard's home region, for which it reads every policy of the shard.
 pub const HOME_ROUND: Duration = Duration::from_secs(10);
-/// Rounds in a row that a region must be ahead to become the home: a move delays calls and may copy a replica.
+/// Rounds in a row that a region must be ahead to become the home region: a move delays calls and may copy a replica.
 pub const HOME_ROUNDS: u32 = 6;
-/// A region is ahead above this many percent of the home's calls, so that regions that are level do not take turns.
+/// A region is ahead above this many percent of the home region's calls, so that level regions do not alternate.
 pub const HOME_LEAD_PERCENT: u64 = 150;
 /// Calls of the busiest region below which a round is not judged, since chance would decide it.
 pub const HOME_CALLS_MIN: u64 = 10;
@@ -241,7 +246,7 @@ pub const ACCESS_BYTES_MAX: usize = weir_raft::limits::ACCESS_BYTES - 1024;
 pub const ACCESS_NAMES_MAX: usize = 64;
 /// Tokens of a principal: a rotation takes two, and many more are a sign that old ones are not revoked.
 pub const PRINCIPAL_TOKENS_MAX: usize = 8;
-/// How long a change of access waits for the other nodes to have it: more than the time between their greetings, and less
+/// How long a change of access waits for the other nodes to have it: more than the interval of their gossip, and less
 /// than a client's first timeout.
 pub const ACCESS_SPREAD_WITHIN: Duration = Duration::from_millis(700);
 /// How often it looks meanwhile: about the time of a sync and a round trip.
@@ -338,7 +343,7 @@ pub const HISTORY_ADD_WITHIN: Duration = Duration::from_secs(5);
 /// Bytes of rows after which such a request is full: a whole batch of usual rows fits, and its message is at most twice that.
 pub const HISTORY_HAND_OVER_BYTES: usize = 512 * 1024;
 
-/// Parts of backups that a node sends at once. Each holds the encoded state of a shard in memory.
+/// Parts of backups that a node sends at once. Each keeps the encoded state of a shard in memory.
 pub const BACKUP_PARTS_AT_ONCE: usize = 2;
 /// Bytes of one message of a backup: well below the 4 MiB that gRPC clients accept by default.
 pub const BACKUP_CHUNK_BYTES: usize = 1024 * 1024;

@@ -24,7 +24,7 @@ async fn watch_shard(group: &Group, own: NodeId) {
         .await
         .is_ok()
     {
-        // The counters are replicated: what they hold now was for earlier leaders to report.
+        // The counters are replicated: what they show now was for earlier leaders to report.
         let mut before = read(group).await;
         loop {
             tokio::time::sleep(LATE_CHECK_EVERY).await;

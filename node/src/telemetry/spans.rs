@@ -2,7 +2,7 @@
 //! for each log entry `propose` and `apply`. The parent of an entry's spans is the submission that waited longest,
 //! preferably one whose trace is exported; the others are linked as "follows from".
 //!
-//! The spans have level DEBUG and this module as target. Unless `log.filter` contains `weir_node::road=debug` or a
+//! The spans have level DEBUG and the target `weir_node::road`. Unless `log.filter` contains `weir_node::road=debug` or a
 //! collector is configured, each costs one flag check.
 
 use crate::telemetry::traceparent::TraceParent;

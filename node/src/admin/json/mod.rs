@@ -1,7 +1,7 @@
 //! Answers as JSON, as `weir ctl --output json` prints them.
 //!
 //! Each function is a pure view of a result, so that every frontend can give the same JSON. Scripts depend on these shapes:
-//! a field may be added, but none is renamed or removed, and the golden files in `node/tests/golden` hold them.
+//! a field may be added, but none is renamed or removed, and the golden files in `node/tests/golden` pin them.
 //!
 //! Fields are named as in the schema. A quantity has its unit last, and durations are in microseconds (`_us`). Enum values
 //! are in lower case, except for the reason of a rejection. A 64-bit number that is drawn at random is a string, since

@@ -141,7 +141,7 @@ impl Admin {
         }
         let mut upgraded = group.upgrade().await;
         if upgraded.is_ok() && group.rules() < needed {
-            // This node itself holds the level.
+            // This node itself keeps the level down.
             let older = vec![groups.identity().node];
             upgraded = Err(UpgradeError::Voters {
                 older,

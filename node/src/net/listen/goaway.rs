@@ -5,7 +5,7 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-/// Bytes of HTTP/2's greeting before its first frame (RFC 9113, 3.4), and of a frame's header (4.1).
+/// Bytes of HTTP/2's preface before its first frame (RFC 9113, 3.4), and of a frame's header (4.1).
 const PREFACE: usize = 24;
 const HEADER: usize = 9;
 /// The type of the frame with which a call begins.

@@ -8,7 +8,7 @@
 //! - Connections are safe for longer ([`CLIENT_FIRST_CALL_GRACE`]): a client evicted before its call is read only reconnects.
 //! - Refused clients get a GOAWAY, so that they can tell a full node from a dead one and back off.
 //! - Idle callers can be evicted too, the longest idle first, after [`EVICT_IDLE_AFTER`]. A caller is busy while a call is
-//!   unanswered or it waits for its turn. Clients keep their connections open, and an evicted one reconnects when it
+//!   unanswered or it waits for a wake. Clients keep their connections open, and an evicted one reconnects when it
 //!   needs to.
 
 use super::{LogThrottle, goaway};
@@ -138,7 +138,7 @@ impl OpenConnections {
 }
 
 /// What becomes of a new connection.
-enum SlotRequest {
+enum PermitRequest {
     Granted(ConnectionHandle),
     /// Once an evicted connection has closed.
     Evicting,
@@ -158,11 +158,11 @@ impl ConnectionLimiter {
         u64::try_from(age.as_micros()).unwrap_or(u64::MAX)
     }
 
-    fn request_slot(
+    fn request_permit(
         self: &Arc<Self>,
         cut: &CancellationToken,
         context: &Context<'_>,
-    ) -> SlotRequest {
+    ) -> PermitRequest {
         let mut connections = self.connections();
         if connections.open < self.connections_max {
             let number = connections.next;
@@ -174,7 +174,7 @@ impl ConnectionLimiter {
                 safe_until: Instant::now() + self.grace,
             };
             connections.unused.insert(number, connection);
-            return SlotRequest::Granted(ConnectionHandle(Arc::new(ConnectionState {
+            return PermitRequest::Granted(ConnectionHandle(Arc::new(ConnectionState {
                 limiter: self.clone(),
                 number,
                 token,
@@ -185,10 +185,10 @@ impl ConnectionLimiter {
             })));
         }
         if connections.evicting.is_empty() && !connections.evict(self, Instant::now()) {
-            return SlotRequest::Full;
+            return PermitRequest::Full;
         }
         connections.accept_waker = Some(context.waker().clone());
-        SlotRequest::Evicting
+        PermitRequest::Evicting
     }
 }
 
@@ -233,7 +233,7 @@ impl Drop for BusyGuard {
 }
 
 impl ConnectionHandle {
-    /// Notes a call: it is no longer unused.
+    /// Records a call: it is no longer unused.
     pub fn note_call(&self) {
         let state = &self.0;
         if !state.has_called.swap(true, Ordering::Relaxed) {
@@ -262,10 +262,10 @@ impl ConnectionHandle {
     }
 }
 
-/// Frees its slot on drop.
-struct ConnectionSlot(ConnectionHandle);
+/// Counts against the port's limit until it is dropped.
+struct ConnectionPermit(ConnectionHandle);
 
-impl Drop for ConnectionSlot {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let ConnectionState {
             limiter, number, ..
@@ -313,7 +313,7 @@ impl<S, IO> Incoming<S, IO> {
 }
 
 impl<S, IO> Incoming<S, IO> {
-    /// Applies the rules of the client port, see the module. Call it before the first connection.
+    /// Gives new connections longer, refuses with a GOAWAY, and evicts idle callers too. Call it before the first connection.
     pub fn for_clients(mut self) -> Incoming<S, IO> {
         if let Some(limiter) = Arc::get_mut(&mut self.limiter) {
             limiter.grace = CLIENT_FIRST_CALL_GRACE;
@@ -332,7 +332,7 @@ impl<S, IO> Incoming<S, IO> {
                 bytes: PREFACE_BYTES,
                 too_late: Box::pin(tokio::time::sleep(PREFACE_WITHIN)),
             }),
-            slot: ConnectionSlot(handle),
+            permit: ConnectionPermit(handle),
         }
     }
 
@@ -377,15 +377,15 @@ where
                     Some(Ok(io)) => io,
                 },
             };
-            match self.limiter.request_slot(&self.cut, context) {
-                SlotRequest::Granted(visitor) => {
-                    return Poll::Ready(Some(Ok(self.accept(io, visitor))));
+            match self.limiter.request_permit(&self.cut, context) {
+                PermitRequest::Granted(handle) => {
+                    return Poll::Ready(Some(Ok(self.accept(io, handle))));
                 }
-                SlotRequest::Evicting => {
+                PermitRequest::Evicting => {
                     self.waiting = Some(io);
                     return Poll::Pending;
                 }
-                SlotRequest::Full => self.refuse(io),
+                PermitRequest::Full => self.refuse(io),
             }
         }
     }
@@ -398,7 +398,7 @@ pub struct Connection<IO> {
     /// What is still to be heard before this counts as a connection of our protocols.
     preface: Option<Preface>,
     /// The last field: dropped when the socket is closed.
-    slot: ConnectionSlot,
+    permit: ConnectionPermit,
 }
 
 struct Preface {
@@ -420,7 +420,7 @@ impl<IO> Connection<IO> {
             preface.is_some_and(|preface| preface.too_late.as_mut().poll(context).is_ready());
         if too_late {
             self.preface = None;
-            let port_metrics = &self.slot.0.0.limiter.port_metrics;
+            let port_metrics = &self.permit.0.0.limiter.port_metrics;
             port_metrics.closed(ClosedConnection::Silent);
             return Err(io::ErrorKind::TimedOut.into());
         }
@@ -441,7 +441,7 @@ impl<IO: Connected> Connected for Connection<IO> {
     type ConnectInfo = (ConnectionHandle, IO::ConnectInfo);
 
     fn connect_info(&self) -> Self::ConnectInfo {
-        (self.slot.0.clone(), self.io.connect_info())
+        (self.permit.0.clone(), self.io.connect_info())
     }
 }
 

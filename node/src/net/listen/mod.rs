@@ -1,5 +1,8 @@
-//! Sockets: bound with a check that plain text stays on this machine, and connections that can be counted
-//! and cut.
+//! Listening sockets, and connections that can be counted and cut.
+//!
+//! [`bind`] opens a port, and checks that plain text stays on this machine. [`Incoming`] wraps the stream of its connections
+//! and keeps their number under a limit. To choose which one to evict it has to know which are in use, and `track_calls` tells
+//! it. A client that is refused gets a `goaway`. Anyone can cause a refusal, so the log of them is throttled (`log_throttle`).
 
 mod goaway;
 mod incoming;

@@ -16,7 +16,7 @@ use weir_raft::Certified;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PresentLayer;
 
-/// See [`PresentLayer`].
+/// The service that [`PresentLayer`] makes.
 #[derive(Clone, Debug)]
 pub(crate) struct Present<S>(S);
 

@@ -1,4 +1,9 @@
-//! TLS of a node: who may use which port, and how it reaches other nodes. Handshakes are in `weir_tls`.
+//! TLS of a node: who may use which port, and how it reaches other nodes.
+//!
+//! Certificates and handshakes are in `weir_tls`. Here the result of a handshake becomes a verdict for the whole connection
+//! (`port`): the peer port takes only nodes, and the client port anyone whom the mode allows. The `layer` then refuses each
+//! request of a refused connection with the reason, and gives all others what their connection has `presented`, by which
+//! access control identifies the caller.
 
 mod layer;
 mod metrics;

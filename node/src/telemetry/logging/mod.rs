@@ -1,4 +1,8 @@
 //! Sets up logging and the export of spans.
+//!
+//! The process has one subscriber with two outputs, each behind a filter of its own. Log lines go to stderr, as text or JSON, if
+//! the operator's `filter` lets them and they are not `repeats`. The spans of requests go to the exporter, whatever that filter
+//! says. A reload replaces the log's filter while the node runs.
 
 pub(crate) mod filter;
 mod repeats;

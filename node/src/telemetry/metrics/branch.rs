@@ -22,7 +22,7 @@ struct Labels {
 pub(crate) struct BranchMetrics {
     starts: Family<Labels, Counter>,
     series: Series<PriorityName, BTreeMap<Source, Counter>>,
-    /// Targets whose home does not answer.
+    /// Targets whose leader does not answer.
     pub(crate) cut_off: Gauge,
 }
 
@@ -45,7 +45,7 @@ impl BranchMetrics {
         );
         registry.register(
             "branch_cut_off_targets",
-            "Targets that this node serves as a branch and whose home does not answer",
+            "Targets that this node serves as a branch and whose leader does not answer",
             self.cut_off.clone(),
         );
     }

@@ -1,6 +1,9 @@
-//! Prometheus metrics of a node, with one file per group.
+//! Prometheus metrics that count events, with one file for each group.
 //!
-//! Names end in the base unit. The tenant is never a label, since there may be very many.
+//! [`Metrics`] owns the registry, and hands each part of the node the handles that it updates. Names end in the base unit. A
+//! series costs memory for as long as the process runs, so callers must not be able to create them: the tenant is never a
+//! label, the sets of targets and priorities are bounded (`series`), and a dimension counts only if a policy has it
+//! (`dimensions`). The output is OpenMetrics, or the `classic` text format for scrapers that do not ask for that.
 
 mod batch;
 mod branch;

@@ -1,4 +1,7 @@
-//! Metrics collected at scrape time: log positions of the groups, and queues, shares and free capacity of targets.
+//! Metrics that are read at scrape time: log positions of the groups, and queues, shares and free capacity of targets.
+//!
+//! They describe state that the node has anyway, so nothing has to update them on the path of a request, and a target that is
+//! removed takes its series with it. Those of `members` and placement come from this node's copy of the catalog.
 
 mod members;
 

@@ -1,4 +1,8 @@
 //! `weir certs`: a small certificate authority in a directory.
+//!
+//! The authority is created on first use and never replaced. Issuing a certificate again keeps the names and the lifetime of the
+//! earlier one, unless flags say otherwise (`terms`). All certificates are signed before any is written, and each file is
+//! replaced atomically, because a running node may read it at any time.
 
 mod terms;
 
@@ -22,7 +26,7 @@ use weir_tls::{Holder, Issuer, node_name};
 const DAY: Duration = Duration::from_secs(86_400);
 /// Lifetime of a new authority, and so the longest of a certificate.
 const AUTHORITY_DAYS: u32 = 3_650;
-/// Lifetime of a certificate that renews none.
+/// Lifetime of a certificate that replaces none.
 const DEFAULT_DAYS: u32 = 365;
 /// Certificates are valid from this long ago, for machines whose clocks are behind.
 const BACKDATED: Duration = Duration::from_secs(3_600);
@@ -145,7 +149,7 @@ fn sign(
         drafter.key_identifier_method = KeyIdMethod::PreSpecified(identifier);
     }
     let draft = params.signed_by(key, &rcgen::Issuer::new(drafter, key))?;
-    let signed = authority.sign(draft.der(), terms.renews.as_ref());
+    let signed = authority.sign(draft.der(), terms.replaces.as_ref());
     let signed = signed
         .map_err(|why| anyhow!("nothing was issued, because the certificate of {holder} {why}"))?;
     let left_s = authority

@@ -1,4 +1,4 @@
-//! The names and the lifetime of a new certificate: what the flags say, or else what it renews.
+//! The names and the lifetime of a new certificate: what the flags say, or else the certificate that it replaces.
 
 use super::{AUTHORITY_DAYS, CertsArgs, DAY, DEFAULT_DAYS};
 use rcgen::SanType;
@@ -9,7 +9,7 @@ use weir_tls::{AltName, Holder, Issued, node_name};
 pub(super) struct Terms {
     pub(super) names: Vec<SanType>,
     pub(super) days: u32,
-    pub(super) renews: Option<Issued>,
+    pub(super) replaces: Option<Issued>,
     /// What is kept and what is dropped, for the operator.
     pub(super) notes: Vec<String>,
 }
@@ -18,7 +18,7 @@ impl Terms {
     /// The terms of the certificate that will be written to `path`.
     pub(super) fn new(path: &Path, holder: &Holder, args: &CertsArgs) -> Terms {
         let mut notes = Vec::new();
-        let renews = earlier(path, holder).unwrap_or_else(|why| {
+        let replaces = earlier(path, holder).unwrap_or_else(|why| {
             notes.push(format!(
                 "nothing is kept of the earlier file, such as host names: {why}"
             ));
@@ -30,7 +30,7 @@ impl Terms {
         };
         let given: Vec<_> = hosts.iter().cloned().map(AltName::Host).collect();
         let mut names: Vec<_> = given.iter().filter_map(encoded).collect();
-        let earlier_names = renews.iter().flat_map(|it| &it.names);
+        let earlier_names = replaces.iter().flat_map(|it| &it.names);
         for name in earlier_names.filter(|it| Some(*it) != own.as_ref()) {
             let text = text(name);
             match encoded(name) {
@@ -47,7 +47,7 @@ impl Terms {
         }
         let days = args
             .days
-            .or(renews.as_ref().map(days_of))
+            .or(replaces.as_ref().map(days_of))
             .unwrap_or(DEFAULT_DAYS);
         if args.days.is_none() && days != DEFAULT_DAYS {
             notes.push(format!("kept the lifetime, as with --days {days}"));
@@ -55,7 +55,7 @@ impl Terms {
         Terms {
             names,
             days,
-            renews,
+            replaces,
             notes,
         }
     }

@@ -1,6 +1,21 @@
 //! `weir ctl`: the operator's commands.
 //!
-//! Answers go to stdout, as tables or JSON; everything else goes to stderr. For exit codes see [`Exit`].
+//! The commands reach a cluster through [`Client`], as any other program can, so routing and retries are the client's. One
+//! invocation takes these steps:
+//!
+//! 1. [`run`] makes the client from `--server` and the [`credentials`].
+//! 2. [`answer`] runs the command. One that is a single request is a line there; those with flags, questions or several
+//!    requests have a file in [`commands`]. A change that is hard to undo is first put to the operator ([`confirm`]), and one that
+//!    moves replicas is followed until it is complete ([`converge`]).
+//! 3. [`show`] formats the result as a table or as JSON. The help explains the tables' [`columns`].
+//! 4. The command's result is then improved where that is cheap. A name that the cluster accepted but that names nothing draws
+//!    a warning, and an unknown target a list of similar ones ([`unknown`]). If the cluster did not answer, [`outage`] finds out
+//!    what is behind each address.
+//!
+//! Scripts depend on three things. Answers go to stdout, and everything else, such as warnings and [`progress`], goes to
+//! stderr. Nothing is asked unless standard input is a terminal. And the exit code ([`Exit`], chosen in [`error`]) tells a
+//! refusal from a wrong flag and from an outage. An answer can be printed and still not be a success, as with a rejected call or
+//! a list that lacks a shard.
 
 mod args;
 mod columns;

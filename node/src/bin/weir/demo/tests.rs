@@ -139,7 +139,7 @@ async fn the_provider_refuses_invalid_requests() {
     assert!(provider.counts().accounts.is_empty());
 }
 
-/// Admits calls at a fixed interval and defers the others until their turn.
+/// Admits calls at a fixed interval and defers the others until their earliest start.
 struct Pacer {
     chat: Chat,
     every: Duration,
@@ -147,7 +147,7 @@ struct Pacer {
 }
 
 impl Activity for Pacer {
-    /// The time of the call's turn, once assigned.
+    /// The call's earliest start, once assigned.
     type Memory = Option<Instant>;
 
     async fn run(

@@ -1,4 +1,7 @@
-//! `weir dev`.
+//! `weir dev`: a cluster in this process, to try Weir out.
+//!
+//! It starts a [`Cluster`], gives it a sample policy, prints addresses and commands to paste, and serves until it is interrupted
+//! or a node fails. With `--regions` the nodes are far from each other (`regions`).
 
 mod regions;
 
@@ -11,7 +14,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use weir_client::{Client, Options};
-use weir_node::config::home;
+use weir_node::config::tilde;
 use weir_node::dev::{Cluster, ClusterError, ClusterOptions};
 use weir_node::exit::Exit;
 use weir_node::listen::BindError;
@@ -46,7 +49,7 @@ pub(crate) struct DevArgs {
 }
 
 fn expand_home(path: PathBuf) -> Result<PathBuf, String> {
-    home::expand(&path, |warning| eprintln!("warning: {warning}"))
+    tilde::expand(&path, |warning| eprintln!("warning: {warning}"))
 }
 
 fn parse_nodes(text: &str) -> Result<usize, String> {

@@ -1,5 +1,5 @@
 //! `admit`, `release`, `cancel` and `explain`: single requests, shown as answered. They are routed and retried like a
-//! worker's, but never wait for a turn.
+//! worker's, but never wait to be admitted.
 
 use crate::ctl::args::{AdmitArgs, CallArgs, CancelArgs, ExplainArgs, Outcome, ReleaseArgs};
 use crate::ctl::{CtlError, Form, show};
@@ -66,7 +66,7 @@ pub(in crate::ctl) async fn admit(
     Ok((text, exit))
 }
 
-/// Refuses a region without a node. A worker would ask home, but here it is more likely a typing error.
+/// Refuses a region without a node. A worker would ask the leader, but here it is more likely a typing error.
 async fn check_region(client: &Client, region: &str) -> Result<(), CtlError> {
     let nodes = client.routes().await?.nodes;
     let regions = nodes.iter().map(|node| node.region.as_str());
@@ -214,7 +214,7 @@ pub(in crate::ctl) async fn explain(
         Err(error) => return Err(with_known_names(client, &args.call, error.into()).await),
     };
     if answer.waits && args.call.priority.is_none() && answer.priorities.len() > 1 {
-        // Its place in the line of another priority would say nothing.
+        // Its place in the queue of another priority would say nothing.
         let names: Vec<&str> = answer.priorities.iter().map(|one| &*one.name).collect();
         let (id, names) = (&request.admission_id, names.join(", "));
         return Err(CtlError::Usage(format!(

@@ -117,9 +117,9 @@ fn effect(
 ) -> Effect {
     let majority = group.voters.len() / 2 + 1;
     let answering: Vec<_> = replicas(now, group.shard)
-        .filter(|(holder, _)| group.voters.contains(&holder.node_id))
+        .filter(|(member, _)| group.voters.contains(&member.node_id))
         .collect();
-    if group.voters == [node] || answering.iter().all(|(holder, _)| holder.node_id != node) {
+    if group.voters == [node] || answering.iter().all(|(member, _)| member.node_id != node) {
         return Effect::Harmless;
     }
     if answering.len() < majority || answering.iter().all(|(_, replica)| replica.leader == 0) {
@@ -131,10 +131,10 @@ fn effect(
     let mut missing: BTreeSet<u64> = group.voters.iter().copied().collect();
     missing.remove(&node);
     let others = missing.len();
-    for (holder, replica) in answering {
+    for (member, replica) in answering {
         // A drained node is about to stop.
-        if !holder.drained && replica.leader != 0 && replica.applied_index >= applied {
-            missing.remove(&holder.node_id);
+        if !member.drained && replica.leader != 0 && replica.applied_index >= applied {
+            missing.remove(&member.node_id);
         }
     }
     if missing.is_empty() || others - missing.len() >= majority {

@@ -1,4 +1,4 @@
-//! The fleet behind the cluster: every call asks for admission first, and waits without a slot until its turn is
+//! The fleet behind the cluster: every call asks for admission first, and waits without a slot until its start is
 //! near.
 
 use super::chat::{Chat, Reply};
@@ -14,7 +14,7 @@ use weir_client::{Answer, Client, Error, Guard, Origin, Outcome, Settlement, Tic
 /// The released name of this module in log filters.
 const LOG: &str = "weir::demo::gated";
 
-/// How deferred calls learn that their turn is near.
+/// How deferred calls learn that their start is near.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiting {
     /// The cluster notifies their worker.
@@ -51,7 +51,7 @@ pub(crate) struct Gated {
     gaps: Arc<GapWatch>,
 }
 
-/// State of a waiting call: its identity in the cluster and its place in line.
+/// State of a waiting call: its identity in the cluster and its place in the queue.
 #[derive(Default)]
 pub(crate) struct Place {
     call: Option<weir_client::Call>,

@@ -1,4 +1,6 @@
 //! The usage history as a table, or as a `plot`.
+//!
+//! Both end with notes on what is missing: the nodes that did not answer, and the time before the oldest row.
 
 pub(super) mod plot;
 
