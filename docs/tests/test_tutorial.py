@@ -1,4 +1,4 @@
-"""The tutorial's commands run as they are written, and print what it shows. Only the ports differ."""
+"""The tutorial's commands run as they are written, and print what it shows. Only ports and Raft's timeouts differ."""
 
 import os
 import random
@@ -20,6 +20,12 @@ TUTORIAL = "docs/tutorial.md"
 CONFIGS = "deploy/config/local"
 # The ports of three nodes, counted from the first, which the tutorial has at 7400.
 PORT_OFFSETS = (0, 1, 2, 10, 11, 12, 20, 21, 22)
+# With the defaults, servers that an overloaded machine starves of processor time keep deposing their leaders.
+RAFT_TIMEOUTS = {
+    "WEIR__RAFT__HEARTBEAT_MS": "300",
+    "WEIR__RAFT__ELECTION_MIN_MS": "1500",
+    "WEIR__RAFT__ELECTION_MAX_MS": "3000",
+}
 # Only a failing test waits this long.
 PATIENCE_S = 60
 # These change nothing, so a reader can repeat them until an election is over.
@@ -48,7 +54,7 @@ def make_clone(directory: Path, base: int) -> dict[str, str]:
     (directory / "bin").mkdir()
     (directory / "bin/weir").symlink_to(Path(os.environ["WEIR_BIN"]).resolve())
     path = f"{directory / 'bin'}:{os.environ['PATH']}"
-    return {"PATH": path, "TMPDIR": str(directory), "WEIR_SERVER": f"127.0.0.1:{base}"}
+    return {"PATH": path, "TMPDIR": str(directory), "WEIR_SERVER": f"127.0.0.1:{base}"} | RAFT_TIMEOUTS
 
 
 def wait_for(shell: Terminal, is_done: Callable[[Result], bool] = lambda _: False) -> Result:
