@@ -6,6 +6,7 @@ mod lapse;
 mod loans;
 mod no_effect;
 mod replay;
+mod restrict;
 mod served;
 mod settlements;
 mod shares;

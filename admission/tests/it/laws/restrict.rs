@@ -1,0 +1,66 @@
+//! Restricting an operation to older rules changes nothing that they decide, and lets nothing through that they do not know.
+
+use crate::history::{Scope, cases, history};
+use proptest::prelude::*;
+use weir_admission::{Operation, Refusal, Rules, Stamp, State, SystemOperation, WorkerOperation};
+
+fn all_rules() -> Vec<Rules> {
+    (1..).map_while(Rules::from_number).collect()
+}
+
+/// True if the operation says anything about its caller's reply window.
+fn has_hint(operation: &Operation) -> bool {
+    match operation.as_worker() {
+        Some(WorkerOperation::Admit(admit)) => admit.answer_within > 0,
+        Some(WorkerOperation::Release(release)) => release.sent_late.is_some(),
+        Some(WorkerOperation::Extend(extend)) => extend.sent_late.is_some(),
+        _ => false,
+    }
+}
+
+proptest! {
+    #![proptest_config(cases(48))]
+
+    #[test]
+    fn restricted_operations_are_decided_alike(
+        history in history(Scope::Everything, 60),
+        rules in prop::sample::select(all_rules()),
+    ) {
+        let [mut whole, mut restricted] = [rules; 2].map(State::with_rules);
+        for entry in history.run().0 {
+            let mut batch = entry.batch.clone();
+            for (operation, before) in batch.iter_mut().zip(&entry.batch) {
+                let is_known = operation.restrict_to(rules).is_ok();
+                prop_assert_eq!(is_known, before.rules_needed() <= rules);
+                if is_known && rules == Rules::V1 {
+                    prop_assert!(!has_hint(operation), "{:?}", operation);
+                } else {
+                    prop_assert_eq!(&*operation, before);
+                }
+            }
+            let stamp = Stamp::from_micros(entry.now);
+            let outcomes = whole.apply(entry.index, stamp, &entry.batch);
+            prop_assert_eq!(restricted.apply(entry.index, stamp, &batch), outcomes);
+        }
+        prop_assert_eq!(restricted.encode(), whole.encode());
+    }
+}
+
+#[test]
+fn no_switch_to_newer_rules_passes() {
+    let refused = Err(Refusal::RulesTooOld);
+    for (in_force, to, expected) in [
+        (Rules::V1, Rules::V1, &refused),
+        (Rules::V1, Rules::V2, &refused),
+        (Rules::V2, Rules::V2, &Ok(())),
+        (Rules::V2, Rules::V3, &refused),
+        (Rules::V3, Rules::V3, &Ok(())),
+    ] {
+        let mut switch = Operation::System(SystemOperation::Upgrade(to));
+        assert_eq!(
+            &switch.restrict_to(in_force),
+            expected,
+            "{in_force} to {to}"
+        );
+    }
+}
