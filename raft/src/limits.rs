@@ -103,8 +103,8 @@ pub const BLOCKED_AFTER: Duration = Duration::from_millis(2500);
 /// How often other addresses are tried while a peer is missing, and a connection is replaced on which something else than the
 /// peer answers. Each time opens connections.
 pub const DISCOVER_EVERY: Duration = Duration::from_secs(1);
-/// Time after its start in which a sole founder gives way to the cluster that it founded before: many rounds of gossip, and too short
-/// to have stored much.
+/// Time after its start in which a sole founder gives way to the cluster that it founded before: many rounds of gossip,
+/// and too short to have stored much.
 pub const FOUNDING_CONTESTED_WITHIN: Duration = Duration::from_secs(10);
 /// Time for which a restored node waits for a later copy of its cluster to stop, before it stops itself: several rounds in
 /// which that copy asks for others.

@@ -72,7 +72,8 @@ impl Groups {
         self.inner.connections.peer_view().reachability()
     }
 
-    /// Gossips with all peers now, so that [`Groups::peers`] knows of a node that has just stopped. Takes up to [`CONTACT_WITHIN`].
+    /// Gossips with all peers now, so that [`Groups::peers`] knows of a node that has just stopped. Takes up to
+    /// [`CONTACT_WITHIN`].
     pub fn refresh_peers(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             drop(

@@ -1,5 +1,5 @@
-//! Maintains one shard's replica on this node: takes snapshots, bounds the log, upgrades the rules, and deletes the replica when it
-//! has moved away.
+//! Maintains one shard's replica on this node: takes snapshots, bounds the log, upgrades the rules, and deletes the
+//! replica when it has moved away.
 
 use crate::consensus::cores::Cores;
 use crate::consensus::state_machine::{Machine, ShardMachine};

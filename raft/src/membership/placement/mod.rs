@@ -151,8 +151,8 @@ impl Placement {
 }
 
 impl Catalog {
-    /// Decides anew which nodes are wanted. [`update`](crate::membership::catalog::CatalogHandle::update) does this by itself; call
-    /// it to see what a change would lead to.
+    /// Decides anew which nodes are wanted. [`update`](crate::membership::catalog::CatalogHandle::update) does this by
+    /// itself; call it to see what a change would lead to.
     ///
     /// # Errors
     /// A setting or a home is out of range, or no member takes replicas.
