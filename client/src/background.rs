@@ -107,7 +107,10 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Backgroun
 fn follow_certificates(shared: &Arc<Shared>, tasks: &mut JoinSet<()>) {
     if let Some(tls) = shared.connections.dialer.tls() {
         let shared = shared.clone();
-        tasks.spawn(tls.clone().follow(move || shared.connections.renew()));
+        tasks.spawn(
+            tls.clone()
+                .follow(move || shared.connections.reconnect_all()),
+        );
     }
 }
 

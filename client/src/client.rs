@@ -42,7 +42,7 @@ pub(crate) struct Owner {
 /// The answer to [`Client::cancel`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cancellation {
-    /// A place in line was given up.
+    /// A place in the queue was given up.
     PlaceDropped,
     /// An unused grant and its charge were returned.
     GrantRefunded,
@@ -155,12 +155,12 @@ impl Client {
     /// Waits until the call is admitted or rejected, or its deadline passes. Asks again after the time given by
     /// each deferral, or earlier if the cluster says that its turn is near.
     ///
-    /// Dropping the future gives up its place in line.
+    /// Dropping the future gives up its place in the queue.
     pub async fn admit_wait(&self, call: &Call) -> Result<Guard, Error> {
         self.attempt(call, None)?.wait().await
     }
 
-    /// Gives up a place in line or an unused grant. Anything newer than the ticket is left alone. Retried for
+    /// Gives up a place in the queue or an unused grant. Anything newer than the ticket is left alone. Retried for
     /// up to ten seconds.
     pub async fn cancel(&self, call: &Call, ticket: Ticket) -> Result<Cancellation, Error> {
         let shared = &self.owner.shared;

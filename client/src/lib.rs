@@ -20,7 +20,7 @@
 //!
 //! [`Client::admit_wait`] returns when the call may start. Engines with durable timers use
 //! [`Client::try_admit`] instead: a [`Deferral`] says when to retry and carries the [`Ticket`] that keeps the
-//! place in line. Engines that can be resumed by a signal use [`Client::turn`], which resolves when a call's
+//! place in the queue. Engines that can be resumed by a signal use [`Client::turn`], which resolves when a call's
 //! turn is near.
 //!
 //! **If the cluster does not answer**, calls are deferred locally for [`Options::ungated_after`]; after that
@@ -30,7 +30,7 @@
 //!
 //! **The cap holds** only if calls are sent in time. Each grant has a *reply window*, which limits how old it may be
 //! when its call is sent. The client measures how long answers take and asks for a window that fits, so a slow or
-//! distant caller needs no setting. It replaces grants that come too late, without losing the place in line. Send as
+//! distant caller needs no setting. It replaces grants that come too late, without losing the place in the queue. Send as
 //! soon as you have the guard; if anything can wait in between, see [`Guard::is_current`].
 
 mod admin;

@@ -69,7 +69,7 @@ pub const DECISION_STRETCH_MAX: Duration = Duration::from_millis(2_500);
 pub const MEASURE_EVERY: Duration = Duration::from_secs(5);
 /// Measurements of one client in that interval: for sixteen shards at each of four nodes.
 pub const MEASUREMENTS_MAX: usize = 64;
-/// How long a branch that cannot reach home is left out. Trying it again costs one round trip within the region.
+/// How long a branch that cannot reach the leader is left out. Trying it again costs one round trip within the region.
 pub const BRANCH_BYPASS_FOR: Duration = Duration::from_secs(1);
 
 /// Shortest `retry_in` of a deferral by the client itself, for lack of a usable answer.
@@ -81,7 +81,7 @@ pub const LOCAL_RETRY_MAX: Duration = Duration::from_millis(400);
 /// pauses begin to double. Short stalls end before that, and cost callers nothing extra.
 pub const SHARD_BACKOFF_AFTER: u32 = 2;
 /// How often the pause doubles during backoff: up to 6.4 s. A fleet of 10 000 then asks some 2 500 times a
-/// second, a twentieth of what a leader can do, and no place in line expires during a pause.
+/// second, a twentieth of what a leader can do, and no place in the queue expires during a pause.
 pub const SHARD_BACKOFF_DOUBLINGS_MAX: u32 = 4;
 /// Pauses do not grow if the silence becomes an outage within this time, when the mode takes over. Equal to the
 /// default of [`crate::Options::ungated_after`], so that backoff does not delay the detection of short outages.
@@ -178,7 +178,7 @@ pub const SHOWN_WINDOW_MARGIN: Duration = Duration::from_millis(100);
 /// Length of a token. It has to fit among the headers that a node accepts.
 pub const TOKEN_BYTES_MAX: usize = 4_096;
 /// How often a connection is checked while calls wait on it and nothing arrives. A host that vanished closes no
-/// connection, and each call that waits on it for a wake holds up its line until it asks elsewhere.
+/// connection, and each call that waits on it for a wake delays its queue until it asks elsewhere.
 pub const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(5);
 /// Timeout of that check: longer than nodes and clients stall under overload, when new connections would add to it.
 pub const KEEP_ALIVE_WITHIN: Duration = Duration::from_secs(10);
@@ -229,7 +229,7 @@ pub const UNGATED_AFTER_MAX: Duration = Duration::from_secs(3_600);
 const _: () = assert!(CLIENT_RETRY_MAX < RELEASED_MEMORY);
 const _: () = assert!(ADMIN_FIRST_TIMEOUTS[2].as_micros() < ADMIN_TIMEOUT.as_micros());
 const _: () = assert!(LOCAL_RETRY_MIN.as_micros() < LOCAL_RETRY_MAX.as_micros());
-// A caller returns before its place in line expires, with seconds to spare for its asks.
+// A caller returns before its place in the queue expires, with seconds to spare for its asks.
 const _: () = assert!(
     (LOCAL_RETRY_MAX.as_micros() << SHARD_BACKOFF_DOUBLINGS_MAX) + 2_000_000 < EXPIRE_MIN as u128
 );

@@ -28,18 +28,18 @@ impl Answer {
     }
 }
 
-/// The call must wait; its place in line is kept.
+/// The call must wait; its place in the queue is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deferral {
     /// Ask again after this, with the ticket.
     pub retry_in: Duration,
     /// Estimated earliest start. Zero if unknown, see `origin`.
     pub earliest_in: Duration,
-    /// Calls in line before this one. Zero if unknown.
+    /// Calls in the queue before this one. Zero if unknown.
     pub place: u64,
     /// Name of the limit that binds. Empty if unknown.
     pub limit: String,
-    /// How long the place in line is kept. Zero if unknown.
+    /// How long the place in the queue is kept. Zero if unknown.
     pub place_until: Duration,
     /// For the next [`crate::Client::try_admit`] of the same call.
     pub ticket: Ticket,
@@ -87,13 +87,13 @@ impl Deferral {
 /// What deferred a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// The cluster: the call is in line.
+    /// The cluster: the call is in the queue.
     Cluster,
     /// The cluster is overloaded. Nothing was decided.
     Overloaded,
     /// A grant came too late, and no time was left to replace it: it is returned, and the call may ask again almost
     /// at once. Or grants keep missing the longest reply window that the cluster gives: then pauses grow up to 6.4 s,
-    /// and the grant is returned before a long one. With a grant goes the place in line.
+    /// and the grant is returned before a long one. With a grant goes the place in the queue.
     LateAnswer,
     /// No answer came, and the outage is shorter than [`crate::Options::ungated_after`]. Pauses grow as for
     /// [`Origin::LateAnswer`], unless the mode is about to take over.

@@ -27,7 +27,7 @@ use weir_proto::v1::{AdmitRequest, CancelRequest};
 
 /// One logical call: target, tenant, priority and cost.
 ///
-/// Its id is its idempotency key and its place in line. It is random unless set. Keep the `Call` (or its id)
+/// Its id is its idempotency key and its place in the queue. It is random unless set. Keep the `Call` (or its id)
 /// over all retries of the same work, and create a new one for new work.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Call {

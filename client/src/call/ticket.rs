@@ -5,7 +5,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::str::FromStr;
 
-/// An attempt and the number of its last ask, with which a caller returns to its place in line.
+/// An attempt and the number of its last ask, with which a caller returns to its place in the queue.
 ///
 /// As text (`Display`, `FromStr`) it can be stored with a durable timer and used by another process, together
 /// with the same [`crate::Call`]. Keep only the newest ticket of a call, and use it in one decision at a time.

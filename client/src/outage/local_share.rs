@@ -1,7 +1,7 @@
 //! The share of the caps that one client may use on its own in a long outage. No socket, no clock.
 //!
 //! **The rule.** For every limit of the last known policy, a client's share is `cap * local_share_ppm / 1 000
-//! 000` per period (guard included). It is enforced by a token bucket that holds a quarter of the share, starts
+//! 000` per period (margin included). It is enforced by a token bucket that holds a quarter of the share, starts
 //! empty when the outage begins, and refills with three quarters of the share per period. A call larger than
 //! the bucket may go when the bucket is full, and leaves it in debt. Calls are charged their upper bounds, and
 //! nothing is refunded.

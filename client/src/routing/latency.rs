@@ -22,7 +22,7 @@ pub(crate) struct Latency {
     timed_out: Duration,
     /// The round trip to a node, if it was measured since the last answer; or zero.
     round_trip: Duration,
-    /// What a branch last said that an ask needs if it goes home; or zero. Answers from its block say nothing of that.
+    /// What a branch last said that an ask needs if it goes to the leader; or zero. Answers from its block say nothing of that.
     home_within: Duration,
 }
 
@@ -87,7 +87,7 @@ impl Latency {
         self.timed_out = timeout;
     }
 
-    /// Records what an answer said about the way from a branch to home.
+    /// Records what an answer said about the way from a branch to the leader.
     pub(crate) fn home_within(&mut self, within: Duration) {
         self.home_within = within.min(TRY_STRETCH_MAX);
     }

@@ -50,7 +50,7 @@ struct Connection {
     /// No later than the first try that was sent over it.
     created_at: Instant,
     /// How many connections in a row it has replaced since the node last answered.
-    renewals: u32,
+    reconnects: u32,
     /// Consecutive unanswered tries, with nothing received from the node since the first of them.
     unanswered: u32,
     silent_since: Instant,
@@ -244,7 +244,7 @@ impl Connections {
     }
 
     /// Makes further requests use new connections. Those in flight finish on the old ones.
-    pub(crate) fn renew(&self) {
+    pub(crate) fn reconnect_all(&self) {
         lock(&self.open).nodes.clear();
     }
 
@@ -262,7 +262,7 @@ impl Connections {
     pub(crate) fn answered(&self, address: &Address) {
         if let Some(connection) = lock(&self.open).nodes.get_mut(address) {
             connection.unanswered = 0;
-            connection.renewals = 0;
+            connection.reconnects = 0;
         }
     }
 
@@ -278,11 +278,11 @@ impl Connections {
         if asked_at < connection.created_at || !connection.should_replace(asked_at, now) {
             return;
         }
-        let renewals = connection.renewals.saturating_add(1);
+        let reconnects = connection.reconnects.saturating_add(1);
         match self.connect(address) {
             Ok(channel) => {
                 *connection = Connection {
-                    renewals,
+                    reconnects,
                     ..Connection::new(channel, now)
                 };
             }
@@ -330,7 +330,7 @@ impl Connection {
         Connection {
             channel: Arc::new(channel),
             created_at: now,
-            renewals: 0,
+            reconnects: 0,
             unanswered: 0,
             silent_since: now,
             session: None,
@@ -352,10 +352,10 @@ impl Connection {
         self.unanswered = self.unanswered.saturating_add(1);
         // One that is still being opened fails by itself if it cannot be.
         let is_established = session.is_none_or(Session::was_open);
-        let life_min = if self.renewals == 0 && is_established {
+        let life_min = if self.reconnects == 0 && is_established {
             Duration::ZERO
         } else {
-            let doublings = self.renewals.saturating_sub(1).min(10);
+            let doublings = self.reconnects.saturating_sub(1).min(10);
             RENEW_MIN.saturating_mul(1 << doublings).min(RENEW_MAX)
         };
         self.unanswered >= TRIES_PER_CONNECTION_MAX
@@ -422,7 +422,7 @@ mod tests {
         }
         assert_eq!(opened(), 2, "the first one is replaced");
 
-        let renewed_at = Instant::now();
+        let replaced_at = Instant::now();
         tokio::time::advance(RENEW_MAX).await;
         for _ in 0..2 * TRIES_PER_CONNECTION_MAX {
             connections.unanswered(&address, asked_at);
@@ -430,7 +430,7 @@ mod tests {
         assert_eq!(opened(), 2, "longer tries over the first one end");
         for _ in 0..TRIES_PER_CONNECTION_MAX {
             assert_eq!(opened(), 2);
-            connections.unanswered(&address, renewed_at);
+            connections.unanswered(&address, replaced_at);
         }
         assert_eq!(opened(), 3, "its own tries count");
     }

@@ -93,7 +93,7 @@ impl AttemptDriver {
     }
 
     fn next_ask(&mut self, window: Duration) -> Result<AskNumbers, Error> {
-        // Another holder of a ticket would send the same number, which home has to know as a duplicate. It would not
+        // Another holder of a ticket would send the same number, which the leader has to know as a duplicate. It would not
         // if a branch had asked with a lower one.
         let next = if self.unshared && self.owner.shared.options.region.is_some() {
             next_stride(self.ticket.ask)

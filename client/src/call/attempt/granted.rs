@@ -6,7 +6,7 @@
 use super::AttemptDriver;
 use super::ask::Step;
 use crate::call::CheckedCall;
-use crate::call::guard::{Guard, HeldGrant};
+use crate::call::guard::{Guard, LiveGrant};
 use crate::call::lateness::Lateness;
 use crate::client::Owner;
 use crate::clock::Moment;
@@ -112,7 +112,7 @@ impl AttemptDriver {
         self.admitted = true;
         self.keep_if_dropped();
         self.window_min = Duration::ZERO;
-        let held = HeldGrant {
+        let grant = LiveGrant {
             id,
             shard,
             resumption: Resumption {
@@ -124,7 +124,7 @@ impl AttemptDriver {
             lateness: Mutex::new(lateness),
             sample: Mutex::new(sample),
         };
-        let guard = Guard::granted(self.owner.clone(), held, admitted);
+        let guard = Guard::granted(self.owner.clone(), grant, admitted);
         Ok(Step::Done(Answer::Admitted(guard)))
     }
 

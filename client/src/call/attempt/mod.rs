@@ -108,7 +108,7 @@ impl AttemptDriver {
         }
     }
 
-    /// Continues as a new attempt of the same admission. It inherits the place in line, and leaves the charge of a
+    /// Continues as a new attempt of the same admission. It inherits the place in the queue, and leaves the charge of a
     /// call that may have been sent.
     fn start_new_attempt(&mut self) {
         self.ticket = Ticket::new(&self.owner.shared.rng);

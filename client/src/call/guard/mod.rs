@@ -1,9 +1,9 @@
 //! Permission to send once.
 
-mod held;
+mod live_grant;
 
-use self::held::Confirmation;
-pub(crate) use self::held::HeldGrant;
+use self::live_grant::Confirmation;
+pub(crate) use self::live_grant::LiveGrant;
 use crate::call::attempt::AttemptDriver;
 use crate::call::lateness::given_us;
 use crate::call::{check_amounts, check_dimension};
@@ -44,7 +44,7 @@ pub struct Guard {
 
 /// What permits the call.
 enum Right {
-    Granted { held: Arc<HeldGrant> },
+    Granted { grant: Arc<LiveGrant> },
     Ungated { key: UngatedKey },
 }
 
@@ -198,10 +198,10 @@ impl Client {
 }
 
 impl Guard {
-    pub(crate) fn granted(owner: Arc<Owner>, held: HeldGrant, admitted: Admitted) -> Guard {
-        let held = Arc::new(held);
+    pub(crate) fn granted(owner: Arc<Owner>, grant: LiveGrant, admitted: Admitted) -> Guard {
+        let grant = Arc::new(grant);
         let confirm_after = Duration::from_micros(admitted.confirm_after_us);
-        let confirmation = held.confirm_after(confirm_after, &owner.shared);
+        let confirmation = grant.confirm_after(confirm_after, &owner.shared);
         // By default, assume that the call was sent: the estimate stays.
         let end = Some(End {
             outcome: Outcome::Failed,
@@ -209,8 +209,8 @@ impl Guard {
         });
         Guard {
             owner,
-            target: held.resumption.target().clone(),
-            right: Right::Granted { held },
+            target: grant.resumption.target().clone(),
+            right: Right::Granted { grant },
             charged: admitted.charged,
             end,
             released: false,
@@ -271,7 +271,7 @@ impl Guard {
     /// delay. Works on any thread, also outside a runtime.
     pub fn is_current(&self) -> bool {
         match &self.right {
-            Right::Granted { held } => held.check(&self.owner.shared),
+            Right::Granted { grant } => grant.check(&self.owner.shared),
             Right::Ungated { .. } => true,
         }
     }
@@ -279,7 +279,7 @@ impl Guard {
     /// Replaces a guard that is no longer current, and waits as [`Client::admit_wait`] does. Only for calls that were
     /// certainly not sent. A guard that is still current is returned as it is.
     ///
-    /// The call keeps its place in line and its deadline, is charged once, and asks for a reply window of twice the
+    /// The call keeps its place in the queue and its deadline, is charged once, and asks for a reply window of twice the
     /// delay. Dropping the future while it waits gives up place and charge.
     ///
     /// # Errors
@@ -305,19 +305,19 @@ impl Guard {
 
     /// Hands a grant that is no longer current back to its attempt, and leaves this guard nothing to do.
     pub(crate) fn resume_if_late(&mut self) -> Option<AttemptDriver> {
-        let Right::Granted { held } = &self.right else {
+        let Right::Granted { grant } = &self.right else {
             return None;
         };
-        if held.check(&self.owner.shared) {
+        if grant.check(&self.owner.shared) {
             return None;
         }
         self.end = None;
         self.confirmation = None;
-        held.count_last_check(&self.owner.shared);
-        let missed = *lock(&held.lateness);
+        grant.count_last_check(&self.owner.shared);
+        let missed = *lock(&grant.lateness);
         Some(AttemptDriver::resume(
             self.owner.clone(),
-            &held.resumption,
+            &grant.resumption,
             &missed,
         ))
     }
@@ -362,9 +362,9 @@ impl Guard {
                     Settlement::Already
                 })
             }
-            Right::Granted { held } => {
+            Right::Granted { grant } => {
                 if end.outcome == Outcome::NotSent {
-                    held.count_last_check(&self.owner.shared);
+                    grant.count_last_check(&self.owner.shared);
                 }
                 self.confirmation = None;
                 // If this future is dropped while it waits, the background task sends the same release.
@@ -388,17 +388,17 @@ impl Guard {
     pub fn detach(mut self) -> Option<Grant> {
         self.end = None;
         match &self.right {
-            Right::Granted { held } => Some(Grant::from(held.id)),
+            Right::Granted { grant } => Some(Grant::from(grant.id)),
             Right::Ungated { .. } => None,
         }
     }
 
     /// Extends the grant while a long call runs. Retried for up to ten seconds.
     pub async fn extend(&self) -> Result<Extension, Error> {
-        let Right::Granted { held } = &self.right else {
+        let Right::Granted { grant } = &self.right else {
             return Ok(Extension::Ungated);
         };
-        let request = held.extend_request();
+        let request = grant.extend_request();
         let shared = &self.owner.shared;
         let destination = Destination::Target(self.target.clone());
         let until = Instant::now() + RETRY_MAX;
@@ -449,16 +449,16 @@ impl Guard {
     }
 
     fn release_request(&self) -> Option<ReleaseRequest> {
-        let Right::Granted { held } = &self.right else {
+        let Right::Granted { grant } = &self.right else {
             return None;
         };
         let end = self.end.as_ref()?;
         Some(release_request(
             &self.target,
-            held.id,
+            grant.id,
             end.outcome.clone(),
             end.actual.clone(),
-            Some(lock(&held.lateness).late_by()),
+            Some(lock(&grant.lateness).late_by()),
         ))
     }
 }

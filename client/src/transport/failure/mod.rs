@@ -35,7 +35,7 @@ pub(crate) enum Cause {
     Shortage,
     /// The node is overloaded.
     Overloaded,
-    /// A grant came after the reply window that was asked for. The next ask undoes it, keeps the place in line, and
+    /// A grant came after the reply window that was asked for. The next ask undoes it, keeps the place in the queue, and
     /// asks for a longer window.
     WindowTooShort,
     /// The same, but the cluster gives no longer window.

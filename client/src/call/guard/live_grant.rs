@@ -16,7 +16,7 @@ use weir_proto::v1::{self, ExtendRequest};
 const LOG: &str = "weir_client::guard::held";
 
 /// See the module.
-pub(crate) struct HeldGrant {
+pub(crate) struct LiveGrant {
     pub(crate) id: v1::Grant,
     pub(crate) shard: ShardKey,
     pub(crate) resumption: Resumption,
@@ -35,7 +35,7 @@ impl Drop for Confirmation {
     }
 }
 
-impl HeldGrant {
+impl LiveGrant {
     /// True if the call may be sent now.
     pub(super) fn check(&self, shared: &Shared) -> bool {
         let is_current = lock(&self.lateness).check(Moment::now());
@@ -75,10 +75,10 @@ impl HeldGrant {
             return None;
         }
         let due_at = lock(&self.lateness).closed_after(delay)?;
-        let (held, sender) = (self.clone(), shared.clone());
+        let (grant, sender) = (self.clone(), shared.clone());
         let task = shared.runtime.spawn(async move {
             tokio::time::sleep_until(due_at).await;
-            held.confirm(&sender).await;
+            grant.confirm(&sender).await;
         });
         Some(Confirmation(task.abort_handle()))
     }
