@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use weir_admission::planted::Bug;
 use weir_proto::frame::Admitted;
 
-/// See the module.
+/// How late the call of one grant is, by the client's own clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lateness {
     asked_at: Moment,

@@ -1,4 +1,18 @@
-//! What a caller asks for.
+//! A call, from the caller's description of it to the report of what it used.
+//!
+//! The caller describes it as a [`Call`], which is checked once and then shared as a [`CheckedCall`]. An [`attempt`] asks
+//! the cluster about it until there is an [`answer`]:
+//!
+//! - If it is **admitted**, the caller gets a [`guard`]: the permission to send once. [`lateness`] decides for how long that
+//!   permission lasts, which is the client's part in keeping the cap. Settling or dropping the guard releases the [`grant`].
+//! - If it is **deferred**, the caller gets a [`ticket`] that keeps its place in the queue, and frees its slot. It comes back
+//!   on a timer, or earlier if it waits in this process: the node then sends a wake, which [`wake_registry`] passes to the
+//!   attempt. A [`turn`] is that kind of waiting for callers that drive the loop themselves.
+//! - If it is **rejected**, asking again will not help.
+//!
+//! Three numbers make every message safe to repeat. The call's id stays the same through all retries of the work. Each run of
+//! the work is an attempt with a random id, and each ask of an attempt has the next number. The cluster acts only on the newest
+//! ask, so a duplicate, a straggler or a crash never charges a call twice.
 
 pub(crate) mod answer;
 pub(crate) mod attempt;

@@ -9,7 +9,7 @@ use crate::routing::shard_table::ShardKey;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-/// See the module.
+/// The recent requests to measure a round trip, which bound how often that is done.
 #[derive(Default)]
 pub(crate) struct Measurements {
     /// When each of the recent ones was wanted.

@@ -1,4 +1,9 @@
-//! What all clones of a client share. It sends a request once ([`send`]) or until it is answered ([`deliver`]).
+//! What all clones of a client share: options, routes, connections and counters.
+//!
+//! This is where routing meets transport. [`send`] makes one try at one node, and feeds what it learns back into the routes and
+//! the circuit breaker. [`deliver`] repeats such tries until a request is answered; it serves everything but asks, whose attempts
+//! have a loop of their own. [`region`] puts the region's branch in the leader's place, and [`refusal`] remembers that the
+//! cluster denied this client, so that an outage does not let through what it forbade.
 
 mod deliver;
 mod refusal;

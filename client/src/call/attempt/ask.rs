@@ -3,9 +3,9 @@
 //! Every send takes the next ask number. Answers to older numbers are never read: their futures are dropped before the
 //! next ask is sent.
 
-use super::AttemptDriver;
 use super::decision::DecisionState;
 use super::granted::Exchange;
+use super::{AttemptDriver, NextTry};
 use crate::call::answer::{Deferral, RejectReason, Rejection};
 use crate::call::lateness::given_us;
 use crate::clock::Moment;
@@ -53,7 +53,7 @@ impl AttemptDriver {
             timeout = timeout.saturating_mul(2);
         }
         let timeout = timeout.min(remaining);
-        if decision.counted_for.replace(shard) != Some(shard) && self.is_new {
+        if decision.counted_for.replace(shard) != Some(shard) && self.next_try == NextTry::New {
             shared.shard_table.count_try(shard);
         }
         let sent = match shard {
@@ -86,7 +86,9 @@ impl AttemptDriver {
                         .shard_table
                         .latency(shard, |it| it.timed_out(timeout));
                 }
-                self.may_have_happened |= shard.is_some() && failure.may_have_happened;
+                if shard.is_some() && failure.may_have_happened {
+                    self.state.doubted();
+                }
                 Ok(Step::Failed(failure))
             }
         }
@@ -95,7 +97,7 @@ impl AttemptDriver {
     fn next_ask(&mut self, window: Duration) -> Result<AskNumbers, Error> {
         // Another holder of a ticket would send the same number, which the leader has to know as a duplicate. It would not
         // if a branch had asked with a lower one.
-        let next = if self.unshared && self.owner.shared.options.region.is_some() {
+        let next = if self.state.is_private() && self.owner.shared.options.region.is_some() {
             next_stride(self.ticket.ask)
         } else {
             self.ticket.ask.checked_add(1)
@@ -138,7 +140,7 @@ impl AttemptDriver {
             .note_policy(&self.call.target, answer.policy_version);
         match answer.decision {
             Some(Decision::Admitted(admitted)) => {
-                self.unconfirmed = false;
+                self.state.confirmed();
                 let exchange = Exchange {
                     shard,
                     wanted,
@@ -149,9 +151,7 @@ impl AttemptDriver {
                 self.use_grant(exchange, admitted).await
             }
             Some(Decision::Deferred(deferred)) => {
-                self.unconfirmed = false;
-                self.may_have_happened = false;
-                self.keep_if_dropped();
+                self.state.deferred();
                 Ok(Step::Done(Answer::Deferred(Deferral::decided(
                     deferred,
                     self.ticket,
@@ -174,14 +174,14 @@ impl AttemptDriver {
             v1::RejectReason::Unspecified => RejectReason::Other,
             v1::RejectReason::Stale => {
                 self.owner.shared.counters.stale_answers.add(1);
-                if self.unconfirmed {
+                if self.state.is_unconfirmed() {
                     // The ticket was used since: by an earlier run of the work, which may have sent the call.
                     self.start_new_attempt();
                 }
                 return Step::Failed(Failure::new(Cause::Stale, rejected.message));
             }
         };
-        self.keep_if_dropped();
+        self.state.handed_over();
         Step::Done(Answer::Rejected(Rejection::decided(reason, rejected)))
     }
 }

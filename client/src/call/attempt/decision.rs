@@ -1,7 +1,7 @@
 //! One decision: asks until there is a usable answer, the mode decides, or its time is used up.
 
-use super::AttemptDriver;
 use super::ask::Step;
+use super::{AttemptDriver, NextTry};
 use crate::call::answer::Origin;
 use crate::lock::lock;
 use crate::outage::breaker::Verdict;
@@ -46,8 +46,7 @@ impl AttemptDriver {
         };
         self.local_pause = None;
         *lock(&self.woken_until) = None;
-        if self.admitted {
-            self.may_have_happened = false;
+        if self.state.is_admitted() {
             self.start_new_attempt();
         }
         let answer = self.ask_until(&mut decision).await?;
@@ -65,9 +64,9 @@ impl AttemptDriver {
                 counters
                     .deferred_locally
                     .add(u64::from(deferral.is_local()));
-                self.is_new = match deferral.origin {
-                    Origin::Cluster | Origin::Overloaded => true,
-                    Origin::LateAnswer | Origin::NoAnswer | Origin::LocalShare => false,
+                self.next_try = match deferral.origin {
+                    Origin::Cluster | Origin::Overloaded => NextTry::New,
+                    Origin::LateAnswer | Origin::NoAnswer | Origin::LocalShare => NextTry::Repeated,
                 };
             }
             Answer::Rejected(_) => counters.rejected.add(1),

@@ -3,8 +3,8 @@
 //! The client rule ([`crate::call::lateness`]) is checked when the answer arrives, and again after any sleep until the
 //! grant's start, which also catches a process that stalled meanwhile.
 
-use super::AttemptDriver;
 use super::ask::Step;
+use super::{AttemptDriver, NextTry};
 use crate::call::CheckedCall;
 use crate::call::guard::{Guard, LiveGrant};
 use crate::call::lateness::Lateness;
@@ -54,7 +54,7 @@ impl AttemptDriver {
     pub(crate) fn resume(owner: Arc<Owner>, from: &Resumption, missed: &Lateness) -> AttemptDriver {
         let mut attempt = AttemptDriver::new(owner, from.call.clone(), None, from.deadline_at);
         attempt.ticket = from.ticket;
-        attempt.is_new = false;
+        attempt.next_try = NextTry::Repeated;
         attempt.note_late(missed);
         if !missed.can_grow() {
             // The next guard will probably be late too. As for late answers, only the first is replaced at once.
@@ -89,12 +89,9 @@ impl AttemptDriver {
         let mut lateness = Lateness::new(asked_at, took, wanted, &admitted);
         let mut in_time = lateness.check(received_at);
         if lateness.was_in_time() && start_in > Duration::ZERO {
-            let cancel_on_drop = self.cancel_on_drop;
-            // The next try could not find this grant, and would be charged again. If a ticket names the attempt,
-            // though, that try may be getting the same grant, and a cancel would refund a call that is sent.
-            self.cancel_on_drop |= self.unshared;
+            let cleanup = self.state.awaits_start();
             received_at.sleep_for(start_in).await;
-            self.cancel_on_drop = cancel_on_drop;
+            self.state.cleaned_up_by(cleanup);
             in_time = lateness.check(Moment::now());
             let shard_table = &self.owner.shared.shard_table;
             sample = shard_table.latency(shard, |it| it.used(sample, lateness.late_by()));
@@ -109,8 +106,7 @@ impl AttemptDriver {
             let message = self.note_late(&lateness);
             return Ok(Step::Failed(Failure::sent(cause, message)));
         }
-        self.admitted = true;
-        self.keep_if_dropped();
+        self.state.admitted();
         self.window_min = Duration::ZERO;
         let grant = LiveGrant {
             id,
@@ -131,7 +127,7 @@ impl AttemptDriver {
     /// Counts a late grant, and asks for a longer window from now on. Returns a message for people.
     fn note_late(&mut self, lateness: &Lateness) -> String {
         self.owner.shared.counters.late_answers.add(1);
-        self.may_have_happened = true;
+        self.state.doubted();
         self.window_min = lateness.next_window();
         let message = format!(
             "a grant is {} us late, more than the reply window of {} us",

@@ -1,12 +1,31 @@
-//! One attempt of one call. It makes decisions ([`decision`]) of one or more asks ([`ask`]), and sleeps between them.
+//! One attempt of one call: from its first ask to a guard, a rejection or an error.
+//!
+//! An attempt consists of *decisions*, with a pause between two of them ([`sleep`]). A decision ([`decision`]) is what one
+//! `try_admit` does: it sends [`ask`]s until one has a usable answer or its time is used up.
+//!
+//! ```text
+//!           +------------------- wake, or the deferral's time is over -------------------+
+//!           v                                                                            |
+//!   --> decision --> ask --+-- deferred -------------------------------------------> sleep
+//!                     ^    +-- granted --> wait for its start --> in time --> Guard      ^
+//!                     |    |                                  +-> too late --+           |
+//!                     |    +-- failed <--------------------------------------+           |
+//!                     +--- retry --+-- give up --+-- defer locally ----------------------+
+//!                                                +-- the mode decides --> Guard or error
+//! ```
+//!
+//! [`granted`] has the way from a grant to a guard, and [`unanswered`] what happens when the driver gives up. All are methods of
+//! [`AttemptDriver`], which does the I/O. What it has to remember in order to charge a call exactly once is in [`state`].
 
 mod ask;
 mod decision;
 mod granted;
 mod sleep;
+mod state;
 mod unanswered;
 
 pub(crate) use self::granted::Resumption;
+use self::state::{AttemptState, Cleanup, Start};
 use crate::call::CheckedCall;
 use crate::call::guard::Guard;
 use crate::call::wake_registry::Waiting;
@@ -19,7 +38,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::planted::Bug;
 
-/// Drives one attempt; see the module.
+/// Sends the asks of one attempt, and sleeps between its decisions.
 pub(crate) struct AttemptDriver {
     owner: Arc<Owner>,
     call: Arc<CheckedCall>,
@@ -33,22 +52,9 @@ pub(crate) struct AttemptDriver {
     /// Guards in a row that missed a window that cannot grow, and the pause that they cause before the next decision.
     futile_renewals: u32,
     first_pause: Option<Duration>,
-    /// True if the next decision is certain to follow when a deferral says so.
-    is_punctual: bool,
-    /// True while nothing tells whether another run of the same work has used the attempt: its ticket came from
-    /// the caller, and no ask was answered yet.
-    unconfirmed: bool,
-    /// True while nobody else knows the attempt: no ticket for it came from the caller or went there.
-    unshared: bool,
-    /// True once the call was admitted, and so may have been sent.
-    admitted: bool,
-    /// True while the attempt may hold something that its caller was not told of: since the last deferral by the
-    /// cluster, an ask had an unknown outcome or a grant came too late.
-    may_have_happened: bool,
-    /// True while dropping this cancels whatever the attempt may have got.
-    cancel_on_drop: bool,
-    /// True if the next decision counts as a new try for the retry budget: not after a missing or late answer.
-    is_new: bool,
+    state: AttemptState,
+    paced_by: PacedBy,
+    next_try: NextTry,
     /// Set if the caller waits in this process and can be woken.
     waiting: Option<Waiting>,
     /// Set if the client chose the last pause itself, for lack of a usable answer.
@@ -57,6 +63,24 @@ pub(crate) struct AttemptDriver {
     shortage_since: Option<Instant>,
     /// Set once the last pause was cut short: when it ends now.
     woken_until: Mutex<Option<Instant>>,
+}
+
+/// Who begins the next decision after a deferral.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PacedBy {
+    /// The driver, which is certain to do so when the deferral says.
+    Driver,
+    /// The caller, who may come late or never.
+    Caller,
+}
+
+/// How the retry budget counts the next decision.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NextTry {
+    /// As a new try, which earns retries.
+    New,
+    /// Not at all: it follows a missing or late answer, or a deferral whose reason is unknown.
+    Repeated,
 }
 
 /// A pause chosen by the client, for lack of a usable answer.
@@ -79,11 +103,12 @@ impl AttemptDriver {
         ticket: Option<Ticket>,
         deadline_at: Option<Instant>,
     ) -> AttemptDriver {
-        // Why a call with a ticket was deferred is unknown here, so it does not count as new.
-        let is_new = ticket.is_none();
-        let cancel_on_drop = is_new;
-        let ticket = ticket.filter(|ticket| !ticket.stored);
-        let unconfirmed = ticket.is_some();
+        let (start, next_try) = match ticket {
+            None => (Start::Fresh, NextTry::New),
+            Some(ticket) if ticket.stored => (Start::StoredTicket, NextTry::Repeated),
+            Some(_) => (Start::Ticket, NextTry::Repeated),
+        };
+        let ticket = ticket.filter(|_| start == Start::Ticket);
         let ticket = ticket.unwrap_or_else(|| Ticket::new(&owner.shared.rng));
         AttemptDriver {
             shard: owner.shared.shard_of(&call.target),
@@ -94,13 +119,9 @@ impl AttemptDriver {
             window_min: Duration::ZERO,
             futile_renewals: 0,
             first_pause: None,
-            is_punctual: false,
-            unconfirmed,
-            unshared: !unconfirmed,
-            admitted: false,
-            may_have_happened: false,
-            cancel_on_drop,
-            is_new,
+            state: AttemptState::new(start),
+            paced_by: PacedBy::Caller,
+            next_try,
             waiting: None,
             local_pause: None,
             shortage_since: None,
@@ -112,9 +133,7 @@ impl AttemptDriver {
     /// call that may have been sent.
     fn start_new_attempt(&mut self) {
         self.ticket = Ticket::new(&self.owner.shared.rng);
-        self.unconfirmed = false;
-        self.unshared = true;
-        self.admitted = false;
+        self.state.replaced();
         if self.waiting.is_some() {
             self.enable_wakes();
         }
@@ -124,23 +143,17 @@ impl AttemptDriver {
         self.deadline_at
     }
 
-    /// The result belongs to the caller: dropping this cancels nothing.
-    fn keep_if_dropped(&mut self) {
-        self.cancel_on_drop = false;
-        self.unshared = false;
-    }
-
     /// Decides and sleeps in turn, until the call is admitted or cannot be. Dropping the future cancels the attempt.
     pub(crate) async fn wait(mut self) -> Result<Guard, Error> {
         self.enable_wakes();
-        self.is_punctual = true;
+        self.paced_by = PacedBy::Driver;
         loop {
             let deferral = match self.decide().await? {
                 Answer::Admitted(guard) => return Ok(guard),
                 Answer::Rejected(rejection) => return Err(Error::Rejected(rejection)),
                 Answer::Deferred(deferral) => deferral,
             };
-            self.cancel_on_drop = true;
+            self.state.cleaned_up_by(Cleanup::Driver);
             let pause = pause_before(&deferral, self.deadline_at).ok_or(Error::DeadlinePassed)?;
             self.sleep(pause).await;
             if Bug::WakeTakenForGrant.is_planted()
@@ -156,7 +169,7 @@ impl AttemptDriver {
 
 impl Drop for AttemptDriver {
     fn drop(&mut self) {
-        if self.cancel_on_drop && self.ticket.ask > 0 {
+        if self.state.cancels_on_drop() && self.ticket.ask > 0 {
             self.owner
                 .cancel_later(self.call.target.clone(), self.call.cancel(self.ticket));
         }

@@ -1,7 +1,8 @@
 //! Calls that the cluster did not answer: the client defers them itself, or the mode decides.
 
 use super::decision::DecisionState;
-use super::{AttemptDriver, LocalPause};
+use super::state::Cleanup;
+use super::{AttemptDriver, LocalPause, PacedBy};
 use crate::call::answer::{Deferral, Origin, Rejection};
 use crate::call::guard::Guard;
 use crate::limits::{BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, SHORTAGE_WAIT};
@@ -36,8 +37,8 @@ impl AttemptDriver {
         match &failure.cause {
             Cause::Fault(error) => {
                 if !failure.may_have_happened && self.ticket.ask <= 1 {
-                    // The first ask was refused: the attempt holds nothing that could be cancelled.
-                    self.cancel_on_drop = false;
+                    // The first ask was refused: the attempt has nothing that could be cancelled.
+                    self.state.cleaned_up_by(Cleanup::Caller);
                 }
                 Err(Error::clone(error))
             }
@@ -53,12 +54,12 @@ impl AttemptDriver {
             }
             Cause::Shortage => self.wait_out_shortage(shard, failure, now),
             Cause::Stale => {
-                self.keep_if_dropped();
+                self.state.handed_over();
                 Ok(Answer::Rejected(Rejection::taken_over()))
             }
             Cause::WindowTooShort => {
                 // The next ask would undo the grant and keep the place, but only if it comes.
-                if !self.is_punctual || self.deadline_at == Some(decision.until) {
+                if self.paced_by == PacedBy::Caller || self.deadline_at == Some(decision.until) {
                     let cancel = self.call.cancel(self.ticket);
                     self.owner.cancel_later(self.call.target.clone(), cancel);
                 }
@@ -133,7 +134,7 @@ impl AttemptDriver {
     }
 
     fn defer_locally(&mut self, origin: Origin, retry_in: Duration) -> Answer {
-        self.keep_if_dropped();
+        self.state.handed_over();
         Answer::Deferred(Deferral::local(origin, retry_in, self.ticket))
     }
 
@@ -195,13 +196,12 @@ impl AttemptDriver {
         self.owner.shared.counters.refused.add(1);
         Error::Unavailable {
             message: why.to_owned(),
-            may_have_happened: self.may_have_happened,
+            may_have_happened: self.state.is_in_doubt(),
         }
     }
 
     pub(super) fn go_ungated(&mut self, shard: ShardKey) -> Answer {
-        self.admitted = true;
-        self.keep_if_dropped();
+        self.state.admitted();
         let shared = &self.owner.shared;
         let ask = self.call.ask();
         let key = UngatedKey::new(&self.call.target, &ask.admission_id, self.ticket.attempt);

@@ -15,7 +15,7 @@ use weir_proto::v1::{self, ExtendRequest};
 /// The released name of this module in log filters.
 const LOG: &str = "weir_client::guard::held";
 
-/// See the module.
+/// A grant that has a guard, shared with the task that confirms its use.
 pub(crate) struct LiveGrant {
     pub(crate) id: v1::Grant,
     pub(crate) shard: ShardKey,

@@ -1,4 +1,8 @@
 //! Permission to send once.
+//!
+//! A [`Guard`] stands for a grant of the cluster ([`live_grant`]) or, during an outage, for an ungated call that has to be
+//! reported later. The caller treats both alike: it sends, and then settles the guard with what the call used. A guard that is
+//! dropped is released in the background, so that an early return or a panic leaks no grant.
 
 mod live_grant;
 

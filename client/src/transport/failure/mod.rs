@@ -1,4 +1,7 @@
 //! What is known about a failed try. Routes, retries, backoff and the circuit breaker all decide by these facts.
+//!
+//! A [`Failure`] has a [`Cause`], and says whether the request may have taken effect all the same. [`status`] derives both from a
+//! gRPC status, so that no other code has to know its codes and details.
 
 mod status;
 

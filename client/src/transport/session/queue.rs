@@ -56,7 +56,7 @@ struct InFlight {
     reply: oneshot::Sender<Reply>,
 }
 
-/// See the module.
+/// The operations of one session, from their submission to their answers.
 pub(super) struct OperationQueue {
     queue: VecDeque<Queued>,
     /// In order of their sequence numbers, which is mostly that of their answers.
