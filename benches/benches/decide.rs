@@ -2,7 +2,7 @@
 //!
 //! A target with two sliding limits is saturated, and each of N tenants has one call waiting.
 //! - `ask`: a waiting call asks again and is deferred again.
-//! - `grant_release`: the next call in line is woken, granted and released at once.
+//! - `grant_release`: the next call in the queue is woken, granted and released at once.
 //! - `lasting`: the same, but calls take a second before they are released.
 //! - `late`: callers are not woken and return long after their turn, when their places have lapsed.
 //!
@@ -36,8 +36,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const TENANTS: [usize; 3] = [10, 1_000, 100_000];
 const REQUESTS_PER_MINUTE: u64 = 600_000;
-/// Cluster time between two slots, with the guard of a limit per minute.
-const SLOT_US: u64 = 101;
+/// Cluster time between two starts, with the margin of a limit per minute.
+const START_EVERY_US: u64 = 101;
 /// Operations per entry, as under load.
 const BATCH: u64 = 64;
 /// Weights of the priorities, which are assigned to the tenants in turn.
@@ -121,7 +121,7 @@ impl Bench {
             expected_version: None,
         };
         bench.apply(&[Operation::from(put)]);
-        // More calls than slots within the horizon, none of which waits: from now on every call has to wait.
+        // More calls than can start within the horizon, none of which waits: from now on every call has to wait.
         for call in 0..1_000 {
             let class = bench.next_class();
             let mut filler = bench.admit(usize::MAX / 3 * 3 - 3 + class, call, 1);
@@ -134,8 +134,8 @@ impl Bench {
             let ask = bench.admit(tenant, 0, 1);
             bench.apply(&[ask]);
         }
-        // A few more slots than calls, because turns are not predicted exactly.
-        bench.now += BATCH * SLOT_US;
+        // A few more starts than calls, because start times are not predicted exactly.
+        bench.now += BATCH * START_EVERY_US;
         bench
     }
 
@@ -220,7 +220,7 @@ impl Bench {
             // Never twice the same tenant in a batch: the first priority has a third of the tenants and half of the
             // turns.
             let size = (count - granted).min(BATCH).min(self.asks.len() as u64 / 2);
-            self.now += size * SLOT_US;
+            self.now += size * START_EVERY_US;
             let tenants: Vec<_> = (0..size).map(|_| self.next_in_turn()).collect();
             let asks = tenants.iter().map(|tenant| {
                 self.asks[*tenant] += 1;

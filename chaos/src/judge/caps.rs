@@ -1,6 +1,6 @@
 //! No window holds more than the cap, and no bucket runs short.
 //!
-//! Calls that were sent without a grant are left out. Where a cap changes, a window is held to the cap under which
+//! Calls that were sent without a grant are left out. Where a cap changes, a window is measured against the cap under which
 //! the last of its calls was granted: that decision counted all the others.
 
 use super::ledger::{Charge, Ledgers};

@@ -65,7 +65,7 @@ checks! {
     NoPhantom, "no-phantom", Safety;
     /// What was answered before a request was sent precedes it in the log, and a read sees it.
     RealTimeOrder, "real-time-order", Safety;
-    /// Cluster time runs no faster than real time, beyond the drift that the guard covers.
+    /// Cluster time runs no faster than real time, beyond the drift that the margin covers.
     TimeNotFast, "time-not-fast", Safety;
     /// Replicas apply the same entry at each index, and none is skipped by all.
     LogsAgree, "logs-agree", Safety;

@@ -3,7 +3,7 @@
 use super::ledger::{Ledger, Ledgers};
 use super::sends::{admission_of, grant_of};
 use super::{Check, Findings, Run};
-use crate::kit::history::Pass;
+use crate::kit::history::Basis;
 use crate::workload::record::{Exchange, Expect, micros};
 use crate::workload::targets::TENANTS;
 use weir_admission::limits::RELEASED_MEMORY;
@@ -80,8 +80,8 @@ fn gated_again(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
     let gated_us = micros(run.setting.faults.end) + ADMITS_WITHIN_US + GATED_WITHIN_US;
     let mut unreported = 0;
     for call in run.record.calls.iter().filter(|call| call.mode.is_some()) {
-        let has = |pass| call.sends.iter().any(|sent| sent.arrival.pass == pass);
-        if call.asked_us > gated_us && !has(Pass::Granted) {
+        let has = |basis| call.sends.iter().any(|sent| sent.arrival.basis == basis);
+        if call.asked_us > gated_us && !has(Basis::Granted) {
             found.add(
                 Check::GatedAgain,
                 format!(
@@ -91,7 +91,7 @@ fn gated_again(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
             );
         }
         let admission = admission_of(ledgers, call);
-        unreported += u64::from(has(Pass::Ungated) && !admission.is_some_and(|it| it.is_reported));
+        unreported += u64::from(has(Basis::Ungated) && !admission.is_some_and(|it| it.is_reported));
     }
     let lost = run.record.reports_lost;
     if unreported > lost {
@@ -120,17 +120,17 @@ fn shortfall(run: &Run<'_>, ledger: &Ledger<'_>) -> Option<String> {
         .sends()
         .filter(|(call, sent)| call.target == run.targets.fair && during_us.contains(&sent.at_us));
     let sends: Vec<_> = sends.collect();
-    // The guard of the slowest of these calls is the part of the cap that nobody is entitled to.
+    // The margin of the slowest of these calls is the part of the cap that nobody is entitled to.
     let grants = sends
         .iter()
         .filter_map(|(call, sent)| grant_of(ledger, call, sent));
-    let guard_us = grants
+    let margin_us = grants
         .map(|(_, it)| it.arrived_by_us() - it.start_us)
         .max()
         .unwrap_or(0);
     let limit = ledger.policy.limits.first()?;
     let capacity =
-        limit.cap * during_us.end.saturating_sub(during_us.start) / (limit.per + guard_us);
+        limit.cap * during_us.end.saturating_sub(during_us.start) / (limit.per + margin_us);
     TENANTS.iter().find_map(|tenant| {
         let got = sends
             .iter()

@@ -1,6 +1,6 @@
 //! The checks that need only what callers and provider saw, and so also serve runs with real processes.
 
-use crate::kit::history::{Arrival, End, GrantName, History, Pass};
+use crate::kit::history::{Arrival, Basis, End, GrantName, History};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -213,7 +213,7 @@ fn identities(history: &History) -> Vec<Violation> {
                     attempt: arrival.attempt,
                 });
             }
-            let Pass::Grant(grant) = arrival.pass else {
+            let Basis::Grant(grant) = arrival.basis else {
                 continue;
             };
             if let Some(other) = grants.insert(grant, &call.admission) {
@@ -233,7 +233,7 @@ fn ends(history: &History, promises: &Promises) -> Vec<Violation> {
             && call
                 .arrivals
                 .iter()
-                .any(|arrival| arrival.pass == Pass::Ungated)
+                .any(|arrival| arrival.basis == Basis::Ungated)
         {
             found.push(Violation::Ungated {
                 admission: admission(),

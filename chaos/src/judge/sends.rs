@@ -3,7 +3,7 @@
 use super::ledger::{Admission, Charge, Ledger, Ledgers};
 use super::logs::Position;
 use super::{Check, Findings, Promises, Run, Violation, judge};
-use crate::kit::history::{End, Pass};
+use crate::kit::history::{Basis, End};
 use crate::workload::record::{Call, Sent, micros};
 use crate::workload::targets::{LOCAL_SHARE_PPM, UNGATED_AFTER};
 use weir_admission::limits::RELEASED_MEMORY;
@@ -80,9 +80,9 @@ pub(super) fn grant_of<'a>(
     call: &Call,
     sent: &Sent,
 ) -> Option<(Position, &'a Charge<'a>)> {
-    let grant = match sent.arrival.pass {
-        Pass::Grant((_, index, offset)) => Position { index, offset },
-        Pass::Granted => {
+    let grant = match sent.arrival.basis {
+        Basis::Grant((_, index, offset)) => Position { index, offset },
+        Basis::Granted => {
             let grants = ledger
                 .admissions
                 .get(call.admission.as_bytes())?
@@ -94,7 +94,7 @@ pub(super) fn grant_of<'a>(
                 .find(|(_, applied_us)| *applied_us < sent.at_us + RELEASED_MEMORY)?
                 .0
         }
-        Pass::Ungated => return None,
+        Basis::Ungated => return None,
     };
     Some((grant, ledger.charges.get(&grant)?))
 }
@@ -105,7 +105,7 @@ fn objection(
     call: &Call,
     sent: &Sent,
 ) -> Option<(Check, String)> {
-    if sent.arrival.pass == Pass::Ungated {
+    if sent.arrival.basis == Basis::Ungated {
         let mode = call.mode?;
         let is_allowed =
             mode != Mode::Closed && sent.at_us >= heard_after_us(run, call) + micros(UNGATED_AFTER);
@@ -141,7 +141,7 @@ fn heard_after_us(run: &Run<'_>, call: &Call) -> u64 {
     let granted = run
         .record
         .sends()
-        .filter(|(other, sent)| other.mode == call.mode && sent.arrival.pass == Pass::Granted);
+        .filter(|(other, sent)| other.mode == call.mode && sent.arrival.basis == Basis::Granted);
     let began_us = granted.map(|(other, _)| other.asked_us);
     began_us
         .filter(|at_us| *at_us < call.asked_us)
@@ -156,7 +156,7 @@ fn over_local_share(run: &Run<'_>, ledger: &Ledger<'_>) -> Option<u64> {
     let allowed =
         usize::try_from((3 * quarter_ppm + quarter_ppm.max(1_000_000)) / 1_000_000).ok()?;
     let local = run.record.sends().filter(|(call, sent)| {
-        call.mode == Some(Mode::Local) && sent.arrival.pass == Pass::Ungated
+        call.mode == Some(Mode::Local) && sent.arrival.basis == Basis::Ungated
     });
     let mut times_us: Vec<_> = local.map(|(_, sent)| sent.at_us).collect();
     times_us.sort_unstable();

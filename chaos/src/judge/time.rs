@@ -6,7 +6,7 @@ use super::{Check, Findings, Run};
 use crate::workload::record::micros;
 use std::collections::BTreeMap;
 
-/// The difference between clock rates that the guard covers.
+/// The difference between clock rates that the margin covers.
 const DRIFT_PPM: i128 = 200;
 
 pub(super) fn check(run: &Run<'_>, placed: &[Placed], found: &mut Findings) {

@@ -41,14 +41,14 @@ pub struct Arrival {
     /// When it arrived.
     pub at_us: u64,
     /// Why it was sent.
-    pub pass: Pass,
+    pub basis: Basis,
     /// What it costs at the provider.
     pub costs: Costs,
 }
 
 /// Why a call was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pass {
+pub enum Basis {
     /// A known grant.
     Grant(GrantName),
     /// A grant whose id the client library does not reveal.

@@ -1,6 +1,6 @@
 //! Plays the provider of a run and records its history.
 
-use crate::kit::history::{Arrival, Call, Costs, End, History, Pass};
+use crate::kit::history::{Arrival, Basis, Call, Costs, End, History};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::Instant;
 
@@ -56,14 +56,14 @@ impl Recorder {
     }
 
     /// A call arrives at the provider.
-    pub fn arrives(&self, entry: Entry, attempt: u64, pass: Pass, costs: &Costs) {
+    pub fn arrives(&self, entry: Entry, attempt: u64, basis: Basis, costs: &Costs) {
         let mut history = self.history();
         let at_us = self.now_us();
         if let Some(call) = history.calls.get_mut(entry.0) {
             call.arrivals.push(Arrival {
                 attempt,
                 at_us,
-                pass,
+                basis,
                 costs: costs.clone(),
             });
         }

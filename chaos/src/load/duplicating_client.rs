@@ -6,7 +6,7 @@
 //!
 //! Its calls take turns in how they use reply windows, and the cap must hold for their mix.
 
-use crate::kit::history::{Costs, End, GrantName, Pass};
+use crate::kit::history::{Basis, Costs, End, GrantName};
 use crate::kit::recorder::{Entry, Recorder};
 use anyhow::{Context, bail, ensure};
 use std::time::Duration;
@@ -143,7 +143,7 @@ impl DuplicatingClient {
                     }
                     let grant = name_of(&admitted)?;
                     self.recorder
-                        .arrives(entry, attempt, Pass::Grant(grant), &self.costs);
+                        .arrives(entry, attempt, Basis::Grant(grant), &self.costs);
                     return Ok((admitted, late_us));
                 }
             }

@@ -1,6 +1,6 @@
 //! Workers that call through the client library.
 
-use crate::kit::history::{Costs, End, Pass};
+use crate::kit::history::{Basis, Costs, End};
 use crate::kit::recorder::{Entry, Recorder};
 use anyhow::{Context, bail};
 use std::sync::Arc;
@@ -16,8 +16,8 @@ pub struct Plan {
     /// The target to call.
     pub target: String,
     /// Tenant and priority of the workers; there are [`Plan::workers`] workers for each pair.
-    pub lines: Vec<(String, String)>,
-    /// Workers per line. Each has one call at a time and starts the next when it is served.
+    pub queues: Vec<(String, String)>,
+    /// Workers per queue. Each has one call at a time and starts the next when it is served.
     pub workers: u32,
     /// Cost of a call. Actual use equals the estimate.
     pub costs: Costs,
@@ -58,13 +58,13 @@ impl Fleet {
         let (stop, stopped) = watch::channel(false);
         let tries = Arc::new(AtomicU64::new(0));
         let mut workers = JoinSet::new();
-        for (line, (tenant, priority)) in plan.lines.iter().enumerate() {
+        for (queue, (tenant, priority)) in plan.queues.iter().enumerate() {
             for worker in 0..plan.workers {
                 let worker = Worker {
                     client: client.clone(),
                     recorder: recorder.clone(),
                     plan: plan.clone(),
-                    name: format!("{tenant}.{line}.{worker}"),
+                    name: format!("{tenant}.{queue}.{worker}"),
                     tenant: tenant.clone(),
                     priority: priority.clone(),
                     tries: tries.clone(),
@@ -207,12 +207,12 @@ impl Worker {
                 after: Duration::ZERO,
             });
         }
-        let pass = if guard.is_ungated() {
-            Pass::Ungated
+        let basis = if guard.is_ungated() {
+            Basis::Ungated
         } else {
-            Pass::Granted
+            Basis::Granted
         };
-        self.recorder.arrives(work.entry, 1, pass, &work.costs);
+        self.recorder.arrives(work.entry, 1, basis, &work.costs);
         tokio::time::sleep(work.call_time).await;
         guard.settle(Outcome::Ok, work.costs.clone()).await?;
         Ok(Step::Ended(End::Served))

@@ -11,7 +11,7 @@ pub struct Seen {
     pub outage: Outage,
     /// The client's mode.
     pub mode: Mode,
-    /// The longest time that a caller was held by one `try_admit`.
+    /// The longest time that a caller was blocked by one `try_admit`.
     pub slowest_decision: Duration,
     /// From the first kill to the first decision by the mode, if there was one.
     pub mode_after: Option<Duration>,

@@ -38,7 +38,7 @@ pub struct Figures {
     pub fairness: f64,
     /// Wait of the first priority, p95.
     pub first_wait: Duration,
-    /// The part of its calls away from the policy's home that waited for no other region.
+    /// The part of its calls outside the policy's home region that waited for no other region.
     pub first_local: f64,
     /// Wait of those, p50.
     pub local_wait: Duration,
@@ -54,11 +54,11 @@ impl Starts {
         let all = self.0.borrow();
         let starts = || all.iter().filter(|it| during.contains(&it.arrived));
         let first = || starts().filter(|it| it.priority == FIRST);
-        let away = || first().filter(|it| Some(it.region) != plan.home);
-        let local = || away().filter(|it| it.waited < LOCAL_WITHIN);
+        let remote = || first().filter(|it| Some(it.region) != plan.home);
+        let local = || remote().filter(|it| it.waited < LOCAL_WITHIN);
         let served = |priority: Weighted, tenant: Weighted| {
-            let line = starts().filter(|it| (it.priority, it.tenant) == (priority, tenant));
-            line.count() as f64 / f64::from(priority.1 * tenant.1)
+            let calls = starts().filter(|it| (it.priority, it.tenant) == (priority, tenant));
+            calls.count() as f64 / f64::from(priority.1 * tenant.1)
         };
         let served = LOWER.map(|priority| TENANTS.map(|tenant| served(priority, tenant)));
         let (cap, periods) = (
@@ -72,7 +72,7 @@ impl Starts {
             by_region: Region::ALL.map(|region| starts().filter(|it| it.region == region).count()),
             fairness: jain(served.as_flattened()),
             first_wait: wait(first(), 95),
-            first_local: local().count() as f64 / away().count() as f64,
+            first_local: local().count() as f64 / remote().count() as f64,
             local_wait: wait(local(), 50),
         }
     }

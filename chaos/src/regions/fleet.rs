@@ -16,7 +16,7 @@ const CALL: Duration = Duration::from_millis(500);
 /// Mean time between two calls of a worker of the first priority.
 const EVERY: Duration = Duration::from_secs(12);
 /// How long [`Load::Moving`] stays in a region, in seconds.
-const TURN_S: u64 = 30;
+const STAY_S: u64 = 30;
 
 /// Workers that share one client, and never send without a grant.
 pub(super) struct Fleet<'a> {
@@ -34,7 +34,7 @@ impl Fleet<'_> {
         let client = Client::new(options.mode(Mode::Closed).region(self.region.name()))?;
         let mut rng = StdRng::seed_from_u64(self.plan.seed.rotate_left(2) ^ self.region as u64);
         let workers = self.workers().into_iter();
-        try_join_all(workers.map(|line| self.work(&client, line, StdRng::from_rng(&mut rng))))
+        try_join_all(workers.map(|worker| self.work(&client, worker, StdRng::from_rng(&mut rng))))
             .await?;
         Ok(())
     }
@@ -52,8 +52,8 @@ impl Fleet<'_> {
         let first = (0..first)
             .zip(TENANTS.into_iter().cycle())
             .map(|(_, tenant)| (FIRST, tenant));
-        let lines = LOWER.map(|priority| TENANTS.map(|tenant| (priority, tenant)));
-        first.chain(lines.concat().repeat(busy)).collect()
+        let queues = LOWER.map(|priority| TENANTS.map(|tenant| (priority, tenant)));
+        first.chain(queues.concat().repeat(busy)).collect()
     }
 
     async fn work(
@@ -67,7 +67,7 @@ impl Fleet<'_> {
                 // Exponential pauses: calls come in clumps, as those of people do.
                 sleep((EVERY - CALL).mul_f64(-(1.0 - rng.random::<f64>()).ln())).await;
             } else if self.plan.load == Load::Moving {
-                while (self.now)().as_secs() / TURN_S % 3 != self.region as u64 {
+                while (self.now)().as_secs() / STAY_S % 3 != self.region as u64 {
                     sleep(CALL).await;
                 }
             }

@@ -10,7 +10,7 @@ pub(super) const TARGET: &str = "provider/chat";
 pub(super) const REQUESTS: &str = "requests";
 /// The longest way from a worker to the provider; the shortest takes no time.
 pub(super) const SPREAD: Duration = Duration::from_millis(20);
-/// By now the target exists, and is led at its home.
+/// By now the target exists, and is led in its home region.
 pub(super) const WORK_BEGINS: Duration = Duration::from_secs(20);
 
 /// A priority or a tenant, and its weight.

@@ -2,7 +2,7 @@
 
 use super::scene::{CallId, Scene, until};
 use super::targets::{BATCH, LARGE, LOCAL_SHARE_PPM, REQUESTS, SMALL, Tenant, UNGATED_AFTER};
-use crate::kit::history::{End, Pass};
+use crate::kit::history::{Basis, End};
 use crate::sim::connector;
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 use weir_client::{Answer, Call, Client, Error, Guard, Mode, Options, Outcome};
 
-/// The workers of one host at the fair target: with two hosts, each tenant has a call in line while another is served.
+/// The workers of one host at the fair target: with two hosts, each tenant has a call queued while another is served.
 const FAIR_WORKERS: [(Tenant, Waits); 4] = [
     (LARGE, Waits::Woken),
     (LARGE, Waits::Woken),
@@ -189,12 +189,12 @@ impl Worker {
 
     /// Sends now, and settles in the background.
     fn send(&self, id: CallId, guard: Guard, quirk: Option<Quirk>) {
-        let pass = if guard.is_ungated() {
-            Pass::Ungated
+        let basis = if guard.is_ungated() {
+            Basis::Ungated
         } else {
-            Pass::Granted
+            Basis::Granted
         };
-        self.scene.send(id, 1, pass, [(REQUESTS.into(), 1)].into());
+        self.scene.send(id, 1, basis, [(REQUESTS.into(), 1)].into());
         self.scene.end(id, End::Served);
         if quirk == Some(Quirk::Dies) {
             guard.detach();

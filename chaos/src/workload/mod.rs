@@ -33,7 +33,7 @@ use weir_client::Mode;
 const HOSTS: [(&str, Mode); 2] = [("workers-1", Mode::Open), ("workers-2", Mode::Local)];
 /// Raw callers of one host: enough that some always wait.
 const RAW_CALLERS: usize = 2;
-/// No call begins this long before the end: twice what the longest line takes to empty.
+/// No call begins this long before the end: twice what the longest queue takes to empty.
 const DRAIN: Duration = Duration::from_secs(5);
 
 /// What workload and judge know of a run. Times count from its start.

@@ -34,7 +34,7 @@ impl Provider {
 
     /// The send spread that policies must name. To a leader, a caller may seem a tick early or late.
     pub(super) fn spread_us(tick: Duration) -> u64 {
-        // A leader's clock may use up the drift that the guard allows, so this one's is added, for the longest period.
+        // A leader's clock may use up the drift that the margin allows, so this one's is added, for the longest period.
         JITTER_US + 2 * micros(tick) + SLOW_PPM_MAX * BINDING_PERIOD_MAX_S
     }
 }

@@ -5,7 +5,7 @@ use super::nodes::Nodes;
 use super::record::{Expect, Request, micros};
 use super::scene::{CallId, Scene};
 use super::targets::{LARGE, TENANTS, TOKENS};
-use crate::kit::history::{Costs, End, Pass};
+use crate::kit::history::{Basis, Costs, End};
 use std::iter::repeat_with;
 use std::rc::Rc;
 use std::time::Duration;
@@ -69,7 +69,7 @@ const QUIRKS: [(Quirk, &str); 15] = [
     (Quirk::ForeignRelease, "foreign-release"),
 ];
 
-/// Makes one call after another. Quirks end with the faults, so that the line can empty.
+/// Makes one call after another. Quirks end with the faults, so that the queue can empty.
 pub(super) async fn keep_calling(nodes: Rc<Nodes>) {
     let scene = &nodes.scene;
     // Dealt like cards, so that a run misses none by chance.
@@ -215,8 +215,12 @@ impl RawCall<'_> {
 
     async fn go_ungated(&mut self) -> End {
         self.ask_once(Expect::Either).await;
-        self.scene
-            .send(self.id, self.ask.attempt, Pass::Ungated, self.costs.clone());
+        self.scene.send(
+            self.id,
+            self.ask.attempt,
+            Basis::Ungated,
+            self.costs.clone(),
+        );
         let v1::AdmitRequest {
             target,
             tenant,
@@ -264,7 +268,7 @@ impl RawCall<'_> {
         self.scene.send(
             self.id,
             self.ask.attempt,
-            Pass::Grant((shard, index, offset)),
+            Basis::Grant((shard, index, offset)),
             self.costs.clone(),
         );
         Some(release)

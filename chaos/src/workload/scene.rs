@@ -4,7 +4,7 @@ use super::Setting;
 use super::provider::Provider;
 use super::record::{Call, Exchange, Expect, Moment, Record, Reply, Request, Sent, micros, now_us};
 use super::targets::{REQUESTS, Targets, Tenant};
-use crate::kit::history::{Arrival, Costs, End, Pass};
+use crate::kit::history::{Arrival, Basis, Costs, End};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
@@ -182,14 +182,14 @@ impl Scene {
     }
 
     /// Sends a call to the provider.
-    pub(super) fn send(&self, id: CallId, attempt: u64, pass: Pass, costs: Costs) {
+    pub(super) fn send(&self, id: CallId, attempt: u64, basis: Basis, costs: Costs) {
         let at_us = self
             .provider
             .arrival_us(now_us(), &mut *self.rng.borrow_mut());
         let arrival = Arrival {
             attempt,
             at_us,
-            pass,
+            basis,
             costs,
         };
         let sent = Sent {

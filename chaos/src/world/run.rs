@@ -86,7 +86,7 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
         .extend(findings.into_iter().map(Violation::from));
     for (name, count) in record.counts() {
         match report.faults.get_mut(name) {
-            Some(held) => *held += count,
+            Some(total) => *total += count,
             None => *report.events.entry(name.into()).or_default() += count,
         }
     }

@@ -19,7 +19,7 @@ use turmoil::Sim;
 use weir_admission::ShardId;
 use weir_raft::{Group, NodeId, Positions};
 
-/// See the module. Nothing here is borrowed across an await.
+/// The simulation and its cluster, shared by all faults of a run. Nothing here is borrowed across an await.
 pub(super) struct Stage {
     pub(super) sim: RefCell<Sim<'static>>,
     pub(super) cluster: Cluster,

@@ -38,7 +38,7 @@ struct Attack {
     end: End,
 }
 
-fn greeted(bytes: &[u8]) -> Vec<u8> {
+fn after_preface(bytes: &[u8]) -> Vec<u8> {
     [PREFACE, &frame(SETTINGS, 0, 0, &[]), bytes].concat()
 }
 
@@ -61,30 +61,33 @@ fn nested() -> Vec<u8> {
 fn broken_frames() -> Vec<(&'static str, Vec<u8>)> {
     vec![
         ("noise", (0..=255_u8).cycle().take(65_536).collect()),
-        ("noise after the first words", greeted(&[0xa5; 65_536])),
+        (
+            "noise after the first words",
+            after_preface(&[0xa5; 65_536]),
+        ),
         (
             "a frame of 16 MiB",
-            greeted(&framed(0xff_ffff, DATA, 0, 1, &[0; 32_768])),
+            after_preface(&framed(0xff_ffff, DATA, 0, 1, &[0; 32_768])),
         ),
         (
             "a body without a stream",
-            greeted(&frame(DATA, 0, 1, &[0; 64])),
+            after_preface(&frame(DATA, 0, 1, &[0; 64])),
         ),
         (
             "a stream of ours",
-            greeted(&frame(HEADERS, END_HEADERS, 2, &call_headers(ADMIT, &[]))),
+            after_preface(&frame(HEADERS, END_HEADERS, 2, &call_headers(ADMIT, &[]))),
         ),
         (
             "headers that are none",
-            greeted(&frame(HEADERS, END_HEADERS, 1, &[0xff; 512])),
+            after_preface(&frame(HEADERS, END_HEADERS, 1, &[0xff; 512])),
         ),
         (
             "a ping of the wrong length",
-            greeted(&frame(PING, 0, 0, &[0; 7])),
+            after_preface(&frame(PING, 0, 0, &[0; 7])),
         ),
         (
             "a setting that cannot be",
-            greeted(&frame(
+            after_preface(&frame(
                 SETTINGS,
                 0,
                 0,
@@ -110,7 +113,7 @@ fn too_many_given_up() -> Vec<u8> {
     // `POST`, `http` and `/` in HPACK's static table.
     let headers = [0x83, 0x86, 0x84];
     let calls = u32::try_from(PENDING_RESETS_MAX).unwrap() + 1;
-    let bytes = greeted(&given_up(calls, &headers));
+    let bytes = after_preface(&given_up(calls, &headers));
     assert!(bytes.len() < 32_000, "{} bytes", bytes.len());
     bytes
 }
@@ -128,12 +131,12 @@ fn greedy_frames() -> Vec<(&'static str, Vec<u8>)> {
     vec![
         (
             "headers without an end",
-            greeted(&[unfinished, endless].concat()),
+            after_preface(&[unfinished, endless].concat()),
         ),
         ("streams given up at once", too_many_given_up()),
         (
             "more allowed than can be",
-            greeted(&[opened(ADMIT, &[]), allowance].concat()),
+            after_preface(&[opened(ADMIT, &[]), allowance].concat()),
         ),
     ]
 }
@@ -142,12 +145,13 @@ fn greedy_frames() -> Vec<(&'static str, Vec<u8>)> {
 /// internal.
 fn broken_calls() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     let unary = |compressed, length, bytes: &[u8], more: &[(&str, &str)]| {
-        greeted(&call(1, ADMIT, more, &message(compressed, length, bytes)))
+        after_preface(&call(1, ADMIT, more, &message(compressed, length, bytes)))
     };
     let cut_short = |stream| call(stream, ADMIT, &[], &message(false, 500, &[0x0a; 64]));
-    let empty = |path| greeted(&call(1, path, &[], &message(false, 0, &[])));
-    let session =
-        |length, bytes: &[u8]| greeted(&call(1, SESSION, &[], &message(false, length, bytes)));
+    let empty = |path| after_preface(&call(1, path, &[], &message(false, 0, &[])));
+    let session = |length, bytes: &[u8]| {
+        after_preface(&call(1, SESSION, &[], &message(false, length, bytes)))
+    };
     let zip = [("grpc-encoding", "gzip")];
     let nested = nested();
     let nested_length = u32::try_from(nested.len()).unwrap();
@@ -157,12 +161,12 @@ fn broken_calls() -> Vec<(&'static str, Vec<u8>, &'static str)> {
             unary(false, u32::MAX, &[0; 64], &[]),
             "11",
         ),
-        ("a message cut short", greeted(&cut_short(1)), "13"),
+        ("a message cut short", after_preface(&cut_short(1)), "13"),
         (
             // As many calls as may be open at once: a client cancels all of them if a node stalls, and must not
             // lose its connection for that.
             "a thousand calls given up, and a message cut short",
-            greeted(&[given_up(1_000, &call_headers(ADMIT, &[])), cut_short(2_001)].concat()),
+            after_preface(&[given_up(1_000, &call_headers(ADMIT, &[])), cut_short(2_001)].concat()),
             "13",
         ),
         (

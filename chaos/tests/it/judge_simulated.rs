@@ -8,7 +8,7 @@ use weir_admission::{
     ReportOutcome, SystemOperation, WorkerOutcome,
 };
 use weir_chaos::Cluster;
-use weir_chaos::history::{End, Pass};
+use weir_chaos::history::{Basis, End};
 use weir_chaos::judge::logs::{Entry, Log, Shards};
 use weir_chaos::judge::{Check, Finding, Logs, simulated};
 use weir_chaos::sim::ClusterOptions;
@@ -266,13 +266,13 @@ fn sends_that_nothing_allowed() {
     });
     finds(Check::SentInTime, |run| {
         run.sends(Some(Mode::Open))
-            .for_each(|it| it.arrival.pass = Pass::Granted)
+            .for_each(|it| it.arrival.basis = Basis::Granted)
     });
     finds(Check::OutageMode, |run| {
-        run.sends(Some(Mode::Open)).nth(5).unwrap().arrival.pass = Pass::Ungated
+        run.sends(Some(Mode::Open)).nth(5).unwrap().arrival.basis = Basis::Ungated
     });
     finds(Check::OutageMode, |run| {
-        run.sends(closed).last().unwrap().arrival.pass = Pass::Ungated
+        run.sends(closed).last().unwrap().arrival.basis = Basis::Ungated
     });
     finds(Check::OutageMode, |run| {
         run.calls(Some(Mode::Open))
@@ -371,7 +371,7 @@ fn a_cluster_that_does_not_recover() {
         run.calls(Some(Mode::Closed)).last().unwrap().sends.clear()
     });
     finds(Check::GatedAgain, |run| {
-        run.sends(Some(Mode::Open)).next().unwrap().arrival.pass = Pass::Ungated
+        run.sends(Some(Mode::Open)).next().unwrap().arrival.basis = Basis::Ungated
     });
     finds(Check::Shares, |run| {
         let in_turn = ["large", "small", "batch"].into_iter().cycle();

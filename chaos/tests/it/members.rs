@@ -60,7 +60,7 @@ impl Run {
         }
     }
 
-    /// Makes a change, then waits until exactly the expected nodes are members and hold their replicas.
+    /// Makes a change, then waits until exactly the expected nodes are members and have their replicas.
     async fn step(&mut self, name: &'static str, change: impl AsyncFnOnce(&mut Cluster, &Client)) {
         self.step.send_replace(name);
         let Rig {

@@ -84,9 +84,9 @@ async fn one_paused_follower_changes_nothing_and_two_stop_all_grants() {
     // The leader's lease still runs, but that is no licence to grant.
     let mut addresses = rig.cluster.addresses();
     addresses.swap(0, leader as usize - 1);
-    let line = ("probe", "interactive");
+    let queue = ("probe", "interactive");
     let probe =
-        DuplicatingClient::new(&addresses, &rig.recorder, TARGET, line, &one_request()).unwrap();
+        DuplicatingClient::new(&addresses, &rig.recorder, TARGET, queue, &one_request()).unwrap();
     let mut call = pin!(probe.call("probe", 3));
     assert!(timeout(BEYOND_ELECTION, &mut call).await.is_err());
     let calls = rig.recorder.snapshot().calls;

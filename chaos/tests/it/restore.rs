@@ -17,7 +17,7 @@ const WORKERS: u32 = 8;
 fn fleet(rig: &Rig) -> Fleet {
     let plan = Plan {
         target: TARGET.into(),
-        lines: vec![("acme".into(), "bulk".into())],
+        queues: vec![("acme".into(), "bulk".into())],
         workers: WORKERS,
         costs: one_request(),
         patience: None,

@@ -66,7 +66,7 @@ impl Clients {
             let tenant = format!("{}.{when}.{number}", self.name);
             let plan = Plan {
                 target: TARGET.into(),
-                lines: vec![(tenant, "bulk".into())],
+                queues: vec![(tenant, "bulk".into())],
                 workers: CALLERS,
                 costs: one_request(),
                 patience: None,

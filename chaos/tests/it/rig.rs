@@ -201,7 +201,7 @@ impl Rig {
     pub(crate) fn load_at(&self, addresses: &[String]) -> Load {
         let plan = Plan {
             target: TARGET.into(),
-            lines: vec![
+            queues: vec![
                 ("acme".into(), "interactive".into()),
                 ("acme".into(), "bulk".into()),
                 ("umbra".into(), "bulk".into()),
@@ -215,9 +215,9 @@ impl Rig {
         let (stop, stopped) = tokio::sync::watch::channel(false);
         let mut duplicators = JoinSet::new();
         for number in 0..DUPLICATORS {
-            let line = ("twice", "interactive");
+            let queue = ("twice", "interactive");
             let duplicator =
-                DuplicatingClient::new(addresses, &self.recorder, TARGET, line, &one_request());
+                DuplicatingClient::new(addresses, &self.recorder, TARGET, queue, &one_request());
             duplicators.spawn(repeat(duplicator.unwrap(), number, stopped.clone()));
         }
         Load {

@@ -1,6 +1,6 @@
 //! A cluster is upgraded under load, rolled back, upgraded again, and raised.
 //!
-//! `.ci/upgrade` names the first release in `$WEIR_OLD_BIN`. Without it, today's program stands in, held at level 1.
+//! `.ci/upgrade` names the first release in `$WEIR_OLD_BIN`. Without it, today's program stands in, pinned to level 1.
 
 use crate::rig::{Rig, SHARDS, program, until};
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ const LEVEL_MAX: &str = "WEIR__CLUSTER__FEATURE_LEVEL_MAX";
 #[derive(Clone, Copy)]
 enum Version {
     Old,
-    Held,
+    Pinned,
     New,
 }
 
@@ -22,7 +22,7 @@ enum Version {
 fn install(cluster: &mut Cluster, version: Version) {
     match (version, old_program()) {
         (Version::Old, Some(old)) => cluster.install(&old),
-        (Version::Old, None) | (Version::Held, _) => {
+        (Version::Old, None) | (Version::Pinned, _) => {
             cluster.install(&program());
             cluster.set_variable(LEVEL_MAX, "1");
         }
@@ -64,7 +64,7 @@ async fn a_cluster_can_be_rolled_back_until_its_level_is_raised() {
     rig.wait_until_serving().await;
     let begun_us = rig.recorder.now_us();
 
-    roll(&mut rig, Version::Held).await;
+    roll(&mut rig, Version::Pinned).await;
     rig.client.upgrade(&[]).await.unwrap_err();
     all_have(&rig, Rules::V1).await;
     roll(&mut rig, Version::Old).await;

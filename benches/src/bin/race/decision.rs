@@ -67,7 +67,7 @@ fn time_us(tenants: u32) -> anyhow::Result<f64> {
 pub(crate) fn admit_batches(built: u32, applied: u32) -> anyhow::Result<()> {
     let mut shard = Shard::new(&weir::policy())?;
     for number in 0..built {
-        let asks = shard.asks((0..BATCH).map(|slot| slot % TENANTS))?;
+        let asks = shard.asks((0..BATCH).map(|caller| caller % TENANTS))?;
         if number < applied {
             let is_admitted = |it: &Outcome| {
                 matches!(

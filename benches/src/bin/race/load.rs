@@ -68,9 +68,9 @@ pub(crate) fn up_to(most: i64) -> clap::builder::RangedI64ValueParser<u32> {
 
 impl Load {
     /// The tenants of one of the outstanding calls and of its successors.
-    pub(crate) fn tenants_of(&self, slot: u32) -> Tenants {
+    pub(crate) fn tenants_of(&self, caller: u32) -> Tenants {
         Tenants {
-            next: slot,
+            next: caller,
             step: self.outstanding,
             count: self.tenants,
         }

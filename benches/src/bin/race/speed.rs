@@ -6,7 +6,7 @@ mod row;
 pub(crate) mod targets;
 
 use self::case::{Case, Language, System};
-use self::machine::{Floor, Spinners};
+use self::machine::{Baseline, Spinners};
 use self::row::Row;
 use crate::cluster::Cluster;
 use crate::load::{self, Gate, Load, Sample, Trial, Work, up_to};
@@ -112,11 +112,11 @@ pub(crate) async fn run(cases: BTreeSet<Case>, rounds: &Rounds) -> anyhow::Resul
         .context("no case for Valkey")?;
     check_scripts(valkey).await?;
     let version = valkey.version().await?;
-    let mut floor = Floor::default();
+    let mut baseline = Baseline::default();
     let mut samples: BTreeMap<Case, Vec<Sample>> = BTreeMap::new();
     for round in 1..=rounds.repeats {
         eprintln!("round {round} of {}, {} cases", rounds.repeats, cases.len());
-        floor.measure()?;
+        baseline.measure()?;
         for case in &cases {
             let sample = field.trial(case, rounds.seconds).await;
             samples
@@ -137,11 +137,11 @@ pub(crate) async fn run(cases: BTreeSet<Case>, rounds: &Rounds) -> anyhow::Resul
         );
     } else {
         println!(
-            "Medians of {} trials of {} s; Valkey {version}. {floor}",
+            "Medians of {} trials of {} s; Valkey {version}. {baseline}",
             rounds.repeats, rounds.seconds
         );
         row::print(&rows);
-        report::verdicts(&targets::judge(&rows, floor.us()));
+        report::verdicts(&targets::judge(&rows, baseline.us()));
     }
     Ok(())
 }

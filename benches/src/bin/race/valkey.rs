@@ -198,11 +198,11 @@ pub(crate) struct Gate {
 impl Gate {
     /// One pipeline for all calls, as Weir has one session. Several would hold up each other's `WAITAOF`.
     pub(crate) async fn caller(&self, load: &Load) -> anyhow::Result<Caller> {
-        let slots = 0..load.outstanding;
+        let calls = 0..load.outstanding;
         Ok(Caller {
             gate: self.clone(),
             connection: Connection::open(self.address).await?,
-            tenants: slots.map(|slot| load.tenants_of(slot)).collect(),
+            tenants: calls.map(|call| load.tenants_of(call)).collect(),
         })
     }
 

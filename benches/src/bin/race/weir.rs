@@ -84,7 +84,7 @@ impl Gate {
             options = options.region(region);
         }
         let shared = Client::new(options.clone())?;
-        let caller = |(slot, target): (u32, &String)| {
+        let caller = |(number, target): (u32, &String)| {
             let client = match self.path {
                 Path::Session | Path::Unary | Path::Branch => shared.clone(),
                 Path::Sessions => Client::new(options.clone())?,
@@ -92,7 +92,7 @@ impl Gate {
             Ok(Caller {
                 client,
                 target: target.clone(),
-                tenants: load.tenants_of(slot),
+                tenants: load.tenants_of(number),
             })
         };
         (0..load.outstanding)

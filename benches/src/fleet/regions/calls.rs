@@ -1,6 +1,6 @@
 //! The life of a call: what a worker does, and what its branch's node does for it.
 
-use super::home::AskId;
+use super::leader::AskId;
 use super::world::{Life, Local, Purpose, World};
 use super::{messages, net};
 use crate::fleet::{MS, SECOND};
@@ -25,7 +25,7 @@ pub(super) enum Step {
 /// On whose word a call starts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Way {
-    Home,
+    Leader,
     Block(Debt),
     Alone,
 }
@@ -111,7 +111,7 @@ impl World<'_> {
         } else {
             [group.tokens; 2]
         };
-        let round_trip = 2 * net::one_way(group.region, self.home.region) + self.load.commit;
+        let round_trip = 2 * net::one_way(group.region, self.leader.region) + self.load.commit;
         let id = self.calls.len();
         self.calls.push(Call {
             life: self.life(group.region),
@@ -124,7 +124,7 @@ impl World<'_> {
             sent: None,
             is_local: true,
             admit: messages::call(id, group, bounds, 3 * round_trip / 2 + 10 * MS),
-            way: Way::Home,
+            way: Way::Leader,
             asking: Asking::Deferred,
             grant: None,
             late: 0,
@@ -142,7 +142,7 @@ impl World<'_> {
         let ask = (id, call.admit.ask);
         if self.load.blocks && call.sent.is_none() {
             match region.branch.ask(now, &call.admit) {
-                Route::Home => call.way = Way::Home,
+                Route::Home => call.way = Way::Leader,
                 Route::Block { debt, .. } => {
                     call.way = Way::Block(debt);
                     region.owed.insert(debt, id);
@@ -156,8 +156,8 @@ impl World<'_> {
         }
         let call = &mut self.calls[id];
         let (region, admit) = (call.life.region, call.admit.clone());
-        call.is_local &= call.way != Way::Home || region == self.home.region;
-        self.send_home(
+        call.is_local &= call.way != Way::Leader || region == self.leader.region;
+        self.send_to_leader(
             region,
             Operation::Worker(WorkerOperation::Admit(admit.into())),
             Some(Purpose::Ask(ask)),
@@ -171,7 +171,7 @@ impl World<'_> {
         };
         let (now, id) = (self.stamp(), ask.0);
         let call = &mut self.calls[id];
-        if call.way == Way::Home {
+        if call.way == Way::Leader {
             self.regions[call.life.region]
                 .branch
                 .answered(now, &call.admit, &outcome);
@@ -191,7 +191,7 @@ impl World<'_> {
     fn granted(&mut self, id: usize, grant: &Admitted, took: Micros) {
         let now = self.stamp();
         let call = &mut self.calls[id];
-        if call.way == Way::Home && took > grant.reply_window {
+        if call.way == Way::Leader && took > grant.reply_window {
             call.admit.answer_within = 3 * took / 2;
             return self.ask(id);
         }
@@ -203,7 +203,7 @@ impl World<'_> {
                 region.owed.remove(&debt);
                 return self.release(id);
             }
-            Way::Home => call.late = took,
+            Way::Leader => call.late = took,
             Way::Alone => self.stop_asking(id),
         }
         self.then(id, grant.start_in, Step::Starts(id));
@@ -213,7 +213,7 @@ impl World<'_> {
         let call = &mut self.calls[id];
         call.asking = Asking::Done;
         let (region, cancel) = (call.life.region, messages::cancel(&call.admit));
-        self.send_home(region, cancel, None);
+        self.send_to_leader(region, cancel, None);
     }
 
     fn start(&mut self, id: usize) {
@@ -243,7 +243,7 @@ impl World<'_> {
                 call.admit.answer_within,
                 &messages::cost(call.tokens),
             );
-            self.send_home(call.life.region, release, None);
+            self.send_to_leader(call.life.region, release, None);
         }
     }
 }

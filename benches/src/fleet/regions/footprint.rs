@@ -1,6 +1,6 @@
 //! Branches in given conditions, for measuring their memory.
 
-use super::home::Home;
+use super::leader::Leader;
 use super::{Load, messages};
 use crate::fleet::SECOND;
 use weir_admission::branch::Branch;
@@ -10,14 +10,14 @@ impl Load {
     /// A branch under this load's policy that has completed calls at the cap's pace for one period, and then was asked
     /// for so many more, which it owes as far as its block reaches.
     pub fn branch_owing(&self, calls: usize) -> Branch {
-        let (mut home, mut branch) = (Home::new(self), messages::branch(0, 0));
+        let (mut leader, mut branch) = (Leader::new(self), messages::branch(0, 0));
         let mut admit = messages::call(0, &self.groups[0], [500; 2], SECOND);
         admit.ask = 1;
         let now = Stamp::from_micros(self.per);
         branch.ask(now, &admit);
         let answer = branch
             .renew(now)
-            .and_then(|it| home.apply(0, Operation::System(SystemOperation::Renew(it.into()))));
+            .and_then(|it| leader.apply(0, Operation::System(SystemOperation::Renew(it.into()))));
         if let Some(Outcome::System(SystemOutcome::Renew(RenewOutcome::Lent(lent)))) = answer {
             branch.lent(now, *lent);
         }

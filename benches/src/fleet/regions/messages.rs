@@ -34,7 +34,7 @@ pub(super) fn put(load: &Load) -> Operation {
     };
     let mut policy = Policy {
         limits: vec![sliding(0, cap(0)), sliding(1, cap(1))],
-        // By itself the guard covers clocks that are 200 ppm off, and these are 1000.
+        // By itself the margin covers clocks that are 200 ppm off, and these are 1000.
         send_spread: Some(100 * MS + load.per / 1_000),
         horizon: load.horizon,
         alone_for: load.alone_for,

@@ -1,13 +1,13 @@
 //! A simulated fleet in three regions, each with a real [`Branch`](weir_admission::branch::Branch), around one real
 //! [`State`](weir_admission::State).
 //!
-//! The round trip is 80 ms between regions 0 and 1, and 150 ms to region 2. Home begins in region 0. Workers sit beside
+//! The round trip is 80 ms between regions 0 and 1, and 150 ms to region 2. The leader begins in region 0. Workers sit beside
 //! their branch, are woken for their turns, and name their reply windows.
 
 mod calls;
 mod figures;
 mod footprint;
-mod home;
+mod leader;
 pub mod loads;
 mod messages;
 mod net;
@@ -34,7 +34,7 @@ pub struct Load {
     pub per: Micros,
     /// The policy's horizon.
     pub horizon: Micros,
-    /// False if there are no branches, and all workers ask home.
+    /// False if there are no branches, and all workers ask the leader.
     pub blocks: bool,
     /// The policy's `alone_for`.
     pub alone_for: Micros,
@@ -44,9 +44,9 @@ pub struct Load {
     pub estimated: bool,
     /// Messages between regions that are lost, of 1000. The transport sends half of them again.
     pub loss: u64,
-    /// The time that home takes to commit an operation.
+    /// The time that the leader takes to commit an operation.
     pub commit: Micros,
-    /// How fast home's clock is, and how slow all others are, in parts per million: -1000 to 1000.
+    /// How fast the leader's clock is, and how slow all others are, in parts per million: -1000 to 1000.
     pub drift: i64,
     /// Each fault, and when it lasts.
     pub faults: Vec<(Fault, Range<Micros>)>,

@@ -1,7 +1,7 @@
 //! Events in virtual time: messages, timers and faults.
 
 use super::calls::{Call, Step};
-use super::home::{AskId, Home};
+use super::leader::{AskId, Leader};
 use super::{Fault, Figures, Load, REGIONS, figures, messages, net};
 use crate::fleet::random::Random;
 use crate::fleet::{MS, SECOND};
@@ -39,16 +39,16 @@ impl Region {
     }
 }
 
-/// What an answer from home is for.
+/// What an answer from the leader is for.
 #[derive(Clone, Copy)]
 pub(super) enum Purpose {
     Ask(AskId),
-    Renewal,
+    Extension,
     Report(GrantId),
 }
 
 enum Event {
-    /// An operation reaches home. Without a purpose nobody waits for its answer.
+    /// An operation reaches the leader. Without a purpose nobody waits for its answer.
     Arrives(Life, Operation, Option<Purpose>),
     Wakes,
     /// A fault that lasts until then.
@@ -68,7 +68,7 @@ pub(super) struct World<'a> {
     pub(super) load: &'a Load,
     pub(super) now: Micros,
     pub(super) random: Random,
-    pub(super) home: Home,
+    pub(super) leader: Leader,
     pub(super) regions: [Region; REGIONS],
     pub(super) calls: Vec<Call>,
     events: BTreeMap<(Micros, u64), Event>,
@@ -83,7 +83,7 @@ impl<'a> World<'a> {
             load,
             now: 0,
             random: Random(seed),
-            home: Home::new(load),
+            leader: Leader::new(load),
             regions: std::array::from_fn(|region| Region::new(region, 0)),
             calls: Vec::new(),
             events: BTreeMap::new(),
@@ -120,18 +120,18 @@ impl<'a> World<'a> {
         self.schedule(self.now + delay, Event::In(self.life(region), event));
     }
 
-    pub(super) fn send_home(
+    pub(super) fn send_to_leader(
         &mut self,
         region: usize,
         operation: Operation,
         purpose: Option<Purpose>,
     ) {
         let event = Event::Arrives(self.life(region), operation, purpose);
-        self.send(self.now, [region, self.home.region], event);
+        self.send(self.now, [region, self.leader.region], event);
     }
 
     fn send_back(&mut self, at: Micros, to: Life, event: Local) {
-        self.send(at, [self.home.region, to.region], Event::In(to, event));
+        self.send(at, [self.leader.region, to.region], Event::In(to, event));
     }
 
     fn send(&mut self, at: Micros, way: [usize; 2], event: Event) {
@@ -149,10 +149,11 @@ impl<'a> World<'a> {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Arrives(from, operation, purpose) => {
-                if let Some((outcome, purpose)) = self.home.apply(self.now, operation).zip(purpose)
+                if let Some((outcome, purpose)) =
+                    self.leader.apply(self.now, operation).zip(purpose)
                 {
                     if let Purpose::Ask(ask) = purpose {
-                        self.home.wake_if_deferred(ask, &outcome);
+                        self.leader.wake_if_deferred(ask, &outcome);
                     }
                     self.send_back(
                         self.now + self.load.commit,
@@ -162,7 +163,7 @@ impl<'a> World<'a> {
                 }
             }
             Event::Wakes => {
-                for ask in self.home.wakes(self.now) {
+                for ask in self.leader.wakes(self.now) {
                     self.send_back(
                         self.now,
                         self.calls[ask.0].life,
@@ -175,7 +176,7 @@ impl<'a> World<'a> {
                 self.regions[region] = Region::new(region, self.life(region).number + 1);
                 self.after(until - self.now, region, Local::Begins);
             }
-            Event::Strikes(Fault::Election(region), until) => self.home.elect(region, until),
+            Event::Strikes(Fault::Election(region), until) => self.leader.elect(region, until),
             Event::In(life, event) if life == self.life(life.region) => {
                 self.handle_in(life.region, event)
             }
@@ -195,13 +196,13 @@ impl<'a> World<'a> {
                 self.answered(ask, outcome)
             }
             Local::Answer(
-                Purpose::Renewal,
+                Purpose::Extension,
                 Outcome::System(SystemOutcome::Renew(RenewOutcome::Lent(lent))),
             ) => {
                 branch.lent(now, *lent);
             }
             Local::Answer(Purpose::Report(id), _) => branch.reported(id),
-            Local::Answer(Purpose::Ask(_) | Purpose::Renewal, _) => {}
+            Local::Answer(Purpose::Ask(_) | Purpose::Extension, _) => {}
         }
     }
 
@@ -228,17 +229,17 @@ impl<'a> World<'a> {
             self.stop_asking(call);
         }
         for (id, report) in reports {
-            self.send_home(
+            self.send_to_leader(
                 region,
                 Operation::Worker(WorkerOperation::Report(report.into())),
                 Some(Purpose::Report(id)),
             );
         }
         if let Some(renew) = renew {
-            self.send_home(
+            self.send_to_leader(
                 region,
                 Operation::System(SystemOperation::Renew(renew.into())),
-                Some(Purpose::Renewal),
+                Some(Purpose::Extension),
             );
         }
         self.after(BRANCH_TIMER, region, Local::Timer);

@@ -66,7 +66,7 @@ struct Run<'a> {
     events: BTreeMap<(Micros, u64), Event>,
     callers: Vec<Caller>,
     /// The last round trips of each group.
-    trips: Vec<VecDeque<Micros>>,
+    round_trips: Vec<VecDeque<Micros>>,
     /// Who waits for a wake, by ticket.
     to_wake: BTreeMap<u64, After>,
     record: Record,
@@ -86,7 +86,7 @@ impl Load {
             count: 0,
             events: BTreeMap::new(),
             callers: Vec::new(),
-            trips: vec![VecDeque::new(); self.groups.len()],
+            round_trips: vec![VecDeque::new(); self.groups.len()],
             to_wake: BTreeMap::new(),
             record: Record::default(),
         };
@@ -177,7 +177,7 @@ impl<'a> Run<'a> {
         }
         let caller = &mut self.callers[number];
         if caller.late == 0 {
-            caller.window = measured_window(&self.trips[caller.group]);
+            caller.window = measured_window(&self.round_trips[caller.group]);
             caller.only_queues = group.back == Back::WokenInEngine && !caller.only_queues;
         }
         (caller.ask, caller.asked) = (caller.ask + 1, asked);
@@ -192,8 +192,8 @@ impl<'a> Run<'a> {
         let answered = self.running(number, arrives);
         let caller = &mut self.callers[number];
         caller.answered = answered;
-        self.trips[caller.group].push_front(answered - caller.asked);
-        self.trips[caller.group].truncate(100);
+        self.round_trips[caller.group].push_front(answered - caller.asked);
+        self.round_trips[caller.group].truncate(100);
         if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) = &outcome {
             return self.sleep(number, deferred);
         }
@@ -309,12 +309,12 @@ impl<'a> Run<'a> {
 }
 
 /// The reply window that a client names: half more than nearly the longest of its last round trips.
-fn measured_window(trips: &VecDeque<Micros>) -> Micros {
-    if trips.is_empty() {
+fn measured_window(round_trips: &VecDeque<Micros>) -> Micros {
+    if round_trips.is_empty() {
         return 50 * MS;
     }
-    let mut sorted = Vec::from(trips.clone());
-    let outliers = (trips.len() / 8).min(2);
-    let (_, trip, _) = sorted.select_nth_unstable(trips.len() - 1 - outliers);
+    let mut sorted = Vec::from(round_trips.clone());
+    let outliers = (round_trips.len() / 8).min(2);
+    let (_, trip, _) = sorted.select_nth_unstable(round_trips.len() - 1 - outliers);
     (*trip * 3 / 2).max(2 * MS)
 }

@@ -1,13 +1,13 @@
-//! One line of a ledger: a grant, or a call that was sent without one.
+//! One row of a ledger: a grant, or a call that was sent without one.
 
 use super::At;
 use weir_admission::{Admitted, Amounts, Limit, Policy, Report};
 
 /// What has become of a charge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum Status {
     /// A grant that has not ended.
-    Held,
+    Open,
     /// A grant whose call was sent.
     Settled,
     /// A grant that was returned or taken back.
@@ -18,7 +18,7 @@ pub(crate) enum Standing {
 
 /// Times are cluster time, unless they say otherwise.
 pub(crate) struct Charge<'a> {
-    pub(crate) standing: Standing,
+    pub(crate) status: Status,
     /// The policy that was in force.
     pub(crate) policy: &'a Policy,
     pub(crate) start_us: u64,
@@ -26,7 +26,7 @@ pub(crate) struct Charge<'a> {
     pub(crate) started_by_us: u64,
     /// How much later it may be sent: its reply window, or what its caller has confirmed.
     pub(crate) within_us: u64,
-    /// `None` while it is held.
+    /// `None` while it is open.
     pub(crate) ended_us: Option<u64>,
     charged: &'a Amounts,
     actual: Option<&'a Amounts>,
@@ -35,7 +35,7 @@ pub(crate) struct Charge<'a> {
 impl<'a> Charge<'a> {
     pub(super) fn granted(at: At, admitted: &'a Admitted, policy: &'a Policy) -> Charge<'a> {
         Charge {
-            standing: Standing::Held,
+            status: Status::Open,
             policy,
             start_us: at.now_us + admitted.start_in,
             started_by_us: at.applied_us + admitted.start_in,
@@ -48,7 +48,7 @@ impl<'a> Charge<'a> {
 
     pub(super) fn reported(at: At, report: &'a Report, policy: &'a Policy) -> Charge<'a> {
         Charge {
-            standing: Standing::Reported,
+            status: Status::Reported,
             policy,
             start_us: at.now_us.saturating_sub(report.age),
             started_by_us: at.applied_us,
@@ -65,16 +65,16 @@ impl<'a> Charge<'a> {
 
     pub(super) fn settle(&mut self, actual: &'a Amounts, now_us: u64) {
         self.actual = Some(actual);
-        self.end(Standing::Settled, now_us);
+        self.end(Status::Settled, now_us);
     }
 
-    pub(super) fn end(&mut self, standing: Standing, now_us: u64) {
-        (self.standing, self.ended_us) = (standing, Some(now_us));
+    pub(super) fn end(&mut self, status: Status, now_us: u64) {
+        (self.status, self.ended_us) = (status, Some(now_us));
     }
 
     /// True for a grant whose call may have been sent.
     pub(crate) fn permits_a_call(&self) -> bool {
-        matches!(self.standing, Standing::Held | Standing::Settled)
+        matches!(self.status, Status::Open | Status::Settled)
     }
 
     /// The latest time at which its call reaches the provider.
@@ -84,7 +84,7 @@ impl<'a> Charge<'a> {
 
     /// What it counts under a limit.
     pub(crate) fn units(&self, limit: &Limit) -> u64 {
-        if self.standing == Standing::Refunded {
+        if self.status == Status::Refunded {
             return 0;
         }
         let actual = self.actual.and_then(|it| it.get(&limit.dimension));

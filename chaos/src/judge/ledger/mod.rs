@@ -6,7 +6,7 @@ mod charge;
 use super::logs::Position;
 use super::{Check, Findings, Run};
 use crate::workload::record::Progress;
-pub(super) use charge::{Charge, Standing};
+pub(super) use charge::{Charge, Status};
 use std::collections::BTreeMap;
 use weir_admission::limits::{EXPIRE_MIN, RELEASED_MEMORY};
 use weir_admission::{
@@ -211,10 +211,10 @@ impl<'a> Ledger<'a> {
     }
 
     /// Runs are too short for a grant to expire.
-    fn held(&mut self, grant: Position) -> Option<&mut Charge<'a>> {
+    fn open_grant(&mut self, grant: Position) -> Option<&mut Charge<'a>> {
         self.charges
             .get_mut(&grant)
-            .filter(|it| it.standing == Standing::Held)
+            .filter(|it| it.status == Status::Open)
     }
 
     fn ask(&mut self, at: At, ask: &'a Admit, outcome: &'a AdmitOutcome) -> Booked {
@@ -225,7 +225,7 @@ impl<'a> Ledger<'a> {
             AdmitOutcome::Admitted(admitted) => self.grant_again(at, ask, admitted),
             AdmitOutcome::Deferred(deferred) => self.defer(at, ask, deferred),
             AdmitOutcome::Rejected(Rejected::Stale | Rejected::IdConflict) => Ok(()),
-            // The workload's other rejections are of calls that never held anything.
+            // The workload's other rejections are of calls that never had a grant or a ticket.
             AdmitOutcome::Rejected(_) => {
                 self.admission(at, &ask.admission_id).place = None;
                 Ok(())
@@ -233,17 +233,17 @@ impl<'a> Ledger<'a> {
         }
     }
 
-    /// An ask is decided anew, which takes back a grant that its attempt holds.
+    /// An ask is decided anew, which takes back a grant that its attempt owns.
     fn decide(&mut self, at: At, ask: &'a Admit) -> Booked {
         let (attempt, charge) = self.attempt(&ask.admission_id, ask.attempt);
         let (is_newest, may_be_forgotten) =
             (ask.ask > attempt.ask, at.now_us >= attempt.known_until_us);
         (attempt.ask, attempt.known_until_us) = (ask.ask, at.now_us + RELEASED_MEMORY);
         let stays_charged = charge.is_some_and(|charge| {
-            if is_newest && charge.standing == Standing::Held {
-                charge.end(Standing::Refunded, at.now_us);
+            if is_newest && charge.status == Status::Open {
+                charge.end(Status::Refunded, at.now_us);
             }
-            charge.standing != Standing::Refunded
+            charge.status != Status::Refunded
         });
         require(
             may_be_forgotten || is_newest,
@@ -278,7 +278,7 @@ impl<'a> Ledger<'a> {
     fn grant_again(&mut self, at: At, ask: &'a Admit, admitted: &Admitted) -> Booked {
         let (attempt, charge) = self.attempt(&ask.admission_id, ask.attempt);
         let is_own = attempt.charge == admitted.grant && ask.ask >= attempt.ask;
-        let charge = charge.filter(|it| is_own && it.standing == Standing::Held);
+        let charge = charge.filter(|it| is_own && it.status == Status::Open);
         let charge = charge.ok_or((
             Check::OneEffect,
             "an ask gets a grant that it does not hold",
@@ -314,7 +314,7 @@ impl<'a> Ledger<'a> {
 
     fn release(&mut self, at: At, release: &'a Release, outcome: ReleaseOutcome) -> Booked {
         let is_applied = outcome == ReleaseOutcome::Applied;
-        let Some(charge) = self.held(release.grant) else {
+        let Some(charge) = self.open_grant(release.grant) else {
             return require(
                 !is_applied,
                 Check::GrantEndsOnce,
@@ -329,15 +329,15 @@ impl<'a> Ledger<'a> {
         charge.confirm(release.sent_late);
         match release.outcome {
             CallOutcome::Ok | CallOutcome::Failed => charge.settle(&release.actual, at.now_us),
-            CallOutcome::Throttled { .. } => charge.end(Standing::Settled, at.now_us),
-            CallOutcome::NotSent => charge.end(Standing::Refunded, at.now_us),
+            CallOutcome::Throttled { .. } => charge.end(Status::Settled, at.now_us),
+            CallOutcome::NotSent => charge.end(Status::Refunded, at.now_us),
         }
         Ok(())
     }
 
     fn extend(&mut self, extend: &Extend, outcome: ExtendOutcome) -> Booked {
         let was_held = self
-            .held(extend.grant)
+            .open_grant(extend.grant)
             .map(|it| it.confirm(extend.sent_late))
             .is_some();
         let is_extended = matches!(outcome, ExtendOutcome::Extended { .. });
@@ -364,10 +364,10 @@ impl<'a> Ledger<'a> {
                 "a cancel drops the place of a later ask",
             );
         }
-        let charge = charge.filter(|it| it.standing == Standing::Held);
+        let charge = charge.filter(|it| it.status == Status::Open);
         charge
             .ok_or((Check::GrantEndsOnce, "a grant that is not held is refunded"))?
-            .end(Standing::Refunded, at.now_us);
+            .end(Status::Refunded, at.now_us);
         require(
             is_newest,
             Check::GrantEndsOnce,
@@ -381,10 +381,10 @@ impl<'a> Ledger<'a> {
         // The place is dropped, unless it is another attempt's.
         admission.place = admission.place.map(|(ticket, _)| (ticket, at.now_us));
         let (attempt, charge) = self.attempt(&report.admission_id, report.attempt);
-        let charge = charge.filter(|it| it.standing != Standing::Refunded);
+        let charge = charge.filter(|it| it.status != Status::Refunded);
         if outcome != ReportOutcome::Charged {
             let charge = charge.ok_or((Check::OneEffect, "a reported call is never charged"))?;
-            if charge.standing == Standing::Held {
+            if charge.status == Status::Open {
                 charge.settle(&report.actual, at.now_us);
             }
             return Ok(());

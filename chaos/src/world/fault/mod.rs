@@ -46,7 +46,7 @@ pub enum Fault {
     Starve,
     /// A wall clock jumps by hours, and back.
     WallJump,
-    /// A monotonic clock drifts as far as the guard allows.
+    /// A monotonic clock drifts as far as the margin allows.
     Drift,
     /// A node loses power between two operations of its disk.
     Crash,

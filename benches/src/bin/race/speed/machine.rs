@@ -15,12 +15,12 @@ const MESSAGE: [u8; 200] = [1; 200];
 
 /// What no replicated decision can do without.
 #[derive(Default)]
-pub(super) struct Floor {
+pub(super) struct Baseline {
     syncs_us: Vec<f64>,
     round_trips_us: Vec<f64>,
 }
 
-impl Floor {
+impl Baseline {
     pub(super) fn measure(&mut self) -> io::Result<()> {
         let mut file = tempfile::NamedTempFile::new()?;
         time(&mut self.syncs_us, || {
@@ -48,7 +48,7 @@ impl Floor {
     }
 }
 
-impl fmt::Display for Floor {
+impl fmt::Display for Baseline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [sync, round_trip] = self.medians_us();
         write!(

@@ -62,8 +62,8 @@ pub(crate) fn cases() -> BTreeSet<Case> {
         .collect()
 }
 
-/// Judges the targets whose cases were run. `floor_us` is one sync and one round trip.
-pub(super) fn judge(rows: &BTreeMap<Case, Row>, floor_us: f64) -> Vec<Verdict> {
+/// Judges the targets whose cases were run. `baseline_us` is one sync and one round trip.
+pub(super) fn judge(rows: &BTreeMap<Case, Row>, baseline_us: f64) -> Vec<Verdict> {
     let ratio = |[a, b]: [Case; 2], figure: fn(&Row) -> f64| {
         Some(figure(rows.get(&a)?) / figure(rows.get(&b)?))
     };
@@ -97,7 +97,7 @@ pub(super) fn judge(rows: &BTreeMap<Case, Row>, floor_us: f64) -> Vec<Verdict> {
         verdicts.push(Verdict::new(
             what,
             lone.p50_us / 1e3,
-            AtMost((floor_us + OVERHEAD_US) / 1e3),
+            AtMost((baseline_us + OVERHEAD_US) / 1e3),
         ));
     }
     verdicts

@@ -10,7 +10,7 @@ use weir_admission::{AdmitOutcome, Micros, Operation, Outcome, Stamp, State, Wor
 pub(super) type AskId = (usize, u32);
 
 #[derive(Default)]
-pub(super) struct Home {
+pub(super) struct Leader {
     state: State,
     index: u64,
     pub(super) region: usize,
@@ -21,14 +21,14 @@ pub(super) struct Home {
     to_wake: BTreeMap<u64, AskId>,
 }
 
-impl Home {
-    pub(super) fn new(load: &Load) -> Home {
-        let mut home = Home {
+impl Leader {
+    pub(super) fn new(load: &Load) -> Leader {
+        let mut leader = Leader {
             drift: load.drift,
-            ..Home::default()
+            ..Leader::default()
         };
-        home.apply(0, messages::put(load));
-        home
+        leader.apply(0, messages::put(load));
+        leader
     }
 
     pub(super) fn elect(&mut self, region: usize, leads_from: Micros) {
