@@ -1,7 +1,7 @@
-//! Cost of single decisions while many calls wait: `cargo bench -p weir-benches --bench decide`.
+//! Cost of a grant and its release while many calls wait: `cargo bench -p weir-benches --bench decide`.
 //!
-//! A target with two sliding limits is saturated, and each of N tenants has one call waiting.
-//! - `ask`: a waiting call asks again and is deferred again.
+//! A target with two sliding limits is saturated, and each of N tenants has one call waiting. `race decision`
+//! times the deferrals at such a target.
 //! - `grant_release`: the next call in the queue is woken, granted and released at once.
 //! - `lasting`: the same, but calls take a second before they are released.
 //! - `late`: callers are not woken and return long after their turn, when their places have lapsed.
@@ -60,7 +60,6 @@ struct Bench {
     now: u64,
     calls: Vec<u64>,
     asks: Vec<u32>,
-    random: u64,
     turns: [u64; 3],
     next_tenants: [u64; 3],
 }
@@ -110,7 +109,6 @@ impl Bench {
             now: 0,
             calls: vec![0; tenants],
             asks: vec![1; tenants],
-            random: 1,
             turns: [0; 3],
             next_tenants: [0; 3],
         };
@@ -168,49 +166,6 @@ impl Bench {
         let begun = Instant::now();
         let outcomes = black_box(self.apply(black_box(batch)));
         (outcomes, begun.elapsed())
-    }
-
-    /// Asks of random waiting calls, and their tenants.
-    fn random_asks(&mut self, size: u64) -> (Vec<Operation>, Vec<usize>) {
-        let (mut batch, mut tenants) = (Vec::new(), Vec::new());
-        for _ in 0..size {
-            self.random = self
-                .random
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695);
-            let tenant = (self.random >> 33) as usize % self.asks.len();
-            self.asks[tenant] += 1;
-            batch.push(self.admit(tenant, self.calls[tenant], self.asks[tenant]));
-            tenants.push(tenant);
-        }
-        (batch, tenants)
-    }
-
-    /// Times asks of random waiting calls, all of which are deferred.
-    fn asks(&mut self, count: u64) -> Duration {
-        let (mut spent, mut left) = (Vec::new(), count);
-        while left > 0 {
-            let size = left.min(BATCH);
-            let (batch, tenants) = self.random_asks(size);
-            let (outcomes, time) = self.timed(&batch);
-            spent.push(time);
-            left -= size;
-            self.refill(&tenants, &outcomes);
-        }
-        capped_sum(spent)
-    }
-
-    /// If a call was granted after all, releases it and queues the tenant's next call.
-    fn refill(&mut self, tenants: &[usize], outcomes: &[Outcome]) {
-        for (tenant, outcome) in tenants.iter().zip(outcomes) {
-            let Some(grant) = granted_id(outcome) else {
-                continue;
-            };
-            self.calls[*tenant] += 1;
-            self.asks[*tenant] = 1;
-            let next = self.admit(*tenant, self.calls[*tenant], 1);
-            self.apply(&[release(grant), next]);
-        }
     }
 
     /// Times grants to the calls whose turn it is, and their releases. The tenants' next calls take their places.
@@ -293,8 +248,6 @@ fn release(grant: GrantId) -> Operation {
     })
 }
 
-type Cost = fn(&mut Bench, u64) -> Duration;
-
 fn decide(criterion: &mut Criterion) {
     let late = Callers::default();
     let woken = Callers {
@@ -305,18 +258,16 @@ fn decide(criterion: &mut Criterion) {
         call_us: 1_000_000,
         ..woken
     };
-    let groups: [(&str, Callers, Cost); 4] = [
-        ("ask", late, Bench::asks),
-        ("grant_release", woken, Bench::grants),
-        ("lasting", lasting, Bench::grants),
-        ("late", late, Bench::grants),
-    ];
-    for (name, callers, cost) in groups {
+    for (name, callers) in [
+        ("grant_release", woken),
+        ("lasting", lasting),
+        ("late", late),
+    ] {
         let mut group = criterion.benchmark_group(name);
         for tenants in TENANTS {
             let mut bench = Bench::new(tenants, callers);
             group.bench_function(BenchmarkId::from_parameter(tenants), |bencher| {
-                bencher.iter_custom(|count| cost(&mut bench, count));
+                bencher.iter_custom(|count| bench.grants(count));
             });
         }
         group.finish();

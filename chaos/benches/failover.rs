@@ -2,9 +2,9 @@
 //! `cargo build --release && cargo bench -p weir-chaos --bench failover`. `WEIR_BIN` names another program.
 
 use std::time::Duration;
-use weir_chaos::client_fleet::quantile;
-use weir_chaos::cluster::release_program;
 use weir_chaos::failover::{Change, measure};
+use weir_chaos::release_program;
+use weir_kit::stats::percentile;
 
 /// Each change, how often it is made, and the target for its 99th percentile.
 const RUNS: [(Change, usize, Option<Duration>); 3] = [
@@ -19,9 +19,10 @@ async fn main() -> anyhow::Result<()> {
     let mut missed = Vec::new();
     for (change, times, target) in RUNS {
         let gaps = measure(&release_program(), change, times).await?;
-        let cells = [0, 500, 900, 990].map(|at| format!("{} ms", quantile(&gaps, at).as_millis()));
+        let cells =
+            [0, 50, 90, 99].map(|at| format!("{} ms", percentile(gaps.clone(), at).as_millis()));
         println!("| {change:?} | {times} | {} |", cells.join(" | "));
-        let target = target.filter(|target| quantile(&gaps, 990) > *target);
+        let target = target.filter(|target| percentile(gaps, 99) > *target);
         missed.extend(target.map(|target| (change, target)));
     }
     anyhow::ensure!(missed.is_empty(), "missed: {missed:?}");

@@ -11,8 +11,9 @@
 use anyhow::Context;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
-use weir_chaos::cluster::release_program;
-use weir_chaos::overload::{Load, Loaded, Pace, Results, quantile_us};
+use weir_chaos::load::overload::{Load, Loaded, Pace, Results};
+use weir_chaos::release_program;
+use weir_kit::stats::percentile;
 
 const PEAK_SECONDS: u64 = 10;
 /// Fails if the nodes are not back to normal after this.
@@ -108,11 +109,14 @@ async fn main() -> anyhow::Result<()> {
         over.releases_overloaded + light.releases_overloaded
     );
 
-    let (begun, normal_us) = (Instant::now(), quantile_us(&alone.decision_us, 950));
+    let (begun, normal_us) = (
+        Instant::now(),
+        percentile(alone.decision_us.iter().copied(), 95),
+    );
     loop {
         let after = start(load("after", 1, closed(16), 1)).await??;
         if after.overloaded + after.unanswered == 0
-            && quantile_us(&after.decision_us, 950) <= normal_us * 2
+            && percentile(after.decision_us.iter().copied(), 95) <= normal_us * 2
         {
             break;
         }

@@ -12,13 +12,14 @@ use anyhow::{Context, ensure};
 use std::collections::BTreeMap;
 use std::process::Stdio;
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::Instant;
-use weir_chaos::client_fleet::{ClientFleet, quantile};
-use weir_chaos::cluster::{Cluster, Port, release_program};
-use weir_chaos::overload::{TARGET, policy};
+use weir_chaos::load::client_fleet::ClientFleet;
+use weir_chaos::load::overload::{TARGET, policy};
+use weir_chaos::release_program;
+use weir_kit::stats::percentile;
+use weir_kit::{Cluster, cpu_time};
 
 /// Clients per process; each may have three connections.
 const CLIENTS_PER_PROCESS: usize = 5_000;
@@ -150,20 +151,6 @@ impl Part {
     }
 }
 
-/// Sum of a metric's samples whose labels contain `with`.
-async fn metric(address: &str, name: &str, with: &str) -> anyhow::Result<u64> {
-    let mut stream = TcpStream::connect(address).await?;
-    let ask = b"GET /metrics HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
-    stream.write_all(ask).await?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text).await?;
-    let samples = text
-        .lines()
-        .filter(|line| line.starts_with(name) && line.contains(with));
-    let values = samples.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
-    Ok(values.sum())
-}
-
 /// Resource use of a node.
 #[derive(Clone, Copy, Debug)]
 struct Usage {
@@ -183,20 +170,21 @@ struct Closed {
 }
 
 async fn usage(cluster: &Cluster, id: u64) -> anyhow::Result<Usage> {
-    let (node, admin) = (cluster.node(id)?, cluster.address_of(id, Port::Admin));
-    let closed = async |reason| {
+    let (node, metrics) = (cluster.node(id)?, cluster.host(id).metrics().await?);
+    let sum = |name, labels: &str| metrics.sum(name, labels).unwrap_or(0.0) as u64;
+    let closed = |reason| {
         let labels = format!("port=\"client\",reason=\"{reason}\"");
-        metric(&admin, "weir_closed_connections_total", &labels).await
+        sum("weir_closed_connections_total", &labels)
     };
     Ok(Usage {
-        cpu: node.cpu_time()?,
+        cpu: cpu_time(node.pid())?,
         mebibytes: node.resident_bytes()? / (1024 * 1024),
         files: node.open_files()?,
-        open: metric(&admin, "weir_connections", "port=\"client\"").await?,
+        open: sum("weir_connections", "port=\"client\""),
         closed: Closed {
-            full: closed("full").await?,
-            unused: closed("unused").await?,
-            idle: closed("idle").await?,
+            full: closed("full"),
+            unused: closed("unused"),
+            idle: closed("idle"),
         },
     })
 }
@@ -210,7 +198,7 @@ async fn usage_of_all(cluster: &Cluster, ids: &[u64]) -> anyhow::Result<BTreeMap
 }
 
 fn print_times(name: &str, of: usize, sorted: &[Duration]) {
-    let [p50, p99, last] = [500, 990, 1_000].map(|rank| quantile(sorted, rank));
+    let [p50, p99, last] = [50, 99, 100].map(|rank| percentile(sorted.iter().copied(), rank));
     println!(
         "{name}: {} of {of}; p50 {p50:.2?}, p99 {p99:.2?}, last {last:.2?}",
         sorted.len()
@@ -241,7 +229,7 @@ async fn main() -> anyhow::Result<()> {
         return part(*number, addresses, &plan).await;
     }
     // One shard, so that one node leads for all clients.
-    let mut cluster = Cluster::new(&release_program(), 1)?;
+    let mut cluster = Cluster::new(release_program(), 1)?;
     if let Some(files) = plan.files {
         cluster.limit_files(files);
     }

@@ -1,4 +1,4 @@
-//! Prints the tables of regions.md: `cargo bench -p weir-chaos --bench regions -- [processes | loads | faults]`.
+//! Prints what a fleet in three regions gets: `cargo bench -p weir-chaos --bench regions -- [processes | loads | faults]`.
 
 use clap::{Parser, Subcommand};
 use std::path::Path;

@@ -8,8 +8,7 @@
 
 pub mod failover;
 pub mod judge;
-mod kit;
-mod load;
+pub mod load;
 pub mod outage;
 pub mod regions;
 pub mod sim;
@@ -17,17 +16,11 @@ pub mod trap;
 pub mod workload;
 pub mod world;
 
-// The paths by which other crates know these modules.
-pub use kit::cluster;
-pub use kit::history;
-pub use kit::process;
-pub use kit::recorder;
-pub use kit::volume;
-pub use load::client_fleet;
-pub use load::duplicating_client;
-pub use load::fleet;
-pub use load::frames;
-pub use load::idle_connections;
-pub use load::overload;
-
 pub use sim::Cluster;
+use std::path::{Path, PathBuf};
+
+/// The server for benchmarks: `$WEIR_BIN`, or else the release build.
+pub fn release_program() -> PathBuf {
+    let built = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/release/weir");
+    std::env::var_os("WEIR_BIN").map_or(built, PathBuf::from)
+}

@@ -2,6 +2,7 @@
 
 use super::{Cap, Dimension, Load};
 use weir_admission::Micros;
+use weir_kit::stats::{percentile, worst_window};
 
 /// The result of a run. Shares are of the first cap, and 1 is all.
 #[derive(Clone, Debug)]
@@ -65,7 +66,6 @@ impl Record {
     pub(super) fn judge(mut self, load: &Load) -> Figures {
         let mut caps = load.caps.clone();
         caps[0].units = load.change.map_or(caps[0].units, |(_, units)| units);
-        self.arrivals.sort_by_key(|arrival| arrival.at);
         let worst_window = caps
             .iter()
             .map(|cap| self.fullest(*cap))
@@ -104,7 +104,7 @@ impl Record {
 
     fn fullest(&self, cap: Cap) -> f64 {
         let arrivals = self.arrivals.iter().map(|it| (it.at, it.units(cap)));
-        fullest(arrivals, cap.per) as f64 / cap.units as f64
+        worst_window(arrivals, cap.per).units as f64 / cap.units as f64
     }
 
     fn of_group(&self, group: usize, end: Micros) -> GroupFigures {
@@ -116,11 +116,10 @@ impl Record {
         let calls = waits.len();
         let unserved = self.unserved.iter().filter(|(of, _)| *of == group);
         waits.extend(unserved.map(|(_, since)| end - since));
-        waits.sort_unstable();
         GroupFigures {
             calls,
-            wait_p95: waits.get(waits.len() * 95 / 100).copied().unwrap_or(0),
-            wait_max: waits.last().copied().unwrap_or(0),
+            wait_p95: percentile(waits.iter().copied(), 95),
+            wait_max: percentile(waits, 100),
         }
     }
 }
@@ -131,18 +130,4 @@ fn error(got: &[u64], weights: &[u32]) -> f64 {
     let error =
         |(got, weight): (&u64, &u32)| (*got as f64 / f64::from(*weight) / per_weight - 1.0).abs();
     got.iter().zip(weights).map(error).fold(0.0, f64::max)
-}
-
-/// The most units in any window of `per`, among arrivals in order of time.
-pub(super) fn fullest(arrivals: impl Iterator<Item = (Micros, u64)> + Clone, per: Micros) -> u64 {
-    let (mut most, mut sum) = (0, 0);
-    let mut oldest = arrivals.clone().peekable();
-    for (at, units) in arrivals {
-        sum += units;
-        while let Some((_, gone)) = oldest.next_if(|(old, _)| old + per <= at) {
-            sum -= gone;
-        }
-        most = most.max(sum);
-    }
-    most
 }

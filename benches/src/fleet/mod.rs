@@ -3,6 +3,7 @@
 //! The callers follow the client rule, a leader applies each message when it arrives, and a provider notes what
 //! reaches it. No message is lost, and nothing times out.
 
+mod events;
 mod figures;
 pub mod loads;
 mod names;

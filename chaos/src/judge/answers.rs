@@ -218,6 +218,7 @@ fn meets(reply: &Reply, expect: Expect) -> bool {
 fn library_phantoms(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
     let made: BTreeSet<_> = run
         .record
+        .history
         .calls
         .iter()
         .map(|it| it.admission.as_bytes())

@@ -32,14 +32,15 @@ pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
             });
             let sends = run
                 .record
-                .sends()
+                .history
+                .arrivals()
                 .filter(|(call, _)| call.target == *target);
             let arrivals = sends.filter_map(|(call, sent)| {
                 let (grant, charge) = grant_of(ledger, call, sent)?;
                 Some(Counted {
-                    earliest_us: sent.arrival.at_us,
-                    latest_us: sent.arrival.at_us,
-                    units: *sent.arrival.costs.get(limit.dimension.as_str())?,
+                    earliest_us: sent.at_us,
+                    latest_us: sent.at_us,
+                    units: *sent.costs.get(limit.dimension.as_str())?,
                     granted: (grant, cap(charge)),
                 })
             });

@@ -3,10 +3,10 @@
 use super::ledger::{Ledger, Ledgers};
 use super::sends::{admission_of, grant_of};
 use super::{Check, Findings, Run};
-use crate::kit::history::Basis;
 use crate::workload::record::{Exchange, Expect, micros};
 use crate::workload::targets::TENANTS;
 use weir_admission::limits::RELEASED_MEMORY;
+use weir_kit::history::Basis;
 
 /// Time for a healed shard to admit a call, in microseconds.
 const ADMITS_WITHIN_US: u64 = 5_000_000;
@@ -79,8 +79,14 @@ fn fresh_admissions(run: &Run<'_>, found: &mut Findings) {
 fn gated_again(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
     let gated_us = micros(run.setting.faults.end) + ADMITS_WITHIN_US + GATED_WITHIN_US;
     let mut unreported = 0;
-    for call in run.record.calls.iter().filter(|call| call.mode.is_some()) {
-        let has = |basis| call.sends.iter().any(|sent| sent.arrival.basis == basis);
+    for call in run
+        .record
+        .history
+        .calls
+        .iter()
+        .filter(|call| call.mode.is_some())
+    {
+        let has = |basis| call.arrivals.iter().any(|sent| sent.basis == basis);
         if call.asked_us > gated_us && !has(Basis::Granted) {
             found.add(
                 Check::GatedAgain,
@@ -104,21 +110,21 @@ fn shortfall(run: &Run<'_>, ledger: &Ledger<'_>) -> Option<String> {
     let healed_us = micros(run.setting.faults.end);
     let calls = run
         .record
+        .history
         .calls
         .iter()
         .filter(|call| call.target == run.targets.fair);
     // A worker is back when it has ended the call that it began during the faults, and is no longer refused.
-    let back_us = calls.map(|call| match call.sends.first() {
-        Some(sent) if call.asked_us < healed_us => sent.at_us,
+    let back_us = calls.map(|call| match call.arrivals.first() {
+        Some(sent) if call.asked_us < healed_us => sent.sent_us,
         Some(_) => 0,
         None => call.asked_us,
     });
     let during_us =
         back_us.fold(healed_us, u64::max) + CLAIMS_SETTLED_US..micros(run.setting.last_call());
-    let sends = run
-        .record
-        .sends()
-        .filter(|(call, sent)| call.target == run.targets.fair && during_us.contains(&sent.at_us));
+    let sends = run.record.history.arrivals().filter(|(call, sent)| {
+        call.target == run.targets.fair && during_us.contains(&sent.sent_us)
+    });
     let sends: Vec<_> = sends.collect();
     // The margin of the slowest of these calls is the part of the cap that nobody is entitled to.
     let grants = sends

@@ -22,7 +22,7 @@ use crate::workload::{Record, Setting};
 use check::Findings;
 pub use check::{Check, Finding};
 pub use logs::Logs;
-pub use promises::{Cap, Promises, Violation, audit, judge, worst_window};
+pub use promises::{Cap, Promises, Violation, audit, judge};
 
 /// All that is known of a simulated run.
 struct Run<'a> {

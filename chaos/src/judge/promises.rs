@@ -1,8 +1,9 @@
 //! The checks that need only what callers and provider saw, and so also serve runs with real processes.
 
-use crate::kit::history::{Arrival, Basis, End, GrantName, History};
 use std::collections::BTreeMap;
 use std::fmt;
+use weir_kit::history::{Basis, End, GrantName, History};
+use weir_kit::stats::worst_window;
 
 /// A cap as its provider counts it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,42 +155,18 @@ pub fn judge(history: &History, promises: &Promises) -> Vec<Violation> {
     found
 }
 
-/// The largest sum of units in any window of the cap, and the start of that window.
-///
-/// Any window can be moved right until it starts at an arrival without losing units, so only those windows need to
-/// be checked.
-pub fn worst_window(history: &History, cap: &Cap) -> (u64, u64) {
-    let arrivals: Vec<(u64, u64)> = history
-        .arrivals()
-        .iter()
-        .map(|arrival| {
-            (
-                arrival.at_us,
-                arrival.costs.get(&cap.dimension).copied().unwrap_or(0),
-            )
-        })
-        .collect();
-    let mut worst = (0, 0);
-    let mut sum = 0_u64;
-    let mut ahead = arrivals.iter().peekable();
-    for (from_us, units) in &arrivals {
-        while let Some((_, more)) = ahead.next_if(|(at, _)| at - from_us < cap.per_us) {
-            sum += more;
-        }
-        if sum > worst.0 {
-            worst = (sum, *from_us);
-        }
-        sum -= units;
-    }
-    worst
+/// When each call arrived, and its units under a cap.
+fn arrivals<'a>(history: &'a History, cap: &'a Cap) -> impl Iterator<Item = (u64, u64)> {
+    let arrivals = history.arrivals();
+    arrivals.filter_map(|(_, it)| Some((it.at_us, *it.costs.get(&cap.dimension)?)))
 }
 
 fn over_cap(history: &History, cap: &Cap) -> Option<Violation> {
-    let (sum, from_us) = worst_window(history, cap);
-    (sum > cap.cap).then(|| Violation::OverCap {
+    let worst = worst_window(arrivals(history, cap), cap.per_us);
+    (worst.units > cap.cap).then(|| Violation::OverCap {
         limit: cap.limit.clone(),
-        from_us,
-        sum,
+        from_us: worst.from,
+        sum: worst.units,
         cap: cap.cap,
     })
 }
@@ -269,8 +246,7 @@ fn ends(history: &History, promises: &Promises) -> Vec<Violation> {
 pub fn audit(history: &History, caps: &[Cap], counted: &BTreeMap<String, u64>) -> Vec<Violation> {
     let mut found = Vec::new();
     for cap in caps {
-        let units = |arrival: &&Arrival| arrival.costs.get(&cap.dimension).copied();
-        let sent: u64 = history.arrivals().iter().filter_map(units).sum();
+        let sent: u64 = arrivals(history, cap).map(|(_, units)| units).sum();
         match counted.get(&cap.limit) {
             None => found.push(Violation::UseMissing {
                 limit: cap.limit.clone(),

@@ -3,18 +3,19 @@
 use super::ledger::{Admission, Charge, Ledger, Ledgers};
 use super::logs::Position;
 use super::{Check, Findings, Promises, Run, Violation, judge};
-use crate::kit::history::{Basis, End};
-use crate::workload::record::{Call, Sent, micros};
+use crate::workload::record::micros;
 use crate::workload::targets::{LOCAL_SHARE_PPM, UNGATED_AFTER};
 use weir_admission::limits::RELEASED_MEMORY;
 use weir_client::Mode;
+use weir_kit::history::{Arrival, Basis, Call, End};
+use weir_kit::stats::worst_window;
 
 pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
     let promises = Promises {
         all_served: true,
         ..Promises::default()
     };
-    for violation in judge(&run.record.history(), &promises) {
+    for violation in judge(&run.record.history, &promises) {
         let is_unserved = matches!(violation, Violation::NeverServed { .. });
         found.add(
             if is_unserved {
@@ -27,6 +28,7 @@ pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
     }
     for call in run
         .record
+        .history
         .calls
         .iter()
         .filter(|call| call.end == End::Rejected)
@@ -36,7 +38,13 @@ pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
             format!("{} fits, but was rejected", call.admission),
         );
     }
-    for call in run.record.calls.iter().filter(|call| call.is_refused) {
+    for call in run
+        .record
+        .history
+        .calls
+        .iter()
+        .filter(|call| call.is_refused)
+    {
         if admission_of(ledgers, call).is_some_and(|it| it.is_granted) {
             found.add(
                 Check::RefusedNeverHappens,
@@ -47,11 +55,11 @@ pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
             );
         }
     }
-    for (call, sent) in run.record.sends() {
+    for (call, sent) in run.record.history.arrivals() {
         if let Some((check, what)) = objection(run, ledgers, call, sent) {
             found.add(
                 check,
-                format!("{} was sent at {} us {what}", call.admission, sent.at_us),
+                format!("{} was sent at {} us {what}", call.admission, sent.sent_us),
             );
         }
     }
@@ -78,9 +86,9 @@ pub(super) fn admission_of<'a>(ledgers: &'a Ledgers<'_>, call: &'a Call) -> Opti
 pub(super) fn grant_of<'a>(
     ledger: &'a Ledger<'_>,
     call: &Call,
-    sent: &Sent,
+    sent: &Arrival,
 ) -> Option<(Position, &'a Charge<'a>)> {
-    let grant = match sent.arrival.basis {
+    let grant = match sent.basis {
         Basis::Grant((_, index, offset)) => Position { index, offset },
         Basis::Granted => {
             let grants = ledger
@@ -91,7 +99,7 @@ pub(super) fn grant_of<'a>(
             // A straggling ask may get one more when the call is long forgotten.
             grants
                 .rev()
-                .find(|(_, applied_us)| *applied_us < sent.at_us + RELEASED_MEMORY)?
+                .find(|(_, applied_us)| *applied_us < sent.sent_us + RELEASED_MEMORY)?
                 .0
         }
         Basis::Ungated => return None,
@@ -103,12 +111,12 @@ fn objection(
     run: &Run<'_>,
     ledgers: &Ledgers<'_>,
     call: &Call,
-    sent: &Sent,
+    sent: &Arrival,
 ) -> Option<(Check, String)> {
-    if sent.arrival.basis == Basis::Ungated {
+    if sent.basis == Basis::Ungated {
         let mode = call.mode?;
-        let is_allowed =
-            mode != Mode::Closed && sent.at_us >= heard_after_us(run, call) + micros(UNGATED_AFTER);
+        let is_allowed = mode != Mode::Closed
+            && sent.sent_us >= heard_after_us(run, call) + micros(UNGATED_AFTER);
         return (!is_allowed).then(|| {
             (
                 Check::OutageMode,
@@ -124,7 +132,7 @@ fn objection(
     };
     // A tick between caller and leader, and one between that and the replica that applied first.
     let last_us = charge.started_by_us + charge.within_us + 2 * micros(run.setting.tick);
-    (sent.at_us > last_us).then(|| {
+    (sent.sent_us > last_us).then(|| {
         (
             Check::SentInTime,
             format!(
@@ -140,8 +148,9 @@ fn objection(
 fn heard_after_us(run: &Run<'_>, call: &Call) -> u64 {
     let granted = run
         .record
-        .sends()
-        .filter(|(other, sent)| other.mode == call.mode && sent.arrival.basis == Basis::Granted);
+        .history
+        .arrivals()
+        .filter(|(other, sent)| other.mode == call.mode && sent.basis == Basis::Granted);
     let began_us = granted.map(|(other, _)| other.asked_us);
     began_us
         .filter(|at_us| *at_us < call.asked_us)
@@ -153,13 +162,12 @@ fn heard_after_us(run: &Run<'_>, call: &Call) -> u64 {
 fn over_local_share(run: &Run<'_>, ledger: &Ledger<'_>) -> Option<u64> {
     let limit = ledger.policy.limits.first()?;
     let quarter_ppm = limit.cap * u64::from(LOCAL_SHARE_PPM) / 4;
-    let allowed =
-        usize::try_from((3 * quarter_ppm + quarter_ppm.max(1_000_000)) / 1_000_000).ok()?;
-    let local = run.record.sends().filter(|(call, sent)| {
-        call.mode == Some(Mode::Local) && sent.arrival.basis == Basis::Ungated
-    });
-    let mut times_us: Vec<_> = local.map(|(_, sent)| sent.at_us).collect();
-    times_us.sort_unstable();
-    let mut spans = times_us.iter().zip(times_us.iter().skip(allowed));
-    spans.find_map(|(first, last)| (last - first < limit.per).then_some(*first))
+    let allowed = (3 * quarter_ppm + quarter_ppm.max(1_000_000)) / 1_000_000;
+    let local = run
+        .record
+        .history
+        .arrivals()
+        .filter(|(call, sent)| call.mode == Some(Mode::Local) && sent.basis == Basis::Ungated);
+    let worst = worst_window(local.map(|(_, sent)| (sent.sent_us, 1)), limit.per);
+    (worst.units > allowed).then_some(worst.from)
 }

@@ -140,9 +140,3 @@ impl ClientFleet {
         sum
     }
 }
-
-/// A quantile of a sorted list, in thousandths; zero if the list is empty.
-pub fn quantile(sorted: &[Duration], thousandths: usize) -> Duration {
-    let at = (sorted.len() * thousandths / 1_000).min(sorted.len().saturating_sub(1));
-    sorted.get(at).copied().unwrap_or_default()
-}

@@ -6,13 +6,14 @@
 //!
 //! Its calls take turns in how they use reply windows, and the cap must hold for their mix.
 
-use crate::kit::history::{Basis, Costs, End, GrantName};
-use crate::kit::recorder::{Entry, Recorder};
 use anyhow::{Context, bail, ensure};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
+use weir_kit::history::{Basis, Costs, End, GrantName};
+use weir_kit::{Entry, Recorder};
 use weir_proto::v1::admission_service_client::AdmissionServiceClient;
 use weir_proto::v1::admit_response::Decision;
 use weir_proto::v1::{
@@ -33,6 +34,7 @@ pub struct DuplicatingClient {
     tenant: String,
     priority: String,
     costs: Costs,
+    authorization: Option<AsciiMetadataValue>,
 }
 
 /// How a call uses its reply window.
@@ -88,12 +90,29 @@ impl DuplicatingClient {
             tenant: tenant.to_owned(),
             priority: priority.to_owned(),
             costs: costs.clone(),
+            authorization: None,
         })
+    }
+
+    /// Shows this token with every message.
+    pub fn set_token(&mut self, token: &str) -> anyhow::Result<()> {
+        self.authorization = Some(format!("Bearer {token}").parse()?);
+        Ok(())
+    }
+
+    fn request<T: Clone>(&self, message: &T) -> Request<T> {
+        let mut request = Request::new(message.clone());
+        if let Some(value) = &self.authorization {
+            request
+                .metadata_mut()
+                .insert("authorization", value.clone());
+        }
+        request
     }
 
     /// Asks until the call is admitted, then sends and releases it. Each id is one call.
     pub async fn call(&self, admission: &str, attempt: u64) -> anyhow::Result<()> {
-        let entry = self.recorder.asks(admission);
+        let entry = self.recorder.asks(admission, &self.target, &self.tenant);
         let (grant, sent_late_us) = self
             .ask_and_send(admission, attempt, entry)
             .await
@@ -154,8 +173,8 @@ impl DuplicatingClient {
     async fn ask_twice(&self, request: &AdmitRequest) -> anyhow::Result<Reply> {
         let (mut first, mut second) = self.two_nodes(request.ask)?;
         let (one, two) = tokio::join!(
-            timeout(ANSWER_TIMEOUT, first.admit(request.clone())),
-            timeout(ANSWER_TIMEOUT, second.admit(request.clone())),
+            timeout(ANSWER_TIMEOUT, first.admit(self.request(request))),
+            timeout(ANSWER_TIMEOUT, second.admit(self.request(request))),
         );
         let mut reply = Reply::Nothing;
         for answer in [one, two].into_iter().flatten() {
@@ -249,7 +268,8 @@ impl DuplicatingClient {
                 bail!("no node to ask");
             };
             turn += 1;
-            let answer = timeout(ANSWER_TIMEOUT, node.clone().release(request.clone())).await;
+            let answer =
+                timeout(ANSWER_TIMEOUT, node.clone().release(self.request(&request))).await;
             match answer {
                 Ok(Ok(response)) => match response.into_inner().status() {
                     ReleaseStatus::Applied => {

@@ -1,7 +1,5 @@
 //! Workers that call through the client library.
 
-use crate::kit::history::{Basis, Costs, End};
-use crate::kit::recorder::{Entry, Recorder};
 use anyhow::{Context, bail};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,6 +7,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use weir_client::{Answer, Call, Client, Error, Guard, Outcome, RejectReason, Ticket};
+use weir_kit::history::{Basis, Costs, End};
+use weir_kit::{Entry, Recorder};
 
 /// Workload of a fleet.
 #[derive(Clone, Debug)]
@@ -126,7 +126,7 @@ impl Worker {
 
     fn begin(&self, number: u32) -> Work {
         let id = format!("{}.{number}", self.name);
-        let entry = self.recorder.asks(&id);
+        let entry = self.recorder.asks(&id, &self.plan.target, &self.tenant);
         let mut call = Call::new(&self.plan.target, &self.tenant, &self.priority).id(id);
         for (dimension, units) in &self.plan.costs {
             call = call.cost(dimension, *units);

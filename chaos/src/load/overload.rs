@@ -3,7 +3,6 @@
 //! Callers use sessions with the leader like the client library, but without its backoff: they neither wait nor
 //! slow down. Every grant is released at once, so half of the operations are asks and half releases.
 
-use crate::kit::cluster::Cluster;
 use anyhow::Context;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -15,6 +14,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use tonic::Streaming;
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
+use weir_kit::stats::percentile;
+use weir_kit::{Cluster, cpu_time};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_proto::v1::session_answer::Answer;
@@ -95,9 +96,7 @@ impl Loaded {
 
     /// CPU time used by all nodes so far.
     pub fn cpu_time(&self) -> anyhow::Result<Duration> {
-        let ids = self.cluster.ids();
-        let times = ids.iter().map(|id| self.cluster.node(*id)?.cpu_time());
-        times.sum()
+        self.cluster.pids().into_iter().map(cpu_time).sum()
     }
 }
 
@@ -174,9 +173,9 @@ impl Results {
 impl Results {
     /// A one-line summary of a load that lasted `seconds`.
     pub fn summary(&self, seconds: u64) -> String {
-        let quantiles = |values: &[u64]| {
-            let of = |part| Duration::from_micros(quantile_us(values, part));
-            format!("{:.1?}, {:.1?}, {:.1?}", of(500), of(990), of(1000))
+        let percentiles = |values: &[u64]| {
+            let of = |percent| Duration::from_micros(percentile(values.iter().copied(), percent));
+            format!("{:.1?}, {:.1?}, {:.1?}", of(50), of(99), of(100))
         };
         format!(
             "{} asked/s, {} decided/s, {} refused/s, {} held back/s, {} unanswered; p50, p99, max: decisions {}; \
@@ -186,22 +185,11 @@ impl Results {
             self.overloaded / seconds,
             self.held_back / seconds,
             self.unanswered,
-            quantiles(&self.decision_us),
-            quantiles(&self.refusal_us),
-            quantiles(&self.release_us),
+            percentiles(&self.decision_us),
+            percentiles(&self.refusal_us),
+            percentiles(&self.release_us),
         )
     }
-}
-
-/// A quantile in thousandths; 0 if there are no values.
-pub fn quantile_us(values: &[u64], thousandths: usize) -> u64 {
-    let mut sorted = values.to_vec();
-    sorted.sort_unstable();
-    let last = sorted.len().saturating_sub(1);
-    sorted
-        .get(last.saturating_mul(thousandths) / 1000)
-        .copied()
-        .unwrap_or(0)
 }
 
 impl Load {

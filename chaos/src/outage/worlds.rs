@@ -1,7 +1,6 @@
 //! The two clusters that are measured: one of processes, one simulated. Both have one shard and default timeouts.
 
 use super::{MEASURE_MAX, Nodes, Outage, Seen, measure};
-use crate::kit::cluster;
 use crate::sim;
 use crate::sim::{ClusterOptions, NodeId};
 use anyhow::anyhow;
@@ -17,12 +16,12 @@ const ORDERS_MAX: usize = 3;
 
 /// [Measures](measure) three processes of `program` on loopback.
 pub async fn with_processes(program: &Path, outage: Outage) -> anyhow::Result<[Seen; 3]> {
-    let mut cluster = cluster::Cluster::new(program, 1)?;
+    let mut cluster = weir_kit::Cluster::new(program, 1)?;
     cluster.start().await?;
     measure(&mut cluster, outage).await
 }
 
-impl Nodes for cluster::Cluster {
+impl Nodes for weir_kit::Cluster {
     fn options(&mut self) -> Options {
         Options::new(self.addresses())
     }

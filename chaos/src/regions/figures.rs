@@ -1,11 +1,13 @@
 //! What workers and the provider saw. Nothing here asks Weir.
 
 use super::plan::{FIRST, LOWER, Plan, Region, TENANTS, Weighted};
+use crate::workload::record::micros;
 use std::cell::RefCell;
 use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
+use weir_kit::stats::{jain, median, percentile, worst_window};
 
 /// Half the shortest round trip between regions: a call that waited less has waited for no other region.
 const LOCAL_WITHIN: Duration = Duration::from_millis(40);
@@ -65,39 +67,17 @@ impl Starts {
             f64::from(plan.cap),
             (during.end - during.start).div_duration_f64(plan.per),
         );
+        let arrivals = all.iter().map(|it| (micros(it.arrived), 1));
         Figures {
-            worst_window: most_within(all.iter().map(|it| it.arrived).collect(), plan.per) as f64
-                / cap,
+            worst_window: worst_window(arrivals, micros(plan.per)).units as f64 / cap,
             cap_used: starts().count() as f64 / cap / periods,
             by_region: Region::ALL.map(|region| starts().filter(|it| it.region == region).count()),
             fairness: jain(served.as_flattened()),
-            first_wait: wait(first(), 95),
+            first_wait: percentile(first().map(|it| it.waited), 95),
             first_local: local().count() as f64 / remote().count() as f64,
-            local_wait: wait(local(), 50),
+            local_wait: median(local().map(|it| it.waited)),
         }
     }
-}
-
-fn most_within(mut times: Vec<Duration>, period: Duration) -> usize {
-    times.sort_unstable();
-    let from = |(first, begins): (usize, &Duration)| {
-        times.partition_point(|at| *at < *begins + period) - first
-    };
-    times.iter().enumerate().map(from).max().unwrap_or(0)
-}
-
-fn jain(values: &[f64]) -> f64 {
-    let squares: f64 = values.iter().map(|value| value * value).sum();
-    values.iter().sum::<f64>().powi(2) / squares / values.len() as f64
-}
-
-fn wait<'a>(starts: impl Iterator<Item = &'a Start>, percentile: usize) -> Duration {
-    let mut waits: Vec<Duration> = starts.map(|start| start.waited).collect();
-    waits.sort_unstable();
-    waits
-        .get(waits.len() * percentile / 100)
-        .copied()
-        .unwrap_or_default()
 }
 
 impl Figures {
@@ -119,17 +99,5 @@ impl fmt::Display for Figures {
             self.first_local * 100.0,
             self.local_wait,
         )
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_window_begins_anywhere_and_excludes_its_end() {
-        let times = [18, 0, 9, 9, 12, 19].map(Duration::from_secs);
-        let most = |period| most_within(times.into(), Duration::from_secs(period));
-        assert_eq!([1, 9, 10, 11, 20].map(most), [2, 3, 4, 5, 6]);
     }
 }

@@ -4,7 +4,6 @@ use super::figures::Starts;
 use super::fleet::Fleet;
 use super::plan::{Fault, Layout, Plan, Region, TARGET};
 use super::relay::{self, Relay};
-use crate::kit::cluster::{Cluster, Port};
 use anyhow::{bail, ensure};
 use futures::future::try_join_all;
 use std::path::Path;
@@ -13,6 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use weir_client::Options;
+use weir_kit::{Cluster, Port};
 
 /// Plays a plan in real time. `program` is `weir-under-test`.
 ///
@@ -31,7 +31,7 @@ pub async fn with_processes(program: &Path, plan: &Plan) -> anyhow::Result<Start
     for (id, to) in (1..).zip(Region::ALL) {
         for from in Region::ALL.into_iter().filter(|from| *from != to) {
             for port in [Port::Client, Port::Peer] {
-                let (node, held) = (cluster.address_of(id, port).parse()?, held.subscribe());
+                let (node, held) = (cluster.host(id).socket(port), held.subscribe());
                 relays.spawn(
                     Relay {
                         from,
@@ -44,8 +44,8 @@ pub async fn with_processes(program: &Path, plan: &Plan) -> anyhow::Result<Start
                 );
             }
         }
-        cluster.set_variable("WEIR__NODE__REGION", to.name());
-        cluster.set_variable(relay::VARIABLE, to.name());
+        cluster.set_variable_of(id, "WEIR__NODE__REGION", to.name());
+        cluster.set_variable_of(id, relay::VARIABLE, to.name());
         cluster.start_node(id)?;
     }
     cluster.wait_until_whole().await?;

@@ -8,15 +8,18 @@
 mod disk;
 mod point;
 mod tripwire;
+mod volume;
 
 pub use point::{CrashPoint, Moment, Role, Step};
+pub use volume::Volume;
 
 use anyhow::Context;
 use disk::TrappedDisk;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use tripwire::Tripwire;
+use weir_kit::Cluster;
 use weir_raft::limits::TAIL_ENTRIES_MIN;
 use weir_raft::{Host, Retention};
 
@@ -32,17 +35,14 @@ pub struct Trap {
 }
 
 impl Trap {
-    /// A trap that is not set, in a directory that exists.
-    pub(crate) fn new(dir: &Path) -> Trap {
-        Trap { dir: dir.into() }
-    }
-
-    /// The environment in which `weir-under-test` heeds this trap.
-    pub(crate) fn variables(&self, node: u64) -> [(&'static str, String); 2] {
-        [
-            (DIR, self.dir.display().to_string()),
-            (NODE, node.to_string()),
-        ]
+    /// A trap that is not set yet. The cluster's nodes heed it from their next start, if they run `weir-under-test`.
+    pub fn install(cluster: &mut Cluster) -> Trap {
+        let dir = cluster.root().to_owned();
+        cluster.set_variable(DIR, &dir.to_string_lossy());
+        for id in cluster.ids() {
+            cluster.set_variable_of(id, NODE, &id.to_string());
+        }
+        Trap { dir }
     }
 
     /// The next node to reach this point dies there.
@@ -56,7 +56,7 @@ impl Trap {
     }
 
     /// While this file exists, no file on the node's disk can grow.
-    pub(crate) fn full_file(&self, node: u64) -> PathBuf {
+    fn full_file(&self, node: u64) -> PathBuf {
         self.dir.join(format!("node{node}.full"))
     }
 
@@ -85,7 +85,7 @@ pub fn host_from_env() -> anyhow::Result<(Host, Retention)> {
         return Ok((Host::real(), Retention::default()));
     };
     let node = std::env::var(NODE).context(NODE)?.parse().context(NODE)?;
-    let tripwire = Arc::new(Tripwire::new(Trap::new(dir.as_ref()), node));
+    let tripwire = Arc::new(Tripwire::new(Trap { dir: dir.into() }, node));
     let host = Host {
         disk: Arc::new(TrappedDisk(Arc::clone(&tripwire))),
         observer: Some(tripwire),

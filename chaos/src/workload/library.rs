@@ -2,13 +2,13 @@
 
 use super::scene::{CallId, Scene, until};
 use super::targets::{BATCH, LARGE, LOCAL_SHARE_PPM, REQUESTS, SMALL, Tenant, UNGATED_AFTER};
-use crate::kit::history::{Basis, End};
 use crate::sim::connector;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 use weir_client::{Answer, Call, Client, Error, Guard, Mode, Options, Outcome};
+use weir_kit::history::{Basis, End};
 
 /// The workers of one host at the fair target: with two hosts, each tenant has a call queued while another is served.
 const FAIR_WORKERS: [(Tenant, Waits); 4] = [

@@ -5,12 +5,12 @@ use super::nodes::Nodes;
 use super::record::{Expect, Request, micros};
 use super::scene::{CallId, Scene};
 use super::targets::{LARGE, TENANTS, TOKENS};
-use crate::kit::history::{Basis, Costs, End};
 use std::iter::repeat_with;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep};
+use weir_kit::history::{Basis, Costs, End};
 use weir_proto::v1::{self, CallOutcome, RejectReason, admit_response::Decision};
 
 /// Stale answers after which another attempt must have taken over.

@@ -1,10 +1,9 @@
 //! What the callers of a simulated run saw. Times are microseconds of simulated time, unless they say otherwise.
 
-use crate::kit::history::{self, Arrival, End, History};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use weir_client::Mode;
+use weir_kit::history::{Call, History};
 use weir_proto::error::Reason;
 use weir_proto::v1::{self, admit_response::Decision};
 
@@ -13,8 +12,8 @@ use weir_proto::v1::{self, admit_response::Decision};
 pub struct Record {
     /// Every request that was sent without the library, in that order.
     pub exchanges: Vec<Exchange>,
-    /// Every logical call, in order of its first ask.
-    pub calls: Vec<Call>,
+    /// Every logical call. Those of raw callers have no mode.
+    pub history: History,
     /// Ungated calls that the library gave up reporting.
     pub reports_lost: u64,
     pub(super) counts: BTreeMap<&'static str, u64>,
@@ -91,36 +90,6 @@ pub enum Expect {
     Either,
 }
 
-/// One logical call.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Call {
-    /// Its admission id, unique within the run.
-    pub admission: String,
-    /// What it calls.
-    pub target: String,
-    /// Who is charged.
-    pub tenant: &'static str,
-    /// The outage mode of its client; `None` for a raw caller.
-    pub mode: Option<Mode>,
-    /// Time of the first ask.
-    pub asked_us: u64,
-    /// Each time that it was sent.
-    pub sends: Vec<Sent>,
-    /// How it ended.
-    pub end: End,
-    /// True if the library gave up on the whole call, and said that nothing has happened.
-    pub is_refused: bool,
-}
-
-/// A call on its way to the provider.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sent {
-    /// When it left.
-    pub at_us: u64,
-    /// What the provider saw, by its own clock.
-    pub arrival: Arrival,
-}
-
 impl Request {
     /// The target that it names.
     pub fn target(&self) -> &str {
@@ -181,27 +150,6 @@ impl Record {
         self.counts.clone()
     }
 
-    /// Every send, with its call.
-    pub fn sends(&self) -> impl Iterator<Item = (&Call, &Sent)> {
-        self.calls
-            .iter()
-            .flat_map(|call| call.sends.iter().map(move |sent| (call, sent)))
-    }
-
-    /// The calls, as a run with real processes would record them.
-    pub(crate) fn history(&self) -> History {
-        let calls = self.calls.iter().map(|call| history::Call {
-            admission: call.admission.clone(),
-            asked_us: call.asked_us,
-            arrivals: call.sends.iter().map(|sent| sent.arrival.clone()).collect(),
-            end: call.end,
-        });
-        History {
-            calls: calls.collect(),
-            ..History::default()
-        }
-    }
-
     /// One line for each event, with its time, in that order.
     pub fn lines(&self) -> Vec<(u64, String)> {
         let mut lines = Vec::new();
@@ -230,21 +178,20 @@ impl Record {
             target,
             tenant,
             asked_us,
-            sends,
+            arrivals,
             end,
             ..
-        } in &self.calls
+        } in &self.history.calls
         {
             lines.push((
                 *asked_us,
                 format!("{admission} of {tenant} at {target} begins, and will end {end:?}"),
             ));
-            lines.extend(sends.iter().map(|sent| {
-                (
-                    sent.at_us,
-                    format!("{admission} is sent: {:?}", sent.arrival),
-                )
-            }));
+            lines.extend(
+                arrivals
+                    .iter()
+                    .map(|it| (it.sent_us, format!("{admission} is sent: {it:?}"))),
+            );
         }
         lines.sort_by_key(|(at_us, _)| *at_us);
         lines

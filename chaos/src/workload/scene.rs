@@ -2,9 +2,8 @@
 
 use super::Setting;
 use super::provider::Provider;
-use super::record::{Call, Exchange, Expect, Moment, Record, Reply, Request, Sent, micros, now_us};
+use super::record::{Exchange, Expect, Moment, Record, Reply, Request, micros, now_us};
 use super::targets::{REQUESTS, Targets, Tenant};
-use crate::kit::history::{Arrival, Basis, Costs, End};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
@@ -14,6 +13,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use weir_client::Mode;
+use weir_kit::history::{Arrival, Basis, Call, Costs, End};
 use weir_proto::v1;
 
 pub(super) struct Scene {
@@ -165,18 +165,13 @@ impl Scene {
         tenant: Tenant,
         mode: Option<Mode>,
     ) -> CallId {
-        let calls = &mut self.record.borrow_mut().calls;
+        let calls = &mut self.record.borrow_mut().history.calls;
         calls.push(Call {
-            admission: admission.into(),
-            target: target.into(),
-            tenant: tenant.name,
             mode,
-            asked_us: now_us(),
-            sends: Vec::new(),
-            is_refused: false,
             end: End::Waiting {
                 for_us: micros(until(self.setting.end)),
             },
+            ..Call::new(admission, target, tenant.name, now_us())
         });
         CallId(calls.len() - 1)
     }
@@ -188,15 +183,12 @@ impl Scene {
             .arrival_us(now_us(), &mut *self.rng.borrow_mut());
         let arrival = Arrival {
             attempt,
+            sent_us: now_us(),
             at_us,
             basis,
             costs,
         };
-        let sent = Sent {
-            at_us: now_us(),
-            arrival,
-        };
-        self.amend(id, |call| call.sends.push(sent));
+        self.amend(id, |call| call.arrivals.push(arrival));
         self.count("call-sent");
     }
 
@@ -205,7 +197,7 @@ impl Scene {
     }
 
     pub(super) fn amend(&self, id: CallId, change: impl FnOnce(&mut Call)) {
-        if let Some(call) = self.record.borrow_mut().calls.get_mut(id.0) {
+        if let Some(call) = self.record.borrow_mut().history.calls.get_mut(id.0) {
             change(call);
         }
     }

@@ -1,15 +1,15 @@
 //! A data directory belongs to one node of one cluster.
 
-use crate::rig::{Rig, TARGET, exclusive, program, readiness};
+use crate::rig::{Rig, TARGET, exclusive, probe, program};
 use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
+use tokio::process::Command;
 use tokio::time::{Instant, sleep};
-use weir_chaos::cluster::{Cluster, Port};
-use weir_chaos::process::{Process, tail};
 use weir_client::{Answer, Call, Client, Mode, Options, Outcome};
+use weir_kit::{Cluster, Process, Program, tail};
 
 const EXIT_MAX: Duration = Duration::from_secs(10);
 /// Exit code for an invalid configuration.
@@ -40,7 +40,7 @@ fn contents(directory: &Path) -> BTreeMap<String, Vec<u8>> {
 
 /// A stopped cluster whose nodes have data.
 async fn founded() -> Cluster {
-    let mut cluster = Cluster::new(&program(), 2).unwrap();
+    let mut cluster = Cluster::new(program(), 2).unwrap();
     cluster.start().await.unwrap();
     for id in cluster.ids() {
         let ended = cluster.take(id).unwrap().terminate(EXIT_MAX).await.unwrap();
@@ -51,22 +51,17 @@ async fn founded() -> Cluster {
 
 /// Starts node 1 with other settings and expects it to refuse its directory and leave it unchanged.
 async fn refused(cluster: &Cluster, variables: &[(&str, &str)], says: &[&str]) {
-    let log = cluster.data(1).with_extension("refused.log");
-    let start = || Process::start_with(&program(), &cluster.config(1), &log, variables).unwrap();
-    refuses(cluster, start, &log, (EXIT_USAGE, says)).await;
+    let mut server = cluster.command(1, "").unwrap();
+    server.envs(variables.iter().copied());
+    refuses(cluster, server, (EXIT_USAGE, says)).await;
 }
 
 /// Expects node 1 to refuse its directory and leave it unchanged.
-async fn refuses(
-    cluster: &Cluster,
-    start: impl Fn() -> Process,
-    log: &Path,
-    (code, says): (i32, &[&str]),
-) {
+async fn refuses(cluster: &Cluster, mut server: Command, (code, says): (i32, &[&str])) {
     let before = contents(&cluster.data(1));
     assert!(!before.is_empty());
-    let ended = start().exit(EXIT_MAX).await.unwrap();
-    let said = tail(log, 10);
+    let mut node = Process::start(&mut server, &cluster.log(1)).unwrap();
+    let (ended, said) = (node.exit(EXIT_MAX).await.unwrap(), node.output());
     assert_eq!(ended.code(), Some(code), "{said}");
     for part in says {
         assert!(said.contains(part), "{part:?} is missing in:\n{said}");
@@ -77,7 +72,6 @@ async fn refuses(
         after.keys().collect::<Vec<_>>()
     );
     assert!(before == after, "a file's bytes changed");
-    std::fs::remove_file(log).unwrap();
 }
 
 #[tokio::test]
@@ -122,13 +116,14 @@ async fn a_start_without_write_permission_changes_nothing() {
     let _exclusive = exclusive().await;
     let mut cluster = founded().await;
     let directory = cluster.data(1);
-    let (config, log) = (cluster.config(1), directory.with_extension("refused.log"));
-    let start = || Process::start_unprivileged(&program(), &config, &log).unwrap();
+    cluster.install(Program::from(program()).unprivileged());
+    let server = cluster.command(1, "").unwrap();
+    cluster.install(program());
     let name = directory.display().to_string();
     set_mode(&directory, 0o500);
     set_mode(&directory.join("lock"), 0o400);
     let says = [&name[..], "Permission denied"];
-    refuses(&cluster, start, &log, (EXIT_FAILED, &says)).await;
+    refuses(&cluster, server, (EXIT_FAILED, &says)).await;
     set_mode(&directory, 0o700);
     set_mode(&directory.join("lock"), 0o600);
     cluster.start().await.unwrap();
@@ -166,15 +161,15 @@ async fn a_node_that_lost_its_directory_is_refused_by_its_peers() {
     let seen = status.nodes.iter().find(|node| node.node_id == wiped);
     assert!(!seen.unwrap().refused_by.is_empty(), "{seen:?}");
     // Readiness probes must fail for this node, but not for the others.
-    let ready = async |id: u64| readiness(&rig.cluster.address_of(id, Port::Admin)).await;
+    let ready = async |id: u64| probe(rig.cluster.host(id), "/readyz").await;
     let until = Instant::now() + MET_MAX;
-    while !ready(wiped).await.contains("refused by nodes 1, 2: ") {
-        assert!(Instant::now() < until, "{}", ready(wiped).await);
+    while !ready(wiped).await.1.contains("refused by nodes 1, 2: ") {
+        assert!(Instant::now() < until, "{:?}", ready(wiped).await);
         sleep(Duration::from_millis(50)).await;
     }
-    assert!(ready(wiped).await.starts_with("HTTP/1.1 503"));
+    assert_eq!(ready(wiped).await.0, 503);
     for other in [1, 2] {
-        assert!(ready(other).await.starts_with("HTTP/1.1 200"), "{other}");
+        assert_eq!(ready(other).await.0, 200, "{other}");
         let seen = status.nodes.iter().find(|node| node.node_id == other);
         assert_eq!(seen.unwrap().refused_by, [0; 0], "{other}");
         // The others refuse the new node; they are not refused themselves.

@@ -1,9 +1,9 @@
 //! Disks fill up under load, and get space again.
 
-use crate::rig::{Rig, TARGET, get, is_long, readiness, until};
+use crate::rig::{Rig, TARGET, is_long, probe, until};
 use std::time::Duration;
-use weir_chaos::cluster::Port;
-use weir_chaos::volume::Volume;
+use weir_chaos::trap::Volume;
+use weir_kit::Metrics;
 
 type Fill = fn(&Volume) -> anyhow::Result<()>;
 
@@ -100,17 +100,17 @@ async fn run(nodes: &[u64], disk: Disk) {
 
 /// Waits until probes and metrics tell whether a node's disk is full.
 async fn shows(rig: &Rig, id: u64, is_full: bool) {
-    let admin = rig.cluster.address_of(id, Port::Admin);
-    let text = if is_full {
-        "the disk is full"
-    } else {
-        "200 OK"
-    };
-    until(text, async || {
-        readiness(&admin).await.contains(text).then_some(())
+    until(&format!("the disk is full: {is_full}"), async || {
+        let (status, text) = probe(rig.cluster.host(id), "/readyz").await;
+        let is_shown = if is_full {
+            text.contains("the disk is full")
+        } else {
+            status == 200
+        };
+        is_shown.then_some(())
     })
     .await;
-    let gauge = format!("\nweir_disk_full {}\n", u8::from(is_full));
-    assert!(get(&admin, "/metrics").await.contains(&gauge));
-    assert!(get(&admin, "/livez").await.contains("200 OK"));
+    let metrics = Metrics(probe(rig.cluster.host(id), "/metrics").await.1);
+    assert_eq!(metrics.value("weir_disk_full"), Some(is_full.into()));
+    assert_eq!(probe(rig.cluster.host(id), "/livez").await.0, 200);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
-use weir_chaos::frames::{
+use weir_chaos::load::frames::{
     CONTINUATION, DATA, END_HEADERS, HEADERS, INITIAL_WINDOW_SIZE, PING, PREFACE, RST_STREAM,
     SETTINGS, WINDOW_UPDATE, call, call_headers, frame, framed, header, message, setting,
 };

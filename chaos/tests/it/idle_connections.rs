@@ -1,11 +1,11 @@
 //! Idle connections neither lock out clients nor harm a node.
 
-use crate::rig::{Rig, TARGET, readiness};
+use crate::rig::{Rig, TARGET, probe};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
-use weir_chaos::cluster::{Cluster, Port};
-use weir_chaos::idle_connections::{HandshakeStage, IdleConnections, affordable};
+use weir_chaos::load::idle_connections::{HandshakeStage, IdleConnections, affordable};
 use weir_client::{Call, Client, Outcome};
+use weir_kit::{Cluster, Port};
 
 /// File descriptors per node: far fewer than the connections.
 const FILES: u32 = 256;
@@ -130,13 +130,13 @@ async fn idle_connections_at_peer_and_admin_ports_lock_out_nobody() {
     let at_peer = IdleConnections::connect(&peer, 200, &HandshakeStage::ALL)
         .await
         .unwrap();
-    assert!(readiness(&admin).await.contains("200 OK"));
+    assert_eq!(probe(rig.cluster.host(leader), "/readyz").await.0, 200);
     // A restarted node can reach its peers despite the idle connections.
     let other = *rig.cluster.ids().iter().find(|id| **id != leader).unwrap();
     rig.cluster.take(other).unwrap().kill().await.unwrap();
     serve_one(&rig.cluster, "two are left").await;
     rig.cluster.start().await.unwrap();
     println!("{} and {} are open", at_admin.open(), at_peer.open());
-    assert!(readiness(&admin).await.contains("200 OK"));
+    assert_eq!(probe(rig.cluster.host(leader), "/readyz").await.0, 200);
     serve_one(&rig.cluster, "last").await;
 }

@@ -1,9 +1,8 @@
 //! The judge must find every planted violation and nothing else.
 
-use proptest::prelude::*;
 use std::collections::BTreeMap;
-use weir_chaos::history::{Arrival, Basis, Call, End, GrantName, History};
-use weir_chaos::judge::{Cap, Promises, Violation, audit, judge, worst_window};
+use weir_chaos::judge::{Cap, Promises, Violation, audit, judge};
+use weir_kit::history::{Arrival, Basis, Call, End, GrantName, History};
 
 const PER_US: u64 = 1_000_000;
 
@@ -28,6 +27,7 @@ fn arrival(attempt: u64, at_us: u64, grant: GrantName) -> Arrival {
     let costs = BTreeMap::from([("requests".into(), 1)]);
     Arrival {
         attempt,
+        sent_us: at_us,
         at_us,
         basis: Basis::Grant(grant),
         costs,
@@ -37,10 +37,9 @@ fn arrival(attempt: u64, at_us: u64, grant: GrantName) -> Arrival {
 fn served(name: &str, arrivals: Vec<Arrival>) -> Call {
     let asked_us = arrivals.first().map_or(0, |one| one.at_us);
     Call {
-        admission: name.into(),
-        asked_us,
         arrivals,
         end: End::Served,
+        ..Call::new(name, "provider/chat", "acme", asked_us)
     }
 }
 
@@ -249,34 +248,4 @@ fn silence_includes_both_ends_of_the_range() {
     assert_eq!(history.longest_silence_us(91, 200), (95, 105));
     assert_eq!(history.longest_silence_us(90, 95), (90, 5));
     assert_eq!(History::default().longest_silence_us(3, 10), (3, 7));
-}
-
-/// Sums every window that starts at an arrival, each from scratch.
-fn worst_window_plainly(history: &History, cap: &Cap) -> u64 {
-    let arrivals = history.arrivals();
-    let sum_from = |from: u64| {
-        let inside = arrivals
-            .iter()
-            .filter(|one| (from..from + cap.per_us).contains(&one.at_us));
-        inside.map(|one| one.costs["requests"]).sum()
-    };
-    arrivals
-        .iter()
-        .map(|send| sum_from(send.at_us))
-        .max()
-        .unwrap_or(0)
-}
-
-proptest! {
-    #[test]
-    fn the_sliding_sum_equals_the_naive_one(
-        at_us in prop::collection::vec(0..3 * PER_US, 0..60),
-        units in prop::collection::vec(0_u64..5, 60),
-    ) {
-        let mut history = arrivals_at(&at_us);
-        for (call, units) in history.calls.iter_mut().zip(units) {
-            call.arrivals[0].costs.insert("requests".into(), units);
-        }
-        prop_assert_eq!(worst_window(&history, &cap(0)).0, worst_window_plainly(&history, &cap(0)));
-    }
 }

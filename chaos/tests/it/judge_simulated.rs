@@ -8,13 +8,13 @@ use weir_admission::{
     ReportOutcome, SystemOperation, WorkerOutcome,
 };
 use weir_chaos::Cluster;
-use weir_chaos::history::{Basis, End};
 use weir_chaos::judge::logs::{Entry, Log, Shards};
 use weir_chaos::judge::{Check, Finding, Logs, simulated};
 use weir_chaos::sim::ClusterOptions;
-use weir_chaos::workload::record::{Call, Exchange, Expect, Reply, Request, Sent};
+use weir_chaos::workload::record::{Exchange, Expect, Reply, Request};
 use weir_chaos::workload::{Record, Setting, Workload};
 use weir_client::Mode;
+use weir_kit::history::{Arrival, Basis, Call, End};
 use weir_proto::error::Reason;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -125,13 +125,14 @@ impl Run {
 
     fn calls(&mut self, mode: Option<Mode>) -> impl Iterator<Item = &mut Call> {
         self.record
+            .history
             .calls
             .iter_mut()
-            .filter(move |it| it.mode == mode && !it.sends.is_empty())
+            .filter(move |it| it.mode == mode && !it.arrivals.is_empty())
     }
 
-    fn sends(&mut self, mode: Option<Mode>) -> impl Iterator<Item = &mut Sent> {
-        self.calls(mode).flat_map(|call| &mut call.sends)
+    fn sends(&mut self, mode: Option<Mode>) -> impl Iterator<Item = &mut Arrival> {
+        self.calls(mode).flat_map(|call| &mut call.arrivals)
     }
 }
 
@@ -166,14 +167,13 @@ fn a_healthy_run_breaks_no_promise() {
 fn windows_and_buckets_that_are_too_full() {
     for mode in [None, Some(Mode::Closed), Some(Mode::Open)] {
         finds(Check::CapByArrivals, |run| {
-            run.sends(mode).for_each(|it| it.arrival.at_us /= 3)
+            run.sends(mode).for_each(|it| it.at_us /= 3)
         });
     }
     finds(Check::CapByArrivals, |run| {
         *run.sends(None)
             .last()
             .unwrap()
-            .arrival
             .costs
             .get_mut("tokens")
             .unwrap() = 400
@@ -187,7 +187,11 @@ fn windows_and_buckets_that_are_too_full() {
 #[test]
 fn second_effects_and_places() {
     finds(Check::OneEffect, |run| {
-        run.calls(None).next().unwrap().sends.extend_from_within(..)
+        run.calls(None)
+            .next()
+            .unwrap()
+            .arrivals
+            .extend_from_within(..)
     });
     finds(Check::OneEffect, |run| {
         run.replace_outcomes(
@@ -262,17 +266,17 @@ fn charges_that_do_not_add_up() {
 fn sends_that_nothing_allowed() {
     let closed = Some(Mode::Closed);
     finds(Check::SentInTime, |run| {
-        run.sends(closed).last().unwrap().at_us += 50_000
+        run.sends(closed).last().unwrap().sent_us += 50_000
     });
     finds(Check::SentInTime, |run| {
         run.sends(Some(Mode::Open))
-            .for_each(|it| it.arrival.basis = Basis::Granted)
+            .for_each(|it| it.basis = Basis::Granted)
     });
     finds(Check::OutageMode, |run| {
-        run.sends(Some(Mode::Open)).nth(5).unwrap().arrival.basis = Basis::Ungated
+        run.sends(Some(Mode::Open)).nth(5).unwrap().basis = Basis::Ungated
     });
     finds(Check::OutageMode, |run| {
-        run.sends(closed).last().unwrap().arrival.basis = Basis::Ungated
+        run.sends(closed).last().unwrap().basis = Basis::Ungated
     });
     finds(Check::OutageMode, |run| {
         run.calls(Some(Mode::Open))
@@ -307,7 +311,10 @@ fn replies_that_the_log_does_not_bear_out() {
             .retain(|it| !matches!(it.request, Request::Cancel(_)))
     });
     finds(Check::NoPhantom, |run| {
-        run.record.calls.retain(|it| it.mode != Some(Mode::Local))
+        run.record
+            .history
+            .calls
+            .retain(|it| it.mode != Some(Mode::Local))
     });
 
     let mut run = HEALTHY.clone();
@@ -365,19 +372,23 @@ fn a_cluster_that_does_not_recover() {
             .for_each(|it| it.reply = None)
     });
     finds(Check::AllServed, |run| {
-        run.record.calls[0].end = End::Waiting { for_us: 1 }
+        run.record.history.calls[0].end = End::Waiting { for_us: 1 }
     });
     finds(Check::GatedAgain, |run| {
-        run.calls(Some(Mode::Closed)).last().unwrap().sends.clear()
+        run.calls(Some(Mode::Closed))
+            .last()
+            .unwrap()
+            .arrivals
+            .clear()
     });
     finds(Check::GatedAgain, |run| {
-        run.sends(Some(Mode::Open)).next().unwrap().arrival.basis = Basis::Ungated
+        run.sends(Some(Mode::Open)).next().unwrap().basis = Basis::Ungated
     });
     finds(Check::Shares, |run| {
         let in_turn = ["large", "small", "batch"].into_iter().cycle();
         run.calls(Some(Mode::Closed))
             .zip(in_turn)
-            .for_each(|(call, tenant)| call.tenant = tenant);
+            .for_each(|(call, tenant)| call.tenant = tenant.into());
     });
     finds(Check::StateBounded, |run| {
         run.entries_from(0)

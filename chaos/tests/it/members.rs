@@ -7,11 +7,11 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use weir_admission::{TargetName, shard_of};
-use weir_chaos::cluster::Cluster;
-use weir_chaos::process::tail;
 use weir_client::wire::cluster_service_client::ClusterServiceClient;
 use weir_client::wire::{DrainRequest, MemberState};
 use weir_client::{Call, Client};
+use weir_kit::Cluster;
+use weir_kit::tail;
 
 /// The longest that a call waits for a target with room.
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ struct Run {
 
 impl Run {
     async fn start(founders: u64) -> Run {
-        let cluster = Cluster::founded_by(founders, &program(), SHARDS).unwrap();
+        let cluster = Cluster::founded_by(founders, program(), SHARDS).unwrap();
         let rig = Rig::start_on(cluster, 40, Duration::from_secs(1)).await;
         let policy = rig.target().await.policy.unwrap();
         let (step, mut probes) = (watch::Sender::new("start"), JoinSet::new());

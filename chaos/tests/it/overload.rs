@@ -4,7 +4,8 @@ use crate::rig::{exclusive, program};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_admission::limits::IDS_PER_TARGET_MAX;
-use weir_chaos::overload::{Loaded, Pace, Results, TARGET, quantile_us};
+use weir_chaos::load::overload::{Loaded, Pace, Results, TARGET};
+use weir_kit::stats::percentile;
 use weir_raft::limits::LOG_CACHE_BYTES;
 
 /// Median time until a light session gets a refusal. It may wait for CPU time on this machine, but not in a queue
@@ -53,16 +54,16 @@ async fn a_tenfold_overload_is_refused_quickly_and_keeps_goodput() {
         "the nodes were overloaded"
     );
     assert!(over.decided * 3 * 100 >= peak.decided * 5 * GOODPUT_MIN);
-    assert!(quantile_us(&light.refusal_us, 500) < REFUSAL_MAX_US);
+    assert!(percentile(light.refusal_us.iter().copied(), 50) < REFUSAL_MAX_US);
     let remembered = (over.decided + light.decided).min(IDS_PER_TARGET_MAX as u64);
     assert!(after < before + GROWTH_MAX + remembered * GROWTH_PER_CALL_MAX);
 
-    let normal_us = quantile_us(&peak.decision_us, 950);
+    let normal_us = percentile(peak.decision_us.iter().copied(), 95);
     let until = Instant::now() + NORMAL_WITHIN;
     loop {
         match a_light_load(&mut loaded).await {
             Ok(seen) => {
-                let normal = quantile_us(&seen.decision_us, 950) <= normal_us;
+                let normal = percentile(seen.decision_us.iter().copied(), 95) <= normal_us;
                 if normal && seen.overloaded + seen.unanswered == 0 {
                     break;
                 }

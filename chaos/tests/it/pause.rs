@@ -7,12 +7,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
-use weir_chaos::cluster::Cluster;
-use weir_chaos::duplicating_client::DuplicatingClient;
+use weir_chaos::load::duplicating_client::DuplicatingClient;
 use weir_client::wire::admission_service_client::AdmissionServiceClient;
 use weir_client::wire::targets_service_client::TargetsServiceClient;
 use weir_client::wire::{AdmitRequest, GetTargetRequest};
 use weir_client::{Answer, Call, Client, Mode, Options};
+use weir_kit::Cluster;
 
 const PAUSE: Duration = Duration::from_secs(5);
 /// Longest time without any answer, which is shorter than the pause.
@@ -63,7 +63,7 @@ const BEYOND_ELECTION: Duration = Duration::from_millis(1_700);
 
 #[tokio::test]
 async fn one_paused_follower_changes_nothing_and_two_stop_all_grants() {
-    let cluster = Cluster::new(&program(), 1).unwrap();
+    let cluster = Cluster::new(program(), 1).unwrap();
     let mut rig = Rig::start_on(cluster, 100, Duration::from_secs(1)).await;
     let load = rig.load();
     let leader = rig.cluster.leader(TARGET).await.unwrap();

@@ -3,9 +3,10 @@
 use crate::rig::{exclusive, program};
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_chaos::client_fleet::{ClientFleet, quantile};
-use weir_chaos::cluster::Cluster;
-use weir_chaos::overload::{TARGET, policy};
+use weir_chaos::load::client_fleet::ClientFleet;
+use weir_chaos::load::overload::{TARGET, policy};
+use weir_kit::Cluster;
+use weir_kit::stats::percentile;
 
 /// Clients of the leader. The bench `reconnect` measures ten thousand.
 const CLIENTS: usize = 200;
@@ -19,7 +20,7 @@ const TRIES_EACH_MAX: usize = 100;
 async fn all_go_to_the_next_leader(files: Option<u32>, clients: usize) {
     let _exclusive = exclusive().await;
     // One shard, so that one node leads for all clients.
-    let mut cluster = Cluster::new(&program(), 1).unwrap();
+    let mut cluster = Cluster::new(program(), 1).unwrap();
     if let Some(files) = files {
         cluster.limit_files(files);
     }
@@ -38,13 +39,13 @@ async fn all_go_to_the_next_leader(files: Option<u32>, clients: usize) {
         .call(TARGET, "second", Duration::ZERO, SERVED_WITHIN)
         .await;
     let attempts = fleet.connect_attempts_since(begun);
-    let [half, last] = [500, 1_000].map(|rank| quantile(&second.after, rank));
+    let [half, last] = [50, 100].map(|rank| percentile(second.after.clone(), rank));
     println!(
         "{files:?} files: half was served after {half:.2?}, the last after {last:.2?}; {} connections tried from \
          {:.2?} to {:.2?} in the middle",
         attempts.len(),
-        quantile(&attempts, 250),
-        quantile(&attempts, 750)
+        percentile(attempts.clone(), 25),
+        percentile(attempts.clone(), 75)
     );
     assert_eq!(second.unserved, 0);
     assert!(

@@ -1,11 +1,13 @@
 //! A cluster is lost under load, and the same clients go on with one that is restored or recovered.
+//!
+//! With `$WEIR_OLD_BIN`, the backup is made by that release, and restored by today's program.
 
-use crate::rig::{Rig, SHARDS, TARGET, counted, one_request, program, served, until};
+use crate::rig::{Rig, SHARDS, TARGET, counted, old_program, one_request, program, served, until};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use weir_chaos::cluster::{Cluster, Port};
-use weir_chaos::fleet::{Fleet, Plan};
 use weir_chaos::judge::{Promises, judge};
+use weir_chaos::load::fleet::{Fleet, Plan};
+use weir_kit::{Cluster, Port};
 use weir_node::exit::Exit;
 
 const CAP: u64 = 60;
@@ -58,7 +60,7 @@ async fn begin_anew(cluster: &mut Cluster, id: u64, command: &[&str], source: &P
         .arg(cluster.config(id));
     let output = weir.output().await.unwrap();
     assert!(output.status.success(), "{output:?}");
-    cluster.install(&program());
+    cluster.install(program());
     cluster.start_node(id).unwrap();
 }
 
@@ -96,7 +98,10 @@ async fn grow_and_judge(rig: &mut Rig, first: u64, fleet: Fleet) -> u64 {
 
 #[tokio::test]
 async fn what_was_granted_after_a_backup_is_not_granted_again() {
-    let mut rig = Rig::start(CAP, PER).await;
+    let founder = old_program().unwrap_or_else(program);
+    let mut rig = Rig::start_on(Cluster::new(founder, SHARDS).unwrap(), CAP, PER).await;
+    rig.enable_access_control().await;
+    let auditor = ("auditor".to_owned(), rig.add_principal("auditor").await);
     let old_id = rig.client.status().await.unwrap().cluster_id;
     let fleet = fleet(&rig);
     until_sent(&rig, 1).await;
@@ -116,12 +121,13 @@ async fn what_was_granted_after_a_backup_is_not_granted_again() {
     let expected = sent(&rig) - unrecorded_max..=sent(&rig);
     assert!(expected.contains(&used), "{used} is not in {expected:?}");
     assert_ne!(rig.client.status().await.unwrap().cluster_id, old_id);
+    rig.assert_admits_only(&[auditor]).await;
 }
 
 #[tokio::test]
 async fn one_survivor_carries_on_and_the_old_nodes_stay_out() {
     // Nodes without a catalog know no drawn id that would tell them from the new cluster.
-    let mut cluster = Cluster::new(&program(), SHARDS).unwrap();
+    let mut cluster = Cluster::new(program(), SHARDS).unwrap();
     cluster.set_variable("WEIR__CLUSTER__FEATURE_LEVEL_MAX", "2");
     let mut rig = Rig::start_on(cluster, CAP, PER).await;
     let fleet = fleet(&rig);
@@ -147,7 +153,7 @@ async fn one_survivor_carries_on_and_the_old_nodes_stay_out() {
 
     let start_on_old = async |rig: &mut Rig, id| {
         rig.stop(id).await;
-        rig.cluster.install(&program());
+        rig.cluster.install(program());
         rig.cluster
             .set_variable("WEIR__NODE__DATA_DIR", old(id).to_str().unwrap());
         rig.cluster.start_node(id).unwrap();

@@ -1,13 +1,13 @@
 //! A retry storm: clients time out long before a slow cluster answers, and retry.
 
-use crate::rig::{Rig, TARGET, get, one_request};
+use crate::rig::{Rig, TARGET, one_request, probe};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use weir_chaos::cluster::{Cluster, Port};
-use weir_chaos::fleet::{Fleet, Plan};
+use weir_chaos::load::fleet::{Fleet, Plan};
 use weir_client::limits::{RETRY_RESERVE, TRIES_PER_RETRY};
 use weir_client::{Client, Mode, Options};
+use weir_kit::{Cluster, Metrics};
 
 /// Timeout of a try.
 const TRY_TIMEOUT: Duration = Duration::from_millis(50);
@@ -142,12 +142,9 @@ struct Work {
 
 impl Work {
     async fn of(rig: &Rig, node: u64) -> Work {
-        let text = get(&rig.cluster.address_of(node, Port::Admin), "/metrics").await;
+        let metrics = Metrics(probe(rig.cluster.host(node), "/metrics").await.1);
         // Metrics that are still zero are missing.
-        let number = |name: &str| {
-            let value = text.lines().find_map(|line| line.strip_prefix(name));
-            value.map_or(0.0, |value| value.trim().parse().unwrap())
-        };
+        let number = |sample| metrics.value(sample).unwrap_or(0.0);
         Work {
             operations: number("weir_session_operations_sum"),
             expired: number(r#"weir_refused_calls_total{reason="DEADLINE_EXCEEDED"}"#),

@@ -1,25 +1,24 @@
 //! A cluster under load, with the checks that apply to every run.
 
+mod access;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-use weir_chaos::cluster::Cluster;
-use weir_chaos::duplicating_client::DuplicatingClient;
-use weir_chaos::fleet::{Fleet, Plan};
-use weir_chaos::history::{Costs, End, History};
 use weir_chaos::judge::{Cap, Promises, audit, judge};
-use weir_chaos::recorder::Recorder;
+use weir_chaos::load::duplicating_client::DuplicatingClient;
+use weir_chaos::load::fleet::{Fleet, Plan};
 use weir_chaos::trap::Trap;
 use weir_client::wire::{
     EnforcedBy, GroupStatus, InitialUse, Limit, LimitKind, Policy, Priority, PutTargetResponse,
     Target,
 };
 use weir_client::{Client, Error};
+use weir_kit::history::{Costs, End, History};
+use weir_kit::{Addresses, Cluster, Recorder};
 
 pub(crate) const TARGET: &str = "payments/charge";
 /// Shards of a test cluster: more than nodes, so that each node both leads and follows.
@@ -42,6 +41,11 @@ const DUPLICATORS: u64 = 4;
 /// The server under test: the one built with these tests, or `$WEIR_BIN`.
 pub(crate) fn program() -> PathBuf {
     std::env::var_os("WEIR_BIN").map_or_else(|| PathBuf::from(UNDER_TEST), PathBuf::from)
+}
+
+/// The program of an earlier release, which `.ci/upgrade` names in `$WEIR_OLD_BIN`.
+pub(crate) fn old_program() -> Option<PathBuf> {
+    std::env::var_os("WEIR_OLD_BIN").map(PathBuf::from)
 }
 
 /// True if tests may take minutes, as in `.ci/nightly`.
@@ -85,20 +89,22 @@ impl Rig {
     /// A running cluster with a policy of two limits: `pace` allows `cap` requests per `per`; `ledger` counts all
     /// requests for ten minutes and never binds.
     pub(crate) async fn start(cap: u64, per: Duration) -> Rig {
-        let cluster = Cluster::new(&program(), SHARDS).unwrap();
+        let cluster = Cluster::new(program(), SHARDS).unwrap();
         Rig::start_on(cluster, cap, per).await
     }
 
     /// Like [`Rig::start`], with few file descriptors per node.
     pub(crate) async fn start_limited(cap: u64, per: Duration, files: u32) -> Rig {
-        let mut cluster = Cluster::new(&program(), SHARDS).unwrap();
+        let mut cluster = Cluster::new(program(), SHARDS).unwrap();
         cluster.limit_files(files);
         Rig::start_on(cluster, cap, per).await
     }
 
     /// A cluster for [`Rig::start_on`] that heeds a trap, which `$WEIR_BIN` would not.
     pub(crate) fn trapped_cluster() -> (Cluster, Trap) {
-        Cluster::trapped(UNDER_TEST.as_ref()).unwrap()
+        let mut cluster = Cluster::new(UNDER_TEST, 1).unwrap();
+        let trap = Trap::install(&mut cluster);
+        (cluster, trap)
     }
 
     /// Like [`Rig::start`], with a cluster that is not started yet.
@@ -218,7 +224,11 @@ impl Rig {
             let queue = ("twice", "interactive");
             let duplicator =
                 DuplicatingClient::new(addresses, &self.recorder, TARGET, queue, &one_request());
-            duplicators.spawn(repeat(duplicator.unwrap(), number, stopped.clone()));
+            let mut duplicator = duplicator.unwrap();
+            if let Some(token) = self.cluster.token() {
+                duplicator.set_token(token).unwrap();
+            }
+            duplicators.spawn(repeat(duplicator, number, stopped.clone()));
         }
         Load {
             fleet,
@@ -327,10 +337,9 @@ pub(crate) fn counted(target: &Target) -> BTreeMap<String, u64> {
 }
 
 pub(crate) fn served(history: &History, from_us: u64, to_us: u64) -> usize {
-    let arrivals = history.arrivals();
-    arrivals
-        .iter()
-        .filter(|arrival| (from_us..to_us).contains(&arrival.at_us))
+    history
+        .arrivals()
+        .filter(|(_, arrival)| (from_us..to_us).contains(&arrival.at_us))
         .count()
 }
 
@@ -378,28 +387,8 @@ fn list(found: &[weir_chaos::judge::Violation]) -> String {
         .collect()
 }
 
-/// The readiness of a node. Retries like a real probe, since a crowded node may drop a connection.
-pub(crate) async fn readiness(address: &str) -> String {
-    get(address, "/readyz").await
-}
-
-/// Gets a path from a node's admin port.
-pub(crate) async fn get(address: &str, path: &str) -> String {
-    let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
-    let ask = async || {
-        let mut stream = TcpStream::connect(address).await?;
-        stream.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        std::io::Result::Ok(answer)
-    };
-    let asking = async {
-        loop {
-            match ask().await {
-                Ok(answer) if !answer.is_empty() => return answer,
-                Ok(_) | Err(_) => sleep(Duration::from_millis(20)).await,
-            }
-        }
-    };
+/// Status and text of a path at a node's admin port. Retries like a real probe, since a crowded node may drop a connection.
+pub(crate) async fn probe(node: Addresses, path: &str) -> (u16, String) {
+    let asking = until("an answer", async || node.get(path).await.ok());
     timeout(PROBE_MAX, asking).await.expect("an answer in time")
 }

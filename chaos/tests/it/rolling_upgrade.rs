@@ -1,12 +1,12 @@
-//! A cluster is upgraded under load, rolled back, upgraded again, and raised.
+//! A cluster of an earlier release is upgraded under load, rolled back, upgraded again, and raised.
 //!
-//! `.ci/upgrade` names the first release in `$WEIR_OLD_BIN`. Without it, today's program stands in, pinned to level 1.
+//! `.ci/upgrade` names each release in `$WEIR_OLD_BIN`, and the feature level at which that founds its cluster decides
+//! the steps. Without the variable, today's program stands in for the first release, pinned to level 1.
 
-use crate::rig::{Rig, SHARDS, program, until};
-use std::path::PathBuf;
+use crate::rig::{Rig, SHARDS, old_program, program, until};
 use std::time::Duration;
 use weir_admission::Rules;
-use weir_chaos::cluster::Cluster;
+use weir_kit::Cluster;
 use weir_node::exit::Exit;
 
 const LEVEL_MAX: &str = "WEIR__CLUSTER__FEATURE_LEVEL_MAX";
@@ -21,25 +21,25 @@ enum Version {
 /// For nodes that are started from now on.
 fn install(cluster: &mut Cluster, version: Version) {
     match (version, old_program()) {
-        (Version::Old, Some(old)) => cluster.install(&old),
+        (Version::Old, Some(old)) => cluster.install(old),
         (Version::Old, None) | (Version::Pinned, _) => {
-            cluster.install(&program());
+            cluster.install(program());
             cluster.set_variable(LEVEL_MAX, "1");
         }
-        (Version::New, _) => cluster.install(&program()),
+        (Version::New, _) => cluster.install(program()),
     }
 }
 
-fn old_program() -> Option<PathBuf> {
-    std::env::var_os("WEIR_OLD_BIN").map(PathBuf::from)
+async fn restart(rig: &mut Rig, id: u64) {
+    rig.stop(id).await;
+    rig.cluster.start().await.unwrap();
+    rig.wait_until_serving().await;
 }
 
 async fn roll(rig: &mut Rig, version: Version) {
     install(&mut rig.cluster, version);
     for id in rig.cluster.ids() {
-        rig.stop(id).await;
-        rig.cluster.start().await.unwrap();
-        rig.wait_until_serving().await;
+        restart(rig, id).await;
     }
 }
 
@@ -54,34 +54,67 @@ async fn all_have(rig: &Rig, rules: Rules) {
     .await;
 }
 
+/// Level 2 comes by itself once all nodes allow it, so only pinned nodes can go back.
+async fn from_level_1(rig: &mut Rig) {
+    roll(rig, Version::Pinned).await;
+    rig.client.upgrade(&[]).await.unwrap_err();
+    all_have(rig, Rules::V1).await;
+    roll(rig, Version::Old).await;
+    roll(rig, Version::New).await;
+    all_have(rig, Rules::V2).await;
+    rig.client.upgrade(&[]).await.unwrap();
+    all_have(rig, Rules::NEWEST).await;
+
+    if let Some(old) = old_program() {
+        rig.stop(1).await;
+        rig.cluster.install(old);
+        rig.cluster.start_node(1).unwrap();
+        assert_eq!(rig.exit_code(1).await, Exit::Usage.code());
+        rig.cluster.install(program());
+        rig.cluster.start().await.unwrap();
+        rig.wait_until_serving().await;
+    } else {
+        restart(rig, 1).await;
+    }
+}
+
+/// No later level comes by itself, so the way back stays open. Each mix of programs changes the catalog, and every later
+/// mix has to know of that change.
+async fn from_level_3(rig: &mut Rig) {
+    let mut principals = Vec::new();
+    for version in [Version::New, Version::Old, Version::New] {
+        install(&mut rig.cluster, version);
+        for id in rig.cluster.ids() {
+            restart(rig, id).await;
+            let name = format!("added-{}", principals.len());
+            let token = rig.add_principal(&name).await;
+            principals.push((name, token));
+            rig.assert_admits_only(&principals).await;
+        }
+        all_have(rig, Rules::V3).await;
+    }
+}
+
 #[tokio::test]
 async fn a_cluster_can_be_rolled_back_until_its_level_is_raised() {
-    let mut cluster = Cluster::new(&program(), SHARDS).unwrap();
+    let mut cluster = Cluster::new(program(), SHARDS).unwrap();
     install(&mut cluster, Version::Old);
     let mut rig = Rig::start_on(cluster, 100, Duration::from_secs(1)).await;
     let id = rig.client.status().await.unwrap().cluster_id;
+    let groups = rig.groups().await;
+    let is_at_level_3 = groups.iter().all(|it| it.rules == Rules::V3.number());
+    if is_at_level_3 {
+        rig.enable_access_control().await;
+    }
     let load = rig.load();
     rig.wait_until_serving().await;
     let begun_us = rig.recorder.now_us();
 
-    roll(&mut rig, Version::Pinned).await;
-    rig.client.upgrade(&[]).await.unwrap_err();
-    all_have(&rig, Rules::V1).await;
-    roll(&mut rig, Version::Old).await;
-    roll(&mut rig, Version::New).await;
-    all_have(&rig, Rules::V2).await;
-    rig.client.upgrade(&[]).await.unwrap();
-    all_have(&rig, Rules::NEWEST).await;
-
-    rig.stop(1).await;
-    if let Some(old) = old_program() {
-        rig.cluster.install(&old);
-        rig.cluster.start_node(1).unwrap();
-        assert_eq!(rig.exit_code(1).await, Exit::Usage.code());
-        rig.cluster.install(&program());
+    if is_at_level_3 {
+        from_level_3(&mut rig).await;
+    } else {
+        from_level_1(&mut rig).await;
     }
-    rig.cluster.start().await.unwrap();
-    rig.wait_until_serving().await;
 
     rig.assert_answered_since(begun_us);
     load.finish().await;

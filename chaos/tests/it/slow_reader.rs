@@ -5,7 +5,9 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
-use weir_chaos::frames::{INITIAL_WINDOW_SIZE, PREFACE, SETTINGS, call, frame, message, setting};
+use weir_chaos::load::frames::{
+    INITIAL_WINDOW_SIZE, PREFACE, SETTINGS, call, frame, message, setting,
+};
 use weir_client::wire::Policy;
 
 const LIST: &str = "/weir.v1.TargetsService/ListTargets";

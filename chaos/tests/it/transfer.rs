@@ -4,9 +4,9 @@ use crate::rig::{Rig, TARGET, exclusive, program, served};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use weir_chaos::cluster::Cluster;
 use weir_client::wire::{EnforcedBy, InitialUse, Limit, LimitKind, Policy, Priority};
 use weir_client::{Answer, Call, Client, Error, Options};
+use weir_kit::Cluster;
 
 /// Time between two transfers.
 const TRANSFER_EVERY: Duration = Duration::from_secs(1);
@@ -88,7 +88,7 @@ fn tokens(cap: u64) -> Policy {
 #[tokio::test]
 async fn simultaneous_calls_at_all_nodes_respect_the_cap() {
     let _exclusive = exclusive().await;
-    let mut cluster = Cluster::new(&program(), 4).unwrap();
+    let mut cluster = Cluster::new(program(), 4).unwrap();
     cluster.start().await.unwrap();
     let addresses = cluster.addresses();
     let nodes = addresses.len();

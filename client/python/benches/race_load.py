@@ -28,10 +28,14 @@ WAITS: dict[str, list[tuple[str | int, ...]]] = {
 class Weir:
     def __init__(self, gate: dict[str, Any]) -> None:
         self.target = gate["targets"][0]
+        ca, cert, key = gate["tls"] or (None, None, None)
         self.client = Client(
             gate["seeds"],
             mode="closed",
             region=gate["region"],
+            ca=ca,
+            cert=cert,
+            key=key,
             transport="unary" if gate["path"] == "unary" else "session",
             try_timeout=TIMEOUT_S,
             answer_within=TIMEOUT_S,

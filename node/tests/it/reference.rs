@@ -9,12 +9,12 @@ use self::page::{code, sentence, table};
 use crate::command::{run, weir};
 use crate::ctl::ctl_json;
 use crate::observe::http;
-use crate::process::host;
 use crate::support::*;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_client::{Call, Client, Options, Outcome};
+use weir_kit::{Port, Process};
 use weir_node::dev::{Cluster, ClusterOptions, Network};
 use weir_node::metrics::{ClosedConnection, Metrics};
 use weir_proto::v1::CallOutcome;
@@ -129,7 +129,10 @@ async fn make_calls(cluster: &Cluster) {
 
 /// Scrapes a process with certificates, first while it waits to be invited, and then as a member.
 async fn add_a_process(cluster: &Cluster, seen: &mut Seen) {
-    let (dir, host) = (tempfile::tempdir().unwrap(), host());
+    let (dir, host) = (
+        tempfile::tempdir().unwrap(),
+        weir_kit::Network::unused().host(9),
+    );
     let (exit, _, errors) = run(&[
         "certs",
         "--node",
@@ -143,17 +146,17 @@ async fn add_a_process(cluster: &Cluster, seen: &mut Seen) {
     let (_, founder) = cluster.nodes().next().unwrap();
     let mut server = weir(&["server", "--node-id", "9", "--edge", "--region", "us"]);
     server.args(["--join", &founder.listen.peer]);
-    for (port, name) in (7400..).zip(["client", "peer", "admin"]) {
-        server.arg(format!("--{name}-address={host}:{port}"));
-    }
+    server.args(["--client-address", &host.of(Port::Client)]);
+    server.args(["--peer-address", &host.of(Port::Peer)]);
+    server.args(["--admin-address", &host.of(Port::Admin)]);
     server.current_dir(&dir).envs([
         ("WEIR__TLS__MODE", "allow"),
         ("WEIR__TLS__CA", "ca.crt"),
         ("WEIR__TLS__CERT", "node-9.crt"),
         ("WEIR__TLS__KEY", "node-9.key"),
     ]);
-    let mut process = server.spawn().unwrap();
-    let admin = format!("{host}:7402");
+    let mut process = Process::start(&mut server, &dir.path().join("log")).unwrap();
+    let admin = host.of(Port::Admin);
     seen.add_when(&admin, "weir_starting").await;
     ctl_json(cluster, &["member", "add", "9", "--no-wait"]).await;
     seen.add_when(&admin, "weir_tls_connections_total").await;

@@ -2,16 +2,15 @@
 
 use crate::command::{file, run, weir};
 use crate::ctl::ctl;
-use crate::process::host;
+use crate::process::{logs, reports};
 use crate::support::{PATIENCE, start};
 use rustix::fs::{CWD, Mode, mkfifoat};
 use std::path::PathBuf;
 use std::process::Stdio;
-use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
-use tokio::process::{Child, Command};
-use tokio::time::{sleep, timeout};
+use tokio::process::Command;
+use weir_kit::{Addresses, Network, Port, Process, until};
 use weir_raft::NodeId;
 
 /// Of a cluster with one node and two shards.
@@ -23,44 +22,30 @@ const BACKUP: &str = concat!(
 /// Data directories and addresses for nodes in processes of their own.
 struct Site {
     dir: TempDir,
-    host: String,
+    network: Network,
 }
 
 /// Dropping it kills the process.
 struct Node {
-    process: Child,
-    log: PathBuf,
-    admin: String,
-}
-
-async fn until(what: impl Fn() -> String, mut holds: impl AsyncFnMut() -> bool) {
-    let looking = async {
-        while !holds().await {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    assert!(
-        timeout(PATIENCE, looking).await.is_ok(),
-        "never: {}",
-        what()
-    );
+    process: Process,
+    host: Addresses,
 }
 
 impl Site {
     fn new() -> Site {
         Site {
             dir: tempfile::tempdir().unwrap(),
-            host: host(),
+            network: Network::unused(),
         }
     }
 
     /// Client, peer and admin address.
-    fn addresses(&self, slot: u64) -> [String; 3] {
-        [0, 1, 2].map(|port| format!("{}:{}", self.host, 7400 + 10 * slot + port))
+    fn addresses(&self, host: u64) -> [String; 3] {
+        [Port::Client, Port::Peer, Port::Admin].map(|port| self.network.host(host).of(port))
     }
 
-    fn peer(&self, slot: u64) -> String {
-        self.addresses(slot)[1].clone()
+    fn peer(&self, host: u64) -> String {
+        self.network.host(host).of(Port::Peer)
     }
 
     fn data(&self, id: u64) -> PathBuf {
@@ -79,9 +64,9 @@ impl Site {
         )
     }
 
-    /// A command for a node at the addresses of `slot`, with these keys under `[cluster]`.
-    fn command(&self, words: &[&str], (id, slot): (u64, u64), cluster: &str) -> Command {
-        let ([client, peer, admin], data) = (self.addresses(slot), self.data(id));
+    /// A command for a node at the addresses of `host`, with these keys under `[cluster]`.
+    fn command(&self, words: &[&str], (id, host): (u64, u64), cluster: &str) -> Command {
+        let ([client, peer, admin], data) = (self.addresses(host), self.data(id));
         let config = format!(
             "node = {{ id = {id}, data_dir = {data:?}, client = {client:?}, peer = {peer:?}, admin = {admin:?} }}\n\
              [cluster]\n{cluster}"
@@ -90,21 +75,17 @@ impl Site {
         weir(&[words, &["--config", &config]].concat())
     }
 
-    fn start_at(&self, id: u64, slot: u64, cluster: &str) -> Node {
-        let log = self.dir.path().join(format!("{id}.log"));
-        let mut command = self.command(&["server", "--log-format", "text"], (id, slot), cluster);
-        command.stderr(std::fs::File::create(&log).unwrap());
-        let [_, _, admin] = self.addresses(slot);
-        let process = command.spawn().unwrap();
+    fn start_at(&self, id: u64, host: u64, cluster: &str, flags: &[&str]) -> Node {
+        let mut server = self.command(&["server", "--log-format", "text"], (id, host), cluster);
+        let log = self.data(id).with_extension("log");
         Node {
-            process,
-            log,
-            admin,
+            process: Process::start(server.args(flags), &log).unwrap(),
+            host: self.network.host(host),
         }
     }
 
     fn start(&self, id: u64, cluster: &str) -> Node {
-        self.start_at(id, id, cluster)
+        self.start_at(id, id, cluster, &[])
     }
 
     /// Restores the backup, and returns what went to stderr.
@@ -118,36 +99,22 @@ impl Site {
 
 impl Node {
     fn log(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap()
+        self.process.output()
     }
 
     async fn ready(self) -> Node {
-        let url = format!("http://{}/readyz", self.admin);
-        let is_ready = async || {
-            reqwest::get(&url)
-                .await
-                .is_ok_and(|it| it.status().is_success())
-        };
-        until(|| self.log(), is_ready).await;
+        reports(&self.process, self.host, 200, "").await;
         self
     }
 
     async fn says(&self, part: &str) {
-        until(
-            || format!("{part}\n{}", self.log()),
-            async || self.log().contains(part),
-        )
-        .await;
+        logs(&self.process, part, 1).await;
     }
 
     async fn refuses(mut self, part: &str) {
-        let status = timeout(PATIENCE, self.process.wait()).await;
-        let code = status.ok().and_then(|it| it.unwrap().code());
-        assert!(
-            code == Some(2) && self.log().contains(part),
-            "{code:?}\n{}",
-            self.log()
-        );
+        let code = self.process.exit(PATIENCE).await.unwrap().code();
+        let log = self.log();
+        assert!(code == Some(2) && log.contains(part), "{code:?}\n{log}");
     }
 
     async fn kill(mut self) {
@@ -188,7 +155,7 @@ async fn of_copies_that_start_together_one_stays() {
     let mut nodes = Vec::from_iter((1..=3).map(|id| site.start(id, &list)));
     let one_is_left = async || {
         nodes.retain_mut(|node| {
-            let has_ended = node.process.try_wait().unwrap().is_some();
+            let has_ended = node.process.check_runs().is_err();
             assert!(
                 !has_ended || node.log().contains("Restore on one machine only"),
                 "{}",
@@ -198,7 +165,7 @@ async fn of_copies_that_start_together_one_stays() {
         });
         nodes.len() < 2
     };
-    until(|| "all copies but one stop".into(), one_is_left).await;
+    assert!(until(PATIENCE, one_is_left).await, "several copies go on");
     nodes.pop().unwrap().ready().await;
 }
 
@@ -213,8 +180,8 @@ async fn a_copy_stops_when_the_cluster_that_it_was_to_join_appears() {
         .says("joins no other, whatever cluster.join says")
         .await;
     let first = site.start(1, "");
-    let ended = timeout(PATIENCE, second.process.wait()).await.unwrap();
-    assert_eq!(ended.unwrap().code(), Some(70), "{}", second.log());
+    let ended = second.process.exit(PATIENCE).await.unwrap();
+    assert_eq!(ended.code(), Some(70), "{}", second.log());
     first.ready().await;
 }
 
@@ -296,14 +263,9 @@ async fn a_refused_join_names_the_next_step() {
     site.start(2, &older)
         .refuses("leave out cluster.feature_level_max")
         .await;
-    let mut edge = site.command(&["server", "--edge"], (2, 2), &seed);
-    let edge = Node {
-        process: edge.stderr(Stdio::null()).spawn().unwrap(),
-        log: "/dev/null".into(),
-        admin: site.addresses(2)[2].clone(),
-    };
+    let edge = site.start_at(2, 2, &seed, &["--edge"]);
     edge.ready().await.kill().await;
-    site.start_at(3, 2, &seed)
+    site.start_at(3, 2, &seed, &[])
         .refuses("`weir ctl member replace 2 3`")
         .await;
 }
@@ -328,7 +290,7 @@ async fn an_upgrade_that_is_done_already_does_not_pretend_to_remove_a_lost_node(
         let (code, _, stderr) = ctl(&cluster, &["upgrade", "--lost", "3", "--yes"]).await;
         code == 1 && stderr.contains("`weir ctl member remove 3`")
     };
-    until(|| "the refusal".into(), is_refused).await;
+    assert!(until(PATIENCE, is_refused).await, "it is never refused");
 }
 
 /// Exit code and stderr of a restore into `site` that gets these bytes on its standard input.

@@ -1,12 +1,11 @@
 //! What a node makes of its surroundings, and says about them in the first lines of its log.
 
 use crate::command::{file, weir};
+use crate::process::logs;
 use crate::support::PATIENCE;
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
-use tokio::time::timeout;
+use weir_kit::Process;
 
 const NEW: &str = "new, empty";
 
@@ -41,27 +40,19 @@ async fn run_in(dir: &Path, config: &str, variables: &[(&str, &str)]) -> Log {
     file(dir, "weir.toml", config);
     let ports =
         ["CLIENT", "PEER", "ADMIN"].map(|it| (format!("WEIR__LISTEN__{it}"), "127.0.0.1:0"));
-    let mut node = weir(&["server", "--config", "weir.toml", "--node-id", "1"])
+    let mut server = weir(&["server", "--config", "weir.toml", "--node-id", "1"]);
+    server
         .current_dir(dir)
         .env_clear()
         .env("HOME", dir.join("home"))
         .env("WEIR__CLUSTER__SHARDS", "1")
         .envs(ports)
-        .envs(variables.iter().copied())
-        .spawn()
-        .unwrap();
-    let (mut stderr, mut text) = (BufReader::new(node.stderr.take().unwrap()), String::new());
-    let run = async {
-        while !text.contains("starting node") {
-            assert_ne!(stderr.read_line(&mut text).await.unwrap(), 0, "{text}");
-        }
-        // From that line on, a signal takes effect when the start is complete.
-        let pid = Pid::from_raw(node.id().unwrap().try_into().unwrap()).unwrap();
-        kill_process(pid, Signal::TERM).unwrap();
-        stderr.read_to_string(&mut text).await.unwrap();
-        assert!(node.wait().await.unwrap().success(), "{text}");
-    };
-    timeout(PATIENCE, run).await.unwrap();
+        .envs(variables.iter().copied());
+    let mut node = Process::start(&mut server, &dir.join("log")).unwrap();
+    // From that line on, a signal takes effect when the start is complete.
+    logs(&node, "starting node", 1).await;
+    let (status, text) = (node.terminate(PATIENCE).await.unwrap(), node.output());
+    assert!(status.success(), "{text}");
     Log(text.lines().map(|line| line.parse().unwrap()).collect())
 }
 

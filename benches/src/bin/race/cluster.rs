@@ -1,16 +1,13 @@
-//! A cluster of Weir in real processes.
+//! The kit's cluster, with the targets of a race and what a trial asks of it.
 
-use crate::load::{Gate, Load, LogWrites, Sample, Trial};
-use crate::process::{Program, Server, cpu_us, eventually, free_address};
+use crate::load::{Gate, Load, LogWrites, PATIENCE, Sample, Trial};
 use crate::weir::{self, Path};
-use anyhow::{Context, ensure};
-use rustix::process::Signal;
-use std::net::SocketAddr;
+use anyhow::ensure;
 use std::time::Duration;
-use tempfile::TempDir;
 use weir_admission::{TargetName, shard_of};
+use weir_client::Client;
 use weir_client::wire::{GroupRole, StatusResponse};
-use weir_client::{Client, Options};
+use weir_kit::{Credentials, Program, cpu_time};
 
 /// Nodes that found a cluster, and replicas of each shard.
 pub(crate) const REPLICAS: u32 = 3;
@@ -18,154 +15,92 @@ pub(crate) const REPLICAS: u32 = 3;
 const REGION: &str = "near";
 /// Nodes are at rest if in this time they use at most so much CPU time, which is the least that can be read.
 const REST: Duration = Duration::from_millis(200);
-const RESTING_CPU_US: f64 = 10_000.0;
-
-struct Member {
-    id: u64,
-    client: SocketAddr,
-    peer: SocketAddr,
-    admin: SocketAddr,
-}
-
-impl Member {
-    fn new(id: u32) -> std::io::Result<Member> {
-        Ok(Member {
-            id: id.into(),
-            client: free_address()?,
-            peer: free_address()?,
-            admin: free_address()?,
-        })
-    }
-
-    fn toml(&self) -> String {
-        let Member {
-            id,
-            client,
-            peer,
-            admin,
-        } = self;
-        format!("id = {id}\nclient = '{client}'\npeer = '{peer}'\nadmin = '{admin}'\n")
-    }
-}
+const RESTING_CPU: Duration = Duration::from_millis(10);
 
 /// Dropping it kills the nodes and removes their data.
 pub(crate) struct Cluster {
+    pub(crate) nodes: weir_kit::Cluster,
     pub(crate) client: Client,
     /// One in each shard.
     pub(crate) targets: Vec<String>,
-    program: Program,
-    /// Both by id, from 1.
-    members: Vec<Member>,
-    nodes: Vec<Server>,
-    root: TempDir,
+    /// What callers show, if the nodes require TLS.
+    tls: Option<Credentials>,
 }
 
 impl Cluster {
-    /// Starts three nodes, with `settings` at the end of their configuration, and creates the targets.
+    /// Starts three nodes in plain text, with `sections` at the end of their configuration, and creates the targets.
     pub(crate) async fn start(
         program: &Program,
         shards: u32,
-        settings: &str,
+        sections: &str,
     ) -> anyhow::Result<Cluster> {
-        let members: Vec<_> = (1..=REPLICAS).map(Member::new).collect::<Result<_, _>>()?;
-        let founders = String::from_iter(
-            members
-                .iter()
-                .map(|it| format!("[[cluster.member]]\n{}", it.toml())),
-        );
+        Cluster::start_with(program, shards, sections, false).await
+    }
+
+    /// Like [`Cluster::start`], with or without mutual TLS on all connections.
+    pub(crate) async fn start_with(
+        program: &Program,
+        shards: u32,
+        sections: &str,
+        tls: bool,
+    ) -> anyhow::Result<Cluster> {
+        let mut nodes = weir_kit::Cluster::founded_by(REPLICAS.into(), program.clone(), shards)?;
+        // Even if there are none: a race has the default settings, also for its log.
+        nodes.configure(sections);
+        let tls = tls.then(|| nodes.require_tls()).transpose()?;
+        for id in nodes.ids() {
+            nodes.start_node(id)?;
+        }
         let mut cluster = Cluster {
-            client: Client::new(Options::new(members.iter().map(|it| it.client.to_string())))?,
+            client: Client::new(nodes.options())?,
             targets: (0..shards)
                 .filter_map(|shard| target_in(shard, shards))
                 .collect(),
-            program: program.clone(),
-            members,
-            nodes: Vec::new(),
-            root: TempDir::with_prefix("weir-race-")?,
+            nodes,
+            tls,
         };
-        for id in 1..=REPLICAS.into() {
-            cluster.add(
-                id,
-                &format!("id = {id}\n[cluster]\nshards = {shards}\n{founders}{settings}"),
-            )?;
-        }
         cluster.settle().await?;
-        cluster.put_targets().await?;
+        for target in &cluster.targets {
+            let put = async || {
+                Ok(cluster
+                    .client
+                    .put_target(target, weir::policy(), None)
+                    .await?)
+            };
+            cluster.nodes.retry(PATIENCE, put).await?;
+        }
         Ok(cluster)
     }
 
     /// Lets nodes join until there are `nodes`, and waits until they have their share of the replicas.
     pub(crate) async fn grow(&mut self, nodes: u32) -> anyhow::Result<()> {
         for id in REPLICAS + 1..=nodes {
-            self.join(id, "")?;
+            self.nodes.join(id.into())?;
         }
         self.settle().await
     }
 
     /// Adds the node for [`Path::Branch`] to a cluster of three.
     pub(crate) async fn add_branch(&mut self) -> anyhow::Result<()> {
-        self.join(REPLICAS + 1, &format!("region = '{REGION}'\nedge = true\n"))?;
+        let keys = format!("region = '{REGION}'\nedge = true\n");
+        self.nodes.join_with((REPLICAS + 1).into(), &keys)?;
         self.settle().await
     }
 
-    /// `settings` belong to the section `node`.
-    fn join(&mut self, id: u32, settings: &str) -> anyhow::Result<()> {
-        let seed = self.members.first().context("no founder")?.peer;
-        let member = Member::new(id)?;
-        let text = format!("{}{settings}[cluster]\njoin = ['{seed}']\n", member.toml());
-        self.add(member.id, &text)?;
-        self.members.push(member);
-        Ok(())
-    }
-
-    /// Starts a node whose configuration goes on with `text` in the section `node`.
-    fn add(&mut self, id: u64, text: &str) -> anyhow::Result<()> {
-        let data = self.root.path().join(id.to_string());
-        let quoted = serde_json::to_string(&data)?;
-        std::fs::write(
-            data.with_extension("toml"),
-            format!("[node]\ndata_dir = {quoted}\n{text}"),
-        )?;
-        self.nodes.push(self.spawn(id)?);
-        Ok(())
-    }
-
-    fn spawn(&self, id: u64) -> anyhow::Result<Server> {
-        let file = |extension| self.root.path().join(format!("{id}.{extension}"));
-        Server::start(
-            self.program
-                .command()
-                .args(["server", "--config"])
-                .arg(file("toml")),
-            &file("log"),
-        )
-    }
-
-    fn node(&mut self, id: u64) -> anyhow::Result<&mut Server> {
-        let found = (1..).zip(&mut self.nodes).find(|(its, _)| *its == id);
-        Ok(found.with_context(|| format!("no node {id}"))?.1)
-    }
-
-    pub(crate) fn end(&mut self, id: u64, signal: Signal) -> anyhow::Result<()> {
-        Ok(self.node(id)?.end(signal)?)
-    }
-
     pub(crate) async fn restart(&mut self, id: u64) -> anyhow::Result<()> {
-        *self.node(id)? = self.spawn(id)?;
+        self.nodes.start_node(id)?;
         self.settle().await
     }
 
     async fn settle(&mut self) -> anyhow::Result<()> {
-        let nodes = self.nodes.len();
-        eventually(&mut self.nodes, async || {
-            check_settled(&self.client.status().await?, nodes)
-        })
-        .await
+        let nodes = self.nodes.ids().len();
+        let check = async || check_settled(&self.client.status().await?, nodes);
+        self.nodes.retry(PATIENCE, check).await
     }
 
     /// Makes node 1 the leader of every shard.
     pub(crate) async fn lead_from_first(&mut self) -> anyhow::Result<()> {
-        eventually(&mut self.nodes, async || {
+        let transfer = async || {
             let mut elsewhere = self.client.routes().await?.routes;
             elsewhere.retain(|route| route.leader != 1);
             for route in &elsewhere {
@@ -173,60 +108,37 @@ impl Cluster {
             }
             ensure!(elsewhere.is_empty(), "other nodes still lead");
             Ok(())
-        })
-        .await
-    }
-
-    async fn put_targets(&mut self) -> anyhow::Result<()> {
-        for target in &self.targets {
-            let put = async || Ok(self.client.put_target(target, weir::policy(), None).await?);
-            eventually(&mut self.nodes, put).await?;
-        }
-        Ok(())
+        };
+        self.nodes.retry(PATIENCE, transfer).await
     }
 
     /// Waits for what the nodes still do after a trial, such as a snapshot, which would slow the next system's.
     pub(crate) async fn rest(&mut self) -> anyhow::Result<()> {
-        let pids = self.pids();
-        let spent_us = || {
-            pids.iter()
-                .copied()
-                .map(cpu_us)
-                .sum::<anyhow::Result<f64>>()
-        };
-        eventually(&mut self.nodes, async || {
-            let before = spent_us()?;
+        let pids = self.nodes.pids();
+        let spent = || -> anyhow::Result<Duration> { pids.iter().copied().map(cpu_time).sum() };
+        let watch = async || {
+            let before = spent()?;
             tokio::time::sleep(REST).await;
-            ensure!(
-                spent_us()? - before <= RESTING_CPU_US,
-                "the nodes stay busy"
-            );
+            ensure!(spent()? <= before + RESTING_CPU, "the nodes stay busy");
             Ok(())
-        })
-        .await
+        };
+        self.nodes.retry(PATIENCE, watch).await
     }
 
     pub(crate) fn gate(&self, path: Path) -> Gate {
         Gate::Weir(weir::Gate {
-            seeds: self
-                .members
-                .iter()
-                .map(|it| it.client.to_string())
-                .collect(),
+            seeds: self.nodes.addresses(),
             targets: self.targets.clone(),
             path,
             region: (path == Path::Branch).then(|| REGION.to_owned()),
+            tls: self.tls.clone().map(|it| [it.ca, it.cert, it.key]),
         })
-    }
-
-    pub(crate) fn pids(&self) -> Vec<u32> {
-        self.nodes.iter().map(Server::pid).collect()
     }
 
     pub(crate) async fn trial(&self, client: &Program, load: &Load) -> anyhow::Result<Sample> {
         let trial = Trial::warm_up(client, load).await?;
         let before = self.log_writes().await?;
-        let sample = trial.run(&self.pids()).await?;
+        let sample = trial.run(&self.nodes.pids()).await?;
         let after = self.log_writes().await?;
         let log = Some(LogWrites {
             entries: after.entries - before.entries,
@@ -236,24 +148,14 @@ impl Cluster {
     }
 
     async fn log_writes(&self) -> anyhow::Result<LogWrites> {
-        let http = reqwest::Client::builder().no_proxy().build()?;
         let mut writes = LogWrites::default();
-        for Member { admin, .. } in &self.members {
-            let metrics = http
-                .get(format!("http://{admin}/metrics"))
-                .send()
-                .await?
-                .text()
-                .await?;
-            let sum = |name| {
-                let series = metrics.lines().filter(|line| line.starts_with(name));
-                series
-                    .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
-                    .reduce(|a, b| a + b)
-            };
-            writes.entries += sum("weir_batch_operations_count").unwrap_or(0.0);
+        for id in self.nodes.ids() {
+            let metrics = self.nodes.host(id).metrics().await?;
+            writes.entries += metrics
+                .sum("weir_batch_operations_count", "")
+                .unwrap_or(0.0);
             // The first versions do not count them.
-            writes.syncs += sum("weir_log_syncs_total").unwrap_or(f64::NAN);
+            writes.syncs += metrics.sum("weir_log_syncs_total", "").unwrap_or(f64::NAN);
         }
         Ok(writes)
     }

@@ -4,15 +4,13 @@
 
 use crate::cluster::{Cluster, REPLICAS};
 use crate::decision::BATCH;
-use crate::load::{Load, TENANTS, Work, up_to};
-use crate::process::Program;
+use crate::load::{Load, PATIENCE, TENANTS, Work, up_to};
 use crate::report::table;
 use crate::tools;
 use crate::weir::Path;
 use anyhow::{Context, ensure};
-use rustix::process::Signal;
-use std::path::PathBuf;
 use tempfile::TempDir;
+use weir_kit::{Program, Signal};
 
 const SIDES: [&str; 4] = ["leader", "follower", "client", "the decision alone"];
 /// Calls of each caller in the brief run.
@@ -43,7 +41,7 @@ enum Tool {
 }
 
 pub(crate) async fn run(plan: &Plan) -> anyhow::Result<()> {
-    let (valgrind, weir) = (tools::valgrind()?, tools::weir()?.into());
+    let (valgrind, weir) = (tools::valgrind()?, tools::weir()?);
     let long = ROUNDS_BRIEF + plan.rounds;
     let mut rows = SIDES.map(|side| format!("| {side} |"));
     for tool in [Tool::Callgrind, Tool::Dhat] {
@@ -69,7 +67,7 @@ pub(crate) async fn run(plan: &Plan) -> anyhow::Result<()> {
 }
 
 struct Counter {
-    valgrind: PathBuf,
+    valgrind: Program,
     tool: Tool,
     out: TempDir,
 }
@@ -93,17 +91,19 @@ impl Counter {
             rounds,
         };
         cluster
-            .trial(&self.wrap(Program::own("load")?, "client"), &load)
+            .trial(&self.wrap(tools::own("load")?, "client"), &load)
             .await?;
+        let pids = cluster.nodes.pids();
         for id in 1..=REPLICAS {
+            let mut node = cluster.nodes.take(id.into())?;
             // A signal that the node does not handle: it ends at once, and Valgrind still reports.
-            cluster.end(id.into(), Signal::ALARM)?;
+            node.signal(Signal::ALARM)?;
+            node.exit(PATIENCE).await?;
         }
-        let mut decide = self.wrap(Program::own("decide")?, "decision").command();
+        let mut decide = self.wrap(tools::own("decide")?, "decision").command();
         decide.args([rounds_max, rounds].map(|count| count.to_string()));
-        ensure!(decide.status()?.success(), "{decide:?} failed");
-        let [leader, follower] = cluster
-            .pids()
+        ensure!(decide.status().await?.success(), "{decide:?} failed");
+        let [leader, follower] = pids
             .first_chunk()
             .context("no follower")?
             .map(|pid| pid.to_string());
@@ -121,7 +121,9 @@ impl Counter {
             Tool::Callgrind => ("callgrind", "--compress-strings=no"),
             Tool::Dhat => ("dhat", "--mode=copy"),
         };
-        let valgrind = Program::from(self.valgrind.clone())
+        let valgrind = self
+            .valgrind
+            .clone()
             .arg(format!("--tool={tool}"))
             .arg(format!(
                 "--{tool}-out-file={}",
@@ -130,10 +132,7 @@ impl Counter {
             .arg(option)
             .arg("--quiet")
             .arg("--num-callers=2");
-        program
-            .arguments
-            .into_iter()
-            .fold(valgrind.arg(program.path), Program::arg)
+        program.under(valgrind)
     }
 
     fn read(&self, name: &str) -> anyhow::Result<Vec<f64>> {

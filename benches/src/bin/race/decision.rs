@@ -1,7 +1,7 @@
 //! The rules alone, without sockets or a log.
 
 use crate::load::{TENANTS, TOKENS_ESTIMATED, tenant, up_to};
-use crate::report::{self, Bound, Verdict, median};
+use crate::report::{self, Bound, Verdict};
 use crate::weir::{self, PRIORITY};
 use anyhow::{anyhow, ensure};
 use rand::rngs::StdRng;
@@ -12,6 +12,7 @@ use weir_admission::{
     Admit, AdmitOutcome, Amounts, AskName, DimensionName, Operation, Outcome, Principal,
     PriorityName, PutPolicy, Stamp, State, TargetName, TenantName, WorkerOperation, WorkerOutcome,
 };
+use weir_kit::stats::median;
 use weir_proto::{convert, v1};
 
 /// Operations per entry, as under load.

@@ -1,19 +1,18 @@
 //! `kill -9` of the node that decides, while workers call. Afterwards its successor's books are compared with theirs.
 
 use crate::cluster::Cluster;
-use crate::load::{TENANTS, TOKENS_ESTIMATED, tenant, up_to};
-use crate::process::PATIENCE;
-use crate::report::{self, Bound, Verdict, percentile};
+use crate::load::{PATIENCE, TENANTS, TOKENS_ESTIMATED, tenant, up_to};
+use crate::report::{self, Bound, Verdict};
 use crate::valkey::{self, Connection, Durability, Script, Valkey};
 use crate::{tools, weir};
 use anyhow::Context;
 use futures::future::try_join_all;
-use rustix::process::Signal;
 use std::cell::Cell;
-use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use weir_client::Client;
+use weir_kit::stats::percentile;
+use weir_kit::{Program, Signal};
 
 const WORKERS: u32 = 64;
 /// A worker's call to its provider.
@@ -93,7 +92,7 @@ impl Witness {
 
 pub(crate) async fn run(plan: &Plan) -> anyhow::Result<()> {
     let program = tools::valkey()?;
-    let mut cluster = Cluster::start(&tools::weir()?.into(), 1, "").await?;
+    let mut cluster = Cluster::start(&tools::weir()?, 1, "").await?;
     let (mut weir, mut valkey) = (Vec::new(), Vec::new());
     for _ in 0..plan.kills {
         weir.push(kill_leader(&mut cluster).await?);
@@ -150,7 +149,7 @@ async fn kill_leader(cluster: &mut Cluster) -> anyhow::Result<Kill> {
         })
     };
     witness
-        .watch(worker, || cluster.end(1, Signal::KILL))
+        .watch(worker, || cluster.nodes.node(1)?.signal(Signal::KILL))
         .await?;
     // Delivers the reports of ungated calls.
     client.clone().shutdown().await;
@@ -166,8 +165,8 @@ async fn requests_used(client: &Client, target: &str) -> anyhow::Result<f64> {
 }
 
 /// The replica follows asynchronously. A worker that gets no answer sends its call anyway.
-async fn kill_primary(program: &Path) -> anyhow::Result<Kill> {
-    let mut valkey = Valkey::start(program, Durability::Wait).await?;
+async fn kill_primary(program: &Program) -> anyhow::Result<Kill> {
+    let valkey = Valkey::start(program, Durability::Wait).await?;
     let mut gate = valkey.prepare(Script::Literal, 0).await?;
     gate.durability = Durability::None;
     let successor = valkey.replica.context("no replica")?;
@@ -206,11 +205,11 @@ async fn kill_primary(program: &Path) -> anyhow::Result<Kill> {
         Ok(())
     };
     let kill = || {
-        Ok(valkey
+        valkey
             .servers
-            .first_mut()
+            .first()
             .context("no primary")?
-            .end(Signal::KILL)?)
+            .signal(Signal::KILL)
     };
     tokio::try_join!(witness.watch(worker, kill), watchdog)?;
     Ok(witness.against(valkey::charged(&mut replica).await?))

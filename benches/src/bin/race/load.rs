@@ -4,8 +4,6 @@
 //! and ends with its input. So the servers are idle whenever their counters are read.
 //! `client/python/benches/race_load.py` does the same in Python.
 
-use crate::process::{PATIENCE, Program, cpu_us};
-use crate::report::percentile;
 use crate::{valkey, weir};
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
@@ -13,9 +11,13 @@ use serde::{Deserialize, Serialize};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
-use tokio::process::{Child, ChildStdout, Command};
+use tokio::process::{Child, ChildStdout};
 use tokio::task::JoinSet;
+use weir_kit::stats::percentile;
+use weir_kit::{Program, cpu_time};
 
+/// The longest wait for servers to start, elect or move replicas; generous, for Valgrind and busy machines.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
 /// Every call is one request and is admitted for so many tokens ...
 pub(crate) const TOKENS_ESTIMATED: u32 = 800;
 /// ... of which it uses these.
@@ -199,13 +201,13 @@ impl Sample {
 
 impl Trial {
     pub(crate) async fn warm_up(client: &Program, load: &Load) -> anyhow::Result<Trial> {
-        let mut child = Command::from(client.command())
+        let mut child = client
+            .command()
             .arg(serde_json::to_string(load)?)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .kill_on_drop(true)
             .spawn()
-            .with_context(|| format!("starting {}", client.path.display()))?;
+            .with_context(|| format!("starting {client:?}"))?;
         let lines = BufReader::new(child.stdout.take().context("no pipe")?).lines();
         let timeout = PATIENCE + Duration::from_secs_f64(load.seconds);
         let mut trial = Trial {
@@ -221,7 +223,9 @@ impl Trial {
     pub(crate) async fn run(mut self, servers: &[u32]) -> anyhow::Result<Sample> {
         let client = self.child.id().context("the client has ended")?;
         let cpu = || {
-            anyhow::Result::<Vec<_>>::from_iter([client].iter().chain(servers).copied().map(cpu_us))
+            anyhow::Result::<Vec<_>>::from_iter(
+                [client].iter().chain(servers).copied().map(cpu_time),
+            )
         };
         let before = cpu()?;
         self.child
@@ -232,7 +236,8 @@ impl Trial {
             .await?;
         let tally: Tally = serde_json::from_str(&self.line().await?)?;
         let both = cpu()?.into_iter().zip(before);
-        let mut spent = both.map(|(after, before)| (after - before) / tally.operations);
+        let mut spent =
+            both.map(|(after, before)| (after - before).as_secs_f64() * 1e6 / tally.operations);
         ensure!(self.child.wait().await?.success(), "the client failed");
         Ok(Sample {
             client_us: spent.next().unwrap_or_default(),

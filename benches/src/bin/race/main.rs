@@ -7,7 +7,6 @@ mod counts;
 mod decision;
 mod failover;
 mod load;
-mod process;
 mod report;
 mod scale;
 mod speed;
@@ -39,7 +38,7 @@ struct Arguments {
 enum Command {
     /// Measures just what the targets for speed compare, on an idle and on a busy machine
     Targets(speed::Rounds),
-    /// Times a decision among few and many tenants, in this process
+    /// Times a deferral among few and many tenants, in this process
     Decision(decision::Plan),
     /// Kills Weir's leader and Valkey's primary under load
     Failover(failover::Plan),

@@ -1,24 +1,6 @@
-//! Statistics and Markdown.
+//! Markdown tables, and figures beside their targets.
 
 use std::fmt::Display;
-
-/// The smallest value that `percent` of them do not exceed; NaN if there are none.
-pub(crate) fn percentile(values: impl IntoIterator<Item = f64>, percent: usize) -> f64 {
-    let mut values = Vec::from_iter(values);
-    let rank = (values.len() * percent).div_ceil(100).saturating_sub(1);
-    if rank >= values.len() {
-        return f64::NAN;
-    }
-    *values.select_nth_unstable_by(rank, f64::total_cmp).1
-}
-
-pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
-    percentile(values, 50)
-}
-
-pub(crate) fn mean(values: &[f64]) -> Option<f64> {
-    (!values.is_empty()).then(|| values.iter().sum::<f64>() / values.len() as f64)
-}
 
 /// Begins a table; `columns` are separated by ` | `.
 pub(crate) fn table(columns: &str) {
@@ -80,16 +62,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_by_nearest_rank() {
-        let at = |percent| percentile((1..=201).rev().map(f64::from), percent);
-        assert_eq!([0, 50, 99, 100].map(at), [1.0, 101.0, 199.0, 201.0]);
-    }
-
-    #[test]
     fn no_measurement_meets_no_target() {
         for bound in [Bound::AtLeast(1.0), Bound::AtMost(1.0)] {
             assert!(
-                Verdict::new("", median([]), bound)
+                Verdict::new("", f64::NAN, bound)
                     .row()
                     .ends_with("missed |")
             );

@@ -5,11 +5,11 @@
 
 use crate::cluster::{Cluster, REPLICAS};
 use crate::load::{self, Load, Sample, TENANTS, Work, up_to};
-use crate::process::Program;
-use crate::report::{mean, percentile, table};
+use crate::report::table;
 use crate::tools;
 use crate::weir::Path;
 use anyhow::{Context, ensure};
+use weir_kit::stats::{mean, percentile};
 
 const OUTSTANDING: u32 = 256;
 /// One more run has so few, and one shard: then small entries share no message or sync, as among many nodes.
@@ -78,7 +78,7 @@ pub(crate) async fn run(plan: &Plan) -> anyhow::Result<()> {
         plan.shards.iter().min() < plan.shards.iter().max(),
         "--shards needs two different numbers"
     );
-    let program = tools::weir()?.into();
+    let program = tools::weir()?;
     let mut runs = Vec::new();
     for shards in &plan.shards {
         let mut cluster = Cluster::start(&program, *shards, "").await?;
@@ -113,7 +113,7 @@ async fn measure(
     };
     let mut samples = Vec::new();
     for _ in 0..TRIALS {
-        samples.push(cluster.trial(&Program::own("load")?, &load).await?);
+        samples.push(cluster.trial(&tools::own("load")?, &load).await?);
     }
     let cpu_us = |sample: &Sample| sample.servers_us.iter().sum::<f64>();
     samples.sort_by(|a, b| cpu_us(a).total_cmp(&cpu_us(b)));

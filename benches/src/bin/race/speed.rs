@@ -10,13 +10,13 @@ use self::machine::{Baseline, Spinners};
 use self::row::Row;
 use crate::cluster::Cluster;
 use crate::load::{self, Gate, Load, Sample, Trial, Work, up_to};
-use crate::process::{Program, Server};
 use crate::valkey::{Durability, Script, Valkey, check_scripts};
 use crate::weir::Path;
 use crate::{report, tools};
 use anyhow::Context;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_kit::{Process, Program};
 
 /// Seconds from a branch's first call until it has a block.
 const BLOCK_WITHIN_S: f64 = 1.2;
@@ -52,6 +52,9 @@ pub(crate) struct Plan {
     /// Also run each case while a thread spins for every core
     #[arg(long)]
     busy: bool,
+    /// Also run each case of Weir with mutual TLS on all connections
+    #[arg(long)]
+    tls: bool,
     #[command(flatten)]
     pub(crate) rounds: Rounds,
 }
@@ -71,15 +74,15 @@ pub(crate) struct Rounds {
 
 impl Plan {
     pub(crate) fn cases(&self) -> BTreeSet<Case> {
-        let mut systems = Vec::from_iter(self.paths.iter().copied().map(System::Weir));
+        let weir = self.paths.iter().map(|path| System::Weir(*path).at(1));
+        let mut cases = vary(weir.collect(), &[false, self.tls], |case| &mut case.tls);
         for durability in &self.durability {
-            systems.extend(
+            cases.extend(
                 self.scripts
                     .iter()
-                    .map(|script| System::Valkey(*durability, *script)),
+                    .map(|script| System::Valkey(*durability, *script).at(1)),
             );
         }
-        let cases = systems.into_iter().map(|system| system.at(1)).collect();
         let cases = vary(cases, &self.outstanding, |case| &mut case.outstanding);
         let cases = vary(cases, &self.tenants, |case| &mut case.tenants);
         let cases = vary(cases, &self.work, |case| &mut case.work);
@@ -148,17 +151,42 @@ pub(crate) async fn run(cases: BTreeSet<Case>, rounds: &Rounds) -> anyhow::Resul
 
 /// All who take part. Servers idle between their trials.
 struct Field {
-    cluster: Cluster,
-    /// A second one for [`Path::Branch`], so that its fourth node costs the other paths nothing.
-    with_branch: Option<Cluster>,
+    clusters: BTreeMap<Setup, Cluster>,
     valkeys: BTreeMap<Durability, Valkey>,
     clients: BTreeMap<Language, Program>,
 }
 
+/// What cases need of a cluster.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Setup {
+    /// [`Path::Branch`] has a cluster of its own, so that its fourth node costs the other paths nothing.
+    has_branch: bool,
+    tls: bool,
+}
+
+impl Setup {
+    fn of(case: &Case) -> Setup {
+        Setup {
+            has_branch: case.system == System::Weir(Path::Branch),
+            tls: case.tls,
+        }
+    }
+
+    /// One shard, so that one node only leads and the others only follow.
+    async fn start(self, weir: &Program) -> anyhow::Result<Cluster> {
+        let mut cluster = Cluster::start_with(weir, 1, "", self.tls).await?;
+        if self.has_branch {
+            cluster.add_branch().await?;
+        }
+        Ok(cluster)
+    }
+}
+
 impl Field {
     async fn start(cases: &BTreeSet<Case>) -> anyhow::Result<Field> {
-        let (weir, valkey) = (tools::weir()?.into(), tools::valkey()?);
-        let (mut valkeys, mut clients) = (BTreeMap::new(), BTreeMap::new());
+        let (weir, valkey) = (tools::weir()?, tools::valkey()?);
+        let (mut clusters, mut valkeys, mut clients) =
+            (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         for case in cases {
             if let Entry::Vacant(entry) = clients.entry(case.client) {
                 entry.insert(case.client.program()?);
@@ -168,18 +196,14 @@ impl Field {
             {
                 entry.insert(Valkey::start(&valkey, durability).await?);
             }
-        }
-        // One shard, so that one node only leads and the others only follow.
-        let cluster = Cluster::start(&weir, 1, "").await?;
-        let mut with_branch = None;
-        let branch = System::Weir(Path::Branch);
-        if cases.iter().any(|case| case.system == branch) {
-            let cluster = with_branch.insert(Cluster::start(&weir, 1, "").await?);
-            cluster.add_branch().await?;
+            if let System::Weir(_) = case.system
+                && let Entry::Vacant(entry) = clusters.entry(Setup::of(case))
+            {
+                entry.insert(Setup::of(case).start(&weir).await?);
+            }
         }
         Ok(Field {
-            cluster,
-            with_branch,
+            clusters,
             valkeys,
             clients,
         })
@@ -198,8 +222,8 @@ impl Field {
         let _spinners = case.busy.then(Spinners::start);
         match case.system {
             System::Weir(path) => {
-                let with_branch = self.with_branch.as_mut().filter(|_| path == Path::Branch);
-                let cluster = with_branch.unwrap_or(&mut self.cluster);
+                let cluster = self.clusters.get_mut(&Setup::of(case));
+                let cluster = cluster.context("no such cluster")?;
                 cluster.lead_from_first().await?;
                 if path == Path::Branch {
                     let first = Load {
@@ -216,7 +240,7 @@ impl Field {
             System::Valkey(durability, script) => {
                 let valkey = self.valkeys.get(&durability).context("no such server")?;
                 let gate = Gate::Valkey(valkey.prepare(script, case.tenants).await?);
-                let pids = Vec::from_iter(valkey.servers.iter().map(Server::pid));
+                let pids = Vec::from_iter(valkey.servers.iter().map(Process::pid));
                 Trial::warm_up(client, &load(gate)).await?.run(&pids).await
             }
         }

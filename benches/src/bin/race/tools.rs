@@ -4,12 +4,18 @@ use anyhow::{Context, ensure};
 use std::env::var_os;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use weir_kit::Program;
 
 /// The root of the repository.
 pub(crate) const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
+/// One of this program's own commands.
+pub(crate) fn own(command: &str) -> anyhow::Result<Program> {
+    Ok(Program::from(std::env::current_exe()?).arg(command))
+}
+
 /// A release build of today's code.
-pub(crate) fn weir() -> anyhow::Result<PathBuf> {
+pub(crate) fn weir() -> anyhow::Result<Program> {
     named_or("WEIR_BIN", || {
         let build = ["build", "--release", "--locked", "--package", "weir-node"];
         let mut cargo = Command::new(env!("CARGO"));
@@ -20,16 +26,16 @@ pub(crate) fn weir() -> anyhow::Result<PathBuf> {
 }
 
 /// conda-forge builds it with jemalloc, as its makers do.
-pub(crate) fn valkey() -> anyhow::Result<PathBuf> {
+pub(crate) fn valkey() -> anyhow::Result<Program> {
     named_or("VALKEY_BIN", || conda("valkey-server", "9.1.0"))
 }
 
-pub(crate) fn valgrind() -> anyhow::Result<PathBuf> {
+pub(crate) fn valgrind() -> anyhow::Result<Program> {
     named_or("VALGRIND_BIN", || conda("valgrind", "3.27.1"))
 }
 
 /// An interpreter that can import `weir_client` and `redis`.
-pub(crate) fn python() -> anyhow::Result<PathBuf> {
+pub(crate) fn python() -> anyhow::Result<Program> {
     named_or("PYTHON_BIN", || {
         let venv = target_dir()?.join("race/python");
         run(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
@@ -49,10 +55,10 @@ pub(crate) fn python() -> anyhow::Result<PathBuf> {
 fn named_or(
     variable: &str,
     install: impl FnOnce() -> anyhow::Result<PathBuf>,
-) -> anyhow::Result<PathBuf> {
+) -> anyhow::Result<Program> {
     match var_os(variable) {
         Some(named) => Ok(named.into()),
-        None => install().with_context(|| {
+        None => install().map(Program::from).with_context(|| {
             format!("{variable} is not set, and its program could not be installed")
         }),
     }

@@ -5,16 +5,14 @@ mod resp;
 
 pub(crate) use self::agreement::check_scripts;
 pub(crate) use self::resp::Connection;
-use crate::load::{self, Load, TOKENS_ESTIMATED, TOKENS_USED, Tenants, Work, tenant};
-use crate::process::{Server, eventually, free_address};
+use crate::load::{self, Load, PATIENCE, TOKENS_ESTIMATED, TOKENS_USED, Tenants, Work, tenant};
 use anyhow::ensure;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
-use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use tempfile::TempDir;
+use weir_kit::{Network, Port, Process, Program, retry};
 
 /// The prefix of the scripts' keys.
 const TARGET: &str = "race";
@@ -46,7 +44,7 @@ pub(crate) enum Script {
 /// A primary, and a replica if its durability needs one. Dropping it kills them and removes their data.
 pub(crate) struct Valkey {
     /// The primary first.
-    pub(crate) servers: Vec<Server>,
+    pub(crate) servers: Vec<Process>,
     pub(crate) primary: SocketAddr,
     pub(crate) replica: Option<SocketAddr>,
     durability: Durability,
@@ -54,13 +52,14 @@ pub(crate) struct Valkey {
 }
 
 impl Valkey {
-    pub(crate) async fn start(program: &Path, durability: Durability) -> anyhow::Result<Valkey> {
+    pub(crate) async fn start(program: &Program, durability: Durability) -> anyhow::Result<Valkey> {
         let is_replicated = matches!(durability, Durability::Wait | Durability::Waitaof);
-        let primary = free_address()?;
+        let network = Network::unused();
+        let [primary, replica] = [1, 2].map(|host| network.host(host).socket(Port::Client));
         let mut valkey = Valkey {
             servers: Vec::new(),
             primary,
-            replica: is_replicated.then(free_address).transpose()?,
+            replica: is_replicated.then_some(replica),
             durability,
             root: TempDir::with_prefix("weir-race-")?,
         };
@@ -81,15 +80,19 @@ impl Valkey {
                 );
                 Ok(())
             };
-            eventually(&mut valkey.servers, replicates).await?;
+            retry(&mut valkey.servers, PATIENCE, replicates).await?;
         }
         Ok(valkey)
     }
 
-    async fn spawn(&mut self, program: &Path, address: SocketAddr) -> anyhow::Result<Connection> {
+    async fn spawn(
+        &mut self,
+        program: &Program,
+        address: SocketAddr,
+    ) -> anyhow::Result<Connection> {
         let dir = self.root.path().join(self.servers.len().to_string());
         std::fs::create_dir(&dir)?;
-        let mut command = Command::new(program);
+        let mut command = program.command();
         command
             .args([
                 "--bind",
@@ -105,8 +108,11 @@ impl Valkey {
             command.args(["--auto-aof-rewrite-percentage", "0"]);
         }
         self.servers
-            .push(Server::start(&mut command, &dir.join("log"))?);
-        eventually(&mut self.servers, async || Connection::open(address).await).await
+            .push(Process::start(&mut command, &dir.join("log"))?);
+        retry(&mut self.servers, PATIENCE, async || {
+            Connection::open(address).await
+        })
+        .await
     }
 
     /// Forgets all calls, and makes so many tenants active.

@@ -4,6 +4,7 @@ use crate::load::{self, Load, TOKENS_ESTIMATED, TOKENS_USED, Tenants, Work};
 use anyhow::{bail, ensure};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use weir_client::wire::{EnforcedBy, InitialUse, Limit, LimitKind, Policy, Priority};
 use weir_client::{Answer, Call, Client, Mode, Options, Outcome, Settlement, Transport};
@@ -37,6 +38,8 @@ pub(crate) struct Gate {
     pub(crate) path: Path,
     /// That of the branch, if callers use it.
     pub(crate) region: Option<String>,
+    /// The files of the authority, the certificate and its key, if the nodes require TLS.
+    pub(crate) tls: Option<[PathBuf; 3]>,
 }
 
 /// Two sliding limits that never bind, and three priorities.
@@ -82,6 +85,9 @@ impl Gate {
             .answer_within(TIMEOUT);
         if let Some(region) = &self.region {
             options = options.region(region);
+        }
+        if let Some([ca, cert, key]) = &self.tls {
+            options = options.ca(ca).cert(cert).key(key);
         }
         let shared = Client::new(options.clone())?;
         let caller = |(number, target): (u32, &String)| {

@@ -2,10 +2,10 @@
 
 use super::calls::{Call, Sent};
 use super::{Fault, Load, PRIORITIES, TENANTS};
-use crate::fleet::figures::fullest;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use weir_admission::Micros;
+use weir_kit::stats::{jain, percentile, worst_window};
 
 /// The result of a run. In shares, 1 is all; a share of nothing is NaN.
 #[derive(Clone, Copy, Debug)]
@@ -39,23 +39,18 @@ pub(super) fn judge(load: &Load, calls: &[Call], crossings: u64) -> Figures {
     };
     let first = || judged().filter(|(call, _)| load.groups[call.group].priority == 0);
     let is_local = |(call, _): &&Started<'_>| call.is_local;
-    let mut waits: Vec<Micros> = first().map(|(call, sent)| sent.at - call.wanted).collect();
-    waits.sort_unstable();
     let periods = (load.judged.end - load.judged.start) as f64 / load.per as f64;
     let arrivals = |of| {
         all.iter()
             .map(move |(call, sent)| (sent.arrives, units(call, of)))
     };
     Figures {
-        worst_window: dominant(load, |of| fullest(arrivals(of), load.per)),
+        worst_window: dominant(load, |of| worst_window(arrivals(of), load.per).units),
         used: dominant(load, |of| judged().map(|(call, _)| units(call, of)).sum()) / periods,
         fairness: fairness(load, judged().map(|(call, _)| *call)),
-        first_wait_p95: waits
-            .get(waits.len().saturating_sub(1) * 95 / 100)
-            .copied()
-            .unwrap_or(0),
+        first_wait_p95: percentile(first().map(|(call, sent)| sent.at - call.wanted), 95),
         local: judged().filter(is_local).count() as f64 / judged().count() as f64,
-        first_local: first().filter(is_local).count() as f64 / waits.len() as f64,
+        first_local: first().filter(is_local).count() as f64 / first().count() as f64,
         messages: crossings as f64 / all.len() as f64,
         during_fault: during_fault(load, &all),
     }
@@ -85,8 +80,7 @@ fn fairness<'a>(load: &Load, calls: impl Iterator<Item = &'a Call>) -> f64 {
         let rivals: u32 = rivals.map(|(_, tenant)| TENANTS[*tenant]).sum();
         share * f64::from(rivals) / f64::from(PRIORITIES[priority] * TENANTS[tenant])
     });
-    let squares: f64 = relative.clone().map(|it| it * it).sum();
-    relative.sum::<f64>().powi(2) / squares / served.len() as f64
+    jain(&Vec::from_iter(relative))
 }
 
 fn during_fault(load: &Load, all: &[Started<'_>]) -> f64 {

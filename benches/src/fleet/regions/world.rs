@@ -3,6 +3,7 @@
 use super::calls::{Call, Step};
 use super::leader::{AskId, Leader};
 use super::{Fault, Figures, Load, REGIONS, figures, messages, net};
+use crate::fleet::events::Events;
 use crate::fleet::random::Random;
 use crate::fleet::{MS, SECOND};
 use std::collections::BTreeMap;
@@ -71,8 +72,7 @@ pub(super) struct World<'a> {
     pub(super) leader: Leader,
     pub(super) regions: [Region; REGIONS],
     pub(super) calls: Vec<Call>,
-    events: BTreeMap<(Micros, u64), Event>,
-    scheduled: u64,
+    events: Events<Event>,
     /// Messages between different regions.
     crossings: u64,
 }
@@ -86,21 +86,19 @@ impl<'a> World<'a> {
             leader: Leader::new(load),
             regions: std::array::from_fn(|region| Region::new(region, 0)),
             calls: Vec::new(),
-            events: BTreeMap::new(),
-            scheduled: 0,
+            events: Events::until(load.judged.end),
             crossings: 0,
         }
     }
 
     pub(super) fn run(mut self) -> Figures {
-        self.schedule(0, Event::Wakes);
+        self.events.schedule(0, Event::Wakes);
         (0..REGIONS).for_each(|region| self.after(0, region, Local::Begins));
         for (fault, during) in &self.load.faults {
-            self.schedule(during.start, Event::Strikes(*fault, during.end));
+            self.events
+                .schedule(during.start, Event::Strikes(*fault, during.end));
         }
-        while let Some(((now, _), event)) = self.events.pop_first()
-            && now < self.load.judged.end
-        {
+        while let Some((now, event)) = self.events.pop() {
             self.now = now;
             self.handle(event);
         }
@@ -117,7 +115,8 @@ impl<'a> World<'a> {
     }
 
     pub(super) fn after(&mut self, delay: Micros, region: usize, event: Local) {
-        self.schedule(self.now + delay, Event::In(self.life(region), event));
+        self.events
+            .schedule(self.now + delay, Event::In(self.life(region), event));
     }
 
     pub(super) fn send_to_leader(
@@ -137,13 +136,8 @@ impl<'a> World<'a> {
     fn send(&mut self, at: Micros, way: [usize; 2], event: Event) {
         self.crossings += u64::from(way[0] != way[1]);
         if let Some(arrival) = net::arrival(self.load, &mut self.random, at, way) {
-            self.schedule(arrival, event);
+            self.events.schedule(arrival, event);
         }
-    }
-
-    fn schedule(&mut self, at: Micros, event: Event) {
-        self.scheduled += 1;
-        self.events.insert((at, self.scheduled), event);
     }
 
     fn handle(&mut self, event: Event) {
@@ -170,7 +164,7 @@ impl<'a> World<'a> {
                         Local::Worker(Step::Returns(ask)),
                     );
                 }
-                self.schedule(self.now + WAKE_EVERY, Event::Wakes);
+                self.events.schedule(self.now + WAKE_EVERY, Event::Wakes);
             }
             Event::Strikes(Fault::Dead(region), until) => {
                 self.regions[region] = Region::new(region, self.life(region).number + 1);

@@ -2,6 +2,7 @@
 
 mod messages;
 
+use super::events::Events;
 use super::figures::{Arrival, Record};
 use super::names::target;
 use super::random::Random;
@@ -61,9 +62,8 @@ struct Run<'a> {
     state: State,
     random: Random,
     now: Micros,
-    /// Numbers events, calls and log entries.
-    count: u64,
-    events: BTreeMap<(Micros, u64), Event>,
+    /// Its serial numbers also name calls and log entries.
+    events: Events<Event>,
     callers: Vec<Caller>,
     /// The last round trips of each group.
     round_trips: Vec<VecDeque<Micros>>,
@@ -83,21 +83,21 @@ impl Load {
             state: State::with_rules(rules),
             random: Random(seed),
             now: 0,
-            count: 0,
-            events: BTreeMap::new(),
+            events: Events::until(self.judged.end),
             callers: Vec::new(),
             round_trips: vec![VecDeque::new(); self.groups.len()],
             to_wake: BTreeMap::new(),
             record: Record::default(),
         };
         for (at, units) in [(0, self.caps[0].units)].into_iter().chain(self.change) {
-            run.at(at, Event::Apply(messages::put(self, units)));
+            run.events
+                .schedule(at, Event::Apply(messages::put(self, units)));
         }
-        run.at(0, Event::Wake);
+        run.events.schedule(0, Event::Wake);
         for (group, of) in self.groups.iter().enumerate() {
             for tenant in (0..of.tenants.len()).cycle().take(of.callers) {
                 let begin = run.random.draw(&of.begin);
-                run.at(begin, Event::Begin(run.callers.len()));
+                run.events.schedule(begin, Event::Begin(run.callers.len()));
                 run.callers.push(Caller {
                     group,
                     tenant,
@@ -105,9 +105,7 @@ impl Load {
                 });
             }
         }
-        while let Some(((now, _), event)) = run.events.pop_first()
-            && now < self.judged.end
-        {
+        while let Some((now, event)) = run.events.pop() {
             run.now = now;
             run.handle(event);
         }
@@ -122,17 +120,11 @@ impl Load {
 }
 
 impl<'a> Run<'a> {
-    fn at(&mut self, time: Micros, event: Event) {
-        self.count += 1;
-        self.events.insert((time, self.count), event);
-    }
-
     fn handle(&mut self, event: Event) {
         match event {
             Event::Begin(number) => {
-                self.count += 1;
                 let caller = &mut self.callers[number];
-                (caller.call, caller.ask, caller.since) = (self.count, 0, Some(self.now));
+                (caller.call, caller.ask, caller.since) = (self.events.serial(), 0, Some(self.now));
                 self.ask(number);
             }
             Event::Return(after) if after == self.last_ask(after.caller) => self.ask(after.caller),
@@ -144,9 +136,10 @@ impl<'a> Run<'a> {
     }
 
     fn apply(&mut self, operation: Operation) -> Outcome {
-        self.count += 1;
         let stamp = Stamp::from_micros(self.now);
-        self.state.apply(self.count, stamp, &[operation]).remove(0)
+        self.state
+            .apply(self.events.serial(), stamp, &[operation])
+            .remove(0)
     }
 
     fn group(&self, caller: usize) -> &'a Group {
@@ -182,7 +175,7 @@ impl<'a> Run<'a> {
         }
         (caller.ask, caller.asked) = (caller.ask + 1, asked);
         let arrives = asked + self.one_way(number);
-        self.at(arrives, Event::Decide(number));
+        self.events.schedule(arrives, Event::Decide(number));
     }
 
     fn decide(&mut self, number: usize) {
@@ -215,7 +208,8 @@ impl<'a> Run<'a> {
             Back::Woken | Back::Polling(_) => 0,
             Back::WokenInEngine | Back::Timer { .. } => self.random.draw(&group.late),
         };
-        self.at(time + late, Event::Return(self.last_ask(number)));
+        let after = self.last_ask(number);
+        self.events.schedule(time + late, Event::Return(after));
     }
 
     fn sleep(&mut self, number: usize, deferred: &Deferred) {
@@ -223,7 +217,9 @@ impl<'a> Run<'a> {
         let caller = &mut self.callers[number];
         caller.late = 0;
         if self.random.draw(&(0..=99)) < group.lost_percent {
-            return self.at(self.now + 5 * SECOND, Event::Begin(number));
+            return self
+                .events
+                .schedule(self.now + 5 * SECOND, Event::Begin(number));
         }
         let sleep = match group.back {
             Back::WokenInEngine if !caller.only_queues => 0,
@@ -239,7 +235,7 @@ impl<'a> Run<'a> {
     }
 
     fn wake(&mut self) {
-        self.at(self.now + WAKE_INTERVAL, Event::Wake);
+        self.events.schedule(self.now + WAKE_INTERVAL, Event::Wake);
         if self.to_wake.is_empty() {
             return;
         }
@@ -283,14 +279,15 @@ impl<'a> Run<'a> {
         let (way, sent_late) = (self.one_way(number), group.name_windows.then_some(late));
         if (1..done - sent).contains(&admitted.confirm_after) {
             let extend = messages::extend(grant, sent_late);
-            self.at(sent + admitted.confirm_after + way, Event::Apply(extend));
+            self.events
+                .schedule(sent + admitted.confirm_after + way, Event::Apply(extend));
         }
-        self.at(
+        self.events.schedule(
             done + way,
             Event::Apply(messages::release(self.load, grant, tokens, sent_late)),
         );
         let pause = self.random.draw(&group.pause);
-        self.at(done + pause, Event::Begin(number));
+        self.events.schedule(done + pause, Event::Begin(number));
     }
 
     /// Asks again after a grant that was this `late`; after every third with a pause.
@@ -304,7 +301,8 @@ impl<'a> Run<'a> {
         } else {
             0
         };
-        self.at(time + pause, Event::Return(self.last_ask(number)));
+        self.events
+            .schedule(time + pause, Event::Return(self.last_ask(number)));
     }
 }
 

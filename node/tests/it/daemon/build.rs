@@ -106,7 +106,7 @@ async fn the_program_the_log_the_metrics_and_the_status_name_the_same_build() {
     node.configure("");
     node.spawn(&mut node.server());
     node.reports(200, "ready").await;
-    let server = format!("{}:7400", node.host);
+    let server = node.host.of(Port::Client);
     let status = async |form| {
         run(&["ctl", "--server", &server, "status", "--output", form])
             .await
@@ -120,7 +120,7 @@ async fn the_program_the_log_the_metrics_and_the_status_name_the_same_build() {
             node.log(),
             format!(r#""version":"{VERSION}","commit":"{COMMIT}""#),
         ),
-        (node.get("/metrics").await.unwrap().1, sample),
+        (node.host.get("/metrics").await.unwrap().1, sample),
         (status("table").await, both),
         (status("json").await, format!(r#""commit": "{COMMIT}""#)),
         (status("json").await, format!(r#""version": "{VERSION}""#)),

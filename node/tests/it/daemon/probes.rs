@@ -6,8 +6,11 @@ use crate::support::start;
 use weir_raft::NodeId;
 
 async fn assert_is_starting(node: &Machine, step: &str) {
-    assert_eq!(node.get("/livez").await.unwrap(), (200, "alive\n".into()));
-    let (_, metrics) = node.get("/metrics").await.unwrap();
+    assert_eq!(
+        node.host.get("/livez").await.unwrap(),
+        (200, "alive\n".into())
+    );
+    let (_, metrics) = node.host.get("/metrics").await.unwrap();
     let sample = format!("\nweir_starting{{step=\"{step}\"}} 1\n");
     assert!(metrics.contains(&sample), "{metrics}");
     assert!(metrics.contains("\nweir_build_info{"), "{metrics}");
@@ -31,14 +34,14 @@ async fn a_node_that_waits_to_join_says_why_and_reloads() {
     // No probe is lost when the node takes the port over, and none stays with the start on a kept connection.
     let (client, url) = (
         reqwest::Client::new(),
-        format!("http://{}:7402/readyz", node.host),
+        format!("http://{}/readyz", node.host.of(Port::Admin)),
     );
     let is_ready = async || {
         let answer = client.get(&url).send().await.unwrap();
         answer.text().await.unwrap() == "ready\n"
     };
-    eventually(is_ready, || node.log()).await;
-    let (_, metrics) = node.get("/metrics").await.unwrap();
+    assert!(until(PATIENCE, is_ready).await, "{}", node.log());
+    let (_, metrics) = node.host.get("/metrics").await.unwrap();
     assert!(!metrics.contains("weir_starting"), "{metrics}");
     drop(node);
     cluster.shutdown().await;

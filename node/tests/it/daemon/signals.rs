@@ -11,7 +11,7 @@ async fn a_hangup_applies_what_can_change_and_names_the_rest() {
     // The filter has another place in the subscriber when spans are exported.
     for exports in [false, true] {
         let mut node = Machine::new();
-        let collector = format!("http://{}:4317", node.host);
+        let collector = format!("http://{}:4317", node.host.socket(Port::Client).ip());
         let mut server = node.server();
         server.envs(exports.then_some(("WEIR__TRACE__OTLP_ENDPOINT", collector)));
         node.configure("log.filter = 'error'\nhistory.max_mib = 1000");
@@ -111,7 +111,7 @@ async fn dev_takes_a_hangup_for_a_closed_terminal_only_if_it_has_one() {
         }
         // Empty, it leaves the default level in force.
         dev.spawn(command.env("TMPDIR", temporary.path()).env("RUST_LOG", ""));
-        let stdout = dev.process.as_mut().unwrap().stdout.take().unwrap();
+        let stdout = dev.process.as_mut().unwrap().take_stdout().unwrap();
         let mut lines = BufReader::new(stdout).lines();
         timeout(PATIENCE, lines.next_line()).await.unwrap().unwrap();
         assert_eq!(temporary.path().read_dir().unwrap().count(), 1);
@@ -134,9 +134,8 @@ async fn an_interrupted_backup_leaves_no_file() {
     let server = silent.local_addr().unwrap().to_string();
     machine.spawn(&mut machine.command(&["ctl", "--server", &server, "backup", "file"]));
     let _connection = timeout(PATIENCE, silent.accept()).await.unwrap().unwrap();
-    machine.signal(Signal::INT);
-    let status = machine.process.as_mut().unwrap().wait().await.unwrap();
-    assert_eq!(status.code(), Some(1), "{}", machine.log());
+    let code = machine.code_after(Signal::INT).await;
+    assert_eq!(code, Some(1), "{}", machine.log());
     let only_the_log = 1;
     assert_eq!(machine.dir.path().read_dir().unwrap().count(), only_the_log);
 }

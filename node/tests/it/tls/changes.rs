@@ -99,7 +99,8 @@ async fn a_cluster_moves_to_tls_one_restart_at_a_time() {
         for node in 1..=3 {
             rig.restart(node, Some(mode)).await;
             eventually("it is back", async || {
-                rig.get(node, "readyz").await.starts_with("ready")
+                let (_, text) = rig.cluster.host(node).get("/readyz").await.unwrap();
+                text.starts_with("ready")
             })
             .await;
             for client in clients {

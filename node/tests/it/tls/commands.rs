@@ -54,6 +54,8 @@ async fn a_node_starts_only_with_its_own_certificate() {
     let (rig, foreign) = (Rig::new(1).await, Authority::new().await);
     let ours = &rig.authority;
     let (cert, key) = ours.pair("node-1");
+    let installed = rig.cluster.credentials_of(1).cert;
+    let swapped = format!("tls.cert {installed:?} must be a PEM file");
     for (pair, reason) in [
         (
             ours.pair("node-2"),
@@ -61,7 +63,7 @@ async fn a_node_starts_only_with_its_own_certificate() {
         ),
         (ours.pair("worker"), "belongs to client \"worker\""),
         (foreign.pair("node-1"), "not signed by a trusted authority"),
-        ((key, cert), "tls.cert \"tls1/cert\" must be a PEM file"),
+        ((key, cert), &swapped),
     ] {
         rig.install(1, &[ours], pair);
         ends(&mut rig.command(1, Some("require")), Exit::Usage, reason).await;

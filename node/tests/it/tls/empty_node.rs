@@ -23,9 +23,8 @@ async fn clients_with_a_token_go_on_to_the_other_nodes() {
     ctl("access set fleet --roles client,observer").await;
     let token = ctl("access token fleet").await;
 
-    let command = rig.command(1, None);
-    let dir = command.as_std().get_current_dir().unwrap();
-    std::fs::rename(dir.join("data1"), dir.join("lost")).unwrap();
+    let data = rig.cluster.data(1);
+    std::fs::rename(&data, data.with_extension("lost")).unwrap();
     rig.restart(1, Some("require")).await;
 
     // The random seed decides at which node a client begins.

@@ -3,7 +3,6 @@
 use super::commands::ends;
 use super::rig::*;
 use futures::stream;
-use std::process::Stdio;
 use tonic::Code;
 use weir_node::exit::Exit;
 use weir_proto::peer::v1::Envelope;
@@ -49,20 +48,11 @@ async fn a_node_can_neither_speak_nor_join_as_another() {
 
 #[tokio::test]
 async fn a_node_joins_with_its_certificate_and_not_without() {
-    let rig = Rig::started(1).await;
-    let joiner = |mode| {
-        let mut command = rig.command(2, mode);
-        command.args(["--join", &rig.address(1, Port::Peer)]);
-        command.args(["--client-address", &rig.address(2, Port::Client)]);
-        command.args(["--peer-address", &rig.address(2, Port::Peer)]);
-        command.args(["--admin-address", &rig.address(2, Port::Admin)]);
-        command
-    };
-    ends(&mut joiner(None), Exit::Usage, "requires TLS").await;
-    let _node = joiner(Some("require"))
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
+    let mut rig = Rig::started(1).await;
+    let seed = rig.address(1, Port::Peer);
+    ends(&mut rig.joiner(None, &seed), Exit::Usage, "requires TLS").await;
+    let mut joiner = rig.joiner(Some("require"), &seed);
+    rig.cluster.launch(2, &mut joiner).unwrap();
     let client = rig.worker();
     eventually("it is a member", async || {
         let status = client.status().await;

@@ -1,26 +1,21 @@
 //! Authorities, and processes that use their certificates.
 
-use crate::command::{file, run, weir};
-use crate::process::host;
+use crate::command::{file, run};
+use crate::process::WEIR;
 use crate::support::{PATIENCE, TARGET, policy};
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
-use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::net::TcpStream;
-use tokio::process::{Child, Command};
-use tokio::time::{Instant, sleep};
+use tokio::process::Command;
 use tonic::transport::{Channel, Endpoint};
 use weir_client::{Answer, Call, Client, Error, Options, Outcome};
+pub(super) use weir_kit::Port;
+use weir_kit::{Cluster, Credentials, until};
 use weir_tls::{Files, Tls};
 
-pub(super) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds().await {
-        assert!(Instant::now() < deadline, "never: {what}");
-        sleep(Duration::from_millis(50)).await;
-    }
+pub(super) async fn eventually(what: &str, holds: impl AsyncFnMut() -> bool) {
+    assert!(until(PATIENCE, holds).await, "never: {what}");
 }
 
 /// A directory of `weir certs`, with nodes 1 to 3 and the client `worker`.
@@ -87,32 +82,20 @@ impl Authority {
     }
 }
 
-#[derive(Clone, Copy)]
-pub(super) enum Port {
-    Client,
-    Peer,
-    Admin,
-}
-
 /// A cluster with one shard. Dropping it kills its processes.
 pub(super) struct Rig {
-    running: BTreeMap<u64, Child>,
+    pub(super) cluster: Cluster,
     pub(super) authority: Authority,
-    founders: u64,
-    host: String,
-    dir: TempDir,
 }
 
 impl Rig {
     /// No node runs yet.
     pub(super) async fn new(founders: u64) -> Rig {
-        let rig = Rig {
-            running: BTreeMap::new(),
-            authority: Authority::new().await,
-            founders,
-            host: host(),
-            dir: tempfile::tempdir().unwrap(),
-        };
+        let mut cluster = Cluster::founded_by(founders, WEIR, 1).unwrap();
+        // The default log, which is in JSON.
+        cluster.configure("");
+        let authority = Authority::new().await;
+        let rig = Rig { cluster, authority };
         for node in 1..=3 {
             rig.install(
                 node,
@@ -133,61 +116,50 @@ impl Rig {
         rig
     }
 
-    /// Replaces a node's files as Kubernetes does: by swapping a link to their directory.
+    /// Replaces a node's files, all at once.
     pub(super) fn install(&self, node: u64, trusted: &[&Authority], (cert, key): (String, String)) {
-        let new = tempfile::tempdir_in(&self.dir).unwrap().keep();
         let bundle: String = trusted.iter().map(|it| it.read("ca.crt")).collect();
-        file(&new, "ca", &bundle);
-        fs::copy(cert, new.join("cert")).unwrap();
-        fs::copy(key, new.join("key")).unwrap();
-        let link = self.dir.path().join("link");
-        std::os::unix::fs::symlink(new, &link).unwrap();
-        fs::rename(link, self.dir.path().join(format!("tls{node}"))).unwrap();
+        let ca = file(self.cluster.root(), "bundle", &bundle);
+        let [ca, cert, key] = [ca, cert, key].map(Into::into);
+        let files = Credentials { ca, cert, key };
+        self.cluster.install_credentials(node, &files).unwrap();
     }
 
     /// `weir server` with this `tls.mode`, or without TLS.
     pub(super) fn command(&self, node: u64, mode: Option<&str>) -> Command {
-        let mut config =
-            format!("[node]\nid = {node}\ndata_dir = 'data{node}'\n[cluster]\nshards = 1\n");
-        for id in 1..=self.founders {
-            let [client, peer, admin] =
-                [Port::Client, Port::Peer, Port::Admin].map(|port| self.address(id, port));
-            config += &format!(
-                "[[cluster.member]]\nid = {id}\nclient = '{client}'\npeer = '{peer}'\nadmin = '{admin}'\n"
-            );
-        }
-        if let Some(mode) = mode {
-            config += &format!("[tls]\nmode = '{mode}'\n");
-            config.extend(["ca", "cert", "key"].map(|it| format!("{it} = 'tls{node}/{it}'\n")));
-        }
-        let config = file(self.dir.path(), &format!("{node}.toml"), &config);
-        let mut command = weir(&["server", "--config", &config]);
-        command.current_dir(&self.dir);
+        let tls = mode.map(|mode| self.cluster.tls_section(node, mode));
+        self.cluster
+            .command(node, &tls.unwrap_or_default())
+            .unwrap()
+    }
+
+    /// `weir server` for node 2, which is no founder, with the address of a member.
+    pub(super) fn joiner(&self, mode: Option<&str>, seed: &str) -> Command {
+        let mut command = self.command(2, mode);
+        command.args(["--join", seed]);
+        command.args(["--client-address", &self.address(2, Port::Client)]);
+        command.args(["--peer-address", &self.address(2, Port::Peer)]);
+        command.args(["--admin-address", &self.address(2, Port::Admin)]);
         command
     }
 
     pub(super) async fn restart(&mut self, node: u64, mode: Option<&str>) {
-        if let Some(mut process) = self.running.remove(&node) {
-            process.kill().await.unwrap();
-        }
-        let log = fs::File::create(self.dir.path().join(format!("{node}.log"))).unwrap();
-        let process = self.command(node, mode).stderr(log).spawn().unwrap();
-        self.running.insert(node, process);
-        let address = self.address(node, Port::Admin);
-        eventually("it listens", async || {
-            TcpStream::connect(&address).await.is_ok()
-        })
-        .await;
-        let has_started = async || !self.get(node, "readyz").await.starts_with("starting");
+        let mut server = self.command(node, mode);
+        self.cluster.launch(node, &mut server).unwrap();
+        let has_started = async || {
+            let answer = self.cluster.host(node).get("/readyz").await;
+            answer.is_ok_and(|(_, text)| !text.starts_with("starting"))
+        };
         eventually("it has started", has_started).await;
     }
 
+    /// What a node has logged since its last start.
     pub(super) fn log(&self, node: u64) -> String {
-        fs::read_to_string(self.dir.path().join(format!("{node}.log"))).unwrap()
+        self.cluster.node(node).unwrap().output()
     }
 
     pub(super) fn address(&self, node: u64, port: Port) -> String {
-        format!("{}:74{node}{}", self.host, port as u8)
+        self.cluster.address_of(node, port)
     }
 
     /// A channel to node 1, with the certificate `stem`, which expects the node that is `meant`.
@@ -198,7 +170,7 @@ impl Rig {
 
     /// Options without credentials, under which a busy machine is no outage.
     pub(super) fn plain(&self) -> Options {
-        Options::new((1..=self.founders).map(|node| self.address(node, Port::Client)))
+        Options::new(self.cluster.addresses())
             .try_timeout(Duration::from_secs(10))
             .answer_within(Duration::from_secs(10))
             .ungated_after(PATIENCE)
@@ -215,16 +187,10 @@ impl Rig {
         Client::new(self.showing(self.authority.pair("worker"))).unwrap()
     }
 
-    pub(super) async fn get(&self, node: u64, path: &str) -> String {
-        let url = format!("http://{}/{path}", self.address(node, Port::Admin));
-        reqwest::get(url).await.unwrap().text().await.unwrap()
-    }
-
     /// The value of `weir_tls_SAMPLE`.
     pub(super) async fn metric(&self, node: u64, sample: &str) -> Option<u64> {
-        let text = self.get(node, "metrics").await;
-        let (_, rest) = text.split_once(&format!("\nweir_tls_{sample} "))?;
-        rest.lines().next()?.parse().ok()
+        let metrics = self.cluster.host(node).metrics().await.unwrap();
+        Some(metrics.value(&format!("weir_tls_{sample}"))? as u64)
     }
 }
 

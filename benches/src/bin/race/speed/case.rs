@@ -1,12 +1,12 @@
 //! Who runs under which load.
 
 use crate::load::{TENANTS, Work};
-use crate::process::Program;
 use crate::tools::{self, ROOT};
 use crate::valkey::{Durability, Script};
 use crate::weir::Path;
 use clap::ValueEnum;
 use std::fmt;
+use weir_kit::Program;
 
 /// Ordered so that cases which are compared run one after another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,6 +17,8 @@ pub(crate) struct Case {
     pub(super) tenants: u32,
     pub(super) outstanding: u32,
     pub(super) system: System,
+    /// Mutual TLS on all connections. Only Weir has it.
+    pub(super) tls: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,6 +43,7 @@ impl System {
             tenants: TENANTS,
             outstanding,
             system: self,
+            tls: false,
         }
     }
 }
@@ -59,9 +62,10 @@ impl fmt::Display for System {
 impl Language {
     pub(super) fn program(self) -> anyhow::Result<Program> {
         match self {
-            Language::Rust => Program::own("load"),
-            Language::Python => Ok(Program::from(tools::python()?)
-                .arg(format!("{ROOT}/client/python/benches/race_load.py"))),
+            Language::Rust => tools::own("load"),
+            Language::Python => {
+                Ok(tools::python()?.arg(format!("{ROOT}/client/python/benches/race_load.py")))
+            }
         }
     }
 }

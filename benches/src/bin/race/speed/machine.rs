@@ -1,12 +1,12 @@
 //! The machine under the race: what its disk and sockets allow, and other work for its cores.
 
-use crate::report::median;
 use std::fmt;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
+use weir_kit::stats::median;
 
 /// Syncs and round trips per round.
 const PROBES: usize = 200;

@@ -3,9 +3,10 @@
 use super::case::{Case, System, name};
 use crate::cluster::REPLICAS;
 use crate::load::Sample;
-use crate::report::{mean, median, percentile, table};
+use crate::report::table;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use weir_kit::stats::{mean, median, percentile};
 
 /// Medians over the trials. What does not apply to a system is null.
 #[derive(Default, Serialize)]
@@ -17,6 +18,7 @@ pub(super) struct Row {
     client: String,
     work: String,
     busy: bool,
+    tls: bool,
     outstanding: u32,
     tenants: u32,
     pub(super) ops_s: f64,
@@ -26,7 +28,7 @@ pub(super) struct Row {
     pub(super) p99_us: f64,
     /// Per operation: of all processes, the leader or primary, each follower or the replica, the branch, and the client.
     cpu_us: f64,
-    leader_cpu_us: Option<f64>,
+    pub(super) leader_cpu_us: Option<f64>,
     follower_cpu_us: Option<f64>,
     branch_cpu_us: Option<f64>,
     client_cpu_us: f64,
@@ -56,6 +58,7 @@ impl Row {
             client: name(&case.client),
             work: name(&case.work),
             busy: case.busy,
+            tls: case.tls,
             outstanding: case.outstanding,
             tenants: case.tenants,
             ops_s: typical(Sample::ops_s),
@@ -93,12 +96,13 @@ pub(super) fn print(rows: &BTreeMap<Case, Row>) {
                  CPU us: leader, follower, client | operations per entry, entries/s, fdatasyncs/s",
             );
         }
+        let tls = if case.tls { ", TLS" } else { "" };
         let branch = row
             .branch_cpu_us
             .map(|us| format!("; branch {us:.1}"))
             .unwrap_or_default();
         println!(
-            "| {} | {} | {} | {:.0} ({:.0}-{:.0}) | {:.2} / {:.2} | {}{branch} | {} |",
+            "| {} | {} | {}{tls} | {:.0} ({:.0}-{:.0}) | {:.2} / {:.2} | {}{branch} | {} |",
             case.tenants,
             case.outstanding,
             case.system,

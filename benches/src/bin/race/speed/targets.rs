@@ -34,6 +34,8 @@ const RATIOS: [([System; 2], u32, u32, f64); 10] = [
 const KEPT_WHEN_BUSY: f64 = 2.0 / 3.0;
 /// What a lone call may take beyond one sync and one round trip.
 const OVERHEAD_US: f64 = 350.0;
+/// The leader's CPU time per operation on a session with TLS, as a multiple of that without.
+const TLS_CPU_MAX: f64 = 1.1;
 
 fn ratios() -> impl Iterator<Item = ([Case; 2], f64)> {
     RATIOS
@@ -53,12 +55,16 @@ fn busy(case: Case) -> Case {
     Case { busy: true, ..case }
 }
 
+fn with_tls(case: Case) -> Case {
+    Case { tls: true, ..case }
+}
+
 /// The cases that judge every target.
 pub(crate) fn cases() -> BTreeSet<Case> {
     let compared = ratios().flat_map(|(pair, _)| pair);
     compared
         .flat_map(|case| [case, busy(case)])
-        .chain([SESSION.at(1)])
+        .chain([SESSION.at(1), with_tls(SESSION.at(64))])
         .collect()
 }
 
@@ -91,6 +97,11 @@ pub(super) fn judge(rows: &BTreeMap<Case, Row>, baseline_us: f64) -> Vec<Verdict
             tail,
             AtMost(1.5),
         ));
+    }
+    let leader_cpu_us = |row: &Row| row.leader_cpu_us.unwrap_or(f64::NAN);
+    if let Some(cost) = ratio([with_tls(SESSION.at(64)), SESSION.at(64)], leader_cpu_us) {
+        let what = format!("leader's CPU time with / without TLS, {SESSION}, 64 outstanding");
+        verdicts.push(Verdict::new(what, cost, AtMost(TLS_CPU_MAX)));
     }
     if let Some(lone) = rows.get(&SESSION.at(1)) {
         let what = format!("p50 of a lone call, ms (fdatasync + round trip + {OVERHEAD_US} us)");
@@ -135,6 +146,6 @@ mod tests {
     #[test]
     fn the_cases_cover_every_target() {
         let all = judged(cases().into_iter().map(|case| (case, 1.0)));
-        assert_eq!(all.len(), 2 * RATIOS.len() + 2);
+        assert_eq!(all.len(), 2 * RATIOS.len() + 3);
     }
 }

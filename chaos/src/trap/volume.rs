@@ -1,6 +1,6 @@
 //! A node's disk that a test can fill.
 
-use crate::trap::Trap;
+use super::Trap;
 use anyhow::{Context, bail, ensure};
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,9 +1,10 @@
 //! The record of a run: every call as seen by its caller and by the provider.
 //!
-//! Times are in microseconds since the start of the run, from the monotonic clock of the one process that makes the
-//! calls, so they can be compared.
+//! Times are in microseconds since the start of the run. All callers share one clock, so their times can be compared:
+//! that of the one process that makes the calls, or simulated time. Only [`Arrival::at_us`] may be from another.
 
 use std::collections::BTreeMap;
+use weir_client::Mode;
 
 /// Units per dimension.
 pub type Costs = BTreeMap<String, u64>;
@@ -11,12 +12,12 @@ pub type Costs = BTreeMap<String, u64>;
 /// Identifies a grant: shard, index of its log entry, offset in the entry.
 pub type GrantName = (u32, u64, u32);
 
-/// Everything recorded for one target in a run.
+/// Everything recorded of the calls of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// Each logical call once, in any order.
+    /// Each logical call once, in the order of their first asks.
     pub calls: Vec<Call>,
-    /// Times of all answers from the cluster, in order.
+    /// Times of all answers from the cluster, in order. A simulation records whole replies instead.
     pub answers_us: Vec<u64>,
 }
 
@@ -25,12 +26,20 @@ pub struct History {
 pub struct Call {
     /// Its admission id, unique within the run.
     pub admission: String,
+    /// What it calls.
+    pub target: String,
+    /// Who is charged.
+    pub tenant: String,
+    /// The outage mode of its client, if the run judges what the client library does in outages.
+    pub mode: Option<Mode>,
     /// Time of the first ask.
     pub asked_us: u64,
     /// Each arrival at the provider.
     pub arrivals: Vec<Arrival>,
     /// How it ended.
     pub end: End,
+    /// True if the library gave up on the whole call, and said that nothing has happened.
+    pub is_refused: bool,
 }
 
 /// One arrival at the provider.
@@ -38,7 +47,9 @@ pub struct Call {
 pub struct Arrival {
     /// The attempt it belongs to, as numbered by its caller.
     pub attempt: u64,
-    /// When it arrived.
+    /// When it left its caller.
+    pub sent_us: u64,
+    /// When it arrived, by the provider's clock.
     pub at_us: u64,
     /// Why it was sent.
     pub basis: Basis,
@@ -66,19 +77,34 @@ pub enum End {
     GivenUp,
     /// The cluster rejected it for good.
     Rejected,
-    /// Still asking when the run ended, this many microseconds after the first ask.
+    /// Still asking when the run ended.
     Waiting {
-        /// See above.
+        /// Microseconds from the first ask until then.
         for_us: u64,
     },
 }
 
+impl Call {
+    /// A call that has just begun to ask.
+    pub fn new(admission: &str, target: &str, tenant: &str, asked_us: u64) -> Call {
+        Call {
+            admission: admission.to_owned(),
+            target: target.to_owned(),
+            tenant: tenant.to_owned(),
+            mode: None,
+            asked_us,
+            arrivals: Vec::new(),
+            end: End::Waiting { for_us: 0 },
+            is_refused: false,
+        }
+    }
+}
+
 impl History {
-    /// All arrivals, ordered by time.
-    pub fn arrivals(&self) -> Vec<&Arrival> {
-        let mut arrivals: Vec<_> = self.calls.iter().flat_map(|call| &call.arrivals).collect();
-        arrivals.sort_by_key(|arrival| arrival.at_us);
-        arrivals
+    /// Every arrival with its call, in the order of the calls.
+    pub fn arrivals(&self) -> impl Iterator<Item = (&Call, &Arrival)> {
+        let calls = self.calls.iter();
+        calls.flat_map(|call| call.arrivals.iter().map(move |arrival| (call, arrival)))
     }
 
     /// The longest time from `since_us` to `until_us` without an answer from the cluster: its start and length, in

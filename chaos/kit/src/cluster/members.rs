@@ -1,21 +1,22 @@
 //! Nodes that join a cluster of processes, leave it, or move to another address.
 
-use super::{Cluster, Port, SETTLE_MAX};
+use super::{Cluster, SETTLE_MAX};
+use crate::Port;
 use anyhow::ensure;
 
 impl Cluster {
     /// Starts a node that knows only its own addresses and those of the running nodes.
     pub fn join(&mut self, id: u64) -> anyhow::Result<()> {
-        let seeds: Vec<String> = self
-            .running
-            .keys()
-            .map(|id| self.address_of(*id, Port::Peer))
-            .collect();
-        let (data, addresses) = (self.data(id), self.address_keys(id));
-        let text = format!(
-            "[node]\nid = {id}\ndata_dir = {data:?}\n{addresses}\n[cluster]\njoin = {seeds:?}\n"
-        );
-        self.write_config(id, &text)?;
+        self.join_with(id, "")
+    }
+
+    /// Like [`Cluster::join`], with these lines more in the section `[node]`.
+    pub fn join_with(&mut self, id: u64, keys: &str) -> anyhow::Result<()> {
+        let peer = |id: &u64| self.address_of(*id, Port::Peer);
+        let seeds = Vec::from_iter(self.running.keys().map(peer));
+        let addresses = self.host(id).toml();
+        let role = format!("{addresses}{keys}[cluster]\njoin = {seeds:?}\n");
+        self.joiners.insert(id, role);
         self.hosts.entry(id).or_insert(id);
         self.start_node(id)
     }
@@ -28,7 +29,7 @@ impl Cluster {
 
     /// Stops counting on a node that leaves. If it runs, it has to exit by itself, with success.
     pub async fn see_off(&mut self, id: u64) -> anyhow::Result<()> {
-        if let Some(process) = self.running.remove(&id) {
+        if let Some(mut process) = self.running.remove(&id) {
             let status = process.exit(SETTLE_MAX).await?;
             ensure!(status.success(), "node {id} left with {status}");
         }

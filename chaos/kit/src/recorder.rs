@@ -1,6 +1,6 @@
 //! Plays the provider of a run and records its history.
 
-use crate::kit::history::{Arrival, Basis, Call, Costs, End, History};
+use crate::history::{Arrival, Basis, Call, Costs, End, History};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::Instant;
 
@@ -36,15 +36,12 @@ impl Recorder {
     }
 
     /// A caller starts to ask for a call.
-    pub fn asks(&self, admission: &str) -> Entry {
+    pub fn asks(&self, admission: &str, target: &str, tenant: &str) -> Entry {
         let asked_us = self.now_us();
         let mut history = self.history();
-        history.calls.push(Call {
-            admission: admission.to_owned(),
-            asked_us,
-            arrivals: Vec::new(),
-            end: End::Waiting { for_us: 0 },
-        });
+        history
+            .calls
+            .push(Call::new(admission, target, tenant, asked_us));
         Entry(history.calls.len() - 1)
     }
 
@@ -62,6 +59,7 @@ impl Recorder {
         if let Some(call) = history.calls.get_mut(entry.0) {
             call.arrivals.push(Arrival {
                 attempt,
+                sent_us: at_us,
                 at_us,
                 basis,
                 costs: costs.clone(),
