@@ -1,4 +1,4 @@
-//! Bugs that can be planted in Weir, to show that its simulation finds them (chaos/README.md).
+//! Bugs that can be planted in Weir, to show that its simulation finds them (docs/internals/testing.md).
 //!
 //! Only weir-chaos enables the feature `planted-bugs`. Without it [`Bug::is_planted`] is constantly false, and the
 //! compiler removes the faulty branches. No flag, variable or file of `weir` plants a bug.

@@ -1,3 +1,7 @@
-//! Measures the rules and whole clusters; the results are in `docs/performance.md`.
+//! Measures the rules and whole clusters. `docs/performance.md` has the results and their commands.
+//!
+//! - [`fleet`] simulates thousands of callers around the rules, to show what they get: use of the cap, fairness and waits.
+//! - The programs in `benches/` print those figures, and time the rules and their stored formats.
+//! - The program `race` runs real nodes against a gate on Valkey.
 
 pub mod fleet;

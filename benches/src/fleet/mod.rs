@@ -1,7 +1,24 @@
 //! Callers that sleep, answer late or die, around the real rules, in virtual time. A run depends only on its seed.
 //!
-//! The callers follow the client rule, a leader applies each message when it arrives, and a provider notes what
-//! reaches it. No message is lost, and nothing times out.
+//! The tests of `weir-admission` show that each decision is right. They cannot show what a whole fleet gets from many
+//! right decisions: whether the cap is used although callers sleep, and whether shares follow the weights although some
+//! callers come back late. This simulation does. It has no node, log or socket, so minutes of a fleet take a fraction of
+//! a second.
+//!
+//! A [`Load`] describes a target and [groups](Group) of callers that behave alike; [`loads`] has the usual ones.
+//! [`Load::run`] then takes one event after the other from a queue that is ordered by time:
+//!
+//! 1. A caller asks, and its ask reaches the leader after a random delay.
+//! 2. The leader applies it at once to a real [`State`](weir_admission::State), as an entry of its own.
+//! 3. A deferred caller comes [`Back`] by a wake, a timer or polling. An admitted one follows the client rule: it sends
+//!    its call only if the grant came within the reply window, and otherwise asks for a longer window.
+//! 4. The call arrives at the provider, takes its time, and is released.
+//!
+//! No message is lost, and nothing times out. The [`Figures`] are computed from what reached the provider, never from the
+//! state's own counters.
+//!
+//! [`regions`] uses the same queue, names and dice for another kind of fleet. Its callers are simpler, but they sit
+//! behind branches, on a network that loses messages and is partitioned.
 
 mod events;
 mod figures;

@@ -3,8 +3,24 @@
 //! The judge never applies the admission rules. It adds up what it is given with arithmetic of its own, and replays
 //! logs through the naive model, so an error would have to be made twice to stay undetected.
 //!
-//! [`judge`] and [`audit`] need only what callers saw, as with real processes. [`simulated`] also has what every
-//! replica applied, which settles the fate of each request without a search. [`Check`] lists what it looks for.
+//! With real processes, all that is known is what callers and provider saw. [`judge`] checks on that history that no
+//! window exceeds a cap, that no attempt is sent twice and no grant is used twice, and that every call is served.
+//! [`audit`] compares what was sent with what the cluster has counted.
+//!
+//! A simulation also has the [`Logs`]: every entry that any replica applied, with its outcomes. They settle the fate of
+//! each request, so that no search among possible orders is needed. [`simulated`] goes through these steps:
+//!
+//! 1. `replicas` checks that all replicas applied the same entries with the same outcomes, and that the model agrees.
+//! 2. `ledger` keeps the books of each target from that one log: what was charged, to whom, and how it ended.
+//! 3. `answers` finds each request of a caller in the log. One that was answered must be there with that answer, and one
+//!    that was refused must not.
+//! 4. `time` checks that the log's order fits the order in which callers saw things, and that cluster time keeps pace.
+//! 5. `caps` checks every window, both as the calls arrived and as they could have arrived under their grants.
+//! 6. `sends` checks that each call left under a grant and in time, or as the outage mode of its client allows.
+//! 7. `liveness` checks that, after the faults, calls are admitted again and tenants get their shares.
+//!
+//! Each promise is a [`Check`], and a broken one a [`Finding`]. A judge that finds nothing may be blind, so
+//! `tests/it/judge_simulated.rs` falsifies the record of a good run in one way after another, and expects the finding.
 
 mod answers;
 mod caps;

@@ -1,6 +1,12 @@
 //! A fleet in three regions, on the real node and client, judged by what reaches the provider.
 //!
-//! A [`Plan`] is played [in simulation](in_simulation) under any [`Fault`], or [with processes](with_processes) through a cut.
+//! Round trips take 80 ms between `us` and `eu`, and 150 ms from both to `au`. A [`Plan`] places the nodes, and names the
+//! policy, the load and the faults. It is played [in simulation](in_simulation) under any [`Fault`], or
+//! [with processes](with_processes), where relays delay every byte and can cut a region off. Both run the same workers
+//! and return their [`Starts`]. From these alone come the [`Figures`]: the worst window, the use of the cap, fairness, and
+//! how many calls started on a block, without waiting for another region.
+//!
+//! `weir-benches` has more regional loads, on the rules alone.
 
 mod figures;
 mod fleet;

@@ -4,6 +4,8 @@
 //! is passing. Test and nodes share a directory. The test sets the [`Trap`] by creating a file that is named after a
 //! point. A node that passes a point tries to rename that file, and sends itself SIGKILL if it could: so exactly one
 //! node dies, and the new name proves which, and that the point was reached.
+//!
+//! A [`Volume`] is the other trap: a data directory that the test can fill while its node runs.
 
 mod disk;
 mod point;

@@ -1,5 +1,8 @@
 //! The callers of a simulated cluster, and the record of all that they saw.
 //!
+//! A [`Workload`] adds two hosts to the simulation. The operator creates the targets first, and then all of these run
+//! until shortly before the end, so that the queues can empty:
+//!
 //! | who | does what |
 //! |---|---|
 //! | raw callers | use gRPC directly, misbehave in every way that Weir tolerates, and record each request and reply |
@@ -8,7 +11,15 @@
 //! | the operator | puts and changes policies, and reads targets from every node |
 //! | the provider | counts arrivals by a clock of its own |
 //!
-//! Caps are a few calls a second and always used up: the cost of a run is that of its log entries.
+//! Raw callers retry, duplicate, straggle, abandon calls, die, and release late, twice or at another target. They stop
+//! misbehaving when the faults end. Library callers show that the shipped client keeps its side of the promises.
+//!
+//! All share one `Scene`, which has the dice and writes the [`Record`]. Callers decide nothing about right and wrong:
+//! they write down what happened, and the [judge](crate::judge) reads it afterwards. Workload and judge both derive the
+//! targets and their policies from the [`Setting`].
+//!
+//! Caps are a few calls a second and always used up. The cost of a run is that of its log entries, and a full window is
+//! where an error shows.
 
 mod library;
 mod nodes;

@@ -1,6 +1,19 @@
 //! Races Weir against a gate on one Valkey primary, with real processes on loopback. Needs Linux.
 //!
-//! Each command prints Markdown; `docs/performance.md` explains the method. Start at [`speed`].
+//! Absolute figures say more about the machine than about either system, so each command compares things that ran side by
+//! side, and prints Markdown. `docs/performance.md` has the results.
+//!
+//! The unit of measurement is a trial ([`load`]): callers in a closed loop, in a process of their own, so that their CPU
+//! time can be told from the servers'. [`weir`] and [`valkey`] are the two kinds of caller. A [`cluster`] of Weir or a
+//! Valkey server runs through many trials, and idles between them. [`tools`] builds or installs the programs.
+//!
+//! | command | measures |
+//! |---|---|
+//! | none, `targets` ([`speed`]) | throughput, latency and CPU time of each case, in rounds that run every case once |
+//! | [`failover`] | the gap after a `kill -9`, and the calls that were lost or charged twice in it |
+//! | [`scale`] | how CPU time depends on shards and nodes |
+//! | [`counts`] | instructions, allocations and copied bytes per admission, which do not depend on the machine's load |
+//! | [`decision`] | a deferral in the rules alone, among few and many tenants |
 
 mod cluster;
 mod counts;

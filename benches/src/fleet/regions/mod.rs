@@ -3,6 +3,10 @@
 //!
 //! The round trip is 80 ms between regions 0 and 1, and 150 ms to region 2. The leader begins in region 0. Workers sit beside
 //! their branch, are woken for their turns, and name their reply windows.
+//!
+//! `calls` follows a call from its worker through the branch, which admits it on its block or sends the ask on to the
+//! `leader`. `net` delays and loses what crosses between regions, and `world` runs the events, the branches' timers and
+//! the [faults](Fault). The [`Figures`] come from what reached the provider.
 
 mod calls;
 mod figures;

@@ -1,4 +1,7 @@
-//! The events of a run.
+//! The events of a run: callers ask, the leader decides, and calls are sent and released.
+//!
+//! A caller can have both a timer and a wake under way. Each names the ask after which it was set, and counts only if
+//! that is still the caller's last. `messages` builds the operations.
 
 mod messages;
 

@@ -1,4 +1,8 @@
-//! `weir-chaos`: simulates clusters under faults, many at a time. See chaos/README.md.
+//! `weir-chaos`: simulates clusters under faults, many at a time. `docs/internals/testing.md` describes its commands.
+//!
+//! Each command turns its arguments into cases, and a case is all that it takes to repeat a run. The `pool` runs each in
+//! a process of its own, so that a panic ends only that one and no state passes from one to the next. The `summary` adds
+//! up their reports, and prints for each failure the command that replays it.
 
 /// `eprintln!` without its panic: a reader that has gone, such as `head`, is no failure of a run.
 macro_rules! tell {
