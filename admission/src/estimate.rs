@@ -2,7 +2,7 @@
 
 use crate::encoding::codec::{canonical, canonical_newtype};
 use crate::limits::{DIMENSIONS_MAX, UNITS_MAX};
-use crate::types::units::{Known, Slots, Units, at};
+use crate::types::units::{DimensionSet, Known, Units, at};
 
 /// Number of samples after which the prior no longer counts.
 const PRIOR_SAMPLES: u32 = 16;
@@ -63,13 +63,13 @@ pub(crate) struct Uncertain {
     /// Lower bounds; learning measures actual use from here.
     lower: Units,
     /// The slots that are estimated.
-    slots: Slots,
+    dimensions: DimensionSet,
     variance: [u128; DIMENSIONS_MAX],
 }
 
 canonical!(Uncertain {
     lower,
-    slots,
+    dimensions,
     variance
 });
 
@@ -92,21 +92,22 @@ impl Charge {
         let mut units = bounds.lower;
         let mut uncertain = Box::new(Uncertain {
             lower: bounds.lower,
-            slots: Slots::default(),
+            dimensions: DimensionSet::default(),
             variance: [0; DIMENSIONS_MAX],
         });
-        for (slot, (units, variance)) in units.iter_mut().zip(&mut uncertain.variance).enumerate() {
-            let span = at(&bounds.upper, slot)
+        for (index, (units, variance)) in units.iter_mut().zip(&mut uncertain.variance).enumerate()
+        {
+            let span = at(&bounds.upper, index)
                 .saturating_sub(*units)
                 .min(UNITS_MAX);
             if span == 0 {
                 continue;
             }
-            let prior = of_all.at(slot).over(span, Cost::guess(span));
-            let above = of_tenant.map_or(prior, |usage| usage.at(slot).over(span, prior));
-            *units = units.saturating_add(above.units).min(largest(slot));
+            let prior = of_all.at(index).over(span, Cost::guess(span));
+            let above = of_tenant.map_or(prior, |usage| usage.at(index).over(span, prior));
+            *units = units.saturating_add(above.units).min(largest(index));
             *variance = above.variance;
-            uncertain.slots.insert(slot);
+            uncertain.dimensions.insert(index);
         }
         Charge {
             units,
@@ -121,13 +122,13 @@ impl Charge {
             .map_or(&self.units, |part| &part.lower)
     }
 
-    pub(crate) fn at(&self, slot: usize) -> Cost {
+    pub(crate) fn at(&self, index: usize) -> Cost {
         let variance = self
             .uncertain
             .as_ref()
-            .and_then(|part| part.variance.get(slot));
+            .and_then(|part| part.variance.get(index));
         Cost {
-            units: at(&self.units, slot),
+            units: at(&self.units, index),
             variance: variance.copied().unwrap_or(0),
         }
     }
@@ -140,16 +141,16 @@ pub(crate) struct Usage(Vec<Learned>);
 canonical_newtype!(Usage);
 
 impl Usage {
-    fn at(&self, slot: usize) -> Learned {
-        self.0.get(slot).copied().unwrap_or_default()
+    fn at(&self, index: usize) -> Learned {
+        self.0.get(index).copied().unwrap_or_default()
     }
 
     /// True if these bounds leave a cost open that too few calls have reported.
     pub(crate) fn has_to_guess(&self, bounds: &Bounds) -> bool {
-        let is_open = |slot: &usize| at(&bounds.lower, *slot) != at(&bounds.upper, *slot);
+        let is_open = |index: &usize| at(&bounds.lower, *index) != at(&bounds.upper, *index);
         (0..DIMENSIONS_MAX)
             .filter(is_open)
-            .any(|slot| self.at(slot).samples < PRIOR_SAMPLES)
+            .any(|index| self.at(index).samples < PRIOR_SAMPLES)
     }
 
     /// Learns from the actual use, in slots that were estimated.
@@ -158,15 +159,15 @@ impl Usage {
             self.0 = vec![Learned::default(); DIMENSIONS_MAX];
         }
         let signed = |units| i64::try_from(units).unwrap_or(i64::MAX);
-        for (slot, (learned, actual)) in self.0.iter_mut().zip(known).enumerate() {
-            if let Some(actual) = actual.filter(|_| uncertain.slots.contains(slot)) {
-                learned.learn(signed(actual).saturating_sub(signed(at(&uncertain.lower, slot))));
+        for (index, (learned, actual)) in self.0.iter_mut().zip(known).enumerate() {
+            if let Some(actual) = actual.filter(|_| uncertain.dimensions.contains(index)) {
+                learned.learn(signed(actual).saturating_sub(signed(at(&uncertain.lower, index))));
             }
         }
     }
 
-    pub(crate) fn forget(&mut self, slots: Slots) {
-        slots.clear(&mut self.0);
+    pub(crate) fn forget(&mut self, dimensions: DimensionSet) {
+        dimensions.clear(&mut self.0);
     }
 }
 

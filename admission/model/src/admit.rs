@@ -2,7 +2,7 @@
 
 use super::estimate::Bounds;
 use super::order::{Ahead, Outlook};
-use super::{Call, CallName, Charge, Grant, Holds, Queue, QueueName, Record, Target, Ticket, of};
+use super::{Call, CallName, Charge, Grant, Has, Queue, QueueName, Record, Target, Ticket, of};
 use crate::ends::may_act;
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, Amounts, AskName, Deferred, EnforcedBy, Estimate, GrantId,
@@ -63,7 +63,7 @@ impl Target {
             self.queues.contains_key(queue)
                 && self.classes.iter().all(|class| class.name != queue.1)
         };
-        let may_get_old_grant = matches!(call.holds, Holds::Grant(_))
+        let may_get_old_grant = matches!(call.has, Has::Grant(_))
             && (call.attempt == attempt || call.was_closed(attempt).is_some());
         if call.stands_for.is_none()
             || (call.queue.as_ref().is_some_and(is_gone) && !may_get_old_grant)
@@ -90,11 +90,11 @@ impl Target {
         if number == call.ask {
             return Some(self.repeat(ask));
         }
-        match call.holds {
-            Holds::Report => return stale(),
-            Holds::Nothing | Holds::Ticket(_) | Holds::Grant(_) => call.ask = number,
+        match call.has {
+            Has::Report => return stale(),
+            Has::Nothing | Has::Ticket(_) | Has::Grant(_) => call.ask = number,
         }
-        let Holds::Grant(id) = call.holds else {
+        let Has::Grant(id) = call.has else {
             return None;
         };
         match self.grants.get(&id) {
@@ -120,9 +120,9 @@ impl Target {
 
     /// A duplicate gets the same answer as long as that can be used.
     fn repeat(&self, ask: &Ask<'_>) -> AdmitOutcome {
-        match &self.calls[&ask.call].holds {
-            Holds::Nothing | Holds::Report => AdmitOutcome::Rejected(Rejected::Stale),
-            Holds::Ticket(ticket) => {
+        match &self.calls[&ask.call].has {
+            Has::Nothing | Has::Report => AdmitOutcome::Rejected(Rejected::Stale),
+            Has::Ticket(ticket) => {
                 let charge = Charge::exact(ticket.units.clone());
                 let outlook = self.outlook(ask.class, ticket, &charge);
                 let back_in = match ticket.lapsed {
@@ -131,7 +131,7 @@ impl Target {
                 };
                 AdmitOutcome::Deferred(self.deferred(outlook, back_in, Some(ticket.serial)))
             }
-            Holds::Grant(id) => match self.grants.get(id) {
+            Has::Grant(id) => match self.grants.get(id) {
                 Some(Record::Live(grant)) if self.now <= grant.start + self.window(grant) => {
                     AdmitOutcome::Admitted(self.admitted(*id, grant))
                 }
@@ -160,10 +160,10 @@ impl Target {
         let charge = Charge::exact(ticket.units.clone());
         let due = self.now + self.sleep(&self.outlook(class, ticket, &charge), &charge);
         if let Some(call) = self.calls.get_mut(&name)
-            && let Holds::Ticket(ticket) = &mut call.holds
+            && let Has::Ticket(ticket) = &mut call.has
         {
             ticket.due = ticket.due.min(due);
-            ticket.away_until = Some(ticket.due).filter(|due| *due > self.now);
+            ticket.sleeps_until = Some(ticket.due).filter(|due| *due > self.now);
         }
     }
 
@@ -198,10 +198,10 @@ impl Target {
         let charge = self.estimate(&ask.queue, &ask.bounds);
         let outlook = self.outlook(ask.class, &ticket, &charge);
         if self.starts(ask, &outlook) {
-            let slot = self.earliest(ask.class, &charge, &Ahead::default());
+            let earliest = self.earliest(ask.class, &charge, &Ahead::default());
             return AdmitOutcome::Admitted(Admitted {
                 grant: None,
-                start_in: slot.start - self.now,
+                start_in: earliest.start - self.now,
                 reply_window: ask.window.unwrap_or(self.reply_window()),
                 charged: amounts(&charge),
                 policy_version: self.version,
@@ -255,7 +255,7 @@ impl Target {
             share: self.share(&units),
             units,
             due: 0,
-            away_until: None,
+            sleeps_until: None,
             lapsed: None,
         }
     }
@@ -308,8 +308,8 @@ impl Target {
         }
         if starts {
             self.remove_ticket(&ask.call);
-            let slot = self.earliest(ask.class, &charge, &Ahead::default());
-            return AdmitOutcome::Admitted(self.grant(id, ask, &ticket, charge, slot.start));
+            let earliest = self.earliest(ask.class, &charge, &Ahead::default());
+            return AdmitOutcome::Admitted(self.grant(id, ask, &ticket, charge, earliest.start));
         }
         if let Some(refusal) = self.too_late(ask, &outlook) {
             self.remove_ticket(&ask.call);
@@ -324,7 +324,7 @@ impl Target {
         let back_in = patience.unwrap_or(self.sleep(&outlook, &charge));
         let answer = self.deferred(outlook, back_in, Some(ticket.serial));
         self.recall_for(&charge.units, self.now + back_in);
-        let here_in = match (ask.admit.wake, fresh) {
+        let active_in = match (ask.admit.wake, fresh) {
             (true, _) => 0,
             (false, true) => back_in,
             (false, false) => back_in.saturating_sub(self.head_start(&charge)),
@@ -333,11 +333,11 @@ impl Target {
             share: self.share(&charge.units),
             units: charge.units,
             due: self.now + answer.retry_in,
-            away_until: (here_in > 0).then_some(self.now + here_in),
+            sleeps_until: (active_in > 0).then_some(self.now + active_in),
             lapsed: None,
             ..ticket
         };
-        self.hold(&ask.call, Holds::Ticket(ticket));
+        self.set_state(&ask.call, Has::Ticket(ticket));
         self.classes[ask.class].deferred += 1;
         AdmitOutcome::Deferred(answer)
     }
@@ -379,12 +379,12 @@ impl Target {
             self.to_expire.push(entry);
         }
         self.grants.insert(id, Record::Live(grant));
-        self.hold(&ask.call, Holds::Grant(id));
+        self.set_state(&ask.call, Has::Grant(id));
         answer
     }
 
-    pub(super) fn hold(&mut self, call: &CallName, holds: Holds) {
-        self.calls.get_mut(call).expect("a call").holds = holds;
+    pub(super) fn set_state(&mut self, call: &CallName, has: Has) {
+        self.calls.get_mut(call).expect("a call").has = has;
     }
 
     pub(super) fn queue_mut(&mut self, name: &QueueName) -> &mut Queue {
@@ -445,8 +445,8 @@ impl Target {
 
     /// A sleeper expects the usual share of the others to return, and allows for the average lateness.
     fn sleep(&self, outlook: &Outlook, charge: &Charge) -> u64 {
-        let away = outlook.longest.saturating_sub(outlook.shortest);
-        let mut sleep = outlook.shortest + away * outlook.returning.min(896) / 896;
+        let sleeping = outlook.longest.saturating_sub(outlook.shortest);
+        let mut sleep = outlook.shortest + sleeping * outlook.returning.min(896) / 896;
         if self.is_guess(charge) {
             sleep = sleep.min((16 + outlook.ahead) * super::SECOND / 16);
         }

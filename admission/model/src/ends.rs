@@ -2,7 +2,7 @@
 
 use super::estimate::without_zeros;
 use super::meter::ns;
-use super::{Call, CallName, Charge, Grant, Holds, Record, Target, Ticket, Units, of};
+use super::{Call, CallName, Charge, Grant, Has, Record, Target, Ticket, Units, of};
 use weir_admission::{
     Amounts, AskName, CallOutcome, CancelOutcome, Extend, ExtendOutcome, GrantId, Outcome,
     Principal, Refusal, Release, ReleaseOutcome, Report, ReportOutcome, WorkerOutcome,
@@ -26,15 +26,15 @@ impl Call {
             attempt,
             ask,
             closed: Vec::new(),
-            holds: Holds::Nothing,
+            has: Has::Nothing,
             forget_at: 0,
         }
     }
 
     pub(super) fn ticket(&self) -> Option<&Ticket> {
-        match &self.holds {
-            Holds::Ticket(ticket) => Some(ticket),
-            Holds::Nothing | Holds::Grant(_) | Holds::Report => None,
+        match &self.has {
+            Has::Ticket(ticket) => Some(ticket),
+            Has::Nothing | Has::Grant(_) | Has::Report => None,
         }
     }
 
@@ -46,7 +46,7 @@ impl Call {
 
     /// Closes the current attempt and opens another. True if the closed one leaves a charge.
     pub(super) fn open(&mut self, attempt: u64, ask: u32) -> bool {
-        let charged = matches!(self.holds, Holds::Grant(_) | Holds::Report);
+        let charged = matches!(self.has, Has::Grant(_) | Has::Report);
         self.close(self.attempt, charged);
         self.attempt = attempt;
         self.ask = ask;
@@ -198,11 +198,11 @@ impl Target {
             units: Units::new(),
             share: grant.share,
             due: self.now,
-            away_until: None,
+            sleeps_until: None,
             lapsed: Some(self.now),
         };
         self.settle(&grant, None, None, false);
-        self.hold(&grant.call, Holds::Ticket(ticket));
+        self.set_state(&grant.call, Has::Ticket(ticket));
     }
 
     pub(super) fn cancel(&mut self, cancel: &AskName) -> Answer {
@@ -223,7 +223,7 @@ impl Target {
         } else if call.attempt != cancel.attempt {
             // Other attempts keep what they hold.
             call.close(cancel.attempt, false);
-            if matches!(call.holds, Holds::Nothing) {
+            if matches!(call.has, Has::Nothing) {
                 self.deactivate(&name);
             }
             CancelOutcome::Nothing
@@ -237,17 +237,17 @@ impl Target {
     }
 
     fn cancel_current(&mut self, name: &CallName) -> CancelOutcome {
-        match self.calls[name].holds {
-            Holds::Report => CancelOutcome::Nothing,
-            Holds::Nothing => {
+        match self.calls[name].has {
+            Has::Report => CancelOutcome::Nothing,
+            Has::Nothing => {
                 self.deactivate(name);
                 CancelOutcome::Nothing
             }
-            Holds::Ticket(_) => {
+            Has::Ticket(_) => {
                 self.drop_ticket(name);
                 CancelOutcome::PlaceDropped
             }
-            Holds::Grant(id) => match self.end(id, false) {
+            Has::Grant(id) => match self.end(id, false) {
                 None => CancelOutcome::Nothing,
                 Some(grant) => {
                     self.settle(&grant, None, None, true);
@@ -299,14 +299,14 @@ impl Target {
                 )));
             }
             let mine = call.attempt == report.attempt;
-            match call.holds {
-                Holds::Report if mine => {
+            match call.has {
+                Has::Report if mine => {
                     return Ok(Outcome::Worker(WorkerOutcome::Report(
                         ReportOutcome::Already,
                     )));
                 }
-                Holds::Grant(id) if mine => return Ok(self.settle_report(id, &known)),
-                Holds::Report | Holds::Grant(_) | Holds::Nothing | Holds::Ticket(_) => {}
+                Has::Grant(id) if mine => return Ok(self.settle_report(id, &known)),
+                Has::Report | Has::Grant(_) | Has::Nothing | Has::Ticket(_) => {}
             }
         }
         self.charge_report(report, class, without_zeros(known));
@@ -348,10 +348,10 @@ impl Target {
         {
             // Other attempts keep what they hold.
             call.close(report.attempt, true);
-            match call.holds {
-                Holds::Nothing => self.deactivate(&name),
-                Holds::Report => self.hold_report(&name),
-                Holds::Ticket(_) | Holds::Grant(_) => {}
+            match call.has {
+                Has::Nothing => self.deactivate(&name),
+                Has::Report => self.mark_reported(&name),
+                Has::Ticket(_) | Has::Grant(_) => {}
             }
             return;
         }
@@ -362,6 +362,6 @@ impl Target {
         if call.stands_for.is_none() {
             call.queue = Some(queue);
         }
-        self.hold_report(&name);
+        self.mark_reported(&name);
     }
 }

@@ -131,11 +131,11 @@ struct Call {
     ask: u32,
     /// Earlier attempts, and whether each left a charge.
     closed: Vec<(u64, bool)>,
-    holds: Holds,
+    has: Has,
     forget_at: u64,
 }
 
-enum Holds {
+enum Has {
     Nothing,
     Ticket(Ticket),
     Grant(GrantId),
@@ -151,7 +151,7 @@ struct Ticket {
     share: i128,
     due: u64,
     /// When its caller counts as here, until a sweep has seen that time.
-    away_until: Option<u64>,
+    sleeps_until: Option<u64>,
     /// When it is dropped, if it is not in line.
     lapsed: Option<u64>,
 }
@@ -295,7 +295,7 @@ impl Model {
                     "must have at most 32 limits",
                 )?;
                 Ok(Outcome::System(SystemOutcome::Renew(
-                    self.in_force(&renew.target)?.renew(renew),
+                    self.in_force(&renew.target)?.extend_loan(renew),
                 )))
             }
         }

@@ -9,7 +9,7 @@ type Kept = Vec<(Limit, u64)>;
 
 pub(super) struct Loan {
     /// Never empty.
-    renewals: Vec<Renewal>,
+    extensions: Vec<Extension>,
     /// The most of all answers that may be in use.
     kept: Kept,
     /// Its branch starts nothing after this.
@@ -18,7 +18,7 @@ pub(super) struct Loan {
     longest_period: u64,
 }
 
-struct Renewal {
+struct Extension {
     asked: Renew,
     at: u64,
     version: u64,
@@ -47,15 +47,15 @@ fn amounts(units: &Units) -> Amounts {
     Amounts::new(units.clone().into_iter().filter(|it| it.1 > 0).collect()).unwrap()
 }
 
-impl Renewal {
+impl Extension {
     fn is_confirmed_by(&self, next: &Renew) -> bool {
         next.answered == self.asked.number && !next.alone
     }
 }
 
 impl Loan {
-    fn newest(&self) -> &Renewal {
-        self.renewals.last().unwrap()
+    fn newest(&self) -> &Extension {
+        self.extensions.last().unwrap()
     }
 
     fn end(&self, period: u64) -> u64 {
@@ -67,9 +67,9 @@ impl Loan {
     }
 
     fn alone(&self, now: u64, limit: &Limit) -> u64 {
-        let mut pairs = self.renewals.windows(2);
+        let mut pairs = self.extensions.windows(2);
         let confirmed = pairs.rfind(|pair| pair[0].is_confirmed_by(&pair[1].asked));
-        let heard = confirmed.unwrap_or(&self.renewals)[0].at;
+        let heard = confirmed.unwrap_or(&self.extensions)[0].at;
         let may_be_alone = self.newest().asked.alone || heard + 5 * SECOND <= now;
         u64::from(may_be_alone) * under(&self.kept, limit)
     }
@@ -114,7 +114,7 @@ impl Target {
         }
     }
 
-    pub(super) fn renew(&mut self, renew: &Renew) -> RenewOutcome {
+    pub(super) fn extend_loan(&mut self, renew: &Renew) -> RenewOutcome {
         match self.loans.get(&renew.branch) {
             Some(loan) if loan.newest().asked.number >= renew.number => return RenewOutcome::Stale,
             None if self.loans.len() == 64 => return RenewOutcome::Full,
@@ -136,7 +136,7 @@ impl Target {
         let term = (60 * SECOND).max(7 * SECOND + policy.alone_for);
         loan.last = loan.last.max(self.now + with_drift(term));
         loan.longest_period = loan.longest_period.max(self.longest_period());
-        let is_new = lends && renew.answered < loan.renewals[0].asked.number;
+        let is_new = lends && renew.answered < loan.extensions[0].asked.number;
         let lent = Lent {
             number: renew.number,
             size: amounts(&loan.newest().size),
@@ -159,15 +159,19 @@ impl Target {
             }
         }
         let mut loan = self.loans.remove(&renew.branch).unwrap_or(Loan {
-            renewals: Vec::new(),
+            extensions: Vec::new(),
             kept: Kept::new(),
             last: 0,
             longest_period: 0,
         });
-        if let Some(before) = loan.renewals.last().filter(|it| it.is_confirmed_by(renew)) {
+        if let Some(before) = loan
+            .extensions
+            .last()
+            .filter(|it| it.is_confirmed_by(renew))
+        {
             loan.kept = before.kept.clone();
         }
-        loan.renewals.push(Renewal {
+        loan.extensions.push(Extension {
             asked: renew.clone(),
             at: self.now,
             version: self.version,
@@ -181,7 +185,7 @@ impl Target {
     fn lend(&self, loan: &mut Loan, may_go_alone: bool) {
         for (place, meter) in self.meters.iter().enumerate() {
             let (wanted, size) = self.block(loan, meter);
-            let answer = loan.renewals.last_mut().unwrap();
+            let answer = loan.extensions.last_mut().unwrap();
             for (all, units) in [(&mut answer.wanted, wanted), (&mut answer.size, size)] {
                 let least = all.entry(meter.dimension().clone()).or_insert(units);
                 *least = units.min(*least);
@@ -216,12 +220,12 @@ impl Target {
         let room =
             cap.saturating_sub(meter.used(now) + self.lent(meter) + loan.alone(now, &meter.limit));
         let mut wanted = cap * 12 / 1_000 / branches;
-        let nobody_waits = (0..self.classes.len()).all(|class| self.line(class).is_empty());
+        let nobody_waits = (0..self.classes.len()).all(|class| self.queued(class).is_empty());
         if nobody_waits && meter.limit.per <= 3_600 * SECOND {
             let most = (cap / 20).max(asked.call.get(meter.dimension()).unwrap_or(0));
             wanted = wanted.max(most.min(room / branches).min(room / 2));
         }
-        let has = match loan.renewals.as_slice() {
+        let has = match loan.extensions.as_slice() {
             [.., before, _] if before.version == self.version && now < loan.last => {
                 of(&before.size, meter.dimension())
             }
@@ -235,7 +239,7 @@ impl Target {
         let now = self.now;
         let view = |loan: &Loan| LoanView {
             branch: loan.newest().asked.branch,
-            region: loan.renewals[0].asked.region.clone(),
+            region: loan.extensions[0].asked.region.clone(),
             size: if now < loan.last {
                 amounts(&loan.newest().size)
             } else {

@@ -10,14 +10,14 @@ const STEPS: u64 = 256;
 #[derive(Clone)]
 pub(super) struct Ledger {
     period: u64,
-    lines: Vec<(u64, i128, i128)>,
+    entries: Vec<(u64, i128, i128)>,
 }
 
 impl Ledger {
     fn new(period: u64) -> Ledger {
         Ledger {
             period,
-            lines: Vec::new(),
+            entries: Vec::new(),
         }
     }
 
@@ -32,28 +32,36 @@ impl Ledger {
 
     pub(super) fn sweep(&mut self, now: u64) {
         let (width, period) = (self.step(), self.period);
-        self.lines
+        self.entries
             .retain(|(step, _, _)| (step + 1) * width + period > now);
     }
 
     fn sum(&self, now: u64) -> (u64, u128) {
-        let counting = self.lines.iter().filter(|line| self.ends(line.0) > now);
-        let (units, variance) = counting.fold((0, 0), |sum, line| (sum.0 + line.1, sum.1 + line.2));
+        let counting = self.entries.iter().filter(|entry| self.ends(entry.0) > now);
+        let (units, variance) =
+            counting.fold((0, 0), |sum, entry| (sum.0 + entry.1, sum.1 + entry.2));
         (units as u64, variance as u128)
     }
 
     fn add(&mut self, start: u64, units: i128, variance: i128) {
         let step = start / self.step();
-        self.lines.push((step, units, variance));
+        self.entries.push((step, units, variance));
     }
 
     /// The first time at which at least `units` of the current units have expired.
     fn freed_at(&self, units: u64) -> Option<u64> {
-        let mut ends: Vec<u64> = self.lines.iter().map(|line| self.ends(line.0)).collect();
+        let mut ends: Vec<u64> = self
+            .entries
+            .iter()
+            .map(|entry| self.ends(entry.0))
+            .collect();
         ends.sort();
         let freed_by = |end: u64| -> i128 {
-            let lines = self.lines.iter().filter(|line| self.ends(line.0) <= end);
-            lines.map(|line| line.1).sum()
+            let entries = self
+                .entries
+                .iter()
+                .filter(|entry| self.ends(entry.0) <= end);
+            entries.map(|entry| entry.1).sum()
         };
         ends.into_iter()
             .find(|end| freed_by(*end) >= i128::from(units))
@@ -65,8 +73,8 @@ impl Ledger {
         if self.ends(step) <= now {
             return;
         }
-        let there = self.lines.iter().filter(|line| line.0 == step);
-        let (units, variance) = there.fold((0, 0), |sum, line| (sum.0 + line.1, sum.1 + line.2));
+        let there = self.entries.iter().filter(|entry| entry.0 == step);
+        let (units, variance) = there.fold((0, 0), |sum, entry| (sum.0 + entry.1, sum.1 + entry.2));
         let replace = |found: i128, old: i128, new: i128| {
             let found = found.min(old);
             [-found, (new - (old - found)).max(0)]
@@ -81,7 +89,7 @@ impl Ledger {
     /// The same starts under another period, each dated as late as possible.
     fn with_period(&self, period: u64, latest: u64, delay: u64) -> Ledger {
         let mut other = Ledger::new(period);
-        for (step, units, variance) in &self.lines {
+        for (step, units, variance) in &self.entries {
             let end = (step + 1) * self.step() - 1;
             other.add(end.min(latest) + delay, *units, *variance);
         }
@@ -94,7 +102,7 @@ impl Ledger {
 pub(super) struct Meter {
     pub(super) limit: Limit,
     pub(super) reply_window: u64,
-    pub(super) guard: u64,
+    pub(super) margin: u64,
     spread: u64,
     drift: u64,
     /// No start counts from later than this.
@@ -140,7 +148,7 @@ impl Meter {
         let reply_window = policy.reply_window.unwrap_or(part.clamp(12_000, 250_000));
         let spread = policy.send_spread.unwrap_or(part.clamp(10_000, 100_000));
         // 200 ppm, rounded up.
-        let (guard, drift) = match limit.enforced_by {
+        let (margin, drift) = match limit.enforced_by {
             EnforcedBy::Us => (0, 0),
             EnforcedBy::Provider => {
                 let drift = (limit.per * 200).div_ceil(1_000_000);
@@ -148,15 +156,15 @@ impl Meter {
             }
         };
         let ledger = match limit.kind {
-            Kind::Sliding => Some(Ledger::new(limit.per + guard)),
+            Kind::Sliding => Some(Ledger::new(limit.per + margin)),
             Kind::Bucket => None,
         };
         Meter {
             limit: limit.clone(),
             reply_window,
-            guard,
+            margin,
             drift,
-            spread: guard.saturating_sub(reply_window + drift),
+            spread: margin.saturating_sub(reply_window + drift),
             last_date: 0,
             retired_at: 0,
             filled_at: None,
@@ -178,7 +186,7 @@ impl Meter {
     /// The guarded period; for a bucket, the period extended by clock drift.
     pub(super) fn period(&self) -> u64 {
         match self.limit.kind {
-            Kind::Sliding => self.limit.per + self.guard,
+            Kind::Sliding => self.limit.per + self.margin,
             Kind::Bucket => self.limit.per + self.drift,
         }
     }
@@ -210,7 +218,7 @@ impl Meter {
     /// A bucket's burst, reduced by the guard.
     fn depth(&self) -> i128 {
         let burst = self.limit.burst.unwrap_or(self.limit.per);
-        ns(burst.saturating_sub(self.guard))
+        ns(burst.saturating_sub(self.margin))
     }
 
     /// The largest credit at a start, in nanoseconds. `waiting` is the horizon if other calls wait.
@@ -463,13 +471,13 @@ impl Meter {
         let Meter {
             reply_window,
             spread,
-            guard,
+            margin,
             ..
         } = Meter::new(&self.limit, policy);
         let mut meter = Meter {
             reply_window,
             spread,
-            guard,
+            margin,
             ..self.clone()
         };
         let delay = meter.take_ledger(latest, self);

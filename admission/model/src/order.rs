@@ -37,7 +37,7 @@ impl Ahead {
 }
 
 /// The first possible start, and the limit that causes the delay.
-pub(super) struct Slot {
+pub(super) struct Earliest {
     pub(super) start: u64,
     pub(super) limit: Option<LimitName>,
 }
@@ -90,7 +90,7 @@ impl Target {
     /// A priority's tag, with limited idle credit.
     pub(super) fn class_start(&self, class: &Class) -> i128 {
         let idle =
-            self.line(self.class(&class.name).unwrap()).is_empty() && self.overslept < 100_000;
+            self.queued(self.class(&class.name).unwrap()).is_empty() && self.overslept < 100_000;
         class
             .tag
             .max(self.virtual_time - if idle { CLASS_CREDIT } else { CLAIM })
@@ -103,27 +103,29 @@ impl Target {
     }
 
     /// The tickets of a priority, in order.
-    pub(super) fn line(&self, class: usize) -> Vec<&Ticket> {
+    pub(super) fn queued(&self, class: usize) -> Vec<&Ticket> {
         let name = &self.classes[class].name;
-        let mut line: Vec<&Ticket> = self
+        let mut queued: Vec<&Ticket> = self
             .calls
             .values()
             .filter(|call| call.queue.as_ref().is_some_and(|queue| queue.1 == *name))
             .filter_map(|call| call.ticket())
             .filter(|ticket| ticket.lapsed.is_none())
             .collect();
-        line.sort_by_key(|ticket| (ticket.tag, ticket.serial));
-        line
+        queued.sort_by_key(|ticket| (ticket.tag, ticket.serial));
+        queued
     }
 
     /// Those of them whose callers are here.
-    pub(super) fn here(&self, class: usize) -> Vec<&Ticket> {
-        let line = self.line(class).into_iter();
-        line.filter(|ticket| ticket.away_until.is_none()).collect()
+    pub(super) fn active(&self, class: usize) -> Vec<&Ticket> {
+        let queued = self.queued(class).into_iter();
+        queued
+            .filter(|ticket| ticket.sleeps_until.is_none())
+            .collect()
     }
 
-    fn any_here(&self) -> bool {
-        (0..self.classes.len()).any(|class| !self.here(class).is_empty())
+    fn any_active(&self) -> bool {
+        (0..self.classes.len()).any(|class| !self.active(class).is_empty())
     }
 
     /// The tickets before a position in its own line, and from every other line the tickets with a smaller
@@ -132,10 +134,10 @@ impl Target {
         &self,
         class: usize,
         place: (i128, u64),
-        line: fn(&Self, usize) -> Vec<&Ticket>,
+        queued: fn(&Self, usize) -> Vec<&Ticket>,
     ) -> Ahead {
         let mut ahead = Ahead::default();
-        for ticket in line(self, class) {
+        for ticket in queued(self, class) {
             if (ticket.tag, ticket.serial) < place {
                 ahead.add(ticket);
             }
@@ -145,7 +147,7 @@ impl Target {
             let weight = i128::from(self.classes[other].weight);
             let first = self.class_start(&self.classes[other]);
             let mut before = 0;
-            for ticket in line(self, other) {
+            for ticket in queued(self, other) {
                 // Compares first + before * 1024 * weights / weight with start, without rounding.
                 let theirs = before * 1_024 * self.weights();
                 let ours = (start - first) * weight;
@@ -165,7 +167,7 @@ impl Target {
         let memory = self.longest_period().max(10 * super::SECOND);
         let absent = (0..class).find_map(|higher| {
             let (asked, units) = self.classes[higher].last_ask.as_ref()?;
-            let absent = self.line(higher).is_empty() && self.now < asked + memory;
+            let absent = self.queued(higher).is_empty() && self.now < asked + memory;
             absent.then_some(units)
         });
         let Some(call) = absent else {
@@ -181,7 +183,7 @@ impl Target {
     }
 
     /// First possible start behind the tickets ahead.
-    pub(super) fn earliest(&self, class: usize, charge: &Charge, ahead: &Ahead) -> Slot {
+    pub(super) fn earliest(&self, class: usize, charge: &Charge, ahead: &Ahead) -> Earliest {
         let room = self.room(class);
         let newcomer = self.policy().headroom != Headroom::Off
             && ahead.tickets == 0
@@ -191,7 +193,7 @@ impl Target {
         if !newcomer {
             start = start.max(self.last_start);
         }
-        let mut slot = Slot { start, limit: None };
+        let mut earliest = Earliest { start, limit: None };
         for meter in &self.meters {
             let dimension = meter.dimension();
             let need = Need {
@@ -204,17 +206,17 @@ impl Target {
                 newcomer,
             };
             let start = meter.earliest(self.now, &need);
-            if start > slot.start {
+            if start > earliest.start {
                 let limit = Some(meter.limit.name.clone());
-                slot = Slot { start, limit };
+                earliest = Earliest { start, limit };
             }
         }
-        slot
+        earliest
     }
 
     /// Charges a start in all limits, also those of earlier policies.
     pub(super) fn charge(&mut self, start: u64, window: Option<u64>, charge: &Charge) {
-        let waiting = self.any_here().then(|| self.policy().horizon);
+        let waiting = self.any_active().then(|| self.policy().horizon);
         for (dimension, units) in &charge.units {
             let largest = self.largest.entry(dimension.clone()).or_default();
             *largest = (*largest).max(*units);
@@ -261,9 +263,9 @@ impl Target {
 
     /// The first start behind all who wait, and behind those who are here.
     pub(super) fn outlook(&self, class: usize, ticket: &Ticket, charge: &Charge) -> Outlook {
-        let [all, here] = [Self::line, Self::here]
-            .map(|line| self.ahead(class, (ticket.tag, ticket.serial), line));
-        let slot = self.earliest(class, charge, &all);
+        let [all, active] = [Self::queued, Self::active]
+            .map(|queued| self.ahead(class, (ticket.tag, ticket.serial), queued));
+        let earliest = self.earliest(class, charge, &all);
         let starves = |higher: &Class| {
             let asks = higher
                 .last_ask
@@ -278,9 +280,13 @@ impl Target {
             } else {
                 (self.overslept * 3 / 2).min(super::SECOND)
             },
-            longest: slot.start - self.now,
-            limit: slot.limit,
-            shortest: self.earliest(class, charge, &here).start.min(slot.start) - self.now,
+            longest: earliest.start - self.now,
+            limit: earliest.limit,
+            shortest: self
+                .earliest(class, charge, &active)
+                .start
+                .min(earliest.start)
+                - self.now,
             ahead: all.tickets,
             returning: 1_024 - self.missing,
         }

@@ -1,7 +1,7 @@
 //! Applies a new policy to a target with existing use.
 
 use super::meter::Meter;
-use super::{Call, CallName, Class, Holds, Record, Target, Ticket, Units, of};
+use super::{Call, CallName, Class, Has, Record, Target, Ticket, Units, of};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use weir_admission::{DimensionName, InitialUse, Kind, Limit, Policy, ProviderCounts};
@@ -17,9 +17,9 @@ impl Target {
     }
 
     pub(super) fn ticket_mut(&mut self, name: &CallName) -> Option<&mut Ticket> {
-        match &mut self.calls.get_mut(name)?.holds {
-            Holds::Ticket(ticket) => Some(ticket),
-            Holds::Nothing | Holds::Grant(_) | Holds::Report => None,
+        match &mut self.calls.get_mut(name)?.has {
+            Has::Ticket(ticket) => Some(ticket),
+            Has::Nothing | Has::Grant(_) | Has::Report => None,
         }
     }
 
@@ -58,7 +58,7 @@ impl Target {
         self.held_until = self.now;
         self.distrust_sleepers();
         self.policy = Some(policy.clone());
-        self.rebuild_lines();
+        self.requeue();
         self.sweep_loans();
     }
 
@@ -127,8 +127,8 @@ impl Target {
         known.append(&mut self.former);
         for (meter, until) in &mut known {
             meter.arrive(u64::MAX);
-            let (guarded, longer) = meter.under(policy, latest);
-            (*meter, *until) = (guarded, *until + longer);
+            let (changed, longer) = meter.under(policy, latest);
+            (*meter, *until) = (changed, *until + longer);
         }
         let mut continued = BTreeSet::new();
         let mut filled_gaps = BTreeSet::new();
@@ -239,7 +239,7 @@ impl Target {
     }
 
     /// Drops tickets without a priority. Tickets that can no longer fit lapse.
-    fn rebuild_lines(&mut self) {
+    fn requeue(&mut self) {
         for name in self.waiting() {
             let class = |call: &Call| self.class(&call.queue.as_ref()?.1);
             if class(&self.calls[&name]).is_none() {
@@ -254,7 +254,7 @@ impl Target {
             if !self.meters.iter().all(fits) {
                 ticket.lapsed.get_or_insert(ticket.due + self.lapse());
             }
-            self.hold(&name, Holds::Ticket(ticket));
+            self.set_state(&name, Has::Ticket(ticket));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Expiry of callers, grants and memory.
 
-use super::{Call, CallName, Grant, Holds, QueueName, Record, Target, Ticket};
+use super::{Call, CallName, Grant, Has, QueueName, Record, Target, Ticket};
 use weir_admission::GrantId;
 
 /// How long ended calls and grants are remembered: longer than clients retry.
@@ -70,7 +70,7 @@ impl Target {
         let (now, lapse, expire) = (self.now, self.lapse(), self.expire());
         for name in self.waiting() {
             let ticket = self.ticket_mut(&name).unwrap();
-            ticket.away_until.take_if(|until| *until <= now);
+            ticket.sleeps_until.take_if(|until| *until <= now);
             if ticket.lapsed.is_some_and(|dropped| dropped <= now) {
                 self.drop_ticket(&name);
             } else if ticket.lapsed.is_none() && ticket.due + lapse <= now {
@@ -108,17 +108,17 @@ impl Target {
         let Some(Record::Ended { call, .. }) = self.grants.remove(&id) else {
             return;
         };
-        let held = self.calls.get(&call).map(|call| &call.holds);
-        if matches!(held, Some(Holds::Grant(held)) if *held == id) {
+        let has = self.calls.get(&call).map(|call| &call.has);
+        if matches!(has, Some(Has::Grant(has)) if *has == id) {
             self.calls.remove(&call);
         }
     }
 
     /// Forgets a call, unless it became active or its memory was extended.
     fn forget(&mut self, noted: u64, name: &CallName) {
-        let spent = |call: &Call| match call.holds {
-            Holds::Nothing | Holds::Report => call.forget_at == noted,
-            Holds::Ticket(_) | Holds::Grant(_) => false,
+        let spent = |call: &Call| match call.has {
+            Has::Nothing | Has::Report => call.forget_at == noted,
+            Has::Ticket(_) | Has::Grant(_) => false,
         };
         if self.calls.get(name).is_some_and(spent) {
             self.calls.remove(name);
@@ -187,7 +187,7 @@ impl Target {
     pub(super) fn remove_ticket(&mut self, name: &CallName) -> Option<Ticket> {
         let call = self.calls.get_mut(name)?;
         let ticket = call.ticket()?.clone();
-        call.holds = Holds::Nothing;
+        call.has = Has::Nothing;
         Some(ticket)
     }
 
@@ -203,7 +203,7 @@ impl Target {
     pub(super) fn deactivate(&mut self, name: &CallName) {
         let forget_at = self.now + MEMORY;
         if let Some(call) = self.calls.get_mut(name) {
-            call.holds = Holds::Nothing;
+            call.has = Has::Nothing;
             call.forget_at = forget_at;
             self.to_forget.push((forget_at, name.clone()));
             if let Some(queue) = call.queue.clone() {
@@ -212,10 +212,10 @@ impl Target {
         }
     }
 
-    pub(super) fn hold_report(&mut self, name: &CallName) {
+    pub(super) fn mark_reported(&mut self, name: &CallName) {
         let forget_at = self.now + MEMORY;
         if let Some(call) = self.calls.get_mut(name) {
-            call.holds = Holds::Report;
+            call.has = Has::Report;
             call.forget_at = forget_at;
             self.to_forget.push((forget_at, name.clone()));
         }

@@ -10,11 +10,11 @@ impl Target {
             name: meter.limit.name.clone(),
             used: meter.used(self.now),
             cap: meter.limit.cap,
-            guard: meter.guard,
+            guard: meter.margin,
             lent: self.lent(meter),
         });
         let priorities = self.classes.iter().enumerate().map(|(place, class)| {
-            let waiting = self.line(place).len() as u64;
+            let waiting = self.queued(place).len() as u64;
             PriorityUse {
                 name: class.name.clone(),
                 waiting,
@@ -23,7 +23,7 @@ impl Target {
                 rejected: class.rejected,
                 throttled: class.throttled,
                 served_ns: class.served_ns as u64,
-                here: self.here(place).len() as u64,
+                here: self.active(place).len() as u64,
                 late: class.late.len() as u64,
                 late_unnamed: class.late.iter().filter(|named| !**named).count() as u64,
             }

@@ -98,13 +98,13 @@ impl Alone {
         operation: &Operation,
         reports: &mut Reports,
     ) -> Option<Outcome> {
-        let held = self.0.grant_held(operation);
+        let grant = self.0.grant_of(operation);
         let batch = std::slice::from_ref(operation);
         let (mut outcomes, settlements) = self.0.apply_settling(reports.next_index(), now, batch);
         if let [Some(_)] = settlements.as_slice() {
             if let Operation::Worker(WorkerOperation::Release(release)) = operation {
                 released(self.0.policy(&release.target)?, release, reports);
-            } else if let Some(unused) = held {
+            } else if let Some(unused) = grant {
                 reports.remove(unused);
             }
         }

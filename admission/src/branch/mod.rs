@@ -237,7 +237,7 @@ impl Branch {
             branch: self.id,
             region: self.region.clone(),
             number: self.sent.map_or(0, |sent| sent.number).saturating_add(1),
-            answered: terms.map_or(0, |terms| terms.renewal().number),
+            answered: terms.map_or(0, |terms| terms.request().number),
             policy_version: terms.map_or(0, Terms::policy_version),
             call: self.call(time).cloned().unwrap_or_default(),
             holds: terms.map_or_else(Amounts::default, |terms| terms.holds(time, &self.debts)),
@@ -285,8 +285,8 @@ impl Branch {
     pub fn is_finished(&self, now: Stamp) -> bool {
         let now = Time::from(now);
         let is_over = |terms: &Terms| {
-            let is_back = terms.renewal().is_last && self.sent == Some(terms.renewal());
-            is_back || !terms.is_leased(now)
+            let is_back = terms.request().is_last && self.sent == Some(terms.request());
+            is_back || !terms.is_block_usable(now)
         };
         !self.has_work(now) && self.terms.as_ref().is_none_or(is_over)
     }

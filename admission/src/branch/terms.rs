@@ -16,7 +16,7 @@ use std::ops::Range;
 /// An answer to a renewal. Its times count from when that was sent, which is before home counts them from.
 #[derive(Debug)]
 pub(super) struct Terms {
-    renewal: Sent,
+    request: Sent,
     size: Amounts,
     kept: Vec<u64>,
     known: Known,
@@ -46,21 +46,21 @@ impl Known {
 
 impl Terms {
     /// `None` if neither the answer nor the earlier terms have a policy.
-    pub(super) fn new(renewal: Sent, lent: Lent, earlier: Option<Terms>) -> Option<Terms> {
+    pub(super) fn new(request: Sent, lent: Lent, earlier: Option<Terms>) -> Option<Terms> {
         let known = match lent.policy {
             Some(policy) => Known::new(policy, lent.policy_version),
             None => earlier?.known,
         };
         Some(Terms {
-            renewal,
+            request,
             size: lent.size,
             kept: lent.kept,
             known,
         })
     }
 
-    pub(super) fn renewal(&self) -> Sent {
-        self.renewal
+    pub(super) fn request(&self) -> Sent {
+        self.request
     }
 
     pub(super) fn policy(&self) -> &Policy {
@@ -88,17 +88,17 @@ impl Terms {
 
     /// True until the answer to the next renewal is overdue.
     pub(super) fn is_fresh(&self, now: Time) -> bool {
-        now < self.renewal.at.after(RENEW_EVERY).after(RENEWAL_WINDOW)
+        now < self.request.at.after(RENEW_EVERY).after(RENEWAL_WINDOW)
     }
 
     /// True while the block may be used.
-    pub(super) fn is_leased(&self, now: Time) -> bool {
-        now < self.renewal.at.after(LEASE)
+    pub(super) fn is_block_usable(&self, now: Time) -> bool {
+        now < self.request.at.after(LEASE)
     }
 
     /// When the branch decides alone if home stays silent; `None` if nothing is kept for it.
     pub(super) fn alone_during(&self) -> Option<Range<Time>> {
-        let from = self.renewal.at.after(BRANCH_SILENCE);
+        let from = self.request.at.after(BRANCH_SILENCE);
         let is_kept = self.kept.iter().any(|units| *units > 0);
         is_kept.then(|| from..from.after(self.policy().alone_for))
     }
@@ -132,7 +132,7 @@ impl Terms {
 
     fn size(&self, now: Time, dimension: &DimensionName) -> u64 {
         let size = self.size.get(dimension);
-        size.filter(|_| self.is_leased(now)).unwrap_or(0)
+        size.filter(|_| self.is_block_usable(now)).unwrap_or(0)
     }
 
     /// What home will probably charge for a call, given the `last` charge of its tenant and priority. `None` if only

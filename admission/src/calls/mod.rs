@@ -14,7 +14,7 @@ use crate::planted::Bug;
 use crate::queue::QueueKey;
 use crate::queue::ticket::Ticket;
 use crate::types::time::Time;
-use crate::types::units::Slots;
+use crate::types::units::DimensionSet;
 use due::Due;
 
 pub(crate) use admission::{Admission, AdmissionKey, AdmissionState, AskId};
@@ -118,7 +118,7 @@ impl Calls {
     }
 
     /// Replaces what a call holds. Returns its queue and its ticket, if it had one.
-    pub(crate) fn hold(
+    pub(crate) fn set_state(
         &mut self,
         key: AdmissionKey,
         state: AdmissionState,
@@ -162,10 +162,10 @@ impl Calls {
     }
 
     /// Clears the costs of all tickets in these slots.
-    pub(crate) fn clear_slots(&mut self, slots: Slots) {
+    pub(crate) fn clear_dimensions(&mut self, dimensions: DimensionSet) {
         self.admissions.change_each(|admission| {
             if let Some(ticket) = admission.ticket_mut() {
-                slots.clear(&mut ticket.units);
+                dimensions.clear(&mut ticket.units);
             }
         });
     }
@@ -222,21 +222,21 @@ impl Calls {
     }
 
     /// Forgets the call of a forgotten grant, unless it holds something else by now.
-    pub(crate) fn forget_holder(&mut self, key: AdmissionKey, id: GrantId) {
+    pub(crate) fn forget_call_of(&mut self, key: AdmissionKey, id: GrantId) {
         if self.get(key).and_then(Admission::grant) == Some(id) {
             self.admissions.remove(key);
         }
     }
 
-    /// [`Calls::forget_holder`] for several grants.
+    /// [`Calls::forget_call_of`] for several grants.
     ///
     /// Under load this is one for each new grant, and by then they are no longer in the CPU cache. Each step is a loop
     /// of its own, whose iterations are independent, so that the cache misses overlap.
     pub(crate) fn forget_granted(&mut self, grants: &[(AdmissionKey, GrantId)]) {
         let admissions: Vec<_> = grants.iter().map(|(key, _)| self.get(*key)).collect();
-        let held: Vec<_> = admissions.into_iter().map(|it| it?.grant()).collect();
-        for ((key, id), held) in grants.iter().zip(held) {
-            if held == Some(*id) {
+        let granted: Vec<_> = admissions.into_iter().map(|it| it?.grant()).collect();
+        for ((key, id), granted) in grants.iter().zip(granted) {
+            if granted == Some(*id) {
                 self.admissions.remove(*key);
             }
         }

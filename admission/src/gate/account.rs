@@ -17,7 +17,7 @@ impl Target {
     }
 
     fn settlement(&self, grant: &Grant, used: &Units) -> Option<Settlement> {
-        let queue = self.lines.queue(grant.queue)?;
+        let queue = self.fair_queue.tenant(grant.queue)?;
         let mut settlement = Settlement {
             tenant: queue.tenant().clone(),
             priority: queue.priority().clone(),
@@ -25,12 +25,12 @@ impl Target {
             change: Vec::new(),
         };
         let signed = |units| i64::try_from(units).unwrap_or(i64::MAX);
-        for (slot, dimension) in self.meters.dimensions() {
-            let charged = at(&grant.charge.units, slot);
+        for (index, dimension) in self.meters.dimensions() {
+            let charged = at(&grant.charge.units, index);
             if charged > 0 {
                 settlement.charged.push((dimension.clone(), charged));
             }
-            let change = signed(at(used, slot)).saturating_sub(signed(charged));
+            let change = signed(at(used, index)).saturating_sub(signed(charged));
             if change != 0 {
                 settlement.change.push((dimension.clone(), change));
             }

@@ -2,7 +2,7 @@
 
 use super::Target;
 use crate::limits::{BLOCK_IDLE_MILLI, BLOCKS_BUSY_MILLI, PACED_PERIOD_MAX, RECALL_TAKES};
-use crate::loans::{Guarded, Loan, Offer};
+use crate::loans::{Loan, Metered, Offer};
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{Amounts, Blocks, DimensionName, Kind, Lent, Renew, RenewOutcome};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 impl Target {
     /// Answers a valid renewal, under a policy.
-    pub(crate) fn renew(&mut self, now: Time, renew: &Renew) -> RenewOutcome {
+    pub(crate) fn extend_loan(&mut self, now: Time, renew: &Renew) -> RenewOutcome {
         match self.loans.get(renew.branch) {
             Some(loan) if renew.number <= loan.number() => return RenewOutcome::Stale,
             None if self.loans.is_full() => return RenewOutcome::Full,
@@ -50,12 +50,12 @@ impl Target {
         let policy_version = self.policies.version();
         let logged: Vec<u64> = self.meters.used(now).collect();
         let mut blocks: BTreeMap<&DimensionName, (u64, u64)> = BTreeMap::new();
-        for (of, logged) in self.meters.guarded().zip(&logged) {
+        for (of, logged) in self.meters.metered().zip(&logged) {
             let taken = [*logged, self.loans.lent(now, of), loan.kept(now, of.limit)];
             let room = taken.into_iter().fold(of.limit.cap, u64::saturating_sub);
             let dimension = &of.limit.dimension;
             let wanted = self.wanted(now, of, room, renew.call.get(dimension).unwrap_or(0));
-            let size = wanted.min(room.max(loan.standing(now, policy_version, dimension)));
+            let size = wanted.min(room.max(loan.retained(now, policy_version, dimension)));
             let least = blocks.entry(dimension).or_insert((wanted, size));
             *least = (least.0.min(wanted), least.1.min(size));
         }
@@ -68,14 +68,14 @@ impl Target {
     }
 
     /// The block that a limit would give to one more branch, whose calls cost about `call`.
-    fn wanted(&self, now: Time, of: Guarded<'_>, room: u64, call: u64) -> u64 {
+    fn wanted(&self, now: Time, of: Metered<'_>, room: u64, call: u64) -> u64 {
         if of.limit.kind == Kind::Bucket || self.loans.are_recalled(now) {
             return 0;
         }
         let branches = self.loans.count(now, of).saturating_add(1);
         let least = part(milli(of.limit.cap, BLOCKS_BUSY_MILLI), 1, branches);
         // What a dead branch holds of a budget is lost for a long time.
-        if self.lines.is_anyone_waiting() || of.limit.per > PACED_PERIOD_MAX {
+        if self.fair_queue.is_anyone_waiting() || of.limit.per > PACED_PERIOD_MAX {
             return least;
         }
         // At most half of the room, because the grants that restore the block need as much again.
@@ -100,21 +100,21 @@ impl Target {
 
     /// Tells the meters what the loans count from now on.
     pub(super) fn count_loans(&mut self, now: Time) {
-        let limits: Vec<_> = self.meters.guarded().collect();
+        let limits: Vec<_> = self.meters.metered().collect();
         self.loans.review(now, &limits);
         self.meters.set_lent(|of| self.loans.lent(now, of));
     }
 
     /// Recalls all blocks if a call that is `due` back then would never fit beside them.
     pub(super) fn make_way(&mut self, cost: &Units, due: Time) {
-        let is_too_large = |Guarded { limit, .. }: Guarded<'_>| {
+        let is_too_large = |Metered { limit, .. }: Metered<'_>| {
             let cost = self
                 .meters
-                .slot_of(&limit.dimension)
-                .map_or(0, |slot| at(cost, slot));
+                .index_of(&limit.dimension)
+                .map_or(0, |index| at(cost, index));
             cost.saturating_add(milli(limit.cap, BLOCKS_BUSY_MILLI)) > limit.cap
         };
-        if !self.loans.is_empty() && self.meters.guarded().any(is_too_large) {
+        if !self.loans.is_empty() && self.meters.metered().any(is_too_large) {
             self.loans
                 .recall(due.after(self.lapse()).after(RECALL_TAKES));
         }
@@ -128,8 +128,8 @@ impl Target {
         dimension: &DimensionName,
         units: u64,
     ) {
-        let slot = self.meters.slot_of(dimension);
-        let units = std::array::from_fn(|it| if Some(it) == slot { units } else { 0 });
+        let index = self.meters.index_of(dimension);
+        let units = std::array::from_fn(|it| if Some(it) == index { units } else { 0 });
         self.meters
             .charge_ungated(now, start, &units, None, self.rules);
     }

@@ -23,7 +23,7 @@ use crate::invariant::Checked;
 use crate::loans::Loans;
 use crate::meters::Meters;
 use crate::policy::versions::Policies;
-use crate::queue::Lines;
+use crate::queue::FairQueue;
 use crate::types::time::Time;
 use checkpoint::Stage;
 
@@ -43,7 +43,7 @@ pub(crate) struct Target {
     /// Limits and their use.
     meters: Meters,
     /// Who waits, in which order, and how they come back.
-    lines: Lines,
+    fair_queue: FairQueue,
     /// Ids and attempts, and what each call holds.
     calls: Calls,
     /// What is held, until when.
@@ -60,7 +60,7 @@ impl Target {
             rules,
             policies: Policies::default(),
             meters: Meters::default(),
-            lines: Lines::new(rules),
+            fair_queue: FairQueue::new(rules),
             calls: Calls::default(),
             grants: Grants::default(),
             loans: Loans::default(),
@@ -76,8 +76,8 @@ impl Target {
         &self.meters
     }
 
-    pub(crate) fn lines(&self) -> &Lines {
-        &self.lines
+    pub(crate) fn fair_queue(&self) -> &FairQueue {
+        &self.fair_queue
     }
 
     pub(crate) fn calls(&self) -> &Calls {
@@ -97,7 +97,7 @@ impl Target {
     /// Number of tenants, calls and grants that are remembered.
     pub(crate) fn record_count(&self) -> usize {
         let calls = self.calls.len().saturating_add(self.grants.len());
-        calls.saturating_add(self.lines.tenants())
+        calls.saturating_add(self.fair_queue.tenant_count())
     }
 
     /// Checks each part, and that they agree. Linear in the target's size: for tests and for untrusted bytes.
@@ -110,7 +110,7 @@ impl Target {
         self.calls
             .check(|id, key, queue| self.grants.is_for(id, key, queue))?;
         let grants = self.grants.all_live().map(|grant| grant.queue);
-        self.lines
+        self.fair_queue
             .check(&policy.priorities, self.calls.tickets(), grants)
     }
 }

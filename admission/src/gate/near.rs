@@ -17,8 +17,8 @@ struct Skips {
 }
 
 impl Skips {
-    fn add(&mut self, slot: usize) {
-        if let Some(delayed) = self.delayed.get_mut(slot) {
+    fn add(&mut self, index: usize) {
+        if let Some(delayed) = self.delayed.get_mut(index) {
             *delayed = delayed.saturating_add(1);
         }
     }
@@ -38,8 +38,8 @@ impl Target {
         let mut near = Vec::new();
         let mut ahead = Sums::default();
         let mut skips = Skips::default();
-        let anyone_away = self.lines.is_anyone_away();
-        for (rank, place, own) in self.lines.in_turn() {
+        let anyone_sleeping = self.fair_queue.is_anyone_sleeping();
+        for (rank, place, own) in self.fair_queue.in_order() {
             if near.len() >= most || skips.passed > NEAR_PASSES_MAX {
                 break;
             }
@@ -47,7 +47,7 @@ impl Target {
                 let charge = Charge::exact(own.units);
                 let earliest = self.earliest(now, rank, &charge, &ahead);
                 let wait = earliest.start.since(now);
-                let starts = if anyone_away {
+                let starts = if anyone_sleeping {
                     self.may_start(&self.wait(now, rank, place, &charge), None)
                 } else {
                     wait <= self.reach(now, rank)
@@ -58,7 +58,7 @@ impl Target {
                     _ if wait <= self.farthest_reach() => {
                         skips.passed = skips.passed.saturating_add(1)
                     }
-                    Some((_, slot)) => skips.add(slot),
+                    Some((_, index)) => skips.add(index),
                     None => break,
                 }
             }

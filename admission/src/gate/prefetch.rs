@@ -95,7 +95,7 @@ impl<'a> Prefetch<'a> {
         let of_waiting = waiting.iter().map(|(target, queue, _)| (*target, *queue));
         self.queues.extend(of_waiting);
         let queues = self.queues.iter();
-        let queues = queues.filter_map(|(target, key)| target.lines.queue(*key));
+        let queues = queues.filter_map(|(target, key)| target.fair_queue.tenant(*key));
         let queues = list(self.queues.len(), queues);
         queues.iter().for_each(|queue| queue.touch());
         waiting.iter().for_each(|(.., ticket)| ticket.touch());

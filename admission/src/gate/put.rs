@@ -2,7 +2,7 @@
 
 use super::Target;
 use crate::calls::AdmissionKey;
-use crate::queue::Queue;
+use crate::queue::TenantQueue;
 use crate::queue::ticket::Presence;
 use crate::types::time::Time;
 use crate::{Micros, Policy, Principal, Rules};
@@ -13,12 +13,12 @@ impl Target {
     pub(crate) fn put(&mut self, now: Time, policy: Policy, by: &Principal) {
         let freed = self.meters.put(now, &policy, self.rules);
         if !freed.is_empty() {
-            self.grants.clear_slots(freed);
-            self.calls.clear_slots(freed);
-            self.lines.clear_slots(freed);
+            self.grants.clear_dimensions(freed);
+            self.calls.clear_dimensions(freed);
+            self.fair_queue.clear_dimensions(freed);
         }
-        self.lines.put(&policy);
-        self.lines.reset(Some(&policy), self.meters.width());
+        self.fair_queue.put(&policy);
+        self.fair_queue.reset(Some(&policy), self.meters.width());
         self.policies.replace(now, policy, by);
         if self.rules >= Rules::V2 {
             self.policies.remember_dimensions();
@@ -26,13 +26,13 @@ impl Target {
         self.count_loans(now);
         self.resume(now);
         for key in self.all_waiting() {
-            self.line_up_again(now, key);
+            self.requeue(now, key);
         }
     }
 
     /// Puts a ticket back in line with its share of the new caps, or drops it if its priority is gone. One that can no
     /// longer fit lapses, so that it does not block the line until its caller returns and is rejected.
-    fn line_up_again(&mut self, now: Time, key: AdmissionKey) {
+    fn requeue(&mut self, now: Time, key: AdmissionKey) {
         if self.lost_its_priority(key) {
             return self.drop_ticket(now, key);
         }
@@ -45,12 +45,12 @@ impl Target {
             }
             if self.rules >= Rules::V2
                 && was != Presence::Lapsed
-                && ticket.presence != Presence::Away
+                && ticket.presence != Presence::Sleeping
             {
                 // The horizon may have changed.
                 ticket.check_at = ticket.due.after(lapse);
             }
-            self.lines.update(queue, ticket, Presence::Lapsed);
+            self.fair_queue.update(queue, ticket, Presence::Lapsed);
         });
     }
 
@@ -59,8 +59,8 @@ impl Target {
         let queue = self
             .calls
             .get(key)
-            .and_then(|admission| self.lines.queue(admission.queue));
-        queue.map(Queue::rank) == Some(None)
+            .and_then(|admission| self.fair_queue.tenant(admission.queue));
+        queue.map(TenantQueue::rank) == Some(None)
     }
 
     /// Removes the policy and drops all tickets. Grants can still be released.
@@ -70,7 +70,7 @@ impl Target {
         }
         self.policies.retire();
         self.meters.delete(now);
-        self.lines.delete();
+        self.fair_queue.delete();
     }
 
     fn all_waiting(&self) -> Vec<AdmissionKey> {
@@ -82,7 +82,7 @@ impl Target {
         let held_for = self.meters.held_for(now);
         self.meters.resume(now);
         if self.calls.waiting() > 0 {
-            self.lines.returns_mut().turns_changed();
+            self.fair_queue.returns_mut().starts_changed();
         }
         held_for
     }
@@ -94,7 +94,7 @@ impl Target {
 
     /// Goes on under newer rules.
     pub(crate) fn upgrade(&mut self, rules: Rules) {
-        self.lines.upgrade(rules);
+        self.fair_queue.upgrade(rules);
         if std::mem::replace(&mut self.rules, rules) >= Rules::V2 {
             return;
         }
@@ -102,7 +102,7 @@ impl Target {
         let lapse = self.lapse();
         for key in self.all_waiting() {
             self.change_ticket(key, |ticket| {
-                (ticket.check_at, ticket.here_from) = (ticket.due.after(lapse), Time::ZERO)
+                (ticket.check_at, ticket.active_from) = (ticket.due.after(lapse), Time::ZERO)
             });
         }
     }

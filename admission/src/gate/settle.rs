@@ -2,11 +2,11 @@
 
 use super::{Account, Target};
 use crate::calls::{AdmissionState, AskId, Cancelled, Reported};
-use crate::grants::{Grant, NotHeld};
+use crate::grants::{Grant, NotOwned};
 use crate::invariant::Certain;
 use crate::limits::{HOLD_MAX_DEFAULT, UNRELEASED_MEMORY_MIN};
 use crate::queue::ticket::{Presence, Ticket};
-use crate::queue::{Ending, Event, Member, Queue};
+use crate::queue::{Ending, Event, Member, TenantQueue};
 use crate::types::owner::Owner;
 use crate::types::time::Time;
 use crate::types::units::{Known, Units, is_zero};
@@ -55,16 +55,16 @@ impl Target {
         } = end;
         let grant = match self.grants.release(now, id, owner) {
             Ok(grant) => grant,
-            Err(NotHeld::Released) => return Ok(ReleaseOutcome::Already),
-            Err(NotHeld::Expired) => return Ok(ReleaseOutcome::Expired),
-            Err(NotHeld::Unknown) => return Ok(ReleaseOutcome::Unknown),
-            Err(NotHeld::Foreign) => return Err(Refusal::NotOwner),
+            Err(NotOwned::Released) => return Ok(ReleaseOutcome::Already),
+            Err(NotOwned::Expired) => return Ok(ReleaseOutcome::Expired),
+            Err(NotOwned::Unknown) => return Ok(ReleaseOutcome::Unknown),
+            Err(NotOwned::Foreign) => return Err(Refusal::NotOwner),
         };
         if let CallOutcome::Throttled { retry_after } = outcome {
             self.throttled(now, &grant, retry_after);
         }
         if let (CallOutcome::Ok, Some(uncertain)) = (outcome, &grant.charge.uncertain) {
-            self.lines.learn(grant.queue, uncertain, known);
+            self.fair_queue.learn(grant.queue, uncertain, known);
         }
         match self.used(&grant, known, outcome) {
             Some(used) => self.settle(now, &grant, &used, sent_late, account),
@@ -84,8 +84,12 @@ impl Target {
                 .unwrap_or(periods.fold(HOLD_MAX_DEFAULT, Micros::max)),
         };
         self.meters.hold(now.after(retry_after.min(hold_max)));
-        if let Some(rank) = self.lines.queue(grant.queue).and_then(Queue::rank) {
-            self.lines.count(rank, Event::Throttled);
+        if let Some(rank) = self
+            .fair_queue
+            .tenant(grant.queue)
+            .and_then(TenantQueue::rank)
+        {
+            self.fair_queue.count(rank, Event::Throttled);
         }
     }
 
@@ -120,7 +124,7 @@ impl Target {
             .settle(now, grant.start, &grant.charge, used, sent_late);
         let counted = self.meters.with_reservations(used, &grant.charge.units);
         if counted != grant.charge.units {
-            self.lines.returns_mut().turns_changed();
+            self.fair_queue.returns_mut().starts_changed();
         }
         // Both shares are computed with the current caps, so a changed cap alone does not move the tags.
         let change = if is_zero(&counted) {
@@ -130,15 +134,16 @@ impl Target {
                 .share(&counted)
                 .minus(self.meters.share(&grant.charge.units))
         };
-        self.lines.end_grant(now, grant.queue, change, Ending::Over);
+        self.fair_queue
+            .end_grant(now, grant.queue, change, Ending::Over);
     }
 
     /// Takes back the whole charge of an ended grant.
     fn refund(&mut self, now: Time, grant: &Grant, ending: Ending, account: Account<'_>) {
         self.record(account, grant, &Units::default());
         self.meters.refund(now, grant.start, &grant.charge);
-        self.lines.returns_mut().turns_changed();
-        self.lines
+        self.fair_queue.returns_mut().starts_changed();
+        self.fair_queue
             .end_grant(now, grant.queue, grant.share.refunded(), ending);
     }
 
@@ -159,7 +164,7 @@ impl Target {
             share: grant.share,
             due: now,
             check_at: now,
-            here_from: now,
+            active_from: now,
             presence: Presence::Lapsed,
         };
         self.add_ticket(grant.admission, grant.queue, ticket);
@@ -209,9 +214,9 @@ impl Target {
             .extend(id, owner, self.grant_expiry(now), sent_late)
         {
             Ok(extended) => extended,
-            Err(NotHeld::Released | NotHeld::Expired) => return Ok(ExtendOutcome::Ended),
-            Err(NotHeld::Unknown) => return Ok(ExtendOutcome::Unknown),
-            Err(NotHeld::Foreign) => return Err(Refusal::NotOwner),
+            Err(NotOwned::Released | NotOwned::Expired) => return Ok(ExtendOutcome::Ended),
+            Err(NotOwned::Unknown) => return Ok(ExtendOutcome::Unknown),
+            Err(NotOwned::Foreign) => return Err(Refusal::NotOwner),
         };
         self.meters.confirm(now, start, &grant.charge, sent_late);
         let expires_in = grant.expires.since(now);
@@ -266,7 +271,7 @@ impl Target {
         let units = call.known.map(Option::unwrap_or_default);
         self.meters
             .charge_ungated(now, now.before(call.age), &units, self.busy(), self.rules);
-        self.lines
+        self.fair_queue
             .serve_ungated(call.member, self.meters.share(&units));
     }
 }

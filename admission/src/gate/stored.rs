@@ -12,36 +12,36 @@ fn layout<F>(
     format: Rules,
     policies: F,
     meters: meters::Fields<F>,
-    lines: queue::Fields<F>,
+    fair_queue: queue::Fields<F>,
     calls: calls::Fields<F>,
     grants: grants::Fields<F>,
     loans: F,
 ) -> impl Iterator<Item = F> {
     [
         policies,
-        meters.slots,
+        meters.dimensions,
         meters.in_force,
         meters.retired,
-        lines.classes,
-        lines.queues,
+        fair_queue.priorities,
+        fair_queue.tenants,
         calls.admissions,
         grants.table,
         calls.forgetting,
         grants.expiring,
         grants.ended,
-        lines.idle,
-        lines.virtual_time,
+        fair_queue.idle,
+        fair_queue.virtual_time,
         meters.last_start,
         meters.held_until,
-        lines.returns,
+        fair_queue.returns,
         meters.largest,
-        lines.next_serial,
+        fair_queue.next_serial,
         calls.tickets,
         grants.live,
         meters.served,
     ]
     .into_iter()
-    .chain((format >= Rules::V2).then_some(lines.usage))
+    .chain((format >= Rules::V2).then_some(fair_queue.usage))
     .chain((format >= Rules::V3).then_some(loans))
 }
 
@@ -52,7 +52,7 @@ impl Target {
             self.rules,
             policies,
             self.meters.fields(),
-            self.lines.fields(),
+            self.fair_queue.fields(),
             self.calls.fields(),
             self.grants.fields(),
             &self.loans,
@@ -65,7 +65,7 @@ impl Target {
             self.rules,
             policies,
             self.meters.fields_mut(),
-            self.lines.fields_mut(),
+            self.fair_queue.fields_mut(),
             self.calls.fields_mut(),
             self.grants.fields_mut(),
             &mut self.loans,
@@ -83,10 +83,10 @@ impl Canonical for Target {
         target.fields_mut().try_for_each(|field| field.read(from))?;
         target.calls.restore();
         target
-            .lines
+            .fair_queue
             .reset(target.policies.in_force(), target.meters.width());
         for (queue, ticket) in target.calls.tickets() {
-            target.lines.update(queue, ticket, Presence::Lapsed);
+            target.fair_queue.update(queue, ticket, Presence::Lapsed);
         }
         while Bug::SnapshotWithoutPlaces.is_planted()
             && let Some((key, ticket)) = target.calls.next_due(Time::MAX)

@@ -22,7 +22,7 @@ impl Target {
             let swept = [
                 self.expire_next_grant(now),
                 self.calls.forget_next(now),
-                self.lines.sweep_idle(now),
+                self.fair_queue.sweep_idle(now),
             ];
             swept == [false; 3]
         });
@@ -38,7 +38,7 @@ impl Target {
                 .expire(now, id)
                 .certain("only live grants expire")
         {
-            self.lines
+            self.fair_queue
                 .end_grant(now, grant.queue, Share::NONE, Ending::Over);
         }
         !matches!(next, Expiry::None)
@@ -68,7 +68,7 @@ impl Target {
     fn forget_oldest_ended(&mut self) -> bool {
         let forgotten = self.grants.forget_oldest_ended();
         forgotten
-            .map(|(key, id)| self.calls.forget_holder(key, id))
+            .map(|(key, id)| self.calls.forget_call_of(key, id))
             .is_some()
     }
 
@@ -78,9 +78,9 @@ impl Target {
         if let Expiry::Of(id) = next
             && let Some(grant) = self.grants.revoke(id).certain("only live grants expire")
         {
-            self.lines
+            self.fair_queue
                 .end_grant(now, grant.queue, Share::NONE, Ending::Over);
-            self.calls.forget_holder(grant.admission, id);
+            self.calls.forget_call_of(grant.admission, id);
         }
         !matches!(next, Expiry::None)
     }
@@ -140,7 +140,7 @@ mod tests {
             },
             member: Member {
                 queue: 2,
-                rank: target.lines.rank_of(&priority).unwrap(),
+                rank: target.fair_queue.rank_of(&priority).unwrap(),
                 tenant: &tenant,
                 priority: &priority,
             },
@@ -162,9 +162,17 @@ mod tests {
             target.ask(Time::ZERO, id, &ask, None),
             AdmitOutcome::Admitted(_)
         ));
-        assert!(!target.lines.sweep_idle(Time::MAX));
+        assert!(!target.fair_queue.sweep_idle(Time::MAX));
         target.forget_oldest_grant(Time::ZERO.after(7));
-        assert!(!target.lines.sweep_idle(Time::ZERO.after(6 + TENANT_MEMORY)));
-        assert!(target.lines.sweep_idle(Time::ZERO.after(7 + TENANT_MEMORY)));
+        assert!(
+            !target
+                .fair_queue
+                .sweep_idle(Time::ZERO.after(6 + TENANT_MEMORY))
+        );
+        assert!(
+            target
+                .fair_queue
+                .sweep_idle(Time::ZERO.after(7 + TENANT_MEMORY))
+        );
     }
 }

@@ -10,20 +10,20 @@ use crate::{Explanation, Holds, KnownAdmission, TargetName, TargetView};
 impl Target {
     /// Policy and use at `now`; `None` without a policy.
     pub(crate) fn view(&self, name: &TargetName, now: Time) -> Option<TargetView> {
-        let priorities = self.lines.view();
-        let guarded: Vec<_> = self.meters.guarded().collect();
+        let priorities = self.fair_queue.view();
+        let limits: Vec<_> = self.meters.metered().collect();
         Some(TargetView {
             name: name.clone(),
             version: self.policies.version(),
             policy: self.policies.in_force()?.clone(),
             limits: self.meters.view(now, |of| self.loans.lent(now, of)),
-            loans: self.loans.view(now, &guarded),
-            tenants: self.lines.tenants() as u64,
-            grants: self.grants.held(),
+            loans: self.loans.view(now, &limits),
+            tenants: self.fair_queue.tenant_count() as u64,
+            grants: self.grants.live_count(),
             waiting: priorities.iter().map(|priority| priority.waiting).sum(),
             priorities,
             held_for: self.meters.held_for(now),
-            returns_percent: self.lines.returns().percent(),
+            returns_percent: self.fair_queue.returns().percent(),
             reply_window: self.meters.reply_window(),
             reply_window_max: self.meters.reply_window_max(),
         })
@@ -39,7 +39,7 @@ impl Target {
         });
         let ask = &Ask { bounds, ..*ask };
         let (rank, claim) = (ask.member.rank, self.claim(ask));
-        let ahead = self.lines.ahead(rank, claim.place, Among::All);
+        let ahead = self.fair_queue.ahead(rank, claim.place, Among::All);
         Explanation {
             outcome: self.ask_dry(now, ask),
             waits: claim.waited,
@@ -51,8 +51,8 @@ impl Target {
             limits: self
                 .meters
                 .explain(now, &self.demand(now, rank, &claim.charge, &ahead)),
-            priorities: self.lines.explain(rank, claim.place),
-            returns_percent: self.lines.returns().percent(),
+            priorities: self.fair_queue.explain(rank, claim.place),
+            returns_percent: self.fair_queue.returns().percent(),
         }
     }
 

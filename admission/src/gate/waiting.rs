@@ -9,7 +9,7 @@ use super::ask::{Ask, Claim};
 use crate::calls::{AdmissionKey, AdmissionState, AskId};
 use crate::limits::{BUSY_BURST_HORIZONS, EXPIRE_MAX, EXPIRE_MIN, LAPSE_HORIZONS};
 use crate::queue::ticket::{Presence, Ticket};
-use crate::queue::{Queue, QueueKey};
+use crate::queue::{QueueKey, TenantQueue};
 use crate::types::time::Time;
 use crate::{Micros, Rules};
 
@@ -24,7 +24,7 @@ struct Appointment {
     due: Time,
     presence: Presence,
     check_at: Time,
-    here_from: Time,
+    active_from: Time,
 }
 
 impl Target {
@@ -40,7 +40,7 @@ impl Target {
 
     /// Gives a call a ticket for its claim, or renews the one that it has.
     pub(super) fn keep_place(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim, due: Time) {
-        let here_from = if ask.wake {
+        let active_from = if ask.wake {
             now
         } else if claim.waited {
             // Small calls would take every unit as it becomes free. A caller that has shown itself to be alive is
@@ -50,7 +50,7 @@ impl Target {
         } else {
             due
         };
-        let appointment = self.appointment(now, due, here_from);
+        let appointment = self.appointment(now, due, active_from);
         let (key, units) = (ask.id.key, claim.charge.units);
         let stays = |ticket: &Ticket| ticket.presence != Presence::Lapsed && ticket.units == units;
         if self.calls.ticket(key).is_some_and(stays) {
@@ -60,7 +60,7 @@ impl Target {
             due,
             presence,
             check_at,
-            here_from,
+            active_from,
         } = appointment;
         let ticket = Ticket {
             place: claim.place,
@@ -69,22 +69,24 @@ impl Target {
             due,
             check_at,
             presence,
-            here_from,
+            active_from,
         };
         self.add_ticket(key, ask.member.queue, ticket);
     }
 
-    fn appointment(&self, now: Time, due: Time, here_from: Time) -> Appointment {
+    fn appointment(&self, now: Time, due: Time, active_from: Time) -> Appointment {
         let (presence, check_at) = match self.rules {
-            Rules::V1 => (Presence::Here, due),
-            Rules::V2 | Rules::V3 if here_from <= now => (Presence::Here, due.after(self.lapse())),
-            Rules::V2 | Rules::V3 => (Presence::Away, here_from),
+            Rules::V1 => (Presence::Active, due),
+            Rules::V2 | Rules::V3 if active_from <= now => {
+                (Presence::Active, due.after(self.lapse()))
+            }
+            Rules::V2 | Rules::V3 => (Presence::Sleeping, active_from),
         };
         Appointment {
             due,
             presence,
             check_at,
-            here_from,
+            active_from,
         }
     }
 
@@ -95,7 +97,10 @@ impl Target {
             && (admission.attempt, admission.ask) == (id.attempt, id.ask)
             && let Some(ticket) = admission.ticket()
             && ticket.presence != Presence::Lapsed
-            && let Some(rank) = self.lines.queue(admission.queue).and_then(Queue::rank)
+            && let Some(rank) = self
+                .fair_queue
+                .tenant(admission.queue)
+                .and_then(TenantQueue::rank)
         {
             let sleep = self.sleep(&self.wait_of(now, rank, ticket));
             let due = ticket.due.min(now.after(sleep));
@@ -106,7 +111,7 @@ impl Target {
     fn reschedule(&mut self, key: AdmissionKey, new: Appointment) {
         self.change_ticket(key, |ticket| {
             (ticket.due, ticket.presence) = (new.due, new.presence);
-            ticket.here_from = new.here_from;
+            ticket.active_from = new.active_from;
             ticket.check_at = ticket.check_at.min(new.check_at);
         });
     }
@@ -121,10 +126,12 @@ impl Target {
         };
         let late_at = ticket.due.after(self.lapse());
         let next = match ticket.presence {
-            Presence::Away if now < ticket.here_from => (Presence::Away, ticket.here_from),
-            Presence::Away | Presence::Here if now < late_at => (Presence::Here, late_at),
-            Presence::Away | Presence::Here => {
-                self.lines.returns_mut().lapsed();
+            Presence::Sleeping if now < ticket.active_from => {
+                (Presence::Sleeping, ticket.active_from)
+            }
+            Presence::Sleeping | Presence::Active if now < late_at => (Presence::Active, late_at),
+            Presence::Sleeping | Presence::Active => {
+                self.fair_queue.returns_mut().lapsed();
                 (
                     Presence::Lapsed,
                     now.after(self.lapse()).after(self.kept_for()),
@@ -144,20 +151,20 @@ impl Target {
         self.calls.change_ticket(key, |queue, ticket| {
             let was = ticket.presence;
             change(ticket);
-            self.lines.update(queue, ticket, was);
+            self.fair_queue.update(queue, ticket, was);
         });
     }
 
     /// Gives a call a ticket instead of what it holds.
     pub(super) fn add_ticket(&mut self, key: AdmissionKey, queue: QueueKey, ticket: Ticket) {
-        self.hold(key, AdmissionState::Waiting(Box::new(ticket.clone())));
-        self.lines.enter(queue, &ticket);
+        self.set_state(key, AdmissionState::Waiting(Box::new(ticket.clone())));
+        self.fair_queue.enter(queue, &ticket);
     }
 
     /// Replaces what a call holds. If that was a ticket, it leaves the lines.
-    pub(super) fn hold(&mut self, key: AdmissionKey, state: AdmissionState) {
-        if let Some((queue, ticket)) = self.calls.hold(key, state) {
-            self.lines.leave(queue, &ticket);
+    pub(super) fn set_state(&mut self, key: AdmissionKey, state: AdmissionState) {
+        if let Some((queue, ticket)) = self.calls.set_state(key, state) {
+            self.fair_queue.leave(queue, &ticket);
         }
     }
 
@@ -166,17 +173,17 @@ impl Target {
         if let Some(admission) = self.calls.get(key)
             && let Some(ticket) = admission.ticket()
         {
-            self.lines.give_up_place(admission.queue, ticket.share);
-            self.lines.returns_mut().turns_changed();
+            self.fair_queue.give_up_place(admission.queue, ticket.share);
+            self.fair_queue.returns_mut().starts_changed();
             self.deactivate(now, key);
         }
     }
 
     /// Lets a call hold nothing, and schedules it to be forgotten.
     pub(super) fn deactivate(&mut self, now: Time, key: AdmissionKey) {
-        self.hold(key, AdmissionState::Inactive);
+        self.set_state(key, AdmissionState::Inactive);
         if let Some(queue) = self.calls.forget_later(now, key) {
-            self.lines.rest(now, queue);
+            self.fair_queue.rest(now, queue);
         }
         self.trim_schedules();
     }

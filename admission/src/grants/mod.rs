@@ -12,7 +12,7 @@ use crate::meters::Start;
 use crate::queue::QueueKey;
 use crate::types::owner::Owner;
 use crate::types::time::Time;
-use crate::types::units::Slots;
+use crate::types::units::DimensionSet;
 use crate::{GrantId, Micros};
 use record::GrantRecord;
 use table::Table;
@@ -41,7 +41,7 @@ stored_fields!(Grants {
 
 /// Why a caller does not hold a grant.
 #[derive(Clone, Copy)]
-pub(crate) enum NotHeld {
+pub(crate) enum NotOwned {
     Released,
     Expired,
     /// It never existed, or is forgotten.
@@ -68,7 +68,7 @@ impl Grants {
     }
 
     /// Number of grants neither released nor expired.
-    pub(crate) fn held(&self) -> u64 {
+    pub(crate) fn live_count(&self) -> u64 {
         self.live
     }
 
@@ -134,8 +134,8 @@ impl Grants {
         owner: Owner,
         until: Time,
         late: Option<Micros>,
-    ) -> Result<(&Grant, Start), NotHeld> {
-        let grant = held_by(self.table.get_mut(id).ok_or(NotHeld::Unknown)?, owner)?;
+    ) -> Result<(&Grant, Start), NotOwned> {
+        let grant = owned_by(self.table.get_mut(id).ok_or(NotOwned::Unknown)?, owner)?;
         grant.expires = grant.expires.max(until);
         let start = grant.start;
         grant.start = start.sent(late);
@@ -148,10 +148,10 @@ impl Grants {
         now: Time,
         id: GrantId,
         owner: Owner,
-    ) -> Result<Box<Grant>, NotHeld> {
-        let record = self.table.get_mut(id).ok_or(NotHeld::Unknown)?;
-        held_by(record, owner)?;
-        let grant = record.end(false).ok_or(NotHeld::Released)?;
+    ) -> Result<Box<Grant>, NotOwned> {
+        let record = self.table.get_mut(id).ok_or(NotOwned::Unknown)?;
+        owned_by(record, owner)?;
+        let grant = record.end(false).ok_or(NotOwned::Released)?;
         self.forget_later(now, id);
         Ok(grant)
     }
@@ -241,23 +241,23 @@ impl Grants {
     }
 
     /// Clears the charges of all live grants in these slots. Nothing is learned from them afterwards.
-    pub(crate) fn clear_slots(&mut self, slots: Slots) {
+    pub(crate) fn clear_dimensions(&mut self, dimensions: DimensionSet) {
         self.table.change_each(|record| {
             if let GrantRecord::Live(grant) = record {
-                slots.clear(&mut grant.charge.units);
+                dimensions.clear(&mut grant.charge.units);
                 grant.charge.uncertain = None;
             }
         });
     }
 }
 
-fn held_by(record: &mut GrantRecord, owner: Owner) -> Result<&mut Grant, NotHeld> {
+fn owned_by(record: &mut GrantRecord, owner: Owner) -> Result<&mut Grant, NotOwned> {
     if !owner.may_act_for(record.owner()) {
-        return Err(NotHeld::Foreign);
+        return Err(NotOwned::Foreign);
     }
     match record {
         GrantRecord::Live(grant) => Ok(grant),
-        GrantRecord::Ended { expired: true, .. } => Err(NotHeld::Expired),
-        GrantRecord::Ended { expired: false, .. } => Err(NotHeld::Released),
+        GrantRecord::Ended { expired: true, .. } => Err(NotOwned::Expired),
+        GrantRecord::Ended { expired: false, .. } => Err(NotOwned::Released),
     }
 }

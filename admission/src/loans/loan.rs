@@ -2,7 +2,7 @@
 //!
 //! Units are kept by the names of their dimensions, so that they count under any later policy.
 
-use super::{Guarded, outlasting, stretched};
+use super::{Metered, outlasting, stretched};
 use crate::encoding::codec::canonical;
 use crate::limits::{ALONE_FOR_MAX, BRANCH_SILENCE, HOME_SILENCE, LEASE};
 use crate::types::time::Time;
@@ -165,7 +165,7 @@ impl Loan {
     }
 
     /// The part of its block that needs no new room: it was lent under this policy, and has counted ever since.
-    pub(crate) fn standing(
+    pub(crate) fn retained(
         &self,
         now: Time,
         policy_version: u64,
@@ -182,7 +182,7 @@ impl Loan {
     }
 
     /// Units that count against a limit. A bucket gets no blocks.
-    pub(crate) fn counts(&self, now: Time, of: Guarded<'_>) -> u64 {
+    pub(crate) fn counts(&self, now: Time, of: Metered<'_>) -> u64 {
         if of.limit.kind == Kind::Bucket || now >= self.ends(of) {
             return 0;
         }
@@ -205,7 +205,7 @@ impl Loan {
     }
 
     /// When it stops counting against a limit.
-    pub(super) fn ends(&self, of: Guarded<'_>) -> Time {
+    pub(super) fn ends(&self, of: Metered<'_>) -> Time {
         self.last.after(outlasting(of.period))
     }
 
@@ -219,18 +219,18 @@ impl Loan {
         self.last = self.last.min(now);
     }
 
-    pub(super) fn outlast(&mut self, limits: &[Guarded<'_>]) {
+    pub(super) fn outlast(&mut self, limits: &[Metered<'_>]) {
         let needed = limits.iter().map(|of| outlasting(of.period));
         self.memory = needed.fold(self.memory, Micros::max);
     }
 
     /// The times at which it changes by itself.
-    pub(super) fn changes(&self, limits: &[Guarded<'_>]) -> impl Iterator<Item = Time> {
+    pub(super) fn changes(&self, limits: &[Metered<'_>]) -> impl Iterator<Item = Time> {
         let ends = limits.iter().map(|of| self.ends(*of));
         ends.chain([self.silent_from(), self.until()])
     }
 
-    pub(super) fn view(&self, now: Time, branch: BranchId, limits: &[Guarded<'_>]) -> LoanView {
+    pub(super) fn view(&self, now: Time, branch: BranchId, limits: &[Metered<'_>]) -> LoanView {
         LoanView {
             branch,
             region: self.region.clone(),

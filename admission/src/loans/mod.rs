@@ -18,7 +18,7 @@ pub(crate) use loan::{Loan, Offer};
 
 /// A limit with its guarded period.
 #[derive(Clone, Copy)]
-pub(crate) struct Guarded<'a> {
+pub(crate) struct Metered<'a> {
     pub(crate) limit: &'a Limit,
     pub(crate) period: Micros,
 }
@@ -64,13 +64,13 @@ impl Loans {
     }
 
     /// Units that count against a limit.
-    pub(crate) fn lent(&self, now: Time, of: Guarded<'_>) -> u64 {
+    pub(crate) fn lent(&self, now: Time, of: Metered<'_>) -> u64 {
         let each = self.by_branch.values().map(|loan| loan.counts(now, of));
         each.fold(0, u64::saturating_add)
     }
 
     /// Number of loans that are not over for a limit.
-    pub(crate) fn count(&self, now: Time, of: Guarded<'_>) -> u64 {
+    pub(crate) fn count(&self, now: Time, of: Metered<'_>) -> u64 {
         self.by_branch
             .values()
             .filter(|loan| now < loan.ends(of))
@@ -114,7 +114,7 @@ impl Loans {
     }
 
     /// Forgets those that are over, and keeps the others as long as the limits in force need them.
-    pub(crate) fn review(&mut self, now: Time, limits: &[Guarded<'_>]) {
+    pub(crate) fn review(&mut self, now: Time, limits: &[Metered<'_>]) {
         self.by_branch.retain(|_, loan| now < loan.until());
         for loan in self.by_branch.values_mut() {
             loan.outlast(limits);
@@ -126,7 +126,7 @@ impl Loans {
         self.changes_at = changes.filter(|at| *at > now).min();
     }
 
-    pub(crate) fn view(&self, now: Time, limits: &[Guarded<'_>]) -> Vec<LoanView> {
+    pub(crate) fn view(&self, now: Time, limits: &[Metered<'_>]) -> Vec<LoanView> {
         let open = self.by_branch.iter().filter(|(_, loan)| now < loan.until());
         open.map(|(branch, loan)| loan.view(now, *branch, limits))
             .collect()

@@ -1,10 +1,10 @@
 //! Carries use over to the limits of a new policy: no change of a policy may be a fresh cap.
 
-use super::{Meter, Meters, NO_SLOT, Retired};
+use super::{Meter, Meters, NO_INDEX, Retired};
 use crate::estimate::Cost;
 use crate::limits::LIMITS_MAX;
 use crate::types::time::Time;
-use crate::types::units::Slots;
+use crate::types::units::DimensionSet;
 use crate::{EnforcedBy, InitialUse, Kind, Limit, Micros, Policy, ProviderCounts, Rules};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -21,8 +21,8 @@ struct Change {
 impl Meters {
     /// Puts the limits of a policy in force. Returns the slots whose dimensions it no longer names: they may be reused
     /// at once, so costs that are kept elsewhere have to be cleared in them.
-    pub(crate) fn put(&mut self, now: Time, policy: &Policy, rules: Rules) -> Slots {
-        let freed = self.assign_slots(policy);
+    pub(crate) fn put(&mut self, now: Time, policy: &Policy, rules: Rules) -> DimensionSet {
+        let freed = self.assign_indices(policy);
         let mut known = self.retire_in_force(now);
         known.append(&mut self.retired);
         let change = Change {
@@ -33,15 +33,15 @@ impl Meters {
         if rules >= Rules::V2 {
             for old in &mut known {
                 old.meter.take_aside(Time::MAX);
-                old.change_guard(change, policy);
+                old.change_margin(change, policy);
             }
         }
         let mut superseded = BTreeSet::new();
         let mut continued = BTreeSet::new();
         for limit in &policy.limits {
             let (indices, related) = related_to(limit, &known);
-            let slot = self.slot_of(&limit.dimension).unwrap_or(NO_SLOT);
-            let mut meter = Meter::new(limit.clone(), slot, policy);
+            let dimension_index = self.index_of(&limit.dimension).unwrap_or(NO_INDEX);
+            let mut meter = Meter::new(limit.clone(), dimension_index, policy);
             let mut candidates = indices.iter().zip(&related);
             match candidates.find(|(index, old)| {
                 meter.counts_like(&old.meter, rules) && continued.insert(**index)
@@ -74,19 +74,19 @@ impl Meters {
     }
 
     /// Gives each dimension of the policy a slot, and returns those that were freed.
-    fn assign_slots(&mut self, policy: &Policy) -> Slots {
+    fn assign_indices(&mut self, policy: &Policy) -> DimensionSet {
         let named: BTreeSet<_> = policy.limits.iter().map(|limit| &limit.dimension).collect();
-        let mut freed = Slots::default();
-        for (slot, dimension) in self.dimensions() {
+        let mut freed = DimensionSet::default();
+        for (index, dimension) in self.dimensions() {
             if !named.contains(dimension) {
-                freed.insert(slot);
+                freed.insert(index);
             }
         }
-        freed.clear(&mut self.slots);
+        freed.clear(&mut self.dimensions);
         freed.clear(&mut self.largest);
         for dimension in named {
-            if self.slot_of(dimension).is_none()
-                && let Some(free) = self.slots.iter_mut().find(|slot| slot.is_none())
+            if self.index_of(dimension).is_none()
+                && let Some(free) = self.dimensions.iter_mut().find(|named| named.is_none())
             {
                 *free = Some(dimension.clone());
             }
@@ -108,7 +108,9 @@ impl Meters {
     /// Adds retired limits, and keeps those that expire last.
     fn keep_counting(&mut self, retired: impl Iterator<Item = Retired>) {
         for mut old in retired {
-            old.meter.slot = self.slot_of(&old.meter.limit.dimension).unwrap_or(NO_SLOT);
+            old.meter.dimension_index = self
+                .index_of(&old.meter.limit.dimension)
+                .unwrap_or(NO_INDEX);
             self.retired.push(old);
         }
         self.retired.sort_by_key(|old| Reverse(old.until));
@@ -117,7 +119,7 @@ impl Meters {
 
     /// True if calls have started while no limit named this one's dimension.
     fn missed_a_start(&self, old: &Retired) -> bool {
-        old.meter.slot == NO_SLOT && self.last_start > old.since()
+        old.meter.dimension_index == NO_INDEX && self.last_start > old.since()
     }
 
     /// Counts as used what calls in a meter's period may have taken without being `recorded`.
@@ -182,9 +184,9 @@ impl Retired {
     }
 
     /// Counts later starts with the guard of a new policy, and earlier ones at least as long as before.
-    fn change_guard(&mut self, change: Change, policy: &Policy) {
-        let mut meter = Meter::new(self.meter.limit.clone(), self.meter.slot, policy);
-        if meter.guard == self.meter.guard {
+    fn change_margin(&mut self, change: Change, policy: &Policy) {
+        let mut meter = Meter::new(self.meter.limit.clone(), self.meter.dimension_index, policy);
+        if meter.margin == self.meter.margin {
             return;
         }
         meter.pacer.clone_from(&self.meter.pacer);
@@ -282,9 +284,10 @@ impl Meter {
     /// Replaces its log by the other's, if both have one. Returns how much later the starts count from, so that they
     /// keep their guard.
     fn inherit_log(&mut self, change: Change, other: &Meter) -> Micros {
-        let guarded = change.rules >= Rules::V2 && self.limit.enforced_by == EnforcedBy::Provider;
-        let delay = if guarded {
-            self.guard.shortfall(other.guard)
+        let has_margin =
+            change.rules >= Rules::V2 && self.limit.enforced_by == EnforcedBy::Provider;
+        let delay = if has_margin {
+            self.margin.shortfall(other.margin)
         } else {
             0
         };

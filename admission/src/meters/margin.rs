@@ -34,7 +34,7 @@ impl Start {
 /// The time added to a limit's period, G = R + J + drift: calls that start a guarded period apart arrive at
 /// the provider at least a period apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Guard {
+pub(super) struct Margin {
     /// R: longest time from ask to answer after which a grant may still be used.
     pub(super) reply_window: Micros,
     /// J: spread of the send-to-provider latency over all clients.
@@ -43,24 +43,24 @@ pub(super) struct Guard {
     pub(super) drift: Micros,
 }
 
-canonical!(Guard {
+canonical!(Margin {
     reply_window,
     spread,
     drift
 });
 
-impl Guard {
+impl Margin {
     /// The guard of a limit under a policy.
-    pub(super) fn of(policy: &Policy, limit: &Limit) -> Guard {
+    pub(super) fn of(policy: &Policy, limit: &Limit) -> Margin {
         let share = limit.per.checked_div(600).unwrap_or(0);
         let reply_window = policy.reply_window.unwrap_or(share.clamp(12_000, 250_000));
         match limit.enforced_by {
-            EnforcedBy::Us => Guard {
+            EnforcedBy::Us => Margin {
                 reply_window,
                 spread: 0,
                 drift: 0,
             },
-            EnforcedBy::Provider => Guard {
+            EnforcedBy::Provider => Margin {
                 reply_window,
                 spread: policy.send_spread.unwrap_or(share.clamp(10_000, 100_000)),
                 drift: limit.per.saturating_mul(CLOCK_RATE_PPM).div_ceil(1_000_000),
@@ -80,7 +80,7 @@ impl Guard {
 
     /// How much later the starts that were counted with `old` have to be dated, for this guard to cover them as long.
     /// A longer part does not make up for a shorter one: no start may lie before the date that this guard gives it.
-    pub(super) fn shortfall(self, old: Guard) -> Micros {
+    pub(super) fn shortfall(self, old: Margin) -> Micros {
         let window = old.reply_window.saturating_sub(self.reply_window);
         window.saturating_add(old.spread.saturating_sub(self.spread))
     }

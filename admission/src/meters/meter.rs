@@ -1,12 +1,12 @@
 //! Tracks the use of one limit: its guard, its pacer and, for a sliding limit, its log.
 
-use super::margin::{Guard, Start};
+use super::margin::{Margin, Start};
 use super::pacer::Pacer;
 use super::window::Window;
 use crate::encoding::codec::canonical;
 use crate::estimate::Cost;
 use crate::limits::{BUSY_BURST_HORIZONS, PACED_PERIOD_MAX, RECALL_TAKES, UNITS_MAX};
-use crate::loans::Guarded;
+use crate::loans::Metered;
 use crate::types::time::{Time, nanos};
 use crate::types::units::Share;
 use crate::{Kind, Limit, Micros, Policy, ProviderCounts, Rules};
@@ -18,9 +18,9 @@ pub(super) struct Meter {
     /// The limit.
     pub(super) limit: Limit,
     /// Index of its dimension in [`Units`](crate::types::units::Units).
-    pub(super) slot: usize,
+    pub(super) dimension_index: usize,
     /// Its guard.
-    pub(super) guard: Guard,
+    pub(super) margin: Margin,
     /// Spends cap time.
     pub(super) pacer: Pacer,
     /// Starts that still count; `None` for a bucket.
@@ -37,8 +37,8 @@ pub(super) struct Meter {
 
 canonical!(Meter {
     limit,
-    slot,
-    guard,
+    dimension_index,
+    margin,
     pacer, window; V2: aside, last_late, unknown_until; V3: lent });
 
 /// What a call needs of one limit, in units of its dimension.
@@ -60,18 +60,18 @@ pub(super) struct Need {
 
 impl Meter {
     /// A limit without use.
-    pub(super) fn new(limit: Limit, slot: usize, policy: &Policy) -> Meter {
-        let guard = Guard::of(policy, &limit);
+    pub(super) fn new(limit: Limit, dimension_index: usize, policy: &Policy) -> Meter {
+        let margin = Margin::of(policy, &limit);
         let window = match limit.kind {
             Kind::Sliding => Some(Window::new(
-                limit.per.saturating_add(guard.total(limit.enforced_by)),
+                limit.per.saturating_add(margin.total(limit.enforced_by)),
             )),
             Kind::Bucket => None,
         };
         Meter {
             limit,
-            slot,
-            guard,
+            dimension_index,
+            margin,
             pacer: Pacer::new(),
             aside: BTreeMap::new(),
             last_late: Time::ZERO,
@@ -86,12 +86,12 @@ impl Meter {
     pub(super) fn period(&self) -> Micros {
         match &self.window {
             Some(window) => window.period(),
-            None => self.limit.per.saturating_add(self.guard.drift),
+            None => self.limit.per.saturating_add(self.margin.drift),
         }
     }
 
-    pub(super) fn guarded(&self) -> Guarded<'_> {
-        Guarded {
+    pub(super) fn metered(&self) -> Metered<'_> {
+        Metered {
             limit: &self.limit,
             period: self.period(),
         }
@@ -168,9 +168,9 @@ impl Meter {
                     .min(nanos(self.limit.per))
             }
             (Kind::Bucket, burst) => {
-                let guard = self.guard.total(self.limit.enforced_by);
+                let margin = self.margin.total(self.limit.enforced_by);
                 nanos(burst.unwrap_or(self.limit.per))
-                    .saturating_sub(nanos(guard))
+                    .saturating_sub(nanos(margin))
                     .max(0)
             }
         };
@@ -220,10 +220,10 @@ impl Meter {
         let quarter = cap.checked_div(4).unwrap_or(0);
         // Headroom never excludes a call that fits alone.
         let room = need.room.min(quarter).min(cap.saturating_sub(need.cost));
-        let margin = margin(window.variance(), need, quarter);
+        let allowance = allowance(window.variance(), need, quarter);
         let full = need
             .cost
-            .min(cap.saturating_sub(margin))
+            .min(cap.saturating_sub(allowance))
             .saturating_add(need.ahead)
             .saturating_add(room);
         // Each full cap ahead takes a period. If the last one is exactly full, it needs no further period, so
@@ -231,7 +231,7 @@ impl Meter {
         let cycles = full.saturating_sub(1).checked_div(cap).unwrap_or(0);
         let rest = full
             .saturating_sub(cycles.saturating_mul(cap))
-            .saturating_add(margin)
+            .saturating_add(allowance)
             .min(cap);
         let over = window.units().saturating_add(rest).saturating_sub(cap);
         let fits = if over == 0 {
@@ -276,7 +276,7 @@ impl Meter {
     }
 
     pub(super) fn date(&self, start: Start) -> Time {
-        self.guard.date(start, self.limit.enforced_by)
+        self.margin.date(start, self.limit.enforced_by)
     }
 
     /// Corrects an earlier start: in the log while it counts, and its cost in the pacer.
@@ -331,17 +331,17 @@ fn in_64_bits(units: u64, period: Micros) -> Option<u64> {
 }
 
 /// The safety margin for estimated costs, in units, at most `most`.
-fn margin(logged: u128, need: Need, most: u64) -> u64 {
+fn allowance(logged: u128, need: Need, most: u64) -> u64 {
     let variance = logged.saturating_add(need.variance);
     if variance == 0 {
         // Fast path: all costs are exact.
         return 0;
     }
     let deviation = variance.isqrt();
-    let held = deviation
+    let wanted = deviation
         .saturating_mul(u128::from(need.sigmas_milli))
         .div_ceil(1_000);
-    u64::try_from(held).unwrap_or(most).min(most)
+    u64::try_from(wanted).unwrap_or(most).min(most)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::encoding::codec::{canonical, stored_fields};
 use crate::estimate::{Bounds, Charge, Cost};
 use crate::invariant::{Checked, ensure};
 use crate::limits::{CONFIRM_PART, DIMENSIONS_MAX, UNITS_MAX, WINDOW_KNOB_MAX};
-use crate::loans::Guarded;
+use crate::loans::Metered;
 use crate::planted::Bug;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
@@ -24,13 +24,13 @@ use meter::{Meter, Need};
 pub(crate) use margin::Start;
 
 /// The slot of a retired limit whose dimension the policy does not name. Out of range, so nothing is charged to it.
-const NO_SLOT: usize = DIMENSIONS_MAX;
+const NO_INDEX: usize = DIMENSIONS_MAX;
 
 /// All limits of one target.
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
     /// The dimension of each slot. It keeps its slot while the policy names it.
-    slots: [Option<DimensionName>; DIMENSIONS_MAX],
+    dimensions: [Option<DimensionName>; DIMENSIONS_MAX],
     /// One per limit of the policy, in its order.
     in_force: Vec<Meter>,
     /// Limits of earlier policies, those that expire last first.
@@ -46,7 +46,7 @@ pub(crate) struct Meters {
 }
 
 stored_fields!(Meters {
-    slots,
+    dimensions,
     in_force,
     retired,
     last_start,
@@ -82,12 +82,12 @@ pub(crate) struct Demand<'a> {
 
 impl Demand<'_> {
     fn of(&self, meter: &Meter) -> Need {
-        let cost = self.charge.at(meter.slot);
+        let cost = self.charge.at(meter.dimension_index);
         Need {
             cost: cost.units,
             variance: cost.variance,
-            ahead: at(self.ahead, meter.slot),
-            room: at(&self.room, meter.slot),
+            ahead: at(self.ahead, meter.dimension_index),
+            room: at(&self.room, meter.dimension_index),
             sigmas_milli: self.sigmas_milli,
             skip_pacer: self.unpaced,
         }
@@ -105,29 +105,29 @@ pub(crate) struct Earliest {
 /// Questions.
 impl Meters {
     /// The slot of a dimension that the policy names.
-    pub(crate) fn slot_of(&self, dimension: &DimensionName) -> Option<usize> {
-        self.slots
+    pub(crate) fn index_of(&self, dimension: &DimensionName) -> Option<usize> {
+        self.dimensions
             .iter()
-            .position(|slot| slot.as_ref() == Some(dimension))
+            .position(|named| named.as_ref() == Some(dimension))
     }
 
     /// The slots in use, with their dimensions.
     pub(crate) fn dimensions(&self) -> impl Iterator<Item = (usize, &DimensionName)> {
-        let slots = self.slots.iter().enumerate();
-        slots.filter_map(|(slot, dimension)| Some((slot, dimension.as_ref()?)))
+        let indexed = self.dimensions.iter().enumerate();
+        indexed.filter_map(|(index, dimension)| Some((index, dimension.as_ref()?)))
     }
 
     /// Number of slots up to the last one in use.
     pub(crate) fn width(&self) -> usize {
         let last = self.dimensions().last();
-        last.map_or(0, |(slot, _)| slot.saturating_add(1))
+        last.map_or(0, |(index, _)| index.saturating_add(1))
     }
 
     /// Units by name, without zeros.
     pub(crate) fn amounts(&self, units: &Units) -> Amounts {
         let mut list = Vec::with_capacity(units.iter().filter(|units| **units > 0).count());
-        let charged = self.dimensions().filter(|(slot, _)| at(units, *slot) > 0);
-        list.extend(charged.map(|(slot, name)| (name.clone(), at(units, slot))));
+        let charged = self.dimensions().filter(|(index, _)| at(units, *index) > 0);
+        list.extend(charged.map(|(index, name)| (name.clone(), at(units, index))));
         Amounts::new(list).unwrap_or_default()
     }
 
@@ -139,7 +139,7 @@ impl Meters {
     /// The policy's reply window: the shortest of all limits that a provider enforces, because a grant must be valid
     /// under each of them. If there are none, we count starts ourselves, and any window would do.
     pub(crate) fn reply_window(&self) -> Micros {
-        let window = |meter: &Meter| meter.guard.reply_window;
+        let window = |meter: &Meter| meter.margin.reply_window;
         let strict = self.of_provider().map(window).min();
         strict.unwrap_or_else(|| self.in_force.iter().map(window).max().unwrap_or(0))
     }
@@ -175,7 +175,7 @@ impl Meters {
         let shares = self
             .in_force
             .iter()
-            .map(|meter| meter.share(at(units, meter.slot)));
+            .map(|meter| meter.share(at(units, meter.dimension_index)));
         shares.fold(Share::LEAST, Share::max)
     }
 
@@ -184,7 +184,7 @@ impl Meters {
         let times = self
             .in_force
             .iter()
-            .map(|meter| meter.cap_time(at(units, meter.slot)));
+            .map(|meter| meter.cap_time(at(units, meter.dimension_index)));
         Micros::try_from(times.max().unwrap_or(0) / 1_000).unwrap_or(Micros::MAX)
     }
 
@@ -192,22 +192,27 @@ impl Meters {
     pub(crate) fn with_reservations(&self, units: &Units, reserved: &Units) -> Units {
         let mut counted = *units;
         for meter in &self.in_force {
-            if let Some(counted) = counted.get_mut(meter.slot) {
-                *counted = meter.counted(*counted, at(reserved, meter.slot));
+            if let Some(counted) = counted.get_mut(meter.dimension_index) {
+                *counted = meter.counted(*counted, at(reserved, meter.dimension_index));
             }
         }
         counted
     }
 
     /// True if every cap holds this cost `times` times.
-    pub(crate) fn caps_hold(&self, units: &Units, times: u64) -> bool {
-        let holds = |meter: &Meter| at(units, meter.slot).saturating_mul(times) <= meter.limit.cap;
-        self.in_force.iter().all(holds)
+    pub(crate) fn caps_fit(&self, units: &Units, times: u64) -> bool {
+        let fits = |meter: &Meter| {
+            at(units, meter.dimension_index).saturating_mul(times) <= meter.limit.cap
+        };
+        self.in_force.iter().all(fits)
     }
 
     /// The largest cost in a slot that all of its limits can admit.
-    pub(crate) fn largest_fitting(&self, slot: usize) -> u64 {
-        let meters = self.in_force.iter().filter(|meter| meter.slot == slot);
+    pub(crate) fn largest_fitting(&self, index: usize) -> u64 {
+        let meters = self
+            .in_force
+            .iter()
+            .filter(|meter| meter.dimension_index == index);
         meters
             .map(Meter::largest_fitting)
             .min()
@@ -216,7 +221,7 @@ impl Meters {
 
     /// True if a call of this cost can ever start.
     pub(crate) fn fits(&self, units: &Units) -> bool {
-        let fits = |meter: &Meter| at(units, meter.slot) <= meter.largest_fitting();
+        let fits = |meter: &Meter| at(units, meter.dimension_index) <= meter.largest_fitting();
         self.in_force.iter().all(fits)
     }
 
@@ -230,7 +235,7 @@ impl Meters {
             } else {
                 &bounds.lower
             };
-            let cost = at(cost, meter.slot);
+            let cost = at(cost, meter.dimension_index);
             (cost > cap).then(|| Rejected::NeverFits {
                 limit: meter.limit.name.clone(),
                 cap,
@@ -266,7 +271,7 @@ impl Meters {
     /// The limit that delays a start, and its slot; `None` if no call could start sooner, whatever it uses.
     pub(crate) fn binding(&self, earliest: Earliest) -> Option<(&Limit, usize)> {
         let meter = self.in_force.get(earliest.limit?)?;
-        Some((&meter.limit, meter.slot))
+        Some((&meter.limit, meter.dimension_index))
     }
 
     /// Time left of a hold after a Retry-After.
@@ -281,8 +286,8 @@ impl Meters {
     }
 
     /// The limits in force.
-    pub(crate) fn guarded(&self) -> impl Iterator<Item = Guarded<'_>> {
-        self.in_force.iter().map(Meter::guarded)
+    pub(crate) fn metered(&self) -> impl Iterator<Item = Metered<'_>> {
+        self.in_force.iter().map(Meter::metered)
     }
 
     /// The use of each, without loans.
@@ -290,13 +295,13 @@ impl Meters {
         self.in_force.iter().map(move |meter| meter.used(now))
     }
 
-    pub(crate) fn view(&self, now: Time, lent: impl Fn(Guarded<'_>) -> u64) -> Vec<LimitUse> {
+    pub(crate) fn view(&self, now: Time, lent: impl Fn(Metered<'_>) -> u64) -> Vec<LimitUse> {
         let view = |meter: &Meter| LimitUse {
             name: meter.limit.name.clone(),
             used: meter.used(now),
-            lent: lent(meter.guarded()),
+            lent: lent(meter.metered()),
             cap: meter.limit.cap,
-            guard: meter.guard.total(meter.limit.enforced_by),
+            guard: meter.margin.total(meter.limit.enforced_by),
         };
         self.in_force.iter().map(view).collect()
     }
@@ -323,15 +328,16 @@ impl Meters {
     pub(crate) fn check(&self, limits: &[Limit]) -> Checked {
         let metered = self.in_force.iter().map(|meter| &meter.limit);
         ensure(metered.eq(limits), "one meter for each limit")?;
-        let slotted = |meter: &Meter| self.slot_of(&meter.limit.dimension) == Some(meter.slot);
+        let indexed =
+            |meter: &Meter| self.index_of(&meter.limit.dimension) == Some(meter.dimension_index);
         ensure(
-            self.in_force.iter().all(slotted),
+            self.in_force.iter().all(indexed),
             "meters stand at their dimension's slot",
         )?;
         let in_range = self
             .retired
             .iter()
-            .all(|retired| retired.meter.slot <= NO_SLOT);
+            .all(|retired| retired.meter.dimension_index <= NO_INDEX);
         ensure(in_range, "slots are in range")
     }
 }
@@ -351,8 +357,8 @@ impl Meters {
         for meter in self.counting() {
             meter.charge(
                 start,
-                charge.at(meter.slot),
-                at(&largest, meter.slot),
+                charge.at(meter.dimension_index),
+                at(&largest, meter.dimension_index),
                 busy,
                 rules,
             );
@@ -378,8 +384,14 @@ impl Meters {
         let largest = self.note_served(units);
         for meter in self.counting() {
             let debt_max = meter.pacer.spent_until().max(now.as_nanos());
-            let cost = Cost::exact(at(units, meter.slot));
-            meter.charge(start, cost, at(&largest, meter.slot), busy, rules);
+            let cost = Cost::exact(at(units, meter.dimension_index));
+            meter.charge(
+                start,
+                cost,
+                at(&largest, meter.dimension_index),
+                busy,
+                rules,
+            );
             meter.pacer.cap_debt(debt_max);
             meter.expire(now);
         }
@@ -404,7 +416,10 @@ impl Meters {
         late: Option<Micros>,
     ) {
         self.correct(now, start, charged, late, |meter| {
-            Cost::exact(meter.counted(at(used, meter.slot), at(&charged.units, meter.slot)))
+            Cost::exact(meter.counted(
+                at(used, meter.dimension_index),
+                at(&charged.units, meter.dimension_index),
+            ))
         });
     }
 
@@ -421,7 +436,9 @@ impl Meters {
         charged: &Charge,
         late: Option<Micros>,
     ) {
-        self.correct(now, start, charged, late, |meter| charged.at(meter.slot));
+        self.correct(now, start, charged, late, |meter| {
+            charged.at(meter.dimension_index)
+        });
     }
 
     fn correct(
@@ -435,16 +452,16 @@ impl Meters {
         for meter in self.counting() {
             meter.correct(
                 now,
-                (start, charged.at(meter.slot)),
+                (start, charged.at(meter.dimension_index)),
                 (start.sent(late), cost(meter)),
             );
         }
     }
 
     /// Sets what loans take of each cap.
-    pub(crate) fn set_lent(&mut self, lent: impl Fn(Guarded<'_>) -> u64) {
+    pub(crate) fn set_lent(&mut self, lent: impl Fn(Metered<'_>) -> u64) {
         for meter in &mut self.in_force {
-            meter.lent = lent(meter.guarded());
+            meter.lent = lent(meter.metered());
         }
     }
 

@@ -21,7 +21,7 @@ impl Meters {
             match &mut meter.window {
                 Some(window) => window.add(latest, Cost::exact(meter.limit.cap)),
                 None => {
-                    let empty = latest.after(meter.guard.total(meter.limit.enforced_by));
+                    let empty = latest.after(meter.margin.total(meter.limit.enforced_by));
                     meter.pacer.spend_until(empty.as_nanos());
                     meter.pacer.forbid_refunds(empty);
                 }

@@ -21,25 +21,25 @@ use crate::invariant::{Certain, Checked, ensure};
 use crate::limits::{IDLE_TENANTS_MAX, TENANT_MEMORY, UNDERSERVED_MEMORY, UNDERSERVED_NS};
 use crate::queue::ticket::{Place, Presence, Ticket};
 use crate::types::time::Time;
-use crate::types::units::{Known, Share, Slots, Units};
+use crate::types::units::{DimensionSet, Known, Share, Units};
 use crate::{Policy, Priority, PriorityName, PriorityUse, Rules, TenantName};
-use priority::Class;
+use priority::PriorityQueue;
 use returns::Returns;
 use std::collections::BTreeMap;
 use tag::Weight;
 
 pub(crate) use priority::{Among, Event, Rank};
 pub(crate) use tag::Tag;
-pub(crate) use tenant::{Queue, QueueKey};
+pub(crate) use tenant::{QueueKey, TenantQueue};
 
 /// The lines of one target.
 #[derive(Debug, Default)]
-pub(crate) struct Lines {
+pub(crate) struct FairQueue {
     rules: Rules,
     /// One per priority of the policy, highest first.
-    classes: Vec<Class>,
+    priorities: Vec<PriorityQueue>,
     /// Tenants, separately for each priority.
-    queues: DigestMap<Queue>,
+    tenants: DigestMap<TenantQueue>,
     /// Idle queues by when they became idle. One that has been busy since is queued again or dropped.
     idle: PagedQueue<(Time, QueueKey)>,
     /// Largest start tag of a priority that was served.
@@ -55,9 +55,9 @@ pub(crate) struct Lines {
     usual_weight: u64,
 }
 
-stored_fields!(Lines {
-    classes,
-    queues,
+stored_fields!(FairQueue {
+    priorities,
+    tenants,
     idle,
     virtual_time,
     next_serial,
@@ -84,17 +84,17 @@ pub(crate) enum Ending {
 }
 
 /// Questions.
-impl Lines {
+impl FairQueue {
     /// `None` if the policy does not name the priority.
-    pub(crate) fn rank_of(&self, priority: &PriorityName) -> Option<Rank> {
-        self.classes
+    pub(crate) fn rank_of(&self, name: &PriorityName) -> Option<Rank> {
+        self.priorities
             .iter()
-            .position(|class| class.name == *priority)
+            .position(|priority| priority.name == *name)
             .map(Rank)
     }
 
-    pub(crate) fn queue(&self, key: QueueKey) -> Option<&Queue> {
-        self.queues.get(key)
+    pub(crate) fn tenant(&self, key: QueueKey) -> Option<&TenantQueue> {
+        self.tenants.get(key)
     }
 
     pub(crate) fn returns(&self) -> &Returns {
@@ -102,13 +102,13 @@ impl Lines {
     }
 
     /// Number of tenants with state, counted per priority.
-    pub(crate) fn tenants(&self) -> usize {
-        self.queues.len()
+    pub(crate) fn tenant_count(&self) -> usize {
+        self.tenants.len()
     }
 
     /// What a tenant's calls have used, if it is known.
     pub(crate) fn usage(&self, key: QueueKey) -> Option<&Usage> {
-        self.queues.get(key).map(|queue| &queue.usage)
+        self.tenants.get(key).map(|queue| &queue.usage)
     }
 
     /// What the calls of all tenants have used.
@@ -117,73 +117,77 @@ impl Lines {
     }
 
     /// True if any ticket in line is of a caller that sleeps.
-    pub(crate) fn is_anyone_away(&self) -> bool {
-        self.classes
+    pub(crate) fn is_anyone_sleeping(&self) -> bool {
+        self.priorities
             .iter()
-            .any(|class| class.here().len() < class.line.len())
+            .any(|priority| priority.active().len() < priority.tickets.len())
     }
 
     /// True if any ticket is in line.
     pub(crate) fn is_anyone_waiting(&self) -> bool {
-        self.classes.iter().any(|class| !class.line.is_empty())
+        self.priorities
+            .iter()
+            .any(|priority| !priority.tickets.is_empty())
     }
 
     /// True if others have to leave room for any ticket.
-    pub(crate) fn is_anyone_here(&self) -> bool {
-        self.classes.iter().any(|class| !class.here().is_empty())
+    pub(crate) fn is_anyone_active(&self) -> bool {
+        self.priorities
+            .iter()
+            .any(|priority| !priority.active().is_empty())
     }
 
     /// True if a priority was served less than its share.
     pub(crate) fn is_behind(&self, rank: Rank) -> bool {
-        self.class(rank)
-            .is_some_and(|class| class.tag < self.virtual_time)
+        self.priority(rank)
+            .is_some_and(|priority| priority.tag < self.virtual_time)
     }
 
     /// True if a priority above `rank` has just asked, and is far behind its share.
     pub(crate) fn is_underserved_above(&self, now: Time, rank: Rank) -> bool {
-        self.classes.iter().take(rank.0).any(|class| {
-            let asks = class
+        self.priorities.iter().take(rank.0).any(|priority| {
+            let asks = priority
                 .last_ask
                 .is_some_and(|(asked, _)| now.since(asked) < UNDERSERVED_MEMORY);
-            asks && class.tag.within(UNDERSERVED_NS, self.virtual_time) != class.tag
+            asks && priority.tag.within(UNDERSERVED_NS, self.virtual_time) != priority.tag
         })
     }
 
     /// Time and cost of the last ask of each priority above `rank` that does not wait, highest first.
     pub(crate) fn absent_above(&self, rank: Rank) -> impl Iterator<Item = &(Time, Units)> {
         let absent = self
-            .classes
+            .priorities
             .iter()
             .take(rank.0)
-            .filter(|class| class.line.is_empty());
-        absent.filter_map(|class| class.last_ask.as_ref())
+            .filter(|priority| priority.tickets.is_empty());
+        absent.filter_map(|priority| priority.last_ask.as_ref())
     }
 
     /// The place that a new call would get, behind its tenant's others.
     pub(crate) fn next_place(&self, member: Member<'_>) -> Place {
-        let queue = self.queues.get(member.queue);
+        let queue = self.tenants.get(member.queue);
         let finish = queue.map_or(Tag::NEVER, |queue| queue.finish);
         let waits = queue.is_some_and(|queue| queue.tickets > 0) && self.rules >= Rules::V2;
-        let class = self.class(member.rank);
+        let priority = self.priority(member.rank);
         Place {
-            tag: class.map_or(finish, |class| class.tenant_tag(finish, waits)),
+            tag: priority.map_or(finish, |priority| priority.tenant_tag(finish, waits)),
             serial: self.next_serial,
         }
     }
 
     pub(crate) fn view(&self) -> Vec<PriorityUse> {
-        self.classes.iter().map(Class::view).collect()
+        self.priorities.iter().map(PriorityQueue::view).collect()
     }
 
     /// Reads the first `count` tickets of each line, to prefetch them.
     pub(crate) fn touch(&self, count: usize) {
-        for class in &self.classes {
-            class.line.touch(count);
+        for priority in &self.priorities {
+            priority.tickets.touch(count);
         }
     }
 
-    fn class(&self, rank: Rank) -> Option<&Class> {
-        self.classes
+    fn priority(&self, rank: Rank) -> Option<&PriorityQueue> {
+        self.priorities
             .get(rank.0)
             .certain("ranks come from the policy")
     }
@@ -191,55 +195,64 @@ impl Lines {
     /// Checks the lines against the policy's priorities, and against all tickets and live grants with their queues.
     pub(crate) fn check<'a>(
         &self,
-        priorities: &[Priority],
+        of_policy: &[Priority],
         tickets: impl Iterator<Item = (QueueKey, &'a Ticket)>,
         grants: impl Iterator<Item = QueueKey>,
     ) -> Checked {
         self.returns.check()?;
-        let classes = self.classes.iter().map(|class| (&class.name, class.weight));
-        let priorities = priorities.iter().map(|it| (&it.name, it.weight));
-        ensure(classes.eq(priorities), "one class for each priority")?;
-        let ranked = |_, queue: &Queue| queue.rank() == self.rank_of(&queue.priority);
-        ensure(self.queues.all(ranked), "queues point to their priority")?;
-        let mut held = BTreeMap::<QueueKey, (u32, u32)>::new();
-        let (mut in_line, mut here) = (0u64, 0u64);
+        let queued = self
+            .priorities
+            .iter()
+            .map(|priority| (&priority.name, priority.weight));
+        let named = of_policy.iter().map(|it| (&it.name, it.weight));
+        ensure(queued.eq(named), "one class for each priority")?;
+        let ranked = |_, queue: &TenantQueue| queue.rank() == self.rank_of(&queue.priority);
+        ensure(self.tenants.all(ranked), "queues point to their priority")?;
+        let mut counts = BTreeMap::<QueueKey, (u32, u32)>::new();
+        let (mut queued, mut active) = (0u64, 0u64);
         for (key, ticket) in tickets {
             ensure(
                 ticket.place.serial < self.next_serial,
                 "places were given out",
             )?;
-            in_line = in_line.saturating_add(u64::from(ticket.presence != Presence::Lapsed));
-            here = here.saturating_add(u64::from(ticket.presence == Presence::Here));
-            let (tickets, _) = held.entry(key).or_default();
+            queued = queued.saturating_add(u64::from(ticket.presence != Presence::Lapsed));
+            active = active.saturating_add(u64::from(ticket.presence == Presence::Active));
+            let (tickets, _) = counts.entry(key).or_default();
             *tickets = tickets.saturating_add(1);
         }
         for key in grants {
-            let (_, grants) = held.entry(key).or_default();
+            let (_, grants) = counts.entry(key).or_default();
             *grants = grants.saturating_add(1);
         }
-        let lengths = self.classes.iter().map(|class| class.line.len());
+        let lengths = self
+            .priorities
+            .iter()
+            .map(|priority| priority.tickets.len());
         ensure(
-            lengths.sum::<u64>() == in_line,
+            lengths.sum::<u64>() == queued,
             "lines hold the tickets in line",
         )?;
-        let lengths = self.classes.iter().map(|class| class.here().len());
-        ensure(lengths.sum::<u64>() == here, "lines know who is here")?;
-        let counted = |key, queue: &Queue| {
-            (queue.tickets, queue.grants) == held.remove(&key).unwrap_or_default()
+        let lengths = self
+            .priorities
+            .iter()
+            .map(|priority| priority.active().len());
+        ensure(lengths.sum::<u64>() == active, "lines know who is here")?;
+        let counted = |key, queue: &TenantQueue| {
+            (queue.tickets, queue.grants) == counts.remove(&key).unwrap_or_default()
         };
         ensure(
-            self.queues.all(counted),
+            self.tenants.all(counted),
             "queues count their tickets and grants",
         )?;
-        ensure(held.is_empty(), HAVE_A_QUEUE)
+        ensure(counts.is_empty(), HAVE_A_QUEUE)
     }
 }
 
 const HAVE_A_QUEUE: &str = "tickets and grants have a queue";
 
 /// The way of a call: it takes a place, may wait there, is served or gives up, and ends.
-impl Lines {
-    /// Gives out the [next place](Lines::next_place) to a call of this share.
+impl FairQueue {
+    /// Gives out the [next place](FairQueue::next_place) to a call of this share.
     pub(crate) fn take_place(
         &mut self,
         member: Member<'_>,
@@ -248,16 +261,18 @@ impl Lines {
         policy: &Policy,
     ) {
         if self.rules >= Rules::V2
-            && let Some(tag) = self.class(member.rank).map(|class| self.start_tag(class))
-            && let Some(class) = self.classes.get_mut(member.rank.0)
+            && let Some(tag) = self
+                .priority(member.rank)
+                .map(|priority| self.start_tag(priority))
+            && let Some(priority) = self.priorities.get_mut(member.rank.0)
         {
             // Time that it has idled must not turn into the claim of a priority that waits.
-            class.tag = tag;
+            priority.tag = tag;
         }
         self.next_serial = self.next_serial.saturating_add(1);
         let queue = self
-            .queues
-            .get_or_insert_with(member.queue, || Queue::new(member, policy));
+            .tenants
+            .get_or_insert_with(member.queue, || TenantQueue::new(member, policy));
         if queue.tickets == 0 {
             queue.tag = place.tag;
         }
@@ -268,7 +283,7 @@ impl Lines {
 
     /// Takes back what an unserved place has added to its tenant's finish tag. Its other calls keep their places.
     pub(crate) fn give_up_place(&mut self, key: QueueKey, share: Share) {
-        if let Some(queue) = self.queues.get_mut(key).certain(HAVE_A_QUEUE) {
+        if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
             queue.finish = queue
                 .finish
                 .after(share.refunded(), queue.weight_among(self.usual_weight));
@@ -277,20 +292,20 @@ impl Lines {
 
     /// Adds a ticket.
     pub(crate) fn enter(&mut self, key: QueueKey, ticket: &Ticket) {
-        if let Some(queue) = self.queues.get_mut(key).certain(HAVE_A_QUEUE) {
+        if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
             queue.tickets = queue.tickets.saturating_add(1);
-            if let Some(class) = self.classes.get_mut(queue.rank.0) {
-                class.shift(ticket, Presence::Lapsed, ticket.presence);
+            if let Some(priority) = self.priorities.get_mut(queue.rank.0) {
+                priority.shift(ticket, Presence::Lapsed, ticket.presence);
             }
         }
     }
 
     /// Removes a ticket.
     pub(crate) fn leave(&mut self, key: QueueKey, ticket: &Ticket) {
-        if let Some(queue) = self.queues.get_mut(key).certain(HAVE_A_QUEUE) {
+        if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
             queue.tickets = queue.tickets.saturating_sub(1);
-            if let Some(class) = self.classes.get_mut(queue.rank.0) {
-                class.shift(ticket, ticket.presence, Presence::Lapsed);
+            if let Some(priority) = self.priorities.get_mut(queue.rank.0) {
+                priority.shift(ticket, ticket.presence, Presence::Lapsed);
             }
         }
     }
@@ -298,58 +313,58 @@ impl Lines {
     /// Follows a ticket whose presence `was` another.
     pub(crate) fn update(&mut self, key: QueueKey, ticket: &Ticket, was: Presence) {
         if was != ticket.presence
-            && let Some(queue) = self.queues.get(key)
-            && let Some(class) = self.classes.get_mut(queue.rank.0)
+            && let Some(queue) = self.tenants.get(key)
+            && let Some(priority) = self.priorities.get_mut(queue.rank.0)
         {
-            class.shift(ticket, was, ticket.presence);
+            priority.shift(ticket, was, ticket.presence);
         }
     }
 
     /// Advances the tags for a call that is granted.
     pub(crate) fn serve(&mut self, member: Member<'_>, place: Place, share: Share) {
         let mut tag = place.tag;
-        if let Some(queue) = self.queues.get_mut(member.queue).certain(HAVE_A_QUEUE) {
+        if let Some(queue) = self.tenants.get_mut(member.queue).certain(HAVE_A_QUEUE) {
             queue.grants = queue.grants.saturating_add(1);
-            if let Some(class) = self.classes.get(member.rank.0)
+            if let Some(priority) = self.priorities.get(member.rank.0)
                 && self.rules >= Rules::V2
             {
                 // A call may be served long before its place: what counts is how much its tenant has got.
-                tag = class.tenant_tag(queue.tag, true);
+                tag = priority.tenant_tag(queue.tag, true);
                 queue.tag = tag.after(share, queue.weight_among(self.usual_weight));
             }
         }
-        self.serve_class(member.rank, tag, share);
+        self.serve_priority(member.rank, tag, share);
     }
 
     /// Advances the tags for a call that started without a place.
     pub(crate) fn serve_ungated(&mut self, member: Member<'_>, share: Share) {
-        if let Some(queue) = self.queues.get_mut(member.queue) {
+        if let Some(queue) = self.tenants.get_mut(member.queue) {
             queue.correct(share, self.usual_weight, Ending::Over);
         }
-        self.serve_class(member.rank, Tag::NEVER, share);
+        self.serve_priority(member.rank, Tag::NEVER, share);
     }
 
-    fn serve_class(&mut self, rank: Rank, tenant_tag: Tag, share: Share) {
-        let Some(start) = self.class(rank).map(|class| self.start_tag(class)) else {
+    fn serve_priority(&mut self, rank: Rank, tenant_tag: Tag, share: Share) {
+        let Some(start) = self.priority(rank).map(|priority| self.start_tag(priority)) else {
             return;
         };
         self.virtual_time = self.virtual_time.max(start);
-        if let Some(class) = self.classes.get_mut(rank.0) {
-            class.tag = start;
-            class.virtual_time = class.virtual_time.max(tenant_tag);
-            class.advance(share, self.total_weight);
+        if let Some(priority) = self.priorities.get_mut(rank.0) {
+            priority.tag = start;
+            priority.virtual_time = priority.virtual_time.max(tenant_tag);
+            priority.advance(share, self.total_weight);
         }
     }
 
     /// Ends a grant, and moves the tags by the `change` of its share.
     pub(crate) fn end_grant(&mut self, now: Time, key: QueueKey, change: Share, ending: Ending) {
-        let Some(queue) = self.queues.get_mut(key).certain(HAVE_A_QUEUE) else {
+        let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) else {
             return;
         };
         queue.grants = queue.grants.saturating_sub(1);
         queue.correct(change, self.usual_weight, ending);
-        if let Some(class) = self.classes.get_mut(queue.rank.0) {
-            class.advance(change, self.total_weight);
+        if let Some(priority) = self.priorities.get_mut(queue.rank.0) {
+            priority.advance(change, self.total_weight);
         }
         if queue.rest(now) {
             self.idle.push_back((now, key));
@@ -358,7 +373,7 @@ impl Lines {
 
     /// Learns what a call with an estimated cost has used.
     pub(crate) fn learn(&mut self, key: QueueKey, uncertain: &Uncertain, known: &Known) {
-        if let Some(queue) = self.queues.get_mut(key).certain(HAVE_A_QUEUE) {
+        if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
             queue.usage.learn(uncertain, known);
         }
         if self.rules >= Rules::V2 {
@@ -372,25 +387,25 @@ impl Lines {
 
     /// Remembers a priority's last ask, for which lower ones may leave headroom.
     pub(crate) fn note_ask(&mut self, now: Time, rank: Rank, units: &Units) {
-        if let Some(class) = self.classes.get_mut(rank.0) {
-            class.last_ask = Some((now, *units));
+        if let Some(priority) = self.priorities.get_mut(rank.0) {
+            priority.last_ask = Some((now, *units));
         }
     }
 
     pub(crate) fn count(&mut self, rank: Rank, event: Event) {
-        if let Some(class) = self.classes.get_mut(rank.0) {
-            class.count(event);
+        if let Some(priority) = self.priorities.get_mut(rank.0) {
+            priority.count(event);
         }
     }
 }
 
 /// Tenants that come and go, and policies that change.
-impl Lines {
+impl FairQueue {
     /// Lines without priorities.
-    pub(crate) fn new(rules: Rules) -> Lines {
-        let mut lines = Lines::default();
-        lines.upgrade(rules);
-        lines
+    pub(crate) fn new(rules: Rules) -> FairQueue {
+        let mut queue = FairQueue::default();
+        queue.upgrade(rules);
+        queue
     }
 
     /// Goes on under newer rules. So far calls were served in order, so no tenant is behind the others.
@@ -399,16 +414,16 @@ impl Lines {
             return;
         }
         self.returns.begin(rules);
-        self.queues.change_each(|queue| {
-            let class = self.classes.get(queue.rank.0);
-            queue.tag = class.map_or(Tag::NEVER, |class| class.virtual_time);
+        self.tenants.change_each(|queue| {
+            let priority = self.priorities.get(queue.rank.0);
+            queue.tag = priority.map_or(Tag::NEVER, |priority| priority.virtual_time);
         });
     }
 
     /// Lists a queue as idle if it has neither tickets nor grants.
     pub(crate) fn rest(&mut self, now: Time, key: QueueKey) {
         if self
-            .queues
+            .tenants
             .get_mut(key)
             .is_some_and(|queue| queue.rest(now))
         {
@@ -426,16 +441,16 @@ impl Lines {
         else {
             return false;
         };
-        let Some(queue) = self.queues.get_mut(key) else {
+        let Some(queue) = self.tenants.get_mut(key) else {
             return true;
         };
-        let class = self.classes.get(queue.rank.0);
-        let is_level =
-            class.is_none_or(|class| class.tenant_tag(queue.finish, false) != queue.finish);
+        let priority = self.priorities.get(queue.rank.0);
+        let is_level = priority
+            .is_none_or(|priority| priority.tenant_tag(queue.finish, false) != queue.finish);
         if !queue.is_idle() {
             queue.listed = false;
         } else if surplus || (is_long_ago(queue.idle_since) && is_level) {
-            self.queues.remove(key);
+            self.tenants.remove(key);
         } else {
             // Queued as if idle since now, to keep the queue sorted.
             self.idle.push_back((now, key));
@@ -444,45 +459,48 @@ impl Lines {
     }
 
     /// Follows a new policy. Priorities keep their tags and counters by name; new ones are level with the others.
-    /// [`Lines::reset`] has to follow.
+    /// [`FairQueue::reset`] has to follow.
     pub(crate) fn put(&mut self, policy: &Policy) {
-        let mut old = std::mem::take(&mut self.classes);
+        let mut old = std::mem::take(&mut self.priorities);
         for Priority { name, weight } in &policy.priorities {
-            let mut class = match old.iter().position(|class| class.name == *name) {
+            let mut priority = match old.iter().position(|priority| priority.name == *name) {
                 Some(index) => old.swap_remove(index),
-                None => Class::new(name.clone(), self.virtual_time),
+                None => PriorityQueue::new(name.clone(), self.virtual_time),
             };
-            class.weight = *weight;
-            self.classes.push(class);
+            priority.weight = *weight;
+            self.priorities.push(priority);
         }
-        self.queues.change_each(|queue| queue.follow(policy));
+        self.tenants.change_each(|queue| queue.follow(policy));
     }
 
     /// Removes all priorities, which must have no tickets.
     pub(crate) fn delete(&mut self) {
-        self.classes.clear();
-        self.queues.change_each(|queue| queue.rank = Rank::NONE);
+        self.priorities.clear();
+        self.tenants.change_each(|queue| queue.rank = Rank::NONE);
         self.reset(None, 0);
     }
 
     /// Sets what is not stored: the policy's weights, and empty lines for costs in `width` slots. All tickets then
-    /// count as lapsed until they are [updated](Lines::update).
+    /// count as lapsed until they are [updated](FairQueue::update).
     pub(crate) fn reset(&mut self, policy: Option<&Policy>, width: usize) {
         self.total_weight = self
-            .classes
+            .priorities
             .iter()
-            .map(|class| u64::from(class.weight))
+            .map(|priority| u64::from(priority.weight))
             .sum();
         self.usual_weight = policy.map_or(1, |policy| u64::from(policy.default_tenant_weight));
-        self.classes.iter_mut().for_each(|class| class.empty(width));
+        self.priorities
+            .iter_mut()
+            .for_each(|priority| priority.empty(width));
     }
 
     /// Forgets what is known of costs in these slots.
-    pub(crate) fn clear_slots(&mut self, slots: Slots) {
-        self.usage.forget(slots);
-        self.classes
+    pub(crate) fn clear_dimensions(&mut self, dimensions: DimensionSet) {
+        self.usage.forget(dimensions);
+        self.priorities
             .iter_mut()
-            .for_each(|class| class.last_ask = None);
-        self.queues.change_each(|queue| queue.usage.forget(slots));
+            .for_each(|priority| priority.last_ask = None);
+        self.tenants
+            .change_each(|queue| queue.usage.forget(dimensions));
     }
 }

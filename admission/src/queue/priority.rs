@@ -3,7 +3,7 @@
 use super::{Tag, Weight};
 use crate::encoding::codec::{canonical, canonical_newtype, transient};
 use crate::limits::{TENANT_CREDIT_NS, WAITING_CREDIT_NS};
-use crate::queue::order::{Key, Line};
+use crate::queue::order::{Key, TicketTree};
 use crate::queue::ticket::{Place, Presence, Ticket};
 use crate::types::time::Time;
 use crate::types::units::{Share, Units};
@@ -26,7 +26,7 @@ pub(crate) enum Among {
     /// All in line.
     All,
     /// Those whose callers are here.
-    Here,
+    Active,
 }
 
 /// What is counted for operators.
@@ -45,7 +45,7 @@ pub(crate) enum Event {
 
 /// A priority of the policy and its state.
 #[derive(Debug)]
-pub(super) struct Class {
+pub(super) struct PriorityQueue {
     pub(super) name: PriorityName,
     pub(super) weight: u32,
     /// Start tag of its next call.
@@ -53,8 +53,8 @@ pub(super) struct Class {
     /// Largest start tag with which one of its tenants was served.
     pub(super) virtual_time: Tag,
     /// Its tickets, except lapsed ones.
-    pub(super) line: Line,
-    here: Here,
+    pub(super) tickets: TicketTree,
+    active: Active,
     /// Time and cost of its last ask.
     pub(super) last_ask: Option<(Time, Units)>,
     counts: Counts,
@@ -62,7 +62,7 @@ pub(super) struct Class {
 
 /// The tickets whose callers are here. `None` until one is away, which saves fleets with wakes a second tree.
 #[derive(Debug, Default)]
-struct Here(Option<Line>);
+struct Active(Option<TicketTree>);
 
 /// [`Event`]s since the policy first named a priority.
 #[derive(Debug, Default)]
@@ -77,13 +77,13 @@ struct Counts {
     late_unnamed: u64,
 }
 
-canonical!(Class {
+canonical!(PriorityQueue {
     name,
     weight,
     tag,
     virtual_time,
-    line,
-    here,
+    tickets,
+    active,
     last_ask,
     counts
 });
@@ -92,8 +92,8 @@ canonical!(Counts {
     deferred,
     rejected,
     throttled, served_ns; V2: late_named, late_unnamed });
-transient!(Line);
-transient!(Here);
+transient!(TicketTree);
+transient!(Active);
 
 impl From<Place> for Key {
     fn from(place: Place) -> Key {
@@ -104,15 +104,15 @@ impl From<Place> for Key {
     }
 }
 
-impl Class {
-    pub(super) fn new(name: PriorityName, tag: Tag) -> Class {
-        Class {
+impl PriorityQueue {
+    pub(super) fn new(name: PriorityName, tag: Tag) -> PriorityQueue {
+        PriorityQueue {
             name,
             weight: 1,
             tag,
             virtual_time: Tag::default(),
-            line: Line::default(),
-            here: Here(None),
+            tickets: TicketTree::default(),
+            active: Active(None),
             last_ask: None,
             counts: Counts::default(),
         }
@@ -125,14 +125,14 @@ impl Class {
         }
     }
 
-    pub(super) fn here(&self) -> &Line {
-        self.here.0.as_ref().unwrap_or(&self.line)
+    pub(super) fn active(&self) -> &TicketTree {
+        self.active.0.as_ref().unwrap_or(&self.tickets)
     }
 
-    pub(super) fn line(&self, among: Among) -> &Line {
+    pub(super) fn tickets(&self, among: Among) -> &TicketTree {
         match among {
-            Among::All => &self.line,
-            Among::Here => self.here(),
+            Among::All => &self.tickets,
+            Among::Active => self.active(),
         }
     }
 
@@ -158,32 +158,32 @@ impl Class {
 
     /// Drops all tickets, and prepares for costs in `width` slots.
     pub(super) fn empty(&mut self, width: usize) {
-        (self.line, self.here) = (Line::new(width), Here(None));
+        (self.tickets, self.active) = (TicketTree::new(width), Active(None));
     }
 
     /// Moves a ticket from where one presence puts it to where the other does.
     pub(super) fn shift(&mut self, ticket: &Ticket, from: Presence, to: Presence) {
-        let shift = |line: &mut Line, was_in: bool, is_in: bool| {
+        let shift = |tree: &mut TicketTree, was_in: bool, is_in: bool| {
             if is_in && !was_in {
-                line.insert(ticket.place.into(), &ticket.units, ticket.share.as_nanos());
+                tree.insert(ticket.place.into(), &ticket.units, ticket.share.as_nanos());
             } else if was_in && !is_in {
-                line.remove(ticket.place.into());
+                tree.remove(ticket.place.into());
             }
         };
-        if to == Presence::Away {
-            self.here.0.get_or_insert_with(|| self.line.clone());
+        if to == Presence::Sleeping {
+            self.active.0.get_or_insert_with(|| self.tickets.clone());
         }
         shift(
-            &mut self.line,
+            &mut self.tickets,
             from != Presence::Lapsed,
             to != Presence::Lapsed,
         );
-        if let Some(here) = &mut self.here.0 {
-            shift(here, from == Presence::Here, to == Presence::Here);
+        if let Some(active) = &mut self.active.0 {
+            shift(active, from == Presence::Active, to == Presence::Active);
         }
         // No sooner, so that no ticket is copied twice.
-        if self.line.is_empty() {
-            self.here.0 = None;
+        if self.tickets.is_empty() {
+            self.active.0 = None;
         }
     }
 
@@ -202,8 +202,8 @@ impl Class {
     pub(super) fn view(&self) -> PriorityUse {
         PriorityUse {
             name: self.name.clone(),
-            waiting: self.line.len(),
-            here: self.here().len(),
+            waiting: self.tickets.len(),
+            here: self.active().len(),
             admitted: self.counts.admitted,
             deferred: self.counts.deferred,
             rejected: self.counts.rejected,

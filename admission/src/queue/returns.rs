@@ -106,11 +106,11 @@ impl Returns {
         self.missing = self
             .missing
             .saturating_add(returning.div_ceil(RETURN_SAMPLES));
-        self.turns_changed();
+        self.starts_changed();
     }
 
     /// Notes that sleepers may have been told other times than those of their turns.
-    pub(crate) fn turns_changed(&mut self) {
+    pub(crate) fn starts_changed(&mut self) {
         self.punctual = 0;
     }
 

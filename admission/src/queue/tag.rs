@@ -28,7 +28,7 @@ impl Tag {
         Tag(key)
     }
 
-    /// The number by which a [`Line`](crate::queue::order::Line) sorts.
+    /// The number by which a [`TicketTree`](crate::queue::order::TicketTree) sorts.
     pub(super) fn as_key(self) -> i128 {
         self.0
     }

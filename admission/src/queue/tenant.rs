@@ -14,7 +14,7 @@ pub(crate) type QueueKey = u128;
 
 /// One tenant in one priority.
 #[derive(Debug)]
-pub(crate) struct Queue {
+pub(crate) struct TenantQueue {
     tenant: TenantName,
     pub(super) priority: PriorityName,
     pub(super) rank: Rank,
@@ -34,7 +34,7 @@ pub(crate) struct Queue {
     epoch: Epoch,
 }
 
-canonical!(Queue {
+canonical!(TenantQueue {
     tenant,
     priority,
     rank,
@@ -46,15 +46,15 @@ canonical!(Queue {
     idle_since,
     listed, epoch; V2: tag });
 
-impl Record for Queue {
+impl Record for TenantQueue {
     fn epoch(&mut self) -> &mut Epoch {
         &mut self.epoch
     }
 }
 
-impl Queue {
-    pub(super) fn new(member: Member<'_>, policy: &Policy) -> Queue {
-        Queue {
+impl TenantQueue {
+    pub(super) fn new(member: Member<'_>, policy: &Policy) -> TenantQueue {
+        TenantQueue {
             tenant: member.tenant.clone(),
             priority: member.priority.clone(),
             rank: member.rank,

@@ -29,16 +29,16 @@ pub(crate) struct Ticket {
     pub(crate) check_at: Time,
     pub(crate) presence: Presence,
     /// While it is away: when it is here.
-    pub(crate) here_from: Time,
+    pub(crate) active_from: Time,
 }
 
 /// Whether others have to leave room for a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {
     /// They do: its caller can be woken, or is due back and not late yet.
-    Here,
+    Active,
     /// Its caller sleeps, or has died. Others may use what it cannot.
-    Away,
+    Sleeping,
     /// It has left the line, because its caller is late or its cost no longer fits. It keeps its place for a while.
     Lapsed,
 }
@@ -49,5 +49,5 @@ canonical!(Ticket {
     units,
     share,
     due,
-    check_at, presence; V2: here_from });
-canonical_tags!(Presence, "the presence of a caller" { Here = 0, Lapsed = 1, Away = 2 });
+    check_at, presence; V2: active_from });
+canonical_tags!(Presence, "the presence of a caller" { Active = 0, Lapsed = 1, Sleeping = 2 });

@@ -20,7 +20,7 @@ impl State {
     }
 
     /// The grant of the call that an ask or a cancel names.
-    pub(crate) fn grant_held(&self, operation: &Operation) -> Option<GrantId> {
+    pub(crate) fn grant_of(&self, operation: &Operation) -> Option<GrantId> {
         let key = Digester::new(self.secret())
             .digests(operation.as_worker()?)
             .admission;

@@ -157,7 +157,7 @@ impl State {
                 prefetch.late(target, now);
                 let asks = calls_of(group).filter(|it| matches!(it, WorkerOperation::Admit(_)));
                 prefetch.evicted(target, asks.count());
-                target.lines().touch(group.len());
+                target.fair_queue().touch(group.len());
             }
             for operation in calls_of(group) {
                 let of = digester.digests(operation);

@@ -68,7 +68,7 @@ pub(super) fn ask_of<'a>(
         body,
         bounds,
         is_guess: bounds.lower != bounds.upper
-            && target.lines().usage_of_all().has_to_guess(&bounds),
+            && target.fair_queue().usage_of_all().has_to_guess(&bounds),
         deadline: admit.deadline,
         wake: admit.wake,
         window: target.own_window(admit.answer_within),
@@ -92,7 +92,7 @@ pub(super) fn check_id(id: &[u8]) -> Result<(), Refusal> {
 }
 
 pub(super) fn rank_of(target: &Target, priority: &PriorityName) -> Result<Rank, Refusal> {
-    let rank = target.lines().rank_of(priority);
+    let rank = target.fair_queue().rank_of(priority);
     rank.ok_or_else(|| Refusal::PriorityUnknown(priority.clone()))
 }
 
@@ -101,8 +101,8 @@ pub(super) fn rank_of(target: &Target, priority: &PriorityName) -> Result<Rank, 
 pub(super) fn settled(target: &Target, actual: &Amounts) -> Known {
     let mut known = [None; DIMENSIONS_MAX];
     for (dimension, units) in actual.iter() {
-        let slot = target.meters().slot_of(dimension);
-        if let Some(entry) = slot.and_then(|slot| known.get_mut(slot)) {
+        let index = target.meters().index_of(dimension);
+        if let Some(entry) = index.and_then(|index| known.get_mut(index)) {
             *entry = Some(units);
         }
     }
@@ -138,8 +138,8 @@ fn entry<'a>(
     units: &'a mut Units,
     dimension: &DimensionName,
 ) -> Result<Option<&'a mut u64>, Refusal> {
-    match target.meters().slot_of(dimension) {
-        Some(slot) => Ok(units.get_mut(slot)),
+    match target.meters().index_of(dimension) {
+        Some(index) => Ok(units.get_mut(index)),
         None if target.policies().once_limited(dimension) => Ok(None),
         None => Err(Refusal::DimensionUnknown(dimension.clone())),
     }

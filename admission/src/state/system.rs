@@ -21,7 +21,7 @@ impl State {
                 self.upgrade(*rules);
                 Ok(SystemOutcome::Upgraded)
             }
-            SystemOperation::Renew(renew) => self.renew(renew).map(SystemOutcome::Renew),
+            SystemOperation::Renew(renew) => self.extend_loan(renew).map(SystemOutcome::Renew),
         }
     }
 
@@ -33,12 +33,12 @@ impl State {
         }
     }
 
-    fn renew(&mut self, renew: &Renew) -> Result<RenewOutcome, Refusal> {
+    fn extend_loan(&mut self, renew: &Renew) -> Result<RenewOutcome, Refusal> {
         self.sweep(&renew.target);
         if let Some((field, rule)) = renew.violation() {
             return Err(Refusal::Malformed { field, rule });
         }
         let now = Time::from(self.now);
-        Ok(self.with_policy(&renew.target)?.renew(now, renew))
+        Ok(self.with_policy(&renew.target)?.extend_loan(now, renew))
     }
 }

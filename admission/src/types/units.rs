@@ -10,8 +10,8 @@ pub(crate) type Units = [u64; DIMENSIONS_MAX];
 pub(crate) type Known = [Option<u64>; DIMENSIONS_MAX];
 
 /// Units of a slot; 0 if it is out of range.
-pub(crate) fn at(units: &Units, slot: usize) -> u64 {
-    units.get(slot).copied().unwrap_or(0)
+pub(crate) fn at(units: &Units, index: usize) -> u64 {
+    units.get(index).copied().unwrap_or(0)
 }
 
 /// True if all units are 0.
@@ -21,38 +21,38 @@ pub(crate) fn is_zero(units: &Units) -> bool {
 
 /// A set of slots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Slots(u8);
+pub(crate) struct DimensionSet(u8);
 
 const _: () = assert!(DIMENSIONS_MAX <= u8::BITS as usize);
 
-canonical_newtype!(Slots);
+canonical_newtype!(DimensionSet);
 
-impl Slots {
+impl DimensionSet {
     pub(crate) fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    pub(crate) fn contains(self, slot: usize) -> bool {
-        self.0 & bit(slot) != 0
+    pub(crate) fn contains(self, index: usize) -> bool {
+        self.0 & bit(index) != 0
     }
 
-    pub(crate) fn insert(&mut self, slot: usize) {
-        self.0 |= bit(slot);
+    pub(crate) fn insert(&mut self, index: usize) {
+        self.0 |= bit(index);
     }
 
     /// Resets the values in these slots.
-    pub(crate) fn clear<T: Default>(self, by_slot: &mut [T]) {
-        for (slot, value) in by_slot.iter_mut().enumerate() {
-            if self.contains(slot) {
+    pub(crate) fn clear<T: Default>(self, by_index: &mut [T]) {
+        for (index, value) in by_index.iter_mut().enumerate() {
+            if self.contains(index) {
                 *value = T::default();
             }
         }
     }
 }
 
-fn bit(slot: usize) -> u8 {
-    let slot = u32::try_from(slot).unwrap_or(u32::MAX);
-    1u8.checked_shl(slot).unwrap_or(0)
+fn bit(index: usize) -> u8 {
+    let index = u32::try_from(index).unwrap_or(u32::MAX);
+    1u8.checked_shl(index).unwrap_or(0)
 }
 
 /// A part of a cap, as that part of its period in nanoseconds. Negative for a correction downwards.

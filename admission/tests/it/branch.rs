@@ -53,17 +53,17 @@ pub(crate) fn ask(id: u64, cost: u64) -> Admit {
 }
 
 #[derive(Default)]
-pub(crate) struct Home {
+pub(crate) struct Leader {
     state: State,
     index: u64,
     pub(crate) now: u64,
 }
 
-impl Home {
-    pub(crate) fn new(policy: Policy) -> Home {
-        let mut home = Home::default();
-        home.apply(make::put("api/x", policy));
-        home
+impl Leader {
+    pub(crate) fn new(policy: Policy) -> Leader {
+        let mut leader = Leader::default();
+        leader.apply(make::put("api/x", policy));
+        leader
     }
 
     pub(crate) fn stamp(&self) -> Stamp {
@@ -112,14 +112,14 @@ fn at(second: u64) -> Stamp {
 }
 
 /// 600 requests a minute, and a block of 30 from second 0.
-fn connected(alone_for: u64) -> (Home, Branch) {
-    let (mut home, mut branch) = (
-        Home::new(regional(600, 60 * SECOND, alone_for)),
+fn connected(alone_for: u64) -> (Leader, Branch) {
+    let (mut leader, mut branch) = (
+        Leader::new(regional(600, 60 * SECOND, alone_for)),
         branch(1, 1),
     );
     assert_eq!(branch.ask(at(0), &ask(0, 1)), Route::Home);
-    home.renew(0, &mut branch);
-    (home, branch)
+    leader.renew(0, &mut branch);
+    (leader, branch)
 }
 
 fn borrow(branch: &mut Branch, second: u64, admit: &Admit) -> Option<Debt> {
@@ -130,7 +130,7 @@ fn borrow(branch: &mut Branch, second: u64, admit: &Admit) -> Option<Debt> {
 }
 
 #[test]
-fn only_calls_that_fit_and_that_home_would_accept_start_on_the_block() {
+fn only_calls_that_fit_and_that_the_leader_would_accept_start_on_the_block() {
     let of = |name, cost| Admit {
         priority: priority(name),
         ..ask(1, cost)
@@ -166,12 +166,12 @@ fn only_calls_that_fit_and_that_home_would_accept_start_on_the_block() {
 
 #[test]
 fn a_debt_ends_when_its_grant_starts_or_its_call_cannot_count() {
-    let (mut home, mut branch) = connected(0);
+    let (mut leader, mut branch) = connected(0);
     let whole = ask(1, 30);
     let debt = borrow(&mut branch, 0, &whole).unwrap();
     let grant = Admitted {
         start_in: SECOND,
-        ..home.grant(&whole).unwrap()
+        ..leader.grant(&whole).unwrap()
     };
     branch.repay(at(0), debt, &whole, &grant);
     assert_eq!(borrow(&mut branch, 0, &ask(2, 1)), None);
@@ -183,19 +183,19 @@ fn a_debt_ends_when_its_grant_starts_or_its_call_cannot_count() {
 }
 
 #[test]
-fn estimates_follow_home_and_nobody_overtakes_its_own_tenant() {
-    let (mut home, mut branch) = connected(0);
+fn estimates_follow_the_leader_and_nobody_overtakes_its_own_tenant() {
+    let (mut leader, mut branch) = connected(0);
     let open = |id| Admit {
         cost_max: amounts(&[("requests", 20)]),
         ..ask(id, 1)
     };
     assert_eq!(borrow(&mut branch, 0, &open(1)), None);
-    let grant = home.grant(&open(1)).unwrap();
+    let grant = leader.grant(&open(1)).unwrap();
     branch.answered(at(0), &open(1), &AdmitOutcome::Admitted(grant.clone()));
     let route = branch.ask(at(0), &open(2));
     assert!(matches!(route, Route::Block { admitted, .. } if admitted.charged == grant.charged));
 
-    let Outcome::Worker(WorkerOutcome::Admit(deferred)) = home.apply(Operation::Worker(
+    let Outcome::Worker(WorkerOutcome::Admit(deferred)) = leader.apply(Operation::Worker(
         WorkerOperation::Admit(ask(3, 575).into()),
     )) else {
         panic!("no answer")
@@ -221,8 +221,8 @@ fn estimates_follow_home_and_nobody_overtakes_its_own_tenant() {
 
 #[test]
 fn late_and_overtaken_answers_are_ignored() {
-    let (mut home, mut branch) = connected(0);
-    let lent = home.lend(branch.renew(at(1)).unwrap()).unwrap();
+    let (mut leader, mut branch) = connected(0);
+    let lent = leader.lend(branch.renew(at(1)).unwrap()).unwrap();
     assert_eq!(lent.policy, None);
     assert!(!branch.lent(at(2), lent.clone()));
     branch.renew(at(2)).unwrap();
@@ -231,23 +231,23 @@ fn late_and_overtaken_answers_are_ignored() {
 
 #[test]
 fn an_idle_branch_gives_its_loan_back() {
-    let (mut home, mut branch) = connected(0);
-    home.renew(59, &mut branch);
+    let (mut leader, mut branch) = connected(0);
+    leader.renew(59, &mut branch);
     assert!(!branch.is_finished(at(60)));
-    home.renew(60, &mut branch);
-    assert_eq!(home.view().loans, []);
+    leader.renew(60, &mut branch);
+    assert_eq!(leader.view().loans, []);
     assert!(branch.is_finished(at(60)));
     assert_eq!(branch.renew(at(61)), None);
     assert_eq!(borrow(&mut branch, 61, &ask(1, 1)), None);
-    home.renew(61, &mut branch);
+    leader.renew(61, &mut branch);
     assert!(borrow(&mut branch, 61, &ask(2, 1)).is_some());
 }
 
 #[test]
-fn a_branch_whose_home_never_returns_stops_and_ends() {
-    let (mut home, mut branch) = connected(120 * SECOND);
-    branch.completed(at(0), 0, &home.grant(&ask(1, 200)).unwrap().charged);
-    home.renew(1, &mut branch);
+fn a_branch_whose_leader_never_returns_stops_and_ends() {
+    let (mut leader, mut branch) = connected(120 * SECOND);
+    branch.completed(at(0), 0, &leader.grant(&ask(1, 200)).unwrap().charged);
+    leader.renew(1, &mut branch);
     let alone =
         [7, 8, 127, 128].map(|second| branch.ask(at(second), &ask(second, 50)) != Route::Home);
     assert_eq!(alone, [false, true, true, false]);
@@ -258,31 +258,31 @@ fn a_branch_whose_home_never_returns_stops_and_ends() {
 }
 
 #[test]
-fn starts_that_left_the_window_before_home_kept_them_are_not_replaced() {
-    let (mut home, mut branch) = connected(120 * SECOND);
-    branch.completed(at(0), 0, &home.grant(&ask(1, 200)).unwrap().charged);
-    home.renew(57, &mut branch);
-    home.renew(58, &mut branch);
-    home.now = 61 * SECOND;
-    assert!(home.grant(&ask(2, 570)).is_some());
+fn starts_that_left_the_window_before_the_leader_kept_them_are_not_replaced() {
+    let (mut leader, mut branch) = connected(120 * SECOND);
+    branch.completed(at(0), 0, &leader.grant(&ask(1, 200)).unwrap().charged);
+    leader.renew(57, &mut branch);
+    leader.renew(58, &mut branch);
+    leader.now = 61 * SECOND;
+    assert!(leader.grant(&ask(2, 570)).is_some());
     assert_eq!(branch.ask(at(65), &ask(3, 50)), Route::Home);
 }
 
 #[test]
 fn loans_are_bounded() {
-    let (mut home, _) = connected(0);
-    let lent = (2..200).filter_map(|node| home.lend(make::renew(node, 1)));
+    let (mut leader, _) = connected(0);
+    let lent = (2..200).filter_map(|node| leader.lend(make::renew(node, 1)));
     assert_eq!(lent.count(), LOANS_MAX - 1);
-    assert!(home.lend(make::renew(2, 2)).is_some());
-    home.now = 123 * SECOND;
-    assert!(home.lend(make::renew(200, 1)).is_some());
+    assert!(leader.lend(make::renew(2, 2)).is_some());
+    leader.now = 123 * SECOND;
+    assert!(leader.lend(make::renew(200, 1)).is_some());
 }
 
 #[test]
 fn alone_a_branch_replaces_its_own_starts_and_reports_what_was_used_once() {
-    let (mut home, mut branch) = connected(120 * SECOND);
-    branch.completed(at(0), 0, &home.grant(&ask(1, 200)).unwrap().charged);
-    home.renew(50, &mut branch);
+    let (mut leader, mut branch) = connected(120 * SECOND);
+    branch.completed(at(0), 0, &leader.grant(&ask(1, 200)).unwrap().charged);
+    leader.renew(50, &mut branch);
     assert_eq!(branch.ask(at(56), &ask(2, 50)), Route::Home);
     assert!(branch.unanswered(at(56)).is_some());
     let mut grant = |second, admit: Admit| match branch.ask(
@@ -327,7 +327,7 @@ fn alone_a_branch_replaces_its_own_starts_and_reports_what_was_used_once() {
     }
     assert_eq!(branch.reports(at(63)), []);
 
-    home.renew(70, &mut branch);
+    leader.renew(70, &mut branch);
     let (first, again) = (branch.reports(at(70)), branch.reports(at(71)));
     assert_eq!(
         (first.len(), again.len(), branch.reports(at(71)).len()),
@@ -339,13 +339,13 @@ fn alone_a_branch_replaces_its_own_starts_and_reports_what_was_used_once() {
     ] {
         for (id, report) in reports {
             assert_eq!(
-                home.apply(Operation::Worker(WorkerOperation::Report(report.into()))),
+                leader.apply(Operation::Worker(WorkerOperation::Report(report.into()))),
                 Outcome::Worker(WorkerOutcome::Report(outcome))
             );
             branch.reported(id);
         }
     }
-    home.renew(71, &mut branch);
-    let limit = &home.view().limits[0];
+    leader.renew(71, &mut branch);
+    let limit = &leader.view().limits[0];
     assert_eq!((limit.used, limit.lent), (7 + 50 + 50, 50));
 }

@@ -247,7 +247,7 @@ fn format_2_is_unchanged() {
     }
     let parts = frozen(&state);
     for part in [
-        "presence: Away",
+        "presence: Sleeping",
         "within: Some",
         "late_named: 1",
         "unknown_until: Some",
@@ -267,7 +267,7 @@ fn format_1_is_unchanged() {
         "expired: true",
         "expired: false",
         "presence: Lapsed",
-        "presence: Here",
+        "presence: Active",
         "Reported",
         "state: Inactive",
         "closed: [(1",

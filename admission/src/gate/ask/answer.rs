@@ -63,7 +63,7 @@ impl Target {
             Rules::V2 | Rules::V3 => wait.expected,
         };
         sleep
-            .saturating_sub(self.lines.returns().lateness())
+            .saturating_sub(self.fair_queue.returns().lateness())
             .clamp(RETRY_IN_MIN, RETRY_IN_MAX)
     }
 

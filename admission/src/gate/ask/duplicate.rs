@@ -55,7 +55,7 @@ impl Target {
             let wait = self.wait_of(now, ask.member.rank, ticket);
             let retry_in = match ticket.presence {
                 Presence::Lapsed => self.sleep(&wait),
-                Presence::Here | Presence::Away => ticket.due.since(now).max(RETRY_IN_MIN),
+                Presence::Active | Presence::Sleeping => ticket.due.since(now).max(RETRY_IN_MIN),
             };
             return Some(AdmitOutcome::Deferred(self.deferred(
                 &wait,
@@ -88,7 +88,8 @@ impl Target {
         self.undo(now, id, account);
         if self.rules >= Rules::V2 {
             let named = ask.window.is_some();
-            self.lines.count(ask.member.rank, Event::Late { named });
+            self.fair_queue
+                .count(ask.member.rank, Event::Late { named });
         }
         // A caller that names no window has just shown how long it needs to get an answer and ask again.
         let twice = now.since(start.at).saturating_mul(2);

@@ -15,13 +15,13 @@ use crate::types::units::{Units, is_zero};
 use crate::{Headroom, Micros, Rejected};
 
 /// When a call gets its turn.
-pub(in crate::gate) enum Turn {
+pub(in crate::gate) enum EarliestStart {
     /// So soon that it is granted.
-    Start(Start),
+    WithinReach(Start),
     /// Later.
-    Wait(Wait),
+    Later(Wait),
     /// After its deadline.
-    Missed(Rejected),
+    AfterDeadline(Rejected),
 }
 
 /// What a call waits for.
@@ -43,7 +43,12 @@ pub(in crate::gate) struct Wait {
 impl Target {
     /// A call that [may start](Target::may_start) does so as early as the limits allow: it need not wait for those
     /// ahead to ask.
-    pub(in crate::gate) fn turn(&self, now: Time, ask: &Ask<'_>, claim: &Claim) -> Turn {
+    pub(in crate::gate) fn earliest_start(
+        &self,
+        now: Time,
+        ask: &Ask<'_>,
+        claim: &Claim,
+    ) -> EarliestStart {
         let (rank, charge) = (ask.member.rank, &claim.charge);
         let mut wait = self.wait(now, rank, claim.place, charge);
         if self.may_start(&wait, ask.deadline) {
@@ -51,14 +56,14 @@ impl Target {
                 0 => wait.earliest.start,
                 1.. => self.earliest(now, rank, charge, &Sums::default()).start,
             };
-            return Turn::Start(Start {
+            return EarliestStart::WithinReach(Start {
                 at,
                 within: ask.window,
             });
         }
         // As if everybody ahead returned: a call that is accepted should make its deadline.
         if ask.deadline.is_some_and(|deadline| wait.longest > deadline) {
-            return Turn::Missed(Rejected::Deadline {
+            return EarliestStart::AfterDeadline(Rejected::Deadline {
                 earliest_in: wait.longest,
             });
         }
@@ -67,22 +72,22 @@ impl Target {
             let spread = wait.ahead.saturating_mul(LEARNING_SLEEP_PER_PLACE);
             wait.expected = wait.expected.min(spread.saturating_add(LEARNING_SLEEP));
         }
-        Turn::Wait(wait)
+        EarliestStart::Later(wait)
     }
 
     /// A call may start in turn, if that is within [reach](Target::reach). Unless sleepers have been coming for their
     /// turns, it may also take what is free now and needed by nobody ahead who is here.
     pub(in crate::gate) fn may_start(&self, wait: &Wait, deadline: Option<Micros>) -> bool {
         let allowed = deadline.map_or(Micros::MAX, |deadline| deadline.max(self.horizon()));
-        let in_turn = wait.longest <= wait.reach.min(allowed);
-        in_turn || (wait.shortest == 0 && !self.lines.returns().are_punctual())
+        let in_order = wait.longest <= wait.reach.min(allowed);
+        in_order || (wait.shortest == 0 && !self.fair_queue.returns().are_punctual())
     }
 
     /// How far ahead a priority is granted starts. What is granted cannot be overtaken, so while a higher priority gets
     /// much less than its share, that is only the horizon.
     pub(in crate::gate) fn reach(&self, now: Time, rank: Rank) -> Micros {
         let farthest = self.farthest_reach();
-        if farthest > self.horizon() && self.lines.is_underserved_above(now, rank) {
+        if farthest > self.horizon() && self.fair_queue.is_underserved_above(now, rank) {
             self.horizon()
         } else {
             farthest
@@ -92,7 +97,7 @@ impl Target {
     /// The horizon, or half more than callers oversleep. Some engines take a second for any timer, and a caller that is
     /// sent away for less would be sure to miss its turn.
     pub(in crate::gate) fn farthest_reach(&self) -> Micros {
-        let overslept = self.lines.returns().overslept();
+        let overslept = self.fair_queue.returns().overslept();
         overslept
             .saturating_add(overslept / 2)
             .min(HORIZON_MAX)
@@ -111,19 +116,19 @@ impl Target {
         place: Place,
         charge: &Charge,
     ) -> Wait {
-        let all = self.lines.ahead(rank, place, Among::All);
+        let all = self.fair_queue.ahead(rank, place, Among::All);
         let earliest = self.earliest(now, rank, charge, &all);
         let longest = earliest.start.since(now);
         let reach = self.reach(now, rank);
-        let shortest = if longest > 0 && self.lines.is_anyone_away() {
-            let here = self.lines.ahead(rank, place, Among::Here);
+        let shortest = if longest > 0 && self.fair_queue.is_anyone_sleeping() {
+            let active = self.fair_queue.ahead(rank, place, Among::Active);
             // Without its sleepers, another priority would put later calls first. They must not delay who is in turn.
-            longest.min(self.earliest(now, rank, charge, &here).start.since(now))
+            longest.min(self.earliest(now, rank, charge, &active).start.since(now))
         } else {
             longest
         };
         let for_sleepers = self
-            .lines
+            .fair_queue
             .returns()
             .expected_part(longest.saturating_sub(shortest));
         let expected = shortest.saturating_add(for_sleepers);
@@ -163,7 +168,7 @@ impl Target {
         let unpaced = policy.headroom != Headroom::Off
             && ahead.count == 0
             && is_zero(&room)
-            && self.lines.is_behind(rank);
+            && self.fair_queue.is_behind(rank);
         Demand {
             charge,
             ahead: &ahead.units,
@@ -177,14 +182,14 @@ impl Target {
     fn headroom(&self, now: Time, rank: Rank) -> Option<&Units> {
         let memory = || self.meters.longest_period().max(HEADROOM_MEMORY_MIN);
         let (_, call) = self
-            .lines
+            .fair_queue
             .absent_above(rank)
             .find(|(asked, _)| now < asked.after(memory()))?;
         match self.policies.settings().headroom {
             Headroom::On => Some(call),
             Headroom::Auto => self
                 .meters
-                .caps_hold(call, HEADROOM_AUTO_PART)
+                .caps_fit(call, HEADROOM_AUTO_PART)
                 .then_some(call),
             Headroom::Off => None,
         }
@@ -196,6 +201,6 @@ impl Target {
 
     /// The horizon, if a start has to leave room for others.
     pub(in crate::gate) fn busy(&self) -> Option<Micros> {
-        self.lines.is_anyone_here().then(|| self.horizon())
+        self.fair_queue.is_anyone_active().then(|| self.horizon())
     }
 }

@@ -5,7 +5,7 @@ pub(super) mod duplicate;
 pub(super) mod earliest_start;
 
 use super::ask::duplicate::Recognised;
-use super::ask::earliest_start::{Turn, Wait};
+use super::ask::earliest_start::{EarliestStart, Wait};
 use super::{Account, Target};
 use crate::calls::{AdmissionState, AskId};
 use crate::estimate::{Bounds, Charge};
@@ -13,7 +13,7 @@ use crate::grants::Grant;
 use crate::limits::{TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
 use crate::meters::Start;
 use crate::queue::ticket::Place;
-use crate::queue::{Event, Member, Queue};
+use crate::queue::{Event, Member, TenantQueue};
 use crate::types::time::Time;
 use crate::types::units::Share;
 use crate::{AdmitOutcome, Admitted, Deferred, GrantId, Micros, Rejected};
@@ -62,7 +62,7 @@ impl Target {
         };
         let answer = answer.unwrap_or_else(AdmitOutcome::Rejected);
         if let AdmitOutcome::Rejected(_) = answer {
-            self.lines.count(ask.member.rank, Event::Rejected);
+            self.fair_queue.count(ask.member.rank, Event::Rejected);
         }
         answer
     }
@@ -73,18 +73,20 @@ impl Target {
             self.drop_ticket(now, ask.id.key);
             return Err(never);
         }
-        let claim = self.line_up(now, ask)?;
-        let turn = self.turn(now, ask, &claim);
+        let claim = self.enqueue(now, ask)?;
+        let earliest_start = self.earliest_start(now, ask, &claim);
         // Only now, so that the turn is the one that a wake or a dry run has seen.
         if let Some(ticket) = self.calls.ticket(ask.id.key) {
-            self.lines.returns_mut().returned(now, ticket);
+            self.fair_queue.returns_mut().returned(now, ticket);
         }
-        match turn {
-            Turn::Start(start) => Ok(AdmitOutcome::Admitted(
+        match earliest_start {
+            EarliestStart::WithinReach(start) => Ok(AdmitOutcome::Admitted(
                 self.grant(now, id, ask, claim, start),
             )),
-            Turn::Wait(wait) => Ok(AdmitOutcome::Deferred(self.defer(now, ask, &claim, &wait))),
-            Turn::Missed(deadline) => {
+            EarliestStart::Later(wait) => {
+                Ok(AdmitOutcome::Deferred(self.defer(now, ask, &claim, &wait)))
+            }
+            EarliestStart::AfterDeadline(deadline) => {
                 self.give_up(now, ask, &claim);
                 Err(deadline)
             }
@@ -97,14 +99,14 @@ impl Target {
             return AdmitOutcome::Rejected(never);
         }
         let claim = self.claim(ask);
-        match self.turn(now, ask, &claim) {
-            Turn::Start(start) => {
+        match self.earliest_start(now, ask, &claim) {
+            EarliestStart::WithinReach(start) => {
                 AdmitOutcome::Admitted(self.admitted(now, start, None, &claim.charge))
             }
-            Turn::Wait(wait) => {
+            EarliestStart::Later(wait) => {
                 AdmitOutcome::Deferred(self.deferred(&wait, self.sleep(&wait), None))
             }
-            Turn::Missed(deadline) => AdmitOutcome::Rejected(deadline),
+            EarliestStart::AfterDeadline(deadline) => AdmitOutcome::Rejected(deadline),
         }
     }
 
@@ -113,14 +115,17 @@ impl Target {
         let charge = if ask.bounds.lower == ask.bounds.upper {
             Charge::exact(ask.bounds.upper)
         } else {
-            let usage = self.lines.usage(ask.member.queue);
-            Charge::estimate(&ask.bounds, self.lines.usage_of_all(), usage, |slot| {
-                self.meters.largest_fitting(slot)
-            })
+            let usage = self.fair_queue.usage(ask.member.queue);
+            Charge::estimate(
+                &ask.bounds,
+                self.fair_queue.usage_of_all(),
+                usage,
+                |index| self.meters.largest_fitting(index),
+            )
         };
         let place = self.calls.ticket(ask.id.key).map(|ticket| ticket.place);
         Claim {
-            place: place.unwrap_or_else(|| self.lines.next_place(ask.member)),
+            place: place.unwrap_or_else(|| self.fair_queue.next_place(ask.member)),
             share: self.meters.share(&charge.units),
             charge,
             waited: place.is_some(),
@@ -128,15 +133,18 @@ impl Target {
     }
 
     /// The claim of a call, which gets a place if it has none and the line has room.
-    fn line_up(&mut self, now: Time, ask: &Ask<'_>) -> Result<Claim, Rejected> {
+    fn enqueue(&mut self, now: Time, ask: &Ask<'_>) -> Result<Claim, Rejected> {
         let claim = self.claim(ask);
         if !claim.waited {
-            let tenant = self.lines.queue(ask.member.queue).map_or(0, Queue::tickets)
+            let tenant = self
+                .fair_queue
+                .tenant(ask.member.queue)
+                .map_or(0, TenantQueue::tickets)
                 >= TICKETS_PER_TENANT_MAX;
             if tenant || self.calls.waiting() >= TICKETS_PER_TARGET_MAX {
                 return Err(Rejected::QueueFull { tenant });
             }
-            self.lines.take_place(
+            self.fair_queue.take_place(
                 ask.member,
                 claim.place,
                 claim.share,
@@ -144,7 +152,7 @@ impl Target {
             );
             self.calls.open(ask.id, ask.member.queue, ask.body);
         }
-        self.lines
+        self.fair_queue
             .note_ask(now, ask.member.rank, &claim.charge.units);
         Ok(claim)
     }
@@ -158,11 +166,11 @@ impl Target {
         claim: Claim,
         start: Start,
     ) -> Admitted {
-        self.hold(ask.id.key, AdmissionState::Granted(id));
+        self.set_state(ask.id.key, AdmissionState::Granted(id));
         self.meters
             .charge(start, &claim.charge, self.busy(), self.rules);
-        self.lines.serve(ask.member, claim.place, claim.share);
-        self.lines.count(ask.member.rank, Event::Admitted);
+        self.fair_queue.serve(ask.member, claim.place, claim.share);
+        self.fair_queue.count(ask.member.rank, Event::Admitted);
         let answer = self.admitted(now, start, Some(id), &claim.charge);
         let grant = Grant {
             admission: ask.id.key,
@@ -188,7 +196,7 @@ impl Target {
         };
         self.keep_place(now, ask, claim, now.after(retry_in));
         self.make_way(&claim.charge.units, now.after(retry_in));
-        self.lines.count(ask.member.rank, Event::Deferred);
+        self.fair_queue.count(ask.member.rank, Event::Deferred);
         self.deferred(wait, retry_in, Some(claim.place))
     }
 
@@ -197,7 +205,7 @@ impl Target {
         if claim.waited {
             self.drop_ticket(now, ask.id.key);
         } else {
-            self.lines.give_up_place(ask.member.queue, claim.share);
+            self.fair_queue.give_up_place(ask.member.queue, claim.share);
             self.deactivate(now, ask.id.key);
         }
     }

@@ -1,23 +1,23 @@
 //! Iterates over the tickets of a line.
 
 use super::node::Node;
-use super::{Key, Line, Sums};
+use super::{Key, Sums, TicketTree};
 
 /// Yields the tickets in order, each with its own sums.
 #[derive(Debug, Default)]
 pub(crate) struct Iter<'a> {
-    line: Option<&'a Line>,
+    tree: Option<&'a TicketTree>,
     /// Nodes to visit, the next one last, each with the number of levels below it.
     open: Vec<(u32, usize)>,
     /// The current leaf and the number of entries read.
     leaf: Option<(&'a Node, usize)>,
 }
 
-impl<'a> From<&'a Line> for Iter<'a> {
-    fn from(line: &'a Line) -> Self {
+impl<'a> From<&'a TicketTree> for Iter<'a> {
+    fn from(tree: &'a TicketTree) -> Self {
         Iter {
-            line: Some(line),
-            open: vec![(line.root, line.height)],
+            tree: Some(tree),
+            open: vec![(tree.root, tree.height)],
             leaf: None,
         }
     }
@@ -27,19 +27,19 @@ impl Iterator for Iter<'_> {
     type Item = (Key, Sums);
 
     fn next(&mut self) -> Option<(Key, Sums)> {
-        let line = self.line?;
+        let tree = self.tree?;
         loop {
             if let Some((leaf, read)) = &mut self.leaf
                 && let Some(key) = leaf.keys().get(*read)
             {
-                let before = leaf.prefix(*read, line.dimensions);
+                let before = leaf.prefix(*read, tree.dimensions);
                 *read = read.saturating_add(1);
-                let mut own = leaf.prefix(*read, line.dimensions);
+                let mut own = leaf.prefix(*read, tree.dimensions);
                 own.subtract(&before);
                 return Some((*key, own));
             }
             let (at, above) = self.open.pop()?;
-            let node = line.node(at)?;
+            let node = tree.node(at)?;
             match above.checked_sub(1) {
                 None => self.leaf = Some((node, 0)),
                 Some(lower) => {

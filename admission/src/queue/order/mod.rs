@@ -90,7 +90,7 @@ struct Split {
 
 /// Tickets sorted by key, with prefix sums.
 #[derive(Clone, Debug)]
-pub(crate) struct Line {
+pub(crate) struct TicketTree {
     dimensions: usize,
     root: u32,
     /// Levels above the leaves.
@@ -103,16 +103,16 @@ pub(crate) struct Line {
     front: Option<(Key, Sums)>,
 }
 
-impl Default for Line {
-    fn default() -> Line {
-        Line::new(0)
+impl Default for TicketTree {
+    fn default() -> TicketTree {
+        TicketTree::new(0)
     }
 }
 
-impl Line {
+impl TicketTree {
     /// An empty line with sums for `dimensions` dimensions, at most [`DIMENSIONS_MAX`].
-    pub(crate) fn new(dimensions: usize) -> Line {
-        Line {
+    pub(crate) fn new(dimensions: usize) -> TicketTree {
+        TicketTree {
             dimensions: dimensions.min(DIMENSIONS_MAX),
             root: NIL,
             height: 0,
@@ -268,7 +268,7 @@ impl Line {
         }
         self.total.subtract(&own);
         if emptied.is_some() {
-            *self = Line::new(dimensions);
+            *self = TicketTree::new(dimensions);
         } else {
             self.shrink();
         }
@@ -459,7 +459,7 @@ impl Line {
 
     /// Rebuilds the tree with full nodes.
     fn rebuild(&mut self) {
-        let mut rebuilt = Line::new(self.dimensions);
+        let mut rebuilt = TicketTree::new(self.dimensions);
         for (key, own) in self.iter() {
             let share = i64::try_from(own.share).unwrap_or(i64::MAX);
             rebuilt.insert(key, &own.units, share);
@@ -469,9 +469,9 @@ impl Line {
 
     fn allocate(&mut self, node: Node) -> u32 {
         let reused = self.free.pop();
-        let slot = reused.and_then(|at| Some((at, self.nodes.get_mut(at as usize)?)));
-        if let Some((at, slot)) = slot {
-            *slot = node;
+        let free = reused.and_then(|at| Some((at, self.nodes.get_mut(at as usize)?)));
+        if let Some((at, free)) = free {
+            *free = node;
             return at;
         }
         let at = u32::try_from(self.nodes.len()).unwrap_or(NIL);

@@ -53,8 +53,8 @@ enum Step {
     RemoveAt(usize),
 }
 
-fn keys(line: &Line) -> Vec<Key> {
-    line.iter().map(|(key, _)| key).collect()
+fn keys(tree: &TicketTree) -> Vec<Key> {
+    tree.iter().map(|(key, _)| key).collect()
 }
 
 /// Few distinct tags and serials, so that keys collide and tags tie.
@@ -74,30 +74,30 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn check_queries(line: &Line, twin: &Twin) {
-    assert_eq!(line.total(), twin.sum_while(|_, _| true));
-    assert_eq!(line.len() as usize, twin.0.len());
-    assert_eq!(line.is_empty(), twin.0.is_empty());
+fn check_queries(tree: &TicketTree, twin: &Twin) {
+    assert_eq!(tree.total(), twin.sum_while(|_, _| true));
+    assert_eq!(tree.len() as usize, twin.0.len());
+    assert_eq!(tree.is_empty(), twin.0.is_empty());
     let own = |sums: Sums| (sums.units[0], sums.units[1], sums.share, sums.count);
-    let walked = line.iter().map(|(key, sums)| (key, own(sums)));
+    let walked = tree.iter().map(|(key, sums)| (key, own(sums)));
     let tickets = twin.0.iter();
     assert!(walked.eq(tickets.map(|(key, [a, b], share)| (*key, (*a, *b, i128::from(*share), 1)))));
     let mut limits = vec![i128::MIN, -1, 0, 1, i128::MAX];
     for (key, _, share) in &twin.0 {
         for serial in [key.serial, key.serial + 1] {
             let key = Key { serial, ..*key };
-            assert_eq!(line.before(key), twin.sum_while(|other, _| other < key));
+            assert_eq!(tree.before(key), twin.sum_while(|other, _| other < key));
         }
-        let start = line.before(*key).share;
+        let start = tree.before(*key).share;
         limits.extend([start - 1, start, start + 1, start + i128::from(*share)]);
     }
     for limit in limits {
         assert_eq!(
-            line.starting_before(limit, false),
+            tree.starting_before(limit, false),
             twin.sum_while(|_, start| start < limit)
         );
         assert_eq!(
-            line.starting_before(limit, true),
+            tree.starting_before(limit, true),
             twin.sum_while(|_, start| start <= limit)
         );
     }
@@ -106,27 +106,27 @@ fn check_queries(line: &Line, twin: &Twin) {
 proptest! {
     #[test]
     fn behaves_like_a_sorted_list(steps in prop::collection::vec(step(), 1..250)) {
-        let mut line = Line::new(DIMENSIONS);
+        let mut tree = TicketTree::new(DIMENSIONS);
         let mut twin = Twin::default();
         for (number, step) in steps.into_iter().enumerate() {
             match step {
                 Step::Insert { key, units, share } => {
-                    assert_eq!(line.insert(key, &units, share), twin.insert(key, units, share));
+                    assert_eq!(tree.insert(key, &units, share), twin.insert(key, units, share));
                 }
-                Step::Remove(key) => assert_eq!(line.remove(key), twin.remove(key)),
+                Step::Remove(key) => assert_eq!(tree.remove(key), twin.remove(key)),
                 Step::RemoveAt(index) => {
                     let key = twin.0.get(index % twin.0.len().max(1)).map(|ticket| ticket.0);
                     if let Some(key) = key {
-                        assert!(line.remove(key) && twin.remove(key));
+                        assert!(tree.remove(key) && twin.remove(key));
                     }
                 }
             }
-            check_shape(&line);
+            check_shape(&tree);
             if number % 16 == 0 {
-                check_queries(&line, &twin);
+                check_queries(&tree, &twin);
             }
         }
-        check_queries(&line, &twin);
+        check_queries(&tree, &twin);
     }
 
     /// No input panics, even with overflow, and removing everything leaves all sums at 0.
@@ -139,17 +139,17 @@ proptest! {
         ),
         limit in any::<i128>(),
     ) {
-        let mut line = Line::new(dimensions);
+        let mut tree = TicketTree::new(dimensions);
         for (tag, serial, units, share) in &tickets {
-            line.insert(Key { tag: *tag, serial: *serial }, units, *share);
-            line.starting_before(limit, true);
+            tree.insert(Key { tag: *tag, serial: *serial }, units, *share);
+            tree.starting_before(limit, true);
         }
         for (tag, serial, ..) in &tickets {
-            line.remove(Key { tag: *tag, serial: *serial });
-            line.before(Key { tag: limit, serial: *serial });
+            tree.remove(Key { tag: *tag, serial: *serial });
+            tree.before(Key { tag: limit, serial: *serial });
         }
-        assert!(line.is_empty());
-        assert_eq!(line.total(), Sums::default());
+        assert!(tree.is_empty());
+        assert_eq!(tree.total(), Sums::default());
     }
 }
 
@@ -166,26 +166,26 @@ fn scattered(serial: u64) -> Key {
     Key { tag, serial }
 }
 
-fn filled(count: u64, key: fn(u64) -> Key) -> Line {
-    let mut line = Line::new(DIMENSIONS);
+fn filled(count: u64, key: fn(u64) -> Key) -> TicketTree {
+    let mut tree = TicketTree::new(DIMENSIONS);
     for serial in 0..count {
-        assert!(line.insert(key(serial), &[1, 2], 3));
+        assert!(tree.insert(key(serial), &[1, 2], 3));
     }
-    line
+    tree
 }
 
 /// Checks keys, sums and sizes of all nodes, and that none is lost or used twice.
-fn check_shape(line: &Line) {
+fn check_shape(tree: &TicketTree) {
     let mut seen = 0;
-    let mut open = vec![(line.root, line.height, None, None)];
+    let mut open = vec![(tree.root, tree.height, None, None)];
     while let Some((at, above, least, bound)) = open.pop() {
-        let Some(node) = line.node(at) else {
-            assert!(line.is_empty() && at == NIL);
+        let Some(node) = tree.node(at) else {
+            assert!(tree.is_empty() && at == NIL);
             continue;
         };
         seen += 1;
         assert!((1..=NODE_ENTRIES_MAX).contains(&node.len()));
-        node.check_lists(above == 0, line.dimensions);
+        node.check_lists(above == 0, tree.dimensions);
         assert!(node.keys().is_sorted_by(|a, b| a < b));
         for (index, key) in node.keys().iter().enumerate() {
             let next = node.keys().get(index + 1).copied().or(bound);
@@ -196,78 +196,78 @@ fn check_shape(line: &Line) {
             if above == 0 {
                 continue;
             }
-            let mut own = node.prefix(index + 1, line.dimensions);
-            own.subtract(&node.prefix(index, line.dimensions));
+            let mut own = node.prefix(index + 1, tree.dimensions);
+            own.subtract(&node.prefix(index, tree.dimensions));
             let child = node.child(index);
-            let below = line.node(child).unwrap().total(line.dimensions);
+            let below = tree.node(child).unwrap().total(tree.dimensions);
             assert_eq!(below, own, "sums of a child");
             open.push((child, above - 1, Some(*key), next));
         }
     }
-    assert_eq!(seen + line.free.len(), line.nodes.len());
-    assert_eq!(line.front, line.iter().next());
+    assert_eq!(seen + tree.free.len(), tree.nodes.len());
+    assert_eq!(tree.front, tree.iter().next());
 }
 
 #[test]
 fn the_tree_is_shallow_with_the_most_tickets() {
     for key in [sequential, scattered] {
-        let line = filled(crate::limits::TICKETS_PER_TARGET_MAX, key);
-        check_shape(&line);
-        assert!(line.height <= 4, "height {}", line.height);
+        let tree = filled(crate::limits::TICKETS_PER_TARGET_MAX, key);
+        check_shape(&tree);
+        assert!(tree.height <= 4, "height {}", tree.height);
     }
 }
 
 /// A queue that keeps its length keeps its size.
 #[test]
 fn nodes_are_reused() {
-    let mut line = filled(1_000, sequential);
+    let mut tree = filled(1_000, sequential);
     for serial in 1_000..100_000 {
-        assert!(line.remove(sequential(serial - 1_000)));
-        assert!(line.insert(sequential(serial), &[1, 2], 3));
+        assert!(tree.remove(sequential(serial - 1_000)));
+        assert!(tree.insert(sequential(serial), &[1, 2], 3));
     }
-    check_shape(&line);
-    assert!(line.nodes.len() < 40, "{} nodes", line.nodes.len());
+    check_shape(&tree);
+    assert!(tree.nodes.len() < 40, "{} nodes", tree.nodes.len());
 }
 
 #[test]
 fn a_sparse_tree_is_rebuilt() {
-    let mut line = filled(100_000, scattered);
+    let mut tree = filled(100_000, scattered);
     for serial in 0..99_000 {
-        assert!(line.remove(scattered(serial)));
-        let nodes = line.nodes.len() - line.free.len();
-        let tickets = line.len() as usize;
+        assert!(tree.remove(scattered(serial)));
+        let nodes = tree.nodes.len() - tree.free.len();
+        let tickets = tree.len() as usize;
         assert!(nodes <= SPARSE_NODES_MIN || nodes * SPARSE_TICKETS_PER_NODE <= tickets);
     }
-    check_shape(&line);
+    check_shape(&tree);
     let expected = Sums {
         count: 1_000,
         share: 3_000,
         units: [1_000, 2_000, 0, 0, 0, 0, 0, 0],
     };
-    assert_eq!(line.total(), expected);
+    assert_eq!(tree.total(), expected);
     for serial in 99_000..100_000 {
-        assert!(line.remove(scattered(serial)));
+        assert!(tree.remove(scattered(serial)));
     }
-    assert_eq!(line.nodes.capacity() + line.free.capacity(), 0);
+    assert_eq!(tree.nodes.capacity() + tree.free.capacity(), 0);
 }
 
 /// Repeatedly leaves a single ticket per leaf: the emptiest tree that removals can produce.
 #[test]
 fn nearly_empty_nodes_do_not_add_levels() {
-    let mut line = Line::new(DIMENSIONS);
+    let mut tree = TicketTree::new(DIMENSIONS);
     let mut next = 0;
     for _ in 0..200 {
         for _ in 0..600 {
             next += 1;
-            assert!(line.insert(scattered(next), &[1, 2], 3));
+            assert!(tree.insert(scattered(next), &[1, 2], 3));
         }
-        let keys: Vec<Key> = keys(&line);
+        let keys: Vec<Key> = keys(&tree);
         for (index, key) in keys.iter().enumerate() {
             if index % 20 != 0 {
-                assert!(line.remove(*key));
+                assert!(tree.remove(*key));
             }
         }
-        check_shape(&line);
+        check_shape(&tree);
     }
-    assert!(line.height <= 4, "height {}", line.height);
+    assert!(tree.height <= 4, "height {}", tree.height);
 }

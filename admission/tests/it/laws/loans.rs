@@ -2,7 +2,7 @@
 //!
 //! The limit has no guard and calls start at once, so there is no slack in which a mistake could hide.
 
-use crate::branch::{Home, SECOND, ask, branch, regional};
+use crate::branch::{Leader, SECOND, ask, branch, regional};
 use crate::history::cases;
 use proptest::prelude::*;
 use weir_admission::branch::{Branch, Debt, Route};
@@ -24,7 +24,7 @@ enum Step {
     /// Starts all that the branch allows by itself.
     Take,
     /// Starts up to so many calls with grants from home.
-    AskHome(usize),
+    AskLeader(usize),
     Repay,
     Report,
     Restart,
@@ -39,7 +39,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0..3usize).prop_map(Step::OldRenewal),
         2 => (0..3usize).prop_map(Step::OldAnswer),
         6 => Just(Step::Take),
-        5 => prop_oneof![1..5usize, Just(usize::MAX)].prop_map(Step::AskHome),
+        5 => prop_oneof![1..5usize, Just(usize::MAX)].prop_map(Step::AskLeader),
         2 => Just(Step::Repay),
         1 => prop_oneof![2 => Just(Step::Report), 1 => Just(Step::Restart)],
     ]
@@ -64,7 +64,7 @@ impl Region {
 }
 
 struct World {
-    home: Home,
+    leader: Leader,
     serial: u64,
     /// Times and costs.
     starts: Vec<(u64, u64)>,
@@ -72,14 +72,14 @@ struct World {
 
 impl World {
     fn step(&mut self, node: u64, region: &mut Region, step: Step) {
-        let now = self.home.stamp();
+        let now = self.leader.stamp();
         match step {
-            Step::Wait(us) => self.home.now += us,
+            Step::Wait(us) => self.leader.now += us,
             Step::Renew(arrive) => {
-                self.home.now += SECOND;
+                self.leader.now += SECOND;
                 region
                     .renewals
-                    .extend(region.branch.renew(self.home.stamp()));
+                    .extend(region.branch.renew(self.leader.stamp()));
                 for step in [Step::OldRenewal(0), Step::OldAnswer(0)]
                     .into_iter()
                     .take(arrive.into())
@@ -91,7 +91,7 @@ impl World {
                 let renew = region.renewals.iter().nth_back(back);
                 region
                     .answers
-                    .extend(renew.and_then(|it| self.home.lend(it.clone())));
+                    .extend(renew.and_then(|it| self.leader.lend(it.clone())));
             }
             Step::OldAnswer(back) => {
                 if let Some(lent) = region.answers.iter().nth_back(back) {
@@ -108,8 +108,8 @@ impl World {
                     Route::Alone(_) | Route::Home => None,
                 }
             }),
-            Step::AskHome(most) => self.start_all(most, |home, admit| {
-                let start_in = home.grant(&admit)?.start_in;
+            Step::AskLeader(most) => self.start_all(most, |leader, admit| {
+                let start_in = leader.grant(&admit)?.start_in;
                 region.branch.completed(now.after(start_in), 0, &admit.cost);
                 Some(start_in)
             }),
@@ -118,7 +118,7 @@ impl World {
                 region.owed.retain(|(debt, _)| !expired.contains(debt));
                 region.owed.retain_mut(|(debt, admit)| {
                     admit.ask += 1;
-                    let grant = self.home.grant(admit);
+                    let grant = self.leader.grant(admit);
                     grant
                         .map(|it| region.branch.repay(now, *debt, admit, &it))
                         .is_none()
@@ -126,7 +126,7 @@ impl World {
             }
             Step::Report => {
                 for (id, report) in region.branch.reports(now) {
-                    self.home
+                    self.leader
                         .apply(Operation::Worker(WorkerOperation::Report(report.into())));
                     region.branch.reported(id);
                 }
@@ -142,7 +142,7 @@ impl World {
     fn start_all(
         &mut self,
         most: usize,
-        mut start_in: impl FnMut(&mut Home, Admit) -> Option<u64>,
+        mut start_in: impl FnMut(&mut Leader, Admit) -> Option<u64>,
     ) {
         for cost in COSTS {
             for _ in 0..most.min(CAP as usize + 1) {
@@ -151,10 +151,10 @@ impl World {
                     deadline: Some(0),
                     ..ask(self.serial, cost)
                 };
-                let Some(wait) = start_in(&mut self.home, admit) else {
+                let Some(wait) = start_in(&mut self.leader, admit) else {
                     break;
                 };
-                self.starts.push((self.home.now + wait, cost));
+                self.starts.push((self.leader.now + wait, cost));
             }
         }
     }
@@ -168,8 +168,8 @@ proptest! {
         alone_for in prop::sample::select(vec![0, 15 * SECOND, 120 * SECOND]),
         steps in prop::collection::vec((0..2u64, step()), 1..200),
     ) {
-        let home = Home::new(regional(CAP, PERIOD, alone_for));
-        let mut world = World { home, serial: 0, starts: Vec::new() };
+        let leader = Leader::new(regional(CAP, PERIOD, alone_for));
+        let mut world = World { leader, serial: 0, starts: Vec::new() };
         let mut regions = [0, 1].map(|node| Region::new(node, 0));
         for (node, step) in steps {
             world.step(node, &mut regions[node as usize], step);

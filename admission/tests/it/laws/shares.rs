@@ -316,7 +316,7 @@ fn a_priority_that_is_overtaken_keeps_its_claim() {
 /// Large calls are here long before they are due. If small calls in turn had to leave room for them, a third of the
 /// cap would stay unused.
 #[test]
-fn a_large_call_that_is_early_delays_nobody_in_turn() {
+fn a_large_call_that_is_early_delays_nobody_ahead_of_it() {
     let priorities = vec![(2, vec![(10, 1), (1, 10)]), (1, vec![(1, 7), (10, 1)])];
     run(&Fleet { priorities }).unwrap();
 }
