@@ -62,7 +62,7 @@ pub(crate) struct Charge {
 pub(crate) struct Uncertain {
     /// Lower bounds; learning measures actual use from here.
     lower: Units,
-    /// The slots that are estimated.
+    /// The dimensions that are estimated.
     dimensions: DimensionSet,
     variance: [u128; DIMENSIONS_MAX],
 }
@@ -82,7 +82,7 @@ impl Charge {
     }
 
     /// A charge within `bounds`, by what a tenant's calls have used, or at first by those of all tenants. It is at most
-    /// what `largest` says can be admitted in a slot, so that a high upper bound alone does not exclude a call.
+    /// what `largest` says can be admitted in a dimension, so that a high upper bound alone does not exclude a call.
     pub(crate) fn estimate(
         bounds: &Bounds,
         of_all: &Usage,
@@ -134,7 +134,7 @@ impl Charge {
     }
 }
 
-/// What calls have used above their lower bounds, by slot. Empty until a call with an estimated cost is settled.
+/// What calls have used above their lower bounds, by index. Empty until a call with an estimated cost is settled.
 #[derive(Debug, Default)]
 pub(crate) struct Usage(Vec<Learned>);
 
@@ -153,7 +153,7 @@ impl Usage {
             .any(|index| self.at(index).samples < PRIOR_SAMPLES)
     }
 
-    /// Learns from the actual use, in slots that were estimated.
+    /// Learns from the actual use, in dimensions that were estimated.
     pub(crate) fn learn(&mut self, uncertain: &Uncertain, known: &Known) {
         if self.0.is_empty() {
             self.0 = vec![Learned::default(); DIMENSIONS_MAX];

@@ -37,7 +37,7 @@ pub const CONFIRM_PART: u64 = 50;
 pub const HORIZON_MIN: Micros = 1_000;
 /// Longest commit horizon.
 pub const HORIZON_MAX: Micros = SECOND;
-/// Default commit horizon: an ask whose slot is this near is granted, with a `start_in`.
+/// Default commit horizon: an ask whose start is this near is granted, with a `start_in`.
 pub const HORIZON_DEFAULT: Micros = 30_000;
 /// Largest safety margin for estimated costs, in thousandths of a standard deviation.
 pub const SIGMAS_MILLI_MAX: u32 = 10_000;
@@ -109,18 +109,18 @@ pub const LATENESS_START: Micros = 35_000;
 /// Callers over which it is averaged how many return, and how much too late. At ten calls a second, a dead worker
 /// shows within two seconds.
 pub const RETURN_SAMPLES: u32 = 16;
-/// The share of callers that may stay away before others are told to return earlier, in 1/1024: a few are always lost,
-/// and early returns cost asks.
+/// The share of callers that may fail to return before others are told to return earlier, in 1/1024: a few are always
+/// lost, and early returns cost asks.
 pub const MISSING_USUAL: u32 = 128;
-/// After this many callers in a row that returned in time, nobody starts out of turn. With 4, a fleet that loses a
+/// After this many callers in a row that returned in time, nobody starts out of order. With 4, a fleet that loses a
 /// fifth of its callers would leave 2 % of the cap unused.
 pub const PUNCTUAL_MIN: u32 = 16;
-/// From this average of oversleeping on, a priority keeps its claim while its line is empty. One caller that is very
+/// From this average of oversleeping on, a priority keeps its claim while its queue is empty. One caller that is very
 /// late does not reach it.
 pub const OVERSLEPT_MUCH: Micros = 100_000;
 /// Until a target has learned what calls use, waits are guesses, and sleepers return after this time at the latest.
 pub const LEARNING_SLEEP: Micros = SECOND;
-/// They sleep this much longer for each ticket ahead, so that a long line asks 16 times a second.
+/// They sleep this much longer for each ticket ahead, so that a long queue asks 16 times a second.
 pub const LEARNING_SLEEP_PER_PLACE: Micros = SECOND / 16;
 /// Headroom is kept for a higher priority that asked within this time, or within the longest period if that
 /// is more.
@@ -133,7 +133,7 @@ pub const RETRY_IN_MAX: Micros = 60 * SECOND;
 pub const WAKE_GRACE: Micros = SECOND;
 /// Waits longer than the horizon by more than this use wakes; shorter ones only a timer.
 pub const WAKE_MARGIN: Micros = 20_000;
-/// Tickets delayed by one dimension that a search for near turns checks: a smaller call can fit before a larger one.
+/// Tickets delayed by one dimension that a search for near starts checks: a smaller call can fit before a larger one.
 /// Those behind them that use the dimension are passed over.
 pub const NEAR_SKIPS_MAX: usize = 8;
 /// Tickets that are passed over in one search: reading them all would cost too much.
@@ -148,12 +148,12 @@ pub const WAITING_CREDIT_NS: i128 = 2_000_000_000;
 /// A priority that is this far behind, likewise, keeps lower ones from being granted beyond the horizon: half of what
 /// it can still catch up.
 pub const UNDERSERVED_NS: i128 = WAITING_CREDIT_NS / 2;
-/// It does so for this long after its last ask: longer than a slow timer keeps its callers away.
+/// It does so for this long after its last ask: longer than a slow timer keeps its callers asleep.
 pub const UNDERSERVED_MEMORY: Micros = 2 * SECOND;
 /// Credit that an idle tenant can save, in nanoseconds of cap time.
 pub const TENANT_CREDIT_NS: i128 = 100_000_000;
 
-/// Loans per target, also those of dead branches that still count. A renewal is linear in them.
+/// Loans per target, also those of dead branches that still count. An extension is linear in them.
 pub const LOANS_MAX: usize = 64;
 /// All blocks together while calls wait, in thousandths of a cap. This much of it stays unused. At 600 calls a minute
 /// it gives each of three regions two calls, enough for their first priority.
@@ -162,13 +162,13 @@ pub const BLOCKS_BUSY_MILLI: u64 = 12;
 pub const BLOCK_IDLE_MILLI: u64 = 50;
 /// The part of a block that priorities below the first may use, in thirds. They would take all of it.
 pub const LOWER_PRIORITY_THIRDS: u64 = 2;
-/// Time between a branch's renewals: several can be lost within [`HOME_SILENCE`].
+/// Time between a branch's extensions: several can be lost within [`HOME_SILENCE`].
 pub const RENEW_EVERY: Micros = SECOND;
-/// The answer to a renewal is used only if it comes within this time, which bounds when home gave it.
+/// The answer to an extension is used only if it comes within this time, which bounds when the leader gave it.
 pub const RENEWAL_WINDOW: Micros = SECOND;
-/// The time until a smaller block counts as smaller: one renewal to tell its branch, and one to confirm.
+/// The time until a smaller block counts as smaller: one extension to tell its branch, and one to confirm.
 pub const RECALL_TAKES: Micros = 2 * RENEW_EVERY;
-/// How long a block may be used after its renewal was sent: through elections and short outages.
+/// How long a block may be used after its extension was sent: through elections and short outages.
 pub const LEASE: Micros = 60 * SECOND;
 /// A branch gives its loan back after this time without an ask.
 pub const BRANCH_IDLE: Micros = 60 * SECOND;
@@ -178,9 +178,9 @@ pub const BRANCH_WINDOW_MAX: Micros = SECOND;
 pub const LOAN_SLACK: Micros = HORIZON_MAX + BRANCH_WINDOW_MAX;
 /// The times of a loan are longer by this part, 1/500, for two clocks that are each 0.1 % off.
 pub const LOAN_DRIFT_PART: u64 = 500;
-/// Home keeps a branch's use for it from this long after the last answer that it knows to have arrived.
+/// The leader keeps a branch's use for it from this long after the last answer that it knows to have arrived.
 pub const HOME_SILENCE: Micros = 5 * SECOND;
-/// The branch relies on that from this long after it sent that renewal.
+/// The branch relies on that from this long after it sent that extension.
 pub const BRANCH_SILENCE: Micros = 7 * SECOND;
 /// Longest `alone_for`. A dead region's part of the cap lies idle that long.
 pub const ALONE_FOR_MAX: Micros = 3_600 * SECOND;
@@ -190,9 +190,9 @@ pub const ALONE_PERIOD_MIN: Micros = 10 * SECOND;
 pub const ALONE_PERIOD_MAX: Micros = 600 * SECOND;
 /// Resolution of a branch's record of its own starts: at most 2400 entries for each dimension.
 pub(crate) const RECENT_QUANTUM: Micros = 250_000;
-/// Calls that a branch owes: all of them could wait in one tenant's line. Further ones ask home first.
+/// Calls that a branch owes: all of them could wait in one tenant's queue. Further ones ask the leader first.
 pub const DEBTS_MAX: usize = TICKETS_PER_TENANT_MAX as usize;
-/// Waiting calls that a branch knows of, and likewise its tenants' estimates. Each renewal reads them all.
+/// Waiting calls that a branch knows of, and likewise its tenants' estimates. Each extension reads them all.
 pub const BRANCH_RECORDS_MAX: usize = 20_000;
 /// Calls started alone that a branch keeps for reporting. It admits no more while all of them still count.
 pub const UNREPORTED_MAX: usize = 100_000;

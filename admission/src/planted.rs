@@ -22,7 +22,7 @@ pub enum Bug {
     UnknownCalledRefused,
     /// A snapshot lacks the admission ids.
     SnapshotWithoutIds,
-    /// A snapshot lacks the places in line.
+    /// A snapshot lacks the places in the queue.
     SnapshotWithoutPlaces,
     /// A refund is not bounded by the charge.
     UnboundedRefund,
@@ -34,7 +34,7 @@ pub enum Bug {
     UnorderedIteration,
     /// A late cancel refunds the grant of a later ask.
     CancelHitsLaterGrant,
-    /// The guard does not cover the time from a grant to its arrival.
+    /// The margin does not cover the time from a grant to its arrival.
     GuardTooSmall,
     /// The client sends when it is woken, without asking again.
     WakeTakenForGrant,

@@ -11,7 +11,7 @@ use std::fmt;
 pub enum Rules {
     /// All callers have the policy's reply window, and capacity is kept for all who wait.
     V1,
-    /// Each caller has its own reply window, and capacity goes to the callers who are here. Holds are bounded and
+    /// Each caller has its own reply window, and capacity goes to the callers who are active. Holds are bounded and
     /// can be ended; limits can count reservations.
     V2,
     /// Branches get loans, and [`ANONYMOUS`](crate::Principal::ANONYMOUS) is exempt from ownership. All else is decided

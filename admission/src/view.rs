@@ -23,7 +23,7 @@ pub struct TargetView {
     pub tenants: u64,
     /// Number of grants neither released nor expired.
     pub grants: u64,
-    /// Number of calls in line. Callers that are late for their turn have left it.
+    /// Number of calls in the queue. Callers that are late for their start have left it.
     pub waiting: u64,
     /// Time left of a hold after a Retry-After.
     pub held_for: Micros,
@@ -48,11 +48,11 @@ pub struct LoanView {
     pub size: Amounts,
     /// Units that count against each limit, in the policy's order.
     pub counts: Vec<u64>,
-    /// Time since its last renewal.
+    /// Time since its last extension.
     pub silent_for: Micros,
     /// True if its earlier use counts too, because it may have gone on alone.
     pub alone: bool,
-    /// Time until the loan is forgotten, unless it is renewed.
+    /// Time until the loan is forgotten, unless it is extended.
     pub ends_in: Micros,
 }
 
@@ -67,18 +67,18 @@ pub struct LimitUse {
     pub lent: u64,
     /// The cap in units.
     pub cap: u64,
-    /// The guard: time added to the period.
+    /// The margin: the time that is added to the period, so that calls arrive a whole period apart.
     pub guard: Micros,
 }
 
-/// One priority's line and counters.
+/// One priority's queue and counters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PriorityUse {
     /// Its name.
     pub name: PriorityName,
-    /// Number of tickets in line.
+    /// Number of tickets in the queue.
     pub waiting: u64,
-    /// How many of their callers are here: they can be woken, or are due back.
+    /// How many of their callers are active: they can be woken, or are due back.
     pub here: u64,
     /// Asks admitted since the priority was added to the policy.
     pub admitted: u64,
@@ -114,7 +114,7 @@ pub struct PolicyVersion {
 pub struct Explanation {
     /// The answer to a dry run.
     pub outcome: AdmitOutcome,
-    /// True if the admission already waits in line; otherwise it is treated as new.
+    /// True if the admission already waits in the queue; otherwise it is treated as new.
     pub waits: bool,
     /// What is remembered of the admission, if anything.
     pub known: Option<KnownAdmission>,
@@ -135,16 +135,16 @@ pub struct KnownAdmission {
     pub attempt: u64,
     /// The highest ask of that attempt.
     pub ask: u32,
-    /// What it holds.
+    /// What it has.
     pub holds: Holds,
 }
 
-/// What an admission holds.
+/// What an admission has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holds {
     /// Nothing: it was cancelled, rejected or dropped.
     Nothing,
-    /// A place in line.
+    /// A place in the queue.
     Place,
     /// A live grant.
     Grant(GrantId),
@@ -180,13 +180,13 @@ pub struct LimitAhead {
 pub struct PriorityAhead {
     /// Its name.
     pub name: PriorityName,
-    /// Number of tickets in its line.
+    /// Number of tickets in its queue.
     pub waiting: u64,
-    /// How many of their callers are here: they can be woken, or are due back.
+    /// How many of their callers are active: they can be woken, or are due back.
     pub here: u64,
     /// Number of tickets ahead.
     pub ahead: u64,
-    /// How many of their callers are here.
+    /// How many of their callers are active.
     pub ahead_here: u64,
     /// Dominant share of the tickets ahead, in nanoseconds of cap time.
     pub share_ns: u64,

@@ -78,7 +78,7 @@ impl Target {
             if call.was_closed(attempt).is_some() {
                 return stale();
             }
-            // The earlier attempt may have used its grant. A place in line is inherited.
+            // The earlier attempt may have used its grant. A place in the queue is inherited.
             if call.open(attempt, number) {
                 self.deactivate(&ask.call);
             }
@@ -217,7 +217,8 @@ impl Target {
         }
     }
 
-    /// In turn within the horizon or the time that callers oversleep; or now, if sleepers are not to be relied on.
+    /// In queue order within the horizon or the time that callers oversleep; or now, if sleepers are not to be relied
+    /// on.
     fn starts(&self, ask: &Ask<'_>, outlook: &Outlook) -> bool {
         let wait = outlook.longest;
         wait <= self.policy().horizon
@@ -225,7 +226,8 @@ impl Target {
             || (outlook.shortest == 0 && self.punctual < 16)
     }
 
-    /// How long before it is due a caller that has returned counts as here: the time of its certain cost, less a lapse.
+    /// How long before it is due a caller that has returned counts as active: the time of its certain cost, less a
+    /// lapse.
     fn head_start(&self, charge: &Charge) -> u64 {
         let certain = charge
             .guess
@@ -436,7 +438,7 @@ impl Target {
     }
 
     /// When a caller with wakes returns unprompted: after twice the wait plus 1 s, at most 60 s. `None` if
-    /// its turn is too near for a wake.
+    /// its earliest start is too near for a wake.
     fn wake_patience(&self, ask: &Ask<'_>, outlook: &Outlook) -> Option<u64> {
         let wait = outlook.longest;
         let told = ask.admit.wake && wait > self.policy().horizon.max(outlook.reach) + 20_000;

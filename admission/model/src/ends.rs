@@ -1,4 +1,4 @@
-//! Ends grants and places in line.
+//! Ends grants and places in the queue.
 
 use super::estimate::without_zeros;
 use super::meter::ns;
@@ -187,7 +187,7 @@ impl Target {
         self.mark_idle(&grant.queue);
     }
 
-    /// Undoes a start. The call gets its ticket back, but is not in line until it is decided anew.
+    /// Undoes a start. The call gets its ticket back, but is not in the queue until it is decided anew.
     pub(super) fn undo(&mut self, id: GrantId) {
         let Some(Record::Live(grant)) = self.grants.remove(&id) else {
             return;
@@ -221,7 +221,7 @@ impl Target {
         let outcome = if call.was_closed(cancel.attempt).is_some() {
             CancelOutcome::Stale
         } else if call.attempt != cancel.attempt {
-            // Other attempts keep what they hold.
+            // Other attempts keep what they have.
             call.close(cancel.attempt, false);
             if matches!(call.has, Has::Nothing) {
                 self.deactivate(&name);
@@ -346,7 +346,7 @@ impl Target {
         if let Some(call) = self.calls.get_mut(&name)
             && call.attempt != report.attempt
         {
-            // Other attempts keep what they hold.
+            // Other attempts keep what they have.
             call.close(report.attempt, true);
             match call.has {
                 Has::Nothing => self.deactivate(&name),

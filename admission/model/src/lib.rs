@@ -76,9 +76,9 @@ struct Target {
     last_start: u64,
     held_until: u64,
     lateness: u64,
-    /// Callers that stay away, of 1024.
+    /// Callers that do not return, of 1024.
     missing: u64,
-    /// Returns in time since turns last changed.
+    /// Returns in time since earliest starts last changed.
     punctual: u64,
     overslept: u64,
     /// From the calls of all tenants.
@@ -150,9 +150,9 @@ struct Ticket {
     units: Units,
     share: i128,
     due: u64,
-    /// When its caller counts as here, until a sweep has seen that time.
+    /// When its caller counts as active, until a sweep has seen that time.
     sleeps_until: Option<u64>,
-    /// When it is dropped, if it is not in line.
+    /// When it is dropped, if it is not in the queue.
     lapsed: Option<u64>,
 }
 

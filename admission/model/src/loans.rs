@@ -1,4 +1,4 @@
-//! Loans, as the list of all their renewals and answers.
+//! Loans, as the list of all their extensions and answers.
 
 use super::meter::Meter;
 use super::{SECOND, Target, Units, of};
@@ -151,7 +151,7 @@ impl Target {
         RenewOutcome::Lent(Box::new(lent))
     }
 
-    /// Takes a loan out, with this renewal and an answer that gives nothing.
+    /// Takes a loan out, with this extension and an answer that gives nothing.
     fn hear(&mut self, renew: &Renew) -> Loan {
         for (branch, loan) in &mut self.loans {
             if branch.node == renew.branch.node && branch.start < renew.branch.start {

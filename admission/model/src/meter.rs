@@ -6,7 +6,7 @@ use weir_admission::{DimensionName, EnforcedBy, Kind, Limit, Policy, ProviderCou
 /// Buckets per period. A start counts until its whole bucket is a period old.
 const STEPS: u64 = 256;
 
-/// Charged starts: bucket number, units and variance. Corrections are added as further lines.
+/// Charged starts: bucket number, units and variance. Corrections are added as further entries.
 #[derive(Clone)]
 pub(super) struct Ledger {
     period: u64,
@@ -183,7 +183,7 @@ impl Meter {
         &self.limit.dimension
     }
 
-    /// The guarded period; for a bucket, the period extended by clock drift.
+    /// The period with margin; for a bucket, the period extended by clock drift.
     pub(super) fn period(&self) -> u64 {
         match self.limit.kind {
             Kind::Sliding => self.limit.per + self.margin,
@@ -215,7 +215,7 @@ impl Meter {
         depth.min(cap) as u64
     }
 
-    /// A bucket's burst, reduced by the guard.
+    /// A bucket's burst, reduced by the margin.
     fn depth(&self) -> i128 {
         let burst = self.limit.burst.unwrap_or(self.limit.per);
         ns(burst.saturating_sub(self.margin))
@@ -271,7 +271,7 @@ impl Meter {
     fn logged(&self, now: u64, need: &Need, ledger: &Ledger) -> u64 {
         let cap = self.limit.cap.max(1);
         if need.lent > 0 && need.lent + need.cost.max(1) > cap {
-            // Loans come back within two renewals at best.
+            // Loans come back within two extensions at best.
             return self
                 .logged(now, &Need { lent: 0, ..*need }, ledger)
                 .max(now + 2 * super::SECOND);
@@ -296,7 +296,7 @@ impl Meter {
         fits + rounds * self.period()
     }
 
-    /// From when on a start counts for the guarded period.
+    /// From when on a start counts for the period with margin.
     fn date(&self, start: u64, window: Option<u64>) -> u64 {
         let window = window.filter(|_| self.limit.enforced_by == EnforcedBy::Provider);
         (start + window.unwrap_or(self.reply_window)).saturating_sub(self.reply_window)
@@ -448,7 +448,7 @@ impl Meter {
         }
     }
 
-    /// Takes over another limit's starts, later by what their guard was longer. Returns that.
+    /// Takes over another limit's starts, later by what their margin was longer. Returns that.
     fn take_ledger(&mut self, latest: u64, other: &Meter) -> u64 {
         let delay = match self.limit.enforced_by {
             EnforcedBy::Us => 0,
@@ -466,7 +466,7 @@ impl Meter {
         delay
     }
 
-    /// The same limit and use with the guard of another policy, and how much longer that use counts.
+    /// The same limit and use with the margin of another policy, and how much longer that use counts.
     pub(super) fn under(&self, policy: &Policy, latest: u64) -> (Meter, u64) {
         let Meter {
             reply_window,

@@ -42,7 +42,7 @@ pub(super) struct Earliest {
     pub(super) limit: Option<LimitName>,
 }
 
-/// How long a call waits if all ahead of it return, and if none does who is away.
+/// How long a call waits if all ahead of it return, and if no sleeper does.
 pub(super) struct Outlook {
     pub(super) longest: u64,
     pub(super) limit: Option<LimitName>,
@@ -116,7 +116,7 @@ impl Target {
         queued
     }
 
-    /// Those of them whose callers are here.
+    /// Those of them whose callers are active.
     pub(super) fn active(&self, class: usize) -> Vec<&Ticket> {
         let queued = self.queued(class).into_iter();
         queued
@@ -128,7 +128,7 @@ impl Target {
         (0..self.classes.len()).any(|class| !self.active(class).is_empty())
     }
 
-    /// The tickets before a position in its own line, and from every other line the tickets with a smaller
+    /// The tickets before a position in its own queue, and from every other queue the tickets with a smaller
     /// start tag; of equal tags the higher priority goes first.
     pub(super) fn ahead(
         &self,
@@ -261,7 +261,7 @@ impl Target {
         }
     }
 
-    /// The first start behind all who wait, and behind those who are here.
+    /// The first start behind all who wait, and behind those who are active.
     pub(super) fn outlook(&self, class: usize, ticket: &Ticket, charge: &Charge) -> Outlook {
         let [all, active] = [Self::queued, Self::active]
             .map(|queued| self.ahead(class, (ticket.tag, ticket.serial), queued));

@@ -173,7 +173,7 @@ impl Target {
         }
     }
 
-    /// Drops a call's ticket, if it has one, and gives its tenant the turn back.
+    /// Drops a call's ticket, if it has one, and gives its tenant the share back.
     pub(super) fn drop_ticket(&mut self, name: &CallName) {
         if let Some(ticket) = self.remove_ticket(name) {
             if let Some(queue) = self.calls[name].queue.clone() {

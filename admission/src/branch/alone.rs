@@ -1,4 +1,4 @@
-//! A branch that is cut off decides by the rules of home, under caps as large as its own recent use.
+//! A branch that is cut off decides by the rules of the leader, under caps as large as its own recent use.
 
 use super::recent::Recent;
 use super::reports::Reports;
@@ -44,7 +44,7 @@ impl Alone {
         Some(Alone(state))
     }
 
-    /// `None` if the answer has to come from home.
+    /// `None` if the answer has to come from the leader.
     pub(super) fn ask(
         &mut self,
         now: Stamp,

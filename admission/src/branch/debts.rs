@@ -1,4 +1,4 @@
-//! Calls that started on the block and that home's logs do not cover yet.
+//! Calls that started on the block and that the leader's logs do not cover yet.
 
 use crate::limits::DEBTS_MAX;
 use crate::types::time::Time;
@@ -17,7 +17,7 @@ pub(super) struct Debts {
     open: BTreeMap<Debt, (Time, Amounts)>,
     /// The sum of their costs, without zeros.
     owed: BTreeMap<DimensionName, u64>,
-    /// Those that are granted, by the starts of their grants. Home has room for a call only from then on.
+    /// Those that are granted, by the starts of their grants. The leader has room for a call only from then on.
     granted: BTreeSet<(Time, Debt)>,
 }
 

@@ -1,9 +1,8 @@
-//! The rules of a branch: a node that serves its region's workers for a target whose *home*, the leader of its shard,
-//! is far away.
+//! The rules of a branch: a node that serves its region's workers for a target whose shard's leader is far away.
 //!
-//! Every call is asked for at home, so one line orders the whole fleet. A *block* hides the way there: a call that
-//! fits into it starts at once and is *owed* until its grant arrives. Home counts the block as used. A branch that is
-//! cut off may go on *alone* with what it used before, and reports those calls afterwards.
+//! Every call is asked for at the leader, so one queue orders the whole fleet. A *block* hides the way there: a call
+//! that fits into it starts at once and is *owed* until its grant arrives. The leader counts the block as used. A
+//! branch that is cut off may go on *alone* with what it used before, and reports those calls afterwards.
 //!
 //! A [`Branch`] sends nothing and reads no clock. Its stamps come from any monotonic clock of its node: only their
 //! differences matter.
@@ -33,18 +32,18 @@ pub use debts::Debt;
 /// Who answers an ask.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// The call starts on the block. Ask home for it until it is [granted](Branch::repay): without a deadline, and
-    /// with the answer's reply window as `answer_within`.
+    /// The call starts on the block. Ask the leader for it until it is [granted](Branch::repay): without a deadline,
+    /// and with the answer's reply window as `answer_within`.
     Block {
         /// What the call owes.
         debt: Debt,
         /// The answer for the worker. It has no grant id.
         admitted: Admitted,
     },
-    /// Ask home, and [pass on](Branch::answered) its answer.
+    /// Ask the leader, and [pass on](Branch::answered) its answer.
     Home,
-    /// The branch has decided alone. A grant is [settled here](Branch::settle_alone), and home does not know its id.
-    /// If home was asked for an admitted call before, cancel that ask.
+    /// The branch has decided alone. A grant is [settled here](Branch::settle_alone), and the leader does not know its
+    /// id. If the leader was asked for an admitted call before, cancel that ask.
     Alone(AdmitOutcome),
 }
 
@@ -56,7 +55,7 @@ pub struct Branch {
     region: RegionName,
     /// The latest ask of a worker: when it came, and its cost.
     asked: Option<(Time, Amounts)>,
-    /// The newest renewal.
+    /// The newest extension.
     sent: Option<Sent>,
     /// The answer in use.
     terms: Option<Terms>,
@@ -67,7 +66,7 @@ pub struct Branch {
     reports: Reports,
 }
 
-/// A renewal that was sent.
+/// A request to extend the loan that was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Sent {
     number: u64,
@@ -78,7 +77,7 @@ struct Sent {
 
 /// Calls.
 impl Branch {
-    /// A branch without a block. It begins to renew with the first ask.
+    /// A branch without a block. It asks for a loan with the first ask.
     pub fn new(target: TargetName, id: BranchId, region: RegionName) -> Branch {
         Branch {
             target,
@@ -95,7 +94,7 @@ impl Branch {
         }
     }
 
-    /// Routes a worker's ask. Dry runs and invalid asks go home.
+    /// Routes a worker's ask. Dry runs and invalid asks go to the leader.
     ///
     /// It does not recognise calls on the block: [cancel the debt](Branch::cancel_debt) of one that asks again with a
     /// higher number, and do not pass on duplicates.
@@ -140,8 +139,9 @@ impl Branch {
         Some(Route::Block { debt, admitted })
     }
 
-    /// Takes note of home's grant for a call on the block. The block is restored at the grant's start, however late the
-    /// answer is. The grant must answer the newest ask that was sent for the call, since any later one undoes it.
+    /// Takes note of the leader's grant for a call on the block. The block is restored at the grant's start, however
+    /// late the answer is. The grant must answer the newest ask that was sent for the call, since any later one undoes
+    /// it.
     pub fn repay(&mut self, now: Stamp, debt: Debt, admit: &Admit, grant: &Admitted) {
         let now = Time::from(now);
         self.debts.repay_at(debt, now.after(grant.start_in));
@@ -153,7 +153,7 @@ impl Branch {
         self.debts.remove(debt);
     }
 
-    /// Ends and returns the debts of calls so old that no limit counts them. Cancel their asks at home.
+    /// Ends and returns the debts of calls so old that no limit counts them. Cancel their asks at the leader.
     pub fn expire_debts(&mut self, now: Stamp) -> Vec<Debt> {
         let now = Time::from(now);
         self.debts.settle(now);
@@ -164,20 +164,20 @@ impl Branch {
         made_by.map_or_else(Vec::new, |made_by| self.debts.expire(made_by))
     }
 
-    /// Takes note of home's answer to an ask that was routed [there](Route::Home).
+    /// Takes note of the leader's answer to an ask that was routed [there](Route::Home).
     pub fn answered(&mut self, now: Stamp, admit: &Admit, outcome: &AdmitOutcome) {
         if !admit.dry_run {
             self.tenants.answered(now.into(), admit, outcome);
         }
     }
 
-    /// The answer for a worker whose ask home does not answer, if the branch is about to go on alone. Otherwise the
-    /// worker has to learn that nobody decides.
+    /// The answer for a worker whose ask the leader does not answer, if the branch is about to go on alone. Otherwise
+    /// the worker has to learn that nobody decides.
     pub fn unanswered(&self, now: Stamp) -> Option<Deferred> {
         let terms = self.terms.as_ref().filter(|_| self.reports.is_empty())?;
         let wait = terms.alone_during()?.start.since(now.into());
         (wait > 0).then(|| Deferred {
-            // Home may be back sooner.
+            // The leader may be back sooner.
             retry_in: wait.clamp(RETRY_IN_MIN, RENEW_EVERY),
             earliest_in: 0,
             place: 0,
@@ -193,9 +193,9 @@ impl Branch {
         self.tenants.stop_waiting(&ask.tenant, &ask.admission_id);
     }
 
-    /// Takes note, once, of a call that home has granted and the provider has served. It was told to start at `start`,
-    /// within `reply_window`, and `used` is its charge as corrected by its release. These calls are what the branch may
-    /// replace when it is alone.
+    /// Takes note, once, of a call that the leader has granted and the provider has served. It was told to start at
+    /// `start`, within `reply_window`, and `used` is its charge as corrected by its release. These calls are what the
+    /// branch may replace when it is alone.
     pub fn completed(&mut self, start: Stamp, reply_window: Micros, used: &Amounts) {
         if let Some(policy) = self.policy().filter(|policy| policy.alone_for > 0) {
             let used = terms::limited(policy, |dimension| used.get(dimension).unwrap_or(0));
@@ -203,7 +203,7 @@ impl Branch {
         }
     }
 
-    /// Stops using the block until the next answer from home: after a 429, or if home refuses a renewal.
+    /// Stops using the block until the next answer from the leader: after a 429, or if the leader refuses an extension.
     pub fn suspend(&mut self) {
         if let Some(terms) = &mut self.terms {
             terms.give_up_block();
@@ -213,7 +213,8 @@ impl Branch {
 
 /// The loan.
 impl Branch {
-    /// The renewal to send now, if one is due. Send it once, and call this several times per [`RENEW_EVERY`].
+    /// The request to extend the loan that is to be sent now, if one is due. Send it once, and call this several times
+    /// per [`RENEW_EVERY`].
     pub fn renew(&mut self, now: Stamp) -> Option<Renew> {
         let time = Time::from(now);
         if self
@@ -252,8 +253,8 @@ impl Branch {
         Some(renew)
     }
 
-    /// Takes home's answer to a renewal, and stops deciding alone. False if it is ignored: it is late, or a newer
-    /// renewal has told home what the branch holds.
+    /// Takes the leader's answer to an extension, and stops deciding alone. False if it is ignored: it is late, or a
+    /// newer extension has told the leader what the branch has.
     pub fn lent(&mut self, now: Stamp, lent: Lent) -> bool {
         let awaited = |sent: &Sent| {
             sent.number == lent.number && Time::from(now) < sent.at.after(RENEWAL_WINDOW)
@@ -264,7 +265,7 @@ impl Branch {
         if let Some((old, new)) = self.policy().zip(lent.policy.as_ref())
             && old.limits != new.limits
         {
-            // Home may not count these starts in the new limits.
+            // The leader may not count these starts in the new limits.
             self.recent = Recent::default();
         }
         self.terms = Terms::new(sent, lent, self.terms.take());
@@ -272,8 +273,8 @@ impl Branch {
         self.terms.is_some()
     }
 
-    /// Starts nothing more, and gives the loan back with the next renewals. An ask opens the branch again. It closes by
-    /// itself after [`BRANCH_IDLE`] without one.
+    /// Starts nothing more, and gives the loan back with the next extensions. An ask opens the branch again. It closes
+    /// by itself after [`BRANCH_IDLE`] without one.
     pub fn close(&mut self) {
         (self.asked, self.alone) = (None, None);
         if let Some(terms) = &mut self.terms {
@@ -291,7 +292,7 @@ impl Branch {
         !self.has_work(now) && self.terms.as_ref().is_none_or(is_over)
     }
 
-    /// The policy that home sent last.
+    /// The policy that the leader sent last.
     pub fn policy(&self) -> Option<&Policy> {
         self.terms.as_ref().map(Terms::policy)
     }
@@ -309,7 +310,7 @@ impl Branch {
 
 /// Alone.
 impl Branch {
-    /// True if it was deciding alone at the last ask or renewal.
+    /// True if it was deciding alone at the last ask or extension.
     pub fn is_alone(&self) -> bool {
         self.alone.is_some()
     }
@@ -322,8 +323,9 @@ impl Branch {
             .settle(now, operation, &mut self.reports)
     }
 
-    /// The next reports to send home, at most [`REPORTS_AT_ONCE_MAX`](crate::limits::REPORTS_AT_ONCE_MAX), and none
-    /// while home is silent. Each is returned again, with its id, until it is [acknowledged](Branch::reported).
+    /// The next reports for the leader, at most [`REPORTS_AT_ONCE_MAX`](crate::limits::REPORTS_AT_ONCE_MAX), and
+    /// none while the leader is silent. Each is returned again, with its id, until it is
+    /// [acknowledged](Branch::reported).
     pub fn reports(&mut self, now: Stamp) -> Vec<(GrantId, Report)> {
         let now = Time::from(now);
         match &self.terms {
@@ -334,7 +336,7 @@ impl Branch {
         }
     }
 
-    /// Takes note that home has answered a report.
+    /// Takes note that the leader has answered a report.
     pub fn reported(&mut self, grant: GrantId) {
         self.reports.remove(grant);
     }
@@ -350,7 +352,7 @@ impl Branch {
         alone.ask(now, admit, terms, &mut self.reports)
     }
 
-    /// Begins or ends deciding alone, as the time since home's last answer demands.
+    /// Begins or ends deciding alone, as the time since the leader's last answer demands.
     fn follow_silence(&mut self, now: Stamp) {
         let Some(terms) = &self.terms else { return };
         let time = Time::from(now);
@@ -360,7 +362,7 @@ impl Branch {
         {
             self.alone = None;
         } else if self.alone.is_none() && self.reports.is_empty() {
-            // Unreported calls of an earlier outage would take what home keeps for this one.
+            // Unreported calls of an earlier outage would take what the leader keeps for this one.
             self.alone = Alone::begin(now, &self.target, terms, &mut self.recent).map(Box::new);
         }
         self.reports.expire(time, terms.owed_for());

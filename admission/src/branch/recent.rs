@@ -1,4 +1,5 @@
-//! A branch's own starts that home has granted. Alone, it may start one call for each of them that leaves its window.
+//! A branch's own starts that the leader has granted. Alone, it may start one call for each of them that leaves its
+//! window.
 //!
 //! A start that is missing here is merely not replaced. So a sum includes only starts that are certainly within its
 //! period, while each is replaced only when it has certainly left.

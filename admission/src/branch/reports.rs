@@ -1,4 +1,4 @@
-//! Calls that started alone, until home has charged them.
+//! Calls that started alone, until the leader has charged them.
 
 use crate::limits::{RENEWAL_WINDOW, REPORTS_AT_ONCE_MAX, UNREPORTED_MAX, UNREPORTED_MEMORY};
 use crate::types::time::Time;
@@ -106,8 +106,8 @@ impl Reports {
             // A call counts even if its priority was removed meanwhile.
             let known = policy.priorities.iter().find(|it| it.name == call.priority);
             let priority = known.or(policy.priorities.last());
-            // Not the call's own id. Home may have a grant for that whose answer was lost, and would count the call
-            // from that earlier time.
+            // Not the call's own id. The leader may have a grant for that whose answer was lost, and would count the
+            // call from that earlier time.
             let id = format!("alone/{node}/{start}/{}", grant.index);
             let report = Report {
                 target: target.clone(),

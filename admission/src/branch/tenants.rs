@@ -1,7 +1,7 @@
-//! What a branch has seen of each tenant and priority: which calls wait at home, and what home charges.
+//! What a branch has seen of each tenant and priority: which calls wait at the leader, and what the leader charges.
 //!
-//! No cap depends on it. Beyond [`BRANCH_RECORDS_MAX`], estimated calls of further tenants ask home, and a call may
-//! overtake others of its tenant.
+//! No cap depends on it. Beyond [`BRANCH_RECORDS_MAX`], estimated calls of further tenants ask the leader, and a call
+//! may overtake others of its tenant.
 
 use crate::limits::{BRANCH_IDLE, BRANCH_RECORDS_MAX, WAKE_GRACE};
 use crate::types::time::Time;

@@ -1,4 +1,4 @@
-//! What home's latest answer allows a branch, and until when.
+//! What the leader's latest answer allows a branch, and until when.
 
 use super::Sent;
 use super::debts::Debts;
@@ -13,7 +13,7 @@ use crate::{
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// An answer to a renewal. Its times count from when that was sent, which is before home counts them from.
+/// An answer to an extension. Its times count from when that was sent, which is before the leader counts them from.
 #[derive(Debug)]
 pub(super) struct Terms {
     request: Sent,
@@ -22,7 +22,7 @@ pub(super) struct Terms {
     known: Known,
 }
 
-/// A policy, and what follows from its guards.
+/// A policy, and what follows from its margins.
 #[derive(Debug)]
 struct Known {
     policy: Policy,
@@ -86,7 +86,7 @@ impl Terms {
         outlasting(self.known.longest_period)
     }
 
-    /// True until the answer to the next renewal is overdue.
+    /// True until the answer to the next extension is overdue.
     pub(super) fn is_fresh(&self, now: Time) -> bool {
         now < self.request.at.after(RENEW_EVERY).after(RENEWAL_WINDOW)
     }
@@ -96,7 +96,7 @@ impl Terms {
         now < self.request.at.after(LEASE)
     }
 
-    /// When the branch decides alone if home stays silent; `None` if nothing is kept for it.
+    /// When the branch decides alone if the leader stays silent; `None` if nothing is kept for it.
     pub(super) fn alone_during(&self) -> Option<Range<Time>> {
         let from = self.request.at.after(BRANCH_SILENCE);
         let is_kept = self.kept.iter().any(|units| *units > 0);
@@ -135,8 +135,8 @@ impl Terms {
         size.filter(|_| self.is_block_usable(now)).unwrap_or(0)
     }
 
-    /// What home will probably charge for a call, given the `last` charge of its tenant and priority. `None` if only
-    /// home can tell, or if it would refuse the call.
+    /// What the leader will probably charge for a call, given the `last` charge of its tenant and priority. `None` if
+    /// only the leader can tell, or if it would refuse the call.
     pub(super) fn charge(&self, admit: &Admit, last: Option<&Amounts>) -> Option<Amounts> {
         let policy = self.policy();
         let only_bounded = admit

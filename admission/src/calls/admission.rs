@@ -42,12 +42,12 @@ pub(crate) struct Admission {
     epoch: Epoch,
 }
 
-/// What an admission holds.
+/// What an admission has.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum AdmissionState {
     /// Nothing: it was cancelled, dropped or rejected.
     Inactive,
-    /// A place in line. Boxed, because most remembered admissions do not wait.
+    /// A place in the queue. Boxed, because most remembered admissions do not wait.
     Waiting(Box<Ticket>),
     /// A grant, live or ended.
     Granted(GrantId),
@@ -56,7 +56,7 @@ pub(crate) enum AdmissionState {
 }
 
 impl Admission {
-    /// An admission that holds nothing.
+    /// An admission that has nothing.
     pub(super) fn new(id: AskId) -> Admission {
         Admission {
             queue: 0,
@@ -85,7 +85,7 @@ impl Admission {
         Some(ticket)
     }
 
-    /// The grant that its attempt holds or held.
+    /// The grant that its attempt has or had.
     pub(crate) fn grant(&self) -> Option<GrantId> {
         let AdmissionState::Granted(id) = self.state else {
             return None;

@@ -28,9 +28,9 @@ pub(crate) enum Asked {
 pub(crate) enum Cancelled {
     /// A call that was not known. Its ask may still arrive.
     Unknown,
-    /// A call that holds nothing, likewise.
+    /// A call that has nothing, likewise.
     Inactive,
-    /// The attempt's place in line.
+    /// The attempt's place in the queue.
     Place,
     /// The attempt's grant, live or ended.
     Grant(GrantId),
@@ -145,7 +145,7 @@ impl Calls {
         })
     }
 
-    /// Records that the newest attempt, which holds nothing, was charged by a report.
+    /// Records that the newest attempt, which has nothing, was charged by a report.
     pub(crate) fn mark_reported(&mut self, id: AskId, queue: QueueKey) {
         let admission = self
             .admissions

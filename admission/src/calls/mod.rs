@@ -1,4 +1,4 @@
-//! The calls of a target by their ids: which attempt and ask is the newest, and what it holds.
+//! The calls of a target by their ids: which attempt and ask is the newest, and what it has.
 
 mod admission;
 mod attempts;
@@ -107,7 +107,7 @@ impl Calls {
     }
 }
 
-/// What a call holds.
+/// What a call has.
 impl Calls {
     /// Remembers a call, and what its id stands for.
     pub(crate) fn open(&mut self, id: AskId, queue: QueueKey, body: u64) {
@@ -117,7 +117,7 @@ impl Calls {
         (admission.queue, admission.body) = (queue, body);
     }
 
-    /// Replaces what a call holds. Returns its queue and its ticket, if it had one.
+    /// Replaces what a call has. Returns its queue and its ticket, if it had one.
     pub(crate) fn set_state(
         &mut self,
         key: AdmissionKey,
@@ -161,7 +161,7 @@ impl Calls {
         }
     }
 
-    /// Clears the costs of all tickets in these slots.
+    /// Clears the costs of all tickets in these dimensions.
     pub(crate) fn clear_dimensions(&mut self, dimensions: DimensionSet) {
         self.admissions.change_each(|admission| {
             if let Some(ticket) = admission.ticket_mut() {
@@ -221,7 +221,7 @@ impl Calls {
         true
     }
 
-    /// Forgets the call of a forgotten grant, unless it holds something else by now.
+    /// Forgets the call of a forgotten grant, unless it has something else by now.
     pub(crate) fn forget_call_of(&mut self, key: AdmissionKey, id: GrantId) {
         if self.get(key).and_then(Admission::grant) == Some(id) {
             self.admissions.remove(key);

@@ -1,4 +1,4 @@
-//! How a renewal is answered: the size of a block, and what is kept for a branch that may go on alone.
+//! How a loan is extended: the size of a block, and what is kept for a branch that may go on alone.
 
 use super::Target;
 use crate::limits::{BLOCK_IDLE_MILLI, BLOCKS_BUSY_MILLI, PACED_PERIOD_MAX, RECALL_TAKES};
@@ -9,7 +9,7 @@ use crate::{Amounts, Blocks, DimensionName, Kind, Lent, Renew, RenewOutcome};
 use std::collections::BTreeMap;
 
 impl Target {
-    /// Answers a valid renewal, under a policy.
+    /// Answers a valid request to extend a loan. The target has a policy.
     pub(crate) fn extend_loan(&mut self, now: Time, renew: &Renew) -> RenewOutcome {
         match self.loans.get(renew.branch) {
             Some(loan) if renew.number <= loan.number() => return RenewOutcome::Stale,
@@ -74,7 +74,7 @@ impl Target {
         }
         let branches = self.loans.count(now, of).saturating_add(1);
         let least = part(milli(of.limit.cap, BLOCKS_BUSY_MILLI), 1, branches);
-        // What a dead branch holds of a budget is lost for a long time.
+        // What a dead branch has of a budget is lost for a long time.
         if self.fair_queue.is_anyone_waiting() || of.limit.per > PACED_PERIOD_MAX {
             return least;
         }

@@ -44,9 +44,9 @@ pub(crate) struct Target {
     meters: Meters,
     /// Who waits, in which order, and how they come back.
     fair_queue: FairQueue,
-    /// Ids and attempts, and what each call holds.
+    /// Ids and attempts, and what each call has.
     calls: Calls,
-    /// What is held, until when.
+    /// Which grants are live, until when.
     grants: Grants,
     /// What branches may start without waiting.
     loans: Loans,

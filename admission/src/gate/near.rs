@@ -1,4 +1,4 @@
-//! Finds tickets whose turn is near, to wake their callers.
+//! Finds tickets whose earliest start is near, to wake their callers.
 
 use super::Target;
 use crate::estimate::Charge;
@@ -10,7 +10,7 @@ use crate::types::units::Units;
 /// What a search has skipped.
 #[derive(Default)]
 struct Skips {
-    /// Delayed tickets, by the slot of the dimension that delays them.
+    /// Delayed tickets, by the index of the dimension that delays them.
     delayed: [usize; DIMENSIONS_MAX],
     /// Tickets passed over.
     passed: usize,
@@ -33,7 +33,7 @@ impl Skips {
 }
 
 impl Target {
-    /// Serial numbers of up to `most` tickets that would be granted now, in order of turn.
+    /// Serial numbers of up to `most` tickets that would be granted now, in queue order.
     pub(crate) fn near(&self, now: Time, most: usize) -> Vec<u64> {
         let mut near = Vec::new();
         let mut ahead = Sums::default();

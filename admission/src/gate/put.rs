@@ -30,8 +30,8 @@ impl Target {
         }
     }
 
-    /// Puts a ticket back in line with its share of the new caps, or drops it if its priority is gone. One that can no
-    /// longer fit lapses, so that it does not block the line until its caller returns and is rejected.
+    /// Puts a ticket back in the queue with its share of the new caps, or drops it if its priority is gone. One that
+    /// can no longer fit lapses, so that it does not block the queue until its caller returns and is rejected.
     fn requeue(&mut self, now: Time, key: AdmissionKey) {
         if self.lost_its_priority(key) {
             return self.drop_ticket(now, key);

@@ -1,4 +1,4 @@
-//! Ends grants and places in line: release, cancel, extend, report, and undoing a start.
+//! Ends grants and places in the queue: release, cancel, extend, report, and undoing a start.
 
 use super::{Account, Target};
 use crate::calls::{AdmissionState, AskId, Cancelled, Reported};
@@ -170,7 +170,7 @@ impl Target {
         self.add_ticket(grant.admission, grant.queue, ticket);
     }
 
-    /// Gives up what an attempt holds, unless a newer ask was seen.
+    /// Gives up what an attempt has, unless a newer ask was seen.
     pub(crate) fn cancel(
         &mut self,
         now: Time,

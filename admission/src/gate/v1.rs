@@ -5,8 +5,8 @@ use crate::queue::ticket::Presence;
 use crate::types::time::Time;
 
 impl Target {
-    /// Checks on the next caller, a lapse after its time; false if there is none. Nobody is away. If the caller is late,
-    /// its ticket first lapses, and the second time is dropped.
+    /// Checks on the next caller, a lapse after its time; false if there is none. No ticket is sleeping. If the caller
+    /// is late, its ticket first lapses, and the second time is dropped.
     pub(super) fn check_next_caller_v1(&mut self, now: Time) -> bool {
         let until = now.checked_before(self.lapse());
         let Some((key, ticket)) = until.and_then(|until| self.calls.next_due(until)) else {

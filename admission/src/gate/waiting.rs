@@ -1,8 +1,8 @@
-//! The life of a ticket. Its call holds it and the lines count it; everything here keeps the two in step.
+//! The life of a ticket. Its call owns it and the queue counts it; everything here keeps the two in step.
 //!
-//! A deferred caller keeps its place, but not the capacity that passes while it sleeps. Its ticket is *away* until the
-//! caller is due back, *here* until it is late, then *lapsed*, and in the end dropped. A caller that can be woken is
-//! here all along.
+//! A deferred caller keeps its place, but not the capacity that passes while it sleeps. Its ticket is *sleeping* until
+//! the caller is due back, *active* until it is late, then *lapsed*, and in the end dropped. A caller that can be woken
+//! is active all along.
 
 use super::Target;
 use super::ask::{Ask, Claim};
@@ -38,13 +38,13 @@ impl Target {
         self.meters.longest_period().clamp(EXPIRE_MIN, EXPIRE_MAX)
     }
 
-    /// Gives a call a ticket for its claim, or renews the one that it has.
+    /// Gives a call a ticket for its claim, or updates the one that it has.
     pub(super) fn keep_place(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim, due: Time) {
         let active_from = if ask.wake {
             now
         } else if claim.waited {
             // Small calls would take every unit as it becomes free. A caller that has shown itself to be alive is
-            // therefore here early enough for the room of a large call to build up.
+            // therefore active early enough for the room of a large call to build up.
             let building = self.meters.time_to_free(claim.charge.certain());
             due.before(building.saturating_sub(self.lapse()))
         } else {
@@ -155,13 +155,13 @@ impl Target {
         });
     }
 
-    /// Gives a call a ticket instead of what it holds.
+    /// Gives a call a ticket instead of what it has.
     pub(super) fn add_ticket(&mut self, key: AdmissionKey, queue: QueueKey, ticket: Ticket) {
         self.set_state(key, AdmissionState::Waiting(Box::new(ticket.clone())));
         self.fair_queue.enter(queue, &ticket);
     }
 
-    /// Replaces what a call holds. If that was a ticket, it leaves the lines.
+    /// Replaces what a call has. If that was a ticket, it leaves the queue.
     pub(super) fn set_state(&mut self, key: AdmissionKey, state: AdmissionState) {
         if let Some((queue, ticket)) = self.calls.set_state(key, state) {
             self.fair_queue.leave(queue, &ticket);
@@ -179,7 +179,7 @@ impl Target {
         }
     }
 
-    /// Lets a call hold nothing, and schedules it to be forgotten.
+    /// Lets a call have nothing, and schedules it to be forgotten.
     pub(super) fn deactivate(&mut self, now: Time, key: AdmissionKey) {
         self.set_state(key, AdmissionState::Inactive);
         if let Some(queue) = self.calls.forget_later(now, key) {

@@ -1,4 +1,4 @@
-//! The grants of a target: what is held, by whom, until when. A grant ends once.
+//! The grants of a target: which there are, who owns them, until when. A grant ends once.
 
 mod record;
 mod table;
@@ -39,7 +39,7 @@ stored_fields!(Grants {
     live
 });
 
-/// Why a caller does not hold a grant.
+/// Why a caller does not own a live grant.
 #[derive(Clone, Copy)]
 pub(crate) enum NotOwned {
     Released,
@@ -240,7 +240,7 @@ impl Grants {
         }
     }
 
-    /// Clears the charges of all live grants in these slots. Nothing is learned from them afterwards.
+    /// Clears the charges of all live grants in these dimensions. Nothing is learned from them afterwards.
     pub(crate) fn clear_dimensions(&mut self, dimensions: DimensionSet) {
         self.table.change_each(|record| {
             if let GrantRecord::Live(grant) = record {

@@ -11,10 +11,10 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// What home answers to a renewal.
+/// What the leader answers to an extension.
 pub(crate) struct Offer {
     pub(crate) policy_version: u64,
-    /// The block that the branch should have. What is not free yet is kept free, and lent at a later renewal.
+    /// The block that the branch should have. What is not free yet is kept free, and lent at a later extension.
     pub(crate) wanted: Amounts,
     /// The part of it that is lent now.
     pub(crate) size: Amounts,
@@ -36,7 +36,7 @@ impl Offer {
 #[derive(Debug)]
 pub(crate) struct Loan {
     region: RegionName,
-    /// Numbers of the first and of the newest renewal.
+    /// Numbers of the first and of the newest extension.
     first: u64,
     number: u64,
     /// The block of the newest answer, and the version of the policy under which it was lent.
@@ -72,7 +72,7 @@ canonical!(Loan {
     memory
 });
 
-/// What home keeps for a branch that falls silent.
+/// What the leader keeps for a branch that falls silent.
 #[derive(Clone, Debug)]
 struct Promise {
     made: Time,
@@ -112,7 +112,7 @@ impl Promise {
 }
 
 impl Loan {
-    /// A loan of nothing, for a branch's first renewal.
+    /// A loan of nothing, for a branch's first extension.
     pub(crate) fn new(now: Time, renew: &Renew) -> Loan {
         let nothing = Promise::new(now, &[], []);
         Loan {
@@ -142,7 +142,8 @@ impl Loan {
 
     /// Takes note of what the branch says.
     pub(crate) fn hear(&mut self, renew: &Renew) {
-        // A branch uses an answer only until it renews, so the next renewal that arrives confirms it, or none does.
+        // A branch uses an answer only until it asks for the next, so the next extension that arrives confirms it, or
+        // none does.
         if renew.answered == self.number && !renew.alone {
             self.open = self.newest.clone();
         }
@@ -176,7 +177,7 @@ impl Loan {
         units.filter(|_| stands).unwrap_or(0)
     }
 
-    /// True if the branch holds nothing, and no answer lets it go on alone.
+    /// True if the branch has nothing, and no answer lets it go on alone.
     pub(crate) fn is_unused(&self) -> bool {
         self.holds.is_zero() && !self.alone && self.open.kept.values().all(|units| *units == 0)
     }

@@ -3,7 +3,7 @@
 //!
 //! That keeps the cap. Take any window at the provider, and the last grant before its end. The calls granted until then
 //! were in the log at that grant. All others started on blocks and are still owed, and no branch owes more than its loan
-//! counts: a block grows only into free room, and counts less only once its branch has said that it holds less.
+//! counts: a block grows only into free room, and counts less only once its branch has said that it has less.
 
 mod loan;
 
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 pub(crate) use loan::{Loan, Offer};
 
-/// A limit with its guarded period.
+/// A limit, and how long it counts a start: its period plus its margin.
 #[derive(Clone, Copy)]
 pub(crate) struct Metered<'a> {
     pub(crate) limit: &'a Limit,
@@ -27,7 +27,7 @@ pub(crate) struct Metered<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Loans {
     by_branch: BTreeMap<BranchId, Loan>,
-    /// When one of them next counts differently, unless it is renewed.
+    /// When one of them next counts differently, unless it is extended.
     changes_at: Option<Time>,
     /// Nothing is lent before this: a call waits that does not fit beside the smallest blocks.
     recalled_until: Time,
@@ -45,7 +45,7 @@ fn stretched(span: Micros) -> Micros {
     span.saturating_add(span / LOAN_DRIFT_PART)
 }
 
-/// How long after a branch has allowed a start it may count in a limit with this guarded period.
+/// How long after a branch has allowed a start it may count in a limit with this period, margin included.
 pub(crate) fn outlasting(period: Micros) -> Micros {
     stretched(period).saturating_add(LOAN_SLACK)
 }
@@ -95,12 +95,12 @@ impl Loans {
         now < self.recalled_until
     }
 
-    /// Lets renewals lend nothing until then.
+    /// Lets extensions lend nothing until then.
     pub(crate) fn recall(&mut self, until: Time) {
         self.recalled_until = self.recalled_until.max(until);
     }
 
-    /// Takes a branch's loan out for a renewal, which also shows that its predecessors have stopped.
+    /// Takes a branch's loan out for an extension, which also shows that its predecessors have stopped.
     pub(crate) fn take_out(&mut self, now: Time, branch: BranchId) -> Option<Loan> {
         let first = BranchId { start: 0, ..branch };
         for (_, earlier) in self.by_branch.range_mut(first..branch) {

@@ -1,6 +1,6 @@
 //! A token bucket at a provider, and calls of slow callers on their way to it.
 //!
-//! The guard covers calls that are sent within the policy's reply window. A call with a longer one may take its units
+//! The margin covers calls that are sent within the policy's reply window. A call with a longer one may take its units
 //! at any time until its date, and a full bucket gains nothing meanwhile. So its units are set aside from its start,
 //! and begin to flow back only from its date. Other callers lose just those units, not the time.
 
@@ -13,8 +13,8 @@ use crate::types::time::Time;
 const DATE_STEP: Micros = 4_000;
 
 impl Meter {
-    /// A bucket must contain the whole cost at the start. What exceeds its guarded depth has to flow in first. A
-    /// provider's bucket refuses a call that finds it short, whatever the average rate.
+    /// A bucket must contain the whole cost at the start. What exceeds its depth less the margin has to flow in first.
+    /// A provider's bucket refuses a call that finds it short, whatever the average rate.
     pub(super) fn earliest_bucket(&self, now: Time, need: Need) -> Time {
         let (cost, depth) = (self.cap_time(need.cost), self.burst(0, None));
         let (mut from, mut spent, mut aside) = (now, self.pacer.spent_until(), self.units_aside());
@@ -97,7 +97,7 @@ impl Meter {
             .min(self.limit.cap)
     }
 
-    /// `None` for a start that the guard covers.
+    /// `None` for a start that the margin covers.
     fn aside_until(&self, start: Start) -> Option<Time> {
         let date = Some(self.date(start)).filter(|date| *date > start.at)?;
         let steps = date.since(Time::ZERO).div_ceil(DATE_STEP);

@@ -19,8 +19,8 @@ struct Change {
 }
 
 impl Meters {
-    /// Puts the limits of a policy in force. Returns the slots whose dimensions it no longer names: they may be reused
-    /// at once, so costs that are kept elsewhere have to be cleared in them.
+    /// Puts the limits of a policy in force. Returns the indices whose dimensions it no longer names: they may be
+    /// reused at once, so costs that are kept elsewhere have to be cleared in them.
     pub(crate) fn put(&mut self, now: Time, policy: &Policy, rules: Rules) -> DimensionSet {
         let freed = self.assign_indices(policy);
         let mut known = self.retire_in_force(now);
@@ -73,7 +73,7 @@ impl Meters {
         self.keep_counting(retired.into_iter());
     }
 
-    /// Gives each dimension of the policy a slot, and returns those that were freed.
+    /// Gives each dimension of the policy an index, and returns those that were freed.
     fn assign_indices(&mut self, policy: &Policy) -> DimensionSet {
         let named: BTreeSet<_> = policy.limits.iter().map(|limit| &limit.dimension).collect();
         let mut freed = DimensionSet::default();
@@ -131,7 +131,7 @@ impl Meters {
         // A bucket has no log that a sliding limit could start with.
         let useful = |old: &&Meter| meter.is_bucket() || !old.is_bucket();
         let recorded = recorded.iter().map(|old| &old.meter).filter(useful);
-        // A guard that was just raised does not make a log remember more.
+        // A margin that was just raised does not make a log remember more.
         let span = |meter: &Meter| match rules {
             Rules::V1 => meter.period(),
             Rules::V2 | Rules::V3 => meter.limit.per,
@@ -183,7 +183,7 @@ impl Retired {
         self.until.before(self.meter.period()).before(self.overhang)
     }
 
-    /// Counts later starts with the guard of a new policy, and earlier ones at least as long as before.
+    /// Counts later starts with the margin of a new policy, and earlier ones at least as long as before.
     fn change_margin(&mut self, change: Change, policy: &Policy) {
         let mut meter = Meter::new(self.meter.limit.clone(), self.meter.dimension_index, policy);
         if meter.margin == self.meter.margin {
@@ -282,7 +282,7 @@ impl Meter {
     }
 
     /// Replaces its log by the other's, if both have one. Returns how much later the starts count from, so that they
-    /// keep their guard.
+    /// keep their margin.
     fn inherit_log(&mut self, change: Change, other: &Meter) -> Micros {
         let has_margin =
             change.rules >= Rules::V2 && self.limit.enforced_by == EnforcedBy::Provider;

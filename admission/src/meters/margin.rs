@@ -1,4 +1,4 @@
-//! The guard: how much longer than its period a limit counts a start.
+//! The margin: how much longer than its period a limit counts a start.
 //!
 //! A call that starts at g with a reply window w is sent by g + w and arrives within J of that, so it has to count
 //! until g + w + J + drift + the period. A log has one period for all starts, which covers the policy's window R. A
@@ -9,7 +9,7 @@ use crate::planted::Bug;
 use crate::types::time::Time;
 use crate::{EnforcedBy, Limit, Micros, Policy};
 
-/// Difference between clock rates that the guard covers, in parts per million.
+/// Difference between clock rates that the margin covers, in parts per million.
 const CLOCK_RATE_PPM: u64 = 200;
 
 /// When a call may be sent.
@@ -31,8 +31,8 @@ impl Start {
     }
 }
 
-/// The time added to a limit's period, G = R + J + drift: calls that start a guarded period apart arrive at
-/// the provider at least a period apart.
+/// The time added to a limit's period, G = R + J + drift: calls that start a period plus G apart arrive at the
+/// provider at least a period apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Margin {
     /// R: longest time from ask to answer after which a grant may still be used.
@@ -50,7 +50,7 @@ canonical!(Margin {
 });
 
 impl Margin {
-    /// The guard of a limit under a policy.
+    /// The margin of a limit under a policy.
     pub(super) fn of(policy: &Policy, limit: &Limit) -> Margin {
         let share = limit.per.checked_div(600).unwrap_or(0);
         let reply_window = policy.reply_window.unwrap_or(share.clamp(12_000, 250_000));
@@ -68,7 +68,7 @@ impl Margin {
         }
     }
 
-    /// The time from which a start counts for the guarded period.
+    /// The time from which a start counts for the period and the margin.
     pub(super) fn date(self, start: Start, enforced_by: EnforcedBy) -> Time {
         match (enforced_by, start.within) {
             (EnforcedBy::Provider, Some(within)) => {
@@ -78,8 +78,8 @@ impl Margin {
         }
     }
 
-    /// How much later the starts that were counted with `old` have to be dated, for this guard to cover them as long.
-    /// A longer part does not make up for a shorter one: no start may lie before the date that this guard gives it.
+    /// How much later the starts that were counted with `old` have to be dated, for this margin to cover them as long.
+    /// A longer part does not make up for a shorter one: no start may lie before the date that this margin gives it.
     pub(super) fn shortfall(self, old: Margin) -> Micros {
         let window = old.reply_window.saturating_sub(self.reply_window);
         window.saturating_add(old.spread.saturating_sub(self.spread))

@@ -1,4 +1,4 @@
-//! Tracks the use of one limit: its guard, its pacer and, for a sliding limit, its log.
+//! Tracks the use of one limit: its margin, its pacer and, for a sliding limit, its log.
 
 use super::margin::{Margin, Start};
 use super::pacer::Pacer;
@@ -19,7 +19,7 @@ pub(super) struct Meter {
     pub(super) limit: Limit,
     /// Index of its dimension in [`Units`](crate::types::units::Units).
     pub(super) dimension_index: usize,
-    /// Its guard.
+    /// Its margin.
     pub(super) margin: Margin,
     /// Spends cap time.
     pub(super) pacer: Pacer,
@@ -27,7 +27,7 @@ pub(super) struct Meter {
     pub(super) window: Option<Window>,
     /// For a [bucket](super::bucket): units of slow callers, by their dates.
     pub(super) aside: BTreeMap<Time, u64>,
-    /// The latest date that a start got because of a longer reply window than the guard's.
+    /// The latest date that a start got because of a longer reply window than the margin's.
     pub(super) last_late: Time,
     /// The use up to this time is unknown: the log holds a whole cap for it, and has to hold a raised one too.
     pub(super) unknown_until: Option<Time>,
@@ -114,7 +114,7 @@ impl Meter {
         i128::try_from(time).unwrap_or(i128::MAX)
     }
 
-    /// The fraction of the cap that `units` take, in nanoseconds of the period without guard. More than the cap
+    /// The fraction of the cap that `units` take, in nanoseconds of the period without margin. More than the cap
     /// counts as the cap: a wrongly reported cost must not put its priority last for days.
     pub(super) fn share(&self, units: u64) -> Share {
         let units = units.min(self.limit.cap);
@@ -155,7 +155,7 @@ impl Meter {
         }
     }
 
-    /// Cap time that an idle limit grants at once, in nanoseconds. A bucket's burst is reduced by the guard:
+    /// Cap time that an idle limit grants at once, in nanoseconds. A bucket's burst is reduced by the margin:
     /// calls may arrive that much closer together than they start.
     pub(super) fn burst(&self, largest_call: u64, busy: Option<Micros>) -> i128 {
         let burst = match (self.limit.kind, self.limit.burst) {
@@ -264,8 +264,8 @@ impl Meter {
             return self.charge_bucket(start, cost.units);
         };
         if busy.is_some() && rules >= Rules::V2 {
-            // Slow callers come for their turns a round trip late, which is about two thirds of their window. The pace may
-            // make up for that and for one missed turn, but not beyond a burst that the policy names.
+            // Slow callers come for their starts a round trip late, which is about two thirds of their window. The pace
+            // may make up for that and for one missed start, but not beyond a burst that the policy names.
             let round_trip = nanos(start.within.unwrap_or(0)).saturating_mul(2) / 3;
             credit = credit.max(round_trip).saturating_add(cap_time);
             credit = credit.min(self.limit.burst.map_or(credit, nanos));

@@ -23,13 +23,13 @@ use meter::{Meter, Need};
 
 pub(crate) use margin::Start;
 
-/// The slot of a retired limit whose dimension the policy does not name. Out of range, so nothing is charged to it.
+/// The index of a retired limit whose dimension the policy does not name. Out of range, so nothing is charged to it.
 const NO_INDEX: usize = DIMENSIONS_MAX;
 
 /// All limits of one target.
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
-    /// The dimension of each slot. It keeps its slot while the policy names it.
+    /// The dimension of each index. It keeps its index while the policy names it.
     dimensions: [Option<DimensionName>; DIMENSIONS_MAX],
     /// One per limit of the policy, in its order.
     in_force: Vec<Meter>,
@@ -39,7 +39,7 @@ pub(crate) struct Meters {
     last_start: Time,
     /// Nothing starts before this, after a Retry-After.
     held_until: Time,
-    /// Largest cost charged so far, per slot.
+    /// Largest cost charged so far, per index.
     largest: Units,
     /// True once anything was charged.
     served: bool,
@@ -104,20 +104,20 @@ pub(crate) struct Earliest {
 
 /// Questions.
 impl Meters {
-    /// The slot of a dimension that the policy names.
+    /// The index of a dimension that the policy names.
     pub(crate) fn index_of(&self, dimension: &DimensionName) -> Option<usize> {
         self.dimensions
             .iter()
             .position(|named| named.as_ref() == Some(dimension))
     }
 
-    /// The slots in use, with their dimensions.
+    /// The indices in use, with their dimensions.
     pub(crate) fn dimensions(&self) -> impl Iterator<Item = (usize, &DimensionName)> {
         let indexed = self.dimensions.iter().enumerate();
         indexed.filter_map(|(index, dimension)| Some((index, dimension.as_ref()?)))
     }
 
-    /// Number of slots up to the last one in use.
+    /// Number of indices up to the last one in use.
     pub(crate) fn width(&self) -> usize {
         let last = self.dimensions().last();
         last.map_or(0, |(index, _)| index.saturating_add(1))
@@ -131,7 +131,7 @@ impl Meters {
         Amounts::new(list).unwrap_or_default()
     }
 
-    /// The longest guarded period of the policy.
+    /// The longest period of the policy, margin included.
     pub(crate) fn longest_period(&self) -> Micros {
         self.in_force.iter().map(Meter::period).max().unwrap_or(0)
     }
@@ -207,7 +207,7 @@ impl Meters {
         self.in_force.iter().all(fits)
     }
 
-    /// The largest cost in a slot that all of its limits can admit.
+    /// The largest cost in a dimension that all of its limits can admit.
     pub(crate) fn largest_fitting(&self, index: usize) -> u64 {
         let meters = self
             .in_force
@@ -268,7 +268,7 @@ impl Meters {
         earliest
     }
 
-    /// The limit that delays a start, and its slot; `None` if no call could start sooner, whatever it uses.
+    /// The limit that delays a start, and its dimension's index; `None` if no call could start sooner, whatever it uses.
     pub(crate) fn binding(&self, earliest: Earliest) -> Option<(&Limit, usize)> {
         let meter = self.in_force.get(earliest.limit?)?;
         Some((&meter.limit, meter.dimension_index))

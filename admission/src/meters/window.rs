@@ -1,4 +1,4 @@
-//! The log of a sliding limit: units started within the last guarded period.
+//! The log of a sliding limit: units started within the last period, margin included.
 
 use crate::Micros;
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
@@ -136,7 +136,7 @@ impl Window {
 
     /// Corrects the date and the cost of one earlier start, if it still counts.
     ///
-    /// After a change of the period or the guard a start may be in a later bucket. Units that are not found in the
+    /// After a change of the period or the margin a start may be in a later bucket. Units that are not found in the
     /// expected one stay charged, so a correction never frees units that still count.
     pub(super) fn correct(
         &mut self,

@@ -1,4 +1,4 @@
-//! Merges the lines of all priorities into one order: by start tag, and of equal ones the higher priority first.
+//! Merges the queues of all priorities into one order: by start tag, and of equal ones the higher priority first.
 
 use super::{Among, FairQueue, PriorityQueue, Rank, Tag};
 use crate::limits::{OVERSLEPT_MUCH, PRIORITY_CREDIT_NS, WAITING_CREDIT_NS};
@@ -39,7 +39,7 @@ impl FairQueue {
         self.priorities.iter().enumerate().map(explain).collect()
     }
 
-    /// Visits what is ahead of a place in its own line, and in the others if they have anything.
+    /// Visits what is ahead of a place in its own queue, and in the others if they have anything.
     fn visit_ahead(
         &self,
         rank: Rank,
@@ -68,7 +68,7 @@ impl FairQueue {
         }
     }
 
-    /// The tickets whose callers are here, in order of turn, each with its own sums.
+    /// The tickets whose callers are active, in queue order, each with its own sums.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = (Rank, Place, Sums)> {
         let priorities = self.priorities.iter().enumerate();
         let queues = priorities.map(|(index, priority)| {
@@ -100,7 +100,7 @@ impl FairQueue {
     pub(super) fn start_tag(&self, priority: &PriorityQueue) -> Tag {
         let credit = match self.rules {
             Rules::V1 => PRIORITY_CREDIT_NS,
-            // Where callers oversleep, an empty line does not show that nobody wants to call.
+            // Where callers oversleep, an empty queue does not show that nobody wants to call.
             Rules::V2 | Rules::V3
                 if priority.tickets.is_empty() && self.returns.overslept() < OVERSLEPT_MUCH =>
             {

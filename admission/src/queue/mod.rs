@@ -32,7 +32,7 @@ pub(crate) use priority::{Among, Event, Rank};
 pub(crate) use tag::Tag;
 pub(crate) use tenant::{QueueKey, TenantQueue};
 
-/// The lines of one target.
+/// The fair queue of one target.
 #[derive(Debug, Default)]
 pub(crate) struct FairQueue {
     rules: Rules,
@@ -116,14 +116,14 @@ impl FairQueue {
         &self.usage
     }
 
-    /// True if any ticket in line is of a caller that sleeps.
+    /// True if any ticket in the queue is of a caller that sleeps.
     pub(crate) fn is_anyone_sleeping(&self) -> bool {
         self.priorities
             .iter()
             .any(|priority| priority.active().len() < priority.tickets.len())
     }
 
-    /// True if any ticket is in line.
+    /// True if any ticket is in the queue.
     pub(crate) fn is_anyone_waiting(&self) -> bool {
         self.priorities
             .iter()
@@ -179,7 +179,7 @@ impl FairQueue {
         self.priorities.iter().map(PriorityQueue::view).collect()
     }
 
-    /// Reads the first `count` tickets of each line, to prefetch them.
+    /// Reads the first `count` tickets of each queue, to prefetch them.
     pub(crate) fn touch(&self, count: usize) {
         for priority in &self.priorities {
             priority.tickets.touch(count);
@@ -192,7 +192,7 @@ impl FairQueue {
             .certain("ranks come from the policy")
     }
 
-    /// Checks the lines against the policy's priorities, and against all tickets and live grants with their queues.
+    /// Checks the queues against the policy's priorities, and against all tickets and live grants with their queues.
     pub(crate) fn check<'a>(
         &self,
         of_policy: &[Priority],
@@ -401,7 +401,7 @@ impl FairQueue {
 
 /// Tenants that come and go, and policies that change.
 impl FairQueue {
-    /// Lines without priorities.
+    /// A queue without priorities.
     pub(crate) fn new(rules: Rules) -> FairQueue {
         let mut queue = FairQueue::default();
         queue.upgrade(rules);
@@ -480,8 +480,8 @@ impl FairQueue {
         self.reset(None, 0);
     }
 
-    /// Sets what is not stored: the policy's weights, and empty lines for costs in `width` slots. All tickets then
-    /// count as lapsed until they are [updated](FairQueue::update).
+    /// Sets what is not stored: the policy's weights, and empty queues for costs in `width` dimensions. All tickets
+    /// then count as lapsed until they are [updated](FairQueue::update).
     pub(crate) fn reset(&mut self, policy: Option<&Policy>, width: usize) {
         self.total_weight = self
             .priorities
@@ -494,7 +494,7 @@ impl FairQueue {
             .for_each(|priority| priority.empty(width));
     }
 
-    /// Forgets what is known of costs in these slots.
+    /// Forgets what is known of costs in these dimensions.
     pub(crate) fn clear_dimensions(&mut self, dimensions: DimensionSet) {
         self.usage.forget(dimensions);
         self.priorities

@@ -1,4 +1,4 @@
-//! One priority: its tags, its line and its counters.
+//! One priority: its tags, its queue and its counters.
 
 use super::{Tag, Weight};
 use crate::encoding::codec::{canonical, canonical_newtype, transient};
@@ -23,9 +23,9 @@ impl Rank {
 /// Which tickets count as ahead.
 #[derive(Clone, Copy)]
 pub(crate) enum Among {
-    /// All in line.
+    /// All in the queue.
     All,
-    /// Those whose callers are here.
+    /// Those whose callers are active.
     Active,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct PriorityQueue {
     counts: Counts,
 }
 
-/// The tickets whose callers are here. `None` until one is away, which saves fleets with wakes a second tree.
+/// The tickets whose callers are active. `None` until one sleeps, which saves fleets with wakes a second tree.
 #[derive(Debug, Default)]
 struct Active(Option<TicketTree>);
 
@@ -156,7 +156,7 @@ impl PriorityQueue {
             .saturating_add_signed(share.as_nanos());
     }
 
-    /// Drops all tickets, and prepares for costs in `width` slots.
+    /// Drops all tickets, and prepares for costs in `width` dimensions.
     pub(super) fn empty(&mut self, width: usize) {
         (self.tickets, self.active) = (TicketTree::new(width), Active(None));
     }

@@ -21,7 +21,7 @@ pub(crate) struct Returns {
     lateness: Micros,
     /// Average share of callers that do not return, up to [`ALL`].
     missing: u32,
-    /// Callers in a row that returned in time since turns last changed, up to [`PUNCTUAL_MIN`].
+    /// Callers in a row that returned in time since earliest starts last changed, up to [`PUNCTUAL_MIN`].
     punctual: u32,
     /// Average lateness of callers that return, up to [`HORIZON_MAX`]. Those whose tickets had not lapsed count as 0.
     overslept: Micros,
@@ -47,12 +47,12 @@ impl Returns {
         self.lateness
     }
 
-    /// How much later than told sleepers come back on average; 0 while none misses its turn.
+    /// How much later than told sleepers come back on average; 0 while none misses its start.
     pub(crate) fn overslept(&self) -> Micros {
         self.overslept
     }
 
-    /// True while sleepers can be trusted to come for their turns.
+    /// True while sleepers can be trusted to come for their starts.
     pub(crate) fn are_punctual(&self) -> bool {
         self.punctual >= PUNCTUAL_MIN
     }
@@ -62,7 +62,7 @@ impl Returns {
         ALL.saturating_sub(self.missing).saturating_mul(100) / ALL
     }
 
-    /// The part of a time for which to expect callers that are away, if it takes that long to serve them all.
+    /// The part of a time for which to expect callers that sleep, if it takes that long to serve them all.
     pub(crate) fn expected_part(&self, time: Micros) -> Micros {
         const USUAL: u64 = (ALL - MISSING_USUAL) as u64;
         let returning = u64::from(ALL.saturating_sub(self.missing));
@@ -109,7 +109,7 @@ impl Returns {
         self.starts_changed();
     }
 
-    /// Notes that sleepers may have been told other times than those of their turns.
+    /// Notes that sleepers may have been told other times than their earliest starts.
     pub(crate) fn starts_changed(&mut self) {
         self.punctual = 0;
     }

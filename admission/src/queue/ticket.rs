@@ -1,4 +1,4 @@
-//! What a waiting call holds.
+//! What a waiting call has.
 
 use crate::encoding::codec::{canonical, canonical_tags};
 use crate::queue::Tag;
@@ -14,11 +14,11 @@ pub(crate) struct Place {
     pub(crate) serial: u64,
 }
 
-/// A place in line, and when its caller is expected.
+/// A place in the queue, and when its caller is expected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ticket {
     pub(crate) place: Place,
-    /// The cost that it has in line.
+    /// The cost that it has in the queue.
     pub(crate) units: Units,
     /// Dominant share of this cost.
     pub(crate) share: Share,
@@ -28,7 +28,7 @@ pub(crate) struct Ticket {
     /// this as it is.
     pub(crate) check_at: Time,
     pub(crate) presence: Presence,
-    /// While it is away: when it is here.
+    /// While it is sleeping: when it becomes active.
     pub(crate) active_from: Time,
 }
 
@@ -39,7 +39,7 @@ pub(crate) enum Presence {
     Active,
     /// Its caller sleeps, or has died. Others may use what it cannot.
     Sleeping,
-    /// It has left the line, because its caller is late or its cost no longer fits. It keeps its place for a while.
+    /// It has left the queue, because its caller is late or its cost no longer fits. It keeps its place for a while.
     Lapsed,
 }
 

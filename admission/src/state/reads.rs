@@ -41,8 +41,8 @@ impl State {
         self.targets.get(target)?.view(target, now)
     }
 
-    /// Tickets whose turn is near: if their callers asked at `now`, the calls would probably start within the
-    /// policy's horizon. In order of turn, at most `most`.
+    /// Tickets whose earliest start is near: if their callers asked at `now`, the calls would probably start within the
+    /// policy's horizon. In queue order, at most `most`.
     ///
     /// This is a hint for waking waiters. It changes nothing, and nothing depends on when or how often it is
     /// called.

@@ -1,4 +1,4 @@
-//! Resolves the names in operations: to digests under the state's secret, and to ranks and slots of the
+//! Resolves the names in operations: to digests under the state's secret, and to ranks and dimension indices of the
 //! target's policy.
 
 use crate::calls::{AdmissionKey, AskId};
@@ -96,7 +96,7 @@ pub(super) fn rank_of(target: &Target, priority: &PriorityName) -> Result<Rank, 
     rank.ok_or_else(|| Refusal::PriorityUnknown(priority.clone()))
 }
 
-/// What a finished call used, by slot; `None` where that is unknown. Dimensions that no limit counts are ignored: the
+/// What a finished call used, by index; `None` where that is unknown. Dimensions that no limit counts are ignored: the
 /// policy may have changed since the call began, and its charge must be settled anyway.
 pub(super) fn settled(target: &Target, actual: &Amounts) -> Known {
     let mut known = [None; DIMENSIONS_MAX];

@@ -1,15 +1,15 @@
-//! Costs inside a target, where each dimension has a numbered slot.
+//! Costs inside a target, where each dimension has an index.
 
 use crate::encoding::codec::canonical_newtype;
 use crate::limits::DIMENSIONS_MAX;
 
-/// Units by slot.
+/// Units by index.
 pub(crate) type Units = [u64; DIMENSIONS_MAX];
 
-/// Reported units by slot; `None` where the caller named none.
+/// Reported units by index; `None` where the caller named none.
 pub(crate) type Known = [Option<u64>; DIMENSIONS_MAX];
 
-/// Units of a slot; 0 if it is out of range.
+/// Units at an index; 0 if it is out of range.
 pub(crate) fn at(units: &Units, index: usize) -> u64 {
     units.get(index).copied().unwrap_or(0)
 }
@@ -19,7 +19,7 @@ pub(crate) fn is_zero(units: &Units) -> bool {
     units.iter().all(|units| *units == 0)
 }
 
-/// A set of slots.
+/// A set of dimensions, by their indices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DimensionSet(u8);
 
@@ -40,7 +40,7 @@ impl DimensionSet {
         self.0 |= bit(index);
     }
 
-    /// Resets the values in these slots.
+    /// Resets the values in these dimensions.
     pub(crate) fn clear<T: Default>(self, by_index: &mut [T]) {
         for (index, value) in by_index.iter_mut().enumerate() {
             if self.contains(index) {
@@ -63,7 +63,7 @@ canonical_newtype!(Share);
 
 impl Share {
     pub(crate) const NONE: Share = Share(0);
-    /// What even the smallest call takes, so that every call moves a turn.
+    /// What even the smallest call takes, so that every call moves a tag.
     pub(crate) const LEAST: Share = Share(1);
 
     /// Saturates at 292 years.

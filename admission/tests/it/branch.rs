@@ -1,4 +1,4 @@
-//! A branch and its home, on one clock. That they keep the cap is a [law](crate::laws).
+//! A branch and the leader, on one clock. That they keep the cap is a [law](crate::laws).
 
 use crate::make::{self, amounts, limit, policy, principal, priority, target, tenant};
 use weir_admission::branch::{Branch, Debt, Route};
@@ -11,7 +11,7 @@ use weir_admission::{
 
 pub(crate) const SECOND: u64 = 1_000_000;
 
-/// One limit of requests, without guard or pace.
+/// One limit of requests, without margin or pace.
 pub(crate) fn regional(cap: u64, per: u64, alone_for: u64) -> Policy {
     let limit = Limit {
         enforced_by: EnforcedBy::Us,
@@ -99,7 +99,7 @@ impl Leader {
         self.state.view(&target("api/x"), self.stamp()).unwrap()
     }
 
-    /// Answers the branch's renewal at this second.
+    /// Answers the branch's extension at this second.
     fn renew(&mut self, second: u64, branch: &mut Branch) {
         self.now = second * SECOND;
         let lent = self.lend(branch.renew(self.stamp()).unwrap()).unwrap();

@@ -79,7 +79,7 @@ fn an_encoded_state_decodes() {
 #[test]
 fn a_window_without_a_period_is_rejected() {
     let mut bytes = state().encode();
-    // The period with its guard: 100 ms reply window, 100 ms spread, 12 ms drift.
+    // The period with its margin: 100 ms reply window, 100 ms spread, 12 ms drift.
     let period = 60_212_000_u64.to_le_bytes();
     let at = bytes.windows(8).position(|word| word == period).unwrap();
     bytes[at..at + 8].fill(0);

@@ -64,7 +64,7 @@ pub(crate) fn put(name: &str, policy: Policy) -> Operation {
     })
 }
 
-/// A renewal for `api/x` under its first policy, of a branch that holds nothing and has had all answers.
+/// A request to extend a loan of `api/x` under its first policy, of a branch that has nothing and has had all answers.
 pub(crate) fn renew(node: u64, number: u64) -> Renew {
     Renew {
         target: target("api/x"),

@@ -431,7 +431,7 @@ fn a_burst_after_a_long_idle_time_keeps_the_cap() {
         }
     }
     assert!(worst_window(&arrivals, PER) <= 15);
-    // Five windows, each nearly full; the guard takes a part of each.
+    // Five windows, each nearly full; the margin takes a part of each.
     assert!(arrivals.len() >= 70, "{}", arrivals.len());
 }
 

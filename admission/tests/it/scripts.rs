@@ -90,7 +90,7 @@ impl Script {
     }
 
     /// `renew NUMBER req=1 node=1 start=1 answered=… holds=… used=…`, with an optional second word `alone`. The dimensions
-    /// are those of a call; it holds units of `req`, and has used as much of each limit.
+    /// are those of a call; it has units of `req`, and has used as much of each limit.
     fn renew(&self, args: &[Argument]) -> Result<Operation, Failure> {
         let usual = crate::make::renew(number(args, "node", 1)?, args[0].value.parse()?);
         let view = self.state.view(&target(), self.state.now());
@@ -110,7 +110,7 @@ impl Script {
         }))
     }
 
-    /// Numbers of the tickets whose turn is near.
+    /// Numbers of the tickets whose earliest start is near.
     fn near(&self) -> String {
         let near = self
             .state
@@ -305,7 +305,7 @@ fn grant(text: &str) -> Result<GrantId, Failure> {
 }
 
 /// `put req=10/60 tokens=500/60/bucket priority=p1/5 burst=60`. We enforce these limits ourselves, so there
-/// is no guard, and times in the scripts are round. With `window=0.012` a provider enforces them, with that reply
+/// is no margin, and times in the scripts are round. With `window=0.012` a provider enforces them, with that reply
 /// window and an optional `spread`. Beside `/bucket`, a limit may have `/full` and `/reservation`.
 fn put(args: &[Argument]) -> Result<Operation, Failure> {
     let window = duration(args, "window")?;

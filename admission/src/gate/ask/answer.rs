@@ -56,7 +56,7 @@ impl Target {
         }
     }
 
-    /// When a caller without wakes should return: for its turn, allowing for the usual lateness.
+    /// When a caller without wakes should return: for its earliest start, allowing for the usual lateness.
     pub(in crate::gate) fn sleep(&self, wait: &Wait) -> Micros {
         let sleep = match self.rules {
             Rules::V1 => wait.longest.saturating_sub(self.horizon() / 2),

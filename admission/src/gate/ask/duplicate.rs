@@ -14,7 +14,7 @@ const STALE: AdmitOutcome = AdmitOutcome::Rejected(Rejected::Stale);
 pub(in crate::gate) enum Recognised {
     /// They determine its answer.
     Answered(AdmitOutcome),
-    /// It has to be decided. The call holds a ticket or nothing.
+    /// It has to be decided. The call has a ticket or nothing.
     Open,
     /// Likewise, with this reply window: the call's grant came too late and was undone.
     Late { window: Option<Micros> },

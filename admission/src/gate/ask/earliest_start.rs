@@ -1,4 +1,4 @@
-//! Whose turn it is: the first possible start of a call behind those ahead of it.
+//! The earliest start of a call, behind those ahead of it in the queue.
 
 use super::{Ask, Claim};
 use crate::estimate::Charge;
@@ -14,7 +14,7 @@ use crate::types::time::Time;
 use crate::types::units::{Units, is_zero};
 use crate::{Headroom, Micros, Rejected};
 
-/// When a call gets its turn.
+/// When a call can start.
 pub(in crate::gate) enum EarliestStart {
     /// So soon that it is granted.
     WithinReach(Start),
@@ -30,7 +30,7 @@ pub(in crate::gate) struct Wait {
     pub(in crate::gate) earliest: Earliest,
     /// The time until then.
     pub(in crate::gate) longest: Micros,
-    /// The time until it could start if none of those who are away returned.
+    /// The time until it could start if none of those who sleep returned.
     shortest: Micros,
     /// The time after which it is worth asking again.
     pub(in crate::gate) expected: Micros,
@@ -75,8 +75,8 @@ impl Target {
         EarliestStart::Later(wait)
     }
 
-    /// A call may start in turn, if that is within [reach](Target::reach). Unless sleepers have been coming for their
-    /// turns, it may also take what is free now and needed by nobody ahead who is here.
+    /// A call may start in queue order, if that is within [reach](Target::reach). Unless sleepers have been coming for
+    /// their starts, it may also take what is free now and needed by nobody ahead who is active.
     pub(in crate::gate) fn may_start(&self, wait: &Wait, deadline: Option<Micros>) -> bool {
         let allowed = deadline.map_or(Micros::MAX, |deadline| deadline.max(self.horizon()));
         let in_order = wait.longest <= wait.reach.min(allowed);
@@ -95,7 +95,7 @@ impl Target {
     }
 
     /// The horizon, or half more than callers oversleep. Some engines take a second for any timer, and a caller that is
-    /// sent away for less would be sure to miss its turn.
+    /// sent away for less would be sure to miss its start.
     pub(in crate::gate) fn farthest_reach(&self) -> Micros {
         let overslept = self.fair_queue.returns().overslept();
         overslept
@@ -104,7 +104,7 @@ impl Target {
             .max(self.horizon())
     }
 
-    /// The wait of a ticket, with the cost that it has in line.
+    /// The wait of a ticket, with the cost that it has in the queue.
     pub(in crate::gate) fn wait_of(&self, now: Time, rank: Rank, ticket: &Ticket) -> Wait {
         self.wait(now, rank, ticket.place, &Charge::exact(ticket.units))
     }
@@ -122,7 +122,7 @@ impl Target {
         let reach = self.reach(now, rank);
         let shortest = if longest > 0 && self.fair_queue.is_anyone_sleeping() {
             let active = self.fair_queue.ahead(rank, place, Among::Active);
-            // Without its sleepers, another priority would put later calls first. They must not delay who is in turn.
+            // Without its sleepers, another priority would put later calls first. They must not delay who is next.
             longest.min(self.earliest(now, rank, charge, &active).start.since(now))
         } else {
             longest

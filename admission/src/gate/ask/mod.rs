@@ -30,7 +30,7 @@ pub(crate) struct Ask<'a> {
     pub(crate) is_guess: bool,
     /// Reject the ask if it cannot start within this time from now.
     pub(crate) deadline: Option<Micros>,
-    /// The caller will be woken when its turn is near.
+    /// The caller will be woken when its earliest start is near.
     pub(crate) wake: bool,
     /// The reply window of its grant; `None` for the policy's.
     pub(crate) window: Option<Micros>,
@@ -75,7 +75,7 @@ impl Target {
         }
         let claim = self.enqueue(now, ask)?;
         let earliest_start = self.earliest_start(now, ask, &claim);
-        // Only now, so that the turn is the one that a wake or a dry run has seen.
+        // Only now, so that the earliest start is the one that a wake or a dry run has seen.
         if let Some(ticket) = self.calls.ticket(ask.id.key) {
             self.fair_queue.returns_mut().returned(now, ticket);
         }
@@ -132,7 +132,7 @@ impl Target {
         }
     }
 
-    /// The claim of a call, which gets a place if it has none and the line has room.
+    /// The claim of a call, which gets a place if it has none and the queue has room.
     fn enqueue(&mut self, now: Time, ask: &Ask<'_>) -> Result<Claim, Rejected> {
         let claim = self.claim(ask);
         if !claim.waited {
@@ -157,7 +157,7 @@ impl Target {
         Ok(claim)
     }
 
-    /// Takes the call out of the line, charges it, and records its grant.
+    /// Takes the call out of the queue, charges it, and records its grant.
     fn grant(
         &mut self,
         now: Time,

@@ -1,4 +1,4 @@
-//! Iterates over the tickets of a line.
+//! Iterates over the tickets of a tree.
 
 use super::node::Node;
 use super::{Key, Sums, TicketTree};

@@ -1,4 +1,4 @@
-//! The waiting line of one priority, in fair-queueing order.
+//! The tickets of one priority, in fair-queueing order.
 //!
 //! An ask needs the total cost of all tickets ahead of it, in every dimension and in cap time, among up to
 //! [`TICKETS_PER_TARGET_MAX`](crate::limits::TICKETS_PER_TARGET_MAX) others. A B+ tree with prefix sums in
@@ -40,7 +40,7 @@ pub(crate) struct Key {
 /// Sums over a set of tickets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sums {
-    /// Units by slot; 0 beyond the line's dimensions.
+    /// Units by index; 0 beyond the tree's dimensions.
     pub(crate) units: [u64; DIMENSIONS_MAX],
     /// Dominant share in nanoseconds of cap time.
     pub(crate) share: i128,
@@ -96,7 +96,7 @@ pub(crate) struct TicketTree {
     /// Levels above the leaves.
     height: usize,
     nodes: Vec<Node>,
-    /// Free slots of `nodes`.
+    /// Unused positions of `nodes`.
     free: Vec<u32>,
     total: Sums,
     /// The first ticket and its sums. Most asks come from the front, which then needs no descent.
@@ -110,7 +110,7 @@ impl Default for TicketTree {
 }
 
 impl TicketTree {
-    /// An empty line with sums for `dimensions` dimensions, at most [`DIMENSIONS_MAX`].
+    /// An empty tree with sums for `dimensions` dimensions, at most [`DIMENSIONS_MAX`].
     pub(crate) fn new(dimensions: usize) -> TicketTree {
         TicketTree {
             dimensions: dimensions.min(DIMENSIONS_MAX),
@@ -138,7 +138,7 @@ impl TicketTree {
         self.total
     }
 
-    /// Sums over the tickets before `key`, which need not be in the line.
+    /// Sums over the tickets before `key`, which need not be in the tree.
     pub(crate) fn before(&self, key: Key) -> Sums {
         let mut sums = Sums::default();
         if self.front.is_none_or(|(first, _)| key <= first) {
@@ -205,7 +205,7 @@ impl TicketTree {
         Iter::from(self)
     }
 
-    /// Inserts a ticket. Missing `units` are 0, those beyond the line's dimensions are ignored, and a
+    /// Inserts a ticket. Missing `units` are 0, those beyond the tree's dimensions are ignored, and a
     /// negative share counts as 0. False, without a change, if the key exists.
     pub(crate) fn insert(&mut self, key: Key, units: &[u64], share_ns: i64) -> bool {
         if self.height >= HEIGHT_MAX {
@@ -382,7 +382,7 @@ impl TicketTree {
         self.split(at, index)
     }
 
-    /// Splits a node that an insertion at `index` overfilled. Lines grow mostly at the end; then the left
+    /// Splits a node that an insertion at `index` overfilled. Queues grow mostly at the end; then the left
     /// half stays full.
     fn split(&mut self, at: u32, index: usize) -> Option<Split> {
         let dimensions = self.dimensions;

@@ -1,4 +1,4 @@
-//! Tests the line against a sorted list, and its bounds on size and height.
+//! Tests the tree against a sorted list, and its bounds on size and height.
 
 use super::*;
 use proptest::prelude::*;

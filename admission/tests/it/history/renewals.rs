@@ -1,4 +1,4 @@
-//! Generates renewals, also such as no branch would send.
+//! Generates extensions, also such as no branch would send.
 
 use super::policies::dimension;
 use super::target;
@@ -7,13 +7,13 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use weir_admission::{Amounts, BranchId, Renew, State};
 
-/// A renewal for the first target.
+/// An extension for the first target.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Renewal {
     branch: BranchId,
     /// How far its number is above the branch's last, and above the one that it confirms.
     steps: [u64; 2],
-    /// A call, what it holds and what it used, in 1/32 of the first cap.
+    /// A call, what it has and what it used, in 1/32 of the first cap.
     parts: [u64; 3],
     alone: bool,
     knows_policy: bool,
@@ -36,7 +36,7 @@ pub(super) fn renewal() -> impl Strategy<Value = Renewal> {
 }
 
 impl Renewal {
-    /// `numbers` are those of each branch's last renewal.
+    /// `numbers` are those of each branch's last extension.
     pub(super) fn written(self, state: &State, numbers: &mut BTreeMap<BranchId, u64>) -> Renew {
         let number = numbers.entry(self.branch).or_default();
         *number += self.steps[0];

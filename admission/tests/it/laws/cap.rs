@@ -307,7 +307,7 @@ fn the_answer_to_a_duplicate_is_not_a_later_start() {
             stranger: false,
         }])
     };
-    // The reply window is 12 ms, the guarded period 1.0222 s, a log bucket 4 ms.
+    // The reply window is 12 ms, the period with margin 1.0222 s, a log bucket 4 ms.
     let (late, other) = (12_000, 1_026_300);
     let history = History {
         policies: vec![policy.clone()],

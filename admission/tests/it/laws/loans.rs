@@ -1,6 +1,6 @@
 //! The cap holds with branches that take all they can get, however messages are lost, delayed, repeated or reordered.
 //!
-//! The limit has no guard and calls start at once, so there is no slack in which a mistake could hide.
+//! The limit has no margin and calls start at once, so there is no slack in which a mistake could hide.
 
 use crate::branch::{Leader, SECOND, ask, branch, regional};
 use crate::history::cases;
@@ -16,14 +16,14 @@ const COSTS: [u64; 4] = [100, 25, 5, 1];
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Wait(u64),
-    /// A second passes, and so many of a renewal and its answer arrive.
+    /// A second passes, and so many of an extension and its answer arrive.
     Renew(u8),
-    /// The n-th last renewal arrives, or the n-th last answer.
+    /// The n-th last extension arrives, or the n-th last answer.
     OldRenewal(usize),
     OldAnswer(usize),
     /// Starts all that the branch allows by itself.
     Take,
-    /// Starts up to so many calls with grants from home.
+    /// Starts up to so many calls with grants from the leader.
     AskLeader(usize),
     Repay,
     Report,

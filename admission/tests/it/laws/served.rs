@@ -36,7 +36,7 @@ fn ask(state: &State, place: usize, call: &Call, ask: u32) -> Operation {
 }
 
 /// An upper bound for the time until all calls are served. A call without competition waits at most one
-/// guarded period and one log bucket. With others ahead, each of them takes at most that long, plus the 60 s
+/// period, its margin and one log bucket. With others ahead, each of them takes at most that long, plus the 60 s
 /// of the longest `retry_in` and the callers' lateness.
 fn patience(state: &State, calls: usize) -> u64 {
     let view = state.view(&target(0), state.now()).unwrap();

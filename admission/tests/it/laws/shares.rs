@@ -156,12 +156,12 @@ struct Run<'a> {
     served: Served,
     due: BinaryHeap<Reverse<Due>>,
     calls: usize,
-    /// The guarded period.
+    /// The period with margin.
     period: u64,
 }
 
 impl Run<'_> {
-    /// Delays all starts until every caller is in line: a throttled call, of a lowest priority that is not
+    /// Delays all starts until every caller is in the queue: a throttled call, of a lowest priority that is not
     /// used otherwise, holds the target for a little longer than the horizon.
     fn hold(&mut self) {
         let admit = self.admit(
@@ -313,7 +313,7 @@ fn a_priority_that_is_overtaken_keeps_its_claim() {
     run(&Fleet { priorities }).unwrap();
 }
 
-/// Large calls are here long before they are due. If small calls in turn had to leave room for them, a third of the
+/// Large calls are active long before they are due. If small calls ahead had to leave room for them, a third of the
 /// cap would stay unused.
 #[test]
 fn a_large_call_that_is_early_delays_nobody_ahead_of_it() {
