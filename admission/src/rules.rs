@@ -1,4 +1,15 @@
-//! Versions of the rules.
+//! The versions of the rules, and what each of them changed.
+//!
+//! A log has to replay to the same bytes for as long as anyone keeps it, so a released version never changes, not even
+//! to correct it. A change of behaviour is a new version instead, and the code keeps both ways.
+//!
+//! Wherever the two ways part, the code asks a predicate that names the behaviour, such as `rules.tracks_presence()`.
+//! It never compares versions itself. Each predicate is true from the version that brought it onwards, so a new version
+//! inherits all earlier behaviour without an edit anywhere else, and this file is the history of the rules.
+//!
+//! To change a rule, add a variant and its number, make it [`Rules::NEWEST`], and give the change a predicate below.
+//! State that the change needs is stored behind the new version's mark in `canonical!`, and gets its first value in
+//! `Target::upgrade`. The model follows only the newest version; frozen logs and states keep the older ones fixed.
 
 use std::fmt;
 
@@ -43,11 +54,114 @@ impl Rules {
     }
 }
 
+/// The one comparison of versions.
 impl Rules {
+    /// True if this version has all that `since` brought: its behaviour, its operations and its stored fields.
+    pub(crate) const fn includes(self, since: Rules) -> bool {
+        self as u8 >= since as u8
+    }
+}
+
+/// Version 2, for callers: it serves fleets whose workers are far away, sleep through their starts, or die.
+impl Rules {
+    /// A ticket whose caller sleeps is told apart from one whose caller is active, and capacity is kept only for the
+    /// active ones. Before, every ticket counted until it lapsed, so dead callers left the cap unused.
+    pub(crate) const fn tracks_presence(self) -> bool {
+        self.includes(Rules::V2)
+    }
+
+    /// A target measures how many deferred callers return, how punctually, and how far they oversleep, and tells
+    /// sleepers to return for the start that this lets it expect. Before, it measured only their lateness, and they
+    /// slept as if everybody ahead would return.
+    pub(crate) const fn learns_from_returns(self) -> bool {
+        self.includes(Rules::V2)
+    }
+
+    /// A priority or tenant that waits keeps a claim to what others were served out of order, and a tenant is charged
+    /// for each grant whichever place it had. Before, calls were served only in order, and all had the small credit
+    /// of the idle.
+    pub(crate) const fn credits_waiting(self) -> bool {
+        self.includes(Rules::V2)
+    }
+
     /// A caller may name its own reply window, and gets a longer one after a grant came too late. Before, all callers
     /// had the policy's.
     pub(crate) const fn has_own_reply_windows(self) -> bool {
-        self.number() >= Rules::V2.number()
+        self.includes(Rules::V2)
+    }
+
+    /// Grants that came too late to be used are counted for operators.
+    pub(crate) const fn counts_late_grants(self) -> bool {
+        self.includes(Rules::V2)
+    }
+
+    /// While calls wait, the pacer of a sliding limit makes up for a caller's round trip and for one missed start.
+    /// Before, that time was lost to the cap.
+    pub(crate) const fn paces_for_slow_callers(self) -> bool {
+        self.includes(Rules::V2)
+    }
+
+    /// The cost of a tenant's first calls is estimated from what all tenants have used. Before, each tenant began
+    /// with half of the range that its calls left open.
+    pub(crate) const fn learns_from_all_tenants(self) -> bool {
+        self.includes(Rules::V2)
+    }
+
+    /// The hold after a 429 ends after the policy's `hold_max`. Before, one wrong Retry-After closed a target for as
+    /// long as it said.
+    pub(crate) const fn bounds_holds(self) -> bool {
+        self.includes(Rules::V2)
+    }
+}
+
+/// Version 2, for changes of a policy: none may be a fresh cap, and none may break the calls under way.
+impl Rules {
+    /// Calls may go on naming a dimension whose limits were removed. Before, they were refused.
+    pub(crate) const fn remembers_dimensions(self) -> bool {
+        self.includes(Rules::V2)
+    }
+
+    /// A call whose priority was removed may ask in another under the same id. Before, that was a conflict of ids.
+    pub(crate) const fn lets_calls_change_priority(self) -> bool {
+        self.includes(Rules::V2)
+    }
+
+    /// Earlier starts count for at least the margin that they were granted with, and later ones with the new margin
+    /// in retired limits too. Before, a smaller margin freed use early.
+    pub(crate) const fn keeps_margins(self) -> bool {
+        self.includes(Rules::V2)
+    }
+
+    /// Use that no log has recorded stays counted when the cap is raised, and a log of a shorter period is taken to
+    /// lack one cap. Before, a raised cap or a period that grew in steps forgot such use.
+    pub(crate) const fn counts_unlogged_use(self) -> bool {
+        self.includes(Rules::V2)
+    }
+
+    /// A bucket of another size lacks as many units as the old one did. Before, it lacked the same time of refilling,
+    /// which stands for other units.
+    pub(crate) const fn keeps_bucket_levels(self) -> bool {
+        self.includes(Rules::V2)
+    }
+
+    /// A retired limit that returns to the policy owes one period at most. Before, it owed all that higher caps had
+    /// let through meanwhile.
+    pub(crate) const fn bounds_returning_debt(self) -> bool {
+        self.includes(Rules::V2)
+    }
+}
+
+/// Version 3: it serves several regions, and lets access control be switched on under load.
+impl Rules {
+    /// A target lends parts of its caps to branches, and stores these loans.
+    pub(crate) const fn has_loans(self) -> bool {
+        self.includes(Rules::V3)
+    }
+
+    /// [`ANONYMOUS`](crate::Principal::ANONYMOUS) may act on anyone's calls, and anyone on its calls. Before, it was a
+    /// name like any other, so calls lost their owners when access control was switched on or off.
+    pub(crate) const fn exempts_anonymous(self) -> bool {
+        self.includes(Rules::V3)
     }
 }
 

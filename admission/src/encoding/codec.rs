@@ -387,7 +387,7 @@ macro_rules! canonical {
         impl $crate::encoding::codec::Canonical for $type {
             fn put(&self, out: &mut $crate::encoding::codec::Writer) {
                 $($crate::encoding::codec::Canonical::put(&self.$field, out);)*
-                $(if out.format() >= $crate::Rules::$since {
+                $(if out.format().includes($crate::Rules::$since) {
                     $($crate::encoding::codec::Canonical::put(&self.$added, out);)+
                 })*
             }
@@ -396,7 +396,7 @@ macro_rules! canonical {
             ) -> Result<Self, $crate::encoding::codec::DecodeError> {
                 Ok(Self {
                     $($field: $crate::encoding::codec::Canonical::take(from)?,)*
-                    $($($added: if from.format() >= $crate::Rules::$since {
+                    $($($added: if from.format().includes($crate::Rules::$since) {
                         $crate::encoding::codec::Canonical::take(from)?
                     } else {
                         Default::default()

@@ -20,7 +20,7 @@ impl Target {
         self.fair_queue.put(&policy);
         self.fair_queue.reset(Some(&policy), self.meters.width());
         self.policies.replace(now, policy, by);
-        if self.rules >= Rules::V2 {
+        if self.rules.remembers_dimensions() {
             self.policies.remember_dimensions();
         }
         self.count_loans(now);
@@ -43,7 +43,7 @@ impl Target {
             if !self.meters.fits(&ticket.units) {
                 ticket.presence = Presence::Lapsed;
             }
-            if self.rules >= Rules::V2
+            if self.rules.tracks_presence()
                 && was != Presence::Lapsed
                 && ticket.presence != Presence::Sleeping
             {
@@ -92,13 +92,21 @@ impl Target {
         self.meters.assume_spent(now, per_max);
     }
 
-    /// Goes on under newer rules.
+    /// Goes on under newer rules, and gives the state that they add its first value.
     pub(crate) fn upgrade(&mut self, rules: Rules) {
         self.fair_queue.upgrade(rules);
-        if std::mem::replace(&mut self.rules, rules) >= Rules::V2 {
-            return;
+        let old = std::mem::replace(&mut self.rules, rules);
+        let gains = |behaviour: fn(Rules) -> bool| behaviour(rules) && !behaviour(old);
+        if gains(Rules::remembers_dimensions) {
+            self.policies.remember_dimensions();
         }
-        self.policies.remember_dimensions();
+        if gains(Rules::tracks_presence) {
+            self.begin_tracking_presence();
+        }
+    }
+
+    /// All tickets are active or lapsed so far. Each is checked next when its caller would be late.
+    fn begin_tracking_presence(&mut self) {
         let lapse = self.lapse();
         for key in self.all_waiting() {
             self.change_ticket(key, |ticket| {

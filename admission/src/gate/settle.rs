@@ -12,7 +12,7 @@ use crate::types::time::Time;
 use crate::types::units::{Known, Units, is_zero};
 use crate::{
     CallOutcome, CancelOutcome, ExtendOutcome, GrantId, Micros, Refusal, ReleaseOutcome,
-    ReportOutcome, Rules,
+    ReportOutcome,
 };
 
 /// A call sent ungated, with its names resolved.
@@ -77,11 +77,12 @@ impl Target {
     fn throttled(&mut self, now: Time, grant: &Grant, retry_after: Micros) {
         let policy = self.policies.settings();
         let periods = policy.limits.iter().map(|limit| limit.per);
-        let hold_max = match self.rules {
-            Rules::V1 => Micros::MAX,
-            Rules::V2 | Rules::V3 => policy
+        let hold_max = if self.rules.bounds_holds() {
+            policy
                 .hold_max
-                .unwrap_or(periods.fold(HOLD_MAX_DEFAULT, Micros::max)),
+                .unwrap_or(periods.fold(HOLD_MAX_DEFAULT, Micros::max))
+        } else {
+            Micros::MAX
         };
         self.meters.hold(now.after(retry_after.min(hold_max)));
         if let Some(rank) = self

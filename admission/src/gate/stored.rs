@@ -41,8 +41,8 @@ fn layout<F>(
         meters.served,
     ]
     .into_iter()
-    .chain((format >= Rules::V2).then_some(fair_queue.usage))
-    .chain((format >= Rules::V3).then_some(loans))
+    .chain(format.learns_from_all_tenants().then_some(fair_queue.usage))
+    .chain(format.has_loans().then_some(loans))
 }
 
 impl Target {

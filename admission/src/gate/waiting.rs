@@ -6,12 +6,12 @@
 
 use super::Target;
 use super::ask::{Ask, Claim};
+use crate::Micros;
 use crate::calls::{AdmissionKey, AdmissionState, AskId};
 use crate::limits::{BUSY_BURST_HORIZONS, EXPIRE_MAX, EXPIRE_MIN, LAPSE_HORIZONS};
 use crate::queue::ticket::{Presence, Ticket};
 use crate::queue::{QueueKey, TenantQueue};
 use crate::types::time::Time;
-use crate::{Micros, Rules};
 
 const _: () = assert!(
     BUSY_BURST_HORIZONS == LAPSE_HORIZONS,
@@ -75,12 +75,12 @@ impl Target {
     }
 
     fn appointment(&self, now: Time, due: Time, active_from: Time) -> Appointment {
-        let (presence, check_at) = match self.rules {
-            Rules::V1 => (Presence::Active, due),
-            Rules::V2 | Rules::V3 if active_from <= now => {
-                (Presence::Active, due.after(self.lapse()))
-            }
-            Rules::V2 | Rules::V3 => (Presence::Sleeping, active_from),
+        let (presence, check_at) = if !self.rules.tracks_presence() {
+            (Presence::Active, due)
+        } else if active_from <= now {
+            (Presence::Active, due.after(self.lapse()))
+        } else {
+            (Presence::Sleeping, active_from)
         };
         Appointment {
             due,
@@ -118,7 +118,7 @@ impl Target {
 
     /// Moves the next ticket whose time has come to its next stage. False if there is none.
     pub(super) fn check_next_caller(&mut self, now: Time) -> bool {
-        if self.rules == Rules::V1 {
+        if !self.rules.tracks_presence() {
             return self.check_next_caller_v1(now);
         }
         let Some((key, ticket)) = self.calls.next_due(now) else {

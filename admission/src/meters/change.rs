@@ -30,7 +30,7 @@ impl Meters {
             latest: now.max(self.last_start),
             rules,
         };
-        if rules >= Rules::V2 {
+        if rules.keeps_margins() {
             for old in &mut known {
                 old.meter.take_aside(Time::MAX);
                 old.change_margin(change, policy);
@@ -132,18 +132,21 @@ impl Meters {
         let useful = |old: &&Meter| meter.is_bucket() || !old.is_bucket();
         let recorded = recorded.iter().map(|old| &old.meter).filter(useful);
         // A margin that was just raised does not make a log remember more.
-        let span = |meter: &Meter| match rules {
-            Rules::V1 => meter.period(),
-            Rules::V2 | Rules::V3 => meter.limit.per,
+        let span = |meter: &Meter| {
+            if rules.counts_unlogged_use() {
+                meter.limit.per
+            } else {
+                meter.period()
+            }
         };
         let longest = recorded.max_by_key(|old| span(old));
         let Some(old) = longest.filter(|old| span(old).saturating_mul(2) >= span(meter)) else {
             meter.fill(now, now);
             meter.pacer.spend_until(now.as_nanos());
-            meter.unknown_until = (rules >= Rules::V2).then_some(now);
+            meter.unknown_until = rules.counts_unlogged_use().then_some(now);
             return;
         };
-        if rules >= Rules::V2
+        if rules.counts_unlogged_use()
             && old.limit.per < meter.limit.per
             && let (Some(window), Some(forgotten)) =
                 (&mut meter.window, now.checked_before(span(old)))
@@ -206,7 +209,8 @@ impl Meter {
     /// in a bucket of another size.
     fn counts_like(&self, other: &Meter, rules: Rules) -> bool {
         let size = |meter: &Meter| (meter.limit.cap, meter.limit.burst);
-        let is_resized = rules >= Rules::V2 && self.is_bucket() && size(self) != size(other);
+        let is_resized =
+            rules.keeps_bucket_levels() && self.is_bucket() && size(self) != size(other);
         self.limit.kind == other.limit.kind && self.period() == other.period() && !is_resized
     }
 
@@ -216,7 +220,7 @@ impl Meter {
         (self.last_late, self.unknown_until) = (other.last_late, other.unknown_until);
         self.window.clone_from(&other.window);
         self.pacer.clone_from(&other.pacer);
-        if change.rules >= Rules::V2 {
+        if change.rules.bounds_returning_debt() {
             // While it was retired, it was charged whatever higher caps let through.
             let latest = change.latest.max(self.last_late);
             self.pacer.cap_debt(latest.after(self.period()).as_nanos());
@@ -232,13 +236,13 @@ impl Meter {
         let mut related: Vec<&Meter> = related.iter().map(|old| &old.meter).collect();
         let is_resized =
             |old: &&Meter| self.is_bucket() && old.is_bucket() && old.limit.per == self.limit.per;
-        if change.rules >= Rules::V2 && related.iter().any(is_resized) {
+        if change.rules.keeps_bucket_levels() && related.iter().any(is_resized) {
             // Limits over other periods know less about this bucket.
             related.retain(is_resized);
         }
         related.sort_by_key(|old| fitness(&old.limit, &self.limit));
         for old in related {
-            if change.rules >= Rules::V2 && self.is_bucket() && old.is_bucket() {
+            if change.rules.keeps_bucket_levels() && self.is_bucket() && old.is_bucket() {
                 self.inherit_level(change, old);
             } else {
                 self.inherit_debt(change, old);
@@ -285,7 +289,7 @@ impl Meter {
     /// keep their margin.
     fn inherit_log(&mut self, change: Change, other: &Meter) -> Micros {
         let has_margin =
-            change.rules >= Rules::V2 && self.limit.enforced_by == EnforcedBy::Provider;
+            change.rules.keeps_margins() && self.limit.enforced_by == EnforcedBy::Provider;
         let delay = if has_margin {
             self.margin.shortfall(other.margin)
         } else {

@@ -263,7 +263,7 @@ impl Meter {
         let Some(window) = &mut self.window else {
             return self.charge_bucket(start, cost.units);
         };
-        if busy.is_some() && rules >= Rules::V2 {
+        if busy.is_some() && rules.paces_for_slow_callers() {
             // Slow callers come for their starts a round trip late, which is about two thirds of their window. The pace
             // may make up for that and for one missed start, but not beyond a burst that the policy names.
             let round_trip = nanos(start.within.unwrap_or(0)).saturating_mul(2) / 3;

@@ -1,11 +1,11 @@
 //! Merges the queues of all priorities into one order: by start tag, and of equal ones the higher priority first.
 
 use super::{Among, FairQueue, PriorityQueue, Rank, Tag};
+use crate::PriorityAhead;
 use crate::limits::{OVERSLEPT_MUCH, PRIORITY_CREDIT_NS, WAITING_CREDIT_NS};
 use crate::queue::order::Sums;
 use crate::queue::ticket::Place;
 use crate::types::units::Share;
-use crate::{PriorityAhead, Rules};
 
 impl FairQueue {
     /// Sums over the tickets that are served before a place.
@@ -98,15 +98,12 @@ impl FairQueue {
 
     /// Start tag of a priority's next call. Idling saves it a small credit; while it waits, it keeps a larger claim.
     pub(super) fn start_tag(&self, priority: &PriorityQueue) -> Tag {
-        let credit = match self.rules {
-            Rules::V1 => PRIORITY_CREDIT_NS,
-            // Where callers oversleep, an empty queue does not show that nobody wants to call.
-            Rules::V2 | Rules::V3
-                if priority.tickets.is_empty() && self.returns.overslept() < OVERSLEPT_MUCH =>
-            {
-                PRIORITY_CREDIT_NS
-            }
-            Rules::V2 | Rules::V3 => WAITING_CREDIT_NS,
+        // Where callers oversleep, an empty queue does not show that nobody wants to call.
+        let waits = || !priority.tickets.is_empty() || self.returns.overslept() >= OVERSLEPT_MUCH;
+        let credit = if self.rules.credits_waiting() && waits() {
+            WAITING_CREDIT_NS
+        } else {
+            PRIORITY_CREDIT_NS
         };
         priority.tag.within(credit, self.virtual_time)
     }

@@ -167,7 +167,7 @@ impl FairQueue {
     pub(crate) fn next_place(&self, member: Member<'_>) -> Place {
         let queue = self.tenants.get(member.queue);
         let finish = queue.map_or(Tag::NEVER, |queue| queue.finish);
-        let waits = queue.is_some_and(|queue| queue.tickets > 0) && self.rules >= Rules::V2;
+        let waits = queue.is_some_and(|queue| queue.tickets > 0) && self.rules.credits_waiting();
         let priority = self.priority(member.rank);
         Place {
             tag: priority.map_or(finish, |priority| priority.tenant_tag(finish, waits)),
@@ -260,7 +260,7 @@ impl FairQueue {
         share: Share,
         policy: &Policy,
     ) {
-        if self.rules >= Rules::V2
+        if self.rules.credits_waiting()
             && let Some(tag) = self
                 .priority(member.rank)
                 .map(|priority| self.start_tag(priority))
@@ -326,7 +326,7 @@ impl FairQueue {
         if let Some(queue) = self.tenants.get_mut(member.queue).certain(HAVE_A_QUEUE) {
             queue.grants = queue.grants.saturating_add(1);
             if let Some(priority) = self.priorities.get(member.rank.0)
-                && self.rules >= Rules::V2
+                && self.rules.credits_waiting()
             {
                 // A call may be served long before its place: what counts is how much its tenant has got.
                 tag = priority.tenant_tag(queue.tag, true);
@@ -376,7 +376,7 @@ impl FairQueue {
         if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
             queue.usage.learn(uncertain, known);
         }
-        if self.rules >= Rules::V2 {
+        if self.rules.learns_from_all_tenants() {
             self.usage.learn(uncertain, known);
         }
     }
@@ -410,10 +410,13 @@ impl FairQueue {
 
     /// Goes on under newer rules. So far calls were served in order, so no tenant is behind the others.
     pub(crate) fn upgrade(&mut self, rules: Rules) {
-        if std::mem::replace(&mut self.rules, rules) >= Rules::V2 {
+        let old = std::mem::replace(&mut self.rules, rules);
+        if !old.learns_from_returns() {
+            self.returns.begin(rules);
+        }
+        if old.credits_waiting() {
             return;
         }
-        self.returns.begin(rules);
         self.tenants.change_each(|queue| {
             let priority = self.priorities.get(queue.rank.0);
             queue.tag = priority.map_or(Tag::NEVER, |priority| priority.virtual_time);

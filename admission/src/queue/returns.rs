@@ -77,7 +77,7 @@ impl Returns {
             let kept = self.lateness.saturating_mul(31);
             self.lateness = kept.saturating_add(late.min(LATENESS_MAX)).div_ceil(32);
         }
-        if self.rules == Rules::V1 {
+        if !self.rules.learns_from_returns() {
             return;
         }
         let samples = u64::from(RETURN_SAMPLES);

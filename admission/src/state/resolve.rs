@@ -157,7 +157,7 @@ pub(super) struct Digests {
 impl Digests {
     /// As these rules see them. Digests are computed ahead, and an upgrade may come in between.
     pub(super) fn under(mut self, rules: Rules) -> Digests {
-        self.owner.anonymous = self.owner.anonymous.filter(|_| rules >= Rules::V3);
+        self.owner.anonymous = self.owner.anonymous.filter(|_| rules.exempts_anonymous());
         self
     }
 

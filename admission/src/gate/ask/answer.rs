@@ -7,12 +7,13 @@ use crate::limits::{RETRY_IN_MAX, RETRY_IN_MIN, WAKE_GRACE, WAKE_MARGIN};
 use crate::meters::Start;
 use crate::queue::ticket::Place;
 use crate::types::time::Time;
-use crate::{Admitted, Deferred, GrantId, Micros, Rules};
+use crate::{Admitted, Deferred, GrantId, Micros};
 
 impl Target {
     /// The reply window for a caller that wants this one; `None` for the policy's.
     pub(crate) fn own_window(&self, wanted: Micros) -> Option<Micros> {
-        (wanted > 0 && self.rules >= Rules::V2).then(|| wanted.min(self.meters.reply_window_max()))
+        (wanted > 0 && self.rules.has_own_reply_windows())
+            .then(|| wanted.min(self.meters.reply_window_max()))
     }
 
     pub(in crate::gate) fn admitted(
@@ -58,9 +59,10 @@ impl Target {
 
     /// When a caller without wakes should return: for its earliest start, allowing for the usual lateness.
     pub(in crate::gate) fn sleep(&self, wait: &Wait) -> Micros {
-        let sleep = match self.rules {
-            Rules::V1 => wait.longest.saturating_sub(self.horizon() / 2),
-            Rules::V2 | Rules::V3 => wait.expected,
+        let sleep = if self.rules.learns_from_returns() {
+            wait.expected
+        } else {
+            wait.longest.saturating_sub(self.horizon() / 2)
         };
         sleep
             .saturating_sub(self.fair_queue.returns().lateness())

@@ -6,7 +6,7 @@ use crate::limits::RETRY_IN_MIN;
 use crate::queue::Event;
 use crate::queue::ticket::Presence;
 use crate::types::time::Time;
-use crate::{AdmitOutcome, GrantId, Micros, Rejected, Rules};
+use crate::{AdmitOutcome, GrantId, Micros, Rejected};
 
 const STALE: AdmitOutcome = AdmitOutcome::Rejected(Rejected::Stale);
 
@@ -43,7 +43,7 @@ impl Target {
 
     /// Lets a call whose priority is gone keep its id in another. True if it may.
     fn change_priority(&mut self, ask: &Ask<'_>) -> bool {
-        self.rules >= Rules::V2
+        self.rules.lets_calls_change_priority()
             && self.lost_its_priority(ask.id.key)
             && self.calls.rename(ask.id, ask.member.queue, ask.body)
     }
@@ -86,7 +86,7 @@ impl Target {
             return Recognised::Answered(AdmitOutcome::Admitted(again));
         }
         self.undo(now, id, account);
-        if self.rules >= Rules::V2 {
+        if self.rules.counts_late_grants() {
             let named = ask.window.is_some();
             self.fair_queue
                 .count(ask.member.rank, Event::Late { named });
