@@ -2,7 +2,7 @@
 
 use super::meter::Meter;
 use super::{SECOND, Target, Units, of};
-use weir_admission::{Amounts, Blocks, Kind, Lent, Limit, LoanView, Renew, RenewOutcome};
+use weir_admission::{Amounts, Blocks, Lent, Limit, LoanView, Renew, RenewOutcome};
 
 /// What a branch may use alone under each limit of some policy.
 type Kept = Vec<(Limit, u64)>;
@@ -75,7 +75,7 @@ impl Loan {
     }
 
     fn counts(&self, now: u64, meter: &Meter) -> u64 {
-        if meter.limit.kind == Kind::Bucket || self.end(meter.period()) <= now {
+        if !meter.lends() || self.end(meter.period()) <= now {
             return 0;
         }
         let holds = self
@@ -209,7 +209,7 @@ impl Target {
     /// What one limit wants to lend, and what it can.
     fn block(&self, loan: &Loan, meter: &Meter) -> (u64, u64) {
         let (now, cap, asked) = (self.now, meter.limit.cap, &loan.newest().asked);
-        if meter.limit.kind == Kind::Bucket || now < self.recalled_until {
+        if !meter.lends() || now < self.recalled_until {
             return (0, 0);
         }
         let others = self

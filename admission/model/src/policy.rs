@@ -4,7 +4,7 @@ use super::meter::Meter;
 use super::{Call, CallName, Class, Has, Record, Target, Ticket, Units, of};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use weir_admission::{DimensionName, InitialUse, Kind, Limit, Policy, ProviderCounts};
+use weir_admission::{DimensionName, InitialUse, Limit, Policy, ProviderCounts};
 
 /// Limits of earlier policies that keep counting.
 const FORMER_MAX: usize = 32;
@@ -126,7 +126,7 @@ impl Target {
         let mut known = self.retire();
         known.append(&mut self.former);
         for (meter, until) in &mut known {
-            meter.arrive(u64::MAX);
+            meter.close();
             let (changed, longer) = meter.under(policy, latest);
             (*meter, *until) = (changed, *until + longer);
         }
@@ -143,9 +143,7 @@ impl Target {
                 filled_gaps
                     .extend((0..known.len()).filter(|old| informs(&known[*old].0, limit, &known)));
             }
-            // A bucket has no log that a sliding limit could start with.
-            let useful =
-                |it: &&(Meter, u64)| it.0.limit.kind == Kind::Sliding || limit.kind == Kind::Bucket;
+            let useful = |it: &&(Meter, u64)| it.0.is_useful_to(limit);
             let longest = records.filter(useful).max_by_key(|it| it.0.limit.per);
             let lately = self.served && self.last_start + meter.period() > now;
             match longest {
@@ -186,17 +184,13 @@ impl Target {
             .collect();
         let latest = self.now.max(self.last_start);
         for (index, other) in &related {
-            let same = other.limit.kind == limit.kind && other.period() == meter.period();
-            let same_size = (other.limit.cap, other.limit.burst) == (limit.cap, limit.burst);
-            if same && (same_size || limit.kind == Kind::Sliding) && continued.insert(*index) {
+            if other.is_continued_by(&meter) && continued.insert(*index) {
                 meter.continue_from(latest, other);
                 return meter;
             }
         }
-        let same_bucket = |(_, old): &(usize, &Meter)| {
-            (old.limit.kind, old.limit.per) == (Kind::Bucket, limit.per)
-        };
-        if limit.kind == Kind::Bucket && related.iter().any(same_bucket) {
+        let same_bucket = |(_, old): &(usize, &Meter)| old.is_resized_to(limit);
+        if related.iter().any(same_bucket) {
             related.retain(same_bucket);
         }
         // The log of the last one counts.

@@ -4,11 +4,10 @@ use super::Sent;
 use super::debts::Debts;
 use crate::limits::{BRANCH_SILENCE, LEASE, LOWER_PRIORITY_THIRDS, RENEW_EVERY, RENEWAL_WINDOW};
 use crate::loans::outlasting;
-use crate::meters::Meters;
+use crate::meters::MeterSet;
 use crate::types::time::Time;
 use crate::{
     Admit, Amounts, DimensionName, Estimate, Lent, Micros, Policy, PriorityName, ProviderCounts,
-    Rules,
 };
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -33,8 +32,7 @@ struct Known {
 
 impl Known {
     fn new(policy: Policy, version: u64) -> Known {
-        let mut meters = Meters::default();
-        meters.put(Time::ZERO, &policy, Rules::NEWEST);
+        let meters = MeterSet::unused(&policy);
         Known {
             policy,
             version,

@@ -25,7 +25,7 @@ impl Target {
             change: Vec::new(),
         };
         let signed = |units| i64::try_from(units).unwrap_or(i64::MAX);
-        for (index, dimension) in self.meters.dimensions() {
+        for (index, dimension) in self.dimensions.iter() {
             let charged = at(&grant.charge.units, index);
             if charged > 0 {
                 settlement.charged.push((dimension.clone(), charged));

@@ -5,7 +5,7 @@ use crate::limits::{BLOCK_IDLE_MILLI, BLOCKS_BUSY_MILLI, PACED_PERIOD_MAX, RECAL
 use crate::loans::{Loan, Metered, Offer};
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
-use crate::{Amounts, Blocks, DimensionName, Kind, Lent, Renew, RenewOutcome};
+use crate::{Amounts, Blocks, DimensionName, Lent, Renew, RenewOutcome};
 use std::collections::BTreeMap;
 
 impl Target {
@@ -21,7 +21,7 @@ impl Target {
         loan.hear(renew);
         let policy = self.policies.settings();
         let lends = policy.blocks == Blocks::On && !renew.call.is_zero();
-        let offer = if lends && self.meters.held_for(now) == 0 {
+        let offer = if lends && self.traffic.held_for(now) == 0 {
             self.offer(now, renew, &loan)
         } else {
             Offer::nothing(self.policies.version())
@@ -69,7 +69,7 @@ impl Target {
 
     /// The block that a limit would give to one more branch, whose calls cost about `call`.
     fn wanted(&self, now: Time, of: Metered<'_>, room: u64, call: u64) -> u64 {
-        if of.limit.kind == Kind::Bucket || self.loans.are_recalled(now) {
+        if !of.limit.kind.allows_blocks() || self.loans.are_recalled(now) {
             return 0;
         }
         let branches = self.loans.count(now, of).saturating_add(1);
@@ -109,7 +109,7 @@ impl Target {
     pub(super) fn make_way(&mut self, cost: &Units, due: Time) {
         let is_too_large = |Metered { limit, .. }: Metered<'_>| {
             let cost = self
-                .meters
+                .dimensions
                 .index_of(&limit.dimension)
                 .map_or(0, |index| at(cost, index));
             cost.saturating_add(milli(limit.cap, BLOCKS_BUSY_MILLI)) > limit.cap
@@ -128,10 +128,9 @@ impl Target {
         dimension: &DimensionName,
         units: u64,
     ) {
-        let index = self.meters.index_of(dimension);
+        let index = self.dimensions.index_of(dimension);
         let units = std::array::from_fn(|it| if Some(it) == index { units } else { 0 });
-        self.meters
-            .charge_ungated(now, start, &units, None, self.rules);
+        self.count_ungated(now, start, &units, None);
     }
 }
 

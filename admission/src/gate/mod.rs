@@ -21,7 +21,7 @@ use crate::calls::Calls;
 use crate::grants::Grants;
 use crate::invariant::Checked;
 use crate::loans::Loans;
-use crate::meters::Meters;
+use crate::meters::{Dimensions, MeterSet, Traffic};
 use crate::policy::versions::Policies;
 use crate::queue::FairQueue;
 use crate::types::time::Time;
@@ -40,8 +40,12 @@ pub(crate) struct Target {
     rules: Rules,
     /// The policy in force, and earlier ones.
     policies: Policies,
+    /// The index of each dimension in costs.
+    dimensions: Dimensions,
     /// Limits and their use.
-    meters: Meters,
+    meters: MeterSet,
+    /// The latest start, the largest costs, and the hold after a 429.
+    traffic: Traffic,
     /// Who waits, in which order, and how they come back.
     fair_queue: FairQueue,
     /// Ids and attempts, and what each call has.
@@ -59,7 +63,9 @@ impl Target {
         Target {
             rules,
             policies: Policies::default(),
-            meters: Meters::default(),
+            dimensions: Dimensions::default(),
+            meters: MeterSet::default(),
+            traffic: Traffic::default(),
             fair_queue: FairQueue::new(rules),
             calls: Calls::default(),
             grants: Grants::default(),
@@ -72,7 +78,11 @@ impl Target {
         &self.policies
     }
 
-    pub(crate) fn meters(&self) -> &Meters {
+    pub(crate) fn dimensions(&self) -> &Dimensions {
+        &self.dimensions
+    }
+
+    pub(crate) fn meters(&self) -> &MeterSet {
         &self.meters
     }
 
@@ -104,7 +114,7 @@ impl Target {
     pub(crate) fn check(&self) -> Checked {
         let policy = self.policies.settings();
         self.policies.check()?;
-        self.meters.check(&policy.limits)?;
+        self.meters.check(&policy.limits, &self.dimensions)?;
         self.grants.check()?;
         self.loans.check()?;
         self.calls

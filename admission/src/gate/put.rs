@@ -11,14 +11,18 @@ impl Target {
     /// Puts a valid policy of the author `by` in force. Use, tags and places are kept, later charges follow
     /// the new caps, and a hold after a Retry-After ends.
     pub(crate) fn put(&mut self, now: Time, policy: Policy, by: &Principal) {
-        let freed = self.meters.put(now, &policy, self.rules);
+        let freed = self.dimensions.assign(&policy);
+        self.meters
+            .put(now, &policy, &self.dimensions, &self.traffic, self.rules);
         if !freed.is_empty() {
+            self.traffic.clear_dimensions(freed);
             self.grants.clear_dimensions(freed);
             self.calls.clear_dimensions(freed);
             self.fair_queue.clear_dimensions(freed);
         }
         self.fair_queue.put(&policy);
-        self.fair_queue.reset(Some(&policy), self.meters.width());
+        self.fair_queue
+            .reset(Some(&policy), self.dimensions.width());
         self.policies.replace(now, policy, by);
         if self.rules.remembers_dimensions() {
             self.policies.remember_dimensions();
@@ -69,7 +73,7 @@ impl Target {
             self.drop_ticket(now, key);
         }
         self.policies.retire();
-        self.meters.delete(now);
+        self.meters.delete(now, &self.dimensions, &self.traffic);
         self.fair_queue.delete();
     }
 
@@ -79,8 +83,8 @@ impl Target {
 
     /// Ends a hold after a Retry-After, and returns what was left of it.
     pub(crate) fn resume(&mut self, now: Time) -> Micros {
-        let held_for = self.meters.held_for(now);
-        self.meters.resume(now);
+        let held_for = self.traffic.held_for(now);
+        self.traffic.resume(now);
         if self.calls.waiting() > 0 {
             self.fair_queue.returns_mut().starts_changed();
         }
@@ -89,7 +93,7 @@ impl Target {
 
     /// See [`State::assume_spent`](crate::State::assume_spent).
     pub(crate) fn assume_spent(&mut self, now: Time, per_max: Micros) {
-        self.meters.assume_spent(now, per_max);
+        self.meters.assume_spent(now, per_max, &mut self.traffic);
     }
 
     /// Goes on under newer rules, and gives the state that they add its first value.

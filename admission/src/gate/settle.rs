@@ -5,6 +5,7 @@ use crate::calls::{AdmissionState, AskId, Cancelled, Reported};
 use crate::grants::{Grant, NotOwned};
 use crate::invariant::Certain;
 use crate::limits::{HOLD_MAX_DEFAULT, UNRELEASED_MEMORY_MIN};
+use crate::meters::Pace;
 use crate::queue::ticket::{Presence, Ticket};
 use crate::queue::{Ending, Event, Member, TenantQueue};
 use crate::types::owner::Owner;
@@ -84,7 +85,7 @@ impl Target {
         } else {
             Micros::MAX
         };
-        self.meters.hold(now.after(retry_after.min(hold_max)));
+        self.traffic.hold(now.after(retry_after.min(hold_max)));
         if let Some(rank) = self
             .fair_queue
             .tenant(grant.queue)
@@ -270,9 +271,25 @@ impl Target {
 
     fn charge_ungated(&mut self, now: Time, call: &Ungated<'_>) {
         let units = call.known.map(Option::unwrap_or_default);
-        self.meters
-            .charge_ungated(now, now.before(call.age), &units, self.busy(), self.rules);
+        self.count_ungated(now, now.before(call.age), &units, self.busy());
         self.fair_queue
             .serve_ungated(call.member, self.meters.share(&units));
+    }
+
+    /// Counts a start without a grant against the limits. `busy` is the horizon if other calls wait.
+    pub(super) fn count_ungated(
+        &mut self,
+        now: Time,
+        start: Time,
+        units: &Units,
+        busy: Option<Micros>,
+    ) {
+        self.traffic.record_cost(units);
+        let pace = Pace {
+            largest: self.traffic.largest(),
+            busy,
+            rules: self.rules,
+        };
+        self.meters.charge_ungated(now, start, units, pace);
     }
 }

@@ -7,69 +7,87 @@ use crate::queue::ticket::Presence;
 use crate::types::time::Time;
 use crate::{Rules, calls, grants, meters, queue};
 
-/// The fields of a target's parts, in the order of their bytes.
-fn layout<F>(
-    format: Rules,
+/// The stored fields of each part of a target.
+struct Parts<F> {
     policies: F,
-    meters: meters::Fields<F>,
+    dimensions: F,
+    meters: meters::set::Fields<F>,
+    traffic: meters::traffic::Fields<F>,
     fair_queue: queue::Fields<F>,
     calls: calls::Fields<F>,
     grants: grants::Fields<F>,
     loans: F,
-) -> impl Iterator<Item = F> {
-    [
-        policies,
-        meters.dimensions,
-        meters.in_force,
-        meters.retired,
-        fair_queue.priorities,
-        fair_queue.tenants,
-        calls.admissions,
-        grants.table,
-        calls.forgetting,
-        grants.expiring,
-        grants.ended,
-        fair_queue.idle,
-        fair_queue.virtual_time,
-        meters.last_start,
-        meters.held_until,
-        fair_queue.returns,
-        meters.largest,
-        fair_queue.next_serial,
-        calls.tickets,
-        grants.live,
-        meters.served,
-    ]
-    .into_iter()
-    .chain(format.learns_from_all_tenants().then_some(fair_queue.usage))
-    .chain(format.has_loans().then_some(loans))
+}
+
+impl<F> Parts<F> {
+    /// The fields in the order of their bytes. The first format fixed that order, so it mixes the parts.
+    fn layout(self, format: Rules) -> impl Iterator<Item = F> {
+        let Parts {
+            policies,
+            dimensions,
+            meters,
+            traffic,
+            fair_queue,
+            calls,
+            grants,
+            loans,
+        } = self;
+        [
+            policies,
+            dimensions,
+            meters.in_force,
+            meters.retired,
+            fair_queue.priorities,
+            fair_queue.tenants,
+            calls.admissions,
+            grants.table,
+            calls.forgetting,
+            grants.expiring,
+            grants.ended,
+            fair_queue.idle,
+            fair_queue.virtual_time,
+            traffic.last_start,
+            traffic.held_until,
+            fair_queue.returns,
+            traffic.largest,
+            fair_queue.next_serial,
+            calls.tickets,
+            grants.live,
+            traffic.served,
+        ]
+        .into_iter()
+        .chain(format.learns_from_all_tenants().then_some(fair_queue.usage))
+        .chain(format.has_loans().then_some(loans))
+    }
 }
 
 impl Target {
     fn fields(&self) -> impl Iterator<Item = &dyn Field> {
-        let policies: &dyn Field = &self.policies;
-        layout(
-            self.rules,
-            policies,
-            self.meters.fields(),
-            self.fair_queue.fields(),
-            self.calls.fields(),
-            self.grants.fields(),
-            &self.loans,
-        )
+        let parts = Parts::<&dyn Field> {
+            policies: &self.policies,
+            dimensions: &self.dimensions,
+            meters: self.meters.fields(),
+            traffic: self.traffic.fields(),
+            fair_queue: self.fair_queue.fields(),
+            calls: self.calls.fields(),
+            grants: self.grants.fields(),
+            loans: &self.loans,
+        };
+        parts.layout(self.rules)
     }
 
     pub(super) fn fields_mut(&mut self) -> impl Iterator<Item = &mut dyn Field> {
-        let policies: &mut dyn Field = &mut self.policies;
-        layout(
-            self.rules,
-            policies,
-            self.meters.fields_mut(),
-            self.fair_queue.fields_mut(),
-            self.calls.fields_mut(),
-            self.grants.fields_mut(),
-            &mut self.loans,
-        )
+        let parts = Parts::<&mut dyn Field> {
+            policies: &mut self.policies,
+            dimensions: &mut self.dimensions,
+            meters: self.meters.fields_mut(),
+            traffic: self.traffic.fields_mut(),
+            fair_queue: self.fair_queue.fields_mut(),
+            calls: self.calls.fields_mut(),
+            grants: self.grants.fields_mut(),
+            loans: &mut self.loans,
+        };
+        parts.layout(self.rules)
     }
 }
 
@@ -84,7 +102,7 @@ impl Canonical for Target {
         target.calls.restore();
         target
             .fair_queue
-            .reset(target.policies.in_force(), target.meters.width());
+            .reset(target.policies.in_force(), target.dimensions.width());
         for (queue, ticket) in target.calls.tickets() {
             target.fair_queue.update(queue, ticket, Presence::Lapsed);
         }

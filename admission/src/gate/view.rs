@@ -22,7 +22,7 @@ impl Target {
             grants: self.grants.live_count(),
             waiting: priorities.iter().map(|priority| priority.waiting).sum(),
             priorities,
-            held_for: self.meters.held_for(now),
+            held_for: self.traffic.held_for(now),
             returns_percent: self.fair_queue.returns().percent(),
             reply_window: self.meters.reply_window(),
             reply_window_max: self.meters.reply_window_max(),
@@ -47,7 +47,7 @@ impl Target {
                 .calls
                 .get(ask.id.key)
                 .map(|admission| self.known(admission)),
-            held_for: self.meters.held_for(now),
+            held_for: self.traffic.held_for(now),
             limits: self
                 .meters
                 .explain(now, &self.demand(now, rank, &claim.charge, &ahead)),

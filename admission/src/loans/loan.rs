@@ -6,9 +6,7 @@ use super::{Metered, outlasting, stretched};
 use crate::encoding::codec::canonical;
 use crate::limits::{ALONE_FOR_MAX, BRANCH_SILENCE, HOME_SILENCE, LEASE};
 use crate::types::time::Time;
-use crate::{
-    Amounts, BranchId, DimensionName, Kind, Limit, LoanView, Micros, Policy, RegionName, Renew,
-};
+use crate::{Amounts, BranchId, DimensionName, Limit, LoanView, Micros, Policy, RegionName, Renew};
 use std::collections::BTreeMap;
 
 /// What the leader answers to an extension.
@@ -182,9 +180,9 @@ impl Loan {
         self.holds.is_zero() && !self.alone && self.open.kept.values().all(|units| *units == 0)
     }
 
-    /// Units that count against a limit. A bucket gets no blocks.
+    /// Units that count against a limit.
     pub(crate) fn counts(&self, now: Time, of: Metered<'_>) -> u64 {
-        if of.limit.kind == Kind::Bucket || now >= self.ends(of) {
+        if !of.limit.kind.allows_blocks() || now >= self.ends(of) {
             return 0;
         }
         let dimension = &of.limit.dimension;

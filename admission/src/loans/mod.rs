@@ -11,7 +11,7 @@ use crate::encoding::codec::canonical;
 use crate::invariant::{Checked, ensure};
 use crate::limits::{LOAN_DRIFT_PART, LOAN_SLACK, LOANS_MAX};
 use crate::types::time::Time;
-use crate::{BranchId, Limit, LoanView, Micros};
+use crate::{BranchId, Kind, Limit, LoanView, Micros};
 use std::collections::BTreeMap;
 
 pub(crate) use loan::{Loan, Offer};
@@ -21,6 +21,26 @@ pub(crate) use loan::{Loan, Offer};
 pub(crate) struct Metered<'a> {
     pub(crate) limit: &'a Limit,
     pub(crate) period: Micros,
+}
+
+/// What each kind of limit lets a [branch](crate::branch) do.
+impl Kind {
+    /// True if a part of the cap can be lent as a block. That takes a log, beside which the loan can count.
+    pub(crate) fn allows_blocks(self) -> bool {
+        match self {
+            Kind::Sliding => true,
+            Kind::Bucket => false,
+        }
+    }
+
+    /// True if a branch that is cut off can go on alone, by starting one call for each of its own that leaves the
+    /// window.
+    pub(crate) fn allows_going_alone(self) -> bool {
+        match self {
+            Kind::Sliding => true,
+            Kind::Bucket => false,
+        }
+    }
 }
 
 /// All loans of one target.

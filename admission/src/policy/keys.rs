@@ -301,7 +301,7 @@ fn can_go_on_alone(policy: &Policy) -> Vec<String> {
         broken.push("needs blocks".into());
     }
     let periods = ALONE_PERIOD_MIN..=ALONE_PERIOD_MAX;
-    let suits = |limit: &Limit| limit.kind == Kind::Sliding && periods.contains(&limit.per);
+    let suits = |limit: &Limit| limit.kind.allows_going_alone() && periods.contains(&limit.per);
     if !policy.limits.iter().all(suits) {
         broken.push(format!(
             "needs only sliding limits, over {ALONE_PERIOD_MIN} microseconds to {ALONE_PERIOD_MAX} microseconds"

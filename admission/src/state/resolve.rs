@@ -101,7 +101,7 @@ pub(super) fn rank_of(target: &Target, priority: &PriorityName) -> Result<Rank, 
 pub(super) fn settled(target: &Target, actual: &Amounts) -> Known {
     let mut known = [None; DIMENSIONS_MAX];
     for (dimension, units) in actual.iter() {
-        let index = target.meters().index_of(dimension);
+        let index = target.dimensions().index_of(dimension);
         if let Some(entry) = index.and_then(|index| known.get_mut(index)) {
             *entry = Some(units);
         }
@@ -138,7 +138,7 @@ fn entry<'a>(
     units: &'a mut Units,
     dimension: &DimensionName,
 ) -> Result<Option<&'a mut u64>, Refusal> {
-    match target.meters().index_of(dimension) {
+    match target.dimensions().index_of(dimension) {
         Some(index) => Ok(units.get_mut(index)),
         None if target.policies().once_limited(dimension) => Ok(None),
         None => Err(Refusal::DimensionUnknown(dimension.clone())),

@@ -32,7 +32,7 @@ impl Target {
                 .window_of(start)
                 .saturating_sub(now.since(start.at)),
             confirm_after: self.meters.confirm_after(start).unwrap_or(0),
-            charged: self.meters.amounts(&charge.units),
+            charged: self.dimensions.amounts(&charge.units),
             policy_version: self.policies.version(),
         }
     }

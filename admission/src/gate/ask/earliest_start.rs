@@ -150,8 +150,9 @@ impl Target {
         charge: &Charge,
         ahead: &Sums,
     ) -> Earliest {
-        self.meters
-            .earliest(now, &self.demand(now, rank, charge, ahead))
+        let demand = self.demand(now, rank, charge, ahead);
+        let not_before = self.traffic.not_before(now, demand.unpaced);
+        self.meters.earliest(now, not_before, &demand)
     }
 
     /// What a charge needs of the limits behind the tickets `ahead`. A priority that is behind its share, has nothing

@@ -11,7 +11,7 @@ use crate::calls::{AdmissionState, AskId};
 use crate::estimate::{Bounds, Charge};
 use crate::grants::Grant;
 use crate::limits::{TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
-use crate::meters::Start;
+use crate::meters::{Pace, Start};
 use crate::queue::ticket::Place;
 use crate::queue::{Event, Member, TenantQueue};
 use crate::types::time::Time;
@@ -167,8 +167,7 @@ impl Target {
         start: Start,
     ) -> Admitted {
         self.set_state(ask.id.key, AdmissionState::Granted(id));
-        self.meters
-            .charge(start, &claim.charge, self.busy(), self.rules);
+        self.charge(start, &claim.charge);
         self.fair_queue.serve(ask.member, claim.place, claim.share);
         self.fair_queue.count(ask.member.rank, Event::Admitted);
         let answer = self.admitted(now, start, Some(id), &claim.charge);
@@ -185,6 +184,17 @@ impl Target {
         self.grants.add(id, grant);
         self.enforce_id_bound(now);
         answer
+    }
+
+    /// Counts a granted start against the limits.
+    fn charge(&mut self, start: Start, charge: &Charge) {
+        self.traffic.record_grant(start.at, &charge.units);
+        let pace = Pace {
+            largest: self.traffic.largest(),
+            busy: self.busy(),
+            rules: self.rules,
+        };
+        self.meters.charge(start, charge, pace);
     }
 
     /// Keeps the call's place until its caller is due back.

@@ -20,7 +20,7 @@ struct Mark {
     deficit: i128,
 }
 
-/// See the module.
+/// The cap time that a limit has spent.
 ///
 /// Invariant: over the marks, `start` does not fall and `deficit` rises, so the first mark after a start has
 /// the smallest deficit. A mark is dropped once a later one has no larger deficit. If there are too many, the
@@ -120,11 +120,12 @@ impl Pacer {
         }
     }
 
-    /// Adopts the other pacer's state if it has less credit.
-    pub(super) fn inherit(&mut self, other: &Pacer) {
+    /// Adopts the other pacer's state if it has less credit, and forgives what is spent beyond `debt_max`.
+    pub(super) fn inherit(&mut self, other: &Pacer, debt_max: i128) {
         if other.spent_until > self.spent_until {
             self.clone_from(other);
         }
+        self.cap_debt(debt_max);
     }
 
     /// Lets no start before `latest` be refunded: what room the bucket had for it is unknown.

@@ -7,12 +7,12 @@ use crate::planted::Bug;
 use crate::types::time::Time;
 use std::collections::VecDeque;
 
-/// Buckets per period. A start counts for at most 1/256 of the period too long.
+/// Bins per period. A start counts for at most 1/256 of the period too long.
 const RESOLUTION: u64 = 256;
 
 /// Units started within one quantum of time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Bucket {
+struct Bin {
     /// Start time divided by the quantum.
     number: u64,
     units: u64,
@@ -20,17 +20,17 @@ struct Bucket {
     variance: u128,
 }
 
-/// Units started within the last `period`, in buckets of `period / 256`.
+/// Units started within the last `period`, in bins of `period / 256`.
 ///
-/// Invariants: buckets are sorted by number, none is empty, and there are [`RESOLUTION`] for each period
-/// that they span, which long reply windows can make a few; `units` and `variance` are their sums. A bucket counts until the latest start that it can
-/// contain is a full period old, so the sum is never too low.
+/// Invariants: bins are sorted by number, none is empty, and there are [`RESOLUTION`] for each period that they span,
+/// which long reply windows can make a few; `units` and `variance` are their sums. A bin counts until the latest start
+/// that it can contain is a full period old, so the sum is never too low.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Window {
     period: Micros,
     quantum: Micros,
-    buckets: VecDeque<Bucket>,
-    /// Wider than a bucket's, so that it is always their exact sum.
+    bins: VecDeque<Bin>,
+    /// Wider than a bin's, so that it is always their exact sum.
     units: u128,
     variance: u128,
 }
@@ -41,7 +41,7 @@ impl Window {
         Window {
             period: period.max(1),
             quantum: period.div_ceil(RESOLUTION).max(1),
-            buckets: VecDeque::new(),
+            bins: VecDeque::new(),
             units: 0,
             variance: 0,
         }
@@ -59,10 +59,10 @@ impl Window {
     /// Units that still count at `now`, even if the log was not expired up to then.
     pub(super) fn units_at(&self, now: Time) -> u64 {
         let counting = self
-            .buckets
+            .bins
             .iter()
-            .filter(|bucket| self.expires_at(bucket.number) > now);
-        counting.fold(0, |sum, bucket| sum.saturating_add(bucket.units))
+            .filter(|bin| self.expires_at(bin.number) > now);
+        counting.fold(0, |sum, bin| sum.saturating_add(bin.units))
     }
 
     /// Variance of the units that are estimates.
@@ -74,38 +74,36 @@ impl Window {
         at.since(Time::ZERO).checked_div(self.quantum).unwrap_or(0)
     }
 
-    /// The first time after the quantum of a bucket.
+    /// The first time after the quantum of a bin.
     fn end_of(&self, number: u64) -> Time {
         Time::ZERO.after(number.saturating_add(1).saturating_mul(self.quantum))
     }
 
-    /// When a bucket stops counting.
+    /// When a bin stops counting.
     fn expires_at(&self, number: u64) -> Time {
         self.end_of(number).after(self.period)
     }
 
-    /// Removes expired buckets.
+    /// Removes expired bins.
     pub(super) fn expire(&mut self, now: Time) {
-        while let Some(oldest) = self.buckets.front().copied() {
+        while let Some(oldest) = self.bins.front().copied() {
             if self.expires_at(oldest.number) > now {
                 break;
             }
-            self.buckets.pop_front();
+            self.bins.pop_front();
             self.units = self.units.saturating_sub(u128::from(oldest.units));
             self.variance = self.variance.saturating_sub(oldest.variance);
         }
     }
 
-    /// Index of a bucket, or `Err` with its insertion index. Most starts belong to the newest buckets, so
+    /// Index of a bin, or `Err` with its insertion index. Most starts belong to the newest bins, so
     /// these are checked first.
     fn find(&self, number: u64) -> Result<usize, usize> {
-        match self.buckets.back() {
+        match self.bins.back() {
             None => Err(0),
-            Some(youngest) if youngest.number < number => Err(self.buckets.len()),
-            Some(youngest) if youngest.number == number => Ok(self.buckets.len().saturating_sub(1)),
-            Some(_) => self
-                .buckets
-                .binary_search_by_key(&number, |bucket| bucket.number),
+            Some(youngest) if youngest.number < number => Err(self.bins.len()),
+            Some(youngest) if youngest.number == number => Ok(self.bins.len().saturating_sub(1)),
+            Some(_) => self.bins.binary_search_by_key(&number, |bin| bin.number),
         }
     }
 
@@ -117,18 +115,18 @@ impl Window {
         }
         let number = self.number(at);
         let index = self.find(number).unwrap_or_else(|index| {
-            let empty = Bucket {
+            let empty = Bin {
                 number,
                 units: 0,
                 variance: 0,
             };
-            self.buckets.insert(index, empty);
+            self.bins.insert(index, empty);
             index
         });
-        if let Some(bucket) = self.buckets.get_mut(index) {
-            let units = units.min(u64::MAX.saturating_sub(bucket.units));
-            bucket.units = bucket.units.saturating_add(units);
-            bucket.variance = bucket.variance.saturating_add(variance);
+        if let Some(bin) = self.bins.get_mut(index) {
+            let units = units.min(u64::MAX.saturating_sub(bin.units));
+            bin.units = bin.units.saturating_add(units);
+            bin.variance = bin.variance.saturating_add(variance);
             self.units = self.units.saturating_add(u128::from(units));
             self.variance = self.variance.saturating_add(variance);
         }
@@ -136,7 +134,7 @@ impl Window {
 
     /// Corrects the date and the cost of one earlier start, if it still counts.
     ///
-    /// After a change of the period or the margin a start may be in a later bucket. Units that are not found in the
+    /// After a change of the period or the margin a start may be in a later bin. Units that are not found in the
     /// expected one stay charged, so a correction never frees units that still count.
     pub(super) fn correct(
         &mut self,
@@ -147,7 +145,7 @@ impl Window {
         let number = self.number(at);
         if self.expires_at(number) <= now {
             if Bug::RefundInWrongWindow.is_planted()
-                && let Some(youngest) = self.buckets.back()
+                && let Some(youngest) = self.bins.back()
             {
                 self.subtract(youngest.number, old.minus(new));
             }
@@ -162,24 +160,21 @@ impl Window {
         }
     }
 
-    /// Takes up to `most` out of a bucket, and returns what it took.
+    /// Takes up to `most` out of a bin, and returns what it took.
     fn subtract(&mut self, number: u64, most: Cost) -> Cost {
         let Ok(index) = self.find(number) else {
             return Cost::NONE;
         };
-        let Some(bucket) = self.buckets.get_mut(index) else {
+        let Some(bin) = self.bins.get_mut(index) else {
             return Cost::NONE;
         };
-        let (units, variance) = (
-            bucket.units.min(most.units),
-            bucket.variance.min(most.variance),
-        );
-        bucket.units = bucket.units.saturating_sub(units);
-        bucket.variance = bucket.variance.saturating_sub(variance);
+        let (units, variance) = (bin.units.min(most.units), bin.variance.min(most.variance));
+        bin.units = bin.units.saturating_sub(units);
+        bin.variance = bin.variance.saturating_sub(variance);
         self.units = self.units.saturating_sub(u128::from(units));
         self.variance = self.variance.saturating_sub(variance);
-        if bucket.units == 0 && bucket.variance == 0 {
-            self.buckets.remove(index);
+        if bin.units == 0 && bin.variance == 0 {
+            self.bins.remove(index);
         }
         Cost { units, variance }
     }
@@ -190,10 +185,10 @@ impl Window {
             return None;
         }
         let mut expired: u64 = 0;
-        for bucket in &self.buckets {
-            expired = expired.saturating_add(bucket.units);
+        for bin in &self.bins {
+            expired = expired.saturating_add(bin.units);
             if expired >= units {
-                return Some(self.expires_at(bucket.number));
+                return Some(self.expires_at(bin.number));
             }
         }
         None
@@ -203,11 +198,11 @@ impl Window {
     /// one was, so no use expires early, and then `delay` later.
     pub(super) fn with_period(&self, period: Micros, latest: Time, delay: Micros) -> Window {
         let mut other = Window::new(period);
-        for &Bucket {
+        for &Bin {
             number,
             units,
             variance,
-        } in &self.buckets
+        } in &self.bins
         {
             let at = self.end_of(number).before(1).min(latest).after(delay);
             other.add(at, Cost { units, variance });
@@ -215,29 +210,28 @@ impl Window {
         other
     }
 
-    /// Restores a window; `None` if the buckets break an invariant.
-    fn restore(period: Micros, buckets: Vec<Bucket>) -> Option<Window> {
+    /// Restores a window; `None` if the bins break an invariant.
+    fn restore(period: Micros, bins: Vec<Bin>) -> Option<Window> {
         if period == 0 {
             return None;
         }
         let mut window = Window::new(period);
         let mut last = None;
-        for bucket in buckets {
-            if last.is_some_and(|last| last >= bucket.number)
-                || (bucket.units == 0 && bucket.variance == 0)
+        for bin in bins {
+            if last.is_some_and(|last| last >= bin.number) || (bin.units == 0 && bin.variance == 0)
             {
                 return None;
             }
-            last = Some(bucket.number);
-            window.units = window.units.checked_add(u128::from(bucket.units))?;
-            window.variance = window.variance.checked_add(bucket.variance)?;
-            window.buckets.push_back(bucket);
+            last = Some(bin.number);
+            window.units = window.units.checked_add(u128::from(bin.units))?;
+            window.variance = window.variance.checked_add(bin.variance)?;
+            window.bins.push_back(bin);
         }
         Some(window)
     }
 }
 
-canonical!(Bucket {
+canonical!(Bin {
     number,
     units,
     variance
@@ -246,12 +240,12 @@ canonical!(Bucket {
 impl Canonical for Window {
     fn put(&self, out: &mut Writer) {
         self.period.put(out);
-        self.buckets.put(out);
+        self.bins.put(out);
     }
     fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let period = u64::take(from)?;
-        let buckets = Vec::take(from)?;
-        Window::restore(period, buckets).ok_or_else(|| from.expected("a window log"))
+        let bins = Vec::take(from)?;
+        Window::restore(period, bins).ok_or_else(|| from.expected("a window log"))
     }
 }
 
@@ -273,8 +267,8 @@ mod tests {
             window.add(time(at), absurd);
         }
         assert_eq!(window.units(), u64::MAX);
-        let buckets = window.buckets.iter().copied().collect();
-        assert_eq!(Window::restore(period, buckets), Some(window.clone()));
+        let bins = window.bins.iter().copied().collect();
+        assert_eq!(Window::restore(period, bins), Some(window.clone()));
         window.correct(
             time(0),
             (time(9_000), absurd),

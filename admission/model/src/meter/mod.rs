@@ -1,0 +1,227 @@
+//! One limit and its use. Each kind has a file for its arithmetic, and `change.rs` carries use over to a new policy.
+
+mod bucket;
+mod change;
+mod sliding;
+
+use bucket::OnTheirWay;
+use sliding::Ledger;
+use weir_admission::{DimensionName, EnforcedBy, Kind, Limit, Policy, ProviderCounts};
+
+/// A limit and its use.
+#[derive(Clone)]
+pub(super) struct Meter {
+    pub(super) limit: Limit,
+    pub(super) reply_window: u64,
+    pub(super) margin: u64,
+    spread: u64,
+    drift: u64,
+    /// No start counts from later than this.
+    pub(super) last_date: u64,
+    /// The latest start when it was retired, or that moment.
+    pub(super) retired_at: u64,
+    /// The cap is spent up to this time, in nanoseconds.
+    pub(super) spent: i128,
+    /// All starts in ascending order, each with the credit that it lacked to a full burst.
+    deficits: Vec<(u64, i128)>,
+    counter: Counter,
+    /// When it was taken for used up.
+    filled_at: Option<u64>,
+}
+
+/// What only one kind of limit keeps.
+#[derive(Clone)]
+enum Counter {
+    Sliding(Ledger),
+    Bucket(OnTheirWay),
+}
+
+/// What an ask needs of a limit.
+pub(super) struct Need {
+    pub(super) cost: u64,
+    pub(super) ahead: u64,
+    pub(super) room: u64,
+    pub(super) lent: u64,
+    pub(super) variance: u128,
+    pub(super) sigmas_milli: u32,
+    pub(super) newcomer: bool,
+}
+
+pub(super) fn ns(us: u64) -> i128 {
+    i128::from(us) * 1_000
+}
+
+/// Microseconds, rounded up, at least 0.
+fn us(ns: i128) -> u64 {
+    let us = ns / 1_000 + i128::from(ns % 1_000 > 0);
+    us.max(0) as u64
+}
+
+impl Meter {
+    /// A limit with full credit and an empty log.
+    pub(super) fn new(limit: &Limit, policy: &Policy) -> Meter {
+        let part = limit.per / 600;
+        let reply_window = policy.reply_window.unwrap_or(part.clamp(12_000, 250_000));
+        let spread = policy.send_spread.unwrap_or(part.clamp(10_000, 100_000));
+        // 200 ppm, rounded up.
+        let (margin, drift) = match limit.enforced_by {
+            EnforcedBy::Us => (0, 0),
+            EnforcedBy::Provider => {
+                let drift = (limit.per * 200).div_ceil(1_000_000);
+                (reply_window + spread + drift, drift)
+            }
+        };
+        let counter = match limit.kind {
+            Kind::Sliding => Counter::Sliding(Ledger::new(limit.per + margin)),
+            Kind::Bucket => Counter::Bucket(OnTheirWay::default()),
+        };
+        Meter {
+            limit: limit.clone(),
+            reply_window,
+            margin,
+            drift,
+            spread: margin.saturating_sub(reply_window + drift),
+            last_date: 0,
+            retired_at: 0,
+            filled_at: None,
+            spent: -ns(31 * 24 * 3_600 * super::SECOND),
+            deficits: Vec::new(),
+            counter,
+        }
+    }
+
+    pub(super) fn reserves(&self) -> bool {
+        self.limit.provider_counts == ProviderCounts::Reservation
+    }
+
+    pub(super) fn dimension(&self) -> &DimensionName {
+        &self.limit.dimension
+    }
+
+    /// The period with margin; for a bucket, the period extended by clock drift.
+    pub(super) fn period(&self) -> u64 {
+        match self.limit.kind {
+            Kind::Sliding => self.limit.per + self.margin,
+            Kind::Bucket => self.limit.per + self.drift,
+        }
+    }
+
+    /// Cap time in nanoseconds, rounded up.
+    pub(super) fn cap_time(&self, units: u64) -> i128 {
+        let cap = i128::from(self.limit.cap.max(1));
+        (i128::from(units) * ns(self.period()) + cap - 1) / cap
+    }
+
+    /// Fraction of the cap, at most all of it, in nanoseconds of the period, rounded down.
+    pub(super) fn share(&self, units: u64) -> i128 {
+        match self.limit.cap {
+            0 => 0,
+            cap => i128::from(units.min(cap)) * ns(self.limit.per) / i128::from(cap),
+        }
+    }
+
+    /// The largest cost that can ever be admitted.
+    pub(super) fn largest(&self) -> u64 {
+        let cap = u128::from(self.limit.cap);
+        let depth = match (self.limit.kind, self.limit.burst) {
+            (Kind::Sliding, _) | (Kind::Bucket, None) => cap,
+            (Kind::Bucket, Some(burst)) => cap * u128::from(burst) / u128::from(self.limit.per),
+        };
+        depth.min(cap) as u64
+    }
+
+    /// True if branches get blocks of it.
+    pub(super) fn lends(&self) -> bool {
+        match self.limit.kind {
+            Kind::Sliding => true,
+            Kind::Bucket => false,
+        }
+    }
+
+    pub(super) fn earliest(&self, now: u64, need: &Need) -> u64 {
+        if need.cost == 0 && need.variance == 0 {
+            return now;
+        }
+        match &self.counter {
+            Counter::Sliding(ledger) => self.earliest_sliding(now, need, ledger),
+            Counter::Bucket(coming) => self.earliest_bucket(now, need, coming),
+        }
+    }
+
+    /// From when on a start counts for the period with margin.
+    fn date(&self, start: u64, window: Option<u64>) -> u64 {
+        let window = window.filter(|_| self.limit.enforced_by == EnforcedBy::Provider);
+        (start + window.unwrap_or(self.reply_window)).saturating_sub(self.reply_window)
+    }
+
+    pub(super) fn charge(
+        &mut self,
+        start: u64,
+        window: Option<u64>,
+        units: u64,
+        variance: u128,
+        largest_call: u64,
+        waiting: Option<u64>,
+    ) {
+        if units == 0 && variance == 0 {
+            return;
+        }
+        let date = self.date(start, window);
+        self.last_date = self.last_date.max(date);
+        let credit = self.credit(window, units, largest_call, waiting);
+        match &mut self.counter {
+            Counter::Sliding(ledger) => {
+                ledger.add(date, i128::from(units), variance as i128);
+                self.spent = self.spent.max(ns(start) - credit) + self.cap_time(units);
+            }
+            Counter::Bucket(_) => self.charge_bucket(start, window, units),
+        }
+    }
+
+    /// Corrects the cost of a start, and its reply window from the first of `windows` to the second.
+    pub(super) fn correct(
+        &mut self,
+        now: u64,
+        start: u64,
+        windows: [Option<u64>; 2],
+        old: (u64, u128),
+        new: (u64, u128),
+    ) {
+        let dates = windows.map(|window| self.date(start, window));
+        let before = self.spent;
+        match &mut self.counter {
+            Counter::Sliding(ledger) => {
+                ledger.correct(now, dates, old, new);
+                self.spent += self.cap_time(new.0) - self.cap_time(old.0);
+            }
+            Counter::Bucket(_) => self.correct_bucket(now, start, windows, old.0, new.0),
+        }
+        if new.0 > old.0 {
+            self.forgive(before.max(ns(now + self.period())));
+        }
+    }
+
+    /// Nothing is owed beyond `most`.
+    pub(super) fn forgive(&mut self, most: i128) {
+        if self.spent > most {
+            self.spent = most;
+            let last = self.deficits.last().map_or(0, |(start, _)| *start);
+            self.deficits.push((last, 0));
+        }
+    }
+
+    pub(super) fn sweep(&mut self, now: u64) {
+        match &mut self.counter {
+            Counter::Sliding(ledger) => ledger.sweep(now),
+            Counter::Bucket(_) => self.arrive(now),
+        }
+    }
+
+    /// Units that count now.
+    pub(super) fn used(&self, now: u64) -> u64 {
+        match &self.counter {
+            Counter::Sliding(ledger) => ledger.sum(now).0,
+            Counter::Bucket(_) => self.bucket_used(now),
+        }
+    }
+}

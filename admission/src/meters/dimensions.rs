@@ -1,0 +1,67 @@
+//! The index of each dimension in a target's costs.
+
+use crate::encoding::codec::canonical_newtype;
+use crate::limits::DIMENSIONS_MAX;
+use crate::types::units::{DimensionSet, Units, at};
+use crate::{Amounts, DimensionName, Policy};
+use std::collections::BTreeSet;
+
+/// The index of a dimension that the policy does not name. Out of range, so nothing is charged to it.
+pub(super) const NO_INDEX: usize = DIMENSIONS_MAX;
+
+/// The dimension at each index of [`Units`]. It keeps its index while the policy names it, so the costs of tickets and
+/// grants stay valid across changes.
+#[derive(Debug, Default)]
+pub(crate) struct Dimensions([Option<DimensionName>; DIMENSIONS_MAX]);
+
+canonical_newtype!(Dimensions);
+
+impl Dimensions {
+    /// The index of a dimension that the policy names.
+    pub(crate) fn index_of(&self, dimension: &DimensionName) -> Option<usize> {
+        self.0
+            .iter()
+            .position(|named| named.as_ref() == Some(dimension))
+    }
+
+    /// The indices in use, with their dimensions.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, &DimensionName)> {
+        let indexed = self.0.iter().enumerate();
+        indexed.filter_map(|(index, dimension)| Some((index, dimension.as_ref()?)))
+    }
+
+    /// Number of indices up to the last one in use.
+    pub(crate) fn width(&self) -> usize {
+        let last = self.iter().last();
+        last.map_or(0, |(index, _)| index.saturating_add(1))
+    }
+
+    /// Units by name, without zeros.
+    pub(crate) fn amounts(&self, units: &Units) -> Amounts {
+        let mut list = Vec::with_capacity(units.iter().filter(|units| **units > 0).count());
+        let charged = self.iter().filter(|(index, _)| at(units, *index) > 0);
+        list.extend(charged.map(|(index, name)| (name.clone(), at(units, index))));
+        Amounts::new(list).unwrap_or_default()
+    }
+
+    /// Gives each dimension of a new policy an index. Returns the indices whose dimensions it no longer names: they may
+    /// be reused at once, so costs that are kept elsewhere have to be cleared in them.
+    pub(crate) fn assign(&mut self, policy: &Policy) -> DimensionSet {
+        let named: BTreeSet<_> = policy.limits.iter().map(|limit| &limit.dimension).collect();
+        let mut freed = DimensionSet::default();
+        for (index, dimension) in self.iter() {
+            if !named.contains(dimension) {
+                freed.insert(index);
+            }
+        }
+        freed.clear(&mut self.0);
+        for dimension in named {
+            if self.index_of(dimension).is_none()
+                && let Some(free) = self.0.iter_mut().find(|named| named.is_none())
+            {
+                *free = Some(dimension.clone());
+            }
+        }
+        freed
+    }
+}

@@ -1,0 +1,242 @@
+//! The use of one limit.
+//!
+//! A [`Meter`] has two halves. Its [`Spec`] is what the policy says, and is the same for every kind of limit. Its
+//! [`Counter`] is the record of use, with one variant for each [`Kind`]:
+//!
+//! - [`Sliding`] keeps a log of the starts within the last period (`window.rs`), which bounds what may start. A pacer
+//!   (`pacer.rs`) spreads the starts evenly, so that the cap is not spent in the first second of each period.
+//! - [`Bucket`] mirrors a provider's token bucket. There the pacer is the whole record: it says how full the bucket is.
+//!
+//! Both convert units to *cap time*, the part of the period that they take at an even pace. With 600 requests a minute,
+//! one request is 100 ms of cap time.
+//!
+//! Every step that depends on the kind is a `match` without a wildcard: in this file for asks and releases, in
+//! `inherit.rs` for each pair of an old and a new kind, and in `stored.rs` for the bytes. To add a kind, add the variant
+//! to both enums, give its state and arithmetic a file, and follow the compiler.
+
+mod bucket;
+mod inherit;
+mod pacer;
+mod sliding;
+mod spec;
+mod stored;
+mod window;
+
+use super::margin::{Margin, Start};
+use crate::estimate::Cost;
+use crate::loans::Metered;
+use crate::types::time::Time;
+use crate::types::units::Units;
+use crate::{Kind, Limit, Micros, Policy, Rules};
+use bucket::Bucket;
+use sliding::Sliding;
+use spec::Spec;
+
+/// A limit and its use.
+#[derive(Debug)]
+pub(super) struct Meter {
+    pub(super) spec: Spec,
+    /// Index of its dimension in [`Units`].
+    pub(super) dimension_index: usize,
+    /// The variant is that of the limit's kind.
+    counter: Counter,
+    /// The latest date that a start got because of a longer reply window than the margin's.
+    last_late: Time,
+    /// The use up to this time is unknown. A log has a whole cap for it, and needs a raised one too.
+    unknown_until: Option<Time>,
+    /// Units of the cap that [loans](crate::loans) take.
+    pub(super) lent: u64,
+}
+
+/// The record of use that a [`Kind`] of limit keeps.
+#[derive(Clone, Debug)]
+enum Counter {
+    Sliding(Sliding),
+    Bucket(Bucket),
+}
+
+/// What a call needs of one limit, in units of its dimension.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Need {
+    /// The call's cost.
+    pub(super) cost: u64,
+    /// Cost of the calls ahead of it.
+    pub(super) ahead: u64,
+    /// Headroom for a higher priority.
+    pub(super) room: u64,
+    /// Variance of the estimated cost.
+    pub(super) variance: u128,
+    /// Allowance for estimates, in thousandths of a standard deviation.
+    pub(super) sigmas_milli: u32,
+    /// True for a priority that is behind its share and has nothing ahead: it skips the pacer.
+    pub(super) skip_pacer: bool,
+}
+
+/// What decides how much credit a paced limit may have saved up at a start.
+#[derive(Clone, Copy)]
+pub(crate) struct Pace<'a> {
+    /// The largest cost charged so far, in each dimension.
+    pub(crate) largest: &'a Units,
+    /// The horizon, if other calls wait.
+    pub(crate) busy: Option<Micros>,
+    pub(crate) rules: Rules,
+}
+
+/// Questions.
+impl Meter {
+    /// A limit without use.
+    pub(super) fn new(limit: Limit, dimension_index: usize, policy: &Policy) -> Meter {
+        let margin = Margin::of(policy, &limit);
+        let counter = match limit.kind {
+            Kind::Sliding => Counter::Sliding(Sliding::new(&limit, margin)),
+            Kind::Bucket => Counter::Bucket(Bucket::new()),
+        };
+        Meter {
+            spec: counter.spec(limit, margin),
+            dimension_index,
+            counter,
+            last_late: Time::ZERO,
+            unknown_until: None,
+            lent: 0,
+        }
+    }
+
+    pub(super) fn limit(&self) -> &Limit {
+        &self.spec.limit
+    }
+
+    /// How long a start counts: the limit's period, extended by as much of the margin as its kind needs.
+    pub(super) fn period(&self) -> Micros {
+        self.spec.period
+    }
+
+    /// The latest date that a start got because of a longer reply window than the margin's.
+    pub(super) fn last_late(&self) -> Time {
+        self.last_late
+    }
+
+    pub(super) fn metered(&self) -> Metered<'_> {
+        Metered {
+            limit: self.limit(),
+            period: self.period(),
+        }
+    }
+
+    /// The largest cost that this limit can ever admit.
+    pub(super) fn largest_fitting(&self) -> u64 {
+        match self.counter {
+            Counter::Sliding(_) => self.limit().cap,
+            Counter::Bucket(_) => Bucket::largest_fitting(self.limit()),
+        }
+    }
+
+    /// The first time at or after `now` at which a call may start.
+    pub(super) fn earliest(&self, now: Time, need: Need) -> Time {
+        if need.cost == 0 && need.variance == 0 {
+            // A limit never delays a call that does not use it.
+            return now;
+        }
+        match &self.counter {
+            Counter::Sliding(sliding) => sliding.earliest(&self.spec, now, need, self.lent),
+            Counter::Bucket(bucket) => bucket.earliest(&self.spec, now, need),
+        }
+    }
+
+    /// Units that count against the cap now.
+    pub(super) fn used(&self, now: Time) -> u64 {
+        match &self.counter {
+            Counter::Sliding(sliding) => sliding.used(now),
+            Counter::Bucket(bucket) => bucket.used(&self.spec, now),
+        }
+    }
+}
+
+/// Changes of the use.
+impl Meter {
+    /// Charges a granted start.
+    pub(super) fn charge(&mut self, start: Start, cost: Cost, pace: Pace<'_>) {
+        if cost == Cost::NONE {
+            return;
+        }
+        let date = self.spec.date(start);
+        if date > start.at {
+            self.last_late = self.last_late.max(date);
+        }
+        match &mut self.counter {
+            Counter::Sliding(sliding) => {
+                let credit = Sliding::credit(&self.spec, self.dimension_index, pace);
+                sliding.charge(&self.spec, (start, date), cost, credit);
+            }
+            Counter::Bucket(bucket) => bucket.charge(&self.spec, start, cost.units),
+        }
+    }
+
+    /// Charges a call that started without a grant.
+    ///
+    /// Reports come in any order of their starts, so they may use up a pacer's credit, but leave no debt. What still
+    /// counts in a sliding limit is in its log.
+    pub(super) fn charge_ungated(&mut self, now: Time, start: Time, units: u64, pace: Pace<'_>) {
+        if units == 0 {
+            return;
+        }
+        match &mut self.counter {
+            Counter::Sliding(sliding) => {
+                let credit = Sliding::credit(&self.spec, self.dimension_index, pace);
+                sliding.charge_ungated(&self.spec, now, start, units, credit);
+            }
+            Counter::Bucket(bucket) => bucket.charge_ungated(&self.spec, now, start, units),
+        }
+    }
+
+    /// Replaces the `old` cost of an earlier start, which is now known as `sent`, by the `new` one.
+    pub(super) fn correct(
+        &mut self,
+        now: Time,
+        (start, old): (Start, Cost),
+        (sent, new): (Start, Cost),
+    ) {
+        let (date, new_date) = (self.spec.date(start), self.spec.date(sent));
+        if (date, old) == (new_date, new) {
+            return;
+        }
+        match &mut self.counter {
+            Counter::Sliding(sliding) => {
+                sliding.correct(&self.spec, now, (date, old), (new_date, new))
+            }
+            Counter::Bucket(bucket) => {
+                bucket.correct(&self.spec, now, (start, old.units), (sent, new.units))
+            }
+        }
+    }
+
+    /// Counts a whole cap on top of the recorded use, as if it was sent at `latest`.
+    pub(super) fn assume_spent(&mut self, latest: Time) {
+        match &mut self.counter {
+            Counter::Sliding(sliding) => sliding.log(latest, self.spec.limit.cap),
+            Counter::Bucket(bucket) => bucket.assume_spent(&self.spec, latest),
+        }
+    }
+
+    /// Drops what no longer counts.
+    pub(super) fn expire(&mut self, now: Time) {
+        match &mut self.counter {
+            Counter::Sliding(sliding) => sliding.window.expire(now),
+            Counter::Bucket(bucket) => bucket.take_aside(&self.spec, now),
+        }
+    }
+}
+
+impl Counter {
+    /// The limit that this counts for, with the period of its kind.
+    fn spec(&self, limit: Limit, margin: Margin) -> Spec {
+        let period = match self {
+            Counter::Sliding(sliding) => sliding.window.period(),
+            Counter::Bucket(_) => Bucket::period(&limit, margin),
+        };
+        Spec {
+            limit,
+            margin,
+            period,
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! A sliding limit: at most the cap in any window of its period.
+//!
+//! The log alone keeps the cap: a call may start once enough old starts have left it. But a fleet that always has work
+//! would then spend the whole cap at once and stand still for the rest of each period, and a call of a higher priority
+//! would wait that long. So a call also waits for the pacer, which lets starts through evenly, after a small burst.
+
+use super::pacer::Pacer;
+use super::window::Window;
+use super::{Need, Pace, Spec};
+use crate::Limit;
+use crate::estimate::Cost;
+use crate::limits::{BUSY_BURST_HORIZONS, PACED_PERIOD_MAX, RECALL_TAKES};
+use crate::meters::margin::{Margin, Start};
+use crate::types::time::{Time, nanos};
+use crate::types::units::at;
+
+/// The use of a sliding limit.
+#[derive(Clone, Debug)]
+pub(super) struct Sliding {
+    /// Spreads the starts over the period.
+    pub(super) pacer: Pacer,
+    /// The log of the starts that still count.
+    pub(super) window: Window,
+}
+
+/// The most that the pacer may have saved up at a start.
+#[derive(Clone, Copy)]
+pub(super) struct Credit {
+    /// In nanoseconds of cap time.
+    burst: i128,
+    /// True if it also makes up for the slowness of the caller.
+    for_slow_caller: bool,
+}
+
+impl Sliding {
+    /// Without use. Each start counts for the limit's period and the whole margin.
+    pub(super) fn new(limit: &Limit, margin: Margin) -> Sliding {
+        Sliding {
+            pacer: Pacer::new(),
+            window: Window::new(limit.per.saturating_add(margin.total(limit.enforced_by))),
+        }
+    }
+
+    /// Units that count at `now`.
+    pub(super) fn used(&self, now: Time) -> u64 {
+        self.window.units_at(now)
+    }
+
+    /// The first time at which the pacer lets a call through, and the log has room for it beside the units that are
+    /// `lent`.
+    pub(super) fn earliest(&self, spec: &Spec, now: Time, need: Need, lent: u64) -> Time {
+        let whole = spec.limit.cap.max(1);
+        let left = whole.saturating_sub(lent);
+        let (cap, soonest) = if lent > 0 && need.cost.max(1) > left {
+            // It has to wait for loans to come back, and nobody knows when they will.
+            (whole, now.after(RECALL_TAKES))
+        } else {
+            (left, now)
+        };
+        let paced = if need.skip_pacer {
+            now
+        } else {
+            Time::from_nanos(
+                self.pacer
+                    .spent_until()
+                    .saturating_add(spec.cap_time(need.ahead)),
+            )
+        };
+        let quarter = cap.checked_div(4).unwrap_or(0);
+        // Headroom never excludes a call that fits alone.
+        let room = need.room.min(quarter).min(cap.saturating_sub(need.cost));
+        let allowance = allowance(self.window.variance(), need, quarter);
+        let full = need
+            .cost
+            .min(cap.saturating_sub(allowance))
+            .saturating_add(need.ahead)
+            .saturating_add(room);
+        // Each full cap ahead takes a period. If the last one is exactly full, it needs no further period, so
+        // that a call of the whole cap fits an empty log.
+        let cycles = full.saturating_sub(1).checked_div(cap).unwrap_or(0);
+        let rest = full
+            .saturating_sub(cycles.saturating_mul(cap))
+            .saturating_add(allowance)
+            .min(cap);
+        let over = self.window.units().saturating_add(rest).saturating_sub(cap);
+        let fits = if over == 0 {
+            now
+        } else {
+            self.window.freed_at(over).unwrap_or(now)
+        };
+        let logged = fits.after(cycles.saturating_mul(spec.period));
+        soonest.max(paced).max(logged)
+    }
+
+    /// The credit of a limit whose dimension has this index.
+    pub(super) fn credit(spec: &Spec, dimension_index: usize, pace: Pace<'_>) -> Credit {
+        let per = spec.limit.per;
+        let is_budget = per > PACED_PERIOD_MAX;
+        let idle = match spec.limit.burst {
+            Some(burst) => nanos(burst),
+            None if is_budget => nanos(per),
+            None => {
+                let ten_calls = spec
+                    .cap_time(at(pace.largest, dimension_index))
+                    .saturating_mul(10);
+                nanos(per / 10).max(ten_calls).min(nanos(per))
+            }
+        };
+        let burst = match pace.busy {
+            // With waiters, credit is small. Otherwise the first burst would repeat in every period.
+            Some(horizon) if !is_budget => {
+                idle.min(nanos(horizon).saturating_mul(i128::from(BUSY_BURST_HORIZONS)))
+            }
+            Some(_) | None => idle,
+        };
+        let for_slow_caller = pace.busy.is_some() && pace.rules.paces_for_slow_callers();
+        Credit {
+            burst,
+            for_slow_caller,
+        }
+    }
+
+    /// Charges a start, which counts in the log from its `date`.
+    pub(super) fn charge(
+        &mut self,
+        spec: &Spec,
+        (start, date): (Start, Time),
+        cost: Cost,
+        credit: Credit,
+    ) {
+        let cap_time = spec.cap_time(cost.units);
+        let mut saved = credit.burst;
+        if credit.for_slow_caller {
+            // Slow callers come for their starts a round trip late, which is about two thirds of their window. The pace
+            // may make up for that and for one missed start, but not beyond a burst that the policy names.
+            let round_trip = nanos(start.within.unwrap_or(0)).saturating_mul(2) / 3;
+            saved = saved.max(round_trip).saturating_add(cap_time);
+            saved = saved.min(spec.limit.burst.map_or(saved, nanos));
+        }
+        self.pacer
+            .spend(start.at.as_nanos().saturating_sub(saved), cap_time);
+        self.window.add(date, cost);
+    }
+
+    /// Charges a start that was not granted, and leaves no new debt in the pacer.
+    pub(super) fn charge_ungated(
+        &mut self,
+        spec: &Spec,
+        now: Time,
+        at: Time,
+        units: u64,
+        credit: Credit,
+    ) {
+        let debt_max = self.pacer.spent_until().max(now.as_nanos());
+        let start = Start { at, within: None };
+        self.charge(spec, (start, at), Cost::exact(units), credit);
+        self.pacer.cap_debt(debt_max);
+    }
+
+    /// Corrects the date and the cost of an earlier start: in the log while it counts, and its cost in the pacer.
+    pub(super) fn correct(
+        &mut self,
+        spec: &Spec,
+        now: Time,
+        (date, old): (Time, Cost),
+        (new_date, new): (Time, Cost),
+    ) {
+        let spent = self.pacer.spent_until();
+        self.window.correct(now, (date, old), (new_date, new));
+        self.pacer.correct(
+            spec.cap_time(new.units)
+                .saturating_sub(spec.cap_time(old.units)),
+        );
+        if new.units > old.units {
+            self.pacer.cap_debt(spent.max(spec.debt_max(now)));
+        }
+    }
+
+    /// Adds units that are only assumed to the log. They cost no credit.
+    pub(super) fn log(&mut self, at: Time, units: u64) {
+        self.window.add(at, Cost::exact(units));
+    }
+
+    /// Logs what is left of the cap as used `at` that time.
+    pub(super) fn fill(&mut self, spec: &Spec, now: Time, at: Time) {
+        self.log(at, spec.limit.cap.saturating_sub(self.used(now)));
+    }
+
+    /// Turns what a new cap adds to the `old` one into credit. Whoever raises it expects calls to start at once.
+    pub(super) fn credit_raise(&mut self, spec: &Spec, old: u64) {
+        let added = spec.limit.cap.saturating_sub(old);
+        self.pacer.correct(spec.cap_time(added).saturating_neg());
+    }
+}
+
+/// The units that are kept free in case estimated costs turn out higher, at most `most`.
+fn allowance(logged: u128, need: Need, most: u64) -> u64 {
+    let variance = logged.saturating_add(need.variance);
+    if variance == 0 {
+        // Fast path: all costs are exact.
+        return 0;
+    }
+    let deviation = variance.isqrt();
+    let wanted = deviation
+        .saturating_mul(u128::from(need.sigmas_milli))
+        .div_ceil(1_000);
+    u64::try_from(wanted).unwrap_or(most).min(most)
+}

@@ -1,0 +1,82 @@
+//! The canonical encoding of a meter.
+//!
+//! The limit comes first, and its kind says what follows. The released formats have the fields of both kinds for every
+//! meter: a bucket stores that it has no log, and a sliding limit that it has set nothing aside. Decoding accepts nothing
+//! else there.
+
+use super::pacer::Pacer;
+use super::window::Window;
+use super::{Bucket, Counter, Meter, Sliding};
+use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
+use crate::meters::margin::Margin;
+use crate::types::time::Time;
+use crate::{Kind, Limit};
+use std::collections::BTreeMap;
+
+/// The fields of a meter, in the order of their bytes.
+struct Stored {
+    limit: Limit,
+    dimension_index: usize,
+    margin: Margin,
+    pacer: Pacer,
+    window: Option<Window>,
+    aside: BTreeMap<Time, u64>,
+    last_late: Time,
+    unknown_until: Option<Time>,
+    lent: u64,
+}
+
+canonical!(Stored { limit, dimension_index, margin, pacer, window; V2: aside, last_late, unknown_until; V3: lent });
+
+impl Canonical for Meter {
+    fn put(&self, out: &mut Writer) {
+        // A meter is small, and a copy keeps one list of fields for both directions.
+        let (pacer, window, aside) = match self.counter.clone() {
+            Counter::Sliding(Sliding { pacer, window }) => (pacer, Some(window), BTreeMap::new()),
+            Counter::Bucket(Bucket { pacer, aside }) => (pacer, None, aside),
+        };
+        let stored = Stored {
+            limit: self.limit().clone(),
+            dimension_index: self.dimension_index,
+            margin: self.spec.margin,
+            pacer,
+            window,
+            aside,
+            last_late: self.last_late,
+            unknown_until: self.unknown_until,
+            lent: self.lent,
+        };
+        stored.put(out);
+    }
+
+    fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let Stored {
+            limit,
+            dimension_index,
+            margin,
+            pacer,
+            window,
+            aside,
+            last_late,
+            unknown_until,
+            lent,
+        } = Stored::take(from)?;
+        let counter = match limit.kind {
+            Kind::Sliding => window
+                .filter(|_| aside.is_empty())
+                .map(|window| Counter::Sliding(Sliding { pacer, window })),
+            Kind::Bucket => window
+                .is_none()
+                .then_some(Counter::Bucket(Bucket { pacer, aside })),
+        };
+        let counter = counter.ok_or_else(|| from.expected("the use of this kind of limit"))?;
+        Ok(Meter {
+            spec: counter.spec(limit, margin),
+            dimension_index,
+            counter,
+            last_late,
+            unknown_until,
+            lent,
+        })
+    }
+}

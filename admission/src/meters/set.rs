@@ -1,0 +1,385 @@
+//! The meters that count the same calls.
+
+use super::dimensions::NO_INDEX;
+use super::meter::{Meter, Need};
+use super::{Dimensions, Pace, Start, Traffic};
+use crate::encoding::codec::{canonical, stored_fields};
+use crate::estimate::{Bounds, Charge, Cost};
+use crate::invariant::{Checked, ensure};
+use crate::limits::{CONFIRM_PART, HORIZON_MAX, UNITS_MAX, WINDOW_KNOB_MAX};
+use crate::loans::Metered;
+use crate::planted::Bug;
+use crate::types::time::Time;
+use crate::types::units::{Share, Units, at};
+use crate::{EnforcedBy, Limit, LimitAhead, LimitUse, Micros, Rejected};
+
+/// Meters that count the same calls. A call has to fit into all that are in force.
+#[derive(Debug, Default)]
+pub(crate) struct MeterSet {
+    /// One per limit of the policy, in its order.
+    pub(super) in_force: Vec<Meter>,
+    /// Limits of earlier policies, those that expire last first.
+    pub(super) retired: Vec<Retired>,
+}
+
+stored_fields!(MeterSet { in_force, retired });
+
+/// A limit of an earlier policy. It keeps counting as long as a later policy could need its use.
+#[derive(Debug)]
+pub(super) struct Retired {
+    pub(super) meter: Meter,
+    /// When its last use expires.
+    pub(super) until: Time,
+    /// The part of the time until then, beyond its period, for which late starts count.
+    pub(super) overhang: Micros,
+}
+
+canonical!(Retired { meter, until; V2: overhang });
+
+/// What a call needs of all limits.
+pub(crate) struct Demand<'a> {
+    pub(crate) charge: &'a Charge,
+    /// Cost of the calls ahead of it.
+    pub(crate) ahead: &'a Units,
+    /// Headroom for a higher priority.
+    pub(crate) room: Units,
+    /// Allowance for estimates, in thousandths of a standard deviation.
+    pub(crate) sigmas_milli: u32,
+    /// True if it waits only for room under the caps: not for an even pace, nor for calls that were granted before.
+    pub(crate) unpaced: bool,
+}
+
+impl Demand<'_> {
+    fn of(&self, meter: &Meter) -> Need {
+        let cost = self.charge.at(meter.dimension_index);
+        Need {
+            cost: cost.units,
+            variance: cost.variance,
+            ahead: at(self.ahead, meter.dimension_index),
+            room: at(&self.room, meter.dimension_index),
+            sigmas_milli: self.sigmas_milli,
+            skip_pacer: self.unpaced,
+        }
+    }
+}
+
+/// The first possible start of a call.
+#[derive(Clone, Copy)]
+pub(crate) struct Earliest {
+    pub(crate) start: Time,
+    /// Position in the policy of the limit that delays it most, if any does.
+    limit: Option<usize>,
+}
+
+/// Questions.
+impl MeterSet {
+    /// The longest period of the policy, margin included.
+    pub(crate) fn longest_period(&self) -> Micros {
+        self.in_force.iter().map(Meter::period).max().unwrap_or(0)
+    }
+
+    /// The policy's reply window: the shortest of all limits that a provider enforces, because a grant must be valid
+    /// under each of them. If there are none, we count starts ourselves, and any window would do.
+    pub(crate) fn reply_window(&self) -> Micros {
+        let window = |meter: &Meter| meter.spec.margin.reply_window;
+        let strict = self.of_provider().map(window).min();
+        strict.unwrap_or_else(|| self.in_force.iter().map(window).max().unwrap_or(0))
+    }
+
+    /// The longest reply window that a caller can get: the shortest period, so that even the slowest one takes no more
+    /// than twice its part of a cap.
+    pub(crate) fn reply_window_max(&self) -> Micros {
+        let periods = self.in_force.iter().map(|meter| meter.limit().per);
+        periods.fold(WINDOW_KNOB_MAX, Micros::min)
+    }
+
+    /// The reply window of a start.
+    pub(crate) fn window_of(&self, start: Start) -> Micros {
+        start.within.unwrap_or_else(|| self.reply_window())
+    }
+
+    /// When a call that still runs should say how late it was sent, if that frees enough of a cap: well before its
+    /// start could leave any log.
+    pub(crate) fn confirm_after(&self, start: Start) -> Option<Micros> {
+        let window = start.within?;
+        let shortest = self.of_provider().map(|meter| meter.limit().per).min()?;
+        (window.saturating_mul(CONFIRM_PART) > shortest).then_some(shortest / 2)
+    }
+
+    fn of_provider(&self) -> impl Iterator<Item = &Meter> {
+        self.in_force
+            .iter()
+            .filter(|meter| meter.limit().enforced_by == EnforcedBy::Provider)
+    }
+
+    /// Dominant share of a cost: its largest part of any cap.
+    pub(crate) fn share(&self, units: &Units) -> Share {
+        let shares = self
+            .in_force
+            .iter()
+            .map(|meter| meter.spec.share(at(units, meter.dimension_index)));
+        shares.fold(Share::LEAST, Share::max)
+    }
+
+    /// How long the limits take to free this cost at an even pace.
+    pub(crate) fn time_to_free(&self, units: &Units) -> Micros {
+        let times = self
+            .in_force
+            .iter()
+            .map(|meter| meter.spec.cap_time(at(units, meter.dimension_index)));
+        Micros::try_from(times.max().unwrap_or(0) / 1_000).unwrap_or(Micros::MAX)
+    }
+
+    /// These units, but at least those `reserved` where a limit counts reservations.
+    pub(crate) fn with_reservations(&self, units: &Units, reserved: &Units) -> Units {
+        let mut counted = *units;
+        for meter in &self.in_force {
+            if let Some(counted) = counted.get_mut(meter.dimension_index) {
+                *counted = meter
+                    .spec
+                    .counted(*counted, at(reserved, meter.dimension_index));
+            }
+        }
+        counted
+    }
+
+    /// True if every cap has room for this cost `times` times.
+    pub(crate) fn caps_fit(&self, units: &Units, times: u64) -> bool {
+        let fits = |meter: &Meter| {
+            at(units, meter.dimension_index).saturating_mul(times) <= meter.limit().cap
+        };
+        self.in_force.iter().all(fits)
+    }
+
+    /// The largest cost in a dimension that all of its limits can admit.
+    pub(crate) fn largest_fitting(&self, index: usize) -> u64 {
+        let meters = self
+            .in_force
+            .iter()
+            .filter(|meter| meter.dimension_index == index);
+        meters
+            .map(Meter::largest_fitting)
+            .min()
+            .unwrap_or(UNITS_MAX)
+    }
+
+    /// True if a call of this cost can ever start.
+    pub(crate) fn fits(&self, units: &Units) -> bool {
+        let fits = |meter: &Meter| at(units, meter.dimension_index) <= meter.largest_fitting();
+        self.in_force.iter().all(fits)
+    }
+
+    /// The rejection of a call that can never start.
+    pub(crate) fn never_fits(&self, bounds: &Bounds, policy_version: u64) -> Option<Rejected> {
+        self.in_force.iter().find_map(|meter| {
+            let cap = meter.largest_fitting();
+            // A cap of 0 stops every call that may have a cost.
+            let cost = if cap == 0 {
+                &bounds.upper
+            } else {
+                &bounds.lower
+            };
+            let cost = at(cost, meter.dimension_index);
+            (cost > cap).then(|| Rejected::NeverFits {
+                limit: meter.limit().name.clone(),
+                cap,
+                cost,
+                policy_version,
+            })
+        })
+    }
+
+    /// The first time from `not_before` on at which all limits have room. A limit delays only calls with a cost in its
+    /// dimension: text calls must not queue behind image calls.
+    pub(crate) fn earliest(&self, now: Time, not_before: Time, demand: &Demand<'_>) -> Earliest {
+        let mut earliest = Earliest {
+            start: not_before,
+            limit: None,
+        };
+        for (position, meter) in self.in_force.iter().enumerate() {
+            let start = meter.earliest(now, demand.of(meter));
+            if start > earliest.start {
+                let limit = Some(position);
+                earliest = Earliest { start, limit };
+            }
+            if Bug::SecondDimensionIgnored.is_planted() {
+                break;
+            }
+        }
+        earliest
+    }
+
+    /// The limit that delays a start, and its dimension's index; `None` if no call could start sooner, whatever it
+    /// uses.
+    pub(crate) fn binding(&self, earliest: Earliest) -> Option<(&Limit, usize)> {
+        let meter = self.in_force.get(earliest.limit?)?;
+        Some((meter.limit(), meter.dimension_index))
+    }
+
+    /// When the use of all retired limits has expired.
+    pub(crate) fn retired_until(&self) -> Time {
+        let untils = self.retired.iter().map(|retired| retired.until);
+        untils.max().unwrap_or(Time::ZERO)
+    }
+
+    /// The limits in force.
+    pub(crate) fn metered(&self) -> impl Iterator<Item = Metered<'_>> {
+        self.in_force.iter().map(Meter::metered)
+    }
+
+    /// The use of each, without loans.
+    pub(crate) fn used(&self, now: Time) -> impl Iterator<Item = u64> {
+        self.in_force.iter().map(move |meter| meter.used(now))
+    }
+
+    pub(crate) fn view(&self, now: Time, lent: impl Fn(Metered<'_>) -> u64) -> Vec<LimitUse> {
+        let view = |meter: &Meter| LimitUse {
+            name: meter.limit().name.clone(),
+            used: meter.used(now),
+            lent: lent(meter.metered()),
+            cap: meter.limit().cap,
+            guard: meter.spec.total_margin(),
+        };
+        self.in_force.iter().map(view).collect()
+    }
+
+    /// The effect of each limit on its own, as in [`MeterSet::earliest`].
+    pub(crate) fn explain(&self, now: Time, demand: &Demand<'_>) -> Vec<LimitAhead> {
+        let explain = |meter: &Meter| {
+            let need = demand.of(meter);
+            LimitAhead {
+                name: meter.limit().name.clone(),
+                dimension: meter.limit().dimension.clone(),
+                cap: meter.limit().cap,
+                used: meter.used(now),
+                lent: meter.lent,
+                ahead: need.ahead,
+                cost: need.cost,
+                earliest_in: meter.earliest(now, need).since(now),
+            }
+        };
+        self.in_force.iter().map(explain).collect()
+    }
+
+    /// `limits` are those of the policy in force.
+    pub(crate) fn check(&self, limits: &[Limit], dimensions: &Dimensions) -> Checked {
+        let metered = self.in_force.iter().map(Meter::limit);
+        ensure(metered.eq(limits), "one meter for each limit")?;
+        let indexed = |meter: &Meter| {
+            dimensions.index_of(&meter.limit().dimension) == Some(meter.dimension_index)
+        };
+        ensure(
+            self.in_force.iter().all(indexed),
+            "meters stand at their dimension's slot",
+        )?;
+        let in_range = self
+            .retired
+            .iter()
+            .all(|retired| retired.meter.dimension_index <= NO_INDEX);
+        ensure(in_range, "slots are in range")
+    }
+}
+
+/// Changes of the use.
+impl MeterSet {
+    /// Charges a granted start.
+    pub(crate) fn charge(&mut self, start: Start, charge: &Charge, pace: Pace<'_>) {
+        for meter in self.counting() {
+            meter.charge(start, charge.at(meter.dimension_index), pace);
+        }
+    }
+
+    /// Charges a call that started without a grant.
+    pub(crate) fn charge_ungated(&mut self, now: Time, start: Time, units: &Units, pace: Pace<'_>) {
+        for meter in self.counting() {
+            meter.charge_ungated(now, start, at(units, meter.dimension_index), pace);
+            meter.expire(now);
+        }
+    }
+
+    /// Replaces the charge of an earlier start by what the call has used. `late` is how late it was sent, if known.
+    pub(crate) fn settle(
+        &mut self,
+        now: Time,
+        start: Start,
+        charged: &Charge,
+        used: &Units,
+        late: Option<Micros>,
+    ) {
+        self.correct(now, start, charged, late, |meter| {
+            Cost::exact(meter.spec.counted(
+                at(used, meter.dimension_index),
+                at(&charged.units, meter.dimension_index),
+            ))
+        });
+    }
+
+    /// Takes back the charge of a start that the provider has not counted.
+    pub(crate) fn refund(&mut self, now: Time, start: Start, charged: &Charge) {
+        self.correct(now, start, charged, None, |_| Cost::NONE);
+    }
+
+    /// Counts a start only for as `late` as its call was sent, if that is known.
+    pub(crate) fn confirm(
+        &mut self,
+        now: Time,
+        start: Start,
+        charged: &Charge,
+        late: Option<Micros>,
+    ) {
+        self.correct(now, start, charged, late, |meter| {
+            charged.at(meter.dimension_index)
+        });
+    }
+
+    fn correct(
+        &mut self,
+        now: Time,
+        start: Start,
+        charged: &Charge,
+        late: Option<Micros>,
+        cost: impl Fn(&Meter) -> Cost,
+    ) {
+        for meter in self.counting() {
+            meter.correct(
+                now,
+                (start, charged.at(meter.dimension_index)),
+                (start.sent(late), cost(meter)),
+            );
+        }
+    }
+
+    /// Sets what loans take of each cap.
+    pub(crate) fn set_lent(&mut self, lent: impl Fn(Metered<'_>) -> u64) {
+        for meter in &mut self.in_force {
+            meter.lent = lent(meter.metered());
+        }
+    }
+
+    /// Counts a whole cap on top of the recorded use, in every limit with a period of at most `per_max`: a cluster that
+    /// is lost may have granted that much after this state was copied.
+    ///
+    /// Filling it up would not do: the recorded use expires sooner, and the lost cluster may have granted it again.
+    pub(crate) fn assume_spent(&mut self, now: Time, per_max: Micros, traffic: &mut Traffic) {
+        // The latest time at which a call that was granted until now is sent.
+        let latest = now.after(HORIZON_MAX).after(self.reply_window_max());
+        for meter in &mut self.in_force {
+            if meter.limit().per <= per_max {
+                meter.assume_spent(latest);
+                traffic.record_grant(latest, &Units::default());
+            }
+        }
+    }
+
+    /// Drops use and retired limits that no longer count.
+    pub(crate) fn expire(&mut self, now: Time) {
+        self.counting().for_each(|meter| meter.expire(now));
+        self.retired.retain(|retired| retired.until > now);
+    }
+
+    /// The meters in force, and retired ones.
+    fn counting(&mut self) -> impl Iterator<Item = &mut Meter> {
+        let retired = self.retired.iter_mut().map(|retired| &mut retired.meter);
+        self.in_force.iter_mut().chain(retired)
+    }
+}
