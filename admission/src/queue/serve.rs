@@ -1,0 +1,158 @@
+//! The way of a call through the queue: it takes a place, may wait there, is served or gives up, and ends.
+
+use super::returns::Returns;
+use super::ticket::{Place, Presence, Ticket};
+use super::{Ending, Event, FairQueue, HAVE_A_QUEUE, Member, QueueKey, Rank, Tag, TenantQueue};
+use crate::Policy;
+use crate::estimate::Uncertain;
+use crate::invariant::Certain;
+use crate::types::time::Time;
+use crate::types::units::{Known, Share, Units};
+
+impl FairQueue {
+    /// Gives out the [next place](FairQueue::next_place) to a call of this share.
+    pub(crate) fn take_place(
+        &mut self,
+        member: Member<'_>,
+        place: Place,
+        share: Share,
+        policy: &Policy,
+    ) {
+        if self.rules.credits_waiting()
+            && let Some(tag) = self
+                .priority(member.rank)
+                .map(|priority| self.start_tag(priority))
+            && let Some(priority) = self.priorities.get_mut(member.rank.0)
+        {
+            // Time that it has idled must not turn into the claim of a priority that waits.
+            priority.tag = tag;
+        }
+        self.next_serial = self.next_serial.saturating_add(1);
+        let queue = self
+            .tenants
+            .get_or_insert_with(member.queue, || TenantQueue::new(member, policy));
+        if queue.tickets == 0 {
+            queue.tag = place.tag;
+        }
+        queue.finish = place
+            .tag
+            .after(share, queue.weight_among(self.usual_weight));
+    }
+
+    /// Takes back what an unserved place has added to its tenant's finish tag. Its other calls keep their places.
+    pub(crate) fn give_up_place(&mut self, key: QueueKey, share: Share) {
+        if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
+            queue.finish = queue
+                .finish
+                .after(share.refunded(), queue.weight_among(self.usual_weight));
+        }
+    }
+
+    /// Adds a ticket.
+    pub(crate) fn enter(&mut self, key: QueueKey, ticket: &Ticket) {
+        if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
+            queue.tickets = queue.tickets.saturating_add(1);
+            if let Some(priority) = self.priorities.get_mut(queue.rank.0) {
+                priority.shift(ticket, Presence::Lapsed, ticket.presence);
+            }
+        }
+    }
+
+    /// Removes a ticket.
+    pub(crate) fn leave(&mut self, key: QueueKey, ticket: &Ticket) {
+        if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
+            queue.tickets = queue.tickets.saturating_sub(1);
+            if let Some(priority) = self.priorities.get_mut(queue.rank.0) {
+                priority.shift(ticket, ticket.presence, Presence::Lapsed);
+            }
+        }
+    }
+
+    /// Follows a ticket whose presence `was` another.
+    pub(crate) fn update(&mut self, key: QueueKey, ticket: &Ticket, was: Presence) {
+        if was != ticket.presence
+            && let Some(queue) = self.tenants.get(key)
+            && let Some(priority) = self.priorities.get_mut(queue.rank.0)
+        {
+            priority.shift(ticket, was, ticket.presence);
+        }
+    }
+
+    /// Advances the tags for a call that is granted.
+    pub(crate) fn serve(&mut self, member: Member<'_>, place: Place, share: Share) {
+        let mut tag = place.tag;
+        if let Some(queue) = self.tenants.get_mut(member.queue).certain(HAVE_A_QUEUE) {
+            queue.grants = queue.grants.saturating_add(1);
+            if let Some(priority) = self.priorities.get(member.rank.0)
+                && self.rules.credits_waiting()
+            {
+                // A call may be served long before its place: what counts is how much its tenant has got.
+                tag = priority.tenant_tag(queue.tag, true);
+                queue.tag = tag.after(share, queue.weight_among(self.usual_weight));
+            }
+        }
+        self.serve_priority(member.rank, tag, share);
+    }
+
+    /// Advances the tags for a call that started without a place.
+    pub(crate) fn serve_ungated(&mut self, member: Member<'_>, share: Share) {
+        if let Some(queue) = self.tenants.get_mut(member.queue) {
+            queue.correct(share, self.usual_weight, Ending::Over);
+        }
+        self.serve_priority(member.rank, Tag::NEVER, share);
+    }
+
+    fn serve_priority(&mut self, rank: Rank, tenant_tag: Tag, share: Share) {
+        let Some(start) = self.priority(rank).map(|priority| self.start_tag(priority)) else {
+            return;
+        };
+        self.virtual_time = self.virtual_time.max(start);
+        if let Some(priority) = self.priorities.get_mut(rank.0) {
+            priority.tag = start;
+            priority.virtual_time = priority.virtual_time.max(tenant_tag);
+            priority.advance(share, self.total_weight);
+        }
+    }
+
+    /// Ends a grant, and moves the tags by the `change` of its share.
+    pub(crate) fn end_grant(&mut self, now: Time, key: QueueKey, change: Share, ending: Ending) {
+        let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) else {
+            return;
+        };
+        queue.grants = queue.grants.saturating_sub(1);
+        queue.correct(change, self.usual_weight, ending);
+        if let Some(priority) = self.priorities.get_mut(queue.rank.0) {
+            priority.advance(change, self.total_weight);
+        }
+        if queue.rest(now) {
+            self.idle.push_back((now, key));
+        }
+    }
+
+    /// Learns what a call with an estimated cost has used.
+    pub(crate) fn learn(&mut self, key: QueueKey, uncertain: &Uncertain, known: &Known) {
+        if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
+            queue.usage.learn(uncertain, known);
+        }
+        if self.rules.learns_from_all_tenants() {
+            self.usage.learn(uncertain, known);
+        }
+    }
+
+    pub(crate) fn returns_mut(&mut self) -> &mut Returns {
+        &mut self.returns
+    }
+
+    /// Remembers a priority's last ask, for which lower ones may leave headroom.
+    pub(crate) fn note_ask(&mut self, now: Time, rank: Rank, units: &Units) {
+        if let Some(priority) = self.priorities.get_mut(rank.0) {
+            priority.last_ask = Some((now, *units));
+        }
+    }
+
+    pub(crate) fn count(&mut self, rank: Rank, event: Event) {
+        if let Some(priority) = self.priorities.get_mut(rank.0) {
+            priority.count(event);
+        }
+    }
+}
