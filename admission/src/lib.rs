@@ -1,15 +1,54 @@
 //! The admission rules of Weir, as a deterministic state machine.
 //!
-//! Nothing here reads a clock, draws random numbers, logs or blocks. A [`State`] applies batches of
-//! [`Operation`]s in log order, each batch with the [`Stamp`] of its leader, and returns one [`Outcome`] per
-//! operation. The same log produces the same bytes on every replica.
+//! A fleet of workers shares an API whose provider limits its rate. Before each call a worker asks whether it may start.
+//! This crate answers, so that the provider never sees more than its limits allow, the whole limit is used while there
+//! is work, and those who wait are served in proportion to their weights.
 //!
-//! A *target* has a [`Policy`] of *limits*. A worker *asks* ([`Admit`]) for a *grant*, waits with a *ticket*
-//! if it is deferred, and ends the grant with a [`Release`]. Waiting calls are ordered by weighted fair
-//! queueing, first among priorities, then among the tenants of a priority. A call's length is its *dominant
-//! share*: the largest fraction of any limit's cap that it takes, expressed as time.
+//! Nothing here reads a clock, draws random numbers, logs or blocks, and no input causes a panic. A [`State`] applies
+//! batches of [`Operation`]s in log order, each batch with the [`Stamp`] of its leader, and returns one [`Outcome`] per
+//! operation. The same log produces the same bytes on every replica. The crate has no dependencies; replication,
+//! networking and waiting are the work of others.
 //!
-//! Far from the leader, a [`branch`] starts calls on units that the state has lent to it ([`Renew`]).
+//! # The life of a call
+//!
+//! 1. An operator gives a *target*, one rate-limited API, a [`Policy`]. It has *limits*, each a *cap* of units in one
+//!    *dimension* per period, and the *priorities* and *tenants* that share them.
+//! 2. A worker *asks* ([`Admit`]) with the cost of its call. The call takes a place in the target's queue, and the
+//!    limits say when it could start behind all calls ahead of it.
+//! 3. If that earliest start is near, the call gets a *grant* ([`Admitted`]) and is charged to every limit. Otherwise it
+//!    is [`Deferred`]: it keeps its place with a *ticket*, is charged nothing, and its worker is told when to ask again.
+//! 4. The worker sends the call and ends the grant with a [`Release`], which corrects the charge to what the call has
+//!    really used. If the provider answered 429, the release also *holds* the target for the time that it asked for.
+//!
+//! Messages may be lost, repeated or late. Every call has an id and every ask a number, so each takes effect once. A
+//! worker may also die at any step, so every ticket and grant expires by itself.
+//!
+//! # A tour of the source
+//!
+//! Read from the top down. Each folder begins with a page on how its parts work together.
+//!
+//! | folder | what it decides |
+//! |---|---|
+//! | `operation/`, `policy/` | what goes in and comes out, and what an operator can set |
+//! | `state/` | how a batch is applied to the targets of a shard |
+//! | `gate/` | how one target answers; `gate/ask/mod.rs` is the heart of the crate |
+//! | `queue/` | who is ahead of whom: weighted fair queueing among priorities, then among tenants |
+//! | `meters/` | when a cost fits under the limits, and why the cap holds at the provider |
+//! | `calls/`, `grants/` | what is remembered of each call, so that retries are safe |
+//! | `loans/`, [`branch`] | how a region far from the leader starts calls on units that were lent to it |
+//! | `encoding/` | how a state becomes bytes, also while it changes |
+//! | `collections/`, `types/` | the containers and values from which the rest is built |
+//!
+//! `estimate.rs` guesses costs that are known only when a call ends. [`limits`] has every bound with its reason.
+//! `rules.rs` is the history of the [`Rules`]: logs of older versions have to replay exactly, so the code keeps their
+//! behaviour, each difference behind a named predicate.
+//!
+//! # How it is checked
+//!
+//! The scripts in `tests/scripts` tell one rule each, as operations with their exact answers, and are the quickest way
+//! to learn the behaviour. Properties over generated histories check the promises above. The crate in `model/` is a
+//! second, naive implementation that has to give the same answers, and frozen states and logs keep the released
+//! versions fixed.
 #![cfg_attr(
     not(test),
     deny(

@@ -1,8 +1,31 @@
-//! The rules of a branch: a node that serves its region's workers for a target whose shard's leader is far away.
+//! The rules of a branch: a node that serves its region's workers for a target whose shard is led far away.
 //!
-//! Every call is asked for at the leader, so one queue orders the whole fleet. A *block* hides the way there: a call
-//! that fits into it starts at once and is *owed* until its grant arrives. The leader counts the block as used. A
-//! branch that is cut off may go on *alone* with what it used before, and reports those calls afterwards.
+//! A round trip to the leader may take longer than the call itself. A branch hides it, without splitting the cap among
+//! the regions and without a second queue.
+//!
+//! # While the leader answers
+//!
+//! Every call is asked for at the leader, so one queue orders the whole fleet. But the branch also has a *block*, a small
+//! part of the cap that the leader counts as used. A call that fits into the block starts at once ([`Route::Block`]) and
+//! is *owed* until its grant arrives, which restores the block. A call that does not fit waits for the leader's answer
+//! ([`Route::Home`]). So does one whose tenant already has calls waiting, lest it overtake them.
+//!
+//! The block is a *loan*. The branch asks to extend it about once a second ([`Branch::renew`]), and the answer
+//! ([`Branch::lent`]) has the block's new size and, if it has changed, the policy. An idle branch gives its loan back.
+//!
+//! # While it is cut off
+//!
+//! The block stays usable through an election or a short outage, but nothing restores it. If the policy allows, the branch
+//! then goes on *alone* ([`Route::Alone`]): it decides by the same rules on a [`State`](crate::State) of its own, whose caps
+//! are as large as the branch's recent use, which the leader keeps free for it. When the leader answers again, the branch
+//! [reports](Branch::reports) those calls, and they are charged.
+//!
+//! # Invariants
+//!
+//! - A call starts on the block only if all that is owed, with this call, fits into the block.
+//! - A branch counts the times of an answer from when it sent the request, which is before the leader counts them from.
+//!   So it stops using a block before the leader stops counting it, and no clocks have to agree.
+//! - It uses only the answer to its newest request, because that request has told the leader how much it has.
 //!
 //! A [`Branch`] sends nothing and reads no clock. Its stamps come from any monotonic clock of its node: only their
 //! differences matter.

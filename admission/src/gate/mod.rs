@@ -1,6 +1,37 @@
-//! The gate of one target: it composes parts that each own their data and know nothing of the others' insides.
+//! The gate of one target: it answers asks, ends grants, and keeps the parts of the target in step.
 //!
-//! Start at [`ask`], which tells how an ask is answered.
+//! # Parts
+//!
+//! A [`Target`] is made of parts that own their data and know nothing of each other's insides. Only the code in this
+//! folder sees more than one.
+//!
+//! | part | answers |
+//! |---|---|
+//! | [`Policies`] | which policy is in force |
+//! | [`Calls`] | whether a message is new, repeated or stale, and what its call has |
+//! | [`FairQueue`] | who is ahead of a call |
+//! | [`MeterSet`], [`Traffic`], [`Dimensions`] | when a cost fits behind those ahead |
+//! | [`Grants`] | what was charged for a call that may be running |
+//! | [`Loans`] | what branches may start without asking |
+//!
+//! # What happens to a call
+//!
+//! An ask ([`ask`]) ends in a grant, a ticket or a rejection. A ticket ([`waiting`]) keeps the call's place until its
+//! caller returns, and [`near`] finds the tickets whose callers are worth waking. A grant is ended by a release, a cancel
+//! or a report ([`settle`]), which corrects the meters and the queue alike. Whatever nobody ends, [`sweep`] does.
+//! Operators change the policy under all this ([`put`]), and branches extend their loans ([`lend`]).
+//!
+//! # Invariants
+//!
+//! - Only a grant or a report charges the meters. Waiting is free, so a call that gives up or dies has cost nothing.
+//! - A call has at most one ticket or one grant. Its record owns the ticket, and the queue counts it. Both change only
+//!   together, in `waiting.rs`.
+//! - There are no timers. Before each operation the sweep does what has become due, and a bounded amount of it, so that no
+//!   operation pays for a long time without traffic.
+//! - Dry runs, views and prefetching change nothing, so it does not matter which replica does them, or how often.
+//!
+//! Each part checks its own invariants, and [`Target::check`] that they agree. Tests call it after every step, and
+//! decoding before it trusts a snapshot.
 
 mod account;
 mod ask;

@@ -1,9 +1,40 @@
-//! Who waits, and in which order. Knows nothing of limits or of the ids of calls.
+//! Who waits, and in which order. Nothing here knows the limits or the ids of calls.
 //!
-//! Two-level start-time fair queueing (P. Goyal, H. Vin, H. Cheng, "Start-time Fair Queuing", 1996) with a
-//! call's dominant share as its length. Serving a call advances its priority's tag by the call's share, divided by
-//! the priority's part of the total weight. So when the cap is fully used, the tags of all busy priorities advance in
-//! real time. The tenants of a priority are ordered likewise.
+//! While calls wait, each priority should get its weight's part of the cap, and each tenant its part of that, however
+//! many calls they send and however large those are. This is start-time fair queueing (P. Goyal, H. Vin, H. Cheng,
+//! "Start-time Fair Queuing", 1996) on two levels. The length of a call is its *dominant share*: the largest fraction of
+//! any cap that it takes, expressed as that part of the limit's period.
+//!
+//! # Parts
+//!
+//! A target's [`FairQueue`] has one [`PriorityQueue`] for each priority of the policy, and one [`TenantQueue`] for each
+//! tenant in each priority. Order is kept in *virtual time* ([`Tag`]), and smaller tags go first.
+//!
+//! - A tenant's queue has only tags and counts. A new call gets the tag at which the tenant's previous one finishes, and
+//!   moves that on by its share over the tenant's weight. A tenant with a large backlog thus queues behind itself.
+//! - A priority's queue has the tickets of all its tenants, sorted by these tags in a tree with prefix sums (`order/`).
+//! - Serving a call advances its priority's tag by the share over the priority's part of the total weight. So when the
+//!   cap is fully used, the tags of all busy priorities advance in real time.
+//!
+//! Nothing is ever taken from the front, because a call starts only when its own caller asks. The question is instead
+//! how much is ahead of a given place. `ahead.rs` answers it with one descent into each priority's tree, and `serve.rs`
+//! moves the tags when a call takes a place, is granted or ends.
+//!
+//! # Callers that sleep
+//!
+//! A deferred caller keeps its place, but may sleep through its start or never return. A ticket's
+//! [`Presence`](ticket::Presence) says whether its caller is *active* or *sleeping*, and others may use capacity that no
+//! active caller ahead of them needs. [`Returns`] measures how reliably sleepers come back; while they are punctual,
+//! the order is kept strictly. A call that is admitted ahead of sleepers still counts against its own fair share. Those
+//! that it has passed keep a credit of up to two seconds of the cap, which they spend when they ask again.
+//!
+//! # Invariants
+//!
+//! - Idling saves only a small credit: no tag counts as further behind the virtual time than that. Otherwise a tenant
+//!   that had paused for an hour would own the target for an hour.
+//! - A place that is given up costs its tenant nothing, and a corrected cost corrects the tags.
+//! - The trees have exactly the tickets that have not lapsed. They are not stored, but rebuilt from the calls' tickets.
+//! - An idle tenant is forgotten only when a new one would get the same tag, unless there are too many (`change.rs`).
 
 mod ahead;
 mod change;

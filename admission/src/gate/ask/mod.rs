@@ -1,4 +1,18 @@
 //! How an ask is answered.
+//!
+//! 1. The call is recognised (`duplicate.rs`). A repeated ask gets its earlier answer and a stale one is rejected. A new
+//!    ask of a call that has a grant proves that the grant was not used, so it is given again or undone.
+//! 2. A call that is larger than a cap is rejected, since no wait would help.
+//! 3. The call makes its [`Claim`]: a charge, estimated if its cost is open, and the place in the queue that it has or
+//!    now takes.
+//! 4. The queue sums the costs ahead of that place, and the meters say when the charge fits behind them
+//!    (`earliest_start.rs`).
+//! 5. If that is within reach, usually the policy's horizon, the call is granted and charged. If it is after the call's
+//!    deadline, the call is rejected. Otherwise it is deferred, and told when to return (`answer.rs`).
+//!
+//! A grant cannot be overtaken, which is why starts are granted only a short time ahead: until then, a call of a higher
+//! priority can still go first. A granted call does not wait for those ahead of it to ask, because step 4 has already
+//! left room for them.
 
 pub(super) mod answer;
 pub(super) mod duplicate;
