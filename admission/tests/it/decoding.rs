@@ -1,45 +1,26 @@
 //! Untrusted bytes are rejected or decode to a valid state, and never cause a panic.
 
+use crate::make::{limit, policy, put};
 use proptest::prelude::*;
-use weir_admission::{
-    EnforcedBy, InitialUse, Kind, Limit, Operation, Policy, Principal, Priority, ProviderCounts,
-    PutPolicy, Stamp, State, SystemOperation,
-};
+use weir_admission::{Kind, Limit, Operation, Stamp, State, SystemOperation};
 
-/// A state with a single policy.
-fn state() -> State {
+/// A state with a single limit.
+fn state_of(kind: Kind) -> State {
     let limit = Limit {
-        name: weir_admission::LimitName::new("requests").unwrap(),
-        dimension: weir_admission::DimensionName::new("requests").unwrap(),
-        cap: 10,
-        per: 60_000_000,
-        kind: Kind::Sliding,
-        enforced_by: EnforcedBy::Provider,
-        burst: None,
-        initial_use: InitialUse::Full,
-        provider_counts: ProviderCounts::Use,
-    };
-    let priority = Priority {
-        name: weir_admission::PriorityName::new("p1").unwrap(),
-        weight: 1,
-    };
-    let put = PutPolicy {
-        target: weir_admission::TargetName::new("api/x").unwrap(),
-        principal: Principal::new("anonymous").unwrap(),
-        policy: Policy {
-            limits: vec![limit],
-            priorities: vec![priority],
-            ..Policy::default()
-        },
-        expected_version: None,
+        kind,
+        ..limit("requests", 10, 60_000_000)
     };
     let mut state = State::default();
     let batch = [
         Operation::System(SystemOperation::Seed([7; 16])),
-        Operation::from(put),
+        put("api/x", policy(vec![limit], &[("p1", 1)])),
     ];
     state.apply(1, Stamp::from_micros(5), &batch);
     state
+}
+
+fn state() -> State {
+    state_of(Kind::Sliding)
 }
 
 proptest! {
@@ -84,4 +65,21 @@ fn a_window_without_a_period_is_rejected() {
     let at = bytes.windows(8).position(|word| word == period).unwrap();
     bytes[at..at + 8].fill(0);
     assert!(State::decode(&bytes).is_err());
+}
+
+/// A sliding limit without a log would keep no cap.
+#[test]
+fn a_meter_with_the_record_of_another_kind_is_rejected() {
+    let [sliding, bucket] = [Kind::Sliding, Kind::Bucket].map(|kind| state_of(kind).encode());
+    // The kind follows the cap and the period, once in the policy and once in its meter.
+    let before = [10_u64, 60_000_000].map(u64::to_le_bytes).concat();
+    for mut bytes in [sliding, bucket] {
+        let kinds: Vec<usize> = (before.len()..bytes.len())
+            .filter(|at| bytes[..*at].ends_with(&before))
+            .collect();
+        assert_eq!(kinds.len(), 2);
+        kinds.iter().for_each(|at| bytes[*at] ^= 1);
+        let error = State::decode(&bytes).unwrap_err();
+        assert_eq!(error.expected, "the use of this kind of limit");
+    }
 }

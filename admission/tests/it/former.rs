@@ -1,48 +1,28 @@
 //! The history of policies is bounded by size, not only by number.
 
+use crate::make;
 use weir_admission::limits::{FORMER_TENANT_WEIGHTS_MAX, TENANT_WEIGHTS_MAX};
-use weir_admission::{
-    DimensionName, EnforcedBy, InitialUse, Kind, Limit, LimitName, Operation, Policy, Principal,
-    Priority, PriorityName, ProviderCounts, PutPolicy, Stamp, State, TargetName, TenantName,
-};
+use weir_admission::{Policy, Stamp, State};
 
 fn put(state: &mut State, index: u64, tenants: usize) {
+    let weights = (0..tenants).map(|tenant| (make::tenant(&tenant.to_string()), 1));
     let policy = Policy {
-        limits: vec![Limit {
-            name: LimitName::new("requests").unwrap(),
-            dimension: DimensionName::new("requests").unwrap(),
-            cap: index,
-            per: 60_000_000,
-            kind: Kind::Sliding,
-            enforced_by: EnforcedBy::Us,
-            burst: None,
-            initial_use: InitialUse::Empty,
-            provider_counts: ProviderCounts::Use,
-        }],
-        priorities: vec![Priority {
-            name: PriorityName::new("p1").unwrap(),
-            weight: 1,
-        }],
-        tenant_weights: (0..tenants)
-            .map(|tenant| (TenantName::new(&tenant.to_string()).unwrap(), 1))
-            .collect(),
-        ..Policy::default()
+        tenant_weights: weights.collect(),
+        ..make::policy(
+            vec![make::limit("requests", index, 60_000_000)],
+            &[("p1", 1)],
+        )
     };
-    let put = PutPolicy {
-        target: TargetName::new("api/x").unwrap(),
-        principal: Principal::new("anonymous").unwrap(),
-        policy,
-        expected_version: None,
-    };
-    let operation = Operation::from(put);
-    state.apply(index, Stamp::from_micros(index), &[operation]);
+    state.apply(
+        index,
+        Stamp::from_micros(index),
+        &[make::put("api/x", policy)],
+    );
     state.check().unwrap();
 }
 
 fn remembered(state: &State) -> Vec<u64> {
-    let versions = state
-        .versions(&TargetName::new("api/x").unwrap(), state.now())
-        .unwrap();
+    let versions = state.versions(&make::target("api/x"), state.now()).unwrap();
     versions.iter().map(|version| version.version).collect()
 }
 

@@ -3,14 +3,14 @@
 use crate::history::{
     Act, CallRef, Cost, Entry, History, Scope, Step, Wait, Which, cases, describe, history,
 };
+use crate::make;
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
 use std::collections::BTreeMap;
 use weir_admission::{
     AdminOperation, AdminOutcome, Admit, AdmitOutcome, Amounts, CallOutcome, CancelOutcome,
-    DimensionName, EnforcedBy, ExtendOutcome, GrantId, InitialUse, Kind, Limit, LimitName,
-    Operation, Outcome, Policy, Priority, PriorityName, ProviderCounts, Rejected, Release,
-    ReleaseOutcome, TargetName, WorkerOperation, WorkerOutcome,
+    EnforcedBy, ExtendOutcome, GrantId, InitialUse, Kind, Limit, Operation, Outcome, Policy,
+    ProviderCounts, Rejected, Release, ReleaseOutcome, TargetName, WorkerOperation, WorkerOutcome,
 };
 
 /// A call that may have been sent.
@@ -269,24 +269,10 @@ fn judge(history: &History) -> Result<(), TestCaseError> {
 #[test]
 fn the_answer_to_a_duplicate_is_not_a_later_start() {
     let limit = Limit {
-        name: LimitName::new("requests").unwrap(),
-        dimension: DimensionName::new("requests").unwrap(),
-        cap: 1,
-        per: 1_000_000,
-        kind: Kind::Sliding,
-        enforced_by: EnforcedBy::Provider,
-        burst: None,
         initial_use: InitialUse::Full,
-        provider_counts: ProviderCounts::Use,
+        ..make::limit("requests", 1, 1_000_000)
     };
-    let policy = Policy {
-        limits: vec![limit.clone()],
-        priorities: vec![Priority {
-            name: PriorityName::new("high").unwrap(),
-            weight: 1,
-        }],
-        ..Policy::default()
-    };
+    let policy = make::policy(vec![limit.clone()], &[("high", 1)]);
     let ask = |id, which| {
         Step::Batch(vec![Act::Ask {
             call: CallRef {

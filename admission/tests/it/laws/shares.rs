@@ -12,13 +12,14 @@
 //! explain at the pace of the cap.
 
 use crate::history::{cases, target};
+use crate::make;
 use proptest::prelude::*;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use weir_admission::{
-    Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, EnforcedBy, GrantId, Headroom,
-    InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority,
-    PriorityName, ProviderCounts, PutPolicy, Release, Stamp, State, TenantName, WorkerOutcome,
+    Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, GrantId, Headroom, Limit, Operation,
+    Outcome, Policy, Principal, Priority, PriorityName, PutPolicy, Release, Stamp, State,
+    TenantName, WorkerOutcome,
 };
 
 const CAP: u64 = 400;
@@ -51,15 +52,8 @@ fn name(priority: usize, tenant: usize) -> TenantName {
 impl Fleet {
     fn policy(&self) -> Policy {
         let limit = Limit {
-            name: LimitName::new("tokens").unwrap(),
-            dimension: DimensionName::new("tokens").unwrap(),
-            cap: CAP,
-            per: PER,
-            kind: Kind::Sliding,
-            enforced_by: EnforcedBy::Provider,
             burst: Some(0),
-            initial_use: InitialUse::Empty,
-            provider_counts: ProviderCounts::Use,
+            ..make::limit("tokens", CAP, PER)
         };
         let priorities = self.priorities.iter().enumerate();
         let tenants = priorities.clone().flat_map(|(place, (_, tenants))| {
