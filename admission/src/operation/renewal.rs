@@ -1,4 +1,4 @@
-//! What a [branch](crate::branch) and its home say to each other about a loan.
+//! What a [branch](crate::branch) and the leader say to each other about a loan.
 
 use crate::limits::LIMITS_MAX;
 use crate::{Amounts, Policy, RegionName, TargetName};
@@ -8,8 +8,8 @@ use crate::{Amounts, Policy, RegionName, TargetName};
 pub struct BranchId {
     /// The id of its node.
     pub node: u64,
-    /// Higher than that of every earlier branch of this node and target, also in earlier processes. It tells home that
-    /// those have stopped.
+    /// Higher than that of every earlier branch of this node and target, also in earlier processes. It tells the leader
+    /// that those have stopped.
     pub start: u64,
 }
 
@@ -22,9 +22,9 @@ pub struct Renew {
     pub branch: BranchId,
     /// Its region. It is only shown.
     pub region: RegionName,
-    /// Number of this renewal, from 1. It voids the answers to earlier ones that have not arrived.
+    /// Number of this request, from 1. It voids the answers to earlier ones that have not arrived.
     pub number: u64,
-    /// Number of the renewal whose answer is in use, below `number`; 0 if there is none.
+    /// Number of the request whose answer is in use, below `number`; 0 if there is none.
     pub answered: u64,
     /// Version of the policy that the branch knows; 0 if it knows none.
     pub policy_version: u64,
@@ -52,26 +52,26 @@ impl Renew {
     }
 }
 
-/// The answer to a renewal.
+/// The answer to a [`Renew`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RenewOutcome {
     /// The terms from now on.
     Lent(Box<Lent>),
-    /// This renewal or a newer one was seen before; nothing changed.
+    /// This request or a newer one was seen before; nothing changed.
     Stale,
     /// The target has [`LOANS_MAX`](crate::limits::LOANS_MAX) other loans; nothing changed.
     Full,
 }
 
-/// What a branch may do without waiting for home.
+/// What a branch may do without waiting for the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lent {
-    /// Number of the renewal.
+    /// Number of the request.
     pub number: u64,
     /// Its block: the units that it may start before their grants arrive. Without zeros.
     pub size: Amounts,
-    /// Units per period that home keeps for it if it is cut off, for each limit in the policy's order. Empty if it may
-    /// not go on alone.
+    /// Units per period that the leader keeps for it if it is cut off, for each limit in the policy's order. Empty if
+    /// it may not go on alone.
     pub kept: Vec<u64>,
     /// Version of the policy in force.
     pub policy_version: u64,

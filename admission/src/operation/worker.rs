@@ -16,7 +16,7 @@ pub enum WorkerOperation {
     /// Withdraw the [`wake`](Admit::wake) of a deferred ask: its caller is now due back by timer.
     ///
     /// Sent by the node that answered the ask when its session ends. Callers waiting for a wake get more
-    /// time, and one that died with its session must not block the line that long. No effect once a newer ask
+    /// time, and one that died with its session must not block the queue that long. No effect once a newer ask
     /// was seen.
     Unwake(Box<AskName>),
     /// Charge a call that a client sent ungated, without a decision.
@@ -89,7 +89,7 @@ pub struct Admit {
     pub deadline: Option<Micros>,
     /// Answer without changing anything.
     pub dry_run: bool,
-    /// The caller is woken when its turn is near ([`crate::State::near`]), so it may return later than by
+    /// The caller is woken when its earliest start is near ([`crate::State::near`]), so it may return later than by
     /// timer.
     pub wake: bool,
     /// The reply window that the caller wants; it gets at most [`crate::TargetView::reply_window_max`]. 0: it names
@@ -125,7 +125,7 @@ pub struct Admitted {
     pub policy_version: u64,
 }
 
-/// A place in line and when to return.
+/// A place in the queue and when to return.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deferred {
     /// Ask again after this.
@@ -164,7 +164,7 @@ pub enum Rejected {
         /// True if the tenant's own bound was reached.
         tenant: bool,
     },
-    /// The earliest start is after the deadline. The place in line is lost.
+    /// The earliest start is after the deadline. The place in the queue is lost.
     Deadline {
         /// First possible start.
         earliest_in: Micros,
@@ -242,7 +242,7 @@ pub struct AskName {
 /// The answer to a cancel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CancelOutcome {
-    /// The place in line was given up.
+    /// The place in the queue was given up.
     PlaceDropped,
     /// The grant was given up and its charge refunded.
     GrantRefunded,
