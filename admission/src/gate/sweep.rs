@@ -100,24 +100,18 @@ mod tests {
     use crate::limits::TENANT_MEMORY;
     use crate::queue::Member;
     use crate::{
-        AdmitOutcome, DimensionName, EnforcedBy, GrantId, InitialUse, Kind, Limit, LimitName,
-        Policy, Principal, Priority, PriorityName, ProviderCounts, Rules, TenantName,
+        AdmitOutcome, DimensionName, EnforcedBy, GrantId, Limit, LimitName, Policy, Principal,
+        Priority, PriorityName, Rules, TenantName,
     };
 
     #[test]
     fn a_tenant_is_idle_once_its_last_grant_is_forgotten() {
         let (priority, tenant) = (PriorityName::new("p1"), TenantName::new("a"));
         let (priority, tenant) = (priority.unwrap(), tenant.unwrap());
+        let (name, dimension) = (LimitName::new("calls"), DimensionName::new("calls"));
         let limit = Limit {
-            name: LimitName::new("calls").unwrap(),
-            dimension: DimensionName::new("calls").unwrap(),
-            cap: 10,
-            per: 1_000_000,
-            kind: Kind::Sliding,
             enforced_by: EnforcedBy::Us,
-            burst: None,
-            initial_use: InitialUse::Empty,
-            provider_counts: ProviderCounts::Use,
+            ..Limit::new(name.unwrap(), dimension.unwrap(), 10, 1_000_000)
         };
         let policy = Policy {
             limits: vec![limit],

@@ -1,8 +1,8 @@
 //! The state of one shard: all targets with their policies, use, waiting tickets and grants.
 //!
 //! [`State`] is the value that Raft replicates. Targets never affect each other's answers, so this folder decides
-//! little itself. It keeps the time, finds the target of each operation, and turns names into the numbers with which the
-//! target works.
+//! little itself. It keeps the time, finds the target of each operation, and turns names into the numbers with which
+//! the target works.
 //!
 //! # Applying a log entry
 //!

@@ -1,9 +1,8 @@
 //! Short constructors for names, limits and policies.
 
 use weir_admission::{
-    Amounts, BranchId, DimensionName, EnforcedBy, InitialUse, Kind, Limit, LimitName, Operation,
-    Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy, RegionName, Renew,
-    TargetName, TenantName,
+    Amounts, BranchId, DimensionName, InitialUse, Limit, LimitName, Operation, Policy, Principal,
+    Priority, PriorityName, PutPolicy, RegionName, Renew, TargetName, TenantName,
 };
 
 pub(crate) fn target(name: &str) -> TargetName {
@@ -30,16 +29,10 @@ pub(crate) fn amounts(list: &[(&str, u64)]) -> Amounts {
 
 /// A sliding limit, enforced by the provider, with the default burst, on the dimension `name`.
 pub(crate) fn limit(name: &str, cap: u64, per: u64) -> Limit {
+    let (dimension, name) = (DimensionName::new(name), LimitName::new(name));
     Limit {
-        name: LimitName::new(name).unwrap(),
-        dimension: DimensionName::new(name).unwrap(),
-        cap,
-        per,
-        kind: Kind::Sliding,
-        enforced_by: EnforcedBy::Provider,
-        burst: None,
         initial_use: InitialUse::Empty,
-        provider_counts: ProviderCounts::Use,
+        ..Limit::new(name.unwrap(), dimension.unwrap(), cap, per)
     }
 }
 

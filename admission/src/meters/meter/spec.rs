@@ -83,7 +83,7 @@ mod tests {
     use super::*;
     use crate::limits::{PERIOD_MAX, UNITS_MAX};
     use crate::meters::meter::Meter;
-    use crate::{DimensionName, EnforcedBy, InitialUse, Kind, LimitName, Policy};
+    use crate::{DimensionName, EnforcedBy, LimitName, Policy};
     use proptest::prelude::*;
 
     proptest! {
@@ -93,16 +93,10 @@ mod tests {
             cap in (1..=UNITS_MAX, 0..46u32).prop_map(|(cap, shift)| (cap >> shift).max(1)),
             per in 1_000_000..=PERIOD_MAX,
         ) {
+            let (name, dimension) = (LimitName::new("limit"), DimensionName::new("tokens"));
             let limit = Limit {
-                name: LimitName::new("limit").unwrap(),
-                dimension: DimensionName::new("tokens").unwrap(),
-                cap,
-                per,
-                kind: Kind::Sliding,
                 enforced_by: EnforcedBy::Us,
-                burst: None,
-                initial_use: InitialUse::Empty,
-                provider_counts: ProviderCounts::Use,
+                ..Limit::new(name.unwrap(), dimension.unwrap(), cap, per)
             };
             let spec = Meter::new(limit, 0, &Policy::default()).spec;
             let long = u128::from(units) * u128::from(per) * 1_000;
