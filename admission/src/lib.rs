@@ -1,8 +1,8 @@
 //! The admission rules of Weir, as a deterministic state machine.
 //!
-//! A fleet of workers shares an API whose provider limits its rate. Before each call a worker asks whether it may start.
-//! This crate answers, so that the provider never sees more than its limits allow, the whole limit is used while there
-//! is work, and those who wait are served in proportion to their weights.
+//! A fleet of workers shares an API whose provider limits its rate. Before each call a worker asks whether it may
+//! start. This crate answers, so that the provider never sees more than its limits allow, the whole limit is used while
+//! there is work, and those who wait are served in proportion to their weights.
 //!
 //! Nothing here reads a clock, draws random numbers, logs or blocks, and no input causes a panic. A [`State`] applies
 //! batches of [`Operation`]s in log order, each batch with the [`Stamp`] of its leader, and returns one [`Outcome`] per
@@ -15,8 +15,9 @@
 //!    *dimension* per period, and the *priorities* and *tenants* that share them.
 //! 2. A worker *asks* ([`Admit`]) with the cost of its call. The call takes a place in the target's queue, and the
 //!    limits say when it could start behind all calls ahead of it.
-//! 3. If that earliest start is near, the call gets a *grant* ([`Admitted`]) and is charged to every limit. Otherwise it
-//!    is [`Deferred`]: it keeps its place with a *ticket*, is charged nothing, and its worker is told when to ask again.
+//! 3. If that earliest start is near, the call gets a *grant* ([`Admitted`]) and is charged to every limit. Otherwise
+//!    it is [`Deferred`]: it keeps its place with a *ticket*, is charged nothing, and its worker is told when to ask
+//!    again.
 //! 4. The worker sends the call and ends the grant with a [`Release`], which corrects the charge to what the call has
 //!    really used. If the provider answered 429, the release also *holds* the target for the time that it asked for.
 //!

@@ -5,20 +5,21 @@
 //!
 //! # While the leader answers
 //!
-//! Every call is asked for at the leader, so one queue orders the whole fleet. But the branch also has a *block*, a small
-//! part of the cap that the leader counts as used. A call that fits into the block starts at once ([`Route::Block`]) and
-//! is *owed* until its grant arrives, which restores the block. A call that does not fit waits for the leader's answer
-//! ([`Route::Home`]). So does one whose tenant already has calls waiting, lest it overtake them.
+//! Every call is asked for at the leader, so one queue orders the whole fleet. But the branch also has a *block*, a
+//! small part of the cap that the leader counts as used. A call that fits into the block starts at once
+//! ([`Route::Block`]) and is *owed* until its grant arrives, which restores the block. A call that does not fit waits
+//! for the leader's answer ([`Route::Home`]). So does one whose tenant already has calls waiting, lest it overtake
+//! them.
 //!
 //! The block is a *loan*. The branch asks to extend it about once a second ([`Branch::renew`]), and the answer
 //! ([`Branch::lent`]) has the block's new size and, if it has changed, the policy. An idle branch gives its loan back.
 //!
 //! # While it is cut off
 //!
-//! The block stays usable through an election or a short outage, but nothing restores it. If the policy allows, the branch
-//! then goes on *alone* ([`Route::Alone`]): it decides by the same rules on a [`State`](crate::State) of its own, whose caps
-//! are as large as the branch's recent use, which the leader keeps free for it. When the leader answers again, the branch
-//! [reports](Branch::reports) those calls, and they are charged.
+//! The block stays usable through an election or a short outage, but nothing restores it. If the policy allows, the
+//! branch then goes on *alone* ([`Route::Alone`]): it decides by the same rules on a [`State`](crate::State) of its
+//! own, whose caps are as large as the branch's recent use, which the leader keeps free for it. When the leader answers
+//! again, the branch [reports](Branch::reports) those calls, and they are charged.
 //!
 //! # Invariants
 //!

@@ -1,22 +1,22 @@
 //! The calls of a target by their ids: which attempt and ask is the newest, and what the call has.
 //!
 //! A worker that gets no answer asks again, perhaps through another node, and its old messages may arrive at any later
-//! time. None of this may charge a call twice or take back the wrong grant. So a message names three things: the *call*,
-//! by an id that its tenant chooses; the *attempt*, one try to send that call; and the number of the *ask* within the
-//! attempt.
+//! time. None of this may charge a call twice or take back the wrong grant. So a message names three things: the
+//! *call*, by an id that its tenant chooses; the *attempt*, one try to send that call; and the number of the *ask*
+//! within the attempt.
 //!
-//! Each call has one record, an [`Admission`]. It has the newest attempt and ask, a digest of what the id stands for, and
-//! one of four states: nothing, a ticket, a grant, or the charge of a call that was sent ungated. `attempts.rs` compares
-//! each message with the record and says what it is, such as a duplicate, a retry or a straggler. The gate then acts on
-//! that. A cancel may overtake its ask, so it leaves a record too, which makes the ask stale.
+//! Each call has one record, an [`Admission`]. It has the newest attempt and ask, a digest of what the id stands for,
+//! and one of four states: nothing, a ticket, a grant, or the charge of a call that was sent ungated. `attempts.rs`
+//! compares each message with the record and says what it is, such as a duplicate, a retry or a straggler. The gate
+//! then acts on that. A cancel may overtake its ask, so it leaves a record too, which makes the ask stale.
 //!
 //! # Invariants
 //!
 //! - Asks within an attempt only rise, and a closed attempt stays closed for as long as it is remembered.
 //! - A new attempt leaves the charge of the old one in place, because that one may have been sent.
 //! - Exactly the waiting calls are in the schedule of `due.rs`, by when the sweep has to look at them.
-//! - A record outlives its call for longer than a client retries. It goes sooner only when the target remembers too many
-//!   ids, and never while its call waits.
+//! - A record outlives its call for longer than a client retries. It goes sooner only when the target remembers too
+//!   many ids, and never while its call waits.
 
 mod admission;
 mod attempts;

@@ -17,17 +17,17 @@
 //! # What happens to a call
 //!
 //! An ask ([`ask`]) ends in a grant, a ticket or a rejection. A ticket ([`waiting`]) keeps the call's place until its
-//! caller returns, and [`near`] finds the tickets whose callers are worth waking. A grant is ended by a release, a cancel
-//! or a report ([`settle`]), which corrects the meters and the queue alike. Whatever nobody ends, [`sweep`] does.
-//! Operators change the policy under all this ([`put`]), and branches extend their loans ([`lend`]).
+//! caller returns, and [`near`] finds the tickets whose callers are worth waking. A grant is ended by a release, a
+//! cancel or a report ([`settle`]), which corrects the meters and the queue alike. Whatever nobody ends, [`sweep`]
+//! does. Operators change the policy under all this ([`put`]), and branches extend their loans ([`lend`]).
 //!
 //! # Invariants
 //!
 //! - Only a grant or a report charges the meters. Waiting is free, so a call that gives up or dies has cost nothing.
 //! - A call has at most one ticket or one grant. Its record owns the ticket, and the queue counts it. Both change only
 //!   together, in `waiting.rs`.
-//! - There are no timers. Before each operation the sweep does what has become due, and a bounded amount of it, so that no
-//!   operation pays for a long time without traffic.
+//! - There are no timers. Before each operation the sweep does what has become due, and a bounded amount of it, so that
+//!   no operation pays for a long time without traffic.
 //! - Dry runs, views and prefetching change nothing, so it does not matter which replica does them, or how often.
 //!
 //! Each part checks its own invariants, and [`Target::check`] that they agree. Tests call it after every step, and

@@ -1,11 +1,11 @@
 //! The grants of a target: which there are, who owns them, and until when.
 //!
-//! A live [`Grant`] records what its call was charged and from when, so that a release can correct exactly that. It also
-//! records the call's place, to which the call returns if the grant came too late to be used.
+//! A live [`Grant`] records what its call was charged and from when, so that a release can correct exactly that. It
+//! also records the call's place, to which the call returns if the grant came too late to be used.
 //!
-//! A grant ends once: by a release or a cancel of its owner, or by expiry if the worker has died. Expiry refunds nothing,
-//! since the call may have been sent. A small record stays for a while afterwards, so that a repeated release is told
-//! that it was applied, and changes nothing.
+//! A grant ends once: by a release or a cancel of its owner, or by expiry if the worker has died. Expiry refunds
+//! nothing, since the call may have been sent. A small record stays for a while afterwards, so that a repeated release
+//! is told that it was applied, and changes nothing.
 //!
 //! Grants are stored by the log entry that gave them (`table.rs`), and expire by entry too. The two schedules are plain
 //! FIFO queues, which costs no search per grant. In return an entry may be out of date when it reaches the front: it is

@@ -1,16 +1,16 @@
 //! What a target has lent to its [branches](crate::branch): the leader's side of a loan.
 //!
 //! A branch starts calls on a *block* of units before the leader has granted them. The leader cannot see those starts,
-//! so it counts each [`Loan`] as used: a sliding limit admits a call only if its log, the loans and the call fit under the
-//! cap together. The other kinds of limit lend nothing.
+//! so it counts each [`Loan`] as used: a sliding limit admits a call only if its log, the loans and the call fit under
+//! the cap together. The other kinds of limit lend nothing.
 //!
 //! About once a second a branch asks to extend its loan ([`Renew`](crate::Renew)) and says how much of it it has. The
-//! gate answers with an [`Offer`] (`gate/lend.rs`). Any of these messages may be lost, so a loan counts the most that its
-//! branch may be using, whichever answers have reached it. A loan that is not extended counts until its branch can no
-//! longer use it, and for one period more.
+//! gate answers with an [`Offer`] (`gate/lend.rs`). Any of these messages may be lost, so a loan counts the most that
+//! its branch may be using, whichever answers have reached it. A loan that is not extended counts until its branch can
+//! no longer use it, and for one period more.
 //!
-//! If the policy lets a branch go on *alone*, the leader also promises to keep the branch's recent use free. It begins to
-//! count that promise after a shorter silence than the one after which the branch relies on it.
+//! If the policy lets a branch go on *alone*, the leader also promises to keep the branch's recent use free. It begins
+//! to count that promise after a shorter silence than the one after which the branch relies on it.
 //!
 //! # Why the cap holds
 //!

@@ -6,8 +6,8 @@
 //!   folder `meter/` has one file for each.
 //! - A [`MeterSet`] has the meters that count the same calls. It answers for all of them: a call can start when the
 //!   last of its meters has room, and is then charged to each.
-//! - [`Dimensions`] gives each dimension of the policy an index, so that a cost is a small array and no name is compared
-//!   on the path of an ask.
+//! - [`Dimensions`] gives each dimension of the policy an index, so that a cost is a small array and no name is
+//!   compared on the path of an ask.
 //! - [`Traffic`] is what a target knows of its starts, whichever meters count them: the latest one, the largest
 //!   costs, and the hold after a 429.
 //!

@@ -2,16 +2,16 @@
 //!
 //! While calls wait, each priority should get its weight's part of the cap, and each tenant its part of that, however
 //! many calls they send and however large those are. This is start-time fair queueing (P. Goyal, H. Vin, H. Cheng,
-//! "Start-time Fair Queuing", 1996) on two levels. The length of a call is its *dominant share*: the largest fraction of
-//! any cap that it takes, expressed as that part of the limit's period.
+//! "Start-time Fair Queuing", 1996) on two levels. The length of a call is its *dominant share*: the largest fraction
+//! of any cap that it takes, expressed as that part of the limit's period.
 //!
 //! # Parts
 //!
 //! A target's [`FairQueue`] has one [`PriorityQueue`] for each priority of the policy, and one [`TenantQueue`] for each
 //! tenant in each priority. Order is kept in *virtual time* ([`Tag`]), and smaller tags go first.
 //!
-//! - A tenant's queue has only tags and counts. A new call gets the tag at which the tenant's previous one finishes, and
-//!   moves that on by its share over the tenant's weight. A tenant with a large backlog thus queues behind itself.
+//! - A tenant's queue has only tags and counts. A new call gets the tag at which the tenant's previous one finishes,
+//!   and moves that on by its share over the tenant's weight. A tenant with a large backlog thus queues behind itself.
 //! - A priority's queue has the tickets of all its tenants, sorted by these tags in a tree with prefix sums (`order/`).
 //! - Serving a call advances its priority's tag by the share over the priority's part of the total weight. So when the
 //!   cap is fully used, the tags of all busy priorities advance in real time.
@@ -23,8 +23,8 @@
 //! # Callers that sleep
 //!
 //! A deferred caller keeps its place, but may sleep through its start or never return. A ticket's
-//! [`Presence`](ticket::Presence) says whether its caller is *active* or *sleeping*, and others may use capacity that no
-//! active caller ahead of them needs. [`Returns`] measures how reliably sleepers come back; while they are punctual,
+//! [`Presence`](ticket::Presence) says whether its caller is *active* or *sleeping*, and others may use capacity that
+//! no active caller ahead of them needs. [`Returns`] measures how reliably sleepers come back; while they are punctual,
 //! the order is kept strictly. A call that is admitted ahead of sleepers still counts against its own fair share. Those
 //! that it has passed keep a credit of up to two seconds of the cap, which they spend when they ask again.
 //!

@@ -7,19 +7,19 @@
 //! # Applying a log entry
 //!
 //! 1. Time moves to the entry's stamp, but never back. All operations of the entry happen at that instant.
-//! 2. Deleted targets whose use has expired are forgotten, and one target is swept in rotation, so that a target without
-//!    traffic frees its memory too.
+//! 2. Deleted targets whose use has expired are forgotten, and one target is swept in rotation, so that a target
+//!    without traffic frees its memory too.
 //! 3. The batch is cut into runs of workers' operations. An operation of an operator (`admin.rs`) or of a node
 //!    (`system.rs`) stands alone, because it may change what the next ones mean.
 //! 4. For each run, the ids, tenants and principals are replaced by keyed digests (`resolve.rs`), and the records that
 //!    they name are prefetched together. Most are not in the CPU's cache, and the misses overlap this way.
-//! 5. Each operation goes to its target (`dispatch.rs`), which is swept first. A grant's id is the entry's index and the
-//!    operation's offset in it, so it is unique and equal on all replicas.
+//! 5. Each operation goes to its target (`dispatch.rs`), which is swept first. A grant's id is the entry's index and
+//!    the operation's offset in it, so it is unique and equal on all replicas.
 //!
 //! # Invariants
 //!
-//! - Only `apply` changes a replicated state. The queries in `reads.rs` take `&self`, so a leader that answers them stays
-//!   equal to its followers.
+//! - Only `apply` changes a replicated state. The queries in `reads.rs` take `&self`, so a leader that answers them
+//!   stays equal to its followers.
 //! - Digests are keyed with a secret that comes through the log. Callers choose their ids but do not know the key, so
 //!   they cannot make two of them collide, and a digest can stand for a name.
 //! - A deleted target stays until its use has expired. Otherwise deleting and recreating it would be a fresh cap.

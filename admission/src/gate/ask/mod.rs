@@ -1,7 +1,7 @@
 //! How an ask is answered.
 //!
-//! 1. The call is recognised (`duplicate.rs`). A repeated ask gets its earlier answer and a stale one is rejected. A new
-//!    ask of a call that has a grant proves that the grant was not used, so it is given again or undone.
+//! 1. The call is recognised (`duplicate.rs`). A repeated ask gets its earlier answer and a stale one is rejected. A
+//!    new ask of a call that has a grant proves that the grant was not used, so it is given again or undone.
 //! 2. A call that is larger than a cap is rejected, since no wait would help.
 //! 3. The call makes its [`Claim`]: a charge, estimated if its cost is open, and the place in the queue that it has or
 //!    now takes.
