@@ -10,12 +10,14 @@ use proptest::test_runner::TestRunner;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
+use weir_admission::limits::{NAME_BYTES_MAX, TENANT_WEIGHTS_MAX};
 use weir_admission::{
     AdminOperation, Key, KeyDefault, KeyRange, KeySource, NameError, Operation, Outcome, Policy,
     Principal, PutPolicy, Refusal, Rules, Stamp, State, SystemOperation, TargetName,
     WorkerOperation,
 };
 use weir_proto::convert;
+use weir_proto::limits::{FRAME_BYTES_MAX, STORED_BATCH_BYTES_MAX};
 use weir_proto::stored::{batch_format, decode_batch, encode_batch, stored_bytes_max};
 
 /// Makes up a value in the range of each key that is read. Half of them are defaults, so that every key is at times the
@@ -219,4 +221,48 @@ fn the_keys_of_released_versions_are_fixed() {
     assert_eq!(added(Rules::V1).len(), 21);
     assert_eq!(added(Rules::V2), ["provider_counts", "hold_max"]);
     assert_eq!(added(Rules::V3), ["blocks", "alone_for", "home"]);
+}
+
+/// Gives each key the value that takes the most bytes.
+struct Widest {
+    names: usize,
+}
+
+impl KeySource for Widest {
+    type Error = ();
+
+    fn u32(&mut self, _: &Key) -> Result<u32, ()> {
+        Ok(u32::MAX)
+    }
+
+    fn u64(&mut self, _: &Key) -> Result<u64, ()> {
+        Ok(u64::MAX)
+    }
+
+    fn bool(&mut self, _: &Key) -> Result<bool, ()> {
+        Ok(true)
+    }
+
+    fn choice<T>(&mut self, _: &Key, find: fn(u8) -> Option<T>) -> Result<T, ()> {
+        find(0).ok_or(())
+    }
+
+    fn entries(&mut self, key: &Key) -> Result<usize, ()> {
+        Ok(key.range.entries_max())
+    }
+
+    fn name<N>(&mut self, _: &Key, new: fn(&str) -> Result<N, NameError>) -> Result<N, ()> {
+        self.names += 1;
+        new(&format!("{:0NAME_BYTES_MAX$}", self.names)).map_err(|_| ())
+    }
+
+    fn out_of_order(&self, _: &Key) {}
+}
+
+#[test]
+fn the_largest_policy_fits_into_a_batch_beside_a_full_frame() {
+    let policy = Policy::read_keys(&mut Widest { names: 0 }, Rules::NEWEST).unwrap();
+    let bytes = stored_bytes_max(&put(&policy));
+    assert!(bytes > TENANT_WEIGHTS_MAX * NAME_BYTES_MAX, "{bytes}");
+    assert!(bytes + FRAME_BYTES_MAX < STORED_BATCH_BYTES_MAX, "{bytes}");
 }
