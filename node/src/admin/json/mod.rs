@@ -15,13 +15,13 @@ mod policy;
 mod status;
 mod targets;
 
-pub use self::access::{principals, token, trail, who_am_i};
-pub use self::calls::{cancelled, decision, explained, released};
-pub use self::history::history;
-pub use self::members::membership;
-pub use self::policy::{applied, planned, policy, policy_keys, versions};
-pub use self::status::status;
-pub use self::targets::{resumed, target, targets, watched};
+pub use self::access::*;
+pub use self::calls::*;
+pub use self::history::*;
+pub use self::members::*;
+pub use self::policy::*;
+pub use self::status::*;
+pub use self::targets::*;
 
 use serde_json::{Value, json};
 

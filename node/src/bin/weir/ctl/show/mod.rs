@@ -18,18 +18,18 @@ mod target;
 mod tests;
 mod watch;
 
-pub(super) use self::access::{enforcement, principals, token, trail, who_am_i};
-pub(super) use self::decision::{cancelled, decision, grant_only, released};
-pub(super) use self::explain::explained;
+pub(super) use self::access::*;
+pub(super) use self::decision::*;
+pub(super) use self::explain::*;
 pub(super) use self::history::plot::{Paper, plot};
 pub(super) use self::history::{By, Range, history};
-pub(super) use self::hold::{hold, resumed};
-pub(super) use self::keys::keys;
-pub(super) use self::members::{members, members_changed, placement, progress, upgraded};
-pub(super) use self::policy::{applied, planned, versions};
-pub(super) use self::status::{status, status_exit};
-pub(super) use self::target::{list_exit, target, targets};
-pub(super) use self::watch::{Seen, watched};
+pub(super) use self::hold::*;
+pub(super) use self::keys::*;
+pub(super) use self::members::*;
+pub(super) use self::policy::*;
+pub(super) use self::status::*;
+pub(super) use self::target::*;
+pub(super) use self::watch::*;
 
 use super::Form;
 use comfy_table::{ContentArrangement, Table, presets};
