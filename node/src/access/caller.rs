@@ -31,8 +31,9 @@ impl Caller {
         &self.credential
     }
 
-    /// The caller of a method that its credential is exempt for. It has no role, and may use no target.
-    pub(super) fn without_rights(credential: Credential) -> Result<Caller, WireError> {
+    /// A caller whose credential has not been verified. It has no role, and may use no target. The operators' methods need no
+    /// more from a frontend, since each verifies the credential itself.
+    pub(crate) fn without_rights(credential: Credential) -> Result<Caller, WireError> {
         let rights = Rights {
             targets: Patterns::new(&[]),
             ..Rights::of([])

@@ -102,16 +102,3 @@ pub(super) fn not_founded() -> WireError {
     let message = "this node does not belong to a cluster yet; nothing happened";
     WireError::new(Reason::NoQuorum, message)
 }
-
-#[cfg(test)]
-impl Caller {
-    /// One who presents a token to the node `at`, without TLS.
-    pub(crate) fn unchecked(token: &str, at: weir_raft::NodeId) -> Caller {
-        let credential = super::credential::Credential {
-            token: Some(super::TokenHash::of(token)),
-            connection: crate::net::tls::Presented::Plain,
-            at: Some(at),
-        };
-        Caller::without_rights(credential).unwrap()
-    }
-}

@@ -1,10 +1,11 @@
 //! Calls the methods as a frontend does, without gRPC.
 
 use super::Admin;
-use crate::access::{Caller, TokenHash};
+use crate::access::{Caller, Credential, TokenHash};
 use crate::config::HistoryConfig;
 use crate::dev::{Cluster, ClusterOptions};
 use crate::history::History;
+use crate::net::tls::Presented;
 use crate::region::branch::Branches;
 use crate::telemetry::metrics::{Metrics, SpanMetrics};
 use futures::TryStreamExt;
@@ -87,7 +88,7 @@ impl Node {
 
 /// A caller that no frontend has checked.
 fn caller(token: &str) -> Caller {
-    Caller::unchecked(token, NODE)
+    Caller::without_rights(Credential::new(Some(token), Presented::Plain)).unwrap()
 }
 
 fn put(target: &str, cap: u64) -> wire::PutTargetRequest {
