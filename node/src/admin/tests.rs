@@ -140,7 +140,7 @@ async fn changes_of_a_target_are_made_and_recorded() {
     assert_eq!(trail[3][2..], ["", "version = 2"]);
     assert_eq!(
         trail[4][2..],
-        ["version = 2\nheld_for = 0s", "held_for = 0s"]
+        ["version = 2\nheld_for = 0us", "held_for = 0us"]
     );
 }
 
