@@ -27,8 +27,9 @@ impl Checked {
     /// # Errors
     /// `MALFORMED` unless it is one operation of a kind that branches send.
     pub(crate) fn read(message: &CheckedOperation) -> Result<Checked, WireError> {
-        match <[Checked; 1]>::try_from(read_operations(message)?) {
-            Ok([checked]) if is_of_branch(&checked.operation) => Ok(checked),
+        let (_, operations) = decode_batch(&message.batch).map_err(bad_batch)?;
+        match <[Operation; 1]>::try_from(operations) {
+            Ok([operation]) if is_of_branch(&operation) => Ok(checked(operation, message)),
             Ok(_) | Err(_) => Err(bad_batch("must hold one operation of a branch")),
         }
     }
@@ -38,12 +39,13 @@ impl Checked {
     /// # Errors
     /// `MALFORMED` unless they are operations of a worker, and few enough for one submission.
     pub(crate) fn read_forwarded(message: &CheckedOperation) -> Result<Vec<Checked>, WireError> {
-        let all = read_operations(message)?;
+        let (_, all) = decode_batch(&message.batch).map_err(bad_batch)?;
         let is_valid = (1..=SUBMISSION_OPERATIONS_MAX).contains(&all.len())
-            && all.iter().all(|it| it.operation.as_worker().is_some());
-        is_valid
-            .then_some(all)
-            .ok_or_else(|| bad_batch("must hold one request of a worker"))
+            && all.iter().all(|it| it.as_worker().is_some());
+        if !is_valid {
+            return Err(bad_batch("must hold one request of a worker"));
+        }
+        Ok(all.into_iter().map(|it| checked(it, message)).collect())
     }
 }
 
@@ -64,14 +66,12 @@ pub(super) fn write_operations(
     })
 }
 
-fn read_operations(message: &CheckedOperation) -> Result<Vec<Checked>, WireError> {
-    let (_, operations) = decode_batch(&message.batch).map_err(bad_batch)?;
+fn checked(operation: Operation, message: &CheckedOperation) -> Checked {
     let throttled = DimensionName::new(&message.throttled_dimension).ok();
-    let checked = |operation| Checked {
+    Checked {
         operation,
-        throttled: throttled.clone(),
-    };
-    Ok(operations.into_iter().map(checked).collect())
+        throttled,
+    }
 }
 
 fn bad_batch(why: impl std::fmt::Display) -> WireError {

@@ -70,7 +70,7 @@ impl BranchTask {
             (Operation::Worker(WorkerOperation::Admit(ask)), Ok(Answer::Admit(decision)))
                 if !ask.dry_run =>
             {
-                self.record_decision(ask, decision.outcome.clone(), request.waker.clone());
+                self.record_decision(ask, &decision.outcome, request.waker.clone());
             }
             (Operation::Worker(WorkerOperation::Admit(ask)), Err(error)) if is_silence(error) => {
                 if let Some(deferred) = self.put_off(ask) {
@@ -110,11 +110,11 @@ impl BranchTask {
     fn record_decision(
         &mut self,
         ask: &Admit,
-        outcome: AdmitOutcome,
+        outcome: &AdmitOutcome,
         session: Option<Weak<dyn Waker>>,
     ) {
         let now = self.now();
-        self.rules.answered(now, ask, &outcome);
+        self.rules.answered(now, ask, outcome);
         match outcome {
             AdmitOutcome::Admitted(admitted) => {
                 self.count(ask, Source::Leader);
@@ -124,7 +124,7 @@ impl BranchTask {
                     if self.relayed.grants.len() >= RELAYED_GRANTS_MAX {
                         self.relayed.grants.pop_first();
                     }
-                    self.relayed.grants.insert(grant, (now, admitted));
+                    self.relayed.grants.insert(grant, (now, admitted.clone()));
                 }
             }
             AdmitOutcome::Deferred(_) if ask.wake => {
