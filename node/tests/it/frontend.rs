@@ -51,9 +51,12 @@ fn names(name: &str) -> wire::NameList {
 /// Turns access control on, with the worker `fleet` for the tenant `acme`. Returns the client of the admin `ops`.
 async fn secure(cluster: &Cluster) -> Client {
     let ops = Client::new(Options::new(cluster.client_addresses()).token("ops")).unwrap();
-    add(&ops, "ops", wire::Role::ClusterAdmin, "*", None).await;
     let acme = Some(Tenancy::Tenants(names("acme")));
-    add(&ops, "fleet", wire::Role::Client, "demo/*", acme).await;
+    // Together, because each change waits until all nodes have it.
+    tokio::join!(
+        add(&ops, "ops", wire::Role::ClusterAdmin, "*", None),
+        add(&ops, "fleet", wire::Role::Client, "demo/*", acme),
+    );
     ops.change_access(Change::Enabled(true)).await.unwrap();
     ops
 }
@@ -135,9 +138,11 @@ async fn metric(cluster: &Cluster, node: NodeId, start: &str) -> u64 {
 async fn a_follower_serves_a_caller_as_the_leader_would() {
     let cluster = start_with_target(3).await;
     let ops = secure(&cluster).await;
-    add(&ops, "other", wire::Role::Client, "*", None).await;
     let bound = Some(Tenancy::BoundTenant("acme".into()));
-    add(&ops, "bound", wire::Role::Client, "*", bound).await;
+    tokio::join!(
+        add(&ops, "other", wire::Role::Client, "*", None),
+        add(&ops, "bound", wire::Role::Client, "*", bound),
+    );
     cluster.settled(PATIENCE).await.unwrap();
     let (leader, follower) = (leader(&cluster), follower(&cluster));
     let lines = Lines::on(&cluster, follower, PATIENCE).await;
