@@ -10,6 +10,12 @@ use weir_admission::limits::{DIMENSIONS_MAX, NAME_BYTES_MAX};
 /// Unanswered operations that a node forwards, to all leaders together: half of a shard's queue. More are refused as
 /// overload.
 pub const FORWARD_OPERATIONS_MAX: usize = QUEUE_OPERATIONS_MAX / 2;
+/// Asks are refused beyond this many, so that releases find room: a lost one ties up capacity.
+pub const FORWARD_ASKS_MAX: usize = FORWARD_OPERATIONS_MAX / 4 * 3;
+/// Beyond this many, a request does not wait for a leader. One shard without a leader then leaves room for the others.
+pub const FORWARD_WAITING_MAX: usize = FORWARD_OPERATIONS_MAX / 2;
+/// How long a node is believed to be too old for forwarded requests. Asking it again costs a new connection.
+pub const FORWARD_TOO_OLD_FOR: Duration = Duration::from_secs(1);
 /// How long a request looks for a leader, unless its deadline is sooner: about two elections.
 pub const FORWARD_LEADER_WAIT_MAX: Duration = Duration::from_secs(4);
 /// Pause before it tries again, unless a new leader is known sooner: a small part of an election.

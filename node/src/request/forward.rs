@@ -34,21 +34,26 @@ impl Handler {
                 return Ok(answers);
             }
         }
-        let room = self.forwarder.reserve(submission.operations.len())?;
         let group = self.shards.groups().group(submission.shard);
         let group = group.ok_or_else(no_leader)?;
         let mut leadership = group.leadership();
         let give_up_at = earlier(context.deadline, arrived + FORWARD_LEADER_WAIT_MAX);
+        // Taken only once the request has to wait or to leave this node.
+        let mut room = None;
         let (mut tries, mut hint) = (0, None);
         while tries < FORWARD_TRIES_MAX {
             leadership.mark_unchanged();
             let follows_hint = hint.is_some();
             if let Some(leader) = hint.take().or_else(|| group.route().leader) {
                 tries += 1;
-                match self
-                    .try_at(leader, context, &submission, arrived, &room)
-                    .await
-                {
+                let tried = if leader == self.shards.identity().node {
+                    self.try_here(context, &submission, arrived).await
+                } else {
+                    let room = self.room_for(&submission, &mut room)?;
+                    self.try_at(leader, context, &submission, give_up_at, room)
+                        .await
+                };
+                match tried {
                     // During a transfer two nodes may name each other, so only every other hint is followed at once.
                     Err(error) if is_redirect(&error) => {
                         hint = error
@@ -60,6 +65,10 @@ impl Handler {
                 }
             }
             if hint.is_none() {
+                self.room_for(&submission, &mut room)?;
+                if !self.forwarder.rooms.may_wait() {
+                    break;
+                }
                 let until = give_up_at.min(Instant::now() + FORWARD_PAUSE);
                 if let Ok(Err(_ended)) = timeout_at(until, leadership.changed()).await {
                     return Err(self.failure(SubmitError::Stopped));
@@ -72,31 +81,57 @@ impl Handler {
         Err(no_leader())
     }
 
-    /// Has one node decide a submission.
-    async fn try_at(
+    /// The submission's room, which is reserved if it has none yet.
+    fn room_for<'a>(
         &self,
-        leader: NodeId,
-        context: &Context,
         submission: &Submission,
-        arrived: Instant,
-        room: &Room,
-    ) -> Result<Vec<Answered>, WireError> {
+        room: &'a mut Option<Room>,
+    ) -> Result<&'a Room, WireError> {
+        match room {
+            Some(room) => Ok(room),
+            None => Ok(room.insert(self.forwarder.rooms.reserve(&submission.operations)?)),
+        }
+    }
+
+    /// When to stop waiting for the answer to a try that begins now; an error if that time has passed.
+    fn answer_by(&self, context: &Context) -> Result<Instant, WireError> {
         let now = Instant::now();
         let answer_by = earlier(context.deadline, now + FORWARD_ANSWER_WAIT_MAX);
         if answer_by <= now {
             return Err(self.failure(SubmitError::Expired));
         }
-        if leader == self.shards.identity().node {
-            let decided = self.decide(submission.clone(), arrived, context.deadline);
-            let decided = timeout_at(answer_by, decided).await;
-            return decided.unwrap_or_else(|_| Err(self.failure(SubmitError::Unknown)));
-        }
+        Ok(answer_by)
+    }
+
+    /// Has this node decide a submission.
+    async fn try_here(
+        &self,
+        context: &Context,
+        submission: &Submission,
+        arrived: Instant,
+    ) -> Result<Vec<Answered>, WireError> {
+        let answer_by = self.answer_by(context)?;
+        let decided = self.decide(submission.clone(), arrived, context.deadline);
+        let decided = timeout_at(answer_by, decided).await;
+        decided.unwrap_or_else(|_| Err(self.failure(SubmitError::Unknown)))
+    }
+
+    /// Has another node decide a submission, if it can be sent there by `send_by`.
+    async fn try_at(
+        &self,
+        leader: NodeId,
+        context: &Context,
+        submission: &Submission,
+        send_by: Instant,
+        room: &Room,
+    ) -> Result<Vec<Answered>, WireError> {
         let request = Forwarded {
             shard: submission.shard,
             operations: &submission.operations,
             throttled: submission.metadata.first().and_then(Metadata::throttled),
             credential: context.caller.credential(),
-            answer_by,
+            send_by,
+            answer_by: self.answer_by(context)?,
         };
         self.forwarder.send(leader, request, room).await
     }

@@ -44,7 +44,8 @@ pub struct Context {
     pub routing: Routing,
     /// The caller's region, if it names one. A node of that region then serves it as a branch.
     pub region: Option<RegionName>,
-    /// When the caller stops waiting. Operations that are not proposed by then never will be.
+    /// When the caller stops waiting. Operations that are not proposed by then never will be. For a forwarded request, the
+    /// leader measures what was left of that time, so the time on the network comes on top.
     pub deadline: Option<Instant>,
 }
 
@@ -84,8 +85,8 @@ impl Context {
 /// the request may have had an effect. The handler counts each error in the node's metrics.
 ///
 /// # Cancellation
-/// If a future is dropped, its request may still take effect. An ask that is still queued on this node does not, since
-/// nobody could use its grant.
+/// If a future is dropped, its request may still take effect. An ask that still waits for a log entry on this node does not,
+/// since nobody could use its grant.
 pub struct Handler {
     pub(super) shards: Shards,
     pub(super) metrics: Metrics,

@@ -33,7 +33,8 @@
 //! # Invariants
 //!
 //! - An error tells whether the request may have had an effect. Only `OUTCOME_UNKNOWN` and `INTERNAL` leave that open, and
-//!   a node repeats a worker's request by itself only after one of the others.
+//!   a node repeats a worker's request by itself only after one of the others. The exception is a report of several
+//!   calls through a branch, of which some may have been charged. Repeating it charges none twice.
 //! - A decision is counted where it is made, on the leader, and a refusal where the caller is answered. A request that
 //!   crosses two nodes is therefore counted once.
 //! - Normalizing is idempotent. A node without a replica cannot look into a policy, so the leader applies the same step to

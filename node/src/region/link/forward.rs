@@ -6,8 +6,12 @@
 use super::message::{read_answer, unreadable, write_credential, write_operations};
 use super::{Peers, forget_if_refused};
 use crate::access::Credential;
-use crate::limits::{FORWARD_OPERATIONS_MAX, LEADER_WAIT_MAX, RETRY_HINT_MIN};
+use crate::limits::{
+    FORWARD_ASKS_MAX, FORWARD_OPERATIONS_MAX, FORWARD_TOO_OLD_FOR, FORWARD_WAITING_MAX,
+    LEADER_WAIT_MAX, RETRY_HINT_MIN,
+};
 use crate::request::Answered;
+use crate::request::batch::frees_capacity;
 use futures::{Stream, StreamExt};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,16 +29,56 @@ use weir_raft::NodeId;
 /// Carries requests to the nodes that lead their shards.
 pub(crate) struct Forwarder {
     peers: Peers,
-    links: Mutex<BTreeMap<NodeId, Arc<Link>>>,
-    /// Room for [`FORWARD_OPERATIONS_MAX`].
-    room: Arc<Semaphore>,
+    /// The lock of a link is taken while it opens, so that requests that arrive meanwhile wait for the same one.
+    links: Mutex<BTreeMap<NodeId, Arc<tokio::sync::Mutex<Link>>>>,
+    pub(crate) rooms: Rooms,
     /// Cancelled when the node has ended.
     cut: CancellationToken,
 }
 
-/// The inbox of the task that serves a link, once there is one. The lock is held while the link opens, so that requests
-/// that arrive meanwhile wait for the same one.
-type Link = tokio::sync::Mutex<Option<mpsc::Sender<InFlight>>>;
+/// What is known of the link to one node.
+#[derive(Default)]
+enum Link {
+    #[default]
+    Closed,
+    /// The inbox of the task that serves it, which may have ended since.
+    Open(mpsc::Sender<InFlight>),
+    /// The node takes no forwarded requests. Until the given time, this error is returned without asking it again.
+    TooOld(WireError, Instant),
+}
+
+/// Shares [`FORWARD_OPERATIONS_MAX`] among the requests that are being forwarded.
+pub(crate) struct Rooms(Arc<Semaphore>);
+
+impl Rooms {
+    fn new() -> Rooms {
+        Rooms(Arc::new(Semaphore::new(FORWARD_OPERATIONS_MAX)))
+    }
+
+    fn taken(&self) -> usize {
+        FORWARD_OPERATIONS_MAX - self.0.available_permits()
+    }
+
+    /// Makes room for a request, or refuses it as overload.
+    pub(crate) fn reserve(&self, operations: &[Operation]) -> Result<Room, WireError> {
+        let may_enter = operations.iter().all(frees_capacity) || self.taken() < FORWARD_ASKS_MAX;
+        let permits = u32::try_from(operations.len()).unwrap_or(u32::MAX);
+        match self.0.clone().try_acquire_many_owned(permits) {
+            Ok(permit) if may_enter => Ok(Room {
+                _permit: Arc::new(permit),
+            }),
+            Ok(_) | Err(_) => {
+                let message = "this node has too many forwarded requests in flight";
+                Err(WireError::new(Reason::Overloaded, message).retry_after(RETRY_HINT_MIN))
+            }
+        }
+    }
+
+    /// True if a request may keep its room while it waits for a leader.
+    pub(crate) fn may_wait(&self) -> bool {
+        self.taken() <= FORWARD_WAITING_MAX
+    }
+}
 
 /// The part of [`FORWARD_OPERATIONS_MAX`] that one request takes. Its link shares it, so that a request whose caller has
 /// left still counts until the leader answers.
@@ -50,12 +94,34 @@ pub(crate) struct Forwarded<'a> {
     /// With a release after a 429: the dimension that the provider named.
     pub(crate) throttled: Option<&'a DimensionName>,
     pub(crate) credential: &'a Credential,
+    /// When to stop waiting for the link to open.
+    pub(crate) send_by: Instant,
     /// When to stop waiting for its answer.
     pub(crate) answer_by: Instant,
 }
 
-struct InFlight {
+/// A request that has not left this node yet.
+struct Outgoing {
     request: ForwardRequest,
+    answer_by: Instant,
+}
+
+impl Outgoing {
+    /// The message, at the moment when the connection takes it. Time spent waiting for that counts against its timeout, or
+    /// a link that stalled would have grants made for callers who have long left.
+    fn leave(self) -> ForwardRequest {
+        // The leader gives up a little sooner, so that its "nothing happened" can arrive in time.
+        let patience = self.answer_by.saturating_duration_since(Instant::now()) / 5 * 4;
+        let timeout_us = u64::try_from(patience.as_micros()).unwrap_or(u64::MAX);
+        ForwardRequest {
+            timeout_us,
+            ..self.request
+        }
+    }
+}
+
+struct InFlight {
+    request: Outgoing,
     /// Gets `None` if the request was certainly not sent, and is dropped if its answer is lost.
     reply: oneshot::Sender<Option<ForwardResponse>>,
     room: Room,
@@ -67,22 +133,8 @@ impl Forwarder {
         Forwarder {
             peers,
             links: Mutex::default(),
-            room: Arc::new(Semaphore::new(FORWARD_OPERATIONS_MAX)),
+            rooms: Rooms::new(),
             cut,
-        }
-    }
-
-    /// Makes room for a request with so many operations, or refuses it as overload.
-    pub(crate) fn reserve(&self, operations: usize) -> Result<Room, WireError> {
-        let permits = u32::try_from(operations).unwrap_or(u32::MAX);
-        match self.room.clone().try_acquire_many_owned(permits) {
-            Ok(permit) => Ok(Room {
-                _permit: Arc::new(permit),
-            }),
-            Err(_) => {
-                let message = "this node has too many forwarded requests in flight";
-                Err(WireError::new(Reason::Overloaded, message).retry_after(RETRY_HINT_MIN))
-            }
         }
     }
 
@@ -97,23 +149,20 @@ impl Forwarder {
         forwarded: Forwarded<'_>,
         room: &Room,
     ) -> Result<Vec<Answered>, WireError> {
-        let open_by = forwarded.answer_by.min(Instant::now() + LEADER_WAIT_MAX);
+        let open_by = forwarded.send_by.min(Instant::now() + LEADER_WAIT_MAX);
         let link = timeout_at(open_by, self.link(leader)).await;
         let link = link.unwrap_or_else(|_| Err(unsent(leader)))?;
-        // The leader gives up a little sooner, so that its "nothing happened" can arrive in time.
-        let patience = forwarded
-            .answer_by
-            .saturating_duration_since(Instant::now())
-            / 5
-            * 4;
         let request = ForwardRequest {
             operations: Some(write_operations(forwarded.operations, forwarded.throttled)?),
             credential: Some(write_credential(forwarded.credential)),
-            timeout_us: u64::try_from(patience.as_micros()).unwrap_or(u64::MAX),
             ..ForwardRequest::default()
         };
         let (reply, response) = oneshot::channel();
         let room = room.clone();
+        let request = Outgoing {
+            request,
+            answer_by: forwarded.answer_by,
+        };
         link.try_send(InFlight {
             request,
             reply,
@@ -138,10 +187,20 @@ impl Forwarder {
             links.entry(node).or_default().clone()
         };
         let mut link = link.lock().await;
-        match link.as_ref().filter(|inbox| !inbox.is_closed()).cloned() {
-            Some(inbox) => Ok(inbox),
-            None => Ok(link.insert(self.open(node).await?).clone()),
+        match &*link {
+            Link::Open(inbox) if !inbox.is_closed() => return Ok(inbox.clone()),
+            Link::TooOld(error, until) if Instant::now() < *until => return Err(error.clone()),
+            Link::Closed | Link::Open(_) | Link::TooOld(..) => {}
         }
+        let opened = self.open(node).await;
+        *link = match &opened {
+            Ok(inbox) => Link::Open(inbox.clone()),
+            Err(error) if error.reason == Reason::RulesTooOld => {
+                Link::TooOld(error.clone(), Instant::now() + FORWARD_TOO_OLD_FOR)
+            }
+            Err(_) => Link::Closed,
+        };
+        opened
     }
 
     async fn open(&self, node: NodeId) -> Result<mpsc::Sender<InFlight>, WireError> {
@@ -151,7 +210,7 @@ impl Forwarder {
             sender: Some(self.peers.groups.introduce(node)),
             ..ForwardRequest::default()
         };
-        let all = tokio_stream::once(first).chain(ReceiverStream::new(queued));
+        let all = tokio_stream::once(first).chain(ReceiverStream::new(queued).map(Outgoing::leave));
         let opened = ForwardServiceClient::new(channel).forward(all).await;
         let responses = opened.map_err(|status| {
             tracing::debug!(node = node.0, %status, "cannot open a link to forward requests");
@@ -168,7 +227,7 @@ impl Forwarder {
 /// Numbers the requests of one link and hands each its response, until the link ends.
 async fn serve_link(
     mut inbox: mpsc::Receiver<InFlight>,
-    requests: mpsc::Sender<ForwardRequest>,
+    requests: mpsc::Sender<Outgoing>,
     mut responses: impl Stream<Item = Result<ForwardResponse, Status>> + Unpin,
 ) {
     let mut unanswered: BTreeMap<u64, (oneshot::Sender<_>, Room)> = BTreeMap::new();
@@ -184,9 +243,10 @@ async fn serve_link(
                 }
             }
             next = inbox.recv() => {
-                let Some(InFlight { request, reply, room }) = next else { break };
+                let Some(InFlight { mut request, reply, room }) = next else { break };
                 sequence += 1;
-                if requests.try_send(ForwardRequest { sequence, ..request }).is_ok() {
+                request.request.sequence = sequence;
+                if requests.try_send(request).is_ok() {
                     unanswered.insert(sequence, (reply, room));
                 } else {
                     let _sent = reply.send(None);
@@ -238,6 +298,52 @@ fn lost(node: NodeId) -> WireError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
+    use weir_admission::{Extend, GrantId, Principal, SystemOperation, TargetName};
+
+    fn outgoing(within: Duration) -> Outgoing {
+        Outgoing {
+            request: ForwardRequest::default(),
+            answer_by: Instant::now() + within,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn time_on_a_stalled_link_counts_against_the_timeout() {
+        let (short, long) = (
+            outgoing(Duration::from_millis(200)),
+            outgoing(Duration::from_secs(2)),
+        );
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(
+            (short.leave().timeout_us, long.leave().timeout_us),
+            (0, 800_000)
+        );
+    }
+
+    #[test]
+    fn waiting_ends_first_then_asks_and_what_frees_capacity_last() {
+        let other = [Operation::System(SystemOperation::Seed([0; 16]))];
+        let freeing = [Operation::from(Extend {
+            target: TargetName::new("a/x").unwrap(),
+            principal: Principal::new("p").unwrap(),
+            grant: GrantId {
+                index: 1,
+                offset: 0,
+            },
+            sent_late: None,
+        })];
+        let rooms = Rooms::new();
+        let mut taken = Vec::new();
+        while rooms.may_wait() {
+            taken.push(rooms.reserve(&other).unwrap());
+        }
+        assert_eq!(taken.len(), FORWARD_WAITING_MAX + 1);
+        taken.extend(std::iter::from_fn(|| rooms.reserve(&other).ok()));
+        assert_eq!(taken.len(), FORWARD_ASKS_MAX);
+        taken.extend(std::iter::from_fn(|| rooms.reserve(&freeing).ok()));
+        assert_eq!(taken.len(), FORWARD_OPERATIONS_MAX);
+    }
 
     #[test]
     fn only_a_missing_method_is_blamed_on_the_leaders_age() {
@@ -265,7 +371,7 @@ mod tests {
         let send = || {
             let (reply, response) = oneshot::channel();
             let _permit = Arc::new(room.clone().try_acquire_owned().unwrap());
-            let (request, room) = (ForwardRequest::default(), Room { _permit });
+            let (request, room) = (outgoing(Duration::ZERO), Room { _permit });
             assert!(
                 inbox
                     .try_send(InFlight {
@@ -280,7 +386,7 @@ mod tests {
         let (lost, answered) = (send(), send());
         sent.recv().await.unwrap();
         let response = ForwardResponse {
-            sequence: sent.recv().await.unwrap().sequence,
+            sequence: sent.recv().await.unwrap().leave().sequence,
             ..ForwardResponse::default()
         };
         leader.send(Ok(response.clone())).await.unwrap();
