@@ -121,6 +121,9 @@ impl Starter {
         );
         let gate = LeadershipGate::default();
         catalog.check_owner(known.own())?;
+        if let Some(catalog) = catalog.get() {
+            identity.seal_if_raised(&**disk, dir, catalog.level)?;
+        }
         let log = LogStore::open(&LogOptions {
             disk: gate.space().waiting_disk(&host),
             ..LogOptions::of_node(&host, config.retention, dir, identity.shards)

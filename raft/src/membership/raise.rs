@@ -10,7 +10,8 @@
 //! - The members are checked against the very version of the catalog that the raise replaces, and a join checks the level
 //!   in the same way. If they race, compare-and-set makes one of them run again, and that one is refused.
 //! - A member that was rolled back after it answered, or was thought lost, [stops](super::local_member) when the new
-//!   catalog reaches it. Until then it applies only entries that it can decode, so it does not diverge.
+//!   catalog reaches it. Until then it applies only entries that it can decode, so it does not diverge. The first
+//!   programs with a catalog do not check its level, and stop only at an entry that they cannot decode.
 //! - A directory whose catalog has the new level does not start under the older program.
 
 use crate::limits::CONTACT_WITHIN;

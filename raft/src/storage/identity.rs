@@ -398,6 +398,22 @@ impl Identity {
         write_whole(disk, &dir.join(NAME), &[text.as_bytes()])
     }
 
+    /// Catches up on the seal of a raised level. A crash after the catalog was written leaves it out, and so does a program
+    /// that stored the catalog without checking its level.
+    pub(crate) fn seal_if_raised(
+        &self,
+        disk: &dyn Disk,
+        dir: &Path,
+        level: FeatureLevel,
+    ) -> Result<(), IdentityError> {
+        if sealed_format(level) != RAISED || matches!(read(disk, dir)?, Some((_, RAISED))) {
+            return Ok(());
+        }
+        let path = dir.join(NAME);
+        self.seal(disk, dir, level)
+            .map_err(|source| IdentityError::Io { path, source })
+    }
+
     /// See [`Identity::seal`].
     pub(crate) fn is_sealed(disk: &dyn Disk, dir: &Path) -> Result<bool, IdentityError> {
         Ok(matches!(read(disk, dir)?, Some((_, SEALED | RAISED))))

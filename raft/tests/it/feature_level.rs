@@ -151,7 +151,8 @@ async fn a_raise_is_refused_until_every_member_has_restarted_with_a_program_that
     refused(&world, one, &[three], &[]).await;
     assert_eq!(catalog(&world, one).await.level, THIRD);
     assert_eq!(world.group(one, 0).rules(), Rules::V2);
-    assert!(identity(&world, one).contains("format 2"));
+    let unraised = identity(&world, one);
+    assert!(unraised.contains("format 2"));
 
     restart(&mut world, three, NEW).await;
     assert_eq!(raise(&world, two, &[]).await, (FOURTH, true));
@@ -160,6 +161,12 @@ async fn a_raise_is_refused_until_every_member_has_restarted_with_a_program_that
     let audited = ["ada: feature level 3 to feature level 4"];
     assert_eq!(raises(&world, one).await, audited);
     // Programs that do not check the catalog's level read no such format.
+    assert!(identity(&world, one).contains("format 3"));
+
+    // As after a crash between the catalog and the seal, which would let the first programs with a catalog start here.
+    world.kill(one).await;
+    std::fs::write(world.data_dir(one).join("identity"), unraised).unwrap();
+    world.start(one).await;
     assert!(identity(&world, one).contains("format 3"));
 }
 
