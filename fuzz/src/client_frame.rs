@@ -126,7 +126,7 @@ fn read(kind: Kind, bytes: &[u8]) -> Vec<Answer> {
             let read = with_caller(false, |caller| {
                 convert::explain::read(it, || "new".into(), caller)
             });
-            vec![read.map(|it| Operation::from(it))]
+            vec![read.map(Operation::from)]
         }),
     }
 }
@@ -155,7 +155,7 @@ fn read_session(bytes: &[u8]) -> Vec<Answer> {
         let message = Encoded::new(bytes.to_vec());
         RequestReader {
             names,
-            caller,
+            context: caller,
             allows,
         }
         .read(&message)

@@ -126,7 +126,11 @@ impl Wire<Vec<v1::Priority>> for Vec<Priority> {
 /// Not among [`Policy::violations`], because stored policies may have such buckets and must stay readable.
 pub(in crate::convert) fn check_depths(fields: &mut Fields<'_>, policy: &Policy) {
     for (i, limit) in policy.limits.iter().enumerate() {
-        let (Kind::Bucket, Some(burst), 1..) = (limit.kind, limit.burst, limit.cap) else {
+        let depth = match limit.kind {
+            Kind::Bucket => limit.burst,
+            Kind::Sliding => None,
+        };
+        let (Some(burst), 1..) = (depth, limit.cap) else {
             continue;
         };
         let least = limit.per.div_ceil(limit.cap);

@@ -174,6 +174,14 @@ pub(in crate::ctl) async fn rollback(
     carry_out(client, vec![planned], &args.change, form).await
 }
 
+/// True if the limit remembers when its calls started, and needs that from an earlier limit to inherit its use.
+fn has_log(limit: &wire::Limit) -> bool {
+    match limit.kind() {
+        wire::LimitKind::Unspecified | wire::LimitKind::Sliding => true,
+        wire::LimitKind::Bucket => false,
+    }
+}
+
 /// Limits of an existing target whose past use the cluster does not know: their dimension was not counted, or not for
 /// long enough. The rules for this are in `admission/src/meters/change.rs`.
 fn starting_full<'a>(
@@ -183,9 +191,8 @@ fn starting_full<'a>(
     let counted = |old: &wire::Policy, limit: &wire::Limit| {
         let mut known = old.limits.iter();
         known.any(|known| {
-            let has_log = known.kind() == wire::LimitKind::Sliding;
             known.dimension == limit.dimension
-                && (has_log || limit.kind() == wire::LimitKind::Bucket)
+                && (has_log(known) || !has_log(limit))
                 && known.per_us.saturating_mul(2) >= limit.per_us
         })
     };
@@ -199,15 +206,18 @@ fn lengthened<'a>(
     old: Option<&'a wire::Policy>,
     new: &'a wire::Policy,
 ) -> impl Iterator<Item = (&'a wire::Limit, &'a wire::Limit)> {
-    let has_log = |limit: &&wire::Limit| limit.kind() == wire::LimitKind::Sliding;
-    new.limits.iter().filter(has_log).filter_map(move |limit| {
-        let logs = old?.limits.iter().filter(has_log);
-        let known = logs
-            .filter(|it| it.dimension == limit.dimension)
-            .max_by_key(|it| it.per_us)?;
-        let longer = known.per_us < limit.per_us && limit.per_us <= known.per_us.saturating_mul(2);
-        (longer && limit.initial_use() == wire::InitialUse::Full).then_some((limit, known))
-    })
+    new.limits
+        .iter()
+        .filter(|it| has_log(it))
+        .filter_map(move |limit| {
+            let logs = old?.limits.iter().filter(|it| has_log(it));
+            let known = logs
+                .filter(|it| it.dimension == limit.dimension)
+                .max_by_key(|it| it.per_us)?;
+            let longer =
+                known.per_us < limit.per_us && limit.per_us <= known.per_us.saturating_mul(2);
+            (longer && limit.initial_use() == wire::InitialUse::Full).then_some((limit, known))
+        })
 }
 
 /// Dimensions whose last limit is removed.
