@@ -39,7 +39,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// `SessionService` a second time, with its messages left encoded; see `src/frame.rs`.
+/// `SessionService` a second time, with its messages left encoded; see `src/frame/mod.rs`.
 fn encoded_sessions() -> Service {
     let method = Method::builder()
         .name("session")
