@@ -13,18 +13,18 @@ listed = subprocess.run(["git", "ls-files", "*src/*"], cwd=ROOT, capture_output=
 SOURCES = [Path(it) for it in listed.stdout.splitlines()]
 
 
-def test_no_folder_is_crowded():
+def test_no_folder_is_crowded() -> None:
     files = Counter(it.parent for it in SOURCES)
     assert files[Path("admission/src")] > 0
     assert {str(folder): count for folder, count in files.items() if count > FILES_PER_FOLDER_MAX} == {}
 
 
-def test_every_folder_opens_with_a_comment():
+def test_every_folder_opens_with_a_comment() -> None:
     # A module's tests may have a folder to themselves, and each program in `bin` has its own comment.
     folders = {it.parent for it in SOURCES if it.suffix == ".rs" and it.name != "tests.rs"}
     folders = {it for it in folders if it.name not in ("bin", "tests")}
 
-    def opens_with_a_comment(folder):
+    def opens_with_a_comment(folder: Path) -> bool:
         openings = [ROOT / folder / name for name in OPENINGS] + [(ROOT / folder).with_suffix(".rs")]
         return any(it.exists() and it.read_text().startswith("//! ") for it in openings)
 
