@@ -93,7 +93,7 @@ pub struct Admit {
     /// timer.
     pub wake: bool,
     /// The reply window that the caller wants; it gets at most [`crate::TargetView::reply_window_max`]. 0: it names
-    /// none. Ignored by [`Rules::V1`].
+    /// none. Ignored by [`Rules::V1`](crate::Rules::V1).
     pub answer_within: Micros,
 }
 
@@ -189,7 +189,7 @@ pub struct Release {
     /// How the call ended.
     pub outcome: CallOutcome,
     /// How long after its start the call was sent, at most. It then counts for that time instead of its whole reply
-    /// window. `None`: unknown. Ignored by [`Rules::V1`].
+    /// window. `None`: unknown. Ignored by [`Rules::V1`](crate::Rules::V1).
     pub sent_late: Option<Micros>,
 }
 

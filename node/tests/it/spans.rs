@@ -87,7 +87,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Recorder {
 
 impl Recorder {
     /// The spans below the first `receive` of this kind, each with the name of its parent.
-    fn road(&self, rpc: &str) -> Vec<(Seen, &'static str)> {
+    fn path(&self, rpc: &str) -> Vec<(Seen, &'static str)> {
         let spans = self.0.lock().unwrap();
         let is = |seen: &Seen| seen.name == "receive" && seen.fields["rpc"] == rpc;
         let root = spans.iter().position(is).unwrap();
@@ -194,13 +194,13 @@ async fn channel_with_target(address: &str) -> Channel {
 }
 
 fn check_spans(recorder: &Recorder, rpc: &str) {
-    let road = recorder.road(rpc);
-    let order: Vec<_> = road
+    let path = recorder.path(rpc);
+    let order: Vec<_> = path
         .iter()
         .map(|(seen, parent)| (seen.name, *parent))
         .collect();
     assert_eq!(order, ROAD, "{rpc}");
-    assert!(road.iter().all(|(seen, _)| seen.ended), "{road:?}");
+    assert!(path.iter().all(|(seen, _)| seen.ended), "{path:?}");
 }
 
 #[tokio::test]
@@ -223,8 +223,8 @@ async fn a_call_produces_its_spans_in_order() {
     let grant = admitted(answer.get_ref()).grant.unwrap();
 
     check_spans(&recorder, "admit");
-    let road = recorder.road("admit");
-    let field = |span: usize, name: &str| road[span].0.fields[name].clone();
+    let path = recorder.path("admit");
+    let field = |span: usize, name: &str| path[span].0.fields[name].clone();
     assert_eq!(field(0, "target"), TARGET);
     assert_eq!(field(0, "trace_id"), TRACEPARENT[3..35]);
     assert_eq!(field(0, "shard"), ShardId(0).0.to_string());
