@@ -122,7 +122,7 @@ impl Starter {
         let gate = LeadershipGate::default();
         catalog.check_owner(known.own())?;
         if let Some(catalog) = catalog.get() {
-            identity.seal_if_raised(&**disk, dir, catalog.level)?;
+            identity.check_seal(&**disk, dir, catalog.level)?;
         }
         let log = LogStore::open(&LogOptions {
             disk: gate.space().waiting_disk(&host),

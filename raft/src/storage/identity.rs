@@ -398,20 +398,30 @@ impl Identity {
         write_whole(disk, &dir.join(NAME), &[text.as_bytes()])
     }
 
-    /// Catches up on the seal of a raised level. A crash after the catalog was written leaves it out, and so does a program
-    /// that stored the catalog without checking its level.
-    pub(crate) fn seal_if_raised(
+    /// Compares the seal with the level of the directory's catalog, and catches up on that of a raised level. A crash after
+    /// the catalog was written leaves it out, and so does a program that stored the catalog without checking its level.
+    ///
+    /// # Errors
+    /// The seal is that of a raised level, and the catalog is not; or the file cannot be read or written.
+    pub(crate) fn check_seal(
         &self,
         disk: &dyn Disk,
         dir: &Path,
         level: FeatureLevel,
     ) -> Result<(), IdentityError> {
-        if sealed_format(level) != RAISED || matches!(read(disk, dir)?, Some((_, RAISED))) {
-            return Ok(());
-        }
         let path = dir.join(NAME);
-        self.seal(disk, dir, level)
-            .map_err(|source| IdentityError::Io { path, source })
+        let is_raised = matches!(read(disk, dir)?, Some((_, RAISED)));
+        match (is_raised, sealed_format(level)) {
+            (false, RAISED) => self
+                .seal(disk, dir, level)
+                .map_err(|source| IdentityError::Io { path, source }),
+            (true, SEALED) => Err(IdentityError::Format {
+                path,
+                found: RAISED,
+                newest: SEALED,
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// See [`Identity::seal`].

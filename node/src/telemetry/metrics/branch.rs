@@ -45,7 +45,7 @@ impl BranchMetrics {
         );
         registry.register(
             "branch_cut_off_targets",
-            "Targets that this node serves as a branch and whose leader does not answer",
+            "Targets that this node serves as a branch and whose home does not answer",
             self.cut_off.clone(),
         );
     }
