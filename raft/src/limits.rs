@@ -163,8 +163,9 @@ pub const PEER_CONNECTION_WINDOW_BYTES: u32 = 256 * MIB as u32;
 /// the catalog and gossip.
 pub const PEER_STREAMS: u32 = 1024 + 64;
 /// Cancelled streams of one connection that may wait to be processed; more close the connection. When a peer is
-/// slow, all groups cancel their votes at once, and that must not cost them the connection.
-pub const PEER_RESETS: usize = PEER_STREAMS as usize;
+/// slow, all groups cancel their votes at once, and that must not cost them the connection. A cancelled stream
+/// is no longer concurrent, so several elections can pile up while the peer does not read: this is room for 16.
+pub const PEER_RESETS: usize = 16 * SHARDS_MAX as usize;
 /// Snapshots that a node receives at once, and as many that it sends; each may use [`SNAPSHOT_BYTES`] of memory.
 pub const PEER_SNAPSHOTS_AT_ONCE: usize = 2;
 /// Leases for which a peer may leave an append unanswered before its session is closed. If its disk only stalled,
