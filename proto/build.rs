@@ -8,6 +8,7 @@ const CODEC: &str = "crate::codec::Codec";
 const SCHEMA: &str = "schema";
 const FILES: &[&str] = &[
     "weir/v1/access.proto",
+    "weir/v1/accounts.proto",
     "weir/v1/audit.proto",
     "weir/v1/admission.proto",
     "weir/v1/backup.proto",

@@ -82,26 +82,29 @@ mod view;
 
 pub use encoding::codec::DecodeError;
 pub use operation::{
-    AdminOperation, AdminOutcome, Admit, AdmitOutcome, Admitted, AskName, BranchId, CallOutcome,
-    CancelOutcome, Deferred, DeletePolicy, Extend, ExtendOutcome, GrantId, Lent, Operation,
-    Outcome, PolicyOutcome, PutPolicy, Refusal, Rejected, Release, ReleaseOutcome, Renew,
-    RenewOutcome, Report, ReportOutcome, SystemOperation, SystemOutcome, WorkerOperation,
-    WorkerOutcome,
+    AdminOperation, AdminOutcome, Admit, AdmitOutcome, Admitted, AskName, BranchId, Calendar,
+    CalendarPeriod, CallOutcome, CancelOutcome, Deferred, DeletePolicy, Extend, ExtendOutcome,
+    Extent, GrantId, LedgerRow, Lent, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal,
+    Rejected, Release, ReleaseOutcome, Released, Renew, RenewOutcome, Report, ReportOutcome,
+    SystemOperation, SystemOutcome, TakeLedger, TakeOutcome, TenantOutcome, Terms, UpdateTenant,
+    WallTime, WorkerOperation, WorkerOutcome,
 };
 pub use policy::{
-    Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Key, KeyDefault, KeyRange, KeySink,
-    KeySource, Kind, Limit, Policy, Priority, ProviderCounts, Violation,
+    Blocks, CalendarUnit, EnforcedBy, Estimate, Headroom, InitialUse, Key, KeyDefault, KeyRange,
+    KeySink, KeySource, Kind, Limit, Policy, Prices, Priority, ProviderCounts, ScopedKind,
+    ScopedLimit, Violation, WhenFull,
 };
 pub use rules::Rules;
 pub use state::{Checkpoint, CheckpointStep, State};
 pub use types::amounts::{Amounts, AmountsError};
+pub use types::labels::Labels;
 pub use types::name::{
-    DimensionName, LimitName, NameError, Principal, PriorityName, RegionName, TargetName,
-    TenantName, first_control,
+    DimensionName, LabelName, LabelValue, LimitName, NameError, Principal, PriorityName,
+    RegionName, TargetName, TenantName, TierName, ZoneName, first_control,
 };
 pub use types::shard::{ShardId, pool_of, shard_of};
 pub use types::time::{Micros, Stamp};
 pub use view::{
-    Explanation, Holds, KnownAdmission, LimitAhead, LimitUse, LoanView, PolicyVersion,
-    PriorityAhead, PriorityUse, Settlement, TargetView,
+    AccountsView, Explanation, Holds, KnownAdmission, LedgerPage, LimitAhead, LimitLeft, LimitUse,
+    LoanView, PolicyVersion, PriorityAhead, PriorityUse, Quota, ScopedUse, Settlement, TargetView,
 };

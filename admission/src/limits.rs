@@ -201,6 +201,59 @@ pub const UNREPORTED_MEMORY: Micros = 2 * ALONE_FOR_MAX;
 /// Reports that a branch has under way: half a log entry, so that its return does not crowd out asks.
 pub const REPORTS_AT_ONCE_MAX: usize = BATCH_OPERATIONS_MAX / 2;
 
+/// Scoped limits of a policy: a few for each of the models of a provider. An ask is compared with each.
+pub const SCOPED_LIMITS_MAX: usize = 128;
+/// Tiers of a policy.
+pub const TIERS_MAX: usize = 64;
+/// Tenants in all tiers of a policy. Those beyond it get their tiers [one by one](crate::UpdateTenant).
+pub const TIER_TENANTS_MAX: usize = 10_000;
+/// Exceptions in the `caps` of all limits of a policy, likewise.
+pub const CAP_EXCEPTIONS_MAX: usize = 10_000;
+/// Label values with prices in a policy: more than the models of all providers.
+pub const PRICED_VALUES_MAX: usize = 4_096;
+/// A price in pico-USD for each unit: a million dollars.
+pub const PRICE_MAX: u64 = 1_000_000_000_000_000_000;
+/// Bytes of all entries in the maps of a policy, each with its name and a number, so that it fits into a log entry.
+pub const POLICY_ENTRIES_BYTES_MAX: usize = 1_400_000;
+/// Shortest time for which a slot outlives its last heartbeat: several elections.
+pub const TTL_MIN: Micros = 10 * SECOND;
+/// Longest such time. A grant has to outlive its slots.
+pub const TTL_MAX: Micros = 300 * SECOND;
+/// Heartbeats in one TTL: two can be lost.
+pub const HEARTBEATS_PER_TTL: u64 = 3;
+/// How long calls are taken to keep a slot until some have ended.
+pub const HOLDING_START: Micros = SECOND;
+/// Slots that one operation frees because their heartbeats have stopped. A whole fleet may have died at once.
+pub const SLOT_LAPSES_PER_OPERATION_MAX: usize = 1_024;
+/// While slots are held, a leader [ticks](crate::SystemOperation::Tick) if its log was silent this long.
+pub const TICK_EVERY: Micros = SECOND;
+/// A leader proposes a [`Calendar`](crate::Calendar) this often: clocks drift by 12 ms at most meanwhile.
+pub const CALENDAR_EVERY: Micros = 60 * SECOND;
+/// Boundaries of each zone in a calendar. With three, two windows can pass without a leader.
+pub const CALENDAR_ENDS: usize = 3;
+/// Pairs of a zone and a unit in a calendar: there are 600 zones.
+pub const CALENDAR_ZONES_MAX: usize = 2_048;
+/// How far a provider's wall clock may be from the cluster's.
+pub const WALL_SKEW: Micros = SECOND;
+/// Shortest fixed window that a provider enforces. Starts near a boundary count on both sides of it.
+pub const PROVIDER_WINDOW_MIN: Micros = 10 * SECOND;
+/// Largest `starvation_limit`.
+pub const STARVATION_LIMIT_MAX: u32 = 10_000;
+/// Accounts with use, per target: about 200 MB. Beyond it, calls that would open another are rejected.
+pub const ACCOUNTS_MAX: usize = 1 << 20;
+/// Calls per target that wait for accounts of their own tenants: the other half of the tickets is for those with quota.
+pub const BLOCKED_MAX: u64 = TICKETS_PER_TARGET_MAX / 2;
+/// Tenants per target with a tier or an exception [of their own](crate::UpdateTenant).
+pub const TENANT_TERMS_MAX: usize = 250_000;
+/// Tenants that a limit which is not enforced names as those that it would have held.
+pub const WOULD_HOLD_TENANTS_MAX: usize = 16;
+/// Rows of a ledger. Further tenants and values are booked to one overflow row.
+pub const LEDGER_ROWS_MAX: usize = 100_000;
+/// Rows of a ledger that are read or taken at once: 330 KB with the longest names.
+pub const LEDGER_PAGE_MAX: usize = 1_000;
+
+const _: () = assert!(TTL_MAX < UNRELEASED_MEMORY_MIN);
+const _: () = assert!(2 * TICK_EVERY < TTL_MIN / 2, "ticks leave no gap");
 const _: () = assert!(
     BRANCH_SILENCE >= RENEWAL_WINDOW + HOME_SILENCE + HORIZON_MAX,
     "what home granted without keeping a branch's use has started before that goes on alone"

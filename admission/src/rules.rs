@@ -28,11 +28,13 @@ pub enum Rules {
     /// Branches get loans, and [`ANONYMOUS`](crate::Principal::ANONYMOUS) is exempt from ownership. All else is decided
     /// as under [`Rules::V2`].
     V3,
+    /// Scoped limits, fixed windows, slots, strict priorities, bounded queues and prices.
+    V4,
 }
 
 impl Rules {
     /// The newest version that this program knows.
-    pub const NEWEST: Rules = Rules::V3;
+    pub const NEWEST: Rules = Rules::V4;
 
     /// Its number, from 1: as stored, sent and shown.
     pub const fn number(self) -> u32 {
@@ -40,6 +42,7 @@ impl Rules {
             Rules::V1 => 1,
             Rules::V2 => 2,
             Rules::V3 => 3,
+            Rules::V4 => 4,
         }
     }
 
@@ -49,6 +52,7 @@ impl Rules {
             1 => Some(Rules::V1),
             2 => Some(Rules::V2),
             3 => Some(Rules::V3),
+            4 => Some(Rules::V4),
             _ => None,
         }
     }
@@ -162,6 +166,15 @@ impl Rules {
     /// name like any other, so calls lost their owners when access control was switched on or off.
     pub(crate) const fn exempts_anonymous(self) -> bool {
         self.includes(Rules::V3)
+    }
+}
+
+/// Version 4: it limits each customer, and counts money.
+impl Rules {
+    /// A target has accounts, terms of tenants and a ledger, and calls carry their labels. Before, the rules saw only
+    /// a digest of the labels.
+    pub(crate) const fn has_accounts(self) -> bool {
+        self.includes(Rules::V4)
     }
 }
 

@@ -1,8 +1,9 @@
 //! Views of a target for operators.
 
 use crate::{
-    AdmitOutcome, Amounts, BranchId, DimensionName, GrantId, LimitName, Micros, Policy, Principal,
-    PriorityName, RegionName, TargetName, TenantName,
+    AdmitOutcome, Amounts, BranchId, DimensionName, Extent, GrantId, LabelValue, LedgerRow,
+    LimitName, Micros, Policy, Principal, PriorityName, RegionName, ScopedKind, TargetName,
+    TenantName, Terms, TierName,
 };
 
 /// A target's policy and use at one moment. The numbers of tenants, grants and tickets may include expired
@@ -35,6 +36,100 @@ pub struct TargetView {
     pub reply_window_max: Micros,
     /// Its loans, in order of their branches.
     pub loans: Vec<LoanView>,
+    /// Its scoped limits, accounts and ledger.
+    pub accounts: AccountsView,
+}
+
+/// What a target has beyond the limits that count all calls alike. Empty if its policy uses none of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AccountsView {
+    /// Each scoped limit, in the policy's order.
+    pub limits: Vec<ScopedUse>,
+    /// Number of accounts with use, up to [`ACCOUNTS_MAX`](crate::limits::ACCOUNTS_MAX).
+    pub accounts: u64,
+    /// Number of calls that wait for an account. They are not in the target's queue, nor among its `waiting` ones.
+    pub blocked: u64,
+    /// Number of tenants with [`Terms`].
+    pub tenants_with_terms: u64,
+    /// Calls that were shed from a full queue, since the target was created.
+    pub shed: u64,
+    /// Rows of the ledger, up to [`LEDGER_ROWS_MAX`](crate::limits::LEDGER_ROWS_MAX).
+    pub ledger_rows: u64,
+    /// Calls in the ledger's overflow row.
+    pub ledger_overflow_calls: u64,
+    /// All that the ledger has booked since the target was created, taken or not, in pico-USD.
+    pub booked: u128,
+}
+
+/// Use of one scoped limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScopedUse {
+    /// Its name.
+    pub name: LimitName,
+    /// The cap in units, without exceptions.
+    pub cap: u64,
+    /// Units that count against the cap now; `None` with `each`, where every account has its own.
+    pub used: Option<u64>,
+    /// Time until the next reset of a fixed window; `None` for other kinds, and until the leader has told the time.
+    pub resets_in: Option<Micros>,
+    /// Time left of a hold after a Retry-After.
+    pub held_for: Micros,
+    /// Asks that it has deferred or rejected since it was added to the policy.
+    pub held: u64,
+    /// Calls that it would have held if it were enforced, likewise.
+    pub would_hold: u64,
+    /// The tenants of the latest of those calls, newest first, each with its number of them since it entered this list.
+    pub would_hold_tenants: Vec<(TenantName, u64)>,
+}
+
+/// What one tenant has left at a target.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Quota {
+    /// Its tier, from its terms or else from the policy.
+    pub tier: Option<TierName>,
+    /// What is set for it outside the policy.
+    pub terms: Terms,
+    /// The policy's `limits`, then those of its `scoped_limits` that can count the tenant's calls.
+    pub limits: Vec<LimitLeft>,
+    /// Version of the policy.
+    pub policy_version: u64,
+}
+
+/// What is left of one limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LimitLeft {
+    /// Its name.
+    pub name: LimitName,
+    /// The dimension that it counts.
+    pub dimension: DimensionName,
+    /// Its kind.
+    pub kind: ScopedKind,
+    /// Who shares the account.
+    pub extent: Extent,
+    /// The value of the label in `each` whose account this is; `None` without such a label.
+    pub value: Option<LabelValue>,
+    /// False if it holds nobody.
+    pub enforce: bool,
+    /// The account's cap in units, after tiers and exceptions.
+    pub cap: u64,
+    /// Units that count against it now. Reports and corrections can take this above the cap.
+    pub used: u64,
+    /// Units that could start now, if no call waited and none was paced.
+    pub remaining: u64,
+    /// Time until the next reset of a fixed window, or else until all present use has expired. `None` for slots, and
+    /// for a fixed window until the leader has told the time.
+    pub resets_in: Option<Micros>,
+}
+
+/// Some rows of a ledger.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LedgerPage {
+    /// The rows, in an order that stays the same but means nothing.
+    pub rows: Vec<LedgerRow>,
+    /// Where the next page begins; `None` if this is the last.
+    pub next: Option<u128>,
+    /// Number of [takes](crate::TakeLedger) so far.
+    pub takes: u64,
 }
 
 /// What is lent to one branch.
@@ -126,6 +221,8 @@ pub struct Explanation {
     pub limits: Vec<LimitAhead>,
     /// Each priority, in the policy's order.
     pub priorities: Vec<PriorityAhead>,
+    /// Each scoped limit that counts the call, with the cap and use of the call's account.
+    pub scoped_limits: Vec<LimitAhead>,
 }
 
 /// What is remembered of an admission: enough to cancel it by hand.

@@ -153,6 +153,8 @@ impl Branch {
         }
         let debt = self.debts.add(now, charged.clone())?;
         let admitted = Admitted {
+            extend_every: 0,
+            would_hold: None,
             grant: None,
             start_in: 0,
             reply_window: window(terms, admit),
@@ -201,6 +203,7 @@ impl Branch {
         let terms = self.terms.as_ref().filter(|_| self.reports.is_empty())?;
         let wait = terms.alone_during()?.start.since(now.into());
         (wait > 0).then(|| Deferred {
+            own_limit: None,
             // The leader may be back sooner.
             retry_in: wait.clamp(RETRY_IN_MIN, RENEW_EVERY),
             earliest_in: 0,

@@ -3,8 +3,8 @@
 use crate::limits::{RENEWAL_WINDOW, REPORTS_AT_ONCE_MAX, UNREPORTED_MAX, UNREPORTED_MEMORY};
 use crate::types::time::Time;
 use crate::{
-    Admit, Admitted, Amounts, BranchId, GrantId, Micros, Policy, Principal, PriorityName, Report,
-    TargetName, TenantName,
+    Admit, Admitted, Amounts, BranchId, GrantId, Labels, Micros, Policy, Principal, PriorityName,
+    Report, TargetName, TenantName,
 };
 use std::collections::BTreeMap;
 
@@ -110,6 +110,7 @@ impl Reports {
             // call from that earlier time.
             let id = format!("alone/{node}/{start}/{}", grant.index);
             let report = Report {
+                labels: Labels::NONE,
                 target: target.clone(),
                 tenant: call.tenant.clone(),
                 principal: call.principal.clone(),

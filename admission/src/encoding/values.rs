@@ -2,8 +2,8 @@
 
 use super::codec::{Canonical, DecodeError, Reader, Writer, canonical};
 use crate::{
-    Amounts, DimensionName, GrantId, LimitName, Principal, PriorityName, RegionName, Rules, Stamp,
-    TargetName, TenantName,
+    Amounts, DimensionName, GrantId, LabelName, LabelValue, Labels, LimitName, Principal,
+    PriorityName, RegionName, Rules, Stamp, TargetName, TenantName, TierName, ZoneName,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -193,6 +193,10 @@ names!(
     DimensionName,
     LimitName,
     RegionName,
+    LabelName,
+    LabelValue,
+    TierName,
+    ZoneName,
     Principal
 );
 
@@ -238,5 +242,17 @@ impl Canonical for Amounts {
             return Err(error);
         }
         Amounts::new(list).map_err(|_| error)
+    }
+}
+
+impl Canonical for Labels {
+    fn put(&self, out: &mut Writer) {
+        self.as_slice().len().put(out);
+        self.as_slice().iter().for_each(|label| label.put(out));
+    }
+    fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let list = Vec::<(LabelName, LabelValue)>::take(from)?;
+        let labels = list.is_sorted().then(|| Labels::new(list)).flatten();
+        labels.ok_or_else(|| from.expected("labels"))
     }
 }

@@ -5,7 +5,7 @@ use crate::limits::{BLOCK_IDLE_MILLI, BLOCKS_BUSY_MILLI, PACED_PERIOD_MAX, RECAL
 use crate::loans::{Loan, Metered, Offer};
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
-use crate::{Amounts, Blocks, DimensionName, Lent, Renew, RenewOutcome};
+use crate::{Amounts, DimensionName, Lent, Renew, RenewOutcome};
 use std::collections::BTreeMap;
 
 impl Target {
@@ -20,7 +20,7 @@ impl Target {
         let mut loan = known.unwrap_or_else(|| Loan::new(now, renew));
         loan.hear(renew);
         let policy = self.policies.settings();
-        let lends = policy.blocks == Blocks::On && !renew.call.is_zero();
+        let lends = policy.lends_blocks() && !renew.call.is_zero();
         let offer = if lends && self.traffic.held_for(now) == 0 {
             self.offer(now, renew, &loan)
         } else {

@@ -33,9 +33,9 @@
 //! Each part checks its own invariants, and [`Target::check`] that they agree. Tests call it after every step, and
 //! decoding before it trusts a snapshot.
 
-mod account;
 mod ask;
 mod checkpoint;
+mod journal;
 mod lend;
 mod near;
 mod prefetch;
@@ -58,9 +58,9 @@ use crate::queue::FairQueue;
 use crate::types::time::Time;
 use checkpoint::Stage;
 
-pub(crate) use account::Account;
 pub(crate) use ask::Ask;
 pub(crate) use checkpoint::TargetCopy;
+pub(crate) use journal::Journal;
 pub(crate) use prefetch::Prefetch;
 pub(crate) use settle::{CallEnd, Ungated};
 

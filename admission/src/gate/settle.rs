@@ -1,6 +1,6 @@
 //! Ends grants and places in the queue: release, cancel, extend, report, and undoing a start.
 
-use super::{Account, Target};
+use super::{Journal, Target};
 use crate::calls::{AdmissionState, AskId, Cancelled, Reported};
 use crate::grants::{Grant, NotOwned};
 use crate::invariant::Certain;
@@ -47,7 +47,7 @@ impl Target {
         id: GrantId,
         owner: Owner,
         end: CallEnd<'_>,
-        account: Account<'_>,
+        journal: Journal<'_>,
     ) -> Result<ReleaseOutcome, Refusal> {
         let CallEnd {
             known,
@@ -68,8 +68,8 @@ impl Target {
             self.fair_queue.learn(grant.queue, uncertain, known);
         }
         match self.used(&grant, known, outcome) {
-            Some(used) => self.settle(now, &grant, &used, sent_late, account),
-            None => self.refund(now, &grant, Ending::Over, account),
+            Some(used) => self.settle(now, &grant, &used, sent_late, journal),
+            None => self.refund(now, &grant, Ending::Over, journal),
         }
         Ok(ReleaseOutcome::Applied)
     }
@@ -119,9 +119,9 @@ impl Target {
         grant: &Grant,
         used: &Units,
         sent_late: Option<Micros>,
-        account: Account<'_>,
+        journal: Journal<'_>,
     ) {
-        self.record(account, grant, used);
+        self.record(journal, grant, used);
         self.meters
             .settle(now, grant.start, &grant.charge, used, sent_late);
         let counted = self.meters.with_reservations(used, &grant.charge.units);
@@ -141,8 +141,8 @@ impl Target {
     }
 
     /// Takes back the whole charge of an ended grant.
-    fn refund(&mut self, now: Time, grant: &Grant, ending: Ending, account: Account<'_>) {
-        self.record(account, grant, &Units::default());
+    fn refund(&mut self, now: Time, grant: &Grant, ending: Ending, journal: Journal<'_>) {
+        self.record(journal, grant, &Units::default());
         self.meters.refund(now, grant.start, &grant.charge);
         self.fair_queue.returns_mut().starts_changed();
         self.fair_queue
@@ -150,7 +150,7 @@ impl Target {
     }
 
     /// Undoes a start that was not used. The call waits again at its old place.
-    pub(super) fn undo(&mut self, now: Time, id: GrantId, account: Account<'_>) {
+    pub(super) fn undo(&mut self, now: Time, id: GrantId, journal: Journal<'_>) {
         let Some(grant) = self
             .grants
             .revoke(id)
@@ -158,7 +158,7 @@ impl Target {
         else {
             return;
         };
-        self.refund(now, &grant, Ending::Undone, account);
+        self.refund(now, &grant, Ending::Undone, journal);
         // The ask that undid the start decides about this ticket in the same operation.
         let ticket = Ticket {
             place: grant.place,
@@ -177,7 +177,7 @@ impl Target {
         &mut self,
         now: Time,
         id: AskId,
-        account: Account<'_>,
+        journal: Journal<'_>,
     ) -> Result<CancelOutcome, Refusal> {
         match self.calls.cancel(id)? {
             Cancelled::Stale => return Ok(CancelOutcome::Stale),
@@ -187,7 +187,7 @@ impl Target {
             }
             Cancelled::Grant(grant) => {
                 if let Ok(grant) = self.grants.release(now, grant, id.owner) {
-                    self.refund(now, &grant, Ending::Over, account);
+                    self.refund(now, &grant, Ending::Over, journal);
                     self.deactivate(now, id.key);
                     return Ok(CancelOutcome::GrantRefunded);
                 }
@@ -230,7 +230,7 @@ impl Target {
         &mut self,
         now: Time,
         call: &Ungated<'_>,
-        account: Account<'_>,
+        journal: Journal<'_>,
     ) -> Result<ReportOutcome, Refusal> {
         let key = call.id.key;
         match self.calls.report(call.id)? {
@@ -242,7 +242,7 @@ impl Target {
                     outcome: CallOutcome::Ok,
                     sent_late: None,
                 };
-                let released = self.release(now, id, call.id.owner, end, account);
+                let released = self.release(now, id, call.id.owner, end, journal);
                 let settled = released == Ok(ReleaseOutcome::Applied);
                 return Ok(if settled {
                     ReportOutcome::Settled

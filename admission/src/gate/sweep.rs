@@ -115,10 +115,7 @@ mod tests {
         };
         let policy = Policy {
             limits: vec![limit],
-            priorities: vec![Priority {
-                name: priority.clone(),
-                weight: 1,
-            }],
+            priorities: vec![Priority::new(priority.clone(), 1)],
             ..Policy::default()
         };
         let mut target = Target::new(Rules::NEWEST);

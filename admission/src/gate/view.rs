@@ -18,6 +18,7 @@ impl Target {
             policy: self.policies.in_force()?.clone(),
             limits: self.meters.view(now, |of| self.loans.lent(now, of)),
             loans: self.loans.view(now, &limits),
+            accounts: Default::default(),
             tenants: self.fair_queue.tenant_count() as u64,
             grants: self.grants.live_count(),
             waiting: priorities.iter().map(|priority| priority.waiting).sum(),
@@ -42,6 +43,7 @@ impl Target {
         let ahead = self.fair_queue.ahead(rank, claim.place, Among::All);
         Explanation {
             outcome: self.ask_dry(now, ask),
+            scoped_limits: Vec::new(),
             waits: claim.waited,
             known: self
                 .calls

@@ -4,7 +4,6 @@ use crate::encoding::codec::canonical_newtype;
 use crate::limits::DIMENSIONS_MAX;
 use crate::types::units::{DimensionSet, Units, at};
 use crate::{Amounts, DimensionName, Policy};
-use std::collections::BTreeSet;
 
 /// The index of a dimension that the policy does not name. Out of range, so nothing is charged to it.
 pub(super) const NO_INDEX: usize = DIMENSIONS_MAX;
@@ -47,7 +46,7 @@ impl Dimensions {
     /// Gives each dimension of a new policy an index. Returns the indices whose dimensions it no longer names: they may
     /// be reused at once, so costs that are kept elsewhere have to be cleared in them.
     pub(crate) fn assign(&mut self, policy: &Policy) -> DimensionSet {
-        let named: BTreeSet<_> = policy.limits.iter().map(|limit| &limit.dimension).collect();
+        let named = policy.dimensions();
         let mut freed = DimensionSet::default();
         for (index, dimension) in self.iter() {
             if !named.contains(dimension) {
@@ -55,7 +54,7 @@ impl Dimensions {
             }
         }
         freed.clear(&mut self.0);
-        for dimension in named {
+        for dimension in &named {
             if self.index_of(dimension).is_none()
                 && let Some(free) = self.0.iter_mut().find(|named| named.is_none())
             {

@@ -1,6 +1,9 @@
 //! What operators do to a target, and what they are told.
 
-use crate::{Micros, Policy, Principal, Rules, TargetName};
+use crate::{
+    Micros, Policy, Principal, Rules, TakeLedger, TakeOutcome, TargetName, TenantOutcome,
+    UpdateTenant,
+};
 
 /// An operator's change to a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,6 +14,10 @@ pub enum AdminOperation {
     DeletePolicy(DeletePolicy),
     /// End a target's hold after a Retry-After. Needs [`Rules::V2`].
     Resume(TargetName),
+    /// Change a tenant's tier or exceptions, or reset its use. Needs [`Rules::V4`].
+    UpdateTenant(Box<UpdateTenant>),
+    /// Subtract exported rows from a target's ledger. Needs [`Rules::V4`].
+    TakeLedger(Box<TakeLedger>),
 }
 
 impl AdminOperation {
@@ -20,6 +27,8 @@ impl AdminOperation {
             AdminOperation::PutPolicy(put) => &put.target,
             AdminOperation::DeletePolicy(delete) => &delete.target,
             AdminOperation::Resume(target) => target,
+            AdminOperation::UpdateTenant(update) => &update.target,
+            AdminOperation::TakeLedger(take) => &take.target,
         }
     }
 
@@ -29,6 +38,7 @@ impl AdminOperation {
             AdminOperation::PutPolicy(put) => put.policy.rules_needed(),
             AdminOperation::DeletePolicy(_) => Rules::V1,
             AdminOperation::Resume(_) => Rules::V2,
+            AdminOperation::UpdateTenant(_) | AdminOperation::TakeLedger(_) => Rules::V4,
         }
     }
 }
@@ -43,6 +53,10 @@ pub enum AdminOutcome {
         /// What was left of the hold; 0 if the target was not held.
         held_for: Micros,
     },
+    /// To [`AdminOperation::UpdateTenant`].
+    Tenant(TenantOutcome),
+    /// To [`AdminOperation::TakeLedger`].
+    Taken(TakeOutcome),
 }
 
 /// Creates or replaces a policy.

@@ -7,28 +7,34 @@
 //! | audience | file | sends |
 //! |---|---|---|
 //! | workers | `worker.rs` | everything about one call: its asks, its release, a cancel |
-//! | operators | `admin.rs` | changes to a target, such as a new policy |
-//! | nodes | `system.rs` | what the cluster needs for itself: the secret, newer rules, and loans (`renewal.rs`) |
+//! | operators | `admin.rs` | changes to a target, such as a new policy, a tenant's terms (`tenant.rs`) or a take of its ledger (`ledger.rs`) |
+//! | nodes | `system.rs` | what the cluster needs for itself: the secret, newer rules, loans (`renewal.rs`) and the wall time (`calendar.rs`) |
 //!
 //! An operation is answered by the outcome of the same audience and name, or by [`Outcome::Refused`] if it is invalid. A
 //! deferral or a version conflict is a regular answer and no refusal.
 
 mod admin;
+mod calendar;
+mod ledger;
 mod renewal;
 mod restrict;
 mod system;
+mod tenant;
 mod worker;
 
 pub use admin::{AdminOperation, AdminOutcome, DeletePolicy, PolicyOutcome, PutPolicy};
+pub use calendar::{Calendar, CalendarPeriod, WallTime};
+pub use ledger::{LedgerRow, TakeLedger, TakeOutcome};
 pub use renewal::{BranchId, Lent, Renew, RenewOutcome};
 pub use system::{SystemOperation, SystemOutcome};
+pub use tenant::{TenantOutcome, Terms, UpdateTenant};
 pub use worker::{
     Admit, AdmitOutcome, Admitted, AskName, CallOutcome, CancelOutcome, Deferred, Extend,
-    ExtendOutcome, GrantId, Rejected, Release, ReleaseOutcome, Report, ReportOutcome,
-    WorkerOperation, WorkerOutcome,
+    ExtendOutcome, Extent, GrantId, Rejected, Release, ReleaseOutcome, Released, Report,
+    ReportOutcome, WorkerOperation, WorkerOutcome,
 };
 
-use crate::{DimensionName, PriorityName, Rules, TargetName};
+use crate::{DimensionName, LabelName, LabelValue, PriorityName, Rules, TargetName};
 
 /// One operation of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,6 +97,13 @@ pub enum Refusal {
     PriorityUnknown(PriorityName),
     /// No limit of the policy counts this dimension, and none of an earlier policy did.
     DimensionUnknown(DimensionName),
+    /// The policy has prices, but none for the call's value of their label.
+    PriceUnknown {
+        /// The priced label.
+        label: LabelName,
+        /// The call's value; `None` if it lacks the label.
+        value: Option<LabelValue>,
+    },
     /// A zero cost, an upper bound below the cost, an id of the wrong length and so on. The edge checks these
     /// first; every replica refuses a log entry that has one anyway.
     Malformed {
@@ -123,6 +136,10 @@ nest! {
     Report => Operation::Worker(WorkerOperation::Report);
     PutPolicy => Operation::Admin(AdminOperation::PutPolicy);
     DeletePolicy => Operation::Admin(AdminOperation::DeletePolicy);
+    UpdateTenant => Operation::Admin(AdminOperation::UpdateTenant);
+    TakeLedger => Operation::Admin(AdminOperation::TakeLedger);
+    Calendar => Operation::System(SystemOperation::Calendar);
+    Released => Outcome::Worker(WorkerOutcome::Release);
     Renew => Operation::System(SystemOperation::Renew);
     AdmitOutcome => Outcome::Worker(WorkerOutcome::Admit);
     ReleaseOutcome => Outcome::Worker(WorkerOutcome::Release);

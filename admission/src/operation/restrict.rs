@@ -38,16 +38,22 @@ impl Operation {
 
 impl WorkerOperation {
     fn drop_ignored_hints(&mut self, rules: Rules) {
-        if rules.has_own_reply_windows() {
-            return;
-        }
+        let (windows, labels) = (rules.has_own_reply_windows(), rules.has_accounts());
         match self {
-            WorkerOperation::Admit(admit) => admit.answer_within = 0,
-            WorkerOperation::Release(release) => release.sent_late = None,
-            WorkerOperation::Extend(extend) => extend.sent_late = None,
-            WorkerOperation::Cancel(_)
-            | WorkerOperation::Unwake(_)
-            | WorkerOperation::Report(_) => {}
+            WorkerOperation::Admit(admit) => {
+                keep_if(windows, &mut admit.answer_within);
+                keep_if(labels, &mut admit.labels);
+            }
+            WorkerOperation::Release(release) => keep_if(windows, &mut release.sent_late),
+            WorkerOperation::Extend(extend) => keep_if(windows, &mut extend.sent_late),
+            WorkerOperation::Report(report) => keep_if(labels, &mut report.labels),
+            WorkerOperation::Cancel(_) | WorkerOperation::Unwake(_) => {}
         }
+    }
+}
+
+fn keep_if<T: Default>(is_known: bool, hint: &mut T) {
+    if !is_known {
+        *hint = T::default();
     }
 }

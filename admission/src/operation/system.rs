@@ -1,6 +1,6 @@
 //! What nodes send on behalf of the cluster, and what they are told.
 
-use crate::{Renew, RenewOutcome, Rules, TargetName};
+use crate::{Calendar, Renew, RenewOutcome, Rules, TargetName};
 
 /// An operation that no user asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,6 +11,11 @@ pub enum SystemOperation {
     Upgrade(Rules),
     /// Extend a branch's loan. Needs [`Rules::V3`].
     Renew(Box<Renew>),
+    /// Tell the wall time to all fixed windows. Needs [`Rules::V4`].
+    Calendar(Box<Calendar>),
+    /// Free the slots whose heartbeats have stopped, and show that the log is alive: after a gap in it, slots are
+    /// kept for a while, since their heartbeats could not arrive. Needs [`Rules::V4`].
+    Tick,
 }
 
 impl SystemOperation {
@@ -18,7 +23,10 @@ impl SystemOperation {
     pub fn target(&self) -> Option<&TargetName> {
         match self {
             SystemOperation::Renew(renew) => Some(&renew.target),
-            SystemOperation::Seed(_) | SystemOperation::Upgrade(_) => None,
+            SystemOperation::Seed(_)
+            | SystemOperation::Upgrade(_)
+            | SystemOperation::Calendar(_)
+            | SystemOperation::Tick => None,
         }
     }
 
@@ -27,6 +35,7 @@ impl SystemOperation {
         match self {
             SystemOperation::Seed(_) | SystemOperation::Upgrade(_) => Rules::V1,
             SystemOperation::Renew(_) => Rules::V3,
+            SystemOperation::Calendar(_) | SystemOperation::Tick => Rules::V4,
         }
     }
 }
@@ -40,4 +49,6 @@ pub enum SystemOutcome {
     Upgraded,
     /// To [`SystemOperation::Renew`].
     Renew(RenewOutcome),
+    /// To [`SystemOperation::Calendar`] and [`SystemOperation::Tick`].
+    Noted,
 }

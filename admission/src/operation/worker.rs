@@ -1,6 +1,8 @@
 //! What workers send about their calls, and what they are told.
 
-use crate::{Amounts, LimitName, Micros, Principal, PriorityName, TargetName, TenantName};
+use crate::{
+    Amounts, LabelName, Labels, LimitName, Micros, Principal, PriorityName, TargetName, TenantName,
+};
 
 /// An operation about one call.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +44,7 @@ pub enum WorkerOutcome {
     /// To [`WorkerOperation::Admit`].
     Admit(AdmitOutcome),
     /// To [`WorkerOperation::Release`].
-    Release(ReleaseOutcome),
+    Release(Released),
     /// To [`WorkerOperation::Cancel`].
     Cancel(CancelOutcome),
     /// To [`WorkerOperation::Extend`].
@@ -95,6 +97,8 @@ pub struct Admit {
     /// The reply window that the caller wants; it gets at most [`crate::TargetView::reply_window_max`]. 0: it names
     /// none. Ignored by [`Rules::V1`](crate::Rules::V1).
     pub answer_within: Micros,
+    /// The labels that have a value. Ignored before [`Rules::V4`](crate::Rules::V4).
+    pub labels: Labels,
 }
 
 /// The answer to an ask.
@@ -119,6 +123,10 @@ pub struct Admitted {
     pub reply_window: Micros,
     /// If the call still runs this long after its start, send one [`Extend`] with `sent_late`. 0: no need.
     pub confirm_after: Micros,
+    /// The call has slots: send an [`Extend`] this often until its release, or they are freed. 0: it has none.
+    pub extend_every: Micros,
+    /// The first limit that would have held the call, if it were enforced.
+    pub would_hold: Option<LimitName>,
     /// The charge.
     pub charged: Amounts,
     /// Version of the policy used.
@@ -136,6 +144,8 @@ pub struct Deferred {
     pub place: u64,
     /// The limit that delays the call; `None` if another rule does, such as the hold after a Retry-After.
     pub limit: Option<LimitName>,
+    /// Whom that limit counts together with the call, if we enforce it ourselves.
+    pub own_limit: Option<Extent>,
     /// How long the place is kept.
     pub place_until: Micros,
     /// Number of the ticket, unique within its target while the admission waits; see [`crate::State::near`].
@@ -143,6 +153,17 @@ pub struct Deferred {
     pub ticket: Option<u64>,
     /// Version of the policy used.
     pub policy_version: u64,
+}
+
+/// Which other calls of a target a limit counts in the same account as a given one, at least.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Extent {
+    /// The limit's `each`: those of the same tenant and, unless it is [`LabelName::TENANT`], with the same value of this
+    /// label. `None`: those of all tenants.
+    pub each: Option<LabelName>,
+    /// The label of the limit's `only`: of these, the calls with the same value of it, or for [`LabelName::PRIORITY`]
+    /// the same priority.
+    pub only: Option<LabelName>,
 }
 
 /// Why an ask is rejected.
@@ -164,6 +185,19 @@ pub enum Rejected {
         /// True if the tenant's own bound was reached.
         tenant: bool,
     },
+    /// The call would have to wait, and as many wait as a `queue_max` allows.
+    QueueMax {
+        /// The scoped limit with that bound; `None` if it is the target's.
+        limit: Option<LimitName>,
+        /// Whom that limit counts together with the call, if we enforce it ourselves.
+        own_limit: Option<Extent>,
+        /// First possible start.
+        earliest_in: Micros,
+    },
+    /// The call has lost its place in a full queue to a newer one.
+    Shed,
+    /// The call needs a new account, and the target has [`ACCOUNTS_MAX`](crate::limits::ACCOUNTS_MAX).
+    AccountsFull,
     /// The earliest start is after the deadline. The place in the queue is lost.
     Deadline {
         /// First possible start.
@@ -210,6 +244,26 @@ pub enum CallOutcome {
 }
 
 /// The answer to a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Released {
+    /// What became of the grant.
+    pub outcome: ReleaseOutcome,
+    /// What the ledger has booked for the call, in pico-USD, also if that was done before. `None` if the call had no
+    /// price or is unknown.
+    pub price: Option<u64>,
+}
+
+impl From<ReleaseOutcome> for Released {
+    /// Of a call without a price.
+    fn from(outcome: ReleaseOutcome) -> Released {
+        Released {
+            outcome,
+            price: None,
+        }
+    }
+}
+
+/// What a release did to its grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReleaseOutcome {
     /// The grant was settled now.
@@ -299,6 +353,8 @@ pub struct Report {
     pub actual: Amounts,
     /// How long ago it was sent.
     pub age: Micros,
+    /// As [`Admit::labels`].
+    pub labels: Labels,
 }
 
 /// The answer to a report.

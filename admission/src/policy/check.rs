@@ -1,7 +1,10 @@
 //! Checks a policy against the ranges of its keys.
 
 use super::table::{Key, KeyRange, Table};
-use crate::{DimensionName, LimitName, Policy, PriorityName, RegionName, TenantName};
+use crate::{
+    DimensionName, LabelName, LabelValue, LimitName, Policy, PriorityName, RegionName, TenantName,
+    TierName, ZoneName,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -21,6 +24,7 @@ impl Policy {
     pub fn violations(&self) -> Vec<Violation> {
         let mut report = Report::default();
         self.check(&mut report);
+        super::scoped::check_together(self, &mut report);
         report.violations
     }
 }
@@ -36,7 +40,8 @@ pub(super) struct Report<'a> {
 }
 
 impl Report<'_> {
-    fn refuse(&mut self, field: impl Display, description: String) {
+    /// Reports that a field of the table that is being checked breaks a rule.
+    pub(super) fn refuse(&mut self, field: impl Display, description: String) {
         let path = self.path.iter().map(|(list, i)| format!("{list}[{i}]."));
         let field = path.chain([field.to_string()]).collect();
         self.violations.push(Violation { field, description });
@@ -78,6 +83,7 @@ fn out_of_range(number: u64, range: &KeyRange) -> Option<String> {
         | KeyRange::UniqueName { .. }
         | KeyRange::TimeUpTo(_)
         | KeyRange::Flag
+        | KeyRange::Map(_)
         | KeyRange::Choice(_)
         | KeyRange::Tables { .. } => return None,
     };
@@ -109,7 +115,14 @@ macro_rules! names {
     )+};
 }
 
-names!(DimensionName, LimitName, PriorityName, RegionName);
+names!(
+    DimensionName,
+    LabelName,
+    LimitName,
+    PriorityName,
+    RegionName,
+    ZoneName
+);
 
 fn check_unique<'a>(name: &'a str, key: &Key, report: &mut Report<'a>) {
     if let KeyRange::UniqueName { in_files } = key.range
@@ -142,9 +155,11 @@ impl<T: Checked> Checked for Option<T> {
 
 impl<T: Table> Checked for Vec<T> {
     fn check<'a>(&'a self, key: &Key, report: &mut Report<'a>) {
-        let (count, max) = (self.len(), key.range.entries_max());
-        if !(1..=max).contains(&count) {
-            let rule = format!("must have 1 to {max} {}, has {count}", key.name);
+        let count = self.len();
+        if let KeyRange::Tables { min, max } = key.range
+            && !(min..=max).contains(&count)
+        {
+            let rule = format!("must have {min} to {max} {}, has {count}", key.name);
             report.refuse(key.field, rule);
         }
     }
@@ -176,3 +191,8 @@ impl Checked for BTreeMap<TenantName, u32> {
         }
     }
 }
+
+// The rows of these maps check them with `also`.
+impl<V> Checked for BTreeMap<LabelName, V> {}
+impl<V> Checked for BTreeMap<LabelValue, V> {}
+impl<V> Checked for BTreeMap<TierName, V> {}

@@ -10,17 +10,25 @@
 //! Rows are stored in their order. A new one goes at the end of its table, and a released one never changes.
 
 use super::table::KeyRange::{
-    Choice, Flag, Name, Number, Tables, Time, TimeUpTo, UniqueName, Units, Weights,
+    Choice, Flag, Map, Name, Number, Tables, Time, TimeUpTo, UniqueName, Units, Weights,
 };
 use super::table::{choices, keys};
+use super::{ScopedLimit, scoped};
 use crate::limits::{
     ALONE_FOR_MAX, ALONE_PERIOD_MAX, ALONE_PERIOD_MIN, CALLER_DURATION_MAX, DIMENSIONS_MAX,
     HORIZON_DEFAULT, HORIZON_MAX, HORIZON_MIN, LIMITS_MAX, PERIOD_MAX, PERIOD_MIN, PRIORITIES_MAX,
-    SIGMAS_MILLI_DEFAULT, SIGMAS_MILLI_MAX, TENANT_WEIGHT_DEFAULT, TENANT_WEIGHTS_MAX, UNITS_MAX,
-    WEIGHT_MAX, WINDOW_KNOB_MAX,
+    SCOPED_LIMITS_MAX, SIGMAS_MILLI_DEFAULT, SIGMAS_MILLI_MAX, STARVATION_LIMIT_MAX,
+    TENANT_WEIGHT_DEFAULT, TENANT_WEIGHTS_MAX, TICKETS_PER_TARGET_MAX, UNITS_MAX, WEIGHT_MAX,
+    WINDOW_KNOB_MAX,
 };
-use crate::{DimensionName, LimitName, Micros, PriorityName, RegionName, TenantName};
+use crate::{
+    DimensionName, LabelName, LabelValue, LimitName, Micros, PriorityName, RegionName, TenantName,
+    TierName,
+};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Prices in pico-USD for each unit, by label, its value and dimension. A valid policy has at most one label.
+pub type Prices = BTreeMap<LabelName, BTreeMap<LabelValue, BTreeMap<DimensionName, u64>>>;
 
 keys! {
     /// A target's limits, and the weights by which priorities and tenants share them.
@@ -29,12 +37,13 @@ keys! {
     required {
         /// The limits. A call is admitted only when all of them have room for it.
         limits: Vec<Limit> {
-            range: Tables { max: LIMITS_MAX },
-            also: few_dimensions,
+            range: Tables { min: 0, max: LIMITS_MAX },
+            also: limits_few_dimensions,
         }
         /// The priorities. Each call names one of them, unless there is only one.
         priorities: Vec<Priority> {
-            range: Tables { max: PRIORITIES_MAX },
+            range: Tables { min: 1, max: PRIORITIES_MAX },
+            also: strict_ones_first,
         }
     }
 
@@ -106,7 +115,8 @@ keys! {
             default: None => "the longest per, at least 1h",
         }
         /// Whether workers in other regions may start a few calls before their grants arrive. While they do and calls
-        /// wait, 1.2 % of each cap stays unused. Dimensions with a bucket get no blocks.
+        /// wait, 1.2 % of each cap stays unused. Dimensions with a bucket get no blocks, nor do targets with scoped
+        /// limits, strict priorities, `queue_max` or `prices`.
         blocks: Blocks {
             since: V3,
             range: Choice(Blocks::WORDS),
@@ -126,6 +136,46 @@ keys! {
             since: V3,
             range: Name,
             default: None => "the cluster chooses",
+        }
+        /// The limits that count in accounts: those with `each`, `only`, `queue_max` or `enforce = false`, fixed windows
+        /// and slots. A policy file lists them among the other limits.
+        scoped_limits: Vec<ScopedLimit> {
+            since: V4,
+            range: Tables { min: 0, max: SCOPED_LIMITS_MAX },
+            default: Vec::new() => "none",
+        }
+        /// The tenants of each tier. A limit's `caps` can give a tier another cap. A tier may be empty, and get its
+        /// tenants from `weir ctl tenant`.
+        tiers: BTreeMap<TierName, BTreeSet<TenantName>> {
+            since: V4,
+            range: Map("up to 64 tiers with 10000 tenants in all, each in one tier"),
+            default: BTreeMap::new() => "{}",
+            also: scoped::check_tiers,
+        }
+        /// The most calls that may wait for limits that all tenants share. With 0, a call that cannot start now is
+        /// rejected.
+        queue_max: Option<u32> {
+            since: V4,
+            range: Number(0..=TICKETS_PER_TARGET_MAX as u32),
+            default: None => "100000",
+        }
+        /// What a new call does when `queue_max` calls wait. `refuse`: it is rejected. `drop_oldest`: it takes the place
+        /// of the call that has waited longest. `shed_lowest`: it takes that of the newest call of the lowest priority
+        /// below its own, and is rejected if there is none.
+        when_full: WhenFull {
+            since: V4,
+            range: Choice(WhenFull::WORDS),
+            default: WhenFull::Refuse,
+            also: has_a_bound,
+        }
+        // Files have USD per million units, which is the same number with six decimals.
+        /// What calls cost, by the value of one label and by dimension. The value `*` stands for all others. Calls are
+        /// then charged in the dimension `micro_usd`, which limits can count, and booked in the target's ledger.
+        prices: Prices {
+            since: V4,
+            range: Map("one label with up to 4096 values"),
+            default: BTreeMap::new() => "{}",
+            also: scoped::check_prices,
         }
     }
 }
@@ -208,7 +258,23 @@ keys! {
         }
     }
 
-    optional {}
+    optional {
+        /// Whether its calls go before those of all lower priorities, instead of sharing by weight. Strict priorities
+        /// are listed first, and have no `weight`.
+        strict: bool {
+            since: V4,
+            range: Flag,
+            default: false,
+            also: has_no_weight,
+        }
+        /// After this many calls of a strict priority in a row, one call of the lower ones goes next.
+        starvation_limit: Option<u32> {
+            since: V4,
+            range: Number(1..=STARVATION_LIMIT_MAX),
+            default: None => "lower priorities wait as long as it does",
+            also: is_strict,
+        }
+    }
 }
 
 // Each choice has the number by which it is stored, its word in policy files, and the first rules that know it.
@@ -271,6 +337,16 @@ choices! {
         /// Every call waits for the leader.
         Off = 1, "off", since V3;
     }
+
+    /// What a new call does when the queue is at its `queue_max`.
+    pub enum WhenFull {
+        /// It is rejected.
+        Refuse = 0, "refuse", since V4;
+        /// The call that has waited longest is shed.
+        DropOldest = 1, "drop_oldest", since V4;
+        /// The newest call of the lowest priority below its own is shed. If there is none, it is rejected.
+        ShedLowest = 2, "shed_lowest", since V4;
+    }
 }
 
 impl Default for Policy {
@@ -280,10 +356,66 @@ impl Default for Policy {
     }
 }
 
+impl Policy {
+    /// The dimensions that it counts or prices, and `micro_usd` if it has prices.
+    pub fn dimensions(&self) -> BTreeSet<DimensionName> {
+        let limited = self.limits.iter().map(|limit| &limit.dimension);
+        let scoped = self.scoped_limits.iter().map(|limit| &limit.dimension);
+        let priced = self
+            .prices
+            .values()
+            .flat_map(BTreeMap::values)
+            .flat_map(BTreeMap::keys);
+        let mut dimensions: BTreeSet<_> = limited.chain(scoped).chain(priced).cloned().collect();
+        if !self.prices.is_empty() {
+            dimensions.extend(DimensionName::new(DimensionName::MICRO_USD));
+        }
+        dimensions
+    }
+
+    /// True if [branches](crate::branch) get blocks. They get none if only the leader can tell whether a call may start
+    /// or what it costs.
+    pub fn lends_blocks(&self) -> bool {
+        self.blocks == Blocks::On
+            && !self.has_accounts()
+            && !self.priorities.iter().any(|it| it.strict)
+    }
+
+    /// True if its calls are told apart by more than their tenants and priorities, or its queue is bounded.
+    pub(crate) fn has_accounts(&self) -> bool {
+        !self.scoped_limits.is_empty() || !self.prices.is_empty() || self.queue_max.is_some()
+    }
+}
+
 // The checks that involve several keys. Each returns the rules that are broken.
 
-fn few_dimensions(policy: &Policy) -> Option<String> {
-    let dimensions = BTreeSet::from_iter(policy.limits.iter().map(|limit| &limit.dimension)).len();
+fn strict_ones_first(policy: &Policy) -> Option<String> {
+    let is_in_order = policy
+        .priorities
+        .is_sorted_by_key(|priority| !priority.strict);
+    (!is_in_order).then(|| "must list strict priorities before the others".into())
+}
+
+fn has_no_weight(priority: &Priority) -> Option<String> {
+    (priority.strict && priority.weight > 1)
+        .then(|| "excludes a weight; remove one of the two".into())
+}
+
+fn is_strict(priority: &Priority) -> Option<String> {
+    (priority.starvation_limit.is_some() && !priority.strict).then(|| "needs strict = true".into())
+}
+
+fn has_a_bound(policy: &Policy) -> Option<String> {
+    let has_places = policy.queue_max.is_some_and(|max| max > 0);
+    (policy.when_full != WhenFull::Refuse && !has_places)
+        .then(|| "needs a queue_max above 0".into())
+}
+
+fn limits_few_dimensions(policy: &Policy) -> Option<String> {
+    if policy.limits.is_empty() && policy.scoped_limits.is_empty() {
+        return Some(format!("must have 1 to {LIMITS_MAX} limits, has 0"));
+    }
+    let dimensions = policy.dimensions().len();
     (dimensions > DIMENSIONS_MAX)
         .then(|| format!("must name at most {DIMENSIONS_MAX} dimensions, has {dimensions}"))
 }
@@ -299,6 +431,8 @@ fn can_go_on_alone(policy: &Policy) -> Vec<String> {
     }
     if policy.blocks != Blocks::On {
         broken.push("needs blocks".into());
+    } else if !policy.lends_blocks() {
+        broken.push("excludes scoped limits, strict priorities, queue_max and prices, which only the leader can decide".into());
     }
     let periods = ALONE_PERIOD_MIN..=ALONE_PERIOD_MAX;
     let suits = |limit: &Limit| limit.kind.allows_going_alone() && periods.contains(&limit.per);

@@ -2,7 +2,7 @@
 //!
 //! A policy is a set of *keys*, such as `horizon` or a limit's `cap`. Much has to agree about a key: its checks, two
 //! stored encodings, the version of the rules that knows it, policy files and the manual. So each key is declared once,
-//! as a row of the tables in `keys.rs`, and the rest is derived from that row:
+//! as a row of the tables in `keys.rs` or `scoped.rs`, and the rest is derived from that row:
 //!
 //! | From the row | follows | in |
 //! |---|---|---|
@@ -43,14 +43,16 @@
 
 mod check;
 mod keys;
+mod scoped;
 mod stored;
 mod table;
 pub(crate) mod versions;
 
 pub use check::Violation;
 pub use keys::{
-    Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, Priority,
-    ProviderCounts,
+    Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, Prices, Priority,
+    ProviderCounts, WhenFull,
 };
+pub use scoped::{CalendarUnit, ScopedKind, ScopedLimit};
 pub use stored::{KeySink, KeySource};
 pub use table::{Key, KeyDefault, KeyRange};

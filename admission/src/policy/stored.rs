@@ -9,11 +9,11 @@
 use super::table::{Key, Table};
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer};
 use crate::{
-    DimensionName, Limit, LimitName, NameError, Policy, Priority, PriorityName, RegionName, Rules,
-    TenantName,
+    DimensionName, LabelName, LabelValue, Limit, LimitName, NameError, Policy, Priority,
+    PriorityName, RegionName, Rules, ScopedLimit, TenantName, TierName, ZoneName,
 };
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Takes the values of a policy, in their stored order.
 pub trait KeySink {
@@ -52,7 +52,7 @@ pub trait KeySource {
         key: &Key,
         new: fn(&str) -> Result<N, NameError>,
     ) -> Result<N, Self::Error>;
-    /// The error for tenants that are not in ascending order.
+    /// The error for names that are not in ascending order.
     fn out_of_order(&self, key: &Key) -> Self::Error;
     /// Adds to an error that it arose in the entry `index` of a list.
     fn within(error: Self::Error, _list: &Key, _index: usize) -> Self::Error {
@@ -201,7 +201,17 @@ macro_rules! names {
     )+};
 }
 
-names!(DimensionName, LimitName, PriorityName, RegionName);
+names!(
+    DimensionName,
+    LabelName,
+    LabelValue,
+    LimitName,
+    PriorityName,
+    RegionName,
+    TenantName,
+    TierName,
+    ZoneName
+);
 
 impl<T: Stored> Stored for Option<T> {
     fn oldest_format(&self) -> Rules {
@@ -273,29 +283,45 @@ impl<T: Table> Stored for Vec<T> {
     }
 }
 
-impl Stored for BTreeMap<TenantName, u32> {
-    fn write(&self, out: &mut impl KeySink, _: Rules) {
+impl<K: Stored + Ord, V: Stored> Stored for BTreeMap<K, V> {
+    fn write(&self, out: &mut impl KeySink, format: Rules) {
         out.entries(self.len());
-        for (tenant, weight) in self {
-            out.name(tenant.as_str());
-            out.u32(*weight);
+        for (name, value) in self {
+            name.write(out, format);
+            value.write(out, format);
         }
     }
 
-    fn read<S: KeySource>(from: &mut S, key: &Key, _: Rules) -> Result<Self, S::Error> {
-        let mut weights = BTreeMap::new();
+    fn read<S: KeySource>(from: &mut S, key: &Key, format: Rules) -> Result<Self, S::Error> {
+        let mut map = BTreeMap::new();
         for _ in 0..from.entries(key)? {
-            let tenant = from.name(key, TenantName::new)?;
+            let name = K::read(from, key, format)?;
             // Any other order would be a second encoding of the same map.
-            if weights
-                .last_key_value()
-                .is_some_and(|(last, _)| *last >= tenant)
-            {
+            if map.last_key_value().is_some_and(|(last, _)| *last >= name) {
                 return Err(from.out_of_order(key));
             }
-            weights.insert(tenant, from.u32(key)?);
+            map.insert(name, V::read(from, key, format)?);
         }
-        Ok(weights)
+        Ok(map)
+    }
+}
+
+impl<K: Stored + Ord> Stored for BTreeSet<K> {
+    fn write(&self, out: &mut impl KeySink, format: Rules) {
+        out.entries(self.len());
+        self.iter().for_each(|name| name.write(out, format));
+    }
+
+    fn read<S: KeySource>(from: &mut S, key: &Key, format: Rules) -> Result<Self, S::Error> {
+        let mut set = BTreeSet::new();
+        for _ in 0..from.entries(key)? {
+            let name = K::read(from, key, format)?;
+            if set.last().is_some_and(|last| *last >= name) {
+                return Err(from.out_of_order(key));
+            }
+            set.insert(name);
+        }
+        Ok(set)
     }
 }
 
@@ -321,7 +347,7 @@ macro_rules! in_state {
     )+};
 }
 
-in_state!(Policy, Limit);
+in_state!(Policy, Limit, ScopedLimit);
 
 impl KeySink for Writer {
     fn u32(&mut self, value: u32) {

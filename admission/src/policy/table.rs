@@ -5,7 +5,7 @@ use super::stored::{KeySink, KeySource};
 use crate::{Micros, Rules};
 use std::ops::RangeInclusive;
 
-/// A key of a [`Policy`](crate::Policy), a [`Limit`](crate::Limit) or a [`Priority`](crate::Priority).
+/// A key of a [`Policy`](crate::Policy), a [`Limit`](crate::Limit), a [`ScopedLimit`](crate::ScopedLimit) or a [`Priority`](crate::Priority).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Key {
@@ -52,8 +52,12 @@ pub enum KeyRange {
         /// Most tenants.
         max: usize,
     },
-    /// A list of at least one limit or priority.
+    /// A map, in words for the manual. The row's `also` checks it.
+    Map(&'static str),
+    /// A list of limits or priorities.
     Tables {
+        /// Fewest entries.
+        min: usize,
         /// Most entries.
         max: usize,
     },
@@ -67,7 +71,7 @@ impl KeyRange {
 
     /// Most entries of a list or a map; 0 for other keys.
     pub const fn entries_max(&self) -> usize {
-        if let KeyRange::Weights { max, .. } | KeyRange::Tables { max } = self {
+        if let KeyRange::Weights { max, .. } | KeyRange::Tables { max, .. } = self {
             *max
         } else {
             0
@@ -250,7 +254,7 @@ macro_rules! choices {
         )+}
     )+) => {$(
         $(#[$meta])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum $choice {
             $($(#[$variant_meta])* $variant = $number,)+
         }

@@ -2,7 +2,9 @@
 
 use crate::encoding::codec::canonical;
 use crate::invariant::{Checked, ensure};
-use crate::limits::{FORMER_DIMENSIONS_MAX, FORMER_POLICIES_MAX, FORMER_TENANT_WEIGHTS_MAX};
+use crate::limits::{
+    FORMER_DIMENSIONS_MAX, FORMER_POLICIES_MAX, FORMER_TENANT_WEIGHTS_MAX, POLICY_ENTRIES_BYTES_MAX,
+};
 use crate::types::time::Time;
 use crate::{DimensionName, Policy, PolicyVersion, Principal};
 use std::collections::VecDeque;
@@ -83,10 +85,13 @@ impl Policies {
 
     /// Notes the dimensions of the earlier policies that are kept, to know them when those no longer are.
     pub(crate) fn remember_dimensions(&mut self) {
-        for limit in self.former.iter().flat_map(|former| &former.policy.limits) {
-            self.former_dimensions
-                .retain(|known| *known != limit.dimension);
-            self.former_dimensions.push_back(limit.dimension.clone());
+        for Former { policy, .. } in &self.former {
+            // The order of those with plain limits is part of the stored state.
+            let limited = policy.limits.iter().map(|limit| limit.dimension.clone());
+            for dimension in policy.dimensions().into_iter().chain(limited) {
+                self.former_dimensions.retain(|known| *known != dimension);
+                self.former_dimensions.push_back(dimension);
+            }
         }
         let surplus = self
             .former_dimensions
@@ -105,7 +110,12 @@ impl Policies {
             .former
             .iter()
             .map(|former| former.policy.tenant_weights.len());
+        let bytes = self
+            .former
+            .iter()
+            .map(|former| former.policy.scoped_entry_bytes());
         self.former.len() > FORMER_POLICIES_MAX
+            || bytes.fold(0, usize::saturating_add) > POLICY_ENTRIES_BYTES_MAX
             || weights.fold(0, usize::saturating_add) > FORMER_TENANT_WEIGHTS_MAX
     }
 

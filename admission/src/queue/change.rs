@@ -71,7 +71,7 @@ impl FairQueue {
     /// [`FairQueue::reset`] has to follow.
     pub(crate) fn put(&mut self, policy: &Policy) {
         let mut old = std::mem::take(&mut self.priorities);
-        for Priority { name, weight } in &policy.priorities {
+        for Priority { name, weight, .. } in &policy.priorities {
             let mut priority = match old.iter().position(|priority| priority.name == *name) {
                 Some(index) => old.swap_remove(index),
                 None => PriorityQueue::new(name.clone(), self.virtual_time),

@@ -21,6 +21,9 @@ impl State {
             AdminOperation::DeletePolicy(delete) => {
                 self.delete_policy(delete).map(AdminOutcome::Policy)
             }
+            AdminOperation::UpdateTenant(_) | AdminOperation::TakeLedger(_) => {
+                Err(Refusal::RulesTooOld)
+            }
             AdminOperation::Resume(target) => {
                 let now = Time::from(self.now);
                 let held_for = self.with_policy(target)?.resume(now);

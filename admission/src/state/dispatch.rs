@@ -1,7 +1,7 @@
 //! Hands operations on calls to their target.
 
 use super::resolve::{Digests, ask_of, check_admit, check_id, rank_of, settled};
-use crate::gate::{Account, CallEnd, Target, Ungated};
+use crate::gate::{CallEnd, Journal, Target, Ungated};
 use crate::queue::Member;
 use crate::types::time::Time;
 use crate::{
@@ -38,18 +38,18 @@ impl<'a> Dispatch<'a> {
         id: GrantId,
         operation: &WorkerOperation,
         digests: Digests,
-        account: Account<'_>,
+        journal: Journal<'_>,
     ) -> Result<WorkerOutcome, Refusal> {
         let digests = digests.under(self.rules);
         match operation {
             WorkerOperation::Admit(admit) => self
-                .admit(id, admit, digests, account)
+                .admit(id, admit, digests, journal)
                 .map(WorkerOutcome::Admit),
-            WorkerOperation::Release(release) => self.release(release, digests, account),
-            WorkerOperation::Cancel(name) => self.cancel(name, digests, account),
+            WorkerOperation::Release(release) => self.release(release, digests, journal),
+            WorkerOperation::Cancel(name) => self.cancel(name, digests, journal),
             WorkerOperation::Extend(extend) => self.extend(extend, digests),
             WorkerOperation::Unwake(name) => self.unwake(name, digests),
-            WorkerOperation::Report(report) => self.report(report, digests, account),
+            WorkerOperation::Report(report) => self.report(report, digests, journal),
         }
     }
 
@@ -72,7 +72,7 @@ impl<'a> Dispatch<'a> {
         id: GrantId,
         admit: &Admit,
         digests: Digests,
-        account: Account<'_>,
+        journal: Journal<'_>,
     ) -> Result<AdmitOutcome, Refusal> {
         check_admit(admit)?;
         let (now, secret) = (self.now, self.secret);
@@ -81,14 +81,14 @@ impl<'a> Dispatch<'a> {
         if admit.dry_run {
             return Ok(target.ask_dry(now, &ask));
         }
-        Ok(target.ask(now, id, &ask, account))
+        Ok(target.ask(now, id, &ask, journal))
     }
 
     fn release(
         &mut self,
         release: &Release,
         digests: Digests,
-        account: Account<'_>,
+        journal: Journal<'_>,
     ) -> Result<WorkerOutcome, Refusal> {
         let now = self.now;
         let target = self.any_target()?;
@@ -98,21 +98,21 @@ impl<'a> Dispatch<'a> {
             sent_late: release.sent_late,
         };
         target
-            .release(now, release.grant, digests.owner, end, account)
-            .map(WorkerOutcome::Release)
+            .release(now, release.grant, digests.owner, end, journal)
+            .map(|it| WorkerOutcome::Release(it.into()))
     }
 
     fn cancel(
         &mut self,
         name: &AskName,
         digests: Digests,
-        account: Account<'_>,
+        journal: Journal<'_>,
     ) -> Result<WorkerOutcome, Refusal> {
         check_id(&name.admission_id)?;
         let now = self.now;
         let id = digests.ask_id(name.attempt, name.ask);
         let target = self.any_target()?;
-        target.cancel(now, id, account).map(WorkerOutcome::Cancel)
+        target.cancel(now, id, journal).map(WorkerOutcome::Cancel)
     }
 
     fn unwake(&mut self, name: &AskName, digests: Digests) -> Result<WorkerOutcome, Refusal> {
@@ -136,7 +136,7 @@ impl<'a> Dispatch<'a> {
         &mut self,
         report: &Report,
         digests: Digests,
-        account: Account<'_>,
+        journal: Journal<'_>,
     ) -> Result<WorkerOutcome, Refusal> {
         check_id(&report.admission_id)?;
         let now = self.now;
@@ -154,7 +154,7 @@ impl<'a> Dispatch<'a> {
             age: report.age,
         };
         target
-            .report(now, &call, account)
+            .report(now, &call, journal)
             .map(WorkerOutcome::Report)
     }
 }

@@ -146,8 +146,8 @@ impl State {
                 for (operation, digests) in calls_of(group).zip(digests.by_ref()) {
                     let offset = u32::try_from(outcomes.len()).unwrap_or(u32::MAX);
                     let id = GrantId { index, offset };
-                    let account = settlements.get_mut(outcomes.len());
-                    let outcome = dispatch.apply(id, operation, digests, account);
+                    let journal = settlements.get_mut(outcomes.len());
+                    let outcome = dispatch.apply(id, operation, digests, journal);
                     outcomes.push(outcome.map_or_else(Outcome::Refused, Outcome::Worker));
                 }
             }

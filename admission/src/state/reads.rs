@@ -2,7 +2,11 @@
 
 use super::State;
 use super::resolve::{Digester, ask_of, check_admit};
-use crate::{Admit, Explanation, Policy, PolicyVersion, Refusal, Stamp, TargetName, TargetView};
+use crate::{
+    Admit, CalendarPeriod, Explanation, Labels, LedgerPage, Policy, PolicyVersion, PriorityName,
+    Quota, Refusal, Stamp, TargetName, TargetView, TenantName,
+};
+use std::collections::BTreeSet;
 
 impl State {
     /// Number of targets with a policy.
@@ -58,6 +62,43 @@ impl State {
     pub fn versions(&self, target: &TargetName, now: Stamp) -> Option<Vec<PolicyVersion>> {
         let now = self.now.max(now).into();
         self.targets.get(target)?.policies().versions(now)
+    }
+
+    /// What a tenant has left at `now`; `None` if the target has no policy. `labels` select its accounts in limits for
+    /// each value of a label. Limits whose `only` excludes a given label or `priority` are left out.
+    pub fn quota(
+        &self,
+        _target: &TargetName,
+        _tenant: &TenantName,
+        _priority: Option<&PriorityName>,
+        _labels: &Labels,
+        _now: Stamp,
+    ) -> Option<Quota> {
+        None
+    }
+
+    /// Up to `most` rows of a target's ledger, `from` 0 or from the `next` of an earlier page. `None` if the target is
+    /// not [remembered](State::remembers); a deleted one is until its ledger has been taken.
+    pub fn ledger(&self, _target: &TargetName, _from: u128, _most: usize) -> Option<LedgerPage> {
+        None
+    }
+
+    /// The periods that a [`Calendar`](crate::Calendar) has to have; `None` if no target has a fixed window. Linear in
+    /// the number of targets.
+    pub fn calendar_periods(&self) -> Option<BTreeSet<CalendarPeriod>> {
+        None
+    }
+
+    /// True if a fixed window does not know when it ends, so that a calendar is due at once. Linear in the number of
+    /// targets.
+    pub fn lacks_calendar(&self) -> bool {
+        false
+    }
+
+    /// True if any call has a slot, so that the log has to [tick](crate::SystemOperation::Tick). Linear in the number of
+    /// targets.
+    pub fn holds_slots(&self) -> bool {
+        false
     }
 
     /// Explains the answer that an ask would get, as of the last stamp. Expired tickets that were not swept

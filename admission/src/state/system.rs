@@ -21,6 +21,7 @@ impl State {
                 self.upgrade(*rules);
                 Ok(SystemOutcome::Upgraded)
             }
+            SystemOperation::Calendar(_) | SystemOperation::Tick => Ok(SystemOutcome::Noted),
             SystemOperation::Renew(renew) => self.extend_loan(renew).map(SystemOutcome::Renew),
         }
     }

@@ -131,9 +131,42 @@ name!(
     RegionName
 );
 name!(
+    /// The name of a label, such as `model` or `user`.
+    LabelName
+);
+name!(
+    /// The value of a label, such as `gpt-5`. A label with an empty value counts as missing.
+    LabelValue
+);
+name!(
+    /// A group of tenants that have the same caps, such as `premium`.
+    TierName
+);
+name!(
+    /// A time zone of the IANA database, such as `America/Los_Angeles`. The rules only compare it.
+    ZoneName
+);
+name!(
     /// The authenticated caller; `anonymous` without authentication.
     Principal
 );
+
+impl LabelName {
+    /// In a limit's `each`, this stands for the call's tenant instead of a label.
+    pub const TENANT: &str = "tenant";
+    /// In a limit's `only`, this stands for the call's priority instead of a label.
+    pub const PRIORITY: &str = "priority";
+}
+
+impl LabelValue {
+    /// Among prices, this stands for all values that are not listed, and for a missing label.
+    pub const OTHERS: &str = "*";
+}
+
+impl DimensionName {
+    /// Under a policy with prices, the price of a call in millionths of a US dollar. Callers cannot name it then.
+    pub const MICRO_USD: &str = "micro_usd";
+}
 
 impl Principal {
     /// The name of all callers while access control is off, and of none while it is on. From

@@ -7,7 +7,7 @@ use crate::limits::{RETRY_IN_MAX, RETRY_IN_MIN, WAKE_GRACE, WAKE_MARGIN};
 use crate::meters::Start;
 use crate::queue::ticket::Place;
 use crate::types::time::Time;
-use crate::{Admitted, Deferred, GrantId, Micros};
+use crate::{Admitted, Deferred, EnforcedBy, Extent, GrantId, Micros};
 
 impl Target {
     /// The reply window for a caller that wants this one; `None` for the policy's.
@@ -32,6 +32,8 @@ impl Target {
                 .window_of(start)
                 .saturating_sub(now.since(start.at)),
             confirm_after: self.meters.confirm_after(start).unwrap_or(0),
+            extend_every: 0,
+            would_hold: None,
             charged: self.dimensions.amounts(&charge.units),
             policy_version: self.policies.version(),
         }
@@ -49,6 +51,8 @@ impl Target {
             earliest_in: wait.longest,
             place: wait.ahead,
             limit: binding.map(|(limit, _)| limit.name.clone()),
+            own_limit: binding
+                .and_then(|(limit, _)| (limit.enforced_by == EnforcedBy::Us).then(Extent::default)),
             place_until: retry_in
                 .saturating_add(self.lapse())
                 .saturating_add(self.kept_for()),

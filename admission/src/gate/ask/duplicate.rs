@@ -1,7 +1,7 @@
 //! Asks of calls that are known: duplicates and retries are charged once.
 
 use crate::calls::Asked;
-use crate::gate::{Account, Ask, Target};
+use crate::gate::{Ask, Journal, Target};
 use crate::limits::RETRY_IN_MIN;
 use crate::queue::Event;
 use crate::queue::ticket::Presence;
@@ -25,7 +25,7 @@ impl Target {
         &mut self,
         now: Time,
         ask: &Ask<'_>,
-        account: Account<'_>,
+        journal: Journal<'_>,
     ) -> Recognised {
         match self.calls.ask(ask.id, ask.member.queue, ask.body) {
             Asked::Next => Recognised::Open,
@@ -33,10 +33,10 @@ impl Target {
                 self.deactivate(now, ask.id.key);
                 Recognised::Open
             }
-            Asked::Retry(grant) => self.retry(now, ask, grant, account),
+            Asked::Retry(grant) => self.retry(now, ask, grant, journal),
             Asked::Duplicate => Recognised::Answered(self.repeat(now, ask).unwrap_or(STALE)),
             Asked::Stale => Recognised::Answered(STALE),
-            Asked::Conflict if self.change_priority(ask) => self.recognise(now, ask, account),
+            Asked::Conflict if self.change_priority(ask) => self.recognise(now, ask, journal),
             Asked::Conflict => Recognised::Answered(AdmitOutcome::Rejected(Rejected::IdConflict)),
         }
     }
@@ -72,7 +72,7 @@ impl Target {
     }
 
     /// Gives an unused grant again if its start is still ahead and its window long enough. Otherwise it is undone.
-    fn retry(&mut self, now: Time, ask: &Ask<'_>, id: GrantId, account: Account<'_>) -> Recognised {
+    fn retry(&mut self, now: Time, ask: &Ask<'_>, id: GrantId, journal: Journal<'_>) -> Recognised {
         let Some(grant) = self.grants.live(id) else {
             return Recognised::Answered(STALE);
         };
@@ -85,7 +85,7 @@ impl Target {
             let again = self.admitted(now, start, Some(id), &grant.charge);
             return Recognised::Answered(AdmitOutcome::Admitted(again));
         }
-        self.undo(now, id, account);
+        self.undo(now, id, journal);
         if self.rules.counts_late_grants() {
             let named = ask.window.is_some();
             self.fair_queue

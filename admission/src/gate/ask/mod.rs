@@ -20,7 +20,7 @@ pub(super) mod earliest_start;
 
 use super::ask::duplicate::Recognised;
 use super::ask::earliest_start::{EarliestStart, Wait};
-use super::{Account, Target};
+use super::{Journal, Target};
 use crate::calls::{AdmissionState, AskId};
 use crate::estimate::{Bounds, Charge};
 use crate::grants::Grant;
@@ -67,9 +67,9 @@ impl Target {
         now: Time,
         id: GrantId,
         ask: &Ask<'_>,
-        account: Account<'_>,
+        journal: Journal<'_>,
     ) -> AdmitOutcome {
-        let answer = match self.recognise(now, ask, account) {
+        let answer = match self.recognise(now, ask, journal) {
             Recognised::Answered(answer) => Ok(answer),
             Recognised::Open => self.decide(now, id, ask),
             Recognised::Late { window } => self.decide(now, id, &Ask { window, ..*ask }),

@@ -6,12 +6,12 @@ use crate::grants::Grant;
 use crate::types::units::{Units, at};
 
 /// Where one operation leaves its settlement; `None` if nobody reads it. No decision depends on it.
-pub(crate) type Account<'a> = Option<&'a mut Option<Settlement>>;
+pub(crate) type Journal<'a> = Option<&'a mut Option<Settlement>>;
 
 impl Target {
     /// Records that the charge of a grant becomes `used`. Call it while the grant still counts in its tenant's queue.
-    pub(super) fn record(&self, account: Account<'_>, grant: &Grant, used: &Units) {
-        if let Some(settlement) = account {
+    pub(super) fn record(&self, journal: Journal<'_>, grant: &Grant, used: &Units) {
+        if let Some(settlement) = journal {
             *settlement = self.settlement(grant, used);
         }
     }

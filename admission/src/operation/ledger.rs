@@ -1,0 +1,43 @@
+//! The rows of a ledger, and how an operator takes them out once they are billed.
+
+use crate::{LabelValue, TargetName, TenantName};
+
+/// What one tenant has spent on one priced value.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LedgerRow {
+    /// The tenant; `None` in the overflow row, which has all calls that found the ledger full.
+    pub tenant: Option<TenantName>,
+    /// The value of the priced label; `None` for calls without it, and in the overflow row.
+    pub value: Option<LabelValue>,
+    /// Number of calls.
+    pub calls: u64,
+    /// Prices of the calls that reported their whole use, in pico-USD.
+    pub settled: u128,
+    /// Prices of the others, in pico-USD: they left out a priced dimension, or their grants expired.
+    pub estimated: u128,
+}
+
+/// Subtracts rows that were read before, so that what was booked since then stays.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TakeLedger {
+    /// The target. It may have been deleted.
+    pub target: TargetName,
+    /// One more than the [`takes`](crate::LedgerPage::takes) of the page that the rows are from.
+    pub number: u64,
+    /// At most [`LEDGER_PAGE_MAX`](crate::limits::LEDGER_PAGE_MAX) different rows.
+    pub rows: Vec<LedgerRow>,
+}
+
+/// The answer to a [`TakeLedger`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TakeOutcome {
+    /// The rows were subtracted now.
+    Taken,
+    /// The last take had this number and these rows; nothing changed.
+    Already,
+    /// Another take came in between, or the ledger has less than a row says; nothing changed.
+    Conflict {
+        /// Number of takes so far.
+        takes: u64,
+    },
+}

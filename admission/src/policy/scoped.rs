@@ -1,0 +1,416 @@
+//! The keys of a limit that counts in accounts, and the checks of a policy that has such limits or prices.
+//!
+//! The rows have the parts that `keys.rs` describes.
+
+use super::check::Report;
+use super::table::KeyRange::{Choice, Flag, Map, Name, Number, Time, TimeUpTo, UniqueName, Units};
+use super::table::{choices, keys};
+use crate::limits::{
+    BLOCKED_MAX, CAP_EXCEPTIONS_MAX, PERIOD_MAX, PERIOD_MIN, POLICY_ENTRIES_BYTES_MAX, PRICE_MAX,
+    PRICED_VALUES_MAX, PROVIDER_WINDOW_MIN, TIER_TENANTS_MAX, TIERS_MAX, TTL_MAX, TTL_MIN,
+    UNITS_MAX,
+};
+use crate::{
+    DimensionName, EnforcedBy, InitialUse, LabelName, LabelValue, LimitName, Micros, Policy,
+    ProviderCounts, TierName, ZoneName,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+keys! {
+    /// At most `cap` units of `dimension` in each account. Which calls share an account is the limit's *scope*: `each`
+    /// and `only`. Without either, there is one account for the whole target.
+    pub struct ScopedLimit;
+
+    required {
+        /// Name of the limit in answers, tables and metrics.
+        name: LimitName {
+            range: UniqueName { in_files: Some("the dimension") },
+        }
+        /// What is counted, as named in the cost of calls. Calls without a cost in it are not limited.
+        dimension: DimensionName {
+            range: Name,
+        }
+        /// Units per period, or held at once. With 0, calls that may have a cost in the dimension are rejected.
+        cap: u64 {
+            range: Units(0..=UNITS_MAX),
+        }
+    }
+
+    optional {
+        /// `sliding`: at most the cap in any window of one period. `bucket`: a token bucket that is refilled with the
+        /// cap per period. `fixed`: at most the cap between two resets, by the wall clock. `slots`: at most the cap in
+        /// calls that are running.
+        kind: ScopedKind {
+            since: V4,
+            range: Choice(ScopedKind::WORDS),
+            default: ScopedKind::Sliding,
+        }
+        /// The period. Fixed windows of such a length are counted from the Unix epoch.
+        per: Option<Micros> {
+            since: V4,
+            range: Time(PERIOD_MIN..=PERIOD_MAX),
+            default: None,
+            also: has_one_period,
+        }
+        /// The period of a fixed window that follows the calendar. A policy file gives it as `per`.
+        calendar: Option<CalendarUnit> {
+            since: V4,
+            range: Choice(CalendarUnit::WORDS),
+            default: None,
+        }
+        /// The time zone in which a day or a month begins, such as `America/Los_Angeles`.
+        zone: Option<ZoneName> {
+            since: V4,
+            range: Name,
+            default: None => "UTC",
+            also: follows_the_calendar,
+        }
+        /// For slots, instead of `per`: how long a slot stays held after its worker's last heartbeat. Clients send
+        /// heartbeats by themselves.
+        ttl: Option<Micros> {
+            since: V4,
+            range: Time(TTL_MIN..=TTL_MAX),
+            default: None,
+            also: is_for_slots,
+        }
+        /// `tenant` gives each tenant the cap. The name of a label gives it to each value of that label within each
+        /// tenant; a missing label counts as one more value.
+        each: Option<LabelName> {
+            since: V4,
+            range: Name,
+            default: None => "all calls share the cap",
+            also: is_enforced_by_us,
+        }
+        /// Counts only the calls with one of these values of a label, or of `priority`.
+        only: BTreeMap<LabelName, BTreeSet<LabelValue>> {
+            since: V4,
+            range: Map("one label with a list of values"),
+            default: BTreeMap::new() => "all calls are counted",
+            also: selects_something,
+        }
+        /// With `each`: other caps for some tenants or values, and for the tenants of a tier as `"tier:NAME"`.
+        caps: BTreeMap<LabelValue, u64> {
+            since: V4,
+            range: Map("up to 10000 caps in all limits"),
+            default: BTreeMap::new() => "{}",
+            also: check_caps,
+        }
+        /// Other caps for the tenants of some tiers. A policy file gives them in `caps`.
+        tier_caps: BTreeMap<TierName, u64> {
+            since: V4,
+            range: Map("a cap for tiers of the policy"),
+            default: BTreeMap::new() => "{}",
+            also: check_tier_caps,
+        }
+        /// The most calls that may wait for one account of this limit. With 0, a call over the limit is rejected, and
+        /// told when it would fit.
+        queue_max: Option<u32> {
+            since: V4,
+            range: Number(0..=BLOCKED_MAX as u32),
+            default: None => "calls wait",
+        }
+        /// With `false`, the limit counts use and reports the calls that it would have held, but holds none.
+        enforce: bool {
+            since: V4,
+            range: Flag,
+            default: true,
+        }
+        /// `provider`: the provider counts arrivals, so Weir holds back capacity for `reply_window` and `send_spread`.
+        /// `us`: only Weir counts, and it counts starts.
+        enforced_by: EnforcedBy {
+            since: V4,
+            range: Choice(EnforcedBy::WORDS),
+            default: EnforcedBy::Provider => "provider; us with each",
+        }
+        /// For a bucket, its depth as a part of the period. For a sliding limit without `each`, how much may start at
+        /// once after idle time.
+        burst: Option<Micros> {
+            since: V4,
+            range: TimeUpTo("per"),
+            default: None => "as for other limits",
+            also: can_burst,
+        }
+        /// Use assumed of a new sliding limit or bucket without `each`, if earlier use is unknown. All others begin empty.
+        initial_use: InitialUse {
+            since: V4,
+            range: Choice(InitialUse::WORDS),
+            default: InitialUse::Full => "full if the provider enforces it, empty if we do",
+        }
+        /// `use`: a call counts for what it really used. `reservation`: it counts for its upper bound (`cost_max`), and
+        /// using less frees nothing, unless it was not sent or its 429 does not count.
+        provider_counts: ProviderCounts {
+            since: V4,
+            range: Choice(ProviderCounts::WORDS),
+            default: ProviderCounts::Use,
+        }
+    }
+}
+
+choices! {
+    /// How capacity returns to an account.
+    pub enum ScopedKind {
+        /// A sliding window: at most `cap` in any window of `per`.
+        Sliding = 0, "sliding", since V4;
+        /// A token bucket that refills `cap` per `per`. Its depth is the burst.
+        Bucket = 1, "bucket", since V4;
+        /// All of it at once, at times of the wall clock.
+        Fixed = 2, "fixed", since V4;
+        /// When a call ends, or its heartbeats stop.
+        Slots = 3, "slots", since V4;
+    }
+
+    /// A period that begins with the first instant of a date.
+    pub enum CalendarUnit {
+        /// Every date.
+        Day = 0, "day", since V4;
+        /// The first of each month.
+        Month = 1, "month", since V4;
+    }
+}
+
+impl ScopedLimit {
+    /// The label of `only` with its values; `None` if all calls are counted.
+    pub fn selector(&self) -> Option<(&LabelName, &BTreeSet<LabelValue>)> {
+        self.only.first_key_value()
+    }
+
+    /// The length of a period, or the usual one of a day or a month; `None` for slots.
+    pub fn nominal_period(&self) -> Option<Micros> {
+        const DAY: Micros = 86_400 * 1_000_000;
+        self.per.or(self.calendar.map(|unit| match unit {
+            CalendarUnit::Day => DAY,
+            CalendarUnit::Month => 30 * DAY,
+        }))
+    }
+}
+
+// The checks of one limit. Each returns the rules that are broken.
+
+fn refuse_if(is_broken: bool, rule: &str) -> Option<String> {
+    is_broken.then(|| rule.to_owned())
+}
+
+fn has_one_period(limit: &ScopedLimit) -> Option<String> {
+    let is_provided = limit.enforced_by == EnforcedBy::Provider;
+    let rule = match (limit.kind, limit.per, limit.calendar) {
+        (ScopedKind::Slots, None, None) | (ScopedKind::Fixed, None, Some(_)) => return None,
+        (ScopedKind::Slots, ..) => "must not be set for slots, which have a ttl instead",
+        (_, None, None) => "is required",
+        (ScopedKind::Fixed, Some(_), Some(_)) => "must not be set together with calendar",
+        (_, _, Some(_)) => "can be a day or a month of the calendar only with kind = \"fixed\"",
+        (ScopedKind::Fixed, Some(..PROVIDER_WINDOW_MIN), None) if is_provided => {
+            "must be at least 10s for a fixed window of the provider, whose clock differs; use kind = \"sliding\" or enforced_by = \"us\""
+        }
+        (_, Some(_), None) => return None,
+    };
+    Some(rule.to_owned())
+}
+
+fn follows_the_calendar(limit: &ScopedLimit) -> Option<String> {
+    refuse_if(
+        limit.zone.is_some() && limit.calendar.is_none(),
+        "needs per = \"day\" or \"month\"",
+    )
+}
+
+fn is_for_slots(limit: &ScopedLimit) -> Option<String> {
+    let is_slots = limit.kind == ScopedKind::Slots;
+    refuse_if(
+        is_slots && limit.ttl.is_none(),
+        "is required for slots, for example \"30s\"",
+    )
+    .or(refuse_if(
+        !is_slots && limit.ttl.is_some(),
+        "needs kind = \"slots\"",
+    ))
+}
+
+fn is_enforced_by_us(limit: &ScopedLimit) -> Option<String> {
+    let each = limit.each.as_ref()?;
+    refuse_if(
+        each.as_str() == LabelName::PRIORITY,
+        "cannot be priority; use only = { priority = [...] }",
+    )
+    .or(refuse_if(
+        limit.enforced_by != EnforcedBy::Us,
+        "needs enforced_by = \"us\"",
+    ))
+}
+
+fn selects_something(limit: &ScopedLimit) -> Option<String> {
+    let (label, values) = limit.selector()?;
+    refuse_if(limit.only.len() > 1, "must name one label")
+        .or(refuse_if(values.is_empty(), "must list at least one value"))
+        .or(refuse_if(
+            label.as_str() == LabelName::TENANT,
+            "cannot select tenants; use each = \"tenant\" with caps",
+        ))
+}
+
+fn check_caps(limit: &ScopedLimit) -> Option<String> {
+    are_exceptions(limit, limit.caps.values().max()?)
+}
+
+fn check_tier_caps(limit: &ScopedLimit) -> Option<String> {
+    are_exceptions(limit, limit.tier_caps.values().max()?)
+}
+
+fn are_exceptions(limit: &ScopedLimit, largest: &u64) -> Option<String> {
+    let too_large = (*largest > UNITS_MAX).then(|| format!("must be at most {UNITS_MAX} units"));
+    refuse_if(limit.each.is_none(), "needs each").or(too_large)
+}
+
+fn can_burst(limit: &ScopedLimit) -> Option<String> {
+    let burst = limit.burst?;
+    let is_paced = match limit.kind {
+        ScopedKind::Bucket => true,
+        ScopedKind::Sliding => limit.each.is_none(),
+        ScopedKind::Fixed | ScopedKind::Slots => false,
+    };
+    if !is_paced {
+        return Some(
+            "has no effect on this limit, which is not paced; use kind = \"bucket\"".into(),
+        );
+    }
+    let per = limit.per?;
+    let caps = limit.caps.values().chain(limit.tier_caps.values());
+    let smallest = caps.chain([&limit.cap]).filter(|cap| **cap > 0).min();
+    let least = smallest
+        .filter(|_| limit.kind == ScopedKind::Bucket)
+        .map_or(0, |cap| per.div_ceil(*cap));
+    refuse_if(burst > per, "must be at most per_us").or((burst < least).then(|| {
+        format!("must be at least {least} microseconds: with {burst} microseconds a bucket holds less than one unit")
+    }))
+}
+
+// The checks of a policy.
+
+pub(super) fn check_tiers(policy: &Policy) -> Option<String> {
+    let mut seen = BTreeSet::new();
+    let mut tenants = policy.tiers.values().flatten();
+    if let Some(twice) = tenants.find(|tenant| !seen.insert(*tenant)) {
+        return Some(format!(
+            "must have each tenant in one tier, {twice:?} is in two"
+        ));
+    }
+    (policy.tiers.len() > TIERS_MAX || seen.len() > TIER_TENANTS_MAX).then(|| {
+        format!("must have at most {TIERS_MAX} tiers and {TIER_TENANTS_MAX} tenants; give others their tiers with weir ctl tenant")
+    })
+}
+
+pub(super) fn check_prices(policy: &Policy) -> Option<String> {
+    let (label, values) = policy.prices.first_key_value()?;
+    let mut prices = values.values().flatten();
+    if let Some((dimension, _)) = prices.find(|(dimension, price)| {
+        **price > PRICE_MAX || dimension.as_str() == DimensionName::MICRO_USD
+    }) {
+        return Some(format!(
+            "cannot have that price for {dimension:?}: a unit costs at most a million USD, and micro_usd has no price"
+        ));
+    }
+    let is_label = ![LabelName::TENANT, LabelName::PRIORITY].contains(&label.as_str());
+    refuse_if(
+        policy.prices.len() > 1 || !is_label,
+        "must depend on one label, such as model",
+    )
+    .or((!(1..=PRICED_VALUES_MAX).contains(&values.len())).then(|| {
+        format!(
+            "must have 1 to {PRICED_VALUES_MAX} values, has {}",
+            values.len()
+        )
+    }))
+}
+
+/// Checks that the scoped limits agree with the rest of the policy.
+pub(super) fn check_together(policy: &Policy, report: &mut Report<'_>) {
+    let is_priority = |value: &LabelValue| {
+        policy
+            .priorities
+            .iter()
+            .any(|it| it.name.as_str() == value.as_str())
+    };
+    let mut exceptions = 0usize;
+    for (i, limit) in policy.scoped_limits.iter().enumerate() {
+        let mut refuse = |key, rule| report.refuse(format_args!("scoped_limits[{i}].{key}"), rule);
+        if policy.limits.iter().any(|other| other.name == limit.name) {
+            refuse(
+                "name",
+                format!(
+                    "must be unique, {:?} appears twice (the default is the dimension)",
+                    limit.name
+                ),
+            );
+        }
+        if let Some(tier) = limit
+            .tier_caps
+            .keys()
+            .find(|tier| !policy.tiers.contains_key(tier))
+        {
+            refuse(
+                "tier_caps",
+                format!("names the tier {tier:?}; add it to the target's tiers, even if empty"),
+            );
+        }
+        let priorities = limit
+            .selector()
+            .filter(|(label, _)| label.as_str() == LabelName::PRIORITY);
+        if let Some(unknown) =
+            priorities.and_then(|(_, values)| values.iter().find(|it| !is_priority(it)))
+        {
+            refuse(
+                "only",
+                format!("names the priority {unknown:?}, which the target does not have"),
+            );
+        }
+        exceptions = exceptions.saturating_add(limit.caps.len());
+        if exceptions > CAP_EXCEPTIONS_MAX && !limit.caps.is_empty() {
+            refuse(
+                "caps",
+                format!(
+                    "must be at most {CAP_EXCEPTIONS_MAX} in all limits; set others with weir ctl tenant"
+                ),
+            );
+        }
+    }
+    // The released keys alone always fit.
+    if policy.scoped_entry_bytes() > 0 && policy.entry_bytes() > POLICY_ENTRIES_BYTES_MAX {
+        let rule = format!(
+            "must take at most {POLICY_ENTRIES_BYTES_MAX} bytes together with tiers, prices and tenant_weights; use fewer or shorter names"
+        );
+        report.refuse("scoped_limits", rule);
+    }
+}
+
+/// Bytes of an entry beside its name: a length, and a number at its widest.
+const ENTRY_BYTES: usize = 12;
+
+fn bytes_of<'a>(names: impl Iterator<Item = &'a str>) -> usize {
+    names.fold(0, |sum, name| {
+        sum.saturating_add(name.len()).saturating_add(ENTRY_BYTES)
+    })
+}
+
+impl Policy {
+    fn entry_bytes(&self) -> usize {
+        let weights = bytes_of(self.tenant_weights.keys().map(|name| name.as_str()));
+        weights.saturating_add(self.scoped_entry_bytes())
+    }
+
+    /// Bytes of the entries in tiers, caps, selectors and prices.
+    pub(super) fn scoped_entry_bytes(&self) -> usize {
+        let tiers = self.tiers.values().flatten().map(|name| name.as_str());
+        let limits = self.scoped_limits.iter().flat_map(|limit| {
+            let values = limit.caps.keys().chain(limit.only.values().flatten());
+            values
+                .map(LabelValue::as_str)
+                .chain(limit.tier_caps.keys().map(TierName::as_str))
+        });
+        let prices = self.prices.values().flatten().flat_map(|(value, prices)| {
+            prices
+                .keys()
+                .map(DimensionName::as_str)
+                .chain([value.as_str()])
+        });
+        bytes_of(tiers.chain(limits).chain(prices))
+    }
+}

@@ -1,0 +1,37 @@
+//! Facts about a call, by which limits and prices tell calls apart.
+
+use crate::limits::LABELS_MAX;
+use crate::{LabelName, LabelValue};
+use std::sync::Arc;
+
+/// The labels of a call, sorted by name, each name at most once. Cloning copies no text.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Labels(Option<Arc<[(LabelName, LabelValue)]>>);
+
+impl Labels {
+    /// No labels.
+    pub const NONE: Labels = Labels(None);
+
+    /// Sorts a list; `None` if it has a name twice, or more than [`LABELS_MAX`] names.
+    pub fn new(mut list: Vec<(LabelName, LabelValue)>) -> Option<Labels> {
+        list.sort_unstable();
+        let is_valid = list.len() <= LABELS_MAX && list.is_sorted_by(|one, next| one.0 < next.0);
+        is_valid.then(|| Labels((!list.is_empty()).then(|| list.into())))
+    }
+
+    /// Names and values, in order of name.
+    pub fn as_slice(&self) -> &[(LabelName, LabelValue)] {
+        self.0.as_deref().unwrap_or_default()
+    }
+
+    /// The value of one label; `None` if it is missing.
+    pub fn get(&self, name: &LabelName) -> Option<&LabelValue> {
+        let label = self.as_slice().iter().find(|(known, _)| known == name);
+        label.map(|(_, value)| value)
+    }
+
+    /// True if there is none.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+}
