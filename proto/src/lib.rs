@@ -16,7 +16,7 @@
 //!    table of [`error`].
 //!
 //! [`address`] and [`region`] have what else nodes and clients must agree on: how an address is written, and which node
-//! of a region is a shard's branch. [`limits`] bounds every message and stored value.
+//! of a region is a shard's branch. [`money`] reads and writes dollars. [`limits`] bounds every message and stored value.
 //!
 //! # Compatibility
 //!
@@ -33,6 +33,7 @@ pub mod convert;
 pub mod error;
 pub mod frame;
 pub mod limits;
+pub mod money;
 mod name;
 mod name_cache;
 pub mod region;

@@ -2,8 +2,8 @@
 
 use crate::name_cache::NameCache;
 use weir_admission::{
-    DimensionName, LimitName, NameError, Principal, PriorityName, RegionName, TargetName,
-    TenantName,
+    DimensionName, LabelName, LabelValue, LimitName, NameError, Principal, PriorityName,
+    RegionName, TargetName, TenantName, TierName, ZoneName,
 };
 
 /// A kind of name.
@@ -42,5 +42,9 @@ name!(
     DimensionName: dimensions,
     LimitName: limits,
     RegionName: regions,
+    LabelName: labels,
+    LabelValue: values,
+    TierName: tiers,
+    ZoneName: zones,
     Principal: principals
 );

@@ -6,8 +6,8 @@
 use crate::name::Name;
 use weir_admission::limits::DIMENSIONS_MAX;
 use weir_admission::{
-    DimensionName, LimitName, NameError, Principal, PriorityName, RegionName, TargetName,
-    TenantName,
+    DimensionName, LabelName, LabelValue, LimitName, NameError, Principal, PriorityName,
+    RegionName, TargetName, TenantName, TierName, ZoneName,
 };
 
 /// Recently used names by kind, for reading operations one after another.
@@ -20,6 +20,10 @@ pub struct NameCache {
     pub(crate) dimensions: Recent<DimensionName, DIMENSIONS_MAX>,
     pub(crate) limits: Recent<LimitName, 1>,
     pub(crate) regions: Recent<RegionName, 1>,
+    pub(crate) labels: Recent<LabelName, 4>,
+    pub(crate) values: Recent<LabelValue, 4>,
+    pub(crate) tiers: Recent<TierName, 1>,
+    pub(crate) zones: Recent<ZoneName, 1>,
 }
 
 /// The last `SLOTS` distinct names of one kind.

@@ -294,6 +294,7 @@ fn reply_to(operation: &Operation, outcome: Outcome, shard: u32) -> Option<Reply
         }
         Operation::Worker(WorkerOperation::Unwake(_))
         | Operation::Admin(AdminOperation::DeletePolicy(_))
+        | Operation::Admin(AdminOperation::UpdateTenant(_) | AdminOperation::TakeLedger(_))
         | Operation::System(_)
         | Operation::Admin(AdminOperation::Resume(_)) => return None,
     };

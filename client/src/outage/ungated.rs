@@ -216,6 +216,7 @@ impl Ungated {
                 admission_id: key.id.clone(),
                 attempt: key.attempt,
                 actual: record.call.actual.clone(),
+                labels: Default::default(),
                 age_us: u64::try_from(age)
                     .unwrap_or(u64::MAX)
                     .min(CALLER_DURATION_MAX),

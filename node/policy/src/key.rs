@@ -114,7 +114,8 @@ fn kind_and_range(range: &KeyRange, choices: &[(&str, i32)]) -> (&'static str, S
             let range = format!("{least} to {most} each, at most {max} tenants");
             ("table of tenant = weight", range)
         }
-        KeyRange::Tables { max } => ("tables", format!("1 to {max}")),
+        KeyRange::Tables { min, max } => ("tables", format!("{min} to {max}")),
+        KeyRange::Map(words) => ("table", (*words).to_owned()),
     }
 }
 

@@ -133,6 +133,12 @@ impl Reader<'_> {
             }
             Field::Limits(at) => *at = self.tables(name, item)?,
             Field::Priorities(at) => *at = self.tables(name, item)?,
+            Field::Bool(_)
+            | Field::OptionalBool(_)
+            | Field::NameLists(_)
+            | Field::Caps(_)
+            | Field::Prices(_)
+            | Field::ScopedLimits(_) => return Err(format!("{name} cannot be set in a file")),
         }
         Ok(())
     }

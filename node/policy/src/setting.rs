@@ -70,7 +70,15 @@ fn setting(key: &Key, field: Field<'_>) -> Option<Setting> {
             (Some(on.to_string()), json!(if on { "yes" } else { "no" }))
         }
         Field::Enum(it) => text(word(*it)),
-        Field::Weights(_) | Field::Limits(_) | Field::Priorities(_) => return None,
+        Field::Weights(_)
+        | Field::Limits(_)
+        | Field::Priorities(_)
+        | Field::Bool(_)
+        | Field::OptionalBool(_)
+        | Field::NameLists(_)
+        | Field::Caps(_)
+        | Field::Prices(_)
+        | Field::ScopedLimits(_) => return None,
     };
     Some(Setting {
         key: key.name,

@@ -40,7 +40,10 @@ impl AdmissionService for Unary {
 
     async fn release(&self, call: Request<wire::ReleaseRequest>) -> Reply<wire::ReleaseResponse> {
         let (span, context, message) = open("release", call)?;
-        let outcome = self.0.release(&context, message.into()).instrument(span);
+        let outcome = self
+            .0
+            .release_with_price(&context, message.into())
+            .instrument(span);
         Ok(Response::new(release::write(outcome.await?)))
     }
 

@@ -68,7 +68,8 @@ impl Handler {
         for ((operation, outcome), metadata) in decided.iter().zip(&pending.metadata) {
             if let Operation::Worker(WorkerOperation::Release(release)) = operation
                 && let CallOutcome::Throttled { .. } = release.outcome
-                && let Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied)) = outcome
+                && let Outcome::Worker(WorkerOutcome::Release(released)) = outcome
+                && released.outcome == ReleaseOutcome::Applied
             {
                 let named = metadata.throttled();
                 let dimensions = || self.shards.dimensions(&release.target);

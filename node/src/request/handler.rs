@@ -18,7 +18,9 @@ use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Span;
-use weir_admission::{CancelOutcome, ExtendOutcome, RegionName, ReleaseOutcome, ReportOutcome};
+use weir_admission::{
+    CancelOutcome, ExtendOutcome, RegionName, ReleaseOutcome, Released, ReportOutcome,
+};
 use weir_proto::call::{
     Answer, Ask, Cancel, Decision, Extend, NameCache, Release, Request, UngatedCall,
 };
@@ -153,6 +155,15 @@ impl Handler {
         context: &Context,
         release: Release,
     ) -> Result<ReleaseOutcome, WireError> {
+        Ok(self.release_with_price(context, release).await?.outcome)
+    }
+
+    /// Like [`Handler::release`], and tells what the ledger has booked for the call.
+    pub async fn release_with_price(
+        &self,
+        context: &Context,
+        release: Release,
+    ) -> Result<Released, WireError> {
         let answer = self.perform_one(context, Request::Release(release)).await?;
         let Answer::Release(outcome) = answer else {
             return Err(mismatch());

@@ -4,7 +4,7 @@ use super::Grant;
 use crate::convert::outcome;
 use crate::error::{Reason, WireError};
 use weir_admission::{
-    AdmitOutcome, CancelOutcome, ExtendOutcome, Micros, Operation, Outcome, ReleaseOutcome,
+    AdmitOutcome, CancelOutcome, ExtendOutcome, Micros, Operation, Outcome, Released,
     ReportOutcome, ShardId, WorkerOperation, WorkerOutcome,
 };
 
@@ -14,8 +14,8 @@ use weir_admission::{
 pub enum Answer {
     /// Whether the call may start.
     Admit(Decision),
-    /// Whether the grant was still open.
-    Release(ReleaseOutcome),
+    /// Whether the grant was still open, and what its call cost.
+    Release(Released),
     /// What was given up.
     Cancel(CancelOutcome),
     /// Whether the grant lives on, and for how long.

@@ -207,6 +207,10 @@ named! {
     UngatedCall => { tenant: tenant, priority: priority, units: actual }
     v1::ExplainRequest => { tenant: tenant, priority: priority, units: cost, units_max: cost_max }
     v1::ReadHistoryRequest => { tenant: tenant, priority: priority }
+    v1::GetQuotaRequest => { tenant: tenant, priority: priority }
+    v1::UpdateTenantRequest => { tenant: tenant }
+    v1::ReadLedgerRequest => {}
+    v1::TakeLedgerRequest => {}
     v1::PutTargetRequest => {}
     v1::GetTargetRequest => {}
 }

@@ -183,6 +183,8 @@ pub struct UngatedCall {
     pub actual: BTreeMap<String, u64>,
     /// How long ago the call was sent.
     pub age_us: u64,
+    /// As in an [`Ask`].
+    pub labels: BTreeMap<String, String>,
 }
 
 /// One of many requests on a stream.

@@ -67,6 +67,11 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// Reads a name that is left out if it is empty.
+    pub(super) fn optional_name<N: Name>(&mut self, field: &str, text: &str) -> Option<N> {
+        (!text.is_empty()).then(|| self.name(field, text))?
+    }
+
     /// Reads a name; the caller reports any error.
     pub(super) fn check<N: Name>(&mut self, text: &str) -> Result<N, NameError> {
         match self.names.as_deref_mut() {

@@ -1,40 +1,63 @@
-//! Labels: facts about a call, of which the state keeps a digest.
+//! Labels: facts about a call, by which limits and prices tell calls apart. An id is bound to their digest.
 
 use super::Map;
 use super::fields::{Fields, entry};
 use crate::limits::LABEL_VALUE_BYTES_MAX;
 use std::collections::BTreeMap;
 use weir_admission::limits::LABELS_MAX;
-use weir_admission::{DimensionName, first_control};
+use weir_admission::{LabelName, LabelValue, Labels};
 
-/// Checks the labels and returns their digest.
-pub(super) fn read(fields: &mut Fields<'_>, labels: &impl Map<str>) -> u64 {
+/// Checks the labels, and returns those that have a value.
+#[inline]
+pub(super) fn read(fields: &mut Fields<'_>, labels: &impl Map<str>) -> Labels {
+    if labels.entries().len() == 0 {
+        return Labels::NONE;
+    }
+    let mut list = Vec::new();
+    visit(fields, labels, |name, value| list.push((name, value)));
+    Labels::new(list).unwrap_or_default()
+}
+
+/// Only checks the labels.
+pub(super) fn check(fields: &mut Fields<'_>, labels: &impl Map<str>) {
+    visit(fields, labels, |_, _| {});
+}
+
+fn visit(
+    fields: &mut Fields<'_>,
+    labels: &impl Map<str>,
+    mut keep: impl FnMut(LabelName, LabelValue),
+) {
     let count = labels.entries().len();
     if count > LABELS_MAX {
         let rule = format!("must have at most {LABELS_MAX} labels, has {count}");
-        fields.refuse("labels", &rule);
-        return 0;
+        return fields.refuse("labels", &rule);
     }
     for (key, value) in labels.entries() {
-        // Label names follow the same rule as all other names.
-        if let Err(rule) = DimensionName::new(key) {
+        let name = fields.check::<LabelName>(key);
+        if let Err(rule) = &name {
             fields.refuse(&entry("labels", key), &format!("the name {rule}"));
         }
-        check_value(fields, key, value);
+        if let (Ok(name), Some(value)) = (name, read_value(fields, key, value)) {
+            keep(name, value);
+        }
     }
-    digest(labels)
 }
 
-fn check_value(fields: &mut Fields<'_>, key: &str, value: &str) {
-    if value.len() > LABEL_VALUE_BYTES_MAX {
-        let rule = format!(
+fn read_value(fields: &mut Fields<'_>, key: &str, value: &str) -> Option<LabelValue> {
+    if value.is_empty() {
+        return None;
+    }
+    let rule = match fields.check(value) {
+        Ok(value) => return Some(value),
+        Err(_) if value.len() > LABEL_VALUE_BYTES_MAX => format!(
             "must be at most {LABEL_VALUE_BYTES_MAX} bytes, has {}",
             value.len()
-        );
-        fields.refuse(&entry("labels", key), &rule);
-    } else if first_control(value).is_some() {
-        fields.refuse(&entry("labels", key), "must not contain control characters");
-    }
+        ),
+        Err(_) => "must not contain control characters".into(),
+    };
+    fields.refuse(&entry("labels", key), &rule);
+    None
 }
 
 /// Digest of labels, 0 if there are none: FNV-1a (64 bits) over each name and value in order of the names, each
@@ -43,7 +66,7 @@ pub fn labels_digest(labels: &BTreeMap<String, String>) -> u64 {
     digest(labels)
 }
 
-fn digest(labels: &impl Map<str>) -> u64 {
+pub(super) fn digest(labels: &impl Map<str>) -> u64 {
     if labels.entries().len() == 0 {
         return 0;
     }

@@ -30,6 +30,7 @@ pub(crate) mod outcome;
 mod violations;
 
 // The paths by which other crates know these modules.
+pub use admin::accounts;
 pub use admin::explain;
 pub use admin::history;
 pub use admin::page;

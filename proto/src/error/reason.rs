@@ -71,9 +71,10 @@ reasons! {
     Forbidden, "FORBIDDEN", PermissionDenied, Never, Nothing;
     /// The grant or admission belongs to another principal.
     NotOwner, "NOT_OWNER", PermissionDenied, Never, Nothing;
-    /// The policy has another version than expected; the details name the current one.
+    /// The policy has another version than expected; the details name the current one. For a take of the ledger,
+    /// that is the number of takes.
     VersionConflict, "VERSION_CONFLICT", Aborted, Never, Nothing;
-    /// The shard has reached its maximum number of targets.
+    /// The shard has reached its maximum number of targets, or the target that of tenants with terms.
     Full, "FULL", ResourceExhausted, Never, Nothing;
     /// The request needs a version of the rules that not every node knows; the message names those to upgrade.
     RulesTooOld, "RULES_TOO_OLD", FailedPrecondition, Never, Nothing;

@@ -4,16 +4,19 @@ use super::{Reason, WireError};
 use weir_admission::{Refusal, TargetName, Violation};
 
 impl WireError {
+    /// An error with one violation.
+    pub(crate) fn about(reason: Reason, field: String, description: String) -> WireError {
+        let message = format!("{field} {description}");
+        WireError {
+            violations: vec![Violation { field, description }],
+            ..WireError::new(reason, message)
+        }
+    }
+
     /// The error of a refused operation on `target`. `amounts` is the request field that holds the dimensions:
     /// `cost` or `actual`.
     pub fn from_refusal(refusal: Refusal, target: &TargetName, amounts: &str) -> WireError {
-        let about = |reason, field: String, description: String| WireError {
-            violations: vec![Violation {
-                field: field.clone(),
-                description: description.clone(),
-            }],
-            ..WireError::new(reason, format!("{field} {description}"))
-        };
+        let about = WireError::about;
         match refusal {
             Refusal::TargetUnknown => WireError::target_unknown(target.as_str()),
             Refusal::PriorityUnknown(priority) => about(
@@ -25,6 +28,19 @@ impl WireError {
                 Reason::DimensionUnknown,
                 format!("{amounts}[{dimension:?}]"),
                 format!("must be a dimension that a limit of target {target:?} counts"),
+            ),
+            // Clients match on the reasons that they know, so this has none of its own.
+            Refusal::PriceUnknown { label, value } => about(
+                Reason::Malformed,
+                format!("labels[{label:?}]"),
+                match value {
+                    Some(value) => format!(
+                        "must have a price at target {target:?}, {value:?} has none; add it or \"*\" to the policy's prices"
+                    ),
+                    None => format!(
+                        "must be set, because the prices of target {target:?} depend on it and have no \"*\""
+                    ),
+                },
             ),
             Refusal::Malformed { field, rule } => {
                 about(Reason::Malformed, field.into(), rule.into())

@@ -46,6 +46,8 @@ impl Answers {
             start_in,
             reply_window,
             confirm_after,
+            extend_every,
+            would_hold,
             charged,
             policy_version,
         } = admitted;
@@ -63,6 +65,10 @@ impl Answers {
                 admitted.units(4, dimension.as_str(), units);
             }
             admitted.number(5, *confirm_after);
+            admitted.number(6, *extend_every);
+            if let Some(limit) = would_hold {
+                admitted.text(7, limit.as_str());
+            }
         };
         self.count += 1;
         self.fields.nested(1, |answer| {

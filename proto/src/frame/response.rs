@@ -1,7 +1,7 @@
 //! How a client reads what a node sends.
 
 use super::Encoded;
-use super::reader::{Value, fields, once, only, units};
+use super::reader::{Value, fields, once, only, text, units};
 use crate::v1::{self, admit_response, session_answer, session_response};
 use prost::{DecodeError, Message};
 use std::collections::BTreeMap;
@@ -54,6 +54,8 @@ pub struct Admitted {
     pub grant: Option<v1::Grant>,
     pub charged: Charged,
     pub confirm_after_us: u64,
+    pub extend_every_us: u64,
+    pub would_hold: String,
 }
 
 /// Units per dimension. Few callers look at them, so their map is built on first use.
@@ -102,12 +104,16 @@ impl From<v1::AdmitResponse> for AskAnswer {
                 grant,
                 charged,
                 confirm_after_us,
+                extend_every_us,
+                would_hold,
             }) => Decision::Admitted(Admitted {
                 start_in_us,
                 reply_window_us,
                 grant,
                 charged: charged.into(),
                 confirm_after_us,
+                extend_every_us,
+                would_hold,
             }),
             admit_response::Decision::Deferred(deferred) => Decision::Deferred(deferred),
             admit_response::Decision::Rejected(rejected) => Decision::Rejected(rejected),
@@ -209,6 +215,8 @@ fn admitted(message: &[u8]) -> Option<Admitted> {
             (3, Value::Bytes(bytes)) => once(&mut admitted.grant, grant(bytes)?)?,
             (4, Value::Bytes(entry)) => _ = units(entry)?,
             (5, Value::Number(us)) => admitted.confirm_after_us = us,
+            (6, Value::Number(us)) => admitted.extend_every_us = us,
+            (7, Value::Bytes(bytes)) => text(bytes)?.clone_into(&mut admitted.would_hold),
             _ => return None,
         }
         Some(())

@@ -16,7 +16,7 @@
 //! and field says since when it exists:
 //!
 //! - `operations.rs` lists the kinds and their fields. A new operation or field is added there, and nowhere else.
-//! - `values.rs` says how each type of field is stored.
+//! - `values.rs` and `accounts.rs` say how each type of field is stored.
 //! - `policy.rs` stores a policy, by the table of keys in `weir-admission`.
 //! - `writer.rs` and `reader.rs` turn integers and texts into bytes and back.
 //! - `batch.rs` puts a batch together, and chooses its format.
@@ -41,6 +41,7 @@
 //! own entries. The decoder checks names, amounts and policies again, and the encoder refuses what the decoder would,
 //! so that no unreadable entry enters a log.
 
+mod accounts;
 mod batch;
 mod codec;
 mod error;

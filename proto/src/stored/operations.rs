@@ -8,20 +8,21 @@ use super::reader::Reader;
 use super::values::{Stored, fields};
 use super::writer::{Output, Writer};
 use weir_admission::{
-    AdminOperation, Admit, AskName, BranchId, DeletePolicy, Extend, Operation, Release, Renew,
-    Report, Rules, SystemOperation, WorkerOperation,
+    AdminOperation, Admit, AskName, BranchId, Calendar, CalendarPeriod, DeletePolicy, Extend,
+    LedgerRow, Operation, Release, Renew, Report, Rules, SystemOperation, TakeLedger, UpdateTenant,
+    WorkerOperation,
 };
 
 /// Defines `write` and `read` from rows of: number, first format, pattern. Errors call the value as the pattern does.
 macro_rules! kinds {
-    ($($number:literal, since $since:ident: $audience:ident($kinds:ident::$kind:ident($value:ident));)+) => {
+    ($($number:literal, since $since:ident: $audience:ident($kinds:ident::$kind:ident$(($value:ident))?);)+) => {
         /// Writes an operation.
         pub(super) fn write(w: &mut Writer<impl Output>, operation: &Operation) {
             match operation {
-                $(Operation::$audience($kinds::$kind($value)) => {
+                $(Operation::$audience($kinds::$kind$(($value))?) => {
                     w.needs(Rules::$since);
                     w.u32($number);
-                    $value.write(w);
+                    $($value.write(w);)?
                 })+
             }
         }
@@ -34,8 +35,8 @@ macro_rules! kinds {
                     if r.format < Rules::$since {
                         return Err(unknown());
                     }
-                    let $value = Stored::read(r, stringify!($value))?;
-                    Ok(Operation::$audience($kinds::$kind($value)))
+                    $(let $value = Stored::read(r, stringify!($value))?;)?
+                    Ok(Operation::$audience($kinds::$kind$(($value))?))
                 })+
                 _ => Err(unknown()),
             }
@@ -56,6 +57,10 @@ kinds! {
     9, since V2: Admin(AdminOperation::Resume(target));
     10, since V2: System(SystemOperation::Upgrade(rules));
     11, since V3: System(SystemOperation::Renew(renew));
+    12, since V4: Admin(AdminOperation::UpdateTenant(update));
+    13, since V4: Admin(AdminOperation::TakeLedger(take));
+    14, since V4: System(SystemOperation::Calendar(calendar));
+    15, since V4: System(SystemOperation::Tick);
 }
 
 // A put is in `policy.rs`.
@@ -63,20 +68,33 @@ fields! {
     Admit {
         target, tenant, principal, priority, admission_id, attempt, ask, cost, cost_max, labels_digest, deadline,
         dry_run, wake;
-        V2: answer_within
+        V2: answer_within;
+        V4: labels
     }
     Release { target, principal, grant, actual, outcome; V2: sent_late }
     AskName { target, tenant, principal, admission_id, attempt, ask }
     Extend { target, principal, grant; V2: sent_late }
-    Report { target, tenant, principal, priority, admission_id, attempt, actual, age }
+    Report { target, tenant, principal, priority, admission_id, attempt, actual, age; V4: labels }
     DeletePolicy { target, expected_version }
     #[check(check_renew)]
     Renew { target, branch, region, number, answered, policy_version, call, holds, used, alone }
     BranchId { node, start }
+    UpdateTenant { target, tenant, tier, caps, reset, reset_all, labels }
+    TakeLedger { target, number, rows }
+    LedgerRow { tenant, value, calls, settled, estimated }
+    #[check(check_calendar)]
+    Calendar { wall, ends }
+    CalendarPeriod { unit, zone }
 }
 
 fn check_renew(renew: &Renew) -> Result<(), Fault> {
     renew
+        .violation()
+        .map_or(Ok(()), |(field, rule)| Err(Fault::invalid(field, rule)))
+}
+
+fn check_calendar(calendar: &Calendar) -> Result<(), Fault> {
+    calendar
         .violation()
         .map_or(Ok(()), |(field, rule)| Err(Fault::invalid(field, rule)))
 }

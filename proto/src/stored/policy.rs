@@ -7,8 +7,9 @@ use super::fault::Fault;
 use super::reader::Reader;
 use super::values::{Stored, text};
 use super::writer::{Output, Writer};
+use crate::limits::STORED_BATCH_BYTES_MAX;
 use weir_admission::limits::NAME_BYTES_MAX;
-use weir_admission::{Key, KeySink, KeySource, NameError, Policy, PutPolicy, Rules};
+use weir_admission::{Key, KeyRange, KeySink, KeySource, NameError, Policy, PutPolicy, Rules};
 
 impl Stored for PutPolicy {
     fn write(&self, w: &mut Writer<impl Output>) {
@@ -108,7 +109,14 @@ impl KeySource for Reader<'_> {
     }
 
     fn entries(&mut self, key: &Key) -> Result<usize, Fault> {
-        self.length(key.field, key.range.entries_max())
+        // The sizes of maps are checked with the policy. Until then, each entry has to take a byte.
+        let is_map = matches!(key.range, KeyRange::Map(_));
+        let most = if is_map {
+            STORED_BATCH_BYTES_MAX
+        } else {
+            key.range.entries_max()
+        };
+        self.length(key.field, most)
     }
 
     fn name<N>(&mut self, key: &Key, new: fn(&str) -> Result<N, NameError>) -> Result<N, Fault> {
@@ -117,7 +125,12 @@ impl KeySource for Reader<'_> {
     }
 
     fn out_of_order(&self, key: &Key) -> Fault {
-        Fault::invalid(key.field, "must be in order of the tenants, each once")
+        let is_map = matches!(key.range, KeyRange::Map(_));
+        let names = if is_map { "names" } else { "tenants" };
+        Fault::invalid(
+            key.field,
+            format!("must be in order of the {names}, each once"),
+        )
     }
 
     fn within(fault: Fault, list: &Key, index: usize) -> Fault {

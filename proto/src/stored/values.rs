@@ -5,8 +5,8 @@ use super::reader::Reader;
 use super::writer::{Output, Writer};
 use weir_admission::limits::{ADMISSION_ID_BYTES_MAX, DIMENSIONS_MAX, LIMITS_MAX, NAME_BYTES_MAX};
 use weir_admission::{
-    Amounts, CallOutcome, DimensionName, GrantId, Principal, PriorityName, RegionName, Rules,
-    TargetName, TenantName,
+    Amounts, CallOutcome, DimensionName, GrantId, LabelName, LabelValue, LimitName, Principal,
+    PriorityName, RegionName, Rules, TargetName, TenantName, TierName, ZoneName,
 };
 
 /// A value that a batch can hold.
@@ -116,7 +116,12 @@ names!(
     Principal: principals,
     PriorityName: priorities,
     DimensionName: dimensions,
-    RegionName: regions
+    RegionName: regions,
+    LimitName: limits,
+    LabelName: labels,
+    LabelValue: values,
+    TierName: tiers,
+    ZoneName: zones
 );
 
 /// The bytes of a name as text.

@@ -12,6 +12,7 @@ const LEVELS: &[(FeatureLevel, Rules)] = &[
     (FeatureLevel::FIRST, Rules::V1),
     (FeatureLevel::REPLY_WINDOWS, Rules::V2),
     (FeatureLevel::CATALOG, Rules::V3),
+    (FeatureLevel::ACCOUNTS, Rules::V4),
 ];
 
 const _: () = assert!(
@@ -32,6 +33,8 @@ impl FeatureLevel {
     /// The [catalog](crate::catalog), and the third rules. From here on the catalog holds the level, and an operator
     /// [raises](crate::Groups::raise_level) it.
     pub const CATALOG: FeatureLevel = FeatureLevel(3);
+    /// The fourth rules: scoped limits, fixed windows, slots, strict priorities, bounded queues and prices.
+    pub const ACCOUNTS: FeatureLevel = FeatureLevel(4);
     /// The highest level that this program knows.
     pub const NEWEST: FeatureLevel = FeatureLevels::KNOWN.newest();
 

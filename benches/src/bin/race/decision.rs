@@ -114,6 +114,7 @@ impl Shard {
             dry_run: false,
             wake: false,
             answer_within: 0,
+            labels: weir_admission::Labels::NONE,
         };
         let put = PutPolicy {
             target: template.target.clone(),

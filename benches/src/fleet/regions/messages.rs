@@ -44,6 +44,8 @@ pub(super) fn put(load: &Load) -> Operation {
         policy.priorities.push(Priority {
             name: priority(rank),
             weight,
+            starvation_limit: None,
+            strict: false,
         });
         let tenants = (0..).map(|number| tenant(rank, number));
         policy.tenant_weights.extend(tenants.zip(TENANTS));
@@ -73,6 +75,7 @@ pub(super) fn call(number: usize, group: &Group, [least, most]: [u64; 2], window
         dry_run: false,
         wake: true,
         answer_within: window,
+        labels: weir_admission::Labels::NONE,
     }
 }
 

@@ -29,7 +29,12 @@ pub(super) fn put(load: &Load, first_cap: u64) -> Operation {
     };
     for (number, &weight) in load.weights.iter().enumerate() {
         let name = priority(number);
-        policy.priorities.push(Priority { name, weight });
+        policy.priorities.push(Priority {
+            name,
+            weight,
+            starvation_limit: None,
+            strict: false,
+        });
     }
     for group in &load.groups {
         for (number, &weight) in group.tenants.iter().enumerate() {
@@ -63,6 +68,7 @@ pub(super) fn ask(load: &Load, caller: &Caller) -> Operation {
         dry_run: false,
         wake: group.back == Back::Woken || caller.only_queues,
         answer_within: if group.name_windows { caller.window } else { 0 },
+        labels: weir_admission::Labels::NONE,
     })
 }
 

@@ -146,7 +146,7 @@ fn book<'a>(
         (
             Operation::Worker(WorkerOperation::Release(release)),
             Outcome::Worker(WorkerOutcome::Release(outcome)),
-        ) => ledger.release(at, release, *outcome),
+        ) => ledger.release(at, release, outcome.outcome),
         (
             Operation::Worker(WorkerOperation::Cancel(name)),
             Outcome::Worker(WorkerOutcome::Cancel(outcome)),

@@ -41,7 +41,7 @@ pub(in crate::region) fn unknown(operation: &Operation) -> Answer {
     if let Operation::Worker(WorkerOperation::Extend(_)) = operation {
         Answer::Extend(ExtendOutcome::Unknown)
     } else {
-        Answer::Release(ReleaseOutcome::Unknown)
+        Answer::Release(ReleaseOutcome::Unknown.into())
     }
 }
 

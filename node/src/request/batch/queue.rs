@@ -127,6 +127,7 @@ pub(crate) fn frees_capacity(operation: &Operation) -> bool {
         Operation::Worker(WorkerOperation::Release(_) | WorkerOperation::Cancel(_))
         | Operation::Worker(WorkerOperation::Extend(_) | WorkerOperation::Unwake(_))
         | Operation::System(SystemOperation::Renew(_))
+        | Operation::System(SystemOperation::Calendar(_) | SystemOperation::Tick)
         | Operation::Worker(WorkerOperation::Report(_)) => true,
         Operation::Worker(WorkerOperation::Admit(_))
         | Operation::Admin(_)

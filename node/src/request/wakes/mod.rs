@@ -86,7 +86,12 @@ fn ends_wait(waits: &AskName, ask: &AskName, outcome: &Outcome) -> bool {
         }
         Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(_)))
         | Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(
-            Rejected::NeverFits { .. } | Rejected::Deadline { .. } | Rejected::QueueFull { .. },
+            Rejected::NeverFits { .. }
+            | Rejected::Deadline { .. }
+            | Rejected::QueueFull { .. }
+            | Rejected::QueueMax { .. }
+            | Rejected::Shed
+            | Rejected::AccountsFull,
         )))
         | Outcome::Worker(WorkerOutcome::Cancel(
             CancelOutcome::PlaceDropped | CancelOutcome::GrantRefunded,

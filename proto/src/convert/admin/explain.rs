@@ -29,6 +29,7 @@ pub fn read(
         ask: 1,
         cost: request.cost,
         cost_max: request.cost_max,
+        labels: request.labels,
         dry_run: true,
         ..v1::AdmitRequest::default()
     };
@@ -49,6 +50,7 @@ pub fn answer(
         known: explanation.known.map(|known| write_known(known, shard)),
         held_for_us: explanation.held_for,
         limits: explanation.limits.iter().map(write_limit).collect(),
+        scoped_limits: explanation.scoped_limits.iter().map(write_limit).collect(),
         priorities: explanation.priorities.iter().map(write_priority).collect(),
         answer: Some(admit::answer(
             Outcome::Worker(WorkerOutcome::Admit(explanation.outcome)),

@@ -8,8 +8,8 @@ use crate::name::Name;
 use crate::v1;
 use std::collections::BTreeMap;
 use weir_admission::{
-    DimensionName, Key, KeyDefault, KeyRange, LimitName, PriorityName, RegionName, Rules,
-    TenantName,
+    DimensionName, Key, KeyDefault, KeyRange, LabelName, LimitName, PriorityName, RegionName,
+    Rules, TenantName, ZoneName,
 };
 
 /// The field of a key in a message, for code that treats all keys alike, as that of policy files does.
@@ -29,6 +29,18 @@ pub enum Field<'a> {
     OptionalU64(&'a mut Option<u64>),
     /// A choice or a flag, numbered as [`wire_choices`] says; 0 is unset.
     Enum(&'a mut i32),
+    /// A flag whose default is false.
+    Bool(&'a mut bool),
+    /// A flag that may be unset.
+    OptionalBool(&'a mut Option<bool>),
+    /// Lists of names by name: the tenants of tiers, or the values of a label.
+    NameLists(&'a mut BTreeMap<String, v1::Names>),
+    /// Caps by tenant, value or tier.
+    Caps(&'a mut BTreeMap<String, u64>),
+    /// Prices by label.
+    Prices(&'a mut BTreeMap<String, v1::LabelPrices>),
+    /// The scoped limits.
+    ScopedLimits(&'a mut Vec<v1::ScopedLimit>),
     /// Weights by tenant.
     Weights(&'a mut BTreeMap<String, u32>),
     /// The limits.
@@ -55,6 +67,12 @@ field_from!(
     U64: u64,
     OptionalU64: Option<u64>,
     Enum: i32,
+    Bool: bool,
+    OptionalBool: Option<bool>,
+    NameLists: BTreeMap<String, v1::Names>,
+    Caps: BTreeMap<String, u64>,
+    Prices: BTreeMap<String, v1::LabelPrices>,
+    ScopedLimits: Vec<v1::ScopedLimit>,
     Weights: BTreeMap<String, u32>,
     Limits: Vec<v1::Limit>,
     Priorities: Vec<v1::Priority>
@@ -83,7 +101,7 @@ pub(super) fn wire_number(stored: u8) -> i32 {
     i32::from(stored) + 1
 }
 
-/// A flag is an enum with these values, because a `bool` could not be unset.
+/// The values of a flag that is an enum, so that it can be unset.
 const YES: i32 = 1;
 const NO: i32 = 2;
 
@@ -130,7 +148,7 @@ pub(super) struct Place<'a, 'names> {
 }
 
 impl Place<'_, '_> {
-    fn field(&self) -> String {
+    pub(super) fn field(&self) -> String {
         format!("{}{}", self.path, self.key.field)
     }
 
@@ -159,7 +177,9 @@ impl Place<'_, '_> {
     ) -> Vec<T> {
         let (name, max) = (self.key.name, self.key.range.entries_max());
         if list.len() > max {
-            self.refuse(&format!("must have 1 to {max} {name}, has {}", list.len()));
+            let min = usize::from(!matches!(self.key.range, KeyRange::Tables { min: 0, .. }));
+            let count = list.len();
+            self.refuse(&format!("must have {min} to {max} {name}, has {count}"));
         }
         let mut tables = Vec::with_capacity(list.len().min(max));
         for (i, wire) in list.iter().take(max).enumerate() {
@@ -250,7 +270,34 @@ macro_rules! names {
     )+};
 }
 
-names!(DimensionName, LimitName, PriorityName, RegionName);
+names!(
+    DimensionName,
+    LabelName,
+    LimitName,
+    PriorityName,
+    RegionName,
+    ZoneName
+);
+
+impl Wire<bool> for bool {
+    fn read(&mut self, wire: &bool, _: &mut Place<'_, '_>) {
+        *self = *wire;
+    }
+
+    fn write(&self, _: &Key) -> bool {
+        *self
+    }
+}
+
+impl Wire<Option<bool>> for bool {
+    fn read(&mut self, wire: &Option<bool>, _: &mut Place<'_, '_>) {
+        *self = wire.unwrap_or(*self);
+    }
+
+    fn write(&self, _: &Key) -> Option<bool> {
+        Some(*self)
+    }
+}
 
 impl Wire<i32> for bool {
     fn read(&mut self, wire: &i32, at: &mut Place<'_, '_>) {
@@ -270,14 +317,17 @@ impl Wire<i32> for bool {
     }
 }
 
-/// Implements [`Wire`] from rows of: enum of the rules, enum of the wire, and whether a message has to set it.
+/// False for the two choices that a message has to set: the kind of a limit of the first version, and who enforces it.
+pub(super) fn may_be_unset(key: &Key) -> bool {
+    key.since > Rules::V1 || !["kind", "enforced_by"].contains(&key.name)
+}
+
+/// Implements [`Wire`] from pairs of enum of the rules and enum of the wire.
 macro_rules! choices {
-    (@may_be_unset required) => { false };
-    (@may_be_unset optional) => { true };
-    ($($choice:ident: $wire:ident, $presence:ident;)+) => {$(
+    ($($choice:ident: $wire:ident;)+) => {$(
         impl Wire<i32> for $choice {
             fn read(&mut self, wire: &i32, at: &mut Place<'_, '_>) {
-                let may_be_unset = choices!(@may_be_unset $presence);
+                let may_be_unset = super::keys::may_be_unset(at.key);
                 let stored = u8::try_from(wire.saturating_sub(1)).ok();
                 match stored.and_then($choice::from_number) {
                     Some(choice) => *self = choice,

@@ -8,8 +8,8 @@ use crate::convert::Violations;
 use crate::convert::fields::Fields;
 use crate::v1;
 use weir_admission::{
-    Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Key, Kind, Limit, Policy, Priority,
-    ProviderCounts,
+    Blocks, CalendarUnit, EnforcedBy, Estimate, Headroom, InitialUse, Key, Kind, Limit, Policy,
+    Priority, ProviderCounts, ScopedKind, ScopedLimit, WhenFull,
 };
 
 pub use super::keys::{Field, WireTable, wire_choices};
@@ -31,6 +31,11 @@ message! {
         blocks => blocks,
         alone_for => alone_for_us,
         home => home,
+        scoped_limits => scoped_limits,
+        tiers => tiers,
+        queue_max => queue_max,
+        when_full => when_full,
+        prices => prices,
     }
 }
 
@@ -49,20 +54,60 @@ message! {
 }
 
 message! {
+    ScopedLimit {
+        name => name,
+        dimension => dimension,
+        cap => cap,
+        kind => kind,
+        per => per_us,
+        calendar => calendar,
+        zone => zone,
+        ttl => ttl_us,
+        each => each,
+        only => only,
+        caps => caps,
+        tier_caps => tier_caps,
+        queue_max => queue_max,
+        enforce => enforce,
+        enforced_by => enforced_by,
+        burst => burst_us,
+        initial_use => initial_use,
+        provider_counts => provider_counts,
+    }
+}
+
+message! {
     Priority {
         name => name,
         weight => weight,
+        strict => strict,
+        starvation_limit => starvation_limit,
     }
 }
 
 choices! {
-    Kind: LimitKind, required;
-    EnforcedBy: EnforcedBy, required;
-    InitialUse: InitialUse, optional;
-    ProviderCounts: ProviderCounts, optional;
-    Headroom: Headroom, optional;
-    Estimate: Estimate, optional;
-    Blocks: Blocks, optional;
+    Kind: LimitKind;
+    EnforcedBy: EnforcedBy;
+    InitialUse: InitialUse;
+    ProviderCounts: ProviderCounts;
+    Headroom: Headroom;
+    Estimate: Estimate;
+    Blocks: Blocks;
+    WhenFull: WhenFull;
+    ScopedKind: ScopedKind;
+    CalendarUnit: CalendarUnit;
+}
+
+impl Wire<i32> for Option<CalendarUnit> {
+    fn read(&mut self, wire: &i32, at: &mut Place<'_, '_>) {
+        if *wire != 0 {
+            self.insert(CalendarUnit::Day).read(wire, at);
+        }
+    }
+
+    fn write(&self, key: &Key) -> i32 {
+        self.map_or(0, |unit| unit.write(key))
+    }
 }
 
 /// Reads a policy; unset fields get their defaults.
@@ -109,10 +154,39 @@ impl Wire<Vec<v1::Limit>> for Vec<Limit> {
     }
 }
 
+impl Wire<Vec<v1::ScopedLimit>> for Vec<ScopedLimit> {
+    fn read(&mut self, wire: &Vec<v1::ScopedLimit>, at: &mut Place<'_, '_>) {
+        *self = at.tables(wire, |path, wire| {
+            let name = Fields::stand_in(&format!("{path}name"))?;
+            let dimension = Fields::stand_in(&format!("{path}dimension"))?;
+            let mut limit = ScopedLimit::new(name, dimension, 0);
+            let is_ours = match wire.enforced_by() {
+                v1::EnforcedBy::Unspecified => wire.each.is_some(),
+                v1::EnforcedBy::Provider => false,
+                v1::EnforcedBy::Us => true,
+            };
+            if is_ours {
+                limit.enforced_by = EnforcedBy::Us;
+                limit.initial_use = InitialUse::Empty;
+            }
+            Some(limit)
+        });
+    }
+
+    fn write(&self, _: &Key) -> Vec<v1::ScopedLimit> {
+        self.iter().map(ScopedLimit::to_message).collect()
+    }
+}
+
 impl Wire<Vec<v1::Priority>> for Vec<Priority> {
     fn read(&mut self, wire: &Vec<v1::Priority>, at: &mut Place<'_, '_>) {
-        *self = at.tables(wire, |path, _| {
-            Some(Priority::new(Fields::stand_in(&format!("{path}name"))?, 0))
+        *self = at.tables(wire, |path, wire| {
+            // Only a strict priority may leave its weight out.
+            let weight = u32::from(wire.strict);
+            Some(Priority::new(
+                Fields::stand_in(&format!("{path}name"))?,
+                weight,
+            ))
         });
     }
 

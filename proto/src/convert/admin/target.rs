@@ -1,13 +1,13 @@
 //! Conversion of requests by operators: those that change targets, and those that read them.
 
-use super::policy;
+use super::{accounts, policy};
 use crate::convert::fields::Fields;
 use crate::convert::{RequestContext, Violations, amounts, outcome};
 use crate::error::{Reason, WireError};
 use crate::v1;
 use weir_admission::{
-    AdminOutcome, LimitUse, LoanView, Outcome, PolicyOutcome, PolicyVersion, PriorityUse,
-    PutPolicy, ShardId, TargetName, TargetView, Violation,
+    AccountsView, AdminOutcome, LimitUse, LoanView, Outcome, PolicyOutcome, PolicyVersion,
+    PriorityUse, PutPolicy, ShardId, TargetName, TargetView, Violation,
 };
 
 /// Reads a put.
@@ -166,7 +166,14 @@ pub fn write(view: &TargetView, ShardId(shard): ShardId) -> v1::Target {
         reply_window_us: view.reply_window,
         reply_window_max_us: view.reply_window_max,
         loans: view.loans.iter().map(write_loan).collect(),
+        accounts: has_accounts(view).then(|| accounts::write_view(&view.accounts)),
     }
+}
+
+fn has_accounts(view: &TargetView) -> bool {
+    view.accounts != AccountsView::default()
+        || view.policy.queue_max.is_some()
+        || !view.policy.prices.is_empty()
 }
 
 fn write_loan(loan: &LoanView) -> v1::Loan {

@@ -1,6 +1,7 @@
 //! Conversion of asks.
 
 use crate::call;
+use crate::convert::admin::accounts::text_of;
 use crate::convert::fields::Fields;
 use crate::convert::{Map, RequestContext, Violations, amounts, grant, labels, outcome};
 use crate::error::WireError;
@@ -9,8 +10,8 @@ use crate::name_cache::NameCache;
 use crate::v1;
 use v1::admit_response::Decision;
 use weir_admission::{
-    Admit, AdmitOutcome, Admitted, Deferred, LimitName, Outcome, PriorityName, Rejected, ShardId,
-    TargetName, TenantName, WorkerOutcome,
+    Admit, AdmitOutcome, Admitted, Deferred, Extent, LimitName, Micros, Outcome, PriorityName,
+    Rejected, ShardId, TargetName, TenantName, WorkerOutcome,
 };
 
 impl From<v1::AdmitRequest> for call::Ask {
@@ -112,7 +113,7 @@ pub(crate) fn read_fields(
     let attempt = fields.attempt(numbers.attempt);
     let ask = fields.ask(numbers.ask);
     let costs = amounts::read_costs(&mut fields, request.cost, request.cost_max);
-    let labels_digest = labels::read(&mut fields, request.labels);
+    let labels = labels::read(&mut fields, request.labels);
     let deadline = fields.optional_duration("deadline_us", numbers.deadline_us);
     let answer_within = fields.duration("answer_within_us", numbers.answer_within_us);
     if numbers.wake && !context.wakes {
@@ -132,7 +133,8 @@ pub(crate) fn read_fields(
             ask,
             cost,
             cost_max,
-            labels_digest,
+            labels_digest: labels::digest(request.labels),
+            labels,
             deadline,
             dry_run,
             wake: numbers.wake,
@@ -161,7 +163,7 @@ pub fn check_call(
     }
     fields.check_admission_id(admission_id);
     amounts::read_costs(&mut fields, &call.cost, &call.cost_max);
-    labels::read(&mut fields, &call.labels);
+    labels::check(&mut fields, &call.labels);
     fields.finish(target)
 }
 
@@ -214,6 +216,8 @@ fn write_admitted(admitted: &Admitted, shard: ShardId) -> v1::Admitted {
         grant: admitted.grant.map(|id| grant::write(id, shard)),
         charged: amounts::write(&admitted.charged),
         confirm_after_us: admitted.confirm_after,
+        extend_every_us: admitted.extend_every,
+        would_hold: text_of(admitted.would_hold.as_ref()),
     }
 }
 
@@ -222,12 +226,16 @@ fn write_deferred(deferred: &Deferred) -> v1::Deferred {
         retry_in_us: deferred.retry_in,
         earliest_in_us: deferred.earliest_in,
         place: deferred.place,
-        limit: deferred
-            .limit
-            .as_ref()
-            .map(LimitName::to_string)
-            .unwrap_or_default(),
+        limit: text_of(deferred.limit.as_ref()),
         place_until_us: deferred.place_until,
+        own_limit: deferred.own_limit.as_ref().map(write_extent),
+    }
+}
+
+pub(in crate::convert) fn write_extent(extent: &Extent) -> v1::Extent {
+    v1::Extent {
+        each: text_of(extent.each.as_ref()),
+        only: text_of(extent.only.as_ref()),
     }
 }
 
@@ -235,18 +243,48 @@ fn version_of(rejected: &Rejected) -> u64 {
     match rejected {
         Rejected::NeverFits { policy_version, .. } => *policy_version,
         Rejected::QueueFull { .. }
+        | Rejected::QueueMax { .. }
+        | Rejected::Shed
+        | Rejected::AccountsFull
         | Rejected::Deadline { .. }
         | Rejected::IdConflict
         | Rejected::Stale => 0,
     }
 }
 
-fn write_rejected(rejected: &Rejected) -> v1::Rejected {
-    let rejection = |reason: v1::RejectReason, message: &str| v1::Rejected {
+fn rejection(reason: v1::RejectReason, message: &str) -> v1::Rejected {
+    v1::Rejected {
         reason: reason.into(),
         message: message.to_owned(),
         ..v1::Rejected::default()
+    }
+}
+
+fn queue_full(cause: v1::QueueFullCause, message: &str) -> v1::Rejected {
+    v1::Rejected {
+        cause: cause.into(),
+        ..rejection(v1::RejectReason::QueueFull, message)
+    }
+}
+
+fn queue_max(limit: Option<&LimitName>, own: Option<&Extent>, earliest_in: Micros) -> v1::Rejected {
+    let message = match limit {
+        Some(limit) => format!(
+            "limit {limit:?} has no room for the call now, and its queue_max lets no more calls wait"
+        ),
+        None => {
+            "the call cannot start now, and the target's queue_max lets no more calls wait".into()
+        }
     };
+    v1::Rejected {
+        limit: text_of(limit),
+        own_limit: own.map(write_extent),
+        earliest_in_us: earliest_in,
+        ..queue_full(v1::QueueFullCause::QueueMax, &message)
+    }
+}
+
+fn write_rejected(rejected: &Rejected) -> v1::Rejected {
     match rejected {
         Rejected::NeverFits {
             limit,
@@ -270,6 +308,19 @@ fn write_rejected(rejected: &Rejected) -> v1::Rejected {
         Rejected::QueueFull { tenant: true } => rejection(
             v1::RejectReason::TenantQueueFull,
             "too many calls of this tenant wait at this target",
+        ),
+        Rejected::QueueMax {
+            limit,
+            own_limit,
+            earliest_in,
+        } => queue_max(limit.as_ref(), own_limit.as_ref(), *earliest_in),
+        Rejected::Shed => queue_full(
+            v1::QueueFullCause::Shed,
+            "the target's queue was full, and the call lost its place to a newer one",
+        ),
+        Rejected::AccountsFull => queue_full(
+            v1::QueueFullCause::AccountsFull,
+            "the call needs a new account, and the target has as many in use as it can have",
         ),
         Rejected::Deadline { earliest_in } => v1::Rejected {
             earliest_in_us: *earliest_in,

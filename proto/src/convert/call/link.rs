@@ -8,8 +8,8 @@ use crate::v1;
 use v1::admit_response::Decision;
 use v1::session_answer::Answer;
 use weir_admission::{
-    AdmitOutcome, Admitted, CancelOutcome, Deferred, ExtendOutcome, GrantId, LimitName, Rejected,
-    ReleaseOutcome, ReportOutcome, ShardId,
+    AdmitOutcome, Admitted, CancelOutcome, Deferred, ExtendOutcome, Extent, GrantId, LabelName,
+    LimitName, Rejected, ReleaseOutcome, Released, ReportOutcome, ShardId,
 };
 
 /// Reverses [`super::session::write_answer`] for an operation in `shard`, except for the number of a ticket, which is not
@@ -24,12 +24,15 @@ pub fn read_answer(
             shard,
             leader_within_us: response.home_within_us,
         }),
-        Answer::Release(response) => call::Answer::Release(match response.status() {
-            v1::ReleaseStatus::Unspecified => return None,
-            v1::ReleaseStatus::Applied => ReleaseOutcome::Applied,
-            v1::ReleaseStatus::Already => ReleaseOutcome::Already,
-            v1::ReleaseStatus::Expired => ReleaseOutcome::Expired,
-            v1::ReleaseStatus::Unknown => ReleaseOutcome::Unknown,
+        Answer::Release(response) => call::Answer::Release(Released {
+            price: response.price_pico_usd,
+            outcome: match response.status() {
+                v1::ReleaseStatus::Unspecified => return None,
+                v1::ReleaseStatus::Applied => ReleaseOutcome::Applied,
+                v1::ReleaseStatus::Already => ReleaseOutcome::Already,
+                v1::ReleaseStatus::Expired => ReleaseOutcome::Expired,
+                v1::ReleaseStatus::Unknown => ReleaseOutcome::Unknown,
+            },
         }),
         Answer::Cancel(response) => call::Answer::Cancel(match response.status() {
             v1::CancelStatus::Unspecified => return None,
@@ -66,6 +69,8 @@ fn read_decision(response: &v1::AdmitResponse) -> Option<AdmitOutcome> {
             start_in: admitted.start_in_us,
             reply_window: admitted.reply_window_us,
             confirm_after: admitted.confirm_after_us,
+            extend_every: admitted.extend_every_us,
+            would_hold: LimitName::new(&admitted.would_hold).ok(),
             charged: amounts::read(&mut Fields::new(), "charged", &admitted.charged)?,
             policy_version,
         }),
@@ -74,6 +79,7 @@ fn read_decision(response: &v1::AdmitResponse) -> Option<AdmitOutcome> {
             earliest_in: deferred.earliest_in_us,
             place: deferred.place,
             limit: LimitName::new(&deferred.limit).ok(),
+            own_limit: deferred.own_limit.as_ref().map(read_extent),
             place_until: deferred.place_until_us,
             ticket: None,
             policy_version,
@@ -86,7 +92,7 @@ fn read_decision(response: &v1::AdmitResponse) -> Option<AdmitOutcome> {
                 cost: rejected.cost,
                 policy_version,
             },
-            v1::RejectReason::QueueFull => Rejected::QueueFull { tenant: false },
+            v1::RejectReason::QueueFull => read_queue_full(rejected),
             v1::RejectReason::TenantQueueFull => Rejected::QueueFull { tenant: true },
             v1::RejectReason::Deadline => Rejected::Deadline {
                 earliest_in: rejected.earliest_in_us,
@@ -95,4 +101,25 @@ fn read_decision(response: &v1::AdmitResponse) -> Option<AdmitOutcome> {
             v1::RejectReason::Stale => Rejected::Stale,
         }),
     })
+}
+
+/// A cause that is unknown here is passed on as the plain reason.
+fn read_queue_full(rejected: &v1::Rejected) -> Rejected {
+    match rejected.cause() {
+        v1::QueueFullCause::Unspecified => Rejected::QueueFull { tenant: false },
+        v1::QueueFullCause::QueueMax => Rejected::QueueMax {
+            limit: LimitName::new(&rejected.limit).ok(),
+            own_limit: rejected.own_limit.as_ref().map(read_extent),
+            earliest_in: rejected.earliest_in_us,
+        },
+        v1::QueueFullCause::Shed => Rejected::Shed,
+        v1::QueueFullCause::AccountsFull => Rejected::AccountsFull,
+    }
+}
+
+fn read_extent(extent: &v1::Extent) -> Extent {
+    Extent {
+        each: LabelName::new(&extent.each).ok(),
+        only: LabelName::new(&extent.only).ok(),
+    }
 }

@@ -7,7 +7,8 @@ use crate::error::WireError;
 use crate::name_cache::NameCache;
 use crate::v1;
 use weir_admission::{
-    CallOutcome, DimensionName, Outcome, Release, ReleaseOutcome, TargetName, WorkerOutcome,
+    CallOutcome, DimensionName, Outcome, Release, ReleaseOutcome, Released, TargetName,
+    WorkerOutcome,
 };
 
 impl From<v1::ReleaseRequest> for call::Release {
@@ -128,8 +129,8 @@ pub fn answer(outcome: Outcome, target: &TargetName) -> Result<v1::ReleaseRespon
 }
 
 /// The response that tells the outcome of a release.
-pub fn write(settled: ReleaseOutcome) -> v1::ReleaseResponse {
-    let status = match settled {
+pub fn write(settled: Released) -> v1::ReleaseResponse {
+    let status = match settled.outcome {
         ReleaseOutcome::Applied => v1::ReleaseStatus::Applied,
         ReleaseOutcome::Already => v1::ReleaseStatus::Already,
         ReleaseOutcome::Expired => v1::ReleaseStatus::Expired,
@@ -137,5 +138,6 @@ pub fn write(settled: ReleaseOutcome) -> v1::ReleaseResponse {
     };
     v1::ReleaseResponse {
         status: status.into(),
+        price_pico_usd: settled.price,
     }
 }

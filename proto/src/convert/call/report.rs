@@ -2,7 +2,7 @@
 
 use crate::call;
 use crate::convert::fields::Fields;
-use crate::convert::{RequestContext, Violations, amounts, outcome};
+use crate::convert::{RequestContext, Violations, amounts, labels, outcome};
 use crate::error::WireError;
 use crate::limits::REPORT_CALLS_MAX;
 use crate::v1;
@@ -20,6 +20,7 @@ impl From<v1::UngatedCall> for call::UngatedCall {
             attempt,
             actual,
             age_us,
+            labels,
         } = message;
         call::UngatedCall {
             target,
@@ -29,6 +30,7 @@ impl From<v1::UngatedCall> for call::UngatedCall {
             attempt,
             actual,
             age_us,
+            labels,
         }
     }
 }
@@ -108,6 +110,7 @@ fn read_call(
     let attempt = fields.attempt(call.attempt);
     let actual = amounts::read(fields, "actual", &call.actual);
     let age = fields.duration("age_us", call.age_us);
+    let labels = labels::read(fields, &call.labels);
     Some(Report {
         target: target?,
         tenant: tenant?,
@@ -117,6 +120,7 @@ fn read_call(
         attempt,
         actual: actual?,
         age,
+        labels,
     })
 }
 

@@ -82,7 +82,10 @@ impl BranchTask {
             }
             (
                 Operation::Worker(WorkerOperation::Release(release)),
-                Ok(Answer::Release(ReleaseOutcome::Applied)),
+                Ok(Answer::Release(weir_admission::Released {
+                    outcome: ReleaseOutcome::Applied,
+                    ..
+                })),
             ) => self.record_release(release),
             _ => {}
         }
@@ -104,6 +107,7 @@ impl BranchTask {
             place_until: 0,
             ticket: None,
             policy_version: 0,
+            own_limit: None,
         })
     }
 

@@ -175,6 +175,7 @@ impl BranchTask {
                 attempt: ask.attempt,
                 actual: call.units.clone(),
                 age: age.min(CALLER_DURATION_MAX),
+                labels: weir_admission::Labels::NONE,
             };
             let report = Operation::from(report);
             self.upstream.send(&report.into(), Purpose::HandIn(*id));

@@ -48,7 +48,7 @@ impl BranchTask {
         let Some(call) = self.calls.get(id) else {
             let is_own = grant::is_from(id, self.branches.node());
             return is_own.then_some(Outcome::Worker(WorkerOutcome::Release(
-                ReleaseOutcome::Unknown,
+                ReleaseOutcome::Unknown.into(),
             )));
         };
         if !call.belongs_to(&release.principal) {
@@ -56,7 +56,7 @@ impl BranchTask {
         }
         if call.stage != Stage::Running {
             return Some(Outcome::Worker(WorkerOutcome::Release(
-                ReleaseOutcome::Already,
+                ReleaseOutcome::Already.into(),
             )));
         }
         call.stage = Stage::Released;
@@ -66,7 +66,7 @@ impl BranchTask {
         self.deliver_release(release.clone(), throttled.cloned());
         self.calls.keep(id, Duration::ZERO);
         Some(Outcome::Worker(WorkerOutcome::Release(
-            ReleaseOutcome::Applied,
+            ReleaseOutcome::Applied.into(),
         )))
     }
 

@@ -208,6 +208,7 @@ pub(in crate::ctl) async fn explain(
         cost: (*args.call.cost).clone(),
         cost_max: (*args.call.cost_max).clone(),
         admission_id: args.id,
+        labels: Default::default(),
     };
     let answer = match client.explain(request.clone()).await {
         Ok(answer) => answer,
