@@ -18,5 +18,6 @@ mod laws;
 mod make;
 mod near;
 mod pitfalls;
+mod released;
 mod restore;
 mod scripts;
