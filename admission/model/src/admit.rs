@@ -5,8 +5,8 @@ use super::order::{Ahead, Outlook};
 use super::{Call, CallName, Charge, Grant, Has, Queue, QueueName, Record, Target, Ticket, of};
 use crate::ends::may_act;
 use weir_admission::{
-    Admit, AdmitOutcome, Admitted, Amounts, AskName, Deferred, EnforcedBy, Estimate, GrantId,
-    Outcome, Policy, Refusal, Rejected, WorkerOutcome,
+    Admit, AdmitOutcome, Admitted, Amounts, AskName, Deferred, EnforcedBy, Estimate, Extent,
+    GrantId, Outcome, Policy, Refusal, Rejected, WorkerOutcome,
 };
 
 /// An ask with its names resolved.
@@ -206,6 +206,8 @@ impl Target {
                 charged: amounts(&charge),
                 policy_version: self.version,
                 confirm_after: self.confirm_after(ask.window),
+                extend_every: 0,
+                would_hold: None,
             });
         }
         match self.too_late(ask, &outlook) {
@@ -434,6 +436,8 @@ impl Target {
             charged: amounts(&grant.charge),
             policy_version: self.version,
             confirm_after: self.confirm_after(grant.window),
+            extend_every: 0,
+            would_hold: None,
         }
     }
 
@@ -458,7 +462,11 @@ impl Target {
     }
 
     fn deferred(&self, outlook: Outlook, retry_in: u64, ticket: Option<u64>) -> Deferred {
+        let is_ours = |it: &super::Meter| {
+            Some(&it.limit.name) == outlook.limit.as_ref() && it.limit.enforced_by == EnforcedBy::Us
+        };
         Deferred {
+            own_limit: self.meters.iter().any(is_ours).then(Extent::default),
             retry_in,
             earliest_in: outlook.longest,
             place: outlook.ahead,

@@ -96,7 +96,7 @@ impl Target {
                 ReleaseOutcome::Applied
             }
         };
-        Ok(Outcome::Worker(WorkerOutcome::Release(outcome)))
+        Ok(Outcome::Worker(WorkerOutcome::Release(outcome.into())))
     }
 
     /// The caller cannot know which dimensions are still counted.

@@ -25,7 +25,7 @@ use meter::Meter;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
     AdminOperation, AdminOutcome, Admit, Amounts, AskName, BranchId, DimensionName, GrantId,
-    Operation, Outcome, Policy, PolicyOutcome, Principal, PriorityName, Refusal, Stamp,
+    Operation, Outcome, Policy, PolicyOutcome, Principal, PriorityName, Refusal, Renew, Stamp,
     SystemOperation, SystemOutcome, TargetName, TargetView, TenantName, WorkerOperation,
     WorkerOutcome,
 };
@@ -283,22 +283,23 @@ impl Model {
             Operation::System(SystemOperation::Upgrade(_)) => {
                 Ok(Outcome::System(SystemOutcome::Upgraded))
             }
-            Operation::System(SystemOperation::Renew(renew)) => {
-                rule(
-                    renew.number > renew.answered,
-                    "number",
-                    "must be above answered",
-                )?;
-                rule(
-                    renew.used.len() <= 32,
-                    "used",
-                    "must have at most 32 limits",
-                )?;
-                Ok(Outcome::System(SystemOutcome::Renew(
-                    self.in_force(&renew.target)?.extend_loan(renew),
-                )))
+            Operation::System(SystemOperation::Renew(renew)) => self.renew(renew),
+            Operation::System(SystemOperation::Calendar(_) | SystemOperation::Tick) => {
+                Ok(Outcome::System(SystemOutcome::Noted))
+            }
+            // Histories have neither.
+            Operation::Admin(AdminOperation::UpdateTenant(_) | AdminOperation::TakeLedger(_)) => {
+                Err(Refusal::RulesTooOld)
             }
         }
+    }
+
+    fn renew(&mut self, renew: &Renew) -> Result<Outcome, Refusal> {
+        let (is_next, is_short) = (renew.number > renew.answered, renew.used.len() <= 32);
+        rule(is_next, "number", "must be above answered")?;
+        rule(is_short, "used", "must have at most 32 limits")?;
+        let outcome = self.in_force(&renew.target)?.extend_loan(renew);
+        Ok(Outcome::System(SystemOutcome::Renew(outcome)))
     }
 
     fn cancel(&mut self, cancel: &AskName) -> Result<Outcome, Refusal> {
@@ -340,7 +341,6 @@ impl Model {
         let target = self.targets.entry(name.clone()).or_insert_with(|| Target {
             now,
             lateness: order::LATENESS_START,
-            punctual: 15,
             ..Target::default()
         });
         let changed = target.policy.as_ref() != Some(policy);

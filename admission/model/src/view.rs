@@ -48,6 +48,7 @@ impl Target {
             reply_window: self.reply_window(),
             reply_window_max: self.longest_window(),
             loans: self.view_loans(),
+            accounts: Default::default(),
         })
     }
 }

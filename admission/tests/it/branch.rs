@@ -45,6 +45,7 @@ pub(crate) fn ask(id: u64, cost: u64) -> Admit {
         cost: amounts(&[("requests", cost)]),
         cost_max: amounts(&[]),
         labels_digest: 0,
+        labels: weir_admission::Labels::NONE,
         deadline: None,
         dry_run: false,
         wake: false,
@@ -170,6 +171,8 @@ fn a_debt_ends_when_its_grant_starts_or_its_call_cannot_count() {
     let whole = ask(1, 30);
     let debt = borrow(&mut branch, 0, &whole).unwrap();
     let grant = Admitted {
+        extend_every: 0,
+        would_hold: None,
         start_in: SECOND,
         ..leader.grant(&whole).unwrap()
     };

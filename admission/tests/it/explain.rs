@@ -35,6 +35,7 @@ fn ask(id: usize, class: usize, of: usize, tokens: u64) -> Admit {
         cost: amounts(&[("requests", 1), ("tokens", tokens)]),
         cost_max: amounts(&[("tokens", tokens + 50)]),
         labels_digest: 0,
+        labels: weir_admission::Labels::NONE,
         deadline: None,
         dry_run: false,
         wake: false,

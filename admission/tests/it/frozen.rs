@@ -43,6 +43,7 @@ fn ask(id: &str, (attempt, ask): (u64, u32), requests: u64, tokens: (u64, u64)) 
         cost: amounts(&[("requests", requests), ("tokens", tokens.0)]),
         cost_max: amounts(&[("tokens", tokens.1)]),
         labels_digest: 5,
+        labels: weir_admission::Labels::NONE,
         deadline: None,
         dry_run: false,
         wake: false,
@@ -84,6 +85,7 @@ fn history() -> State {
         attempt: 1,
         actual: amounts(&[("requests", 1)]),
         age: SECOND,
+        labels: weir_admission::Labels::NONE,
     };
     let delete = DeletePolicy {
         target: target("api/y"),

@@ -37,10 +37,7 @@ pub(crate) fn limit(name: &str, cap: u64, per: u64) -> Limit {
 }
 
 pub(crate) fn policy(limits: Vec<Limit>, priorities: &[(&str, u32)]) -> Policy {
-    let weighted = |(name, weight): &(&str, u32)| Priority {
-        name: priority(name),
-        weight: *weight,
-    };
+    let weighted = |(name, weight): &(&str, u32)| Priority::new(priority(name), *weight);
     Policy {
         limits,
         priorities: priorities.iter().map(weighted).collect(),

@@ -97,6 +97,7 @@ fn ask(number: usize, caller: Caller) -> Operation {
         },
         cost_max: Amounts::default(),
         labels_digest: 0,
+        labels: weir_admission::Labels::NONE,
         deadline: None,
         dry_run: false,
         wake: true,

@@ -71,6 +71,7 @@ fn admit(of: &str, id: &str, ask: u32, cost: u64) -> Operation {
         cost: amounts(&[("units", cost)]),
         cost_max: Amounts::default(),
         labels_digest: 0,
+        labels: weir_admission::Labels::NONE,
         deadline: None,
         dry_run: false,
         wake: false,
@@ -158,7 +159,7 @@ impl World {
             sent_late: None,
         });
         match self.apply(release) {
-            Outcome::Worker(WorkerOutcome::Release(outcome)) => outcome,
+            Outcome::Worker(WorkerOutcome::Release(released)) => released.outcome,
             other => panic!("{other:?}"),
         }
     }

@@ -39,6 +39,7 @@ fn starts(state: &mut State, steps: std::ops::Range<u64>, cost: u64) -> Vec<u64>
             cost: amounts(&[("calls", cost)]),
             cost_max: amounts(&[]),
             labels_digest: 0,
+            labels: weir_admission::Labels::NONE,
             deadline: Some(1),
             dry_run: false,
             wake: false,

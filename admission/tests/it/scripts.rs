@@ -185,7 +185,7 @@ fn describe(outcome: &Outcome) -> String {
         Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(rejected))) => {
             format!("rejected: {rejected:?}")
         }
-        Outcome::Worker(WorkerOutcome::Release(release)) => format!("{release:?}"),
+        Outcome::Worker(WorkerOutcome::Release(release)) => format!("{:?}", release.outcome),
         Outcome::Worker(WorkerOutcome::Cancel(cancel)) => format!("{cancel:?}"),
         Outcome::Worker(WorkerOutcome::Extend(ExtendOutcome::Extended { expires_in })) => {
             format!("extended, ends in {}", span(*expires_in))
@@ -213,6 +213,9 @@ fn describe(outcome: &Outcome) -> String {
             format!("resumed {} early", span(*held_for))
         }
         Outcome::System(SystemOutcome::Upgraded) => "upgraded".into(),
+        Outcome::System(SystemOutcome::Noted) => "noted".into(),
+        Outcome::Admin(AdminOutcome::Tenant(tenant)) => format!("{tenant:?}"),
+        Outcome::Admin(AdminOutcome::Taken(taken)) => format!("{taken:?}"),
         Outcome::Refused(refusal) => format!("refused: {refusal:?}"),
     }
 }
@@ -355,16 +358,14 @@ fn put(args: &[Argument]) -> Result<Operation, Failure> {
         .filter(|arg| arg.key.as_deref() == Some("priority"))
     {
         let (name, weight) = arg.value.split_once('/').ok_or("name/weight")?;
-        policy.priorities.push(Priority {
-            name: PriorityName::new(name)?,
-            weight: weight.parse()?,
-        });
+        policy
+            .priorities
+            .push(Priority::new(PriorityName::new(name)?, weight.parse()?));
     }
     if policy.priorities.is_empty() {
-        policy.priorities.push(Priority {
-            name: PriorityName::new("p1")?,
-            weight: 1,
-        });
+        policy
+            .priorities
+            .push(Priority::new(PriorityName::new("p1")?, 1));
     }
     Ok(Operation::from(PutPolicy {
         target: target(),
@@ -389,6 +390,7 @@ fn admit(args: &[Argument]) -> Result<Operation, Failure> {
         cost: amounts(args, "")?,
         cost_max: amounts(args, "max_")?,
         labels_digest: 0,
+        labels: weir_admission::Labels::NONE,
         deadline: duration(args, "deadline")?,
         dry_run: plain.get(1).is_some_and(|arg| arg.value == "dry"),
         wake: plain.get(1).is_some_and(|arg| arg.value == "wake"),
@@ -440,5 +442,6 @@ fn report(args: &[Argument]) -> Result<Operation, Failure> {
         attempt: number(args, "attempt", 1)?,
         actual: amounts(args, "")?,
         age: seconds(find(args, "age").unwrap_or("0"))?,
+        labels: weir_admission::Labels::NONE,
     }))
 }

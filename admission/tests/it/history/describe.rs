@@ -77,6 +77,10 @@ fn operation_text(operation: &Operation) -> String {
         Operation::System(SystemOperation::Seed(_)) => "seed".into(),
         Operation::Admin(AdminOperation::Resume(target)) => format!("resume {target}"),
         Operation::System(SystemOperation::Upgrade(rules)) => format!("upgrade {rules}"),
+        Operation::Admin(AdminOperation::UpdateTenant(update)) => format!("{update:?}"),
+        Operation::Admin(AdminOperation::TakeLedger(take)) => format!("{take:?}"),
+        Operation::System(SystemOperation::Calendar(calendar)) => format!("{calendar:?}"),
+        Operation::System(SystemOperation::Tick) => "tick".into(),
     }
 }
 

@@ -184,6 +184,7 @@ impl<'a> Driver<'a> {
             attempt,
             actual,
             age,
+            labels: weir_admission::Labels::NONE,
         })
     }
 
@@ -234,6 +235,7 @@ impl<'a> Driver<'a> {
             cost,
             cost_max,
             labels_digest: 0,
+            labels: weir_admission::Labels::NONE,
             deadline: deadline.map(|ms| ms * 1_000),
             dry_run: *dry,
             // Every third caller stays connected and can be woken.

@@ -69,10 +69,7 @@ fn priorities() -> impl Strategy<Value = Vec<Priority>> {
     prop::collection::vec(weight, 1..4).prop_map(|weights| {
         let named = weights.iter().zip(["high", "mid", "low"]);
         named
-            .map(|(weight, name)| Priority {
-                name: PriorityName::new(name).unwrap(),
-                weight: *weight,
-            })
+            .map(|(weight, name)| Priority::new(PriorityName::new(name).unwrap(), *weight))
             .collect()
     })
 }

@@ -92,7 +92,11 @@ impl Fleet {
                         | WorkerOperation::Unwake(_)
                         | WorkerOperation::Report(_),
                     )
-                    | Operation::Admin(AdminOperation::Resume(_))
+                    | Operation::Admin(
+                        AdminOperation::Resume(_)
+                        | AdminOperation::UpdateTenant(_)
+                        | AdminOperation::TakeLedger(_),
+                    )
                     | Operation::System(_) => {}
                 }
             }
@@ -161,7 +165,7 @@ impl Fleet {
     }
 
     fn released(&mut self, release: &Release, outcome: &Outcome, rejected_counts: bool) {
-        if *outcome != Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied)) {
+        if *outcome != Outcome::from(ReleaseOutcome::Applied) {
             return;
         }
         let sent = self.sent(release.grant, release.sent_late);

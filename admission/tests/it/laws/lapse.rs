@@ -23,6 +23,7 @@ fn ask(view: &TargetView, tenant: &str, id: &str, priority: usize, parts: [u64; 
         cost: cost(view, parts),
         cost_max: Amounts::default(),
         labels_digest: 0,
+        labels: weir_admission::Labels::NONE,
         deadline: None,
         dry_run: false,
         wake: false,

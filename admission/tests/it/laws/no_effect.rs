@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use weir_admission::{
     AdminOperation, Admit, AdmitOutcome, Amounts, AskName, CallOutcome, CancelOutcome,
     ExtendOutcome, GrantId, Headroom, Operation, Outcome, Principal, Refusal, Rejected, Release,
-    ReleaseOutcome, Stamp, State, WorkerOperation, WorkerOutcome, limits::UNITS_MAX,
+    ReleaseOutcome, Released, Stamp, State, WorkerOperation, WorkerOutcome, limits::UNITS_MAX,
 };
 
 /// An operation that must have no effect, and a check that its outcome is the intended one.
@@ -90,11 +90,14 @@ fn after_release(release: &Release) -> Vec<Extra> {
             use ReleaseOutcome::{Already, Expired, Unknown};
             matches!(
                 o,
-                Outcome::Worker(WorkerOutcome::Release(Already | Expired | Unknown))
+                Outcome::Worker(WorkerOutcome::Release(Released {
+                    outcome: Already | Expired | Unknown,
+                    ..
+                }))
             )
         }),
         (again(|r| r.grant = UNKNOWN_GRANT), |o| {
-            *o == Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Unknown))
+            *o == Outcome::from(ReleaseOutcome::Unknown)
         }),
         (Operation::Worker(WorkerOperation::Extend(nobody)), |o| {
             *o == Outcome::Worker(WorkerOutcome::Extend(ExtendOutcome::Unknown))

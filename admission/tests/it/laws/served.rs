@@ -28,6 +28,7 @@ fn ask(state: &State, place: usize, call: &Call, ask: u32) -> Operation {
         cost: cost(&view, call.0),
         cost_max: Amounts::default(),
         labels_digest: 0,
+        labels: weir_admission::Labels::NONE,
         deadline: None,
         dry_run: false,
         wake: false,

@@ -5,8 +5,8 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, CancelOutcome, DimensionName, GrantId, Operation,
-    Outcome, PriorityName, Rejected, ReleaseOutcome, ReportOutcome, Settlement, Stamp, State,
-    TargetName, TenantName, WorkerOperation, WorkerOutcome,
+    Outcome, PriorityName, Rejected, ReleaseOutcome, Released, ReportOutcome, Settlement, Stamp,
+    State, TargetName, TenantName, WorkerOperation, WorkerOutcome,
 };
 
 /// Live grants, as known from the answers.
@@ -123,7 +123,10 @@ impl Book {
         match (operation, outcome) {
             (
                 Operation::Worker(WorkerOperation::Release(release)),
-                Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied)),
+                Outcome::Worker(WorkerOutcome::Release(Released {
+                    outcome: ReleaseOutcome::Applied,
+                    ..
+                })),
             ) => {
                 let known = self.0.remove(&(release.target.clone(), release.grant));
                 let known = known.expect("only what was granted is released");

@@ -66,9 +66,8 @@ impl Fleet {
             priorities: priorities
                 .map(|(place, (weight, _))| (place, *weight))
                 .chain([(self.priorities.len(), 1)])
-                .map(|(place, weight)| Priority {
-                    name: PriorityName::new(&format!("p{place}")).unwrap(),
-                    weight,
+                .map(|(place, weight)| {
+                    Priority::new(PriorityName::new(&format!("p{place}")).unwrap(), weight)
                 })
                 .collect(),
             horizon: HORIZON,
@@ -194,6 +193,7 @@ impl Run<'_> {
             cost: Amounts::new(vec![(tokens, cost)]).unwrap(),
             cost_max: Amounts::default(),
             labels_digest: 0,
+            labels: weir_admission::Labels::NONE,
             deadline: None,
             dry_run: false,
             wake: false,
