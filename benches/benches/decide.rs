@@ -153,6 +153,7 @@ impl Bench {
             dry_run: false,
             wake: self.callers.woken,
             answer_within: 0,
+            labels: weir_admission::Labels::NONE,
         })
     }
 

@@ -41,6 +41,7 @@ fn admit(i: usize) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
+        labels: weir_admission::Labels::NONE,
     })
 }
 

@@ -129,6 +129,7 @@ impl Run {
             dry_run: false,
             wake: false,
             answer_within: 0,
+            labels: weir_admission::Labels::NONE,
         }));
         match outcome {
             Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => {

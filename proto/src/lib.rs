@@ -39,6 +39,8 @@ mod name_cache;
 pub mod region;
 pub mod spelling;
 pub mod stored;
+#[cfg(feature = "zones")]
+pub mod zones;
 
 /// The client API, generated from `schema/weir/v1`.
 #[allow(

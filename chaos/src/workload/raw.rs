@@ -238,6 +238,7 @@ impl RawCall<'_> {
             attempt,
             actual,
             age_us: 100_000,
+            labels: Default::default(),
         });
         self.later(100, [report.clone(), report]);
         End::Served

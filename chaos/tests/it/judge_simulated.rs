@@ -219,19 +219,19 @@ fn second_effects_and_places() {
 
 #[test]
 fn grants_that_end_wrongly() {
-    let applied = Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied));
+    let applied = Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied.into()));
     for (old, new) in [
         (
-            &Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Already)),
+            &Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Already.into())),
             &applied,
         ),
         (
-            &Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Unknown)),
+            &Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Unknown.into())),
             &applied,
         ),
         (
             &applied,
-            &Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Unknown)),
+            &Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Unknown.into())),
         ),
         (
             &Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::Stale)),

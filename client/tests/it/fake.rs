@@ -283,8 +283,7 @@ impl World {
                     earliest_in_us: 2 * retry_in_us,
                     place: 3,
                     limit: "rpm".into(),
-                    place_until_us: 10_000_000,
-                })
+                    place_until_us: 10_000_000, own_limit: None,})
             }
             Act::DeferUntilWoken { wait_us } => {
                 self.decided(ask);
@@ -293,8 +292,7 @@ impl World {
                     earliest_in_us: *wait_us,
                     place: 3,
                     limit: "rpm".into(),
-                    place_until_us: 60_000_000,
-                })
+                    place_until_us: 60_000_000, own_limit: None,})
             }
             Act::Reject(reason) => {
                 self.decided(ask);
@@ -350,8 +348,7 @@ home_within_us: 0,
             reply_window_us,
             confirm_after_us: self.confirm_after_us,
             grant: Some(grant),
-            charged: ask.cost.clone(),
-})
+            charged: ask.cost.clone(), extend_every_us: 0, would_hold: String::new(),})
     }
 }
 
@@ -472,8 +469,7 @@ home_within_us: 0,
                 ReleaseStatus::Applied
             };
             ReleaseResponse {
-                status: status.into(),
-            }
+                status: status.into(), price_pico_usd: None,}
         });
         tokio::time::sleep(takes).await;
         answer

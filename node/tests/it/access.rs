@@ -165,6 +165,7 @@ fn ungated(tenant: &str, id: &str) -> wire::UngatedCall {
         attempt: 1,
         actual: units(&[("requests", 1)]),
         age_us: 0,
+        labels: Default::default(),
     }
 }
 

@@ -102,6 +102,7 @@ async fn reported_calls_are_charged_once() {
         attempt: 1,
         actual: units(&[("requests", 1), ("tokens", 20)]),
         age_us: 0,
+        labels: Default::default(),
     };
     let report = wire::ReportRequest {
         calls: vec![call("a", "high"), call("b", "none"), call("c", "low")],

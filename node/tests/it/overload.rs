@@ -30,6 +30,7 @@ fn operation(number: u64) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
+        labels: weir_admission::Labels::NONE,
     })
 }
 

@@ -40,6 +40,8 @@ fn admitted_is_converted() {
         charged: amounts(&[("requests", 1), ("tokens", 9)]),
         policy_version: 3,
         confirm_after: 0,
+        extend_every: 0,
+        would_hold: None,
     };
     let expected = |grant| v1::AdmitResponse {
         home_within_us: 0,
@@ -50,6 +52,8 @@ fn admitted_is_converted() {
             grant,
             charged: [("requests".into(), 1), ("tokens".into(), 9)].into(),
             confirm_after_us: 0,
+            extend_every_us: 0,
+            would_hold: String::new(),
         })),
     };
     let grant = GrantId {
@@ -80,6 +84,7 @@ fn deferred_is_converted() {
         place_until: 4,
         ticket: Some(5),
         policy_version: 5,
+        own_limit: None,
     };
     let expected = |limit: &str| v1::AdmitResponse {
         home_within_us: 0,
@@ -90,6 +95,7 @@ fn deferred_is_converted() {
             place: 3,
             limit: limit.into(),
             place_until_us: 4,
+            own_limit: None,
         })),
     };
     assert_eq!(
@@ -127,6 +133,8 @@ fn rejections_are_converted() {
             cap: 5,
             cost: 6,
             earliest_in_us: 0,
+            cause: Default::default(),
+            own_limit: None,
         }
     );
     let late = rejected(Rejected::Deadline { earliest_in: 77 });
@@ -161,10 +169,22 @@ fn release_cancel_and_extend_outcomes_are_converted() {
             .unwrap()
             .status()
     };
-    assert_eq!(release(ReleaseOutcome::Applied), ReleaseStatus::Applied);
-    assert_eq!(release(ReleaseOutcome::Already), ReleaseStatus::Already);
-    assert_eq!(release(ReleaseOutcome::Expired), ReleaseStatus::Expired);
-    assert_eq!(release(ReleaseOutcome::Unknown), ReleaseStatus::Unknown);
+    assert_eq!(
+        release(ReleaseOutcome::Applied.into()),
+        ReleaseStatus::Applied
+    );
+    assert_eq!(
+        release(ReleaseOutcome::Already.into()),
+        ReleaseStatus::Already
+    );
+    assert_eq!(
+        release(ReleaseOutcome::Expired.into()),
+        ReleaseStatus::Expired
+    );
+    assert_eq!(
+        release(ReleaseOutcome::Unknown.into()),
+        ReleaseStatus::Unknown
+    );
     let cancel = |o| {
         convert::cancel::answer(Outcome::Worker(WorkerOutcome::Cancel(o)), &target())
             .unwrap()
@@ -267,7 +287,7 @@ fn policy_outcomes_are_converted() {
 #[test]
 fn refusals_and_mismatched_outcomes_become_errors() {
     let refused = || Outcome::Refused(Refusal::TargetUnknown);
-    let release = || Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied));
+    let release = || Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied.into()));
     let of_kind = |outcome: fn() -> Outcome| {
         [
             convert::admit::answer(outcome(), &target(), SHARD)
@@ -290,7 +310,8 @@ fn refusals_and_mismatched_outcomes_become_errors() {
     for error in of_kind(|| Outcome::Refused(Refusal::TargetUnknown)) {
         assert_eq!(error.unwrap().reason, Reason::TargetUnknown);
     }
-    for error in of_kind(|| Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied))) {
+    for error in of_kind(|| Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied.into())))
+    {
         assert_eq!(error.unwrap().reason, Reason::Internal);
     }
     let error = convert::release::answer(refused(), &target()).unwrap_err();
@@ -360,6 +381,7 @@ fn a_target_is_converted() {
         reply_window: 0,
         reply_window_max: 0,
         loans: vec![loan],
+        accounts: Default::default(),
     };
     let expected = v1::Target {
         name: "openai/gpt-5".into(),
@@ -393,6 +415,7 @@ fn a_target_is_converted() {
         reply_window_us: 0,
         reply_window_max_us: 0,
         loans: vec![written],
+        accounts: None,
     };
     assert_eq!(convert::target::write(&view, SHARD), expected);
 }

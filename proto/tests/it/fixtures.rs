@@ -226,6 +226,7 @@ pub(crate) fn admit() -> Admit {
         dry_run: true,
         wake: false,
         answer_within: 0,
+        labels: weir_admission::Labels::NONE,
     }
 }
 
@@ -246,6 +247,7 @@ fn admit_plain() -> Admit {
         dry_run: false,
         wake: false,
         answer_within: 0,
+        labels: weir_admission::Labels::NONE,
     }
 }
 
@@ -296,6 +298,7 @@ fn report() -> Report {
         attempt: 77,
         actual: amounts(&[("requests", 1)]),
         age: 4_000_000,
+        labels: weir_admission::Labels::NONE,
     }
 }
 

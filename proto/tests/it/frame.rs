@@ -39,7 +39,7 @@ prop_compose! {
         grant in proptest::option::of(grant()),
         charged in amounts(),
     ) -> Admitted {
-        Admitted { grant, start_in, reply_window, confirm_after, charged, policy_version }
+        Admitted { grant, start_in, reply_window, confirm_after, charged, policy_version, extend_every: 0, would_hold: None,}
     }
 }
 

@@ -131,6 +131,7 @@ pub(crate) fn admit() -> impl Strategy<Value = Admit> {
                 // A dry run leaves no waiter to wake.
                 wake: wake && !dry_run,
                 answer_within: answer_within.unwrap_or(0),
+                labels: weir_admission::Labels::NONE,
             }
         })
 }
@@ -215,6 +216,7 @@ pub(crate) fn report() -> impl Strategy<Value = Report> {
             attempt,
             actual,
             age,
+            labels: weir_admission::Labels::NONE,
         }
     })
 }

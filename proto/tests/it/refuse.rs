@@ -370,6 +370,7 @@ fn call() -> v1::UngatedCall {
         attempt: 1,
         actual: map(&[("requests", 1)]),
         age_us: CALLER_DURATION_MAX,
+        labels: Default::default(),
     }
 }
 
@@ -513,6 +514,8 @@ fn priorities_and_weights_of_a_policy_are_checked() {
                 let named = |i| v1::Priority {
                     name: format!("p{i}"),
                     weight: 1,
+                    starvation_limit: None,
+                    strict: false,
                 };
                 policy(r).priorities = (0..9).map(named).collect();
             },
@@ -531,6 +534,8 @@ fn priorities_and_weights_of_a_policy_are_checked() {
                 policy(r).priorities.push(v1::Priority {
                     name: "p1".into(),
                     weight: 10_001,
+                    starvation_limit: None,
+                    strict: false,
                 })
             },
             &[

@@ -255,6 +255,8 @@ fn outcomes() -> Vec<Outcome> {
         confirm_after: 3,
         charged: Amounts::new(vec![(dimension.clone(), 4)]).unwrap(),
         policy_version: 5,
+        extend_every: 0,
+        would_hold: None,
     };
     let deferred = Deferred {
         retry_in: 1,
@@ -264,6 +266,7 @@ fn outcomes() -> Vec<Outcome> {
         place_until: 4,
         ticket: None,
         policy_version: 5,
+        own_limit: None,
     };
     let rejections = [
         Rejected::NeverFits {

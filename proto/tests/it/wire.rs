@@ -101,6 +101,7 @@ pub(crate) fn report(reports: &[Report]) -> v1::ReportRequest {
         attempt: report.attempt,
         actual: amounts(&report.actual),
         age_us: report.age,
+        labels: Default::default(),
     };
     v1::ReportRequest {
         calls: reports.iter().map(call).collect(),
@@ -129,6 +130,8 @@ pub(crate) fn policy() -> v1::Policy {
         priorities: vec![v1::Priority {
             name: "p1".into(),
             weight: 1,
+            starvation_limit: None,
+            strict: false,
         }],
         ..v1::Policy::default()
     }

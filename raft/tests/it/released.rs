@@ -88,7 +88,7 @@ async fn policies_use_places_and_grants_outlive_the_switch() {
     .await;
     assert_eq!(
         first.outcomes,
-        vec![Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied)); 2]
+        vec![Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied.into())); 2]
     );
     group.peek(|state| {
         assert_eq!(state.rules(), Rules::V2);

@@ -517,5 +517,6 @@ pub(crate) fn admit(name: &str, id: u64) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
+        labels: weir_admission::Labels::NONE,
     })
 }

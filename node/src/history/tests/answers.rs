@@ -220,7 +220,10 @@ impl World {
                     actual,
                     outcome,
                 },
-                Outcome::Worker(WorkerOutcome::Release(ReleaseOutcome::Applied)),
+                Outcome::Worker(WorkerOutcome::Release(weir_admission::Released {
+                    outcome: ReleaseOutcome::Applied,
+                    ..
+                })),
             ) => {
                 let Granted { call, number, .. } = *self.grants.iter().rev().nth(*grant).unwrap();
                 self.settle(call, number, |charged| match outcome {
@@ -307,6 +310,7 @@ impl World {
             dry_run,
             wake: false,
             answer_within: 0,
+            labels: weir_admission::Labels::NONE,
         })
     }
 
@@ -363,6 +367,7 @@ impl World {
                     attempt: 1,
                     actual: tokens(*size),
                     age: 0,
+                    labels: weir_admission::Labels::NONE,
                 })
             }
             Act::Wait(_) | Act::Minute | Act::Restart => return None,

@@ -141,6 +141,7 @@ fn admit(number: u64) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
+        labels: weir_admission::Labels::NONE,
     })
 }
 

@@ -277,6 +277,8 @@ fn admitted() -> Outcome {
         charged: Amounts::default(),
         policy_version: 1,
         confirm_after: 0,
+        extend_every: 0,
+        would_hold: None,
     })))
 }
 
@@ -289,6 +291,7 @@ fn deferred() -> Outcome {
         place_until: 1,
         ticket: Some(10),
         policy_version: 1,
+        own_limit: None,
     })))
 }
 

@@ -152,6 +152,7 @@ impl Script {
             attempt: 9,
             actual: units(&[("requests", 1)]),
             age_us: 1_000,
+            labels: Default::default(),
         };
         change(&mut call);
         let _ = self.call(Operation::Report(call)).await;

@@ -13,7 +13,7 @@ use weir_admission::{
 /// Reads a put.
 ///
 /// # Errors
-/// All invalid fields, including those of the policy.
+/// All invalid fields, including those of the policy. Unknown time zones are found only with the feature `zones`.
 pub fn read_put(
     request: &v1::PutTargetRequest,
     context: RequestContext<'_>,
@@ -25,6 +25,10 @@ pub fn read_put(
             fields.enter("policy.".into());
             let policy = policy::read_into(&mut fields, policy);
             policy::check_depths(&mut fields, &policy);
+            #[cfg(feature = "zones")]
+            for violation in crate::zones::violations(&policy) {
+                fields.refuse(&violation.field, &violation.description);
+            }
             Some(policy)
         }
         None => {

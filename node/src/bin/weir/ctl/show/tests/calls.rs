@@ -29,6 +29,8 @@ fn decisions_show_what_to_do_next() {
         grant: Some(a_grant()),
         charged: [("tokens".to_owned(), 500), ("requests".to_owned(), 1)].into(),
         confirm_after_us: 0,
+        extend_every_us: 0,
+        would_hold: String::new(),
     }));
     check_both("admitted", |form| decision(&request(), &admitted, form));
     check("admitted.quiet", &grant_only(&admitted));
@@ -38,6 +40,7 @@ fn decisions_show_what_to_do_next() {
         place: 4,
         limit: "rpm".into(),
         place_until_us: 10_812_000,
+        own_limit: None,
     }));
     check_both("deferred", |form| decision(&request(), &deferred, form));
     check("deferred.quiet", &grant_only(&deferred));
@@ -54,6 +57,8 @@ fn decisions_show_what_to_do_next() {
         cap: 600,
         cost: 700,
         earliest_in_us: 0,
+        cause: Default::default(),
+        own_limit: None,
     }));
     check_both("rejected", |form| decision(&request(), &rejected, form));
     let late = wire::AdmitResponse {
@@ -80,6 +85,7 @@ fn releases_show_the_resulting_status() {
         let name = format!("release-{}", word(status.as_str_name(), "RELEASE_STATUS_"));
         let answer = wire::ReleaseResponse {
             status: status.into(),
+            price_pico_usd: None,
         };
         check_both(&name, |form| released(&answer, form));
     }
@@ -146,6 +152,7 @@ fn explanations_show_the_binding_limit_and_calls_ahead() {
                 queue("batch", 20, 15, 1_500_000_000),
             ],
             returns_percent: waits.then_some(31),
+            scoped_limits: Vec::new(),
         };
         check_both(name, |form| explained(&request, &answer, form));
     };
@@ -156,6 +163,7 @@ fn explanations_show_the_binding_limit_and_calls_ahead() {
             place: 17,
             limit: limit.into(),
             place_until_us: 22_000_000,
+            own_limit: None,
         })
     };
     let place = Some(known(wire::Holding::Place, None));
@@ -175,6 +183,8 @@ fn explanations_show_the_binding_limit_and_calls_ahead() {
         cap: 600,
         cost: 700,
         earliest_in_us: 0,
+        cause: Default::default(),
+        own_limit: None,
     };
     let nothing = Some(known(wire::Holding::Nothing, None));
     let rejected = Decision::Rejected(rejected);
