@@ -239,6 +239,9 @@ pub const WALL_SKEW: Micros = SECOND;
 pub const PROVIDER_WINDOW_MIN: Micros = 10 * SECOND;
 /// Largest `starvation_limit`.
 pub const STARVATION_LIMIT_MAX: u32 = 10_000;
+/// Calls of several weighted priorities that a strict call counts as ahead of it, since they are merged one by one.
+/// With more, its wait is underestimated, and its caller asks once more.
+pub const STARVATION_TURNS_MAX: u64 = 64;
 /// Accounts with use, per target: about 200 MB. Beyond it, calls that would open another are rejected.
 pub const ACCOUNTS_MAX: usize = 1 << 20;
 /// Calls per target that wait for accounts of their own tenants: the other half of the tickets is for those with quota.

@@ -95,6 +95,10 @@ struct Target {
 struct Class {
     name: PriorityName,
     weight: u32,
+    strict: bool,
+    starvation_limit: Option<u32>,
+    /// Its starts in a row while lower calls waited, up to that limit.
+    run: u32,
     tag: i128,
     /// Largest start tag of a ticket that was served.
     virtual_time: i128,

@@ -122,7 +122,8 @@ impl Target {
         }
         let mut loan = self.hear(renew);
         let policy = self.policy.clone().unwrap();
-        let lends = policy.blocks == Blocks::On && !renew.call.is_zero();
+        let is_plain = policy.priorities.iter().all(|it| !it.strict);
+        let lends = policy.blocks == Blocks::On && is_plain && !renew.call.is_zero();
         if lends && self.held_until <= self.now {
             self.lend(&mut loan, policy.alone_for > 0);
         }

@@ -69,7 +69,8 @@ impl Target {
     }
 
     fn weights(&self) -> i128 {
-        self.classes.iter().map(|c| i128::from(c.weight)).sum()
+        let weighted = self.classes.iter().filter(|class| !class.strict);
+        weighted.map(|c| i128::from(c.weight)).sum()
     }
 
     pub(super) fn class_step(&self, class: usize, share: i128) -> i128 {
@@ -128,37 +129,67 @@ impl Target {
         (0..self.classes.len()).any(|class| !self.active(class).is_empty())
     }
 
-    /// The tickets before a position in its own queue, and from every other queue the tickets with a smaller
-    /// start tag; of equal tags the higher priority goes first.
+    /// What is served before a position, if the tickets are served one by one.
     pub(super) fn ahead(
         &self,
         class: usize,
         place: (i128, u64),
         queued: fn(&Self, usize) -> Vec<&Ticket>,
     ) -> Ahead {
+        // `None` stands for the position itself.
+        let mut lines: Vec<Vec<Option<&Ticket>>> = (0..self.classes.len())
+            .map(|class| queued(self, class).into_iter().map(Some).collect())
+            .collect();
+        lines[class].retain(|ticket| ticket.is_some_and(|it| (it.tag, it.serial) < place));
+        lines[class].push(None);
+        let mut runs: Vec<u32> = self.classes.iter().map(|class| class.run).collect();
+        let mut served = vec![0; lines.len()];
+        let own: i128 = lines[class].iter().flatten().map(|it| it.share).sum();
+        let start = self.class_start(&self.classes[class]) + self.class_step(class, own);
         let mut ahead = Ahead::default();
-        for ticket in queued(self, class) {
-            if (ticket.tag, ticket.serial) < place {
-                ahead.add(ticket);
-            }
-        }
-        let start = self.class_start(&self.classes[class]) + self.class_step(class, ahead.share);
-        for other in (0..self.classes.len()).filter(|other| *other != class) {
-            let weight = i128::from(self.classes[other].weight);
-            let first = self.class_start(&self.classes[other]);
-            let mut before = 0;
-            for ticket in queued(self, other) {
-                // Compares first + before * 1024 * weights / weight with start, without rounding.
-                let theirs = before * 1_024 * self.weights();
-                let ours = (start - first) * weight;
-                if theirs > ours || (theirs == ours && other > class) {
-                    break;
+        loop {
+            let waiting: Vec<usize> = (0..lines.len())
+                .filter(|it| !lines[*it].is_empty())
+                .collect();
+            let goes_first = |it: &&usize| {
+                let Class {
+                    strict,
+                    starvation_limit,
+                    ..
+                } = self.classes[**it];
+                strict && (starvation_limit != Some(runs[**it]) || waiting.last() == Some(it))
+            };
+            let weighted = waiting.iter().filter(|it| !self.classes[**it].strict);
+            let next = *waiting.iter().find(goes_first).unwrap_or_else(|| {
+                if self.classes[class].strict {
+                    let tag = |it: usize| {
+                        self.class_start(&self.classes[it]) + self.class_step(it, served[it])
+                    };
+                    return weighted.min_by_key(|it| tag(**it)).unwrap();
                 }
-                before += ticket.share;
-                ahead.add(ticket);
-            }
+                // All of these are ahead, so their order does not matter.
+                let mut others = weighted.filter(|it| **it != class);
+                others
+                    .find(|it| self.starts_before(**it, served[**it], (start, class)))
+                    .unwrap_or(&class)
+            });
+            let Some(ticket) = lines[next].remove(0) else {
+                return ahead;
+            };
+            ahead.add(ticket);
+            served[next] += ticket.share;
+            runs[..next].fill(0);
+            runs[next] = (runs[next] + 1).min(self.classes[next].starvation_limit.unwrap_or(0));
         }
-        ahead
+    }
+
+    /// True if a weighted priority that was served this share has a smaller start tag than another, compared without
+    /// rounding. Of equal tags the higher priority goes first.
+    fn starts_before(&self, class: usize, served: i128, (start, other): (i128, usize)) -> bool {
+        let first = self.class_start(&self.classes[class]);
+        let theirs = served * 1_024 * self.weights();
+        let ours = (start - first) * i128::from(self.classes[class].weight);
+        theirs < ours || (theirs == ours && class < other)
     }
 
     /// Headroom for the highest priority above that asked recently and does not wait.
@@ -188,6 +219,7 @@ impl Target {
         let newcomer = self.policy().headroom != Headroom::Off
             && ahead.tickets == 0
             && room.is_empty()
+            && !self.classes[class].strict
             && self.classes[class].tag < self.virtual_time;
         let mut start = self.now.max(self.held_until);
         if !newcomer {
@@ -241,8 +273,18 @@ impl Target {
     pub(super) fn serve(&mut self, class: usize, share: i128) {
         let start = self.class_start(&self.classes[class]);
         let step = self.class_step(class, share);
-        self.virtual_time = self.virtual_time.max(start);
+        if !self.classes[class].strict {
+            self.virtual_time = self.virtual_time.max(start);
+        }
+        let lower_wait = (class + 1..self.classes.len()).any(|it| !self.queued(it).is_empty());
+        for higher in &mut self.classes[..class] {
+            higher.run = 0;
+        }
         let class = &mut self.classes[class];
+        class.run = match class.starvation_limit {
+            Some(limit) if lower_wait => limit.min(class.run + 1),
+            Some(_) | None => 0,
+        };
         class.tag = start + step;
         class.served_ns += share;
     }
@@ -271,7 +313,7 @@ impl Target {
                 .last_ask
                 .as_ref()
                 .is_some_and(|(at, _)| self.now < at + 2 * super::SECOND);
-            asks && higher.tag < self.virtual_time - CLAIM / 2
+            asks && (higher.strict || higher.tag < self.virtual_time - CLAIM / 2)
         };
         let yields = self.classes[..class].iter().any(starves);
         Outlook {

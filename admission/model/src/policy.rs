@@ -216,6 +216,9 @@ impl Target {
                 None => Class {
                     name: priority.name.clone(),
                     weight: 0,
+                    strict: false,
+                    starvation_limit: None,
+                    run: 0,
                     tag: self.virtual_time,
                     virtual_time: 0,
                     last_ask: None,
@@ -227,7 +230,12 @@ impl Target {
                     served_ns: 0,
                 },
             };
+            if class.strict {
+                class.tag = self.virtual_time;
+            }
             class.weight = priority.weight;
+            (class.strict, class.starvation_limit) = (priority.strict, priority.starvation_limit);
+            class.run = class.run.min(priority.starvation_limit.unwrap_or(0));
             self.classes.push(class);
         }
     }

@@ -1,11 +1,25 @@
 //! Merges the queues of all priorities into one order: by start tag, and of equal ones the higher priority first.
+//! Strict priorities go before those, each as far as its starvation limit allows.
 
+use super::strict::Strict;
 use super::{Among, FairQueue, PriorityQueue, Rank, Tag};
 use crate::PriorityAhead;
-use crate::limits::{OVERSLEPT_MUCH, PRIORITY_CREDIT_NS, WAITING_CREDIT_NS};
+use crate::limits::{OVERSLEPT_MUCH, PRIORITY_CREDIT_NS, STARVATION_TURNS_MAX, WAITING_CREDIT_NS};
 use crate::queue::order::Sums;
 use crate::queue::ticket::Place;
 use crate::types::units::Share;
+use std::iter::Peekable;
+
+/// How far a priority has come in a walk through the queue.
+struct Cursor<'a, I: Iterator> {
+    rank: Rank,
+    priority: &'a PriorityQueue,
+    /// Those that are left.
+    tickets: Peekable<I>,
+    /// Sum of the shares of the others.
+    passed: i128,
+    strict: Option<Strict>,
+}
 
 impl FairQueue {
     /// Sums over the tickets that are served before a place.
@@ -22,7 +36,7 @@ impl FairQueue {
                 let mut ahead = Sums::default();
                 self.visit_ahead(rank, place, among, |of, sums| {
                     if of == Rank(index) {
-                        ahead = *sums;
+                        ahead.add(sums);
                     }
                 });
                 ahead
@@ -52,10 +66,26 @@ impl FairQueue {
         };
         let before = own.tickets(among).before(place.into());
         visit(rank, &before);
+        if self.strict_count == 0 {
+            self.visit_weighted(rank, own, &before, among, visit);
+        } else {
+            self.visit_with_strict(rank, own, &before, among, &mut visit);
+        }
+    }
+
+    /// Visits what the other weighted priorities have ahead of a place that has these tickets `before` it in its `own`.
+    fn visit_weighted(
+        &self,
+        rank: Rank,
+        own: &PriorityQueue,
+        before: &Sums,
+        among: Among,
+        mut visit: impl FnMut(Rank, &Sums),
+    ) {
         let start = self.tag_after(own, before.share);
         for (index, other) in self.priorities.iter().enumerate() {
             let tree = other.tickets(among);
-            if index == rank.0 || tree.is_empty() {
+            if index == rank.0 || tree.is_empty() || other.strict.is_some() {
                 continue;
             }
             let weight = other.weight_among(self.total_weight);
@@ -68,32 +98,119 @@ impl FairQueue {
         }
     }
 
+    /// The same under a policy with strict priorities. The position among the calls below each of them says how many of
+    /// its own go first.
+    fn visit_with_strict(
+        &self,
+        rank: Rank,
+        own: &PriorityQueue,
+        before: &Sums,
+        among: Among,
+        visit: &mut dyn FnMut(Rank, &Sums),
+    ) {
+        let mut position = before.count;
+        if let Some(strict) = own.strict {
+            let below = rank.0.saturating_add(1);
+            let lower = strict.lower_before(position);
+            let lower = lower.min(self.count_from(below, among));
+            self.visit_first(below, lower, among, visit);
+            position = position.saturating_add(lower);
+        } else {
+            self.visit_weighted(rank, own, before, among, |of, sums| {
+                position = position.saturating_add(sums.count);
+                visit(of, sums);
+            });
+        }
+        for (index, higher) in self.priorities.iter().enumerate().take(rank.0).rev() {
+            if let Some(strict) = higher.strict {
+                let sums = higher.tickets(among).first(strict.own_before(position));
+                position = position.saturating_add(sums.count);
+                visit(Rank(index), &sums);
+            }
+        }
+    }
+
+    /// Visits the first `count` tickets of the priorities from this rank down. Of several weighted ones it visits at
+    /// most [`STARVATION_TURNS_MAX`].
+    fn visit_first(
+        &self,
+        from: usize,
+        mut count: u64,
+        among: Among,
+        visit: &mut dyn FnMut(Rank, &Sums),
+    ) {
+        for (index, priority) in self.priorities.iter().enumerate().skip(from) {
+            if count == 0 {
+                return;
+            }
+            let tree = priority.tickets(among);
+            let lower = self.count_from(index.saturating_add(1), among);
+            let own = match priority.strict {
+                Some(strict) => strict.own_among(count, tree.len(), lower),
+                None if tree.is_empty() || lower == 0 => count.min(tree.len()),
+                None => {
+                    let turns = count.min(STARVATION_TURNS_MAX) as usize;
+                    let first = self.merged(index, among).take(turns);
+                    return first.for_each(|(rank, _, own)| visit(rank, &own));
+                }
+            };
+            visit(Rank(index), &tree.first(own));
+            count = count.saturating_sub(own);
+        }
+    }
+
+    /// Number of tickets of the priorities from this rank down.
+    fn count_from(&self, from: usize, among: Among) -> u64 {
+        let priorities = self.priorities.iter().skip(from);
+        priorities.map(|it| it.tickets(among).len()).sum()
+    }
+
     /// The tickets whose callers are active, in queue order, each with its own sums.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = (Rank, Place, Sums)> {
-        let priorities = self.priorities.iter().enumerate();
-        let queues = priorities.map(|(index, priority)| {
-            (
-                Rank(index),
-                priority,
-                priority.active().iter().peekable(),
-                0i128,
-            )
+        self.merged(0, Among::Active)
+    }
+
+    /// The tickets of the priorities from this rank down, as they would be served one by one.
+    fn merged(&self, from: usize, among: Among) -> impl Iterator<Item = (Rank, Place, Sums)> {
+        let priorities = self.priorities.iter().enumerate().skip(from);
+        let cursors = priorities.map(|(index, priority)| Cursor {
+            rank: Rank(index),
+            priority,
+            tickets: priority.tickets(among).iter().peekable(),
+            passed: 0,
+            strict: priority.strict,
         });
-        let mut queues: Vec<_> = queues.collect();
+        let mut cursors: Vec<_> = cursors.collect();
         std::iter::from_fn(move || {
-            queues.retain_mut(|(_, _, tickets, _)| tickets.peek().is_some());
-            let next = queues
-                .iter_mut()
-                .min_by_key(|(_, priority, _, passed)| self.tag_after(priority, *passed));
-            let (rank, _, tickets, passed) = next?;
-            let (key, own) = tickets.next()?;
-            *passed = passed.saturating_add(own.share);
+            cursors.retain_mut(|cursor| cursor.tickets.peek().is_some());
+            let next = self.next_turn(&mut cursors)?;
+            let (key, own) = next.tickets.next()?;
+            next.passed = next.passed.saturating_add(own.share);
             let place = Place {
                 tag: Tag::from_key(key.tag),
                 serial: key.serial,
             };
-            Some((*rank, place, own))
+            Some((next.rank, place, own))
         })
+    }
+
+    /// The priority that is served next, of those that have tickets left.
+    fn next_turn<'a, 'b, I: Iterator>(
+        &self,
+        mut cursors: &'a mut [Cursor<'b, I>],
+    ) -> Option<&'a mut Cursor<'b, I>> {
+        while cursors.first()?.strict.is_some() {
+            let (first, lower) = cursors.split_first_mut()?;
+            let strict = first.strict.as_mut()?;
+            if !strict.yields() || lower.is_empty() {
+                strict.served(!lower.is_empty());
+                return Some(first);
+            }
+            strict.yielded();
+            cursors = lower;
+        }
+        let weighted = cursors.iter_mut();
+        weighted.min_by_key(|cursor| self.tag_after(cursor.priority, cursor.passed))
     }
 
     /// Start tag of a priority's next call. Idling saves it a small credit; while it waits, it keeps a larger claim.

@@ -1,10 +1,11 @@
 //! Tenants that come and go, and policies and rules that change.
 
+use super::strict::Strict;
 use super::{FairQueue, PriorityQueue, QueueKey, Rank, Tag};
 use crate::limits::{IDLE_TENANTS_MAX, TENANT_MEMORY};
 use crate::types::time::Time;
 use crate::types::units::DimensionSet;
-use crate::{Policy, Priority, Rules};
+use crate::{Policy, Rules};
 
 impl FairQueue {
     /// A queue without priorities.
@@ -67,16 +68,21 @@ impl FairQueue {
         true
     }
 
-    /// Follows a new policy. Priorities keep their tags and counters by name; new ones are level with the others.
-    /// [`FairQueue::reset`] has to follow.
+    /// Follows a new policy. Priorities keep their tags and counters by name; new ones, and those that were strict, are
+    /// level with the others. [`FairQueue::reset`] has to follow.
     pub(crate) fn put(&mut self, policy: &Policy) {
         let mut old = std::mem::take(&mut self.priorities);
-        for Priority { name, weight, .. } in &policy.priorities {
+        for named in &policy.priorities {
+            let name = &named.name;
             let mut priority = match old.iter().position(|priority| priority.name == *name) {
                 Some(index) => old.swap_remove(index),
                 None => PriorityQueue::new(name.clone(), self.virtual_time),
             };
-            priority.weight = *weight;
+            if priority.strict.is_some() {
+                priority.tag = self.virtual_time;
+            }
+            priority.weight = named.weight;
+            priority.strict = Strict::of(named, priority.strict);
             self.priorities.push(priority);
         }
         self.tenants.change_each(|queue| queue.follow(policy));
@@ -92,9 +98,12 @@ impl FairQueue {
     /// Sets what is not stored: the policy's weights, and empty queues for costs in `width` dimensions. All tickets
     /// then count as lapsed until they are [updated](FairQueue::update).
     pub(crate) fn reset(&mut self, policy: Option<&Policy>, width: usize) {
+        let priorities = self.priorities.iter();
+        self.strict_count = priorities.take_while(|it| it.strict.is_some()).count();
         self.total_weight = self
             .priorities
             .iter()
+            .skip(self.strict_count)
             .map(|priority| u64::from(priority.weight))
             .sum();
         self.usual_weight = policy.map_or(1, |policy| u64::from(policy.default_tenant_weight));

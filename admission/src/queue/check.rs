@@ -1,5 +1,6 @@
 //! The invariants of the fair queue.
 
+use super::strict::Strict;
 use super::ticket::{Presence, Ticket};
 use super::{FairQueue, HAVE_A_QUEUE, QueueKey, TenantQueue};
 use crate::Priority;
@@ -21,6 +22,9 @@ impl FairQueue {
             .map(|priority| (&priority.name, priority.weight));
         let named = of_policy.iter().map(|it| (&it.name, it.weight));
         ensure(queued.eq(named), "one class for each priority")?;
+        let mut pairs = self.priorities.iter().zip(of_policy);
+        let follows = pairs.all(|(it, named)| it.strict == Strict::of(named, it.strict));
+        ensure(follows, "strict priorities are within their limits")?;
         let ranked = |_, queue: &TenantQueue| queue.rank() == self.rank_of(&queue.priority);
         ensure(self.tenants.all(ranked), "queues point to their priority")?;
         let mut counts = BTreeMap::<QueueKey, (u32, u32)>::new();

@@ -20,6 +20,11 @@
 //! how much is ahead of a given place. `ahead.rs` answers it with one descent into each priority's tree, and `serve.rs`
 //! moves the tags when a call takes a place, is granted or ends.
 //!
+//! # Strict priorities
+//!
+//! These come first, and take no part in the priorities' virtual time. Each goes before all that is below it, except for
+//! the turns that its starvation limit leaves (`strict.rs`). Its tenants share it by tags, like those of any priority.
+//!
 //! # Callers that sleep
 //!
 //! A deferred caller keeps its place, but may sleep through its start or never return. A ticket's
@@ -43,6 +48,7 @@ pub(crate) mod order;
 mod priority;
 mod returns;
 mod serve;
+mod strict;
 mod tag;
 mod tenant;
 pub(crate) mod ticket;
@@ -82,7 +88,9 @@ pub(crate) struct FairQueue {
     /// What the calls of all tenants have used.
     usage: Usage,
     returns: Returns,
-    /// From the policy: the sum of the priorities' weights.
+    /// From the policy: the number of strict priorities.
+    strict_count: usize,
+    /// From the policy: the sum of the weights of the others.
     total_weight: u64,
     /// From the policy: the weight of tenants that it does not name.
     usual_weight: u64,
@@ -170,19 +178,20 @@ impl FairQueue {
             .any(|priority| !priority.active().is_empty())
     }
 
-    /// True if a priority was served less than its share.
+    /// True if a priority was served less than its share. A strict one has none.
     pub(crate) fn is_behind(&self, rank: Rank) -> bool {
         self.priority(rank)
-            .is_some_and(|priority| priority.tag < self.virtual_time)
+            .is_some_and(|priority| priority.tag < self.virtual_time && priority.strict.is_none())
     }
 
-    /// True if a priority above `rank` has just asked, and is far behind its share.
+    /// True if a priority above `rank` has just asked, and is strict or far behind its share.
     pub(crate) fn is_underserved_above(&self, now: Time, rank: Rank) -> bool {
         self.priorities.iter().take(rank.0).any(|priority| {
             let asks = priority
                 .last_ask
                 .is_some_and(|(asked, _)| now.since(asked) < UNDERSERVED_MEMORY);
-            asks && priority.tag.within(UNDERSERVED_NS, self.virtual_time) != priority.tag
+            asks && (priority.strict.is_some()
+                || priority.tag.within(UNDERSERVED_NS, self.virtual_time) != priority.tag)
         })
     }
 

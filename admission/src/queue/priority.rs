@@ -1,5 +1,6 @@
 //! One priority: its tags, its queue and its counters.
 
+use super::strict::Strict;
 use super::{Tag, Weight};
 use crate::encoding::codec::{canonical, canonical_newtype, transient};
 use crate::limits::{TENANT_CREDIT_NS, WAITING_CREDIT_NS};
@@ -48,6 +49,8 @@ pub(crate) enum Event {
 pub(super) struct PriorityQueue {
     pub(super) name: PriorityName,
     pub(super) weight: u32,
+    /// If it is strict. Its weight and its tag then mean nothing.
+    pub(super) strict: Option<Strict>,
     /// Start tag of its next call.
     pub(super) tag: Tag,
     /// Largest start tag with which one of its tenants was served.
@@ -85,8 +88,7 @@ canonical!(PriorityQueue {
     tickets,
     active,
     last_ask,
-    counts
-});
+    counts; V4: strict });
 canonical!(Counts {
     admitted,
     deferred,
@@ -109,6 +111,7 @@ impl PriorityQueue {
         PriorityQueue {
             name,
             weight: 1,
+            strict: None,
             tag,
             virtual_time: Tag::default(),
             tickets: TicketTree::default(),

@@ -106,11 +106,29 @@ impl FairQueue {
         let Some(start) = self.priority(rank).map(|priority| self.start_tag(priority)) else {
             return;
         };
-        self.virtual_time = self.virtual_time.max(start);
+        if rank.0 >= self.strict_count {
+            self.virtual_time = self.virtual_time.max(start);
+        }
+        if self.strict_count > 0 {
+            self.count_turn(rank);
+        }
         if let Some(priority) = self.priorities.get_mut(rank.0) {
             priority.tag = start;
             priority.virtual_time = priority.virtual_time.max(tenant_tag);
             priority.advance(share, self.total_weight);
+        }
+    }
+
+    /// Counts a start for the starvation limits of its priority and of those above it.
+    fn count_turn(&mut self, rank: Rank) {
+        let mut lower = self.priorities.iter().skip(rank.0.saturating_add(1));
+        let lower_calls_wait = lower.any(|priority| !priority.tickets.is_empty());
+        for (index, priority) in self.priorities.iter_mut().enumerate() {
+            match &mut priority.strict {
+                Some(strict) if index < rank.0 => strict.yielded(),
+                Some(strict) if index == rank.0 => strict.served(lower_calls_wait),
+                Some(_) | None => {}
+            }
         }
     }
 

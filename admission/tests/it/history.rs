@@ -56,8 +56,16 @@ pub(crate) enum Wait {
 }
 
 impl History {
+    /// Takes out what rules 3 refuse.
+    pub(crate) fn fit_rules_3(&mut self) {
+        for priority in self.policies.iter_mut().flat_map(|it| &mut it.priorities) {
+            (priority.strict, priority.starvation_limit) = (false, None);
+        }
+    }
+
     /// Takes out what rules 2 refuse.
     pub(crate) fn fit_rules_2(&mut self) {
+        self.fit_rules_3();
         for policy in &mut self.policies {
             (policy.blocks, policy.alone_for) = (Blocks::On, 0);
         }

@@ -10,6 +10,7 @@ mod restrict;
 mod served;
 mod settlements;
 mod shares;
+mod strict;
 mod upgrade;
 
 use weir_admission::{Extend, GrantId, Operation, Principal, TargetName};

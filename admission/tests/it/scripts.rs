@@ -357,10 +357,7 @@ fn put(args: &[Argument]) -> Result<Operation, Failure> {
         .iter()
         .filter(|arg| arg.key.as_deref() == Some("priority"))
     {
-        let (name, weight) = arg.value.split_once('/').ok_or("name/weight")?;
-        policy
-            .priorities
-            .push(Priority::new(PriorityName::new(name)?, weight.parse()?));
+        policy.priorities.push(priority(&arg.value)?);
     }
     if policy.priorities.is_empty() {
         policy
@@ -373,6 +370,20 @@ fn put(args: &[Argument]) -> Result<Operation, Failure> {
         policy,
         expected_version: find(args, "expect").map(str::parse).transpose()?,
     }))
+}
+
+/// `NAME/WEIGHT`, `NAME/strict` or `NAME/strict/STARVATION_LIMIT`
+fn priority(text: &str) -> Result<Priority, Failure> {
+    let mut parts = text.split('/');
+    let name = PriorityName::new(parts.next().ok_or("name")?)?;
+    Ok(match parts.next().ok_or("name/weight")? {
+        "strict" => Priority {
+            strict: true,
+            starvation_limit: parts.next().map(str::parse).transpose()?,
+            ..Priority::new(name, 1)
+        },
+        weight => Priority::new(name, weight.parse()?),
+    })
 }
 
 /// `admit ID req=1 max_req=2 tenant=t priority=p1 attempt=1 ask=1 deadline=… within=… by=…`, with an optional second

@@ -193,6 +193,21 @@ impl TicketTree {
         sums
     }
 
+    /// Sums over the first `count` tickets, or over all if there are fewer.
+    pub(crate) fn first(&self, count: u64) -> Sums {
+        if count >= self.total.count {
+            return self.total;
+        }
+        let mut sums = Sums::default();
+        let mut at = self.root;
+        while let Some(node) = self.node(at).filter(|_| sums.count < count) {
+            let whole = node.entries_within(count.wrapping_sub(sums.count), self.dimensions);
+            node.add_prefix(whole, self.dimensions, &mut sums);
+            at = node.child(whole);
+        }
+        sums
+    }
+
     /// Reads the first `count` tickets, or those in their leaf, to prefetch them.
     pub(crate) fn touch(&self, count: usize) {
         if let Some(leaf) = self.node(self.first_leaf()) {

@@ -89,6 +89,13 @@ impl Node {
         below
     }
 
+    /// Number of leading entries that have at most this many tickets together.
+    pub(super) fn entries_within(&self, tickets: u64, dimensions: usize) -> usize {
+        let counts = self.rows.iter().step_by(dimensions.wrapping_add(1));
+        let is_within = |count: &&u64| count.wrapping_sub(self.base.count) <= tickets;
+        counts.skip(self.removed).take_while(is_within).count()
+    }
+
     /// Reads every cache line of the first `count` entries.
     pub(super) fn touch(&self, count: usize) {
         let keys = self.keys.iter().skip(self.removed).take(count);

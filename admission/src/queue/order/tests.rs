@@ -91,6 +91,13 @@ fn check_queries(tree: &TicketTree, twin: &Twin) {
         let start = tree.before(*key).share;
         limits.extend([start - 1, start, start + 1, start + i128::from(*share)]);
     }
+    for count in (0..tree.len() + 2).step_by(1 + tree.len() as usize / 40) {
+        let mut first = Sums::default();
+        tree.iter()
+            .take(count as usize)
+            .for_each(|(_, own)| first.add(&own));
+        assert_eq!(tree.first(count), first);
+    }
     for limit in limits {
         assert_eq!(
             tree.starting_before(limit, false),

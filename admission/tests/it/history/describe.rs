@@ -139,7 +139,10 @@ fn policy(policy: &Policy) -> String {
     }
     let priorities = policy.priorities.iter();
     let priorities: Vec<_> = priorities
-        .map(|p| format!("{}/{}", p.name, p.weight))
+        .map(|p| match p.strict {
+            true => format!("{}/strict/{:?}", p.name, p.starvation_limit),
+            false => format!("{}/{}", p.name, p.weight),
+        })
         .collect();
     text + &format!(
         "\n    {} tenants {:?} usual {} R {:?} J {:?} horizon {} {:?} {:?} rejected count {} sigmas {} hold {:?} blocks {:?} alone {}",

@@ -74,22 +74,35 @@ fn priorities() -> impl Strategy<Value = Vec<Priority>> {
     })
 }
 
+/// Those of the first priorities, if they are strict.
+fn starvation_limits() -> impl Strategy<Value = Vec<Option<u32>>> {
+    prop::collection::vec(prop::option::weighted(0.75, 1..4u32), 1..4)
+}
+
 pub(crate) fn policy(scope: Scope) -> impl Strategy<Value = Policy> {
-    (policy_of_rules_2(scope), 0..8).prop_map(move |(mut policy, choice)| {
-        match (scope, choice) {
-            (Scope::Everything, 0) => policy.blocks = Blocks::Off,
-            (Scope::Everything, 1 | 2) => {
-                policy.alone_for = if choice == 1 { 10_000_000 } else { 120_000_000 };
-                for limit in &mut policy.limits {
-                    limit.kind = Kind::Sliding;
-                    limit.per = limit.per.clamp(10_000_000, 600_000_000);
-                    limit.burst = limit.burst.min(Some(limit.per));
+    (policy_of_rules_2(scope), 0..8, starvation_limits()).prop_map(
+        move |(mut policy, choice, limits)| {
+            match (scope, choice) {
+                (Scope::Everything, 0) => policy.blocks = Blocks::Off,
+                (Scope::Everything, 1 | 2) => {
+                    policy.alone_for = if choice == 1 { 10_000_000 } else { 120_000_000 };
+                    for limit in &mut policy.limits {
+                        limit.kind = Kind::Sliding;
+                        limit.per = limit.per.clamp(10_000_000, 600_000_000);
+                        limit.burst = limit.burst.min(Some(limit.per));
+                    }
                 }
+                (_, 3 | 4) => {
+                    for (priority, starvation_limit) in policy.priorities.iter_mut().zip(limits) {
+                        (priority.strict, priority.weight) = (true, 1);
+                        priority.starvation_limit = starvation_limit;
+                    }
+                }
+                _ => {}
             }
-            _ => {}
-        }
-        policy
-    })
+            policy
+        },
+    )
 }
 
 fn policy_of_rules_2(scope: Scope) -> impl Strategy<Value = Policy> {

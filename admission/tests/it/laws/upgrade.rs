@@ -27,15 +27,16 @@ proptest! {
     ) {
         history.fit_rules_2();
         let (entries, _) = history.run();
-        let [mut old, mut upgraded] = [Rules::V2; 2].map(State::with_rules);
+        let [mut old, mut upgraded, mut new] = [Rules::V2, Rules::V2, Rules::V3].map(State::with_rules);
         for entry in &entries {
             let stamp = Stamp::from_micros(entry.now);
             let mut batch = entry.batch.clone();
-            prop_assert_eq!(&old.apply(entry.index, stamp, &batch), &entry.outcomes);
+            let outcomes = new.apply(entry.index, stamp, &batch);
+            prop_assert_eq!(&old.apply(entry.index, stamp, &batch), &outcomes);
             if entry.index == when.get(&entries).index {
-                batch.extend(UPGRADE);
+                batch.push(Operation::System(SystemOperation::Upgrade(Rules::V3)));
             }
-            prop_assert!(upgraded.apply(entry.index, stamp, &batch).starts_with(&entry.outcomes));
+            prop_assert!(upgraded.apply(entry.index, stamp, &batch).starts_with(&outcomes));
         }
     }
 
