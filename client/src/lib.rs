@@ -52,6 +52,8 @@ mod transport;
 pub use admin::TargetList;
 pub use admin::backup::Backup;
 pub use admin::history::History;
+pub use admin::ledger::{Ledger, LedgerRow};
+pub use admin::tenants::{LimitLeft, Quota, QuotaQuery, TenantUpdate, Terms};
 pub use call::Call;
 pub use call::answer::{Answer, Deferral, Origin, RejectReason, Rejection};
 pub use call::grant::{Grant, GrantError};

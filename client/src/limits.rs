@@ -195,6 +195,8 @@ pub const ADMIN_FIRST_TIMEOUTS: [Duration; 3] = [
 pub const BACKUP_CHUNK_WITHIN: Duration = Duration::from_secs(90);
 /// Pages of targets read from one node: enough for 256 full shards. Shards beyond them are reported as missing.
 pub const LIST_PAGES_MAX: usize = 4096;
+/// How often a ledger is read from its start while others take rows between its pages. A take lasts about as long as a read.
+pub const LEDGER_READS_MAX: usize = 3;
 /// Nodes asked for their usage history at the same time: all of a cluster, of which none is larger today. Each answer
 /// may take [`ANSWER_BYTES_MAX`].
 pub const HISTORY_NODES_AT_ONCE: usize = 8;
