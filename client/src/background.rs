@@ -6,7 +6,7 @@
 
 use crate::limits::{
     DRAIN_MAX, HINTS_IN_A_ROW_MAX, JOBS_IN_FLIGHT_MAX, JOBS_QUEUED_MAX, PROBE_MAX, PROBE_MIN,
-    REFRESH_MAX, REFRESH_MIN, TICK,
+    REFRESH_MAX, REFRESH_MIN, RETRY_MAX, TICK,
 };
 use crate::lock::lock;
 use crate::outage::ungated::Batch;
@@ -340,7 +340,8 @@ async fn read_policy(shared: Arc<Shared>, target: TargetName) -> Subtask {
     let request = GetTargetRequest {
         target: target.as_str().to_owned(),
     };
-    let until = Instant::now() + shared.answer_within(shared.shard_of(&target));
+    // A client that misses it has no share in the next outage.
+    let until = Instant::now() + RETRY_MAX;
     let destination = Destination::Target(target.clone());
     match shared.deliver(&destination, request, until).await {
         Ok(answer) => {
@@ -352,6 +353,7 @@ async fn read_policy(shared: Arc<Shared>, target: TargetName) -> Subtask {
             tracing::debug!(target_name = %target, %error, "policy for the local mode not read");
         }
     }
+    lock(&shared.shares).read_ended();
     Subtask::Policy
 }
 

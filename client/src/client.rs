@@ -183,7 +183,7 @@ impl Client {
     }
 
     /// Delivers what is pending (releases, cancels, reports), for at most [`DRAIN_MAX`], and returns the final
-    /// counters. Other clones and guards continue to work.
+    /// counters. Other clones and guards continue to work; for them, [`Mode::Local`] finishes reading its policies too.
     pub async fn shutdown(self) -> Stats {
         let shared = self.owner.shared.clone();
         let until = Instant::now() + DRAIN_MAX;

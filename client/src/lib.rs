@@ -25,7 +25,8 @@
 //!
 //! **If the cluster does not answer**, calls are deferred locally for [`Options::ungated_after`]; after that
 //! [`Options::mode`] decides. Calls that go out without a decision are counted ([`Stats`]), and reported once,
-//! when the cluster answers again. A lack of file descriptors, memory or threads in this process is no outage: calls
+//! when the cluster answers again. A limit that we enforce ourselves stays spent for as long as the cluster last said.
+//! A lack of file descriptors, memory or threads in this process is no outage: calls
 //! are deferred in every mode, and one that has waited [`limits::SHORTAGE_WAIT`] for that reason fails.
 //!
 //! **The cap holds** only if calls are sent in time. Each grant has a *reply window*, which limits how old it may be
@@ -55,9 +56,9 @@ pub use admin::history::History;
 pub use admin::ledger::{Ledger, LedgerRow};
 pub use admin::tenants::{LimitLeft, Quota, QuotaQuery, TenantUpdate, Terms};
 pub use call::Call;
-pub use call::answer::{Answer, Deferral, Origin, RejectReason, Rejection};
+pub use call::answer::{Answer, Deferral, Origin, QueueFullCause, RejectReason, Rejection};
 pub use call::grant::{Grant, GrantError};
-pub use call::guard::{Extension, Guard, Outcome, Settlement};
+pub use call::guard::{Extension, Guard, Outcome, Receipt, Settlement};
 pub use call::ticket::{Ticket, TicketError};
 pub use call::turn::Turn;
 pub use client::{Cancellation, Client};

@@ -1,7 +1,10 @@
 //! All limits of the client, with their units and reasons, and the relations between them.
 
 use std::time::Duration;
-use weir_admission::limits::{CLIENT_RETRY_MAX, EXPIRE_MIN, RELEASED_MEMORY, WINDOW_KNOB_MAX};
+use weir_admission::limits::{
+    CLIENT_RETRY_MAX, EXPIRE_MIN, HEARTBEATS_PER_TTL, LIMITS_MAX, RELEASED_MEMORY,
+    SCOPED_LIMITS_MAX, TTL_MAX, TTL_MIN, WINDOW_KNOB_MAX,
+};
 
 /// Equal readings in a row after which a clock counts as paused. They take two microseconds or more; hardware clocks
 /// tick at least once in one.
@@ -221,6 +224,29 @@ pub const POLICY_REFRESH: Duration = Duration::from_secs(60);
 /// Time to deliver what is pending after the last client is dropped.
 pub const DRAIN_MAX: Duration = Duration::from_secs(2);
 
+/// Interval of heartbeats under the shortest TTL. A [resumed](crate::Client::resume) guard uses it under any.
+pub const HEARTBEAT_EVERY_MIN: Duration = Duration::from_micros(TTL_MIN / HEARTBEATS_PER_TTL);
+/// Their interval under the longest TTL.
+pub const HEARTBEAT_EVERY_MAX: Duration = Duration::from_micros(TTL_MAX / HEARTBEATS_PER_TTL);
+/// Shortest timeout of a heartbeat. Nobody waits for it, and a slow shard must not get each one twice.
+pub const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// Heartbeats that are sent to one shard at the same time: enough for 10 000 calls under the shortest TTL, 150 ms away.
+pub const HEARTBEATS_IN_FLIGHT_MAX: usize = 512;
+
+/// Calls whose last answer is remembered because it named a limit of our own, at about 150 bytes each. Those that have not
+/// asked for the longest time make room.
+pub const SPENT_CALLS_MAX: usize = 32_768;
+/// Accounts that are remembered as spent, likewise.
+pub const SPENT_ACCOUNTS_MAX: usize = 32_768;
+/// Limits of one target in which they are looked up: all that a policy can have.
+pub const SPENT_SCOPES_MAX: usize = LIMITS_MAX + SCOPED_LIMITS_MAX;
+/// Longest time for which a spent limit holds a call in an outage: longer than any period, and every clock can add it.
+pub const HOLD_MAX: Duration = Duration::from_secs(366 * 86_400);
+/// Shortest pause of a call that is held so. It need not hurry: the limit is spent.
+pub const HELD_RETRY_MIN: Duration = Duration::from_secs(2);
+/// Longest such pause. The call is back before its place in the queue expires.
+pub const HELD_RETRY_MAX: Duration = Duration::from_secs(5);
+
 /// Smallest `try_timeout` and `answer_within`.
 pub const TRY_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 /// Largest `try_timeout` and `answer_within`.
@@ -228,6 +254,8 @@ pub const TRY_TIMEOUT_MAX: Duration = RETRY_MAX;
 /// Largest `ungated_after`.
 pub const UNGATED_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
+const _: () = assert!(HELD_RETRY_MAX.as_micros() < EXPIRE_MIN as u128);
+const _: () = assert!(2 * HEARTBEAT_TIMEOUT_MIN.as_micros() < HEARTBEAT_EVERY_MIN.as_micros());
 const _: () = assert!(CLIENT_RETRY_MAX < RELEASED_MEMORY);
 const _: () = assert!(ADMIN_FIRST_TIMEOUTS[2].as_micros() < ADMIN_TIMEOUT.as_micros());
 const _: () = assert!(LOCAL_RETRY_MIN.as_micros() < LOCAL_RETRY_MAX.as_micros());

@@ -97,6 +97,9 @@ pub enum Origin {
     LateAnswer,
     /// No answer came, and the outage is shorter than [`crate::Options::ungated_after`]. Pauses grow as for
     /// [`Origin::LateAnswer`], unless the mode is about to take over.
+    ///
+    /// Or the outage is longer, but a limit that we enforce ourselves is known to be spent. The deferral then has an
+    /// `earliest_in`, and its ticket is [held](Ticket::held_for).
     NoAnswer,
     /// In an outage, in [`crate::Mode::Local`]: this client's share is used up for now.
     LocalShare,
@@ -108,28 +111,108 @@ pub enum Origin {
 pub struct Rejection {
     /// The reason, for programs.
     pub reason: RejectReason,
-    /// The limit whose cap is below the cost, if that is the reason; otherwise empty.
+    /// The limit whose cap is below the cost, or whose `queue_max` was reached; otherwise empty.
     pub limit: String,
-    /// Cap of that limit and cost in its dimension, in units; otherwise zero.
+    /// If the call never fits: cap of that limit and cost in its dimension, in units; otherwise zero.
     pub cap: u64,
     /// See `cap`.
     pub cost: u64,
-    /// Earliest possible start, if the deadline is the reason; otherwise zero.
+    /// Earliest possible start, if the deadline or a `queue_max` is the reason; otherwise zero.
     pub earliest_in: Duration,
     /// The reason in one sentence, for people.
     pub message: String,
 }
 
+/// Why a queue has no place for a call: see [`Rejection::cause`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum QueueFullCause {
+    /// As many calls wait as the `queue_max` of the target, or of [`Rejection::limit`], allows. The call would fit after
+    /// [`Rejection::earliest_in`].
+    QueueMax,
+    /// The call waited, and has lost its place to a newer one.
+    Shed,
+    /// The call needs a new account, and the target has as many as it can have.
+    AccountsFull,
+}
+
+impl QueueFullCause {
+    const ALL: [QueueFullCause; 3] = [Self::QueueMax, Self::Shed, Self::AccountsFull];
+
+    /// Its name: `queue_max`, `shed` or `accounts_full`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            QueueFullCause::QueueMax => "queue_max",
+            QueueFullCause::Shed => "shed",
+            QueueFullCause::AccountsFull => "accounts_full",
+        }
+    }
+
+    fn of(cause: v1::QueueFullCause) -> Option<QueueFullCause> {
+        match cause {
+            v1::QueueFullCause::Unspecified => None,
+            v1::QueueFullCause::QueueMax => Some(QueueFullCause::QueueMax),
+            v1::QueueFullCause::Shed => Some(QueueFullCause::Shed),
+            v1::QueueFullCause::AccountsFull => Some(QueueFullCause::AccountsFull),
+        }
+    }
+}
+
 impl Rejection {
+    /// With [`RejectReason::QueueFull`], which rule refused the call. `None` if the queue has as many calls as any can have,
+    /// and with other reasons.
+    pub fn cause(&self) -> Option<QueueFullCause> {
+        // Programs build and destructure this struct, so it can get no further field. Its message begins with the cause.
+        let (name, _) = self.message.split_once(": ")?;
+        let cause = QueueFullCause::ALL
+            .into_iter()
+            .find(|it| it.as_str() == name);
+        cause.filter(|_| self.reason == RejectReason::QueueFull)
+    }
+
     /// A rejection by the cluster.
     pub(crate) fn decided(reason: RejectReason, rejected: v1::Rejected) -> Rejection {
+        let message = match QueueFullCause::of(rejected.cause()) {
+            Some(cause) => format!("{}: {}", cause.as_str(), rejected.message),
+            None => rejected.message,
+        };
         Rejection {
             reason,
             limit: rejected.limit,
             cap: rejected.cap,
             cost: rejected.cost,
             earliest_in: Duration::from_micros(rejected.earliest_in_us),
-            message: rejected.message,
+            message,
+        }
+    }
+
+    /// In an outage: the cluster's last answers had no place for such a call.
+    pub(crate) fn known_full(limit: &str, earliest_in: Duration) -> Rejection {
+        let rejected = v1::Rejected {
+            cause: v1::QueueFullCause::QueueMax.into(),
+            limit: limit.to_owned(),
+            message: format!(
+                "the cluster does not answer, but a limit was spent for another {:.1} s, with no place to wait",
+                earliest_in.as_secs_f64()
+            ),
+            ..v1::Rejected::default()
+        };
+        Rejection {
+            earliest_in,
+            ..Rejection::decided(RejectReason::QueueFull, rejected)
+        }
+    }
+
+    /// In an outage: by the cluster's last answers, the call cannot start before its deadline.
+    pub(crate) fn known_late(earliest_in: Duration) -> Rejection {
+        let rejected = v1::Rejected {
+            message: "the cluster does not answer, but a limit was spent until after the deadline"
+                .to_owned(),
+            ..v1::Rejected::default()
+        };
+        Rejection {
+            earliest_in,
+            ..Rejection::decided(RejectReason::Deadline, rejected)
         }
     }
 
@@ -148,7 +231,7 @@ impl Rejection {
 pub enum RejectReason {
     /// The cost exceeds a cap: it can never be admitted under this policy.
     NeverFits,
-    /// Too many calls are waiting for this target.
+    /// Too many calls are waiting for this target, or for one of its limits: see [`Rejection::cause`].
     QueueFull,
     /// Too many calls of this tenant are waiting for this target.
     TenantQueueFull,

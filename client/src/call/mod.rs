@@ -24,6 +24,7 @@ pub(crate) mod turn;
 pub(crate) mod wake_registry;
 
 use crate::limits::TRACEPARENT_BYTES_MAX;
+use crate::outage::spent::Subject;
 use crate::rng::ClientRng;
 use crate::{Error, Ticket};
 use std::cell::RefCell;
@@ -96,6 +97,7 @@ impl Call {
     }
 
     /// Attaches a label, for example the model. At most 8. Reusing an id with different labels is a conflict.
+    /// Limits and prices can depend on labels. They are stored in the cluster's log, so give the id of a key and never the key.
     pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Call {
         self.terms_mut().labels.insert(name.into(), value.into());
         self
@@ -196,6 +198,14 @@ impl CheckedCall {
         AdmitRequest {
             admission_id: self.admission_id().to_owned(),
             ..AdmitRequest::clone(&self.terms)
+        }
+    }
+
+    /// Its names, costs and labels.
+    pub(crate) fn subject(&self) -> Subject<'_> {
+        Subject {
+            terms: &self.terms,
+            id: self.admission_id(),
         }
     }
 

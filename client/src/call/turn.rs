@@ -42,7 +42,7 @@ impl Turn {
     /// # Errors
     /// The same as [`crate::Client::try_admit`].
     pub async fn try_renew(&mut self, mut guard: Guard) -> Result<Answer, Error> {
-        let Some(attempt) = guard.resume_if_late() else {
+        let Some(attempt) = guard.resume_if_late()? else {
             return Ok(Answer::Admitted(guard));
         };
         self.attempt = attempt;

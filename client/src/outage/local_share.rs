@@ -10,14 +10,22 @@
 //! a quarter of the share and its largest call: at most the share, if no call takes more than a quarter of it.
 //! N clients with a share of 1/N each stay within the cap. In the first period of an outage, calls granted
 //! before it are added.
+//!
+//! **Scoped limits.** Shared and fixed ones are treated alike, for the calls that they count. Of slots, a client's ungated
+//! calls hold at most its share, or one. Limits with `each` are left to the reports, because a share of one tenant's small
+//! cap would be nothing; only a cap of 0 refuses. See [`scoped`].
 
+mod scoped;
+
+pub(crate) use self::scoped::LocalSlots;
+use self::scoped::{Occupied, spelt};
 use crate::limits::{LOCAL_TARGETS_MAX, POLICY_REFRESH, POLICY_TRY_MIN};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_admission::{TargetName, limits::UNITS_MAX};
-use weir_proto::spelling::Spellings;
-use weir_proto::v1::Target;
+use weir_admission::limits::PERIOD_MAX;
+use weir_admission::{DimensionName, TargetName, limits::UNITS_MAX};
+use weir_proto::v1::{AdmitRequest, CalendarUnit, Names, Policy, ScopedKind, ScopedLimit, Target};
 
 /// The local shares of all targets in use.
 #[derive(Debug)]
@@ -26,6 +34,8 @@ pub(crate) struct LocalShares {
     targets: BTreeMap<TargetName, Shares>,
     /// Targets whose policy must be read.
     wanted: BTreeSet<TargetName>,
+    /// Policies that are being read.
+    reading: usize,
 }
 
 #[derive(Debug)]
@@ -34,7 +44,11 @@ struct Shares {
     asked_at: Instant,
     /// `None` until the policy was first read.
     policy_version: Option<u64>,
+    /// With the scoped limits that are enforced.
+    policy: Policy,
     limits: Vec<Bucket>,
+    /// By the name of a limit of slots.
+    occupied: BTreeMap<String, Occupied>,
 }
 
 /// A token bucket. Its level is in fractions of a unit: one unit is `4_000_000 * per_us` of them, so that the
@@ -44,6 +58,7 @@ struct Shares {
 struct Bucket {
     name: String,
     dimension: String,
+    only: BTreeMap<String, Names>,
     cap: u64,
     per_us: u64,
     level: i128,
@@ -56,7 +71,7 @@ struct Bucket {
 pub(crate) enum Take {
     /// It fits and was charged.
     Go,
-    /// It may fit after this.
+    /// It may fit after this; zero if it waits only for a slot.
     Wait(Duration),
     /// It never fits: a cap or the share is zero, or no policy is known.
     Never,
@@ -64,20 +79,76 @@ pub(crate) enum Take {
 
 const PARTS_PER_UNIT_AND_US: i128 = 4_000_000;
 
-impl Bucket {
-    /// The part of a cost that this limit counts, in whichever spelling the caller names the dimension.
-    fn units_of(&self, cost: &BTreeMap<String, u64>) -> u64 {
-        let respelt = || {
-            Spellings::of(&self.dimension)?
-                .iter()
-                .find_map(|it| cost.get(it))
-        };
-        cost.get(&self.dimension)
-            .or_else(respelt)
-            .copied()
-            .unwrap_or(0)
+const DAY_US: u64 = 86_400_000_000;
+
+/// The upper bounds of a call, with its price.
+struct Charge<'a> {
+    call: &'a AdmitRequest,
+    policy: &'a Policy,
+    units: BTreeMap<String, u64>,
+}
+
+impl<'a> Charge<'a> {
+    fn of(call: &'a AdmitRequest, policy: &'a Policy) -> Charge<'a> {
+        let mut units = call.cost.clone();
+        units.extend(call.cost_max.clone());
+        if let Some(price) = scoped::micro_usd(&units, call, policy) {
+            units.insert(DimensionName::MICRO_USD.to_owned(), price);
+        }
+        Charge {
+            call,
+            policy,
+            units,
+        }
     }
 
+    /// The part that a limit counts, in whichever spelling the caller names the dimension.
+    fn counted(&self, dimension: &str, only: &BTreeMap<String, Names>) -> u64 {
+        let units = spelt(&self.units, dimension).copied();
+        units
+            .filter(|_| scoped::selects(only, self.call, self.policy))
+            .unwrap_or(0)
+    }
+}
+
+fn is_shared_slots(limit: &ScopedLimit) -> bool {
+    limit.each.is_none() && limit.kind() == ScopedKind::Slots
+}
+
+/// An empty bucket for each limit of a target that has a period and one account.
+fn buckets_of(read: &Target, policy: &Policy) -> Vec<Bucket> {
+    let bucket = |name: &String, dimension: &String, cap: u64, per_us: u64| {
+        let used = read.limits.iter().find(|used| used.name == *name);
+        let guard_us = used.map_or(0, |used| used.guard_us);
+        Bucket {
+            name: name.clone(),
+            dimension: dimension.clone(),
+            only: BTreeMap::new(),
+            cap: cap.min(UNITS_MAX),
+            per_us: per_us.saturating_add(guard_us).clamp(1, 1 << 42),
+            level: 0,
+            at: None,
+        }
+    };
+    let plain = policy.limits.iter();
+    let plain = plain.map(|it| bucket(&it.name, &it.dimension, it.cap, it.per_us));
+    let shared = policy.scoped_limits.iter();
+    let shared = shared.filter(|it| it.each.is_none() && !is_shared_slots(it));
+    let shared = shared.map(|it| {
+        let per_us = it.per_us.unwrap_or(match it.calendar() {
+            // The longest of each.
+            CalendarUnit::Day => DAY_US + DAY_US / 24,
+            CalendarUnit::Month | CalendarUnit::Unspecified => PERIOD_MAX,
+        });
+        Bucket {
+            only: it.only.clone(),
+            ..bucket(&it.name, &it.dimension, it.cap, per_us)
+        }
+    });
+    plain.chain(shared).collect()
+}
+
+impl Bucket {
     fn parts(&self, units: u64) -> i128 {
         i128::from(units.min(UNITS_MAX)) * i128::from(self.per_us) * PARTS_PER_UNIT_AND_US
     }
@@ -132,6 +203,7 @@ impl LocalShares {
             share_ppm,
             targets: BTreeMap::new(),
             wanted: BTreeSet::new(),
+            reading: 0,
         }
     }
 
@@ -156,7 +228,9 @@ impl LocalShares {
             let shares = Shares {
                 asked_at: now,
                 policy_version: None,
+                policy: Policy::default(),
                 limits: Vec::new(),
+                occupied: BTreeMap::new(),
             };
             self.targets.insert(target.clone(), shares);
         }
@@ -166,7 +240,17 @@ impl LocalShares {
 
     /// The next target whose policy must be read.
     pub(crate) fn next_wanted(&mut self) -> Option<TargetName> {
-        self.wanted.pop_first()
+        self.wanted.pop_first().inspect(|_| self.reading += 1)
+    }
+
+    /// Notes that the reading of a wanted policy has ended, whether or not it was learned.
+    pub(crate) fn read_ended(&mut self) {
+        self.reading = self.reading.saturating_sub(1);
+    }
+
+    /// True while a policy is yet to be read.
+    pub(crate) fn awaits_policy(&self) -> bool {
+        self.reading > 0 || !self.wanted.is_empty()
     }
 
     /// Stores a policy that was read. Limits whose name, dimension and period are unchanged keep their level.
@@ -175,21 +259,11 @@ impl LocalShares {
             return;
         };
         let Some(policy) = &read.policy else { return };
-        let mut limits: Vec<Bucket> = Vec::with_capacity(policy.limits.len());
-        for limit in &policy.limits {
-            let guard_us = read
-                .limits
-                .iter()
-                .find(|used| used.name == limit.name)
-                .map_or(0, |used| used.guard_us);
-            let mut bucket = Bucket {
-                name: limit.name.clone(),
-                dimension: limit.dimension.clone(),
-                cap: limit.cap.min(UNITS_MAX),
-                per_us: limit.per_us.saturating_add(guard_us).clamp(1, 1 << 42),
-                level: 0,
-                at: None,
-            };
+        let mut policy = policy.clone();
+        policy.tenant_weights.clear();
+        policy.scoped_limits.retain(|it| it.enforce != Some(false));
+        let mut limits = buckets_of(read, &policy);
+        for bucket in &mut limits {
             let before = shares.limits.iter().find(|before| {
                 before.name == bucket.name
                     && before.dimension == bucket.dimension
@@ -198,17 +272,23 @@ impl LocalShares {
             if let Some(before) = before {
                 (bucket.level, bucket.at) = (before.level, before.at);
             }
-            limits.push(bucket);
         }
+        let slots = policy.scoped_limits.iter().filter(|it| is_shared_slots(it));
+        let occupied = |name| shares.occupied.get(name).cloned().unwrap_or_default();
+        shares.occupied = slots
+            .map(|it| (it.name.clone(), occupied(&it.name)))
+            .collect();
+        shares.policy = policy;
         shares.limits = limits;
         shares.policy_version = Some(read.version);
     }
 
-    /// Charges a call to all limits, or to none. `since` is when the outage began.
+    /// Charges a call to all limits, or to none, and adds its slots to `slots`. `since` is when the outage began.
     pub(crate) fn take(
         &mut self,
         target: &TargetName,
-        cost: &BTreeMap<String, u64>,
+        call: &AdmitRequest,
+        slots: &mut LocalSlots,
         since: Instant,
         now: Instant,
     ) -> Take {
@@ -220,21 +300,36 @@ impl LocalShares {
         let Some(shares) = shares else {
             return Take::Never;
         };
+        let charge = Charge::of(call, &shares.policy);
+        let (mut wanted, mut lacks_slots) = (Vec::new(), false);
+        for limit in &shares.policy.scoped_limits {
+            let units = charge.counted(&limit.dimension, &limit.only);
+            if units > 0 && scoped::cap_of(limit, call, &shares.policy) == 0 {
+                return Take::Never;
+            }
+            if let Some(occupied) = shares.occupied.get(&limit.name).filter(|_| units > 0) {
+                lacks_slots |= !occupied.has_room(limit.cap, share_ppm, units);
+                wanted.push((occupied, units));
+            }
+        }
         let mut longest = Duration::ZERO;
         for bucket in &mut shares.limits {
             bucket.refill(share_ppm, since, now);
-            let units = bucket.units_of(cost);
+            let units = charge.counted(&bucket.dimension, &bucket.only);
             match bucket.wait(share_ppm, units) {
                 Some(wait) => longest = longest.max(wait),
                 None => return Take::Never,
             }
         }
-        if longest > Duration::ZERO {
+        if lacks_slots || longest > Duration::ZERO {
             return Take::Wait(longest);
         }
         for bucket in &mut shares.limits {
-            let units = bucket.units_of(cost);
+            let units = charge.counted(&bucket.dimension, &bucket.only);
             bucket.level -= bucket.parts(units);
+        }
+        for (occupied, units) in wanted {
+            slots.take(occupied, units);
         }
         Take::Go
     }

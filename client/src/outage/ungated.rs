@@ -37,6 +37,7 @@ impl UngatedKey {
 pub(crate) struct UngatedUse {
     pub(crate) tenant: String,
     pub(crate) priority: String,
+    pub(crate) labels: BTreeMap<String, String>,
     /// The estimate, replaced by the actual use when the call ends.
     pub(crate) actual: BTreeMap<String, u64>,
     pub(crate) sent_at: Instant,
@@ -216,7 +217,7 @@ impl Ungated {
                 admission_id: key.id.clone(),
                 attempt: key.attempt,
                 actual: record.call.actual.clone(),
-                labels: Default::default(),
+                labels: record.call.labels.clone(),
                 age_us: u64::try_from(age)
                     .unwrap_or(u64::MAX)
                     .min(CALLER_DURATION_MAX),

@@ -13,10 +13,12 @@ mod send;
 pub(crate) use self::deliver::Destination;
 use self::refusal::Refusals;
 use crate::Options;
+use crate::call::guard::heartbeat::Heartbeats;
 use crate::call::wake_registry::WakeRegistry;
 use crate::lock::lock;
 use crate::options::Timeout;
 use crate::outage::local_share::LocalShares;
+use crate::outage::spent::Spent;
 use crate::outage::ungated::Ungated;
 use crate::rng::ClientRng;
 use crate::routing::branches::Branches;
@@ -44,6 +46,10 @@ pub(crate) struct Shared {
     pub(crate) measurements: Mutex<Measurements>,
     pub(crate) ungated: Mutex<Ungated>,
     pub(crate) shares: Mutex<LocalShares>,
+    pub(crate) spent: Mutex<Spent>,
+    /// False while `spent` is empty. Spares most answers its lock.
+    pub(crate) knows_spent: AtomicBool,
+    pub(crate) heartbeats: Heartbeats,
     /// Releases and cancels that the background task still has to send.
     pub(crate) jobs_pending: AtomicU64,
     /// Wakes the background task.
@@ -89,6 +95,9 @@ impl Shared {
             shard_table: ShardTable::new(options.ungated_after, options.mode, rng.clone(), now),
             ungated: Mutex::new(Ungated::default()),
             shares: Mutex::new(LocalShares::new(options.local_share_ppm)),
+            spent: Mutex::default(),
+            knows_spent: AtomicBool::new(false),
+            heartbeats: Heartbeats::default(),
             jobs_pending: AtomicU64::new(0),
             wake_background: Notify::new(),
             progress: Notify::new(),
@@ -156,7 +165,8 @@ impl Shared {
         loop {
             let progress = self.progress.notified();
             let jobs = self.jobs_pending.load(Ordering::Relaxed);
-            if jobs == 0 && lock(&self.ungated).len() == 0 {
+            let awaits_policy = lock(&self.shares).awaits_policy();
+            if jobs == 0 && !awaits_policy && lock(&self.ungated).len() == 0 {
                 return;
             }
             if tokio::time::timeout_at(until, progress).await.is_err() {

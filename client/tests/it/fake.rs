@@ -44,6 +44,8 @@ pub(crate) enum Act {
         wait_us: u64,
     },
     Reject(RejectReason),
+    /// Deferred or rejected, exactly so.
+    Decide(Decision),
     /// Decided at once, but the answer is delayed.
     Late(Duration, Box<Act>),
     /// Decided, but no answer ever comes.
@@ -75,6 +77,11 @@ pub(crate) struct World {
     /// Whether asks get the reply window that they name instead.
     pub(crate) grants_wishes: bool,
     pub(crate) confirm_after_us: u64,
+    pub(crate) extend_every_us: u64,
+    pub(crate) would_hold: String,
+    pub(crate) price_pico_usd: Option<u64>,
+    /// Whether extensions find their grants ended.
+    pub(crate) grants_ended: bool,
     pub(crate) script: Script,
     /// Every ask that reached the leader.
     pub(crate) asks: Vec<AdmitRequest>,
@@ -164,6 +171,10 @@ impl Fake {
             reply_window_us: 100_000,
             grants_wishes: false,
             confirm_after_us: 0,
+            extend_every_us: 0,
+            would_hold: String::new(),
+            price_pico_usd: None,
+            grants_ended: false,
             script: Box::new(|_| admit()),
             asks: Vec::new(),
             probes: 0,
@@ -298,6 +309,10 @@ impl World {
                 self.decided(ask);
                 rejected(*reason)
             }
+            Act::Decide(decision) => {
+                self.decided(ask);
+                decision.clone()
+            }
             Act::Late(_, act) | Act::Silent(act) | Act::Broken(act) => {
                 return self.decide(ask, act);
             }
@@ -348,7 +363,7 @@ home_within_us: 0,
             reply_window_us,
             confirm_after_us: self.confirm_after_us,
             grant: Some(grant),
-            charged: ask.cost.clone(), extend_every_us: 0, would_hold: String::new(),})
+            charged: ask.cost.clone(), extend_every_us: self.extend_every_us, would_hold: self.would_hold.clone(),})
     }
 }
 
@@ -445,6 +460,7 @@ home_within_us: 0,
                 | Act::DeferUntilWoken { .. }
                 | Act::Duplicated(_)
                 | Act::Reject(_)
+                | Act::Decide(_)
                 | Act::Error(_)
                 | Act::Raw(_) => return answer.map(Response::new),
             }
@@ -469,7 +485,7 @@ home_within_us: 0,
                 ReleaseStatus::Applied
             };
             ReleaseResponse {
-                status: status.into(), price_pico_usd: None,}
+                status: status.into(), price_pico_usd: world.price_pico_usd,}
         });
         tokio::time::sleep(takes).await;
         answer
@@ -502,7 +518,7 @@ home_within_us: 0,
     ) -> Result<Response<ExtendResponse>, Status> {
         self.deliver(|world| {
             world.extends.push(request.into_inner());
-            let status = ExtendStatus::Extended.into();
+            let status = if world.grants_ended { ExtendStatus::Ended } else { ExtendStatus::Extended }.into();
             ExtendResponse {
                 status,
                 expires_in_us: 60_000_000,

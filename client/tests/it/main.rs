@@ -39,6 +39,8 @@ mod session {
         routing;
         sessions;
         shortage;
+        slots;
+        spent;
         storm;
         tcp;
         wakes;
@@ -63,6 +65,8 @@ mod unary {
         retries;
         routing;
         shortage;
+        slots;
+        spent;
         storm;
         tcp;
     }

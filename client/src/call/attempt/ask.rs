@@ -138,6 +138,9 @@ impl AttemptDriver {
         });
         self.owner
             .note_policy(&self.call.target, answer.policy_version);
+        if let Some(decision) = &answer.decision {
+            self.note_decision(decision, asked_at.instant());
+        }
         match answer.decision {
             Some(Decision::Admitted(admitted)) => {
                 self.state.confirmed();

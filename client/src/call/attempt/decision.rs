@@ -50,7 +50,8 @@ impl AttemptDriver {
             self.start_new_attempt();
         }
         let answer = self.ask_until(&mut decision).await?;
-        if answer.is_usable() {
+        // A rejection with a local pause is the client's own.
+        if answer.is_usable() && self.local_pause.is_none() {
             self.shortage_since = None;
             let shared = &self.owner.shared;
             shared.shard_table.usable_answer(self.shard());

@@ -14,12 +14,14 @@
 //!                                                +-- the mode decides --> Guard or error
 //! ```
 //!
-//! [`granted`] has the way from a grant to a guard, and [`unanswered`] what happens when the driver gives up. All are methods of
-//! [`AttemptDriver`], which does the I/O. What it has to remember in order to charge a call exactly once is in [`state`].
+//! [`granted`] has the way from a grant to a guard, and [`unanswered`] what happens when the driver gives up, unless the
+//! call is [`held`]. All are methods of [`AttemptDriver`], which does the I/O.
+//! What it has to remember in order to charge a call exactly once is in [`state`].
 
 mod ask;
 mod decision;
 mod granted;
+mod held;
 mod sleep;
 mod state;
 mod unanswered;
@@ -31,6 +33,7 @@ use crate::call::guard::Guard;
 use crate::call::wake_registry::Waiting;
 use crate::client::{Owner, pause_before};
 use crate::lock::lock;
+use crate::outage::local_share::LocalSlots;
 use crate::routing::shard_table::ShardKey;
 use crate::{Answer, Error, Ticket};
 use std::sync::{Arc, Mutex};
@@ -108,13 +111,14 @@ impl AttemptDriver {
             Some(ticket) if ticket.stored => (Start::StoredTicket, NextTry::Repeated),
             Some(_) => (Start::Ticket, NextTry::Repeated),
         };
+        let held = ticket.and_then(|it| it.held);
         let ticket = ticket.filter(|_| start == Start::Ticket);
         let ticket = ticket.unwrap_or_else(|| Ticket::new(&owner.shared.rng));
         AttemptDriver {
             shard: owner.shared.shard_of(&call.target),
             owner,
             call,
-            ticket,
+            ticket: Ticket { held, ..ticket },
             deadline_at,
             window_min: Duration::ZERO,
             futile_renewals: 0,
@@ -132,7 +136,10 @@ impl AttemptDriver {
     /// Continues as a new attempt of the same admission. It inherits the place in the queue, and leaves the charge of a
     /// call that may have been sent.
     fn start_new_attempt(&mut self) {
-        self.ticket = Ticket::new(&self.owner.shared.rng);
+        self.ticket = Ticket {
+            held: self.ticket.held,
+            ..Ticket::new(&self.owner.shared.rng)
+        };
         self.state.replaced();
         if self.waiting.is_some() {
             self.enable_wakes();
@@ -158,8 +165,10 @@ impl AttemptDriver {
             self.sleep(pause).await;
             if Bug::WakeTakenForGrant.is_planted()
                 && lock(&self.woken_until).is_some()
-                && let Answer::Admitted(guard) =
-                    self.go_ungated(self.owner.shared.shard_of(&self.call.target))
+                && let Answer::Admitted(guard) = self.go_ungated(
+                    self.owner.shared.shard_of(&self.call.target),
+                    LocalSlots::default(),
+                )
             {
                 return Ok(guard);
             }

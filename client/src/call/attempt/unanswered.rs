@@ -8,7 +8,7 @@ use crate::call::guard::Guard;
 use crate::limits::{BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, SHORTAGE_WAIT};
 use crate::lock::lock;
 use crate::outage::breaker::Verdict;
-use crate::outage::local_share::Take;
+use crate::outage::local_share::{LocalSlots, Take};
 use crate::outage::ungated::{Kept, UngatedKey, UngatedUse};
 use crate::routing::shard_table::ShardKey;
 use crate::transport::failure::{Cause, Failure};
@@ -163,20 +163,24 @@ impl AttemptDriver {
     ) -> Result<Answer, Error> {
         let shared = self.owner.shared.clone();
         shared.refusals.check(&self.call, Instant::now())?;
+        if let Some(answer) = self.answer_if_held(shard) {
+            return Ok(answer);
+        }
         match shared.options.mode {
             Mode::Open => {
                 shared.counters.ungated_open.add(1);
-                Ok(self.go_ungated(shard))
+                Ok(self.go_ungated(shard, LocalSlots::default()))
             }
             Mode::Closed => Err(self.refuse("the mode is closed")),
             Mode::Local => {
                 let now = Instant::now();
-                let (target, bound) = (&self.call.target, &self.call.bound());
-                let taken = lock(&shared.shares).take(target, bound, since, now);
+                let (call, mut slots) = (self.call.subject().terms, LocalSlots::default());
+                let taken =
+                    lock(&shared.shares).take(&self.call.target, call, &mut slots, since, now);
                 match taken {
                     Take::Go => {
                         shared.counters.ungated_local.add(1);
-                        Ok(self.go_ungated(shard))
+                        Ok(self.go_ungated(shard, slots))
                     }
                     Take::Wait(wait) => {
                         self.local_pause = Some(LocalPause {
@@ -200,14 +204,16 @@ impl AttemptDriver {
         }
     }
 
-    pub(super) fn go_ungated(&mut self, shard: ShardKey) -> Answer {
+    pub(super) fn go_ungated(&mut self, shard: ShardKey, slots: LocalSlots) -> Answer {
         self.state.admitted();
+        self.ticket.held = None;
         let shared = &self.owner.shared;
         let ask = self.call.ask();
         let key = UngatedKey::new(&self.call.target, &ask.admission_id, self.ticket.attempt);
         let call = UngatedUse {
             tenant: ask.tenant,
             priority: ask.priority,
+            labels: ask.labels,
             actual: self.call.bound(),
             sent_at: Instant::now(),
         };
@@ -223,6 +229,12 @@ impl AttemptDriver {
         }
         let target = self.call.target.clone();
         let charged = self.call.bound();
-        Answer::Admitted(Guard::ungated(self.owner.clone(), target, key, charged))
+        Answer::Admitted(Guard::ungated(
+            self.owner.clone(),
+            target,
+            key,
+            charged,
+            slots,
+        ))
     }
 }

@@ -15,7 +15,7 @@ use weir_proto::v1::{self, ExtendRequest};
 /// The released name of this module in log filters.
 const LOG: &str = "weir_client::guard::held";
 
-/// A grant that has a guard, shared with the task that confirms its use.
+/// A grant that has a guard, shared with the tasks that confirm its use and send its heartbeats.
 pub(crate) struct LiveGrant {
     pub(crate) id: v1::Grant,
     pub(crate) shard: ShardKey,
@@ -26,10 +26,19 @@ pub(crate) struct LiveGrant {
     pub(crate) sample: Mutex<SampleId>,
 }
 
-/// A confirmation that is yet to be sent. Dropping it calls it off.
-pub(super) struct Confirmation(AbortHandle);
+/// Work for a running call: its confirmation or its heartbeats. Dropping it calls the work off.
+pub(super) struct GuardTask(AbortHandle);
 
-impl Drop for Confirmation {
+impl GuardTask {
+    pub(super) fn spawn(
+        shared: &Shared,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> GuardTask {
+        GuardTask(shared.runtime.spawn(work).abort_handle())
+    }
+}
+
+impl Drop for GuardTask {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -70,17 +79,16 @@ impl LiveGrant {
         self: &Arc<Self>,
         delay: Duration,
         shared: &Arc<Shared>,
-    ) -> Option<Confirmation> {
+    ) -> Option<GuardTask> {
         if delay.is_zero() {
             return None;
         }
         let due_at = lock(&self.lateness).closed_after(delay)?;
         let (grant, sender) = (self.clone(), shared.clone());
-        let task = shared.runtime.spawn(async move {
+        Some(GuardTask::spawn(shared, async move {
             tokio::time::sleep_until(due_at).await;
             grant.confirm(&sender).await;
-        });
-        Some(Confirmation(task.abort_handle()))
+        }))
     }
 
     async fn confirm(&self, shared: &Shared) {

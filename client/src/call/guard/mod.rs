@@ -2,11 +2,15 @@
 //!
 //! A [`Guard`] stands for a grant of the cluster ([`live_grant`]) or, during an outage, for an ungated call that has to be
 //! reported later. The caller treats both alike: it sends, and then settles the guard with what the call used. A guard that is
-//! dropped is released in the background, so that an early return or a panic leaks no grant.
+//! dropped is released in the background, so that an early return or a panic leaks no grant. While it
+//! exists, it keeps its call's slots by [`heartbeat`]s. A grant can be [`detached`], and resumed or settled elsewhere.
 
+mod detached;
+pub(crate) mod heartbeat;
 mod live_grant;
 
-use self::live_grant::Confirmation;
+use self::heartbeat::Schedule;
+use self::live_grant::GuardTask;
 pub(crate) use self::live_grant::LiveGrant;
 use crate::call::attempt::AttemptDriver;
 use crate::call::lateness::given_us;
@@ -14,9 +18,10 @@ use crate::call::{check_amounts, check_dimension};
 use crate::client::Owner;
 use crate::limits::RETRY_MAX;
 use crate::lock::lock;
+use crate::outage::local_share::LocalSlots;
 use crate::outage::ungated::UngatedKey;
 use crate::shared::Destination;
-use crate::{Answer, Client, Error, Grant};
+use crate::{Answer, Error, Grant};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -32,6 +37,9 @@ use weir_proto::v1::{self, CallOutcome, ExtendStatus, ReleaseRequest, ReleaseSta
 /// Call [`Guard::settle`] after the call. Dropping a guard settles the call by its estimate, in the background.
 /// If the call was certainly not sent, [`Guard::not_sent`] refunds its whole charge. A guard keeps its client's
 /// background task alive.
+///
+/// If the call has slots, the guard sends their heartbeats until it is settled, dropped or detached. So keep it for as
+/// long as the call runs.
 #[must_use = "dropping a guard settles the call by its estimate"]
 pub struct Guard {
     owner: Arc<Owner>,
@@ -43,19 +51,33 @@ pub struct Guard {
     /// True once a release was sent.
     released: bool,
     /// Set while the cluster waits to hear when a long call was sent.
-    confirmation: Option<Confirmation>,
+    confirmation: Option<GuardTask>,
+    /// Set while the call has slots.
+    heartbeats: Option<GuardTask>,
+    would_hold: Option<Box<str>>,
 }
 
 /// What permits the call.
 enum Right {
     Granted { grant: Arc<LiveGrant> },
-    Ungated { key: UngatedKey },
+    Resumed { id: v1::Grant },
+    Ungated { key: UngatedKey, _slots: LocalSlots },
 }
 
 /// How the call ended.
 struct End {
     outcome: Outcome,
     actual: BTreeMap<String, u64>,
+}
+
+impl End {
+    /// Until the caller says more, assume that the call was sent: the estimate stays.
+    fn unknown() -> End {
+        End {
+            outcome: Outcome::Failed,
+            actual: BTreeMap::new(),
+        }
+    }
 }
 
 /// How a call ended.
@@ -109,6 +131,33 @@ pub enum Settlement {
     Pending,
     /// The call went out ungated: its use is reported when the cluster answers again.
     Recorded,
+}
+
+/// The result of settling a call, with its price.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Receipt {
+    /// What became of the grant.
+    pub settlement: Settlement,
+    /// What the ledger has booked for the call, in 10^-12 USD. `None` if the policy has no prices, or the settlement is
+    /// unknown, pending or that of an ungated call.
+    pub price_pico_usd: Option<u64>,
+}
+
+impl Receipt {
+    fn of(answer: &v1::ReleaseResponse) -> Receipt {
+        Receipt {
+            settlement: settlement_of(answer.status()),
+            price_pico_usd: answer.price_pico_usd,
+        }
+    }
+
+    fn without_price(settlement: Settlement) -> Receipt {
+        Receipt {
+            settlement,
+            price_pico_usd: None,
+        }
+    }
 }
 
 /// The answer to [`Guard::extend`].
@@ -176,68 +225,56 @@ fn collected<N: Into<String>>(units: impl IntoIterator<Item = (N, u64)>) -> BTre
         .collect()
 }
 
-impl Client {
-    /// Settles a grant that was detached from its guard ([`Guard::detach`]), perhaps in another process.
-    /// Retried for up to ten seconds; safe to repeat.
-    pub async fn settle<N: Into<String>>(
-        &self,
-        target: &str,
-        grant: Grant,
-        outcome: Outcome,
-        actual: impl IntoIterator<Item = (N, u64)>,
-    ) -> Result<Settlement, Error> {
-        let target = TargetName::new(target).map_err(|error| Error::Invalid {
-            message: format!("target {error}"),
-        })?;
-        let actual = collected(actual);
-        check_amounts("actual", &actual)?;
-        outcome.check()?;
-        let request = release_request(&target, grant.into(), outcome, actual, None);
-        let shared = &self.owner.shared;
-        let until = Instant::now() + RETRY_MAX;
-        let destination = Destination::Target(target);
-        let answer = shared.deliver(&destination, request, until).await?;
-        Ok(settlement_of(answer.status()))
-    }
-}
-
 impl Guard {
-    pub(crate) fn granted(owner: Arc<Owner>, grant: LiveGrant, admitted: Admitted) -> Guard {
-        let grant = Arc::new(grant);
-        let confirm_after = Duration::from_micros(admitted.confirm_after_us);
-        let confirmation = grant.confirm_after(confirm_after, &owner.shared);
-        // By default, assume that the call was sent: the estimate stays.
-        let end = Some(End {
-            outcome: Outcome::Failed,
-            actual: BTreeMap::new(),
-        });
+    fn new(owner: Arc<Owner>, target: TargetName, right: Right) -> Guard {
         Guard {
             owner,
-            target: grant.resumption.target().clone(),
-            right: Right::Granted { grant },
-            charged: admitted.charged,
-            end,
+            target,
+            right,
+            charged: Charged::default(),
+            end: None,
             released: false,
-            confirmation,
+            confirmation: None,
+            heartbeats: None,
+            would_hold: None,
         }
     }
 
+    pub(crate) fn granted(owner: Arc<Owner>, grant: LiveGrant, admitted: Admitted) -> Guard {
+        let grant = Arc::new(grant);
+        let target = grant.resumption.target().clone();
+        let confirm_after = Duration::from_micros(admitted.confirm_after_us);
+        let confirmation = grant.confirm_after(confirm_after, &owner.shared);
+        let heartbeats = Schedule::of_granted(admitted.extend_every_us).map(|schedule| {
+            let grant = grant.clone();
+            let request = move || grant.extend_request();
+            heartbeat::start(&owner.shared, target.clone(), schedule, request)
+        });
+        let mut guard = Guard::new(owner, target, Right::Granted { grant });
+        guard.charged = admitted.charged;
+        guard.end = Some(End::unknown());
+        guard.confirmation = confirmation;
+        guard.heartbeats = heartbeats;
+        guard.would_hold = (!admitted.would_hold.is_empty()).then(|| admitted.would_hold.into());
+        guard
+    }
+
+    /// Its estimate is already queued for the report.
     pub(crate) fn ungated(
         owner: Arc<Owner>,
         target: TargetName,
         key: UngatedKey,
         charged: BTreeMap<String, u64>,
+        slots: LocalSlots,
     ) -> Guard {
-        // The estimate is already queued for the report.
-        Guard {
-            owner,
-            target,
-            right: Right::Ungated { key },
-            charged: charged.into(),
-            end: None,
-            released: false,
-            confirmation: None,
-        }
+        let mut guard = Guard::new(owner, target, Right::Ungated { key, _slots: slots });
+        guard.charged = charged.into();
+        guard
+    }
+
+    /// The first limit with `enforce = false` that would have held the call, if there is one.
+    pub fn would_hold(&self) -> Option<&str> {
+        self.would_hold.as_deref()
     }
 
     /// Units charged per dimension: the cluster's estimate, or the upper bound for an ungated call.
@@ -249,7 +286,7 @@ impl Guard {
     pub fn is_ungated(&self) -> bool {
         match self.right {
             Right::Ungated { .. } => true,
-            Right::Granted { .. } => false,
+            Right::Granted { .. } | Right::Resumed { .. } => false,
         }
     }
 
@@ -276,54 +313,60 @@ impl Guard {
     pub fn is_current(&self) -> bool {
         match &self.right {
             Right::Granted { grant } => grant.check(&self.owner.shared),
+            Right::Resumed { .. } => false,
             Right::Ungated { .. } => true,
         }
     }
 
-    /// Replaces a guard that is no longer current, and waits as [`Client::admit_wait`] does. Only for calls that were
+    /// Replaces a guard that is no longer current, and waits as [`crate::Client::admit_wait`] does. Only for calls that were
     /// certainly not sent. A guard that is still current is returned as it is.
     ///
     /// The call keeps its place in the queue and its deadline, is charged once, and asks for a reply window of twice the
     /// delay. Dropping the future while it waits gives up place and charge.
     ///
     /// # Errors
-    /// The same as [`Client::admit_wait`].
+    /// The same as [`crate::Client::admit_wait`], and [`Error::Invalid`] for a guard from [`crate::Client::resume`].
     pub async fn renew(mut self) -> Result<Guard, Error> {
-        match self.resume_if_late() {
+        match self.resume_if_late()? {
             Some(attempt) => attempt.wait().await,
             None => Ok(self),
         }
     }
 
-    /// Like [`Guard::renew`], but asks once, as [`Client::try_admit`] does. If the cluster gives no longer window,
+    /// Like [`Guard::renew`], but asks once, as [`crate::Client::try_admit`] does. If the cluster gives no longer window,
     /// repeated renewals of a call first pause for up to 200 ms.
     ///
     /// # Errors
-    /// The same as [`Client::try_admit`].
+    /// The same as [`crate::Client::try_admit`].
     pub async fn try_renew(mut self) -> Result<Answer, Error> {
-        match self.resume_if_late() {
+        match self.resume_if_late()? {
             Some(mut attempt) => attempt.decide().await,
             None => Ok(Answer::Admitted(self)),
         }
     }
 
     /// Hands a grant that is no longer current back to its attempt, and leaves this guard nothing to do.
-    pub(crate) fn resume_if_late(&mut self) -> Option<AttemptDriver> {
-        let Right::Granted { grant } = &self.right else {
-            return None;
+    pub(crate) fn resume_if_late(&mut self) -> Result<Option<AttemptDriver>, Error> {
+        let grant = match &self.right {
+            Right::Granted { grant } if !grant.check(&self.owner.shared) => grant,
+            Right::Granted { .. } | Right::Ungated { .. } => return Ok(None),
+            Right::Resumed { .. } => {
+                return Err(Error::Invalid {
+                    message: "grant was resumed, and cannot be renewed: ask for the call again"
+                        .to_owned(),
+                });
+            }
         };
-        if grant.check(&self.owner.shared) {
-            return None;
-        }
         self.end = None;
         self.confirmation = None;
+        self.heartbeats = None;
         grant.count_last_check(&self.owner.shared);
         let missed = *lock(&grant.lateness);
-        Some(AttemptDriver::resume(
+        Ok(Some(AttemptDriver::resume(
             self.owner.clone(),
             &grant.resumption,
             &missed,
-        ))
+        )))
     }
 
     /// Settles the call with its actual use. Dimensions that are not given keep their estimate.
@@ -332,10 +375,22 @@ impl Guard {
     /// [`Settlement::Pending`] and the background task continues. Safe to repeat. Errors are invalid arguments
     /// or [`Error::Internal`].
     pub async fn settle<N: Into<String>>(
-        mut self,
+        self,
         outcome: Outcome,
         actual: impl IntoIterator<Item = (N, u64)>,
     ) -> Result<Settlement, Error> {
+        Ok(self.settle_with_receipt(outcome, actual).await?.settlement)
+    }
+
+    /// Like [`Guard::settle`], and also returns the call's price.
+    ///
+    /// # Errors
+    /// The same as [`Guard::settle`].
+    pub async fn settle_with_receipt<N: Into<String>>(
+        mut self,
+        outcome: Outcome,
+        actual: impl IntoIterator<Item = (N, u64)>,
+    ) -> Result<Receipt, Error> {
         let actual = collected(actual);
         let mut end = End {
             outcome,
@@ -350,7 +405,7 @@ impl Guard {
             Err(error) => checked = Err(error),
         }
         match &self.right {
-            Right::Ungated { key } => {
+            Right::Ungated { key, .. } => {
                 let mut ungated = lock(&self.owner.shared.ungated);
                 let (recorded, settlement) = match &end.outcome {
                     Outcome::NotSent => (ungated.forget(key), Settlement::Applied),
@@ -360,23 +415,24 @@ impl Guard {
                 };
                 drop(ungated);
                 checked?;
-                Ok(if recorded {
+                let settlement = if recorded {
                     settlement
                 } else {
                     Settlement::Already
-                })
+                };
+                return Ok(Receipt::without_price(settlement));
             }
-            Right::Granted { grant } => {
-                if end.outcome == Outcome::NotSent {
-                    grant.count_last_check(&self.owner.shared);
-                }
-                self.confirmation = None;
-                // If this future is dropped while it waits, the background task sends the same release.
-                self.end = Some(end);
-                checked?;
-                self.release().await
+            Right::Granted { grant } if end.outcome == Outcome::NotSent => {
+                grant.count_last_check(&self.owner.shared);
             }
+            Right::Granted { .. } | Right::Resumed { .. } => {}
         }
+        self.confirmation = None;
+        self.heartbeats = None;
+        // If this future is dropped while it waits, the background task sends the same release.
+        self.end = Some(end);
+        checked?;
+        self.release().await
     }
 
     /// Refunds the whole charge. Only for calls that were certainly not sent.
@@ -384,25 +440,29 @@ impl Guard {
         self.settle(Outcome::NotSent, [("", 0); 0]).await
     }
 
-    /// Takes the grant out of its guard, to be settled later with [`Client::settle`], perhaps by another
+    /// Takes the grant out of its guard, to be settled later with [`crate::Client::settle`], perhaps by another
     /// process. If that never happens, it expires and its estimate stays. `None` for an ungated call, whose
     /// estimate is reported.
     ///
-    /// The call counts as sent at the end of its reply window, which takes a little more of the cap.
+    /// The call counts as sent at the end of its reply window, which takes a little more of the cap. Its
+    /// heartbeats stop: unless [`crate::Client::resume`] takes them up, its slots are freed after their TTL.
     pub fn detach(mut self) -> Option<Grant> {
         self.end = None;
         match &self.right {
             Right::Granted { grant } => Some(Grant::from(grant.id)),
+            Right::Resumed { id } => Some(Grant::from(*id)),
             Right::Ungated { .. } => None,
         }
     }
 
-    /// Extends the grant while a long call runs. Retried for up to ten seconds.
+    /// Extends the grant while a long call runs. Retried for up to ten seconds. A call with slots needs none: its
+    /// heartbeats extend it.
     pub async fn extend(&self) -> Result<Extension, Error> {
-        let Right::Granted { grant } = &self.right else {
-            return Ok(Extension::Ungated);
+        let request = match &self.right {
+            Right::Granted { grant } => grant.extend_request(),
+            Right::Resumed { id } => detached::extend_request(&self.target, *id),
+            Right::Ungated { .. } => return Ok(Extension::Ungated),
         };
-        let request = grant.extend_request();
         let shared = &self.owner.shared;
         let destination = Destination::Target(self.target.clone());
         let until = Instant::now() + RETRY_MAX;
@@ -417,14 +477,14 @@ impl Guard {
     }
 
     /// Releases the grant now, or leaves it to the background task.
-    async fn release(mut self) -> Result<Settlement, Error> {
+    async fn release(mut self) -> Result<Receipt, Error> {
         let Some(request) = self.release_request() else {
-            return Ok(Settlement::Already);
+            return Ok(Receipt::without_price(Settlement::Already));
         };
         let shared = self.owner.shared.clone();
         let shard = shared.shard_of(&self.target);
         if shared.shard_table.is_out(shard) {
-            return Ok(Settlement::Pending);
+            return Ok(Receipt::without_price(Settlement::Pending));
         }
         let destination = Destination::Target(self.target.clone());
         let until = Instant::now() + shared.answer_within(shard);
@@ -441,10 +501,10 @@ impl Guard {
         {
             Ok(answer) => {
                 self.end = None;
-                Ok(settlement_of(answer.status()))
+                Ok(Receipt::of(&answer))
             }
             // Dropping the guard queues the release.
-            Err(failure) if !failure.is_fault() => Ok(Settlement::Pending),
+            Err(failure) if !failure.is_fault() => Ok(Receipt::without_price(Settlement::Pending)),
             Err(failure) => {
                 self.end = None;
                 Err(failure.into_error())
@@ -453,16 +513,18 @@ impl Guard {
     }
 
     fn release_request(&self) -> Option<ReleaseRequest> {
-        let Right::Granted { grant } = &self.right else {
-            return None;
-        };
         let end = self.end.as_ref()?;
+        let (id, sent_late) = match &self.right {
+            Right::Granted { grant } => (grant.id, Some(lock(&grant.lateness).late_by())),
+            Right::Resumed { id } => (*id, None),
+            Right::Ungated { .. } => return None,
+        };
         Some(release_request(
             &self.target,
-            grant.id,
+            id,
             end.outcome.clone(),
             end.actual.clone(),
-            Some(lock(&grant.lateness).late_by()),
+            sent_late,
         ))
     }
 }

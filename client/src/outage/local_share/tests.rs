@@ -1,6 +1,6 @@
 use super::*;
 use proptest::prelude::*;
-use weir_proto::v1::{Limit, LimitUse, Policy};
+use weir_proto::v1::{LabelPrices, Limit, LimitUse, UnitPrices};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -45,12 +45,28 @@ fn cost(pairs: &[(&str, u64)]) -> BTreeMap<String, u64> {
         .collect()
 }
 
+impl LocalShares {
+    fn take_cost(
+        &mut self,
+        target: &TargetName,
+        cost: &BTreeMap<String, u64>,
+        since: Instant,
+        now: Instant,
+    ) -> Take {
+        let call = AdmitRequest {
+            cost: cost.clone(),
+            ..AdmitRequest::default()
+        };
+        self.take(target, &call, &mut LocalSlots::default(), since, now)
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_dimension_is_limited_in_either_spelling() {
     let now = Instant::now();
     let limits = vec![limit("rpm", "reque\u{302}tes", 4_000, 60_000_000)];
     let one = cost(&[("requ\u{ea}tes", 1)]);
-    let take = shares(100_000, limits, now).take(&name("t"), &one, now, now);
+    let take = shares(100_000, limits, now).take_cost(&name("t"), &one, now, now);
     assert!(matches!(take, Take::Wait(_)), "{take:?}");
 }
 
@@ -66,18 +82,18 @@ async fn the_bucket_starts_empty_and_fills_to_a_quarter_of_the_share() {
     let one = cost(&[("requests", 1)]);
     let target = name("t");
     assert_eq!(
-        shares.take(&target, &one, since, since),
+        shares.take_cost(&target, &one, since, since),
         Take::Wait(Duration::from_millis(200))
     );
     let later = since + Duration::from_millis(200);
-    assert_eq!(shares.take(&target, &one, since, later), Take::Go);
+    assert_eq!(shares.take_cost(&target, &one, since, later), Take::Go);
     assert!(matches!(
-        shares.take(&target, &one, since, later),
+        shares.take_cost(&target, &one, since, later),
         Take::Wait(_)
     ));
     let idle = since + MINUTE * 10;
     let at_once = (0..1_000)
-        .take_while(|_| shares.take(&target, &one, since, idle) == Take::Go)
+        .take_while(|_| shares.take_cost(&target, &one, since, idle) == Take::Go)
         .count();
     assert_eq!(at_once, 100);
 }
@@ -93,13 +109,13 @@ async fn a_call_larger_than_the_bucket_goes_when_it_is_full_and_leaves_a_debt() 
     let (target, large) = (name("t"), cost(&[("requests", 40)]));
     // The share is 40, the bucket 10, the refill 30 a minute.
     assert_eq!(
-        shares.take(&target, &large, since, since),
+        shares.take_cost(&target, &large, since, since),
         Take::Wait(Duration::from_secs(20))
     );
     let full = since + Duration::from_secs(20);
-    assert_eq!(shares.take(&target, &large, since, full), Take::Go);
+    assert_eq!(shares.take_cost(&target, &large, since, full), Take::Go);
     assert_eq!(
-        shares.take(&target, &large, since, full),
+        shares.take_cost(&target, &large, since, full),
         Take::Wait(Duration::from_secs(80))
     );
 }
@@ -114,19 +130,19 @@ async fn all_limits_are_charged_or_none() {
     let mut shares = shares(100_000, limits, since);
     let (target, now) = (name("t"), since + MINUTE);
     let both = cost(&[("requests", 1), ("tokens", 1)]);
-    assert_eq!(shares.take(&target, &both, since, now), Take::Go);
+    assert_eq!(shares.take_cost(&target, &both, since, now), Take::Go);
     assert!(matches!(
-        shares.take(&target, &both, since, now),
+        shares.take_cost(&target, &both, since, now),
         Take::Wait(_)
     ));
     let requests = cost(&[("requests", 99)]);
     assert_eq!(
-        shares.take(&target, &requests, since, now),
+        shares.take_cost(&target, &requests, since, now),
         Take::Go,
         "the refused call was not charged"
     );
     assert!(matches!(
-        shares.take(&target, &cost(&[("requests", 1)]), since, now),
+        shares.take_cost(&target, &cost(&[("requests", 1)]), since, now),
         Take::Wait(_)
     ));
 }
@@ -137,15 +153,15 @@ async fn calls_need_a_policy_and_a_cap_above_zero() {
     let mut closed = shares(100_000, vec![limit("rpm", "requests", 0, 60_000_000)], now);
     let one = cost(&[("requests", 1)]);
     assert_eq!(
-        closed.take(&name("t"), &one, now, now + MINUTE),
+        closed.take_cost(&name("t"), &one, now, now + MINUTE),
         Take::Never
     );
     assert_eq!(
-        closed.take(&name("other"), &one, now, now + MINUTE),
+        closed.take_cost(&name("other"), &one, now, now + MINUTE),
         Take::Never
     );
     assert_eq!(
-        closed.take(&name("t"), &cost(&[("tokens", 9)]), now, now),
+        closed.take_cost(&name("t"), &cost(&[("tokens", 9)]), now, now),
         Take::Go
     );
 }
@@ -157,17 +173,17 @@ async fn a_new_outage_discards_credit_but_keeps_debt() {
     let mut shares = shares(100_000, limits(), first);
     let (target, large) = (name("t"), cost(&[("requests", 40)]));
     let full = first + Duration::from_secs(20);
-    assert_eq!(shares.take(&target, &large, first, full), Take::Go);
+    assert_eq!(shares.take_cost(&target, &large, first, full), Take::Go);
     // 30 units of debt are refilled at one in two seconds; ten seconds later 25 remain.
     let second = full + Duration::from_secs(10);
-    let wait = shares.take(&target, &cost(&[("requests", 1)]), second, second);
+    let wait = shares.take_cost(&target, &cost(&[("requests", 1)]), second, second);
     assert_eq!(wait, Take::Wait(Duration::from_secs(52)));
     // Reading the policy again does not cancel the debt.
     shares.learn(&target, &super::tests::target(2, limits()));
-    let wait = shares.take(&target, &cost(&[("requests", 1)]), second, second);
+    let wait = shares.take_cost(&target, &cost(&[("requests", 1)]), second, second);
     assert_eq!(wait, Take::Wait(Duration::from_secs(52)));
     let third = second + MINUTE * 60;
-    let wait = shares.take(&target, &cost(&[("requests", 1)]), third, third);
+    let wait = shares.take_cost(&target, &cost(&[("requests", 1)]), third, third);
     assert_eq!(wait, Take::Wait(Duration::from_secs(2)));
 }
 
@@ -183,7 +199,7 @@ async fn the_guard_lengthens_the_period() {
     let mut shares = LocalShares::new(100_000);
     assert!(shares.note_policy(&name("t"), 3, now));
     shares.learn(&name("t"), &read);
-    let wait = shares.take(&name("t"), &cost(&[("requests", 1)]), now, now);
+    let wait = shares.take_cost(&name("t"), &cost(&[("requests", 1)]), now, now);
     assert_eq!(wait, Take::Wait(Duration::from_millis(400)));
 }
 
@@ -254,11 +270,11 @@ proptest! {
             now_us += pause_us;
             let cost = cost(&[("requests", units)]);
             let at = |us: u64| since + Duration::from_micros(us);
-            match shares.take(&target, &cost, since, at(now_us)) {
+            match shares.take_cost(&target, &cost, since, at(now_us)) {
                 Take::Go => started.push((now_us, units)),
                 Take::Wait(wait) => {
                     now_us += u64::try_from(wait.as_micros()).unwrap();
-                    prop_assert_eq!(shares.take(&target, &cost, since, at(now_us)), Take::Go);
+                    prop_assert_eq!(shares.take_cost(&target, &cost, since, at(now_us)), Take::Go);
                     started.push((now_us, units));
                 }
                 Take::Never => prop_assert!(false, "a cap above zero always fits eventually"),
@@ -281,4 +297,114 @@ proptest! {
 
 fn tokio_instant() -> Instant {
     Instant::from_std(std::time::Instant::now())
+}
+
+fn names(name: &str, value: &str) -> BTreeMap<String, Names> {
+    let names = vec![value.to_owned()];
+    BTreeMap::from([(name.to_owned(), Names { names })])
+}
+
+/// A tenth of a policy with one scoped limit, in which a request of the model `large` costs a dollar.
+fn scoped_shares(limit: ScopedLimit, now: Instant) -> LocalShares {
+    let price = |pico_usd| UnitPrices {
+        pico_usd: cost(&[("requests", pico_usd)]),
+    };
+    let values = [("large", 1_000_000_000_000), ("small", 100_000_000_000)];
+    let values = values
+        .map(|(model, pico_usd)| (model.to_owned(), price(pico_usd)))
+        .into();
+    let mut read = target(1, Vec::new());
+    read.policy = Some(Policy {
+        scoped_limits: vec![limit],
+        tiers: names("paid", "acme"),
+        prices: BTreeMap::from([("model".to_owned(), LabelPrices { values })]),
+        ..Policy::default()
+    });
+    let mut shares = shares(100_000, Vec::new(), now);
+    shares.learn(&name("t"), &read);
+    shares
+}
+
+fn request(tenant: &str, model: &str) -> AdmitRequest {
+    AdmitRequest {
+        tenant: tenant.into(),
+        priority: "batch".into(),
+        cost: cost(&[("requests", 1)]),
+        labels: BTreeMap::from([("model".into(), model.into())]),
+        ..AdmitRequest::default()
+    }
+}
+
+#[test]
+fn scoped_limits_bound_the_calls_that_they_count() {
+    const ALL: usize = 1_000;
+    type Change = fn(&mut ScopedLimit);
+    let fixed: Change = |it| {
+        (it.kind, it.per_us, it.calendar) =
+            (ScopedKind::Fixed.into(), None, CalendarUnit::Day.into())
+    };
+    let budget: Change = |it| (it.dimension, it.cap) = ("micro_usd".into(), 400_000_000);
+    let paid_only: Change =
+        |it| (it.each, it.cap, it.tier_caps) = (Some("tenant".into()), 0, cost(&[("paid", 1)]));
+    let banned: Change = |it| (it.each, it.caps) = (Some("model".into()), cost(&[("large", 0)]));
+    let rows: [(Change, &str, &str, usize); 16] = [
+        (|_| {}, "acme", "large", 10),
+        (fixed, "acme", "large", 10),
+        (|it| it.only = names("model", "large"), "acme", "large", 10),
+        (|it| it.only = names("model", "large"), "acme", "small", ALL),
+        (
+            |it| it.only = names("priority", "batch"),
+            "acme",
+            "small",
+            10,
+        ),
+        (|it| it.enforce = Some(false), "acme", "large", ALL),
+        (budget, "acme", "large", 10),
+        (budget, "acme", "small", 100),
+        (budget, "acme", "unknown", 10),
+        (|it| it.each = Some("tenant".into()), "acme", "large", ALL),
+        (paid_only, "acme", "large", ALL),
+        (paid_only, "initech", "large", 0),
+        (banned, "acme", "large", 0),
+        (banned, "acme", "small", ALL),
+        (|it| it.kind = ScopedKind::Slots.into(), "acme", "large", 40),
+        (
+            |it| (it.kind, it.cap) = (ScopedKind::Slots.into(), 2),
+            "acme",
+            "large",
+            1,
+        ),
+    ];
+    for (row, (change, tenant, model, expected)) in rows.into_iter().enumerate() {
+        let mut limit = ScopedLimit {
+            dimension: "requests".into(),
+            cap: 400,
+            per_us: Some(60_000_000),
+            ..ScopedLimit::default()
+        };
+        change(&mut limit);
+        let (since, call) = (Instant::now(), request(tenant, model));
+        let (mut shares, mut slots) = (scoped_shares(limit, since), LocalSlots::default());
+        let goes = |_: &usize| {
+            shares.take(&name("t"), &call, &mut slots, since, since + MINUTE * 1_440) == Take::Go
+        };
+        assert_eq!((0..ALL).take_while(goes).count(), expected, "row {row}");
+    }
+}
+
+#[test]
+fn a_slot_is_held_until_its_call_ends() {
+    let limit = ScopedLimit {
+        dimension: "requests".into(),
+        kind: ScopedKind::Slots.into(),
+        cap: 8,
+        ..ScopedLimit::default()
+    };
+    let (now, call) = (Instant::now(), request("acme", "small"));
+    let (mut shares, mut first) = (scoped_shares(limit, now), LocalSlots::default());
+    let mut take = |slots: &mut LocalSlots| shares.take(&name("t"), &call, slots, now, now);
+    assert_eq!(take(&mut first), Take::Go);
+    assert_eq!(take(&mut LocalSlots::default()), Take::Wait(Duration::ZERO));
+    drop(first);
+    assert_eq!(take(&mut LocalSlots::default()), Take::Go);
 }

@@ -13,6 +13,7 @@ fn used(tokens: u64, sent_at: Instant) -> UngatedUse {
     UngatedUse {
         tenant: "acme".into(),
         priority: "p1".into(),
+        labels: BTreeMap::new(),
         actual: BTreeMap::from([("requests".into(), 1), ("tokens".into(), tokens)]),
         sent_at,
     }
@@ -173,6 +174,9 @@ async fn a_report_fits_into_one_message_however_long_its_names_are() {
     let call = UngatedUse {
         tenant: name.clone(),
         priority: name.clone(),
+        labels: (0..8)
+            .map(|n| (format!("{n}{}", &name[1..]), name.clone()))
+            .collect(),
         actual: (0..8)
             .map(|n| (format!("{n}{}", &name[1..]), u64::MAX))
             .collect(),

@@ -1,0 +1,117 @@
+//! What the local mode has to know of scoped limits and prices: which calls a limit counts, for how much, and slots.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use weir_admission::{LabelName, LabelValue};
+use weir_proto::spelling::Spellings;
+use weir_proto::v1::{AdmitRequest, Names, Policy, ScopedLimit, UnitPrices};
+
+const PICO_PER_MICRO: u128 = 1_000_000;
+
+/// The value under a name, in whichever spelling the map has it.
+pub(super) fn spelt<'a, T>(map: &'a BTreeMap<String, T>, name: &str) -> Option<&'a T> {
+    let respelt = || Spellings::of(name)?.iter().find_map(|it| map.get(it));
+    map.get(name).or_else(respelt)
+}
+
+fn lists(names: &Names, name: &str) -> bool {
+    let has = |name: &str| names.names.iter().any(|it| it == name);
+    has(name) || Spellings::of(name).is_some_and(|all| all.iter().any(has))
+}
+
+fn label<'a>(call: &'a AdmitRequest, name: &str) -> &'a str {
+    spelt(&call.labels, name).map_or("", String::as_str)
+}
+
+/// True if a limit with this `only` counts the call.
+pub(super) fn selects(
+    only: &BTreeMap<String, Names>,
+    call: &AdmitRequest,
+    policy: &Policy,
+) -> bool {
+    only.iter().all(|(name, values)| {
+        let value = match (name.as_str(), policy.priorities.last()) {
+            // As in the call's report.
+            (LabelName::PRIORITY, Some(lowest)) if call.priority.is_empty() => &lowest.name,
+            (LabelName::PRIORITY, _) => &call.priority,
+            _ => label(call, name),
+        };
+        lists(values, value)
+    })
+}
+
+/// The cap of a call's account in a limit with `each`, by the policy. A tenant's terms are unknown here.
+pub(super) fn cap_of(limit: &ScopedLimit, call: &AdmitRequest, policy: &Policy) -> u64 {
+    let key = match limit.each.as_deref() {
+        None | Some(LabelName::TENANT) => &call.tenant,
+        Some(name) => label(call, name),
+    };
+    let of_tier = || {
+        let is_in = |tier| {
+            policy
+                .tiers
+                .get(tier)
+                .is_some_and(|it| lists(it, &call.tenant))
+        };
+        let mut caps = limit.tier_caps.iter();
+        caps.find_map(|(tier, cap)| is_in(tier).then_some(cap))
+    };
+    *spelt(&limit.caps, key)
+        .or_else(of_tier)
+        .unwrap_or(&limit.cap)
+}
+
+/// The price of `units` in millionths of a dollar, rounded up; `None` without prices. A value without a price counts as the
+/// dearest, as in the call's report.
+pub(super) fn micro_usd(
+    units: &BTreeMap<String, u64>,
+    call: &AdmitRequest,
+    policy: &Policy,
+) -> Option<u64> {
+    let (name, prices) = policy.prices.first_key_value()?;
+    let price_by = |prices: &UnitPrices| {
+        let parts = prices.pico_usd.iter().map(|(dimension, price)| {
+            u128::from(*price) * u128::from(spelt(units, dimension).copied().unwrap_or(0))
+        });
+        parts.fold(0, u128::saturating_add)
+    };
+    let own = spelt(&prices.values, label(call, name));
+    let pico = match own.or_else(|| prices.values.get(LabelValue::OTHERS)) {
+        Some(own) => price_by(own),
+        None => prices.values.values().map(price_by).max()?,
+    };
+    Some(u64::try_from(pico.div_ceil(PICO_PER_MICRO)).unwrap_or(u64::MAX))
+}
+
+/// The units that ungated calls of this client hold in one limit of slots.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Occupied(Arc<AtomicU64>);
+
+impl Occupied {
+    /// True if `units` fit into the share, which is at least one slot. A larger call runs alone.
+    pub(super) fn has_room(&self, cap: u64, share_ppm: u32, units: u64) -> bool {
+        let share = u128::from(cap) * u128::from(share_ppm) / 1_000_000;
+        let held = self.0.load(Ordering::Relaxed);
+        held == 0 || u128::from(held) + u128::from(units) <= share
+    }
+}
+
+/// The local slots of one ungated call. Dropping this frees them.
+#[derive(Debug, Default)]
+pub(crate) struct LocalSlots(Vec<(Occupied, u64)>);
+
+impl LocalSlots {
+    pub(super) fn take(&mut self, of: &Occupied, units: u64) {
+        of.0.fetch_add(units, Ordering::Relaxed);
+        self.0.push((of.clone(), units));
+    }
+}
+
+impl Drop for LocalSlots {
+    fn drop(&mut self) {
+        for (of, units) in &self.0 {
+            of.0.fetch_sub(*units, Ordering::Relaxed);
+        }
+    }
+}

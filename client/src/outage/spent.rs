@@ -1,0 +1,279 @@
+//! What the cluster's answers have shown to be spent, so that an outage does not reopen it. No socket, no clock.
+//!
+//! An answer that names a limit of our own (`own_limit`) says when its call could start. Until then, an outage holds:
+//!
+//! - **that call**, whatever else is admitted. Its [ticket](crate::Ticket) says so too, for other processes.
+//! - **the tenant's other calls** in the limit's extent, which would queue behind it. One that has an answer of its own from
+//!   the same limit goes by that.
+//! - **other tenants' calls** in the extent of a shared limit, but only for one call's part of the wait. The queue is fair, so
+//!   they would not wait for all that is ahead.
+//!
+//! The last two are forgotten when the cluster admits a call in the extent. None of this is consulted while the cluster
+//! answers.
+
+use crate::limits::{HOLD_MAX, SPENT_ACCOUNTS_MAX, SPENT_CALLS_MAX, SPENT_SCOPES_MAX};
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_admission::LabelName;
+use weir_proto::v1::{AdmitRequest, Extent};
+
+/// A call, as far as limits tell calls apart.
+#[derive(Clone, Copy)]
+pub(crate) struct Subject<'a> {
+    pub(crate) terms: &'a AdmitRequest,
+    pub(crate) id: &'a str,
+}
+
+/// An answer that names a limit of our own.
+pub(crate) struct Shown<'a> {
+    pub(crate) limit: &'a str,
+    pub(crate) extent: &'a Extent,
+    pub(crate) earliest_in: Duration,
+    /// The calls ahead; `None` if the call was rejected.
+    pub(crate) place: Option<u64>,
+}
+
+/// Why a call cannot go out ungated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Hold {
+    pub(crate) until: Instant,
+    /// Empty if unknown.
+    pub(crate) limit: Arc<str>,
+    /// True if the cluster would reject the call, because too many wait.
+    pub(crate) rejects: bool,
+}
+
+/// The holds of one client.
+#[derive(Default)]
+pub(crate) struct Spent {
+    /// The last answer of each call. It stays after its time, to show that the call is no new one.
+    calls: Recent<Hold, SPENT_CALLS_MAX>,
+    accounts: Recent<Account, SPENT_ACCOUNTS_MAX>,
+    /// By target, its limits that have shown to be spent, the latest last. A target is removed with its last account.
+    targets: BTreeMap<Arc<str>, Scopes>,
+}
+
+#[derive(Default)]
+struct Scopes {
+    limits: Vec<(Arc<str>, Extent)>,
+    accounts: usize,
+}
+
+struct Account {
+    target: Arc<str>,
+    hold: Hold,
+    learned_at: Instant,
+}
+
+/// Whose calls in an extent are meant.
+#[derive(Clone, Copy)]
+enum Of {
+    Tenant,
+    AllTenants,
+}
+
+impl Of {
+    fn all_in(extent: &Extent) -> &'static [Of] {
+        if extent.each.is_empty() {
+            &[Of::Tenant, Of::AllTenants]
+        } else {
+            &[Of::Tenant]
+        }
+    }
+}
+
+impl Subject<'_> {
+    fn key(self) -> u64 {
+        digest((&self.terms.target, &self.terms.tenant, self.id))
+    }
+
+    fn account(self, limit: &str, extent: &Extent, of: Of) -> u64 {
+        let terms = self.terms;
+        let label = |name: &str| terms.labels.get(name).map_or("", String::as_str);
+        let tenant = match of {
+            Of::Tenant => terms.tenant.as_str(),
+            Of::AllTenants => "",
+        };
+        let each = match extent.each.as_str() {
+            LabelName::TENANT => "",
+            name => label(name),
+        };
+        let only = match extent.only.as_str() {
+            LabelName::PRIORITY => terms.priority.as_str(),
+            name => label(name),
+        };
+        digest((&terms.target, limit, tenant, each, only))
+    }
+}
+
+fn digest(parts: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    parts.hash(&mut hasher);
+    hasher.finish()
+}
+
+impl Spent {
+    /// True if nothing was ever learned, or all of it is forgotten.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.targets.is_empty() && self.calls.by_key.is_empty()
+    }
+
+    /// Notes an answer that names a limit of our own.
+    pub(crate) fn learn(&mut self, call: Subject<'_>, shown: &Shown<'_>, now: Instant) {
+        let (wait, limit) = (shown.earliest_in.min(HOLD_MAX), Arc::from(shown.limit));
+        let hold = |wait| Hold {
+            until: now + wait,
+            limit: Arc::clone(&limit),
+            rejects: shown.place.is_none(),
+        };
+        self.calls.insert(call.key(), hold(wait));
+        let target: Arc<str> = call.terms.target.as_str().into();
+        for &of in Of::all_in(shown.extent) {
+            let calls = match of {
+                Of::Tenant => 1,
+                Of::AllTenants => shown.place.unwrap_or(0).saturating_add(1),
+            };
+            let mut hold = hold(wait / u32::try_from(calls).unwrap_or(u32::MAX));
+            let key = call.account(shown.limit, shown.extent, of);
+            if let Some(known) = self.forget(key).filter(|known| now < known.until) {
+                hold.until = hold.until.max(known.until);
+                // Calls that have a place are still deferred when the queue is full.
+                hold.rejects |= known.rejects;
+            }
+            let scopes = self.targets.entry(target.clone()).or_default();
+            scopes.add(&limit, shown.extent);
+            let account = Account {
+                target: target.clone(),
+                hold,
+                learned_at: now,
+            };
+            if let Some(evicted) = self.accounts.insert(key, account) {
+                self.uncount(&evicted);
+            }
+        }
+    }
+
+    /// Notes any other answer about a call.
+    pub(crate) fn answered(&mut self, call: Subject<'_>) {
+        self.calls.remove(call.key());
+    }
+
+    /// Notes that an ask sent at `asked_at` was granted. What was learned since then stays: that grant may have taken the
+    /// last of it.
+    pub(crate) fn admitted(&mut self, call: Subject<'_>, asked_at: Instant) {
+        self.answered(call);
+        let older = self.accounts_of(call);
+        let older = older.filter(|(_, account)| account.learned_at < asked_at);
+        for key in Vec::from_iter(older.map(|(key, _)| key)) {
+            self.forget(key);
+        }
+    }
+
+    /// What holds a call in an outage. `ticket_until` is the time in its ticket.
+    pub(crate) fn hold(
+        &self,
+        call: Subject<'_>,
+        ticket_until: Option<Instant>,
+        now: Instant,
+    ) -> Option<Hold> {
+        let last = self.calls.get(call.key());
+        let of_ticket = ticket_until.map(|until| Hold {
+            until,
+            limit: last.map_or_else(Arc::default, |it| it.limit.clone()),
+            rejects: false,
+        });
+        let has_place = of_ticket.is_some() || last.is_some_and(|it| !it.rejects);
+        let accounts = self.accounts_of(call).map(|(_, account)| &account.hold);
+        let accounts = accounts
+            .filter(|hold| last.is_none_or(|last| last.rejects || last.limit != hold.limit));
+        let holds = accounts.chain(last).chain(&of_ticket);
+        let holds = Vec::from_iter(holds.filter(|hold| now < hold.until));
+        let longest = holds.iter().max_by_key(|hold| hold.until)?;
+        Some(Hold {
+            rejects: !has_place && holds.iter().any(|hold| hold.rejects),
+            ..Hold::clone(longest)
+        })
+    }
+
+    fn accounts_of(&self, call: Subject<'_>) -> impl Iterator<Item = (u64, &Account)> {
+        let scopes = self.targets.get(call.terms.target.as_str());
+        let limits = scopes.into_iter().flat_map(|scopes| &scopes.limits);
+        let keys = limits.flat_map(move |(limit, extent)| {
+            let whose = Of::all_in(extent).iter();
+            whose.map(move |of| call.account(limit, extent, *of))
+        });
+        keys.filter_map(|key| Some((key, self.accounts.get(key)?)))
+    }
+
+    fn forget(&mut self, key: u64) -> Option<Hold> {
+        let account = self.accounts.remove(key)?;
+        self.uncount(&account);
+        Some(account.hold)
+    }
+
+    fn uncount(&mut self, account: &Account) {
+        if let Some(scopes) = self.targets.get_mut(&account.target) {
+            scopes.accounts -= 1;
+            if scopes.accounts == 0 {
+                self.targets.remove(&account.target);
+            }
+        }
+    }
+}
+
+impl Scopes {
+    /// Counts an account of this limit.
+    fn add(&mut self, limit: &Arc<str>, extent: &Extent) {
+        self.accounts += 1;
+        self.limits.retain(|(known, _)| known != limit);
+        if self.limits.len() >= SPENT_SCOPES_MAX {
+            self.limits.remove(0);
+        }
+        self.limits.push((limit.clone(), extent.clone()));
+    }
+}
+
+/// The `MAX` values that were inserted last.
+struct Recent<T, const MAX: usize> {
+    by_key: BTreeMap<u64, (u64, T)>,
+    by_age: BTreeMap<u64, u64>,
+    inserted: u64,
+}
+
+impl<T, const MAX: usize> Default for Recent<T, MAX> {
+    fn default() -> Self {
+        Recent {
+            by_key: BTreeMap::new(),
+            by_age: BTreeMap::new(),
+            inserted: 0,
+        }
+    }
+}
+
+impl<T, const MAX: usize> Recent<T, MAX> {
+    fn get(&self, key: u64) -> Option<&T> {
+        self.by_key.get(&key).map(|(_, value)| value)
+    }
+
+    fn remove(&mut self, key: u64) -> Option<T> {
+        let (age, value) = self.by_key.remove(&key)?;
+        self.by_age.remove(&age);
+        Some(value)
+    }
+
+    /// Returns the value of another key that had to make room.
+    fn insert(&mut self, key: u64, value: T) -> Option<T> {
+        self.remove(key);
+        self.inserted += 1;
+        self.by_key.insert(key, (self.inserted, value));
+        self.by_age.insert(self.inserted, key);
+        let (_, &oldest) = self.by_age.first_key_value()?;
+        (self.by_key.len() > MAX).then(|| self.remove(oldest))?
+    }
+}
+
+#[cfg(test)]
+mod tests;
