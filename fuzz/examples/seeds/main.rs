@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use weir_admission::{Operation, Stamp, State};
 use weir_fuzz::plan::Plan;
 use weir_fuzz::wire::{Request, request};
-use weir_fuzz::{client_frame, peer_frame, policy_file, snapshot, stored};
+use weir_fuzz::{client_frame, peer_frame, snapshot, stored};
 use weir_proto::peer::v1::Envelope;
 use weir_proto::stored::{decode_batch, encode_batch};
 use weir_proto::v1;
@@ -53,6 +53,7 @@ fn main() -> Result<(), Failure> {
     }
     for file in [
         "deploy/config/policy.toml",
+        "node/policy/tests/it/examples.toml",
         "node/src/bin/weir/dev/sample.toml",
     ] {
         let name = file.replace('/', "-");
@@ -135,7 +136,7 @@ impl Seeds {
                     let bytes = put.encode_to_vec();
                     self.put("client_frame", name, of(client_frame::Kind::Put), &bytes)?;
                     if let Some(policy) = &put.policy {
-                        let file = policy_file::file(&put.target, policy);
+                        let file = weir_policy::write(&put.target, policy);
                         self.put("policy_file", name, None, file.as_bytes())?;
                     }
                 }

@@ -1,8 +1,14 @@
 //! The differences between two policies, field by field.
 
-use crate::{Setting, limit_settings, settings};
+#[cfg(test)]
+mod tests;
+
+mod lines;
+
+use self::lines::{Line, lines};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::limits::PERIOD_MIN;
 use weir_proto::convert;
 use weir_proto::v1 as wire;
 
@@ -19,6 +25,8 @@ pub struct Change {
     pub new: Option<Field>,
     /// The field is new and has its default value.
     pub is_default: bool,
+    /// For an entry of tiers, prices or a limit's `caps`, the path of that table. Thousands may change at once.
+    pub among: Option<String>,
 }
 
 /// The value of a field, as in a policy file and as JSON.
@@ -30,77 +38,125 @@ pub struct Field {
     pub json: Value,
 }
 
-impl Field {
-    fn number(value: u64) -> Field {
-        Field {
-            text: value.to_string(),
-            json: value.into(),
-        }
-    }
-}
-
-/// A field with its two paths.
-struct Line {
-    key: String,
-    field: String,
-    value: Field,
-}
-
-/// A field whose paths may differ: on the wire, times have a unit suffix and lists are plural.
-fn line(key: impl Into<String>, field: impl Into<String>, value: Field) -> Line {
-    Line {
-        key: key.into(),
-        field: field.into(),
-        value,
-    }
-}
+/// Names that the text of a list shows before it only counts them.
+const NAMES_SHOWN: usize = 6;
 
 /// The fields that differ, in the order of the new policy; removed fields come last. Both policies must have every
 /// default filled in, as the cluster returns them.
 pub fn changes(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<Change> {
-    let mut removed: BTreeMap<String, Line> = BTreeMap::new();
-    let named = |line: Line| (line.field.clone(), line);
-    removed.extend(old.into_iter().flat_map(lines).map(named));
-    let defaults: BTreeMap<String, Field> = defaults(new).collect();
-    let mut changes = Vec::new();
-    for Line { key, field, value } in lines(new) {
-        let old = removed.remove(&field).map(|line| line.value);
-        if old.as_ref() != Some(&value) {
+    // Lines are paired by their keys, so a limit stays the same one when a new key makes it scoped.
+    let both = old.into_iter().chain([new]);
+    let scoped = BTreeSet::from_iter(both.flat_map(scoped_names));
+    let by_key = |policy: &wire::Policy| {
+        let lines = lines(policy, &scoped).into_iter();
+        BTreeMap::from_iter(lines.map(|line| (line.key.clone(), line)))
+    };
+    let mut removed = old.map(by_key).unwrap_or_default();
+    let defaults = by_key(&defaults(new));
+    let mut changes = Vec::from_iter(old.and_then(|old| reordered(old, new)));
+    for line in lines(new, &scoped) {
+        let old = removed.remove(&line.key).map(|line| line.value);
+        if old.as_ref().map(|old| &old.json) != Some(&line.value.json) {
+            let default = defaults.get(&line.key).filter(|_| line.has_default);
             changes.push(Change {
-                is_default: old.is_none() && defaults.get(&field) == Some(&value),
-                key,
-                field,
+                is_default: old.is_none() && default.is_some_and(|it| it.value == line.value),
+                new: Some(with_difference(old.as_ref(), &line)),
                 old,
-                new: Some(value),
+                key: line.key,
+                field: line.field,
+                among: line.among,
             });
         }
     }
-    changes.extend(removed.into_values().map(|line| Change {
+    let mut removed = Vec::from_iter(removed.into_values());
+    removed.sort_by(|one, other| one.field.cmp(&other.field));
+    changes.extend(removed.into_iter().map(|line| Change {
         key: line.key,
         field: line.field,
         old: Some(line.value),
         new: None,
         is_default: false,
+        among: line.among,
     }));
     changes
 }
 
-/// The optional fields with their default values.
-fn defaults(policy: &wire::Policy) -> impl Iterator<Item = (String, Field)> {
+fn scoped_names(policy: &wire::Policy) -> impl Iterator<Item = &str> {
+    policy.scoped_limits.iter().map(|limit| limit.name.as_str())
+}
+
+/// A call waits for scoped limits in their order, so that is part of a policy, unlike the order of plain ones.
+fn reordered(old: &wire::Policy, new: &wire::Policy) -> Option<Change> {
+    let order = |of, other| {
+        let kept = scoped_names(of).filter(|name| scoped_names(other).any(|it| it == *name));
+        let kept = Vec::from_iter(kept);
+        let (text, json) = (kept.join(", "), json!(kept));
+        Some(Field { text, json })
+    };
+    let (old, new) = (order(old, new), order(new, old));
+    (old != new).then(|| Change {
+        key: "limit".into(),
+        field: "scoped_limits".into(),
+        old,
+        new,
+        is_default: false,
+        among: None,
+    })
+}
+
+/// The value of a line. If it is a list that is too long to be compared by eye, it also says what came and went.
+fn with_difference(old: Option<&Field>, new: &Line) -> Field {
+    fn names(list: &Field) -> BTreeSet<&str> {
+        let items = list.json.as_array().into_iter().flatten();
+        items.filter_map(Value::as_str).collect()
+    }
+    let mut value = new.value.clone();
+    let (Some(old), new) = (old.map(names), names(&new.value)) else {
+        return value;
+    };
+    if value.text.starts_with('[') && old.len().max(new.len()) > NAMES_SHOWN {
+        let signed = [('+', new.difference(&old)), ('-', old.difference(&new))];
+        let parts = signed.into_iter().filter_map(|(sign, names)| {
+            let names = Vec::from_iter(names.copied());
+            (!names.is_empty()).then(|| format!("{sign}{}", list_text(&names)))
+        });
+        value.text += &format!(" ({})", Vec::from_iter(parts).join(" "));
+    }
+    value
+}
+
+/// The first few names of a list, and the number of the others.
+fn list_text(names: &[impl AsRef<str>]) -> String {
+    let shown = names.iter().take(NAMES_SHOWN);
+    let shown = Vec::from_iter(shown.map(|name| format!("{:?}", name.as_ref()))).join(", ");
+    match names.len().saturating_sub(NAMES_SHOWN) {
+        0 => format!("[{shown}]"),
+        more => format!("[{shown} and {more} more]"),
+    }
+}
+
+/// A policy with the same limits and priorities, in which every key that has a default has it.
+fn defaults(policy: &wire::Policy) -> wire::Policy {
+    let limits = policy.limits.iter().map(|limit| wire::Limit {
+        name: limit.name.clone(),
+        dimension: limit.dimension.clone(),
+        cap: limit.cap,
+        per_us: limit.per_us,
+        kind: wire::LimitKind::Sliding.into(),
+        enforced_by: limit.enforced_by,
+        ..wire::Limit::default()
+    });
+    let scoped_limits = policy.scoped_limits.iter().map(|limit| wire::ScopedLimit {
+        name: limit.name.clone(),
+        dimension: limit.dimension.clone(),
+        per_us: Some(PERIOD_MIN),
+        each: limit.each.clone(),
+        enforced_by: limit.enforced_by,
+        ..wire::ScopedLimit::default()
+    });
     let plain = wire::Policy {
-        limits: policy
-            .limits
-            .iter()
-            .map(|limit| wire::Limit {
-                name: limit.name.clone(),
-                dimension: limit.dimension.clone(),
-                cap: limit.cap,
-                per_us: limit.per_us,
-                kind: wire::LimitKind::Sliding.into(),
-                enforced_by: limit.enforced_by,
-                ..wire::Limit::default()
-            })
-            .collect(),
+        limits: limits.collect(),
+        scoped_limits: scoped_limits.collect(),
         priorities: policy.priorities.clone(),
         ..wire::Policy::default()
     };
@@ -109,242 +165,14 @@ fn defaults(policy: &wire::Policy) -> impl Iterator<Item = (String, Field)> {
         |_| wire::Policy::default(),
         |policy| convert::policy::write(&policy),
     );
+    // Set only now, because the default of `initial_use` depends on it.
+    let provider = wire::EnforcedBy::Provider.into();
     for limit in &mut spelt_out.limits {
-        // Set only now, because the default of `initial_use` depends on it.
-        limit.enforced_by = wire::EnforcedBy::Provider.into();
+        limit.enforced_by = provider;
     }
-    let may_be_left_out = |line: &Line| {
-        let last = line.key.rsplit('.').next().unwrap_or_default();
-        !matches!(last, "dimension" | "cap" | "per" | "weight" | "priority")
-    };
-    let left_out = lines(&spelt_out).into_iter().filter(may_be_left_out);
-    left_out.map(|line| (line.field, line.value))
-}
-
-/// Every field of a policy. Limits and priorities are identified by name, so reordering them changes only the order.
-fn lines(policy: &wire::Policy) -> Vec<Line> {
-    let mut lines = Vec::new();
-    for limit in &policy.limits {
-        let name = &limit.name;
-        let parts = limit_settings(limit).into_iter().map(Line::from);
-        lines.extend(parts.map(|part| Line {
-            key: format!("limit[{name:?}].{}", part.key),
-            field: format!("limits[{name:?}].{}", part.field),
-            ..part
-        }));
+    let scoped_limits = spelt_out.scoped_limits.iter_mut();
+    for limit in scoped_limits.filter(|it| it.each.is_none()) {
+        limit.enforced_by = provider;
     }
-    // The order of priorities is their rank.
-    let order: Vec<&str> = policy.priorities.iter().map(|p| p.name.as_str()).collect();
-    let order = Field {
-        text: order.join(", "),
-        json: json!(order),
-    };
-    lines.push(line("priority", "priorities", order));
-    for priority in &policy.priorities {
-        let name = &priority.name;
-        lines.push(line(
-            format!("priority[{name:?}].weight"),
-            format!("priorities[{name:?}].weight"),
-            Field::number(priority.weight.into()),
-        ));
-    }
-    for (tenant, weight) in &policy.tenant_weights {
-        let path = format!("tenant_weights[{tenant:?}]");
-        lines.push(line(path.clone(), path, Field::number((*weight).into())));
-    }
-    lines.extend(settings(policy).into_iter().map(Line::from));
-    lines
-}
-
-impl From<Setting> for Line {
-    fn from(setting: Setting) -> Line {
-        let (text, json) = (setting.text, setting.json);
-        line(setting.key, setting.field, Field { text, json })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::write_span;
-
-    fn policy(cap: u64, order: &[(&str, u32)]) -> wire::Policy {
-        let text = format!(
-            "[[target]]\nname = \"t\"\n[[target.limit]]\nname = \"rpm\"\ndimension = \"requests\"\n\
-             cap = {cap}\nper = \"60s\"\n"
-        );
-        let priorities: String = order
-            .iter()
-            .map(|(name, weight)| {
-                format!("[[target.priority]]\nname = \"{name}\"\nweight = {weight}\n")
-            })
-            .collect();
-        let parsed = crate::parse(&(text + &priorities)).unwrap();
-        parsed[0].spelt_out().unwrap()
-    }
-
-    fn shown(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<String> {
-        let text = |field: Option<Field>| field.map_or("-".into(), |field| field.text);
-        changes(old, new)
-            .into_iter()
-            .map(|change| {
-                format!(
-                    "{}{}: {} -> {}",
-                    if change.is_default { "(default) " } else { "" },
-                    change.key,
-                    text(change.old),
-                    text(change.new)
-                )
-            })
-            .collect()
-    }
-
-    #[test]
-    fn equal_policies_change_nothing() {
-        let policy = policy(600, &[("p1", 2), ("p2", 1)]);
-        assert_eq!(shown(Some(&policy), &policy), [""; 0]);
-    }
-
-    #[test]
-    fn a_key_that_an_older_node_does_not_send_is_no_change() {
-        let new = policy(600, &[("p1", 2)]);
-        let mut old = new.clone();
-        old.limits[0].provider_counts = wire::ProviderCounts::Unspecified.into();
-        assert_eq!(shown(Some(&old), &new), [""; 0]);
-    }
-
-    #[test]
-    fn a_new_target_distinguishes_written_fields_from_defaults() {
-        let shown = shown(None, &policy(600, &[("p1", 2)]));
-        let (default, written): (Vec<_>, Vec<_>) = shown
-            .into_iter()
-            .partition(|line| line.starts_with("(default) "));
-        assert_eq!(
-            written,
-            [
-                "limit[\"rpm\"].dimension: - -> requests",
-                "limit[\"rpm\"].cap: - -> 600",
-                "limit[\"rpm\"].per: - -> 1m",
-                "priority: - -> p1",
-                "priority[\"p1\"].weight: - -> 2",
-            ]
-        );
-        assert_eq!(
-            default,
-            [
-                "(default) limit[\"rpm\"].kind: - -> sliding",
-                "(default) limit[\"rpm\"].enforced_by: - -> provider",
-                "(default) limit[\"rpm\"].burst: - -> default",
-                "(default) limit[\"rpm\"].initial_use: - -> full",
-                "(default) limit[\"rpm\"].provider_counts: - -> use",
-                "(default) default_tenant_weight: - -> 100",
-                "(default) reply_window: - -> default",
-                "(default) send_spread: - -> default",
-                "(default) horizon: - -> 30ms",
-                "(default) headroom: - -> auto",
-                "(default) estimate: - -> learned",
-                "(default) rejected_counts: - -> true",
-                "(default) estimate_sigmas_milli: - -> 2500",
-                "(default) hold_max: - -> default",
-                "(default) blocks: - -> on",
-                "(default) alone_for: - -> default",
-                "(default) home: - -> default",
-            ]
-        );
-    }
-
-    /// The default of `initial_use` depends on `enforced_by`.
-    #[test]
-    fn a_default_may_depend_on_another_field() {
-        let mut own = policy(600, &[("p1", 2)]);
-        own.limits[0].enforced_by = wire::EnforcedBy::Us.into();
-        own.limits[0].initial_use = wire::InitialUse::Empty.into();
-        let changes = changes(None, &own);
-        let is_default = |key: &str| {
-            let found = changes.iter().find(|change| change.key.ends_with(key));
-            found.unwrap().is_default
-        };
-        assert!(is_default("initial_use") && !is_default("enforced_by"));
-    }
-
-    /// Displayed times can be copied into a policy file.
-    #[test]
-    fn written_times_parse_back() {
-        for us in [
-            0,
-            1,
-            999,
-            1_000,
-            1_500_000,
-            60_000_000,
-            90_000_000,
-            86_400_000_000,
-            u64::MAX,
-        ] {
-            assert_eq!(crate::parse_span(&write_span(us)), Ok(us));
-        }
-        let texts = [1_500_000, 60_000_000, 90_000_000, 7_200_000_000].map(write_span);
-        assert_eq!(texts, ["1500ms", "1m", "90s", "2h"]);
-    }
-
-    #[test]
-    fn order_weights_and_removed_fields_are_shown() {
-        let old = policy(600, &[("p1", 2), ("p2", 1)]);
-        let new = policy(900, &[("p2", 3), ("p1", 2)]);
-        assert_eq!(
-            shown(Some(&old), &new),
-            [
-                "limit[\"rpm\"].cap: 600 -> 900",
-                "priority: p1, p2 -> p2, p1",
-                "priority[\"p2\"].weight: 1 -> 3",
-            ]
-        );
-        let fewer = policy(600, &[("p1", 2)]);
-        assert_eq!(
-            shown(Some(&old), &fewer),
-            ["priority: p1, p2 -> p1", "priority[\"p2\"].weight: 1 -> -"]
-        );
-    }
-
-    /// A field missing from the diff would be changed without being shown.
-    #[test]
-    fn every_field_of_a_policy_is_compared() {
-        let old = policy(600, &[("p1", 2)]);
-        let text = r#"
-            [[target]]
-            name = "t"
-            tenant_weights = { acme = 3 }
-            default_tenant_weight = 7
-            reply_window = "50ms"
-            send_spread = "51ms"
-            horizon = "52ms"
-            headroom = "off"
-            estimate = "reserve"
-            rejected_counts = false
-            estimate_sigmas_milli = 1000
-            hold_max = "10m"
-            blocks = "off"
-            home = "eu"
-            [[target.limit]]
-            name = "rpm"
-            dimension = "calls"
-            cap = 601
-            per = "61s"
-            kind = "bucket"
-            enforced_by = "us"
-            burst = "5s"
-            initial_use = "empty"
-            provider_counts = "reservation"
-            [[target.priority]]
-            name = "p1"
-            weight = 4
-        "#;
-        let new = crate::parse(text).unwrap()[0].spelt_out().unwrap();
-        assert_eq!(
-            shown(Some(&old), &new).len(),
-            8 + 1 + 1 + 11,
-            "{:?}",
-            shown(Some(&old), &new)
-        );
-    }
+    spelt_out
 }

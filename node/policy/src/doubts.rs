@@ -1,21 +1,54 @@
 //! What is valid in a policy, but has no effect or is probably a slip.
 
+#[cfg(test)]
+mod tests;
+
+use crate::limit::{TIER, limits_of};
+use crate::setting::is_budget;
 use std::collections::BTreeSet;
+use weir_admission::{LabelName, LabelValue};
+use weir_proto::money;
 use weir_proto::v1 as wire;
+
+/// Warnings about one target. A generated file may repeat one slip thousands of times.
+const DOUBTS_MAX: usize = 20;
+/// A budget in micro-USD below this, a cent, was probably meant in dollars.
+const BUDGET_MIN: u64 = 10_000;
+/// What people call the dimension of money if they do not know `micro_usd`.
+const WORDS_FOR_MONEY: [&str; 7] = ["usd", "dollar", "cost", "spend", "budget", "price", "money"];
 
 /// A sentence for each such key or name of a policy as it was written, in the terms of a file.
 pub(crate) fn of(target: &str, policy: &wire::Policy) -> Vec<String> {
-    let mut doubts = without_effect(policy);
-    doubts.extend(padded_names(target, policy));
-    doubts.extend(twin_dimensions(policy));
+    let limits = limits_of(policy);
+    let mut doubts = without_effect(policy, &limits);
+    doubts.extend(soft_budget(policy, &limits));
+    for limit in &limits {
+        let of_limit = keys_of(limit).into_iter().chain(money_of(limit, policy));
+        let of_limit = of_limit.chain(names_of(limit, policy));
+        doubts.extend(of_limit.map(|doubt| format!("limit {:?}: {doubt}", limit.name)));
+    }
+    doubts.extend(unused_tiers(policy));
+    doubts.extend(padded_names(target, policy, &limits));
+    doubts.extend(twin_names(policy, &limits));
+    let more = doubts.len().saturating_sub(DOUBTS_MAX);
+    doubts.truncate(DOUBTS_MAX);
+    doubts.extend((more > 0).then(|| format!("{more} more warnings are not shown")));
     doubts
 }
 
-fn without_effect(policy: &wire::Policy) -> Vec<String> {
-    let counts_starts = |limit: &wire::Limit| limit.enforced_by() == wire::EnforcedBy::Us;
-    let doubts = [
+fn that_hold<const N: usize>(doubts: [(bool, &str); N]) -> Vec<String> {
+    let that_hold = doubts.into_iter().filter(|(holds, _)| *holds);
+    that_hold.map(|(_, doubt)| doubt.to_owned()).collect()
+}
+
+fn without_effect(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String> {
+    let counts_starts = |limit: &wire::ScopedLimit| {
+        limit.enforced_by() == wire::EnforcedBy::Us || limit.each.is_some()
+    };
+    let (lowest, is_single) = (policy.priorities.last(), policy.priorities.len() == 1);
+    that_hold([
         (
-            policy.send_spread_us.is_some() && policy.limits.iter().all(counts_starts),
+            policy.send_spread_us.is_some() && limits.iter().all(counts_starts),
             "send_spread has no effect, since every limit has enforced_by = \"us\"",
         ),
         (
@@ -23,108 +56,171 @@ fn without_effect(policy: &wire::Policy) -> Vec<String> {
             "estimate_sigmas_milli has no effect with estimate = \"reserve\"",
         ),
         (
-            policy.headroom() == wire::Headroom::On && policy.priorities.len() == 1,
+            policy.headroom() == wire::Headroom::On && is_single,
             "headroom = \"on\" has no effect with a single priority",
         ),
-    ];
-    let that_hold = doubts.into_iter().filter(|(holds, _)| *holds);
-    that_hold.map(|(_, doubt)| doubt.to_owned()).collect()
+        (
+            policy.when_full() == wire::WhenFull::ShedLowest && is_single,
+            "when_full = \"shed_lowest\" sheds nothing with a single priority; \"drop_oldest\" does",
+        ),
+        (
+            is_single && lowest.is_some_and(|it| it.strict),
+            "strict has no effect with a single priority",
+        ),
+        (
+            !is_single && lowest.is_some_and(|it| it.starvation_limit.is_some()),
+            "starvation_limit has no effect on the lowest priority; set it on the one that would starve it",
+        ),
+    ])
 }
 
-/// Names are compared exactly, and nobody sees a space at the end of one.
-fn padded_names<'a>(target: &'a str, policy: &'a wire::Policy) -> impl Iterator<Item = String> {
-    let dimensions = policy.limits.iter().map(|it| ("dimension", &*it.dimension));
-    let priorities = policy.priorities.iter().map(|it| ("priority", &*it.name));
-    let tenants = policy.tenant_weights.keys().map(|it| ("tenant", &**it));
-    let names = dimensions.chain(priorities).chain(tenants);
-    let names = BTreeSet::from_iter(names.chain([("name", target)]));
-    let padded = names.into_iter().filter(|(_, name)| name.trim() != *name);
-    padded.map(|(key, name)| {
+/// Whoever writes out `estimate = "learned"` has chosen, and is not warned.
+fn soft_budget(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Option<String> {
+    let mut enforced = limits.iter().filter(|it| it.enforce != Some(false));
+    let budget = enforced.find(|it| {
+        is_budget(it, policy) && it.provider_counts() != wire::ProviderCounts::Reservation
+    })?;
+    (policy.estimate() == wire::Estimate::Unspecified).then(|| {
         format!(
-            "{key} {name:?} begins or ends with a space, and matches only calls that have it too"
+            "limit {:?}: calls that cost more than their learned estimates can overshoot this budget; set estimate = \
+             \"reserve\" for a hard one, or estimate = \"learned\" to accept that",
+            budget.name
         )
     })
 }
 
-/// A limit on `token` beside one on `tokens` restricts nothing, since no call names it.
-fn twin_dimensions(policy: &wire::Policy) -> Vec<String> {
-    let stem = |name: &str| name.trim().to_lowercase().trim_end_matches('s').to_owned();
-    let names = BTreeSet::from_iter(policy.limits.iter().map(|it| it.dimension.as_str()));
-    let pairs = names
-        .iter()
-        .flat_map(|one| names.iter().map(move |other| (one, other)));
-    pairs
-        .filter(|(one, other)| one < other && stem(one) == stem(other))
-        .map(|(one, other)| {
-            format!("{one:?} and {other:?} are different dimensions; a limit counts only calls that name its own")
-        })
-        .collect()
+fn keys_of(limit: &wire::ScopedLimit) -> Vec<String> {
+    let begins_empty = limit.each.is_some()
+        || [wire::ScopedKind::Fixed, wire::ScopedKind::Slots].contains(&limit.kind());
+    that_hold([
+        (
+            begins_empty && limit.initial_use() != wire::InitialUse::Unspecified,
+            "initial_use has no effect on fixed windows, slots and limits with each; remove it",
+        ),
+        (
+            limit.enforce == Some(false) && limit.queue_max.is_some(),
+            "queue_max has no effect while enforce = false",
+        ),
+    ])
 }
 
-#[cfg(test)]
-mod tests {
-    use crate::parse;
-
-    fn warnings(target: &str, limit: &str, second_dimension: &str) -> Vec<String> {
-        let text = format!(
-            "[[target]]\nname = \"a\"\n{target}\n\
-             [[target.limit]]\ndimension = \"tokens\"\ncap = 1\nper = \"1s\"\n{limit}\n\
-             [[target.limit]]\ndimension = \"{second_dimension}\"\ncap = 1\nper = \"1s\"\n{limit}\n\
-             [[target.priority]]\nname = \"p\"\nweight = 1\n"
-        );
-        parse(&text).unwrap()[0].warnings()
+fn money_of(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Option<String> {
+    if is_budget(limit, policy) {
+        let (cap, dollars) = (limit.cap, money::micro_usd(limit.cap));
+        return (1..BUDGET_MIN).contains(&cap).then(|| {
+            format!(
+                "the cap of {cap} micro_usd is only {dollars}; for dollars, write cap = \"${cap}\""
+            )
+        });
     }
+    let dimension = &limit.dimension;
+    let is_money = WORDS_FOR_MONEY.contains(&&*stem(dimension));
+    let is_priced = || priced_dimensions(policy).any(|it| it == dimension);
+    (is_money && !policy.prices.is_empty() && !is_priced()).then(|| {
+        format!(
+            "prices are not charged in {dimension:?}; for a budget, remove the dimension and write cap = \"${}\"",
+            limit.cap
+        )
+    })
+}
 
-    #[test]
-    fn each_doubt_draws_one_warning() {
-        let ours = "enforced_by = \"us\"";
-        for (target, limit, dimension, expected) in [
-            (
-                "send_spread = \"1s\"",
-                ours,
-                "requests",
-                "send_spread has no effect",
-            ),
-            (
-                "estimate = \"reserve\"\nestimate_sigmas_milli = 9",
-                "",
-                "requests",
-                "estimate_sigmas_milli has no effect",
-            ),
-            (
-                "headroom = \"on\"",
-                "",
-                "requests",
-                "headroom = \"on\" has no effect",
-            ),
-            (
-                "tenant_weights = { \"acme \" = 5 }",
-                "",
-                "requests",
-                "tenant \"acme \" begins",
-            ),
-            ("", "", " requests", "dimension \" requests\" begins"),
-            ("", "", "Token", "\"Token\" and \"tokens\" are different"),
-        ] {
-            let found = warnings(target, limit, dimension);
-            assert!(
-                found.len() == 1 && found[0].starts_with(expected),
-                "{expected}: {found:?}"
-            );
+/// Names in a limit's scope and exceptions that are probably not the ones meant.
+fn names_of(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Vec<String> {
+    let mut doubts = Vec::new();
+    let each = limit.each.as_deref().unwrap_or_default();
+    if each != LabelName::TENANT && stem(each) == LabelName::TENANT {
+        doubts.push(format!(
+            "each = {each:?} names a label; for tenants, write each = \"tenant\""
+        ));
+    }
+    let tiers = policy.tiers.keys();
+    doubts.extend(tiers.filter(|it| limit.caps.contains_key(*it)).map(|tier| {
+        let meant = format!("{TIER}{tier}");
+        format!("{tier:?} in caps is one {each}; for the tier, write {meant:?}")
+    }));
+    for (label, list) in &limit.only {
+        let prices = policy.prices.get(label).map(|it| &it.values);
+        let Some(prices) = prices.filter(|it| !it.contains_key(LabelValue::OTHERS)) else {
+            continue;
+        };
+        let unpriced = list.names.iter().filter(|it| !prices.contains_key(*it));
+        doubts.extend(unpriced.map(|value| {
+            format!("{label} {value:?} has no price, so its calls are refused; add one, or one for \"*\"")
+        }));
+    }
+    doubts
+}
+
+fn unused_tiers(policy: &wire::Policy) -> impl Iterator<Item = String> {
+    let limits = &policy.scoped_limits;
+    let is_unused = |tier: &&String| limits.iter().all(|it| !it.tier_caps.contains_key(*tier));
+    policy.tiers.keys().filter(is_unused).map(|tier| {
+        let key = format!("{TIER}{tier}");
+        format!("tier {tier:?} has no effect, since no limit has {key:?} in its caps")
+    })
+}
+
+fn priced_dimensions(policy: &wire::Policy) -> impl Iterator<Item = &String> {
+    let values = policy.prices.values().flat_map(|it| it.values.values());
+    values.flat_map(|it| it.pico_usd.keys())
+}
+
+fn dimensions<'a>(policy: &'a wire::Policy, limits: &'a [wire::ScopedLimit]) -> BTreeSet<&'a str> {
+    let limited = limits.iter().map(|it| &it.dimension);
+    BTreeSet::from_iter(limited.chain(priced_dimensions(policy)).map(String::as_str))
+}
+
+fn labels(policy: &wire::Policy) -> BTreeSet<&str> {
+    let limits = policy.scoped_limits.iter();
+    let scopes = limits.flat_map(|it| it.each.iter().chain(it.only.keys()));
+    BTreeSet::from_iter(scopes.chain(policy.prices.keys()).map(String::as_str))
+}
+
+/// Names are compared exactly, and nobody sees a space at the end of one.
+fn padded_names(target: &str, policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String> {
+    let mut names = BTreeSet::from([("name", target)]);
+    names.extend(
+        dimensions(policy, limits)
+            .iter()
+            .map(|it| ("dimension", *it)),
+    );
+    names.extend(labels(policy).iter().map(|it| ("label", *it)));
+    names.extend(policy.priorities.iter().map(|it| ("priority", &*it.name)));
+    let in_tiers = policy.tiers.values().flat_map(|it| &it.names);
+    let tenants = policy.tenant_weights.keys().chain(in_tiers);
+    names.extend(tenants.map(|it| ("tenant", &**it)));
+    let selected = limits.iter().flat_map(|it| it.only.values());
+    let values = selected.flat_map(|it| &it.names);
+    let values = values.chain(limits.iter().flat_map(|it| it.caps.keys()));
+    let values = values.chain(policy.prices.values().flat_map(|it| it.values.keys()));
+    names.extend(values.map(|it| ("value", &**it)));
+    let padded = names.into_iter().filter(|(_, name)| name.trim() != *name);
+    Vec::from_iter(padded.map(|(key, name)| {
+        format!(
+            "{key} {name:?} begins or ends with a space, and matches only calls that have it too"
+        )
+    }))
+}
+
+fn stem(name: &str) -> String {
+    name.trim().to_lowercase().trim_end_matches('s').to_owned()
+}
+
+/// A limit on `token` beside one on `tokens` restricts nothing, since no call names it.
+fn twin_names(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String> {
+    let mut doubts = Vec::new();
+    let all = [
+        ("dimensions", dimensions(policy, limits)),
+        ("labels", labels(policy)),
+    ];
+    for (what, names) in all {
+        let mut names = Vec::from_iter(names.into_iter().map(|name| (stem(name), name)));
+        names.sort();
+        for ((one_stem, one), (other_stem, other)) in names.iter().zip(names.iter().skip(1)) {
+            doubts.extend((one_stem == other_stem).then(|| {
+                format!("{one:?} and {other:?} are different {what}; a limit counts only calls that name its own")
+            }));
         }
     }
-
-    #[test]
-    fn keys_that_take_effect_draw_none() {
-        for (target, limit) in [
-            ("", ""),
-            ("send_spread = \"1s\"\nestimate_sigmas_milli = 9", ""),
-            (
-                "estimate = \"reserve\"\nheadroom = \"off\"",
-                "enforced_by = \"us\"",
-            ),
-        ] {
-            assert_eq!(warnings(target, limit, "input tokens"), [""; 0], "{target}");
-        }
-    }
+    doubts
 }

@@ -3,8 +3,10 @@
 #[cfg(test)]
 mod tests;
 
-use crate::keys::Target;
+use crate::keys::{Origins, Target};
+use crate::place::Place;
 use crate::read::{Item, Reader};
+use crate::violation::{Mistake, in_file_terms};
 use std::collections::BTreeMap;
 use toml::de::DeTable;
 use weir_admission::{Principal, Violation};
@@ -19,15 +21,8 @@ pub struct FileTarget {
     pub name: String,
     /// Its policy.
     pub policy: wire::Policy,
-    lines: Lines,
-}
-
-/// Line numbers of a target's parts, from 1.
-#[derive(Clone, Debug)]
-struct Lines {
-    target: usize,
-    limits: Vec<usize>,
-    priorities: Vec<usize>,
+    place: Place,
+    origins: Origins,
 }
 
 impl FileTarget {
@@ -64,22 +59,21 @@ impl FileTarget {
         Some(convert::policy::write(&policy))
     }
 
-    /// The line of the part that a violation names, for example `policy.limits[1].per_us`.
-    pub fn line_of(&self, field: &str) -> usize {
-        let part = |list: &str, lines: &[usize]| {
-            let (_, rest) = field.split_once(list)?;
-            let (index, _) = rest.split_once(']')?;
-            lines.get(index.parse::<usize>().ok()?).copied()
-        };
-        part("limits[", &self.lines.limits)
-            .or_else(|| part("priorities[", &self.lines.priorities))
-            .unwrap_or(self.lines.target)
+    /// The [violations](Self::violations) with the keys, units and lines of the file, in the order of those lines.
+    pub fn mistakes(&self) -> Vec<Mistake> {
+        let violations = self.violations();
+        let translated = |violation| in_file_terms(violation, &self.place, &self.origins);
+        let mut mistakes = Vec::from_iter(violations.iter().map(translated));
+        mistakes.sort_by_key(|mistake| mistake.line);
+        // Reading a message and checking the policy both count its limits.
+        mistakes.dedup();
+        mistakes
     }
 }
 
 /// Parses a policy file. Errors name the line.
 pub fn parse(text: &str) -> Result<Vec<FileTarget>, String> {
-    let reader = Reader(text);
+    let reader = Reader::new(text);
     let document = DeTable::parse(text).map_err(|error| error.to_string().trim_end().to_owned())?;
     let document = document.get_ref();
     let unknown = document.keys().filter(|key| key.get_ref() != "target");
@@ -92,25 +86,18 @@ pub fn parse(text: &str) -> Result<Vec<FileTarget>, String> {
     };
     let mut first_lines = BTreeMap::new();
     let mut targets = Vec::new();
-    for (item, Target { name, policy }) in items(list).zip(reader.tables("target", list)?) {
-        let lines_of = |key: &str| {
-            let tables = item.get_ref().get(key).into_iter().flat_map(items);
-            tables.map(|table| reader.line(table)).collect()
-        };
-        let lines = Lines {
-            target: reader.line(item),
-            limits: lines_of("limit"),
-            priorities: lines_of("priority"),
-        };
+    for (item, target) in items(list).zip(reader.tables::<Target>("target", list)?) {
+        let (name, place) = (target.name, Place::of(&reader, item));
         let composed = Spellings::of(&name).map_or_else(|| name.clone(), |all| all.composed);
-        if let Some(first) = first_lines.insert(composed, lines.target) {
+        if let Some(first) = first_lines.insert(composed, place.line) {
             let message = format!("target {name:?} is defined twice, first in line {first}");
             return Err(reader.error(item, message));
         }
         targets.push(FileTarget {
             name,
-            policy,
-            lines,
+            policy: target.policy,
+            place,
+            origins: target.origins,
         });
     }
     Ok(targets)

@@ -1,7 +1,8 @@
 //! A key as policy files have it: a row of the rules' table, put in the words and units of a file.
 
+use crate::read::{Entries, Item, Reader};
 use crate::span::write_span;
-use weir_admission::limits::{DIMENSIONS_MAX, NAME_BYTES_MAX};
+use weir_admission::limits::{DIMENSIONS_MAX, LIMITS_MAX, NAME_BYTES_MAX, SCOPED_LIMITS_MAX};
 use weir_admission::{Key as Row, KeyDefault, KeyRange, Micros, Rules};
 use weir_proto::convert::policy::{WireTable, wire_choices};
 
@@ -33,8 +34,24 @@ pub(crate) trait Table: WireTable + Default + 'static {
     /// In the order of the reference.
     fn keys() -> &'static [Key];
 
-    /// Fills in an optional key that a file leaves out. Most stay unset, which the cluster reads as their default.
-    fn omit(&mut self, _key: &str) {}
+    /// Reads a key whose form in files is not that of its field. Returns false for all others.
+    fn read_own(
+        &mut self,
+        _reader: &Reader<'_>,
+        _key: &'static str,
+        _item: &Item<'_>,
+    ) -> Result<bool, String> {
+        Ok(false)
+    }
+
+    /// True if the keys that were read stand in for this one, which is otherwise required.
+    fn can_omit(&self, _key: &str) -> bool {
+        false
+    }
+
+    /// Checks what only a file can get wrong, and fills in what it may leave out. Most keys stay unset, which the cluster
+    /// reads as their default.
+    fn finish(&mut self, reader: &Reader<'_>, given: &Entries<'_, '_>) -> Result<(), String>;
 
     fn described() -> impl Iterator<Item = Description> {
         Self::keys().iter().map(|key| Description {
@@ -43,41 +60,45 @@ pub(crate) trait Table: WireTable + Default + 'static {
             kind: key.kind,
             range: &key.range,
             default: key.default.as_deref(),
-            what: key.row.doc,
+            what: &key.what,
         })
     }
 }
 
-/// A key of a file. `name`, `kind`, `range` and `default` are those of its [`Description`].
+/// A key of a file. `name`, `kind`, `range`, `default` and `what` are those of its [`Description`].
 pub(crate) struct Key {
     pub(crate) row: Row,
     pub(crate) name: &'static str,
     pub(crate) kind: &'static str,
     pub(crate) range: String,
     pub(crate) default: Option<String>,
+    pub(crate) what: String,
     /// The words of a choice or a flag, with their numbers on the wire.
     pub(crate) choices: Vec<(&'static str, i32)>,
 }
 
 impl Key {
     pub(crate) fn new(row: &Row) -> Key {
-        // Each table of a list has its own header, so the list is named in the singular.
-        let (name, note) = match row.name {
-            "limits" => (
-                "limit",
-                format!(", over at most {DIMENSIONS_MAX} dimensions"),
-            ),
-            "priorities" => ("priority", ", highest first".to_owned()),
-            name => (name, String::new()),
-        };
         let choices = wire_choices(row);
         let (kind, range) = kind_and_range(&row.range, &choices);
+        // Each table of a list has its own header, so the list is named in the singular.
+        let (name, range) = match row.name {
+            "limits" => (
+                "limit",
+                format!(
+                    "at least 1; up to {LIMITS_MAX}, and {SCOPED_LIMITS_MAX} scoped ones, over at most {DIMENSIONS_MAX} dimensions"
+                ),
+            ),
+            "priorities" => ("priority", range + ", highest first"),
+            name => (name, range),
+        };
         Key {
             row: row.clone(),
             name,
             kind,
-            range: range + &note,
+            range,
             default: default(row),
+            what: row.doc.to_owned(),
             choices,
         }
     }
@@ -114,8 +135,8 @@ fn kind_and_range(range: &KeyRange, choices: &[(&str, i32)]) -> (&'static str, S
             let range = format!("{least} to {most} each, at most {max} tenants");
             ("table of tenant = weight", range)
         }
-        KeyRange::Tables { min, max } => ("tables", format!("{min} to {max}")),
         KeyRange::Map(words) => ("table", (*words).to_owned()),
+        KeyRange::Tables { min, max } => ("tables", format!("{min} to {max}")),
     }
 }
 

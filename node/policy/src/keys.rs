@@ -3,15 +3,18 @@
 #[cfg(test)]
 mod tests;
 
+use crate::entries::PRICES_EXAMPLE;
 use crate::key::{Description, Key, Table};
+use crate::limit::FileLimit;
+use crate::read::{Entries, Item, Reader};
 use std::sync::LazyLock;
-use weir_admission::{KeyRange, Limit, Policy, Priority};
+use weir_admission::{KeyRange, Policy, Priority};
 use weir_proto::convert::policy::{Field, WireTable};
 use weir_proto::v1 as wire;
 
 /// Every key, in the order of the reference.
 pub fn reference() -> Vec<Description> {
-    let keys = Target::described().chain(wire::Limit::described());
+    let keys = Target::described().chain(FileLimit::described());
     keys.chain(wire::Priority::described()).collect()
 }
 
@@ -20,6 +23,33 @@ pub fn reference() -> Vec<Description> {
 pub(crate) struct Target {
     pub(crate) name: String,
     pub(crate) policy: wire::Policy,
+    pub(crate) origins: Origins,
+    /// The key and the line of its first cap in dollars.
+    dollars: Option<(&'static str, usize)>,
+}
+
+/// For each limit in a policy's two lists, its index among the limits of the file.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Origins {
+    pub(crate) limits: Vec<usize>,
+    pub(crate) scoped_limits: Vec<usize>,
+}
+
+impl Target {
+    fn read_limits(&mut self, reader: &Reader<'_>, item: &Item<'_>) -> Result<(), String> {
+        let limits: Vec<FileLimit> = reader.tables("limit", item)?;
+        for (i, limit) in limits.into_iter().enumerate() {
+            self.dollars = self.dollars.or(limit.dollars);
+            if let Some(plain) = limit.plain() {
+                self.policy.limits.push(plain);
+                self.origins.limits.push(i);
+            } else {
+                self.policy.scoped_limits.push(limit.keys);
+                self.origins.scoped_limits.push(i);
+            }
+        }
+        Ok(())
+    }
 }
 
 impl WireTable for Target {
@@ -41,7 +71,25 @@ impl Table for Target {
             name.range = KeyRange::Name;
             name.doc = "The target's name. The part before the first `/` is its pool; targets of one pool belong to one \
                         shard.";
-            let mut keys = Vec::from_iter([&name].into_iter().chain(Policy::KEYS).map(Key::new));
+            // Scoped limits are among the others.
+            let rows = Policy::KEYS
+                .iter()
+                .filter(|row| row.name != "scoped_limits");
+            let mut keys = Vec::from_iter([&name].into_iter().chain(rows).map(Key::new));
+            for key in &mut keys {
+                match key.name {
+                    "tiers" => key.kind = "table of tier = tenants",
+                    "prices" => key.kind = "table of label.value.dimension = USD per million units",
+                    // Writing that number out is not the same: the target then lends no blocks.
+                    "queue_max" => {
+                        key.default = key
+                            .default
+                            .take()
+                            .map(|max| format!("none, but {max} can wait"))
+                    }
+                    _ => {}
+                }
+            }
             // The reference keeps the keys of estimates together.
             let place = |name| keys.iter().position(|key| key.name == name);
             if let (Some(one), Some(other)) =
@@ -53,24 +101,30 @@ impl Table for Target {
         });
         &KEYS
     }
-}
 
-impl Table for wire::Limit {
-    const HEADER: &'static str = "[[target.limit]]";
-
-    fn keys() -> &'static [Key] {
-        static KEYS: LazyLock<Vec<Key>> =
-            LazyLock::new(|| Limit::KEYS.iter().map(Key::new).collect());
-        &KEYS
+    fn read_own(
+        &mut self,
+        reader: &Reader<'_>,
+        key: &'static str,
+        item: &Item<'_>,
+    ) -> Result<bool, String> {
+        match key {
+            "limit" => self.read_limits(reader, item)?,
+            "tiers" => self.policy.tiers = reader.lists(key, "{ premium = [\"acme\"] }", item)?,
+            "prices" => self.policy.prices = reader.prices(item)?,
+            _ => return Ok(false),
+        }
+        Ok(true)
     }
 
-    /// A file may leave out these three, while a message may not.
-    fn omit(&mut self, key: &str) {
-        match key {
-            "name" => self.name.clone_from(&self.dimension),
-            "kind" => self.set_kind(wire::LimitKind::Sliding),
-            "enforced_by" => self.set_enforced_by(wire::EnforcedBy::Provider),
-            _ => {}
+    /// Without prices, `micro_usd` is a dimension like any other, which only a caller could charge.
+    fn finish(&mut self, _: &Reader<'_>, _: &Entries<'_, '_>) -> Result<(), String> {
+        match self.dollars {
+            Some((key, line)) if self.policy.prices.is_empty() => Err(format!(
+                "line {line}: {key} is in dollars, but the target has no prices; add a line such as {PRICES_EXAMPLE} \
+                 below [[target]], or get them from `weir ctl prices import`"
+            )),
+            _ => Ok(()),
         }
     }
 }
@@ -79,8 +133,31 @@ impl Table for wire::Priority {
     const HEADER: &'static str = "[[target.priority]]";
 
     fn keys() -> &'static [Key] {
-        static KEYS: LazyLock<Vec<Key>> =
-            LazyLock::new(|| Priority::KEYS.iter().map(Key::new).collect());
+        static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
+            let mut keys = Vec::from_iter(Priority::KEYS.iter().map(Key::new));
+            for key in keys.iter_mut().filter(|key| key.name == "weight") {
+                key.what += " A strict priority has none.";
+            }
+            keys
+        });
         &KEYS
+    }
+
+    /// With a `starvation_limit`, it is `strict` that is missing, as the rules will say.
+    fn can_omit(&self, key: &str) -> bool {
+        key == "weight" && (self.strict || self.starvation_limit.is_some())
+    }
+
+    fn finish(&mut self, reader: &Reader<'_>, given: &Entries<'_, '_>) -> Result<(), String> {
+        match given.get("weight") {
+            Some(weight) if self.strict => {
+                let message = "a strict priority has no weight; remove `weight` or `strict`";
+                return Err(reader.error(weight, message));
+            }
+            // Otherwise the rules would also ask for a weight.
+            None if !self.strict => self.weight = 1,
+            Some(_) | None => {}
+        }
+        Ok(())
     }
 }

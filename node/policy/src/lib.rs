@@ -5,6 +5,9 @@
 //! in microseconds, and `keys.rs` arranges the rows into the three tables that a file has. A key that is added to the
 //! rules can thus be written in files, and is shown, compared and documented, without a change here.
 //!
+//! Only where a file is not shaped like a policy is there code for single keys. `limit.rs` reads the one list of limits
+//! that a policy has as two, and `entries.rs` reads dollars, tiers and prices.
+//!
 //! A file takes these steps on its way to a cluster:
 //!
 //! 1. [`parse`] reads it into the policies of the wire, one [`FileTarget`] for each target. It stops at a mistake of form,
@@ -12,13 +15,13 @@
 //! 2. [`FileTarget::violations`] checks ranges and all other rules, with the very code that a node runs on a put. So a
 //!    file that passes here is valid there, and no rule is written twice. That is why files are read into messages,
 //!    which can hold invalid values, and not into the policies of the rules.
-//! 3. [`in_file_terms`] and [`FileTarget::line_of`] lead from a violation, which names a field of the wire, back to the
-//!    key, the unit and the line of the file. [`FileTarget::warnings`] adds what is valid but probably a slip.
+//! 3. [`FileTarget::mistakes`] leads from each violation, which names a field of the wire, back to the key, the unit and
+//!    the line of the file. [`FileTarget::warnings`] adds what is valid but probably a slip.
 //! 4. [`diff`] compares the policy with the one in force. Both have all their defaults filled in by then, so writing out
 //!    a default is no change.
 //!
-//! In the other direction, [`settings`] lists the values of a policy for tables and JSON. [`reference()`] describes every
-//! key for `weir ctl policy-keys`, and a test keeps the tables of the manual equal to it.
+//! In the other direction, [`write()`] makes a file of a policy, and [`settings`] lists its values for tables and JSON.
+//! [`reference()`] describes every key for `weir ctl policy-keys`, and a test keeps the tables of the manual equal to it.
 #![cfg_attr(
     test,
     allow(clippy::disallowed_methods, reason = "tests run on this machine")
@@ -26,17 +29,22 @@
 
 pub mod diff;
 mod doubts;
+mod entries;
 mod file;
 mod key;
 mod keys;
+mod limit;
+mod place;
 mod read;
 mod setting;
 mod span;
 mod violation;
+mod write;
 
 pub use self::file::{FileTarget, parse};
 pub use self::key::Description;
 pub use self::keys::reference;
-pub use self::setting::{Setting, limit_settings, settings};
+pub use self::setting::{Setting, limit_settings, scoped_limit_settings, settings};
 pub use self::span::{parse_span, write_span};
-pub use self::violation::in_file_terms;
+pub use self::violation::Mistake;
+pub use self::write::{write, write_prices};

@@ -4,7 +4,6 @@ use crate::key::{Key, TIME, Table};
 use crate::span::parse_span;
 use serde::de::{DeserializeOwned, IntoDeserializer as _};
 use std::fmt::Display;
-use std::iter::successors;
 use toml::Spanned;
 use toml::de::DeValue;
 use weir_admission::KeyRange;
@@ -13,29 +12,59 @@ use weir_proto::convert::policy::Field;
 /// A value with its place in the file.
 pub(crate) type Item<'a> = Spanned<DeValue<'a>>;
 
+/// The keys that a file gives in one table.
+pub(crate) struct Entries<'a, 'i> {
+    table: &'a Item<'i>,
+    /// In the order of the file.
+    all: Vec<(&'a str, &'a Item<'i>)>,
+}
+
+impl<'a, 'i> Entries<'a, 'i> {
+    pub(crate) fn get(&self, key: &str) -> Option<&'a Item<'i>> {
+        let found = self.all.iter().find(|(name, _)| *name == key);
+        found.map(|(_, item)| *item)
+    }
+}
+
 /// The text of a file.
-#[derive(Clone, Copy)]
-pub(crate) struct Reader<'a>(pub(crate) &'a str);
+pub(crate) struct Reader<'a> {
+    text: &'a str,
+    /// The offsets of its line ends. Each of thousands of tenants and prices has its line looked up.
+    line_ends: Vec<usize>,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(text: &'a str) -> Self {
+        let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
+        Reader { text, line_ends }
+    }
+}
 
 impl Reader<'_> {
     /// The line in which something begins, from 1.
-    pub(crate) fn line<T>(self, at: &Spanned<T>) -> usize {
-        let before = self.0.bytes().take(at.span().start);
-        1 + before.filter(|byte| *byte == b'\n').count()
+    pub(crate) fn line<T>(&self, at: &Spanned<T>) -> usize {
+        1 + self.line_ends.partition_point(|end| *end < at.span().start)
     }
 
-    pub(crate) fn error<T>(self, at: &Spanned<T>, message: impl Display) -> String {
+    pub(crate) fn missing<T: Table>(&self, key: &str, given: &Entries<'_, '_>) -> String {
+        self.error(
+            given.table,
+            format!("missing field `{key}` in {}", T::HEADER),
+        )
+    }
+
+    pub(crate) fn error<T>(&self, at: &Spanned<T>, message: impl Display) -> String {
         format!("line {}: {message}", self.line(at))
     }
 
-    fn wrong_type(self, name: &str, expected: &str, item: &Item<'_>) -> String {
-        let found = self.0.get(item.span()).and_then(|it| it.lines().next());
+    pub(crate) fn wrong_type(&self, name: &str, expected: &str, item: &Item<'_>) -> String {
+        let found = self.text.get(item.span()).and_then(|it| it.lines().next());
         let found = found.unwrap_or_default();
         self.error(item, format!("{name} must be {expected}, not {found}"))
     }
 
     /// Reads the tables that are the value of the key `name`.
-    pub(crate) fn tables<T: Table>(self, name: &str, item: &Item<'_>) -> Result<Vec<T>, String> {
+    pub(crate) fn tables<T: Table>(&self, name: &str, item: &Item<'_>) -> Result<Vec<T>, String> {
         let expected = format!("written as {} with two brackets", T::HEADER);
         let wrong = || self.wrong_type(name, &expected, item);
         let mut tables = Vec::new();
@@ -58,42 +87,42 @@ impl Reader<'_> {
         Ok(tables)
     }
 
-    fn table<T: Table>(
-        self,
-        at: &Item<'_>,
-        mut entries: Vec<(&str, &Item<'_>)>,
-    ) -> Result<T, String> {
-        let (mut table, header) = (T::default(), T::HEADER);
-        entries.sort_by_key(|(_, item)| item.span().start);
-        for &(name, item) in &entries {
+    fn table<T: Table>(&self, at: &Item<'_>, mut all: Vec<(&str, &Item<'_>)>) -> Result<T, String> {
+        all.sort_by_key(|(_, item)| item.span().start);
+        let mut table = T::default();
+        for &(name, item) in &all {
             let Some(key) = T::keys().iter().find(|key| key.name == name) else {
                 let known = Vec::from_iter(T::keys().iter().map(|key| key.name)).join("`, `");
+                let header = T::HEADER;
                 let message =
                     format!("unknown field `{name}` in {header}, expected one of `{known}`");
                 return Err(self.error(item, message));
             };
-            if let Some(field) = table.field(key.row.name) {
+            if !table.read_own(self, key.name, item)?
+                && let Some(field) = table.field(key.row.name)
+            {
                 self.value(key, item, field)?;
             }
         }
-        let is_omitted = |key: &&Key| entries.iter().all(|(name, _)| *name != key.name);
-        for key in T::keys().iter().filter(is_omitted) {
+        let given = Entries { table: at, all };
+        for key in T::keys().iter().filter(|key| given.get(key.name).is_none()) {
             // How many tables there must be is a rule of the policy, and reported with the others.
             let is_list = matches!(key.row.range, KeyRange::Tables { .. });
-            if key.default.is_none() && !is_list {
-                return Err(self.error(at, format!("missing field `{}` in {header}", key.name)));
+            if key.default.is_none() && !is_list && !table.can_omit(key.name) {
+                return Err(self.missing::<T>(key.name, &given));
             }
-            table.omit(key.name);
         }
+        table.finish(self, &given)?;
         Ok(table)
     }
 
-    fn value(self, key: &Key, item: &Item<'_>, field: Field<'_>) -> Result<(), String> {
+    fn value(&self, key: &Key, item: &Item<'_>, field: Field<'_>) -> Result<(), String> {
         let (name, range) = (key.name, &key.range);
         let wrong = |expected: &str| self.wrong_type(name, expected, item);
         let no_text = || wrong(&format!("text in quotes ({range})"));
         let no_number = || wrong(&format!("a {} ({range}) without quotes", key.kind));
         let text = item.get_ref().as_str();
+        let flag = || typed::<bool>(item).ok_or_else(|| wrong("true or false without quotes"));
         let narrow = || typed::<u32>(item).ok_or_else(no_number);
         let wide = || {
             if key.kind != TIME {
@@ -119,10 +148,10 @@ impl Reader<'_> {
             Field::U64(at) => *at = wide()?,
             Field::OptionalU32(at) => *at = Some(narrow()?),
             Field::OptionalU64(at) => *at = Some(wide()?),
+            Field::Bool(at) => *at = flag()?,
+            Field::OptionalBool(at) => *at = Some(flag()?),
             Field::Enum(at) if key.row.range == KeyRange::Flag => {
-                let flag: bool =
-                    typed(item).ok_or_else(|| wrong("true or false without quotes"))?;
-                *at = choice(&flag.to_string())?;
+                *at = choice(&flag()?.to_string())?
             }
             Field::Enum(at) => *at = choice(text.ok_or_else(no_text)?)?,
             Field::Weights(at) => {
@@ -131,30 +160,19 @@ impl Reader<'_> {
                     at.insert(tenant.get_ref().to_string(), weight);
                 }
             }
-            Field::Limits(at) => *at = self.tables(name, item)?,
-            Field::Priorities(at) => *at = self.tables(name, item)?,
-            Field::Bool(_)
-            | Field::OptionalBool(_)
+            // Their tables read these themselves.
+            Field::Limits(_)
+            | Field::ScopedLimits(_)
             | Field::NameLists(_)
             | Field::Caps(_)
-            | Field::Prices(_)
-            | Field::ScopedLimits(_) => return Err(format!("{name} cannot be set in a file")),
+            | Field::Prices(_) => {}
+            Field::Priorities(at) => *at = self.tables(name, item)?,
         }
         Ok(())
     }
 
-    fn weight(self, key: &Key, tenant: &str, item: &Item<'_>) -> Result<u32, String> {
-        // TOML reads `acme.eu` as a table `acme` with the key `eu`.
-        let nested = successors(Some((tenant, item)), |(_, item)| {
-            let (name, item) = item.get_ref().as_table()?.iter().next()?;
-            Some((&**name.get_ref(), item))
-        });
-        let dotted = Vec::from_iter(nested.map(|(name, _)| name)).join(".");
-        if dotted != tenant {
-            let (name, quoted) = (key.name, toml::Value::from(dotted));
-            let message = format!("{name}: a name with a dot needs quotes, as in {quoted}");
-            return Err(self.error(item, message));
-        }
+    fn weight(&self, key: &Key, tenant: &str, item: &Item<'_>) -> Result<u32, String> {
+        self.undotted(key.name, (tenant, item), 0)?;
         typed(item).ok_or_else(|| {
             let expected = format!("a {} ({}) without quotes", key.kind, key.range);
             self.wrong_type(key.name, &expected, item) + &format!(" for {tenant:?}")
@@ -162,6 +180,6 @@ impl Reader<'_> {
     }
 }
 
-fn typed<T: DeserializeOwned>(item: &Item<'_>) -> Option<T> {
+pub(crate) fn typed<T: DeserializeOwned>(item: &Item<'_>) -> Option<T> {
     T::deserialize(item.clone().into_deserializer()).ok()
 }

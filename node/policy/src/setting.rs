@@ -2,10 +2,12 @@
 
 use crate::key::{Key, TIME, Table};
 use crate::keys::Target;
+use crate::limit::{CALENDAR, FileLimit, TIER};
 use crate::span::write_span;
 use serde_json::{Value, json};
-use weir_admission::{KeyRange, Policy};
-use weir_proto::convert::policy::Field;
+use weir_admission::{DimensionName, KeyRange, Policy};
+use weir_proto::convert::policy::{Field, WireTable};
+use weir_proto::money;
 use weir_proto::v1 as wire;
 
 /// A key with its value.
@@ -21,10 +23,9 @@ pub struct Setting {
     pub json: Value,
 }
 
-/// The settings of a policy besides limits, priorities and tenants.
+/// The settings of a policy besides its lists and tables: limits, priorities, tenants, tiers and prices.
 pub fn settings(policy: &wire::Policy) -> Vec<Setting> {
-    let (name, policy) = (String::new(), policy.clone());
-    let mut all = settings_of(Target { name, policy });
+    let mut all = settings_of(Target::keys(), policy.clone());
     // They are shown in the order of the wire, from which that of the reference departs.
     all.sort_by_key(|setting| Policy::KEYS.iter().position(|key| key.name == setting.key));
     all
@@ -32,11 +33,62 @@ pub fn settings(policy: &wire::Policy) -> Vec<Setting> {
 
 /// The settings of a limit besides its name.
 pub fn limit_settings(limit: &wire::Limit) -> Vec<Setting> {
-    settings_of(limit.clone())
+    settings_of(FileLimit::keys(), limit.clone())
 }
 
-fn settings_of<T: Table>(mut table: T) -> Vec<Setting> {
-    let keys = T::keys().iter().filter(|key| key.name != "name");
+/// The settings of a scoped limit besides its name, `only` and its exceptions. A day or a month is the setting `per`
+/// with the field `calendar`.
+pub fn scoped_limit_settings(limit: &wire::ScopedLimit) -> Vec<Setting> {
+    let mut all = settings_of(FileLimit::keys(), limit.clone());
+    let unit = CALENDAR.iter().find(|(_, unit)| *unit == limit.calendar());
+    if let (Some(per), Some((word, _))) = (all.iter_mut().find(|it| it.key == "per"), unit) {
+        (per.field, per.text, per.json) = ("calendar".into(), (*word).into(), json!(word));
+    }
+    all
+}
+
+/// The settings of a priority besides its name. A strict one has no weight.
+pub(crate) fn priority_settings(priority: &wire::Priority) -> Vec<Setting> {
+    let mut all = settings_of(wire::Priority::keys(), priority.clone());
+    all.retain(|it| (it.key == "weight") != priority.strict);
+    all
+}
+
+/// Like [`scoped_limit_settings`], with a budget in dollars.
+pub(crate) fn file_limit_settings(
+    limit: &wire::ScopedLimit,
+    policy: &wire::Policy,
+) -> Vec<Setting> {
+    let mut all = scoped_limit_settings(limit);
+    for cap in all.iter_mut().filter(|it| it.key == "cap") {
+        cap.text = cap_text(limit.cap, limit, policy);
+    }
+    all
+}
+
+/// Without prices, `micro_usd` is a dimension like any other.
+pub(crate) fn is_budget(limit: &wire::ScopedLimit, policy: &wire::Policy) -> bool {
+    limit.dimension == DimensionName::MICRO_USD && !policy.prices.is_empty()
+}
+
+/// A cap of this limit, in dollars if it is a budget.
+pub(crate) fn cap_text(cap: u64, limit: &wire::ScopedLimit, policy: &wire::Policy) -> String {
+    if is_budget(limit, policy) {
+        money::micro_usd(cap)
+    } else {
+        cap.to_string()
+    }
+}
+
+/// The entries of a limit's `caps` as a file names them, tiers first.
+pub(crate) fn exceptions(limit: &wire::ScopedLimit) -> impl Iterator<Item = (String, u64)> {
+    let tiers = limit.tier_caps.iter();
+    let tiers = tiers.map(|(tier, cap)| (format!("{TIER}{tier}"), *cap));
+    tiers.chain(limit.caps.iter().map(|(name, cap)| (name.clone(), *cap)))
+}
+
+fn settings_of(keys: &[Key], mut table: impl WireTable) -> Vec<Setting> {
+    let keys = keys.iter().filter(|key| key.name != "name");
     keys.filter_map(|key| setting(key, table.field(key.row.name)?))
         .collect()
 }
@@ -70,15 +122,15 @@ fn setting(key: &Key, field: Field<'_>) -> Option<Setting> {
             (Some(on.to_string()), json!(if on { "yes" } else { "no" }))
         }
         Field::Enum(it) => text(word(*it)),
+        Field::Bool(it) => (Some(it.to_string()), json!(it)),
+        Field::OptionalBool(it) => (it.map(|it| it.to_string()), json!(it)),
         Field::Weights(_)
         | Field::Limits(_)
+        | Field::ScopedLimits(_)
         | Field::Priorities(_)
-        | Field::Bool(_)
-        | Field::OptionalBool(_)
         | Field::NameLists(_)
         | Field::Caps(_)
-        | Field::Prices(_)
-        | Field::ScopedLimits(_) => return None,
+        | Field::Prices(_) => return None,
     };
     Some(Setting {
         key: key.name,

@@ -1,37 +1,119 @@
-//! The cluster names fields of the wire; whoever wrote a file knows its keys.
+//! The cluster names fields of the wire; whoever wrote a file knows its keys and lines.
 
-use crate::key::{Description, TIME, Table as _};
-use crate::keys::Target;
+use crate::key::{TIME, Table as _};
+use crate::keys::{Origins, Target};
+use crate::limit::{FileLimit, TIER};
+use crate::place::Place;
 use crate::span::write_span;
 use weir_admission::Violation;
-use weir_proto::v1 as wire;
+use weir_admission::limits::{LIMITS_MAX, SCOPED_LIMITS_MAX};
 
-/// A violation, worded with the keys and units of a policy file.
-pub fn in_file_terms(violation: &Violation) -> String {
-    let path = violation.field.strip_prefix("policy.");
-    let path = path.unwrap_or(&violation.field);
-    let lists = [
-        ("target", "name"),
-        ("limits", "limit"),
-        ("priorities", "priority"),
-    ];
-    let renamed = lists.iter().find_map(|(list, table)| {
-        let rest = path.strip_prefix(list)?;
-        Some(format!("{table}{rest}"))
+/// A rule that a target breaks, in the terms of its file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Mistake {
+    /// The line of the key or the entry, from 1; that of its table if the key is missing.
+    pub line: usize,
+    /// The key and the rule: `limit[0].per: must be 1s to 31d`.
+    pub message: String,
+}
+
+/// Translates a violation of the target that stands at `target`.
+pub(crate) fn in_file_terms(violation: &Violation, target: &Place, origins: &Origins) -> Mistake {
+    let field = violation.field.strip_prefix("policy.");
+    let field = field.unwrap_or(&violation.field);
+    let (table, rest) = table_of(field, origins).unzip();
+    let rest = rest.unwrap_or(field);
+    let (field, entries) = rest.split_at(rest.find(['[', '.']).unwrap_or(rest.len()));
+    let (key, entries) = match field {
+        "target" => ("name", String::new()),
+        "limits" | "scoped_limits" => ("limit", String::new()),
+        "priorities" => ("priority", String::new()),
+        "calendar" => ("per", String::new()),
+        "tier_caps" => ("caps", entries.replacen("[\"", &format!("[\"{TIER}"), 1)),
+        _ => (field.trim_end_matches("_us"), quoted_parts(entries)),
+    };
+    let rule = rule_of(key, field, &violation.description);
+
+    let in_table = table.and_then(|(list, i)| target.get(list)?.get(&i.to_string()));
+    let in_table = in_table.unwrap_or(target);
+    let is_named = |name: &str| {
+        let is_quoted = |name: &str| rule.contains(&format!("{name:?}"));
+        is_quoted(name) || name.strip_prefix(TIER).is_some_and(is_quoted)
+    };
+    let place = in_table.get(key).map_or(in_table, |place| {
+        let named = place.last_named(&|name| entries.ends_with(&format!("[{name:?}]")));
+        let named = named.or_else(|| place.last_named(&is_named).filter(|_| key != "limit"));
+        let place = named.unwrap_or(place);
+        let index = rest.rsplit_once(".names[").map(|(_, end)| end);
+        let index = index.and_then(|end| end.strip_suffix(']')?.parse().ok());
+        index.and_then(|index| place.nth(index)).unwrap_or(place)
     });
-    let words = renamed.unwrap_or_else(|| path.to_owned());
-    let words = words.strip_suffix("_us").unwrap_or(&words);
-    let is_relative = ["must be at least", "needs"]
-        .iter()
-        .any(|start| violation.description.starts_with(start));
-    match time_key(words) {
-        // A rule that depends on other keys.
-        Some(_) if is_relative => {
-            format!("{words}: {}", with_units(&violation.description))
+    let table = table.map(|(list, i)| format!("{list}[{i}]."));
+    Mistake {
+        line: place.line,
+        message: format!("{}{key}{entries}: {rule}", table.unwrap_or_default()),
+    }
+}
+
+/// For a field such as `scoped_limits[0].cap`: the file's list with the index in it, and the rest of the field.
+fn table_of<'a>(field: &'a str, origins: &Origins) -> Option<((&'static str, usize), &'a str)> {
+    let (list, rest) = field.split_once('[')?;
+    let (index, rest) = rest.split_once("].")?;
+    let index: usize = index.parse().ok()?;
+    let table = match list {
+        "limits" => ("limit", *origins.limits.get(index)?),
+        "scoped_limits" => ("limit", *origins.scoped_limits.get(index)?),
+        "priorities" => ("priority", index),
+        _ => return None,
+    };
+    Some((table, rest))
+}
+
+/// The user's names in a path such as `["model"].values["large"]`, without the fields and indexes of messages.
+fn quoted_parts(path: &str) -> String {
+    let (mut kept, mut is_quoted, mut is_escaped) = (String::new(), false, false);
+    for character in path.chars() {
+        match (is_quoted, character) {
+            (false, '"') => kept.push_str("[\""),
+            (false, _) => continue,
+            (true, '"') if !is_escaped => kept.push_str("\"]"),
+            (true, _) => kept.push(character),
         }
-        // The original description gives the range in microseconds.
-        Some(key) => format!("{words}: must be {}", key.range),
-        None => format!("{words}: {}", violation.description),
+        is_quoted ^= character == '"' && !is_escaped;
+        is_escaped = character == '\\' && !is_escaped;
+    }
+    kept
+}
+
+/// A rule with the units of a file, and with a remedy where the one for a file is not evident.
+fn rule_of(key: &str, field: &str, rule: &str) -> String {
+    let mut keys = Target::keys().iter().chain(FileLimit::keys());
+    if let Some(time) = keys.find(|it| it.name == key && it.kind == TIME) {
+        let bound = rule.strip_prefix("must be ").unwrap_or_default();
+        let is_range = bound.starts_with("at most") || bound.starts_with(char::is_numeric);
+        return match rule {
+            _ if is_range => format!("must be {}", time.range),
+            _ if rule.contains("of the calendar") => format!("{rule}; add that, or write \"1d\""),
+            _ => with_units(rule),
+        };
+    }
+    let count = rule.split_once("limits, has ").map(|(_, count)| count);
+    match (field, count) {
+        ("limits", Some("0")) => "must have at least one; add a [[target.limit]]".into(),
+        ("limits", Some(count)) => format!(
+            "must have at most {LIMITS_MAX} sliding limits and buckets that count all calls, has {count}"
+        ),
+        ("scoped_limits", Some(count)) => {
+            format!("must have at most {SCOPED_LIMITS_MAX} scoped limits, has {count}")
+        }
+        ("limits", None) if rule.contains("dimensions") => {
+            format!("{rule}; those with prices count too, and so does micro_usd")
+        }
+        ("name", _) if rule.ends_with("the dimension)") => {
+            format!("{rule}; give the limits different names")
+        }
+        _ => rule.to_owned(),
     }
 }
 
@@ -45,13 +127,4 @@ fn with_units(text: &str) -> String {
     text.split_inclusive(UNIT)
         .map(|part| rewritten(part).unwrap_or_else(|| part.to_owned()))
         .collect()
-}
-
-/// The key at a path such as `limit[1].per`, if it is a duration.
-fn time_key(path: &str) -> Option<Description> {
-    let key = match path.rsplit_once("].") {
-        Some((_, name)) => wire::Limit::described().find(|key| key.name == name),
-        None => Target::described().find(|key| key.name == path),
-    };
-    key.filter(|key| key.kind == TIME)
 }

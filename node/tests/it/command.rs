@@ -191,9 +191,9 @@ name = ""
     let (code, stdout, stderr) = run(&["ctl", "apply", "--file", &policy]).await;
     assert_eq!((code, stdout.as_str()), (2, ""));
     for part in [
-        r#"policy.toml:4: target "a": limit[0].per: must be 1s to 31d"#,
-        r#"policy.toml:8: target "a": priority[0].weight: must be"#,
-        r#"policy.toml:11: target "": name: must not be empty"#,
+        r#"policy.toml:7: target "a": limit[0].per: must be 1s to 31d"#,
+        r#"policy.toml:10: target "a": priority[0].weight: must be"#,
+        r#"policy.toml:12: target "": name: must not be empty"#,
         r#"policy.toml:11: target "": limit: must have"#,
     ] {
         assert!(stderr.contains(part), "{part}\nis missing in\n{stderr}");

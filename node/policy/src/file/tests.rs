@@ -77,12 +77,17 @@ fn a_file_parses_as_written() {
 #[test]
 fn a_violation_is_mapped_to_its_line() {
     let [chat, charge] = parse(EXAMPLE).unwrap().try_into().unwrap();
-    assert_eq!(chat.line_of("policy.limits[0].cap"), 8);
-    assert_eq!(chat.line_of("policy.limits[1].per_us"), 13);
-    assert_eq!(chat.line_of("policy.priorities[1].weight"), 27);
-    assert_eq!(chat.line_of("policy.horizon_us"), 2);
-    assert_eq!(chat.line_of("policy.limits[9].cap"), 2);
-    assert_eq!(charge.line_of("policy.limits"), 31);
+    assert_eq!((chat.mistakes(), charge.mistakes()[0].line), (vec![], 31));
+    for (from, to, line) in [
+        ("cap = 600", "cap = 70368744177665", 10),
+        ("\"1d\"", "\"40d\"", 17),
+        ("weight = 100", "weight = 0", 29),
+        ("100ms", "100s", 4),
+        ("acme = 300", "acme = 0", 6),
+    ] {
+        let mistakes = parse(&EXAMPLE.replacen(from, to, 1)).unwrap()[0].mistakes();
+        assert_eq!(Vec::from_iter(mistakes.iter().map(|it| it.line)), [line]);
+    }
 }
 
 /// What to replace in the example and by what, the line of the error, and a part of its message.
@@ -92,14 +97,14 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     ("cap = 600", "cap = -1", "line 10: cap", "not -1"),
     ("cap = 600", "cap = 6e2", "line 10: cap", "not 6e2"),
     ("cap = 600", "cap = \"600\"", "line 10: cap", "must be a number of units (0 to 70368744177664) without quotes, not \"600\""),
-    ("cap = 600", "caps = 600", "line 10", "unknown field `caps`"),
+    ("cap = 600", "cab = 600", "line 10", "unknown field `cab`"),
     ("per = \"60s\"", "per = 60", "line 11: per", "must be a time in quotes, such as \"60s\", not 60"),
     ("per = \"60s\"", "per = \"60\"", "line 11", "must be a whole number with a unit (us, ms, s, m, h or d)"),
     ("per = \"60s\"", "per = \"1.5s\"", "line 11", "must be a whole number"),
     ("per = \"60s\"", "per = \"-1s\"", "line 11", "must be a whole number"),
     ("per = \"60s\"", "per = \"s\"", "line 11", "must be a whole number"),
     ("per = \"60s\"", "per = \"99999999999999d\"", "line 11", "is too long"),
-    ("kind = \"bucket\"", "kind = true", "line 18: kind", "must be text in quotes (sliding, bucket), not true"),
+    ("kind = \"bucket\"", "kind = true", "line 18: kind", "must be text in quotes (sliding, bucket, fixed, slots), not true"),
     ("acme = 300", "acme.eu = 300", "line 6: tenant_weights", "needs quotes, as in \"acme.eu\""),
     ("tenant_weights = { acme = 300 }", "[target.tenant_weights]\na = 1\nacme.co.uk = 3", "line 8", "as in \"acme.co.uk\""),
     ("{ acme = 300 }", "{ acme = \"300\" }", "line 6: tenant_weights", "must be a table of tenant = weight"),

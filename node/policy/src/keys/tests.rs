@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::key::TIME;
-use crate::{in_file_terms, parse};
+use crate::{FileTarget, parse};
 use weir_proto::v1 as wire;
 
 /// A policy file in which one value replaces the usual one or is added.
@@ -22,16 +22,27 @@ fn file_with(table: &str, name: &str, value: &str) -> String {
             &[("name", "\"p1\""), ("weight", "1")],
         ),
     ];
+    // What a key needs beside it, and the usual key that it replaces.
+    let (needs, replaced) = match name {
+        "cap_usd" => ("", ["dimension", "cap"].as_slice()),
+        "ttl" => ("kind = 'slots'\n", ["per"].as_slice()),
+        "strict" if value == "true" => ("", ["weight"].as_slice()),
+        "starvation_limit" => ("strict = true\n", ["weight"].as_slice()),
+        _ => ("", [].as_slice()),
+    };
     let mut text = String::new();
     for (section, given) in sections {
         text += &format!("{section}\n");
         for (key, usual) in given {
-            if (section, *key) != (table, name) {
+            if (section, *key) != (table, name) && !replaced.contains(key) {
                 text += &format!("{key} = {usual}\n");
             }
         }
+        if (section, name) == ("[[target]]", "cap_usd") {
+            text += "prices.model.large.input = 1\n";
+        }
         if section == table {
-            text += &format!("{name} = {value}\n");
+            text += &format!("{needs}{name} = {value}\n");
         }
     }
     text
@@ -41,11 +52,11 @@ fn file_with(table: &str, name: &str, value: &str) -> String {
 fn accepts(key: &Description, value: &str) -> Result<wire::Policy, String> {
     let targets = parse(&file_with(key.table, key.name, value))?;
     let [target] = targets.try_into().unwrap();
-    target.spelt_out().ok_or_else(|| {
-        let violations = target.violations();
-        let said = violations.iter().map(in_file_terms);
-        said.collect::<Vec<_>>().join("; ")
-    })
+    target.spelt_out().ok_or_else(|| said(&target).join("; "))
+}
+
+fn said(target: &FileTarget) -> Vec<String> {
+    Vec::from_iter(target.mistakes().into_iter().map(|it| it.message))
 }
 
 #[test]
@@ -53,12 +64,13 @@ fn choices_are_numbered_as_in_the_schema() {
     let schema = include_str!("../../../../proto/schema/weir/v1/targets.proto").to_lowercase();
     for key in reference().iter().filter(|key| key.kind == "choice") {
         let words = Vec::from_iter(key.range.split(", "));
+        let name = key.name.replace("kind", "scoped_kind");
         for (word, number) in words.iter().zip(1..) {
-            let value = format!("{}_{word} = {number};", key.name);
+            let value = format!("{name}_{word} = {number};");
             assert!(schema.contains(&value), "{value}");
         }
         let (_, values) = schema
-            .split_once(&format!("{}_unspecified = 0;", key.name))
+            .split_once(&format!("{name}_unspecified = 0;"))
             .unwrap();
         let values = values.lines().take_while(|line| *line != "}");
         let values = values.filter(|line| line.contains(" = "));
@@ -81,6 +93,17 @@ const EDGES: &[(&str, &str, &[&str], &[&str])] = &[
     ("[[target.limit]]", "cap", &["0", "70368744177664"], &["70368744177665", "-1"]),
     ("[[target.limit]]", "per", &["\"1s\"", "\"31d\""], &["\"999ms\"", "\"2678401s\""]),
     ("[[target.limit]]", "burst", &["\"0s\"", "\"60s\""], &["\"61s\""]),
+    ("[[target]]", "queue_max", &["0", "100000"], &["100001"]),
+    ("[[target]]", "tiers", &["{}", "{ a = [] }"], &["{ a = 'x', b = 'x' }"]),
+    ("[[target]]", "prices", &["{}", "{ m.v.d = 1e12 }"], &["{ m = {} }", "{ m.v.d = 1000000000000.000001 }"]),
+    ("[[target.limit]]", "ttl", &["\"10s\"", "\"5m\""], &["\"9s\"", "\"301s\""]),
+    ("[[target.limit]]", "queue_max", &["0", "50000"], &["50001"]),
+    ("[[target.limit]]", "enforce", &["true", "false"], &["1"]),
+    ("[[target.limit]]", "only", &["{ m = 'v' }"], &["{}", "{ m = 'v', n = 'v' }"]),
+    ("[[target.limit]]", "caps", &["{}"], &["{ a = -1 }"]),
+    ("[[target.limit]]", "cap_usd", &["0", "70368744.177664"], &["70368744.177665"]),
+    ("[[target.priority]]", "strict", &["true", "false"], &["1"]),
+    ("[[target.priority]]", "starvation_limit", &["1", "10000"], &["0", "10001"]),
     ("[[target.priority]]", "weight", &["1", "10000"], &["0", "10001"]),
 ];
 
@@ -102,7 +125,7 @@ fn listed_ranges_are_enforced() {
             let error = accepts(key, value).map(|_| ()).unwrap_err();
             let named = error.contains(key.name) || error.contains(value);
             assert!(
-                named && !error.contains("_us"),
+                named && !error.replace("_usd", "").contains("_us"),
                 "{key:?} = {value}: {error}"
             );
         }
@@ -120,7 +143,7 @@ fn a_bucket_must_hold_one_unit() {
     ] {
         let keys = format!("{cap}\nkind = \"bucket\"\nburst = {burst:?}");
         let targets = parse(&file_with("[[target.limit]]", "cap", &keys)).unwrap();
-        let said = targets[0].violations().first().map(in_file_terms);
+        let said = said(&targets[0]).pop();
         let why = format!("with {burst} the bucket holds less than one unit");
         let rule = |least| format!("limit[0].burst: must be at least {least}: {why}");
         assert_eq!(said, least.map(rule));
@@ -141,8 +164,7 @@ fn going_on_alone_says_what_it_needs() {
             "alone_for: needs blocks",
         ),
     ] {
-        let violations = parse(&file.replace(old, new)).unwrap()[0].violations();
-        assert_eq!(Vec::from_iter(violations.iter().map(in_file_terms)), [rule]);
+        assert_eq!(said(&parse(&file.replace(old, new)).unwrap()[0]), [rule]);
     }
 }
 
@@ -165,7 +187,9 @@ fn writing_out_a_default_changes_nothing() {
     let mut written = Vec::new();
     for key in &reference() {
         // Required keys have no default, and some defaults are described in words.
-        let Some(default) = key.default.filter(|it| !it.contains(' ')) else {
+        // A zone needs other keys.
+        let is_value = |it: &&str| !it.contains(' ') && !["none", "UTC"].contains(it);
+        let Some(default) = key.default.filter(is_value) else {
             continue;
         };
         let value = match key.kind {
@@ -175,7 +199,7 @@ fn writing_out_a_default_changes_nothing() {
         assert_eq!(accepts(key, &value).ok(), left_out, "{key:?}");
         written.push(key.name);
     }
-    assert_eq!(written.len(), 12, "{written:?}");
+    assert_eq!(written.len(), 17, "{written:?}");
 }
 
 #[test]

@@ -2,23 +2,55 @@
 
 use crate::admin::targets::summary::{Applied, Planned};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use weir_policy::diff::{Change, Field};
-use weir_policy::{Description, Setting, limit_settings, reference, settings};
+use weir_policy::{
+    Description, Setting, limit_settings, reference, scoped_limit_settings, settings,
+};
 use weir_proto::v1 as wire;
 
 /// A policy, with every key.
 pub fn policy(policy: &wire::Policy) -> Value {
-    let priorities = policy
-        .priorities
-        .iter()
-        .map(|p| json!({ "name": p.name, "weight": p.weight }));
+    let priorities = policy.priorities.iter().map(|p| {
+        json!({ "name": p.name, "weight": p.weight, "strict": p.strict, "starvation_limit": p.starvation_limit })
+    });
     let limits = policy.limits.iter().map(limit);
+    let scoped_limits = policy.scoped_limits.iter().map(scoped_limit);
+    let prices = policy.prices.iter().map(|(label, prices)| {
+        let values = prices.values.iter();
+        let values = values.map(|(value, it)| (value, json!({ "pico_usd": it.pico_usd })));
+        (label, Value::from_iter(values))
+    });
     let lists = [
         ("limits", limits.collect()),
+        ("scoped_limits", scoped_limits.collect()),
         ("priorities", priorities.collect()),
         ("tenant_weights", json!(policy.tenant_weights)),
+        ("tiers", name_lists(&policy.tiers)),
+        ("prices", prices.collect()),
     ];
     object(lists, settings(policy))
+}
+
+fn scoped_limit(limit: &wire::ScopedLimit) -> Value {
+    let others = [
+        ("name", json!(limit.name)),
+        ("only", name_lists(&limit.only)),
+        ("caps", json!(limit.caps)),
+        ("tier_caps", json!(limit.tier_caps)),
+    ];
+    let mut object = object(others, scoped_limit_settings(limit));
+    // The settings have one of the two, and every limit should have the same fields.
+    if let Some(fields) = object.as_object_mut() {
+        for field in ["per_us", "calendar"] {
+            fields.entry(field).or_insert(Value::Null);
+        }
+    }
+    object
+}
+
+fn name_lists(lists: &BTreeMap<String, wire::Names>) -> Value {
+    Value::from_iter(lists.iter().map(|(name, list)| (name, json!(list.names))))
 }
 
 fn limit(limit: &wire::Limit) -> Value {

@@ -16,7 +16,7 @@ use weir_node::limits::TOML_FILE_BYTES_MAX;
 use weir_node::plural::counted;
 use weir_node::toml_text;
 use weir_policy::diff::changes;
-use weir_policy::{FileTarget, in_file_terms, write_span};
+use weir_policy::{FileTarget, Mistake, write_span};
 use weir_proto::v1 as wire;
 
 /// Puts in flight. Each waits for three commits, two of them for the audit trail; together they share the syncs.
@@ -310,9 +310,7 @@ fn read(file: &Path) -> Result<Vec<FileTarget>, CtlError> {
         .map_err(|message| CtlError::Usage(format!("{name}: {message}")))?;
     let mut mistakes: Vec<String> = Vec::new();
     for target in &targets {
-        for violation in target.violations() {
-            let line = target.line_of(&violation.field);
-            let message = in_file_terms(&violation);
+        for Mistake { line, message, .. } in target.mistakes() {
             let target = &target.name;
             mistakes.push(format!("{name}:{line}: target {target:?}: {message}"));
         }

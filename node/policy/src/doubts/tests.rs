@@ -1,0 +1,64 @@
+use crate::parse;
+
+fn warnings(target: &str, limit: &str, second_dimension: &str) -> Vec<String> {
+    let text = format!(
+        "[[target]]\nname = \"a\"\n{target}\n\
+         [[target.limit]]\ndimension = \"tokens\"\ncap = 1\nper = \"1s\"\n{limit}\n\
+         [[target.limit]]\ndimension = \"{second_dimension}\"\ncap = 1\nper = \"1s\"\n{limit}\n\
+         [[target.priority]]\nname = \"p\"\nweight = 1\n"
+    );
+    parse(&text).unwrap()[0].warnings()
+}
+
+#[test]
+fn each_doubt_draws_one_warning() {
+    let ours = "enforced_by = \"us\"";
+    for (target, limit, dimension, expected) in [
+        (
+            "send_spread = \"1s\"",
+            ours,
+            "requests",
+            "send_spread has no effect",
+        ),
+        (
+            "estimate = \"reserve\"\nestimate_sigmas_milli = 9",
+            "",
+            "requests",
+            "estimate_sigmas_milli has no effect",
+        ),
+        (
+            "headroom = \"on\"",
+            "",
+            "requests",
+            "headroom = \"on\" has no effect",
+        ),
+        (
+            "tenant_weights = { \"acme \" = 5 }",
+            "",
+            "requests",
+            "tenant \"acme \" begins",
+        ),
+        ("", "", " requests", "dimension \" requests\" begins"),
+        ("", "", "Token", "\"Token\" and \"tokens\" are different"),
+    ] {
+        let found = warnings(target, limit, dimension);
+        assert!(
+            found.len() == 1 && found[0].starts_with(expected),
+            "{expected}: {found:?}"
+        );
+    }
+}
+
+#[test]
+fn keys_that_take_effect_draw_none() {
+    for (target, limit) in [
+        ("", ""),
+        ("send_spread = \"1s\"\nestimate_sigmas_milli = 9", ""),
+        (
+            "estimate = \"reserve\"\nheadroom = \"off\"",
+            "enforced_by = \"us\"",
+        ),
+    ] {
+        assert_eq!(warnings(target, limit, "input tokens"), [""; 0], "{target}");
+    }
+}

@@ -1,0 +1,124 @@
+//! Reads the values that are more than a word or a number: money, and tables whose keys are the user's names.
+
+use crate::read::{Item, Reader};
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
+use toml::de::DeValue;
+use weir_admission::limits::PRICE_MAX;
+use weir_proto::money::{self, MoneyError};
+use weir_proto::v1 as wire;
+
+pub(crate) const PRICES_EXAMPLE: &str =
+    "prices.model.large = { input = \"1.25\", output = \"10\" }";
+
+impl Reader<'_> {
+    /// Reads dollars, as a number or as text with or without `$`, into millionths of at most `max`.
+    pub(crate) fn dollars(&self, name: &str, item: &Item<'_>, max: u64) -> Result<u64, String> {
+        let text = match item.get_ref() {
+            DeValue::String(text) => text,
+            DeValue::Float(number) => number.as_str(),
+            DeValue::Integer(number) if number.radix() == 10 => number.as_str(),
+            DeValue::Integer(_)
+            | DeValue::Boolean(_)
+            | DeValue::Datetime(_)
+            | DeValue::Array(_)
+            | DeValue::Table(_) => "",
+        };
+        let expected = match money::parse(text.trim_start_matches('+'), money::MICRO) {
+            Ok(amount) if amount <= max => return Ok(amount),
+            Ok(_) | Err(MoneyError::TooLarge { .. }) => {
+                format!("at most {}", money::micro_usd(max))
+            }
+            Err(MoneyError::Malformed) => "an amount of US dollars, such as \"$49.99\"".into(),
+            Err(rule) => return Err(self.error(item, format!("{name} = {text:?} {rule}"))),
+        };
+        Err(self.wrong_type(name, &expected, item))
+    }
+
+    /// The entries of a table in the order of the file. `expected` describes the table.
+    pub(crate) fn entries<'a, 'i>(
+        &self,
+        name: &str,
+        expected: &str,
+        item: &'a Item<'i>,
+    ) -> Result<Vec<(&'a str, &'a Item<'i>)>, String> {
+        let table = item.get_ref().as_table();
+        let table = table.ok_or_else(|| self.wrong_type(name, expected, item))?;
+        let mut entries = Vec::from_iter(table.iter().map(|(key, it)| (&**key.get_ref(), it)));
+        entries.sort_by_key(|(_, item)| item.span().start);
+        Ok(entries)
+    }
+
+    /// Refuses an entry that TOML has split at its dots: it reads `acme.eu` as a table `acme` with the key `eu`. The
+    /// entry should have `depth` levels of tables.
+    pub(crate) fn undotted(
+        &self,
+        name: &str,
+        (key, item): (&str, &Item<'_>),
+        depth: usize,
+    ) -> Result<(), String> {
+        let nested = successors(Some((key, item)), |(_, item)| {
+            let entries = item.get_ref().as_table()?.iter();
+            let (key, item) = entries.max_by_key(|(_, item)| item.get_ref().is_table())?;
+            Some((&**key.get_ref(), item))
+        });
+        let mut parts = Vec::from_iter(nested);
+        parts.truncate(parts.len().saturating_sub(depth));
+        let [_, .., (_, last)] = parts[..] else {
+            return Ok(());
+        };
+        let dotted = Vec::from_iter(parts.iter().map(|(key, _)| *key)).join(".");
+        let quoted = toml::Value::from(dotted);
+        let message = format!("{name}: a name with a dot needs quotes, as in {quoted}");
+        Err(self.error(last, message))
+    }
+
+    /// Reads a table whose values are lists of names. A single name needs no brackets.
+    pub(crate) fn lists(
+        &self,
+        name: &str,
+        example: &str,
+        item: &Item<'_>,
+    ) -> Result<BTreeMap<String, wire::Names>, String> {
+        let mut lists = BTreeMap::new();
+        for (key, list) in self.entries(name, &format!("a table such as {example}"), item)? {
+            self.undotted(name, (key, list), 0)?;
+            let path = format!("{name}[{key:?}]");
+            let items = list.get_ref().as_array();
+            let (mut names, mut seen) = (Vec::new(), BTreeSet::new());
+            for item in items.map_or(std::slice::from_ref(list), |items| items) {
+                let text = item.get_ref().as_str();
+                let text = text.ok_or_else(|| self.wrong_type(&path, "names in quotes", item))?;
+                if !seen.insert(text) {
+                    return Err(self.error(item, format!("{path} has {text:?} twice; remove one")));
+                }
+                names.push(text.to_owned());
+            }
+            lists.insert(key.to_owned(), wire::Names { names });
+        }
+        Ok(lists)
+    }
+
+    /// Reads USD per million units, whose millionths are pico-USD for each unit.
+    pub(crate) fn prices(
+        &self,
+        item: &Item<'_>,
+    ) -> Result<BTreeMap<String, wire::LabelPrices>, String> {
+        let expected = format!("a table by label, value and dimension, as in {PRICES_EXAMPLE}");
+        let mut labels = BTreeMap::new();
+        for (label, item) in self.entries("prices", &expected, item)? {
+            let mut values = BTreeMap::new();
+            for (value, item) in self.entries("prices", &expected, item)? {
+                self.undotted("prices", (value, item), 1)?;
+                let mut pico_usd = BTreeMap::new();
+                for (dimension, item) in self.entries("prices", &expected, item)? {
+                    let path = format!("prices[{label:?}][{value:?}][{dimension:?}]");
+                    pico_usd.insert(dimension.to_owned(), self.dollars(&path, item, PRICE_MAX)?);
+                }
+                values.insert(value.to_owned(), wire::UnitPrices { pico_usd });
+            }
+            labels.insert(label.to_owned(), wire::LabelPrices { values });
+        }
+        Ok(labels)
+    }
+}

@@ -1,0 +1,294 @@
+//! A `[[target.limit]]`. Files have one list of limits, where a policy has two; the keys decide which it joins.
+
+use crate::key::{Key, Table};
+use crate::read::{Entries, Item, Reader, typed};
+use crate::span::parse_span;
+use std::sync::LazyLock;
+use weir_admission::limits::{CAP_EXCEPTIONS_MAX, UNITS_MAX};
+use weir_admission::{DimensionName, KeyDefault, Limit, Rules, ScopedLimit};
+use weir_proto::convert::policy::{Field, WireTable};
+use weir_proto::money;
+use weir_proto::v1 as wire;
+
+/// What stands before a tier's name in `caps`.
+pub(crate) const TIER: &str = "tier:";
+
+/// The words for `per` that follow the calendar.
+pub(crate) const CALENDAR: [(&str, wire::CalendarUnit); 2] = [
+    ("day", wire::CalendarUnit::Day),
+    ("month", wire::CalendarUnit::Month),
+];
+
+/// A limit as a file has it.
+#[derive(Default)]
+pub(crate) struct FileLimit {
+    /// A scoped limit has all the fields of a plain one.
+    pub(crate) keys: wire::ScopedLimit,
+    /// The key and the line of its first amount in dollars.
+    pub(crate) dollars: Option<(&'static str, usize)>,
+}
+
+impl FileLimit {
+    /// The limit for [`wire::Policy::limits`]; `None` if it needs a key or a kind of scoped limits.
+    pub(crate) fn plain(&self) -> Option<wire::Limit> {
+        let wire::ScopedLimit {
+            name,
+            dimension,
+            cap,
+            kind: _,
+            per_us: Some(per_us),
+            calendar: 0,
+            zone: None,
+            ttl_us: None,
+            each: None,
+            only,
+            caps,
+            tier_caps,
+            queue_max: None,
+            enforce: None | Some(true),
+            enforced_by: _,
+            burst_us,
+            initial_use,
+            provider_counts,
+        } = &self.keys
+        else {
+            return None;
+        };
+        // A file may leave out these two, while a message may not.
+        let kind = match self.keys.kind() {
+            wire::ScopedKind::Unspecified | wire::ScopedKind::Sliding => wire::LimitKind::Sliding,
+            wire::ScopedKind::Bucket => wire::LimitKind::Bucket,
+            wire::ScopedKind::Fixed | wire::ScopedKind::Slots => return None,
+        };
+        let enforced_by = match self.keys.enforced_by() {
+            wire::EnforcedBy::Unspecified => wire::EnforcedBy::Provider,
+            set @ (wire::EnforcedBy::Provider | wire::EnforcedBy::Us) => set,
+        };
+        (only.is_empty() && caps.is_empty() && tier_caps.is_empty()).then(|| wire::Limit {
+            name: name.clone(),
+            dimension: dimension.clone(),
+            cap: *cap,
+            per_us: *per_us,
+            kind: kind.into(),
+            enforced_by: enforced_by.into(),
+            burst_us: *burst_us,
+            initial_use: *initial_use,
+            provider_counts: *provider_counts,
+        })
+    }
+
+    /// Reads a cap: units as a number, or dollars as text that begins with `$`.
+    fn amount(
+        &mut self,
+        reader: &Reader<'_>,
+        (key, path): (&'static str, &str),
+        item: &Item<'_>,
+    ) -> Result<u64, String> {
+        let text = item.get_ref().as_str();
+        if key == "cap_usd" || text.is_some_and(|text| text.starts_with('$')) {
+            self.dollars.get_or_insert((key, reader.line(item)));
+            return reader.dollars(path, item, UNITS_MAX);
+        }
+        // The rules would name only the table of an exception that is too large.
+        let units = typed(item).filter(|units| key == "cap" || *units <= UNITS_MAX);
+        units.ok_or_else(|| {
+            let expected = format!("a number of units (0 to {UNITS_MAX}) without quotes");
+            let may_be_money = item.get_ref().is_float() || text.is_some();
+            let hint = may_be_money.then_some("; dollars are written as \"$49.99\"");
+            reader.wrong_type(path, &expected, item) + hint.unwrap_or_default()
+        })
+    }
+
+    fn read_per(&mut self, reader: &Reader<'_>, item: &Item<'_>) -> Result<(), String> {
+        let text = item.get_ref().as_str();
+        let expected = "a time in quotes, such as \"60s\"";
+        let text = text.ok_or_else(|| reader.wrong_type("per", expected, item))?;
+        if let Some((_, unit)) = CALENDAR.iter().find(|(word, _)| *word == text) {
+            self.keys.set_calendar(*unit);
+            return Ok(());
+        }
+        let per_us = parse_span(text).map_err(|rule| {
+            let is_word = text.starts_with(char::is_alphabetic);
+            let hint = is_word.then_some("; with kind = \"fixed\", also \"day\" or \"month\"");
+            reader.error(item, format!("per {rule}{}", hint.unwrap_or_default()))
+        })?;
+        self.keys.per_us = Some(per_us);
+        Ok(())
+    }
+
+    fn read_caps(&mut self, reader: &Reader<'_>, item: &Item<'_>) -> Result<(), String> {
+        let expected = "a table such as { acme = 200, \"tier:premium\" = 2000 }";
+        for (name, item) in reader.entries("caps", expected, item)? {
+            reader.undotted("caps", (name, item), 0)?;
+            let cap = self.amount(reader, ("caps", &format!("caps[{name:?}]")), item)?;
+            match name.strip_prefix(TIER) {
+                Some(tier) => self.keys.tier_caps.insert(tier.to_owned(), cap),
+                None => self.keys.caps.insert(name.to_owned(), cap),
+            };
+        }
+        Ok(())
+    }
+
+    /// Beside a cap in dollars, `acme = 100` looks like $100 and would be a hundredth of a cent.
+    fn check_one_unit(reader: &Reader<'_>, given: &Entries<'_, '_>) -> Result<(), String> {
+        let caps = given.get("caps").and_then(|it| it.get_ref().as_table());
+        let caps = caps.into_iter().flatten();
+        let caps = caps.map(|(name, item)| (format!("caps[{:?}]", name.get_ref()), item));
+        let cap = given.get("cap").map(|item| ("cap".to_owned(), item));
+        for (path, item) in cap.into_iter().chain(caps) {
+            if let Some(units @ 1..) = typed::<u64>(item) {
+                let message = format!(
+                    "{path} has no $, but another cap of this limit is in dollars; write \"${units}\" for dollars, or \
+                     \"{}\" for that many micro_usd",
+                    money::micro_usd(units)
+                );
+                return Err(reader.error(item, message));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// All limits of a policy in one form, the plain ones first.
+pub(crate) fn limits_of(policy: &wire::Policy) -> Vec<wire::ScopedLimit> {
+    let plain = policy.limits.iter().map(|limit| wire::ScopedLimit {
+        name: limit.name.clone(),
+        dimension: limit.dimension.clone(),
+        cap: limit.cap,
+        // The two enums give their common kinds the same numbers.
+        kind: limit.kind,
+        per_us: Some(limit.per_us),
+        enforce: Some(true),
+        enforced_by: limit.enforced_by,
+        burst_us: limit.burst_us,
+        initial_use: limit.initial_use,
+        provider_counts: limit.provider_counts,
+        ..wire::ScopedLimit::default()
+    });
+    Vec::from_iter(plain.chain(policy.scoped_limits.iter().cloned()))
+}
+
+impl WireTable for FileLimit {
+    fn field(&mut self, name: &str) -> Option<Field<'_>> {
+        self.keys.field(name)
+    }
+}
+
+impl Table for FileLimit {
+    const HEADER: &'static str = "[[target.limit]]";
+
+    fn keys() -> &'static [Key] {
+        static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
+            // A file gives these two as part of `per` and `caps`.
+            let is_own_key = |name| !["calendar", "tier_caps"].contains(&name);
+            let is_new = |name| Limit::KEYS.iter().all(|row| row.name != name);
+            let scoped = ScopedLimit::KEYS.iter();
+            let scoped = scoped.filter(|row| is_own_key(row.name) && is_new(row.name));
+            let mut keys = Vec::from_iter(Limit::KEYS.iter().chain(scoped).map(in_files));
+            let after_cap = keys.iter().position(|key| key.name == "per");
+            keys.insert(after_cap.unwrap_or_default(), cap_usd());
+            keys
+        });
+        &KEYS
+    }
+
+    fn read_own(
+        &mut self,
+        reader: &Reader<'_>,
+        key: &'static str,
+        item: &Item<'_>,
+    ) -> Result<bool, String> {
+        match key {
+            "cap" | "cap_usd" => self.keys.cap = self.amount(reader, (key, key), item)?,
+            "per" => self.read_per(reader, item)?,
+            "caps" => self.read_caps(reader, item)?,
+            "only" => {
+                self.keys.only = reader.lists(key, "{ model = [\"large\"] }", item)?;
+                if self.keys.only.is_empty() {
+                    let message = "only must name one label; remove it to count all calls";
+                    return Err(reader.error(item, message));
+                }
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    fn can_omit(&self, key: &str) -> bool {
+        match key {
+            "dimension" => self.dollars.is_some(),
+            "cap" => matches!(self.dollars, Some(("cap_usd" | "caps", _))),
+            "per" => self.keys.kind() == wire::ScopedKind::Slots || self.keys.ttl_us.is_some(),
+            _ => false,
+        }
+    }
+
+    fn finish(&mut self, reader: &Reader<'_>, given: &Entries<'_, '_>) -> Result<(), String> {
+        match (given.get("cap"), given.get("cap_usd")) {
+            (Some(_), Some(item)) => {
+                return Err(reader.error(item, "cap_usd replaces cap; remove one of the two"));
+            }
+            (None, None) => return Err(reader.missing::<Self>("cap", given)),
+            _ => {}
+        }
+        if let Some((key, line)) = self.dollars {
+            let (dimension, money) = (&self.keys.dimension, DimensionName::MICRO_USD);
+            if given.get("dimension").is_some() && dimension != money {
+                return Err(format!(
+                    "line {line}: {key} is in dollars, but the dimension is {dimension:?}; remove `dimension` for a \
+                     budget, or give a number of units"
+                ));
+            }
+            Self::check_one_unit(reader, given)?;
+            money.clone_into(&mut self.keys.dimension);
+        }
+        if given.get("name").is_none() {
+            self.keys.name.clone_from(&self.keys.dimension);
+        }
+        Ok(())
+    }
+}
+
+/// A row of either sort of limit, described for both.
+fn in_files(row: &weir_admission::Key) -> Key {
+    let mut key = Key::new(row);
+    let mut describe = |more: &str| key.what = format!("{} {more}", key.what);
+    match row.name {
+        "dimension" => {
+            describe("`micro_usd` is a call's price under `prices`; a cap in dollars implies it.")
+        }
+        "cap" => describe(
+            "For slots, units held at once. A budget may be given in dollars, as in `\"$49.99\"`.",
+        ),
+        "per" => describe(
+            "A fixed window may also have `\"day\"` or `\"month\"`, in `zone`; its other periods are counted from the \
+             Unix epoch. Slots have `ttl` instead.",
+        ),
+        "burst" => describe("Fixed windows, slots and sliding limits with `each` have none."),
+        "initial_use" => describe("Fixed windows, slots and limits with `each` ignore it."),
+        "kind" => key = Key::new(&ScopedLimit::kind),
+        "enforced_by" => key = Key::new(&ScopedLimit::enforced_by),
+        "only" => key.kind = "table of label = values",
+        "caps" => {
+            key.kind = "table of name = cap";
+            key.range = format!("as cap, at most {CAP_EXCEPTIONS_MAX} in a target");
+        }
+        _ => {}
+    }
+    // Which keys a list of values has depends on it.
+    key.row.since = row.since;
+    key
+}
+
+fn cap_usd() -> Key {
+    let mut row = Limit::cap;
+    (row.name, row.since) = ("cap_usd", Rules::V4);
+    row.default = || KeyDefault::Words("as cap says");
+    row.doc =
+        "A budget in US dollars, instead of `cap`: `cap_usd = 49.99`. The target needs `prices`.";
+    Key {
+        kind: "dollars",
+        range: format!("up to {}", money::micro_usd(UNITS_MAX)),
+        ..Key::new(&row)
+    }
+}

@@ -1,0 +1,135 @@
+//! Writes a policy as a file. Keys that have their defaults are left out, as people leave them out.
+
+use crate::key::{Key, TIME, Table};
+use crate::keys::Target;
+use crate::limit::{FileLimit, limits_of};
+use crate::setting::{
+    Setting, cap_text, exceptions, file_limit_settings, priority_settings, settings,
+};
+use std::collections::BTreeMap;
+use weir_proto::money;
+use weir_proto::v1 as wire;
+
+/// The longest value that stays in the line of its key. Longer lists and tables get a line for each entry.
+const INLINE_BYTES_MAX: usize = 90;
+
+/// The text of a `[[target]]` that [`parse`](crate::parse) reads as this policy.
+///
+/// A scoped limit that uses nothing of its own, which only a program can put, is read back as a plain one.
+pub fn write(name: &str, policy: &wire::Policy) -> String {
+    let mut text = format!("{}\nname = {}\n", Target::HEADER, quoted(name));
+    text += &scalars(Target::keys(), settings(policy));
+    let weights = policy.tenant_weights.iter();
+    let weights = weights.map(|(tenant, weight)| (tenant.clone(), weight.to_string()));
+    text += &table("tenant_weights", weights);
+    text += &table("tiers", lists(&policy.tiers));
+    text += &write_prices(&policy.prices);
+    for limit in limits_of(policy) {
+        text += &format!("\n{}\n", FileLimit::HEADER);
+        text += &limit_keys(&limit, policy);
+    }
+    for priority in &policy.priorities {
+        let (header, name) = (wire::Priority::HEADER, quoted(&priority.name));
+        text += &format!("\n{header}\nname = {name}\n");
+        text += &scalars(wire::Priority::keys(), priority_settings(priority));
+    }
+    text
+}
+
+/// The lines of a `[[target]]` that give these prices, one for each value.
+pub fn write_prices(prices: &BTreeMap<String, wire::LabelPrices>) -> String {
+    let mut text = String::new();
+    for (label, of_label) in prices {
+        for (value, of_value) in &of_label.values {
+            let entries = of_value.pico_usd.iter().map(|(dimension, pico_usd)| {
+                let per_million = money::decimal((*pico_usd).into(), money::MICRO);
+                format!("{} = \"{per_million}\"", key(dimension))
+            });
+            let entries = Vec::from_iter(entries).join(", ");
+            text += &format!("prices.{}.{} = {{ {entries} }}\n", key(label), key(value));
+        }
+    }
+    text
+}
+
+fn limit_keys(limit: &wire::ScopedLimit, policy: &wire::Policy) -> String {
+    let mut text = String::new();
+    if limit.name != limit.dimension {
+        text += &format!("name = {}\n", quoted(&limit.name));
+    }
+    let mut settings = file_limit_settings(limit, policy);
+    // These defaults depend on other keys.
+    let enforcer = limit.each.as_ref().map_or("provider", |_| "us");
+    let is_ours = limit.enforced_by() == wire::EnforcedBy::Us;
+    let initial_use = if is_ours { "empty" } else { "full" };
+    settings.retain(|it| match it.key {
+        "enforced_by" => it.text != enforcer,
+        "initial_use" => it.text != initial_use,
+        _ => true,
+    });
+    text += &scalars(FileLimit::keys(), settings);
+    text += &table("only", lists(&limit.only));
+    let caps = exceptions(limit).map(|(name, cap)| (name, amount(cap_text(cap, limit, policy))));
+    text + &table("caps", caps)
+}
+
+/// A line for each setting that is set and does not have its default.
+fn scalars(keys: &[Key], settings: Vec<Setting>) -> String {
+    let line = |setting: Setting| {
+        let key = keys.iter().find(|key| key.name == setting.key)?;
+        let is_text = key.kind == "text";
+        let is_default = !is_text && key.default.as_ref() == Some(&setting.text);
+        let is_unset = setting.json.is_null() || (!is_text && setting.text == "unspecified");
+        let value = match key.kind {
+            "text" | "choice" | TIME => quoted(&setting.text),
+            _ => amount(setting.text),
+        };
+        (!is_unset && !is_default).then(|| format!("{} = {value}\n", key.name))
+    };
+    settings.into_iter().filter_map(line).collect()
+}
+
+/// Dollars are text in a file; numbers and flags are not.
+fn amount(text: String) -> String {
+    if text.starts_with('$') {
+        quoted(&text)
+    } else {
+        text
+    }
+}
+
+fn lists(lists: &BTreeMap<String, wire::Names>) -> impl Iterator<Item = (String, String)> {
+    lists.iter().map(|(name, list)| {
+        let names = Vec::from_iter(list.names.iter().map(|name| quoted(name)));
+        let inline = names.join(", ");
+        if inline.len() <= INLINE_BYTES_MAX {
+            return (name.clone(), format!("[{inline}]"));
+        }
+        (name.clone(), format!("[\n  {},\n]", names.join(",\n  ")))
+    })
+}
+
+/// A table of names and values that are already written; nothing if it is empty.
+fn table(name: &str, entries: impl Iterator<Item = (String, String)>) -> String {
+    let entries = Vec::from_iter(entries.map(|(name, value)| format!("{} = {value}", key(&name))));
+    match entries.join(", ") {
+        inline if inline.is_empty() => inline,
+        inline if inline.len() <= INLINE_BYTES_MAX => format!("{name} = {{ {inline} }}\n"),
+        _ => String::from_iter(entries.iter().map(|entry| format!("{name}.{entry}\n"))),
+    }
+}
+
+/// A name as a key, in quotes only if it needs them.
+fn key(name: &str) -> String {
+    let is_bare = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
+    if !name.is_empty() && name.bytes().all(is_bare) {
+        name.to_owned()
+    } else {
+        quoted(name)
+    }
+}
+
+/// JSON's strings are a part of TOML's. The `toml` crate may choose triple quotes, which no key can have.
+fn quoted(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}
