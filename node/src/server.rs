@@ -101,6 +101,7 @@ where
 pub struct Server {
     shards: Shards,
     handler: Arc<Handler>,
+    operators: Admin,
     health: Health,
     history: History,
     branches: Arc<Branches>,
@@ -154,12 +155,13 @@ impl Server {
         let [cut, closing, closing_peer] = [(); 3].map(|()| CancellationToken::new());
         let branches = Branches::new(&shards, &parts.host, &metrics, &history, &cut);
         let handler = Arc::new(Handler::new(&shards, &metrics, &wakes, &branches, &cut));
+        let operators = Admin::new(&shards, &history, &branches);
         let routes = client_routes(
             health_service,
             &shards,
             (&metrics, handler.clone()),
             &closing,
-            &Admin::new(&shards, &history, &branches),
+            &operators,
         );
         let counters = metrics.port_metrics("client");
         let client = transport.secure(Port::Client, parts.client);
@@ -190,6 +192,7 @@ impl Server {
             _duties: spawn(departure::keep(&groups, &branches, &history)),
             shards,
             handler,
+            operators,
             health,
             history,
             branches,
@@ -246,7 +249,8 @@ impl Server {
             let groups = self.shards.groups();
             // The leader goes on counting what the branch does not hand in.
             let handed_in = timeout(HAND_OVER_WITHIN, self.branches.close());
-            let _ = tokio::join!(groups.hand_over(HAND_OVER_WITHIN), handed_in);
+            let audited = timeout(HAND_OVER_WITHIN, self.operators.close());
+            let _ = tokio::join!(groups.hand_over(HAND_OVER_WITHIN), handed_in, audited);
             // A branch whose leader has just moved needs longer.
             let handed_in = timeout(DRAIN_WITHIN, self.branches.close());
             let drained = timeout(DRAIN_WITHIN, self.shards.drain());

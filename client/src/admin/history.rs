@@ -128,6 +128,7 @@ fn add(sum: &mut wire::HistoryPoint, more: wire::HistoryPoint) {
         (&mut sum.rejected, more.rejected),
         (&mut sum.throttled, more.throttled),
         (&mut sum.ungated, more.ungated),
+        (&mut sum.would_hold, more.would_hold),
     ] {
         *count = count.saturating_add(more);
     }

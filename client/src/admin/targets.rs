@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use weir_admission::{Policy, Rules, ShardId};
+use weir_admission::{AdminOperation, Operation, Rules, ShardId};
 use weir_proto::convert;
+use weir_proto::convert::needs::{needs_rules, policy_needs};
 use weir_proto::limits::PAGE_TARGETS_MAX;
 use weir_proto::v1::targets_service_client::TargetsServiceClient;
 
@@ -54,7 +55,8 @@ impl Client {
     ) -> Result<wire::PutTargetResponse, Error> {
         // What is wrong with an invalid policy is left for the cluster to say.
         if let Ok(valid) = convert::policy::read(&policy) {
-            self.require_rules(valid.rules_needed()).await?;
+            self.require_rules(valid.rules_needed(), || policy_needs(&valid))
+                .await?;
         }
         let request = wire::PutTargetRequest {
             target: target.to_owned(),
@@ -162,7 +164,9 @@ impl Client {
     ///
     /// Until all nodes know version 2 of the rules this is [`Error::Invalid`], which names those to upgrade.
     pub async fn resume_target(&self, target: &str) -> Result<Duration, Error> {
-        self.require_rules(Rules::V2).await?;
+        let resume = Operation::Admin(AdminOperation::Resume(target_name(target)?));
+        self.require_rules(Rules::V2, || needs_rules(&resume))
+            .await?;
         let request = wire::ResumeTargetRequest {
             target: target.to_owned(),
         };
@@ -200,7 +204,7 @@ impl Client {
 
     /// Refuses if a node says that it does not know these rules. A leader that knows them checks this itself, but one
     /// that does not would drop the new fields of a request and report success.
-    async fn require_rules(&self, needed: Rules) -> Result<(), Error> {
+    async fn require_rules(&self, needed: Rules, needs: impl Fn() -> String) -> Result<(), Error> {
         if needed == Rules::V1 {
             return Ok(());
         }
@@ -233,19 +237,7 @@ impl Client {
         }
         older.sort_unstable();
         let older = Vec::from_iter(older.iter().map(|node| format!("node {node}"))).join(", ");
-        let what = added_by(needed);
-        let message =
-            format!("{what} need version {needed} of the rules on all nodes: upgrade {older}");
+        let message = format!("{}: upgrade {older}", needs());
         Err(Error::Invalid { message })
-    }
-}
-
-/// What operators can use only from this version of the rules on, as a list in words.
-fn added_by(rules: Rules) -> String {
-    let mut names = Vec::from_iter(Policy::keys_added_by(rules));
-    names.extend((rules == Rules::V2).then_some("resume"));
-    match names.split_last() {
-        Some((last, others @ [_, ..])) => format!("{} and {last}", others.join(", ")),
-        Some((_, [])) | None => names.concat(),
     }
 }

@@ -207,7 +207,8 @@ impl Connections {
             .map_err(|error| Failure::unsendable(format!("{address:?} is no address: {error}")))?;
         // By this name nodes know that it takes an unconfirmed refusal for no outage.
         let endpoint = endpoint
-            .user_agent("weir-client")
+            // With the newest rules whose keys it knows: nodes keep older clients from erasing those of a policy.
+            .user_agent("weir-client/4")
             .map_err(|error| Failure::unsendable(error.to_string()))?
             .connect_timeout(CONNECT_MAX)
             .http2_keep_alive_interval(KEEP_ALIVE_EVERY)

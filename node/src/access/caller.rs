@@ -114,6 +114,11 @@ impl Caller {
         self.rights().is_none_or(|it| it.tenants.contains(tenant))
     }
 
+    /// True if it is not confined to some tenants.
+    pub(crate) fn sees_all_tenants(&self) -> bool {
+        self.rights().is_none_or(|it| it.tenants.is_all())
+    }
+
     fn forbidden(&self, kind: &str, given: &str) -> WireError {
         let name = &self.name;
         // Its length has not been checked yet.

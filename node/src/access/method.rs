@@ -42,6 +42,11 @@ methods! {
     TargetsService/PutTarget: POLICY_ADMIN;
     TargetsService/DeleteTarget: POLICY_ADMIN;
     TargetsService/ResumeTarget: POLICY_ADMIN;
+    // Applications show their users what is left.
+    AccountsService/GetQuota: ANY_ROLE;
+    AccountsService/UpdateTenant: POLICY_ADMIN;
+    AccountsService/ReadLedger: OBSERVER;
+    AccountsService/TakeLedger: POLICY_ADMIN;
     HistoryService/ReadHistory: OBSERVER;
     MembersService/ListMembers: OBSERVER;
     MembersService/AddMember: CLUSTER_ADMIN;

@@ -61,14 +61,7 @@ pub(super) async fn audited<T: Send + 'static>(
     describe: fn(&T) -> String,
 ) -> Result<T, WireError> {
     let (who, what) = (intent.who.clone(), intent.what.clone());
-    let begin = Audit {
-        what: format!("begin {what}"),
-        ..intent
-    };
-    let Ok(Ok(())) = timeout(AUDIT_INTENT_WITHIN, write(groups, begin)).await else {
-        let message = "the nodes that keep the audit trail have no quorum; nothing happened";
-        return Err(WireError::new(Reason::NoQuorum, message));
-    };
+    begin(groups, intent).await?;
     let groups = groups.clone();
     let finish = async move {
         let result = operation.await;
@@ -94,6 +87,22 @@ pub(super) async fn audited<T: Send + 'static>(
     finished.map_err(|error| internal(&error.to_string()))?
 }
 
+/// Records an intent.
+///
+/// # Errors
+/// `NO_QUORUM` if that is not confirmed in time. The operation must then not be run.
+pub(super) async fn begin(groups: &Groups, intent: Audit) -> Result<(), WireError> {
+    let begin = Audit {
+        what: format!("begin {}", intent.what),
+        ..intent
+    };
+    let Ok(Ok(())) = timeout(AUDIT_INTENT_WITHIN, write(groups, begin)).await else {
+        let message = "the nodes that keep the audit trail have no quorum; nothing happened";
+        return Err(WireError::new(Reason::NoQuorum, message));
+    };
+    Ok(())
+}
+
 /// Describes a success that tells nothing beyond its intent.
 pub(super) fn as_intended<T>(_: &T) -> String {
     String::new()
@@ -102,12 +111,15 @@ pub(super) fn as_intended<T>(_: &T) -> String {
 /// Records what happens whether or not it can be recorded, and waits only briefly. What the trail does not take is logged.
 pub(super) async fn record(groups: &Groups, audit: Audit) {
     let groups = groups.clone();
-    let recorded = tokio::spawn(async move {
-        if let Err(error) = write(&groups, audit.clone()).await {
-            tracing::warn!(target: LOG, ?audit, %error, "a record may be missing from the audit trail");
-        }
-    });
+    let recorded = tokio::spawn(async move { record_or_log(&groups, audit).await });
     drop(timeout(AUDIT_OUTCOME_WAIT, recorded).await);
+}
+
+/// Stores a record, or else logs it.
+pub(super) async fn record_or_log(groups: &Groups, audit: Audit) {
+    if let Err(error) = write(groups, audit.clone()).await {
+        tracing::warn!(target: LOG, ?audit, %error, "a record may be missing from the audit trail");
+    }
 }
 
 /// Stores a record, unless the cluster has no catalog and therefore no trail.

@@ -20,7 +20,7 @@
 //!
 //! | module | subject | kept in | served by |
 //! |---|---|---|---|
-//! | [`targets`] | policies, holds and current use | the target's shard | that shard's leader |
+//! | [`targets`] | policies, holds, current use, terms of tenants and ledgers | the target's shard | that shard's leader |
 //! | [`members`] | members, placement and the feature level | the catalog | any node |
 //! | `access` | principals and their credentials | the catalog | any node |
 //! | `audit` | who changed what | beside the catalog | any node |
@@ -33,7 +33,7 @@
 //! A change of the catalog and its audit record are one log entry, so neither exists without the other. A change of a
 //! shard or a node cannot be atomic with its record, and gets two: its intent before anything happens, and then its
 //! outcome. It does not begin unless the intent is stored, and once it has begun it is finished and recorded even if
-//! its caller leaves.
+//! its caller leaves. Updates of tenants are too many for that, and share their records (`targets/tenant_trail.rs`).
 //!
 //! Operators need to see the cluster most during an outage. The status, the routes, the list of members and the history
 //! are therefore served without a quorum, from what the node knows.
@@ -64,7 +64,7 @@ mod tests;
 pub(crate) use self::backup::BackupError;
 
 use self::cluster::peers::PeerStatus;
-use self::targets::TargetLocks;
+use self::targets::{TargetLocks, TenantTrail};
 use crate::access::{Caller, Method};
 use crate::history::History;
 use crate::limits::BACKUP_PARTS_AT_ONCE;
@@ -87,6 +87,7 @@ pub(crate) struct Admin {
     /// A drain waits for them to give their loans back.
     branches: Arc<Branches>,
     target_locks: TargetLocks,
+    tenant_trail: TenantTrail,
     peer_status: PeerStatus,
     /// One permit for each part of a backup that may be in memory.
     backup_permits: Arc<Semaphore>,
@@ -101,10 +102,16 @@ impl Admin {
             history: history.clone(),
             branches: branches.clone(),
             target_locks: TargetLocks::new(),
+            tenant_trail: TenantTrail::new(shards.groups()),
             peer_status: PeerStatus::new(shards),
             backup_permits: Arc::new(Semaphore::new(BACKUP_PARTS_AT_ONCE)),
             started: Instant::now(),
         }
+    }
+
+    /// Writes the audit records that are still being collected. Updates of tenants may be refused from now on.
+    pub(crate) async fn close(&self) {
+        self.tenant_trail.close().await;
     }
 
     /// The first step of every method. Returns the caller with the rights that it has now.

@@ -12,6 +12,7 @@ use futures::TryStreamExt;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
+use weir_admission::Rules;
 use weir_admission::ShardId;
 use weir_proto::convert::page::Page;
 use weir_proto::error::{Reason, WireError};
@@ -112,7 +113,10 @@ async fn changes_of_a_target_are_made_and_recorded() {
     let node = Node::start().await;
     let (admin, ci, target) = (&node.admin, &caller("ci"), "openai/a");
     for (cap, version, changed) in [(5, 1, true), (5, 1, false), (7, 2, true)] {
-        let answer = admin.put_target(ci, put(target, cap), None).await.unwrap();
+        let answer = admin
+            .put_target(ci, put(target, cap), Rules::NEWEST, None)
+            .await
+            .unwrap();
         assert_eq!((answer.version, answer.changed), (version, changed));
     }
     assert_eq!(admin.get_target(ci, target).await.unwrap().limits[0].cap, 7);
@@ -166,7 +170,11 @@ async fn every_method_refuses_a_lesser_role() {
     check("worker", "observer", &refusals);
     let it = &caller("watcher");
     let refusals = [
-        refusal(admin.put_target(it, put(target, 1), None).await),
+        refusal(
+            admin
+                .put_target(it, put(target, 1), Rules::NEWEST, None)
+                .await,
+        ),
         refusal(admin.delete_target(it, target, None, None).await),
         refusal(admin.resume_target(it, target, None).await),
     ];
@@ -198,7 +206,9 @@ async fn a_caller_is_confined_to_its_targets_and_to_the_life_of_its_token() {
     let (admin, ci) = (&node.admin, &caller("ci"));
     let message = r#"principal "ci" may not use target "other""#;
     let forbidden = Some((Reason::Forbidden, message.to_owned()));
-    let put_other = admin.put_target(ci, put("other", 1), None).await;
+    let put_other = admin
+        .put_target(ci, put("other", 1), Rules::NEWEST, None)
+        .await;
     assert_eq!(refusal(put_other), forbidden);
     assert_eq!(refusal(admin.get_target(ci, "other").await), forbidden);
 

@@ -56,6 +56,8 @@ pub(super) struct Counts {
     pub(super) throttled: u64,
     /// Calls reported after they were let through without a decision.
     pub(super) ungated: u64,
+    /// Grants that a limit would have held, if it were enforced.
+    pub(super) would_hold: u64,
     /// Calls that this node admitted as a branch.
     pub(super) starts: Starts,
     /// Units by dimension; `None` stands for all dimensions beyond the bound.
@@ -82,6 +84,7 @@ impl Counts {
             (&mut self.rejected, more.rejected),
             (&mut self.throttled, more.throttled),
             (&mut self.ungated, more.ungated),
+            (&mut self.would_hold, more.would_hold),
             (&mut self.starts.block, more.starts.block),
             (&mut self.starts.home, more.starts.home),
             (&mut self.starts.alone, more.starts.alone),

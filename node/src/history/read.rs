@@ -111,6 +111,7 @@ fn point(((start, tenant, priority), counts): (Place, Counts)) -> wire::HistoryP
         rejected: counts.rejected,
         throttled: counts.throttled,
         ungated: counts.ungated,
+        would_hold: counts.would_hold,
         starts: Some(counts.starts).filter(|starts| *starts != wire::Starts::default()),
         charged: units()
             .map(of)

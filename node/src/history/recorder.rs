@@ -127,6 +127,7 @@ fn count_decision(minute: &mut Minute, ask: &Admit, own: GrantId, decided: &Admi
         AdmitOutcome::Admitted(admitted) if admitted.grant == Some(own) => {
             let row = minute.row(key);
             row.admitted += 1;
+            row.would_hold += u64::from(admitted.would_hold.is_some());
             charge(row, &admitted.charged);
         }
         // A different grant id belongs to an earlier grant, which is already counted.

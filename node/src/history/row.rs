@@ -18,6 +18,12 @@ const COUNTS_AND_STARTS: Kind = Kind {
     ..COUNTS
 };
 
+/// Format 2, then the grants that a limit would have held. That takes version 4 of the rules, from which there is no way back.
+const COUNTS_AND_WOULD_HOLD: Kind = Kind {
+    format: 3,
+    ..COUNTS
+};
+
 /// Counts in format 1.
 #[derive(Serialize, Deserialize)]
 struct CountsV1 {
@@ -108,27 +114,32 @@ pub(super) fn encode_counts(counts: &Counts) -> Result<Vec<u8>, RowError> {
         units: units.collect(),
     };
     let Starts { block, home, alone } = counts.starts;
-    let bytes = match [block, home, alone] {
-        [0, 0, 0] => encode_versioned(COUNTS, &stored)?,
-        starts => encode_versioned(COUNTS_AND_STARTS, &(stored, starts))?,
+    let bytes = match ([block, home, alone], counts.would_hold) {
+        ([0, 0, 0], 0) => encode_versioned(COUNTS, &stored)?,
+        (starts, 0) => encode_versioned(COUNTS_AND_STARTS, &(stored, starts))?,
+        (starts, held) => encode_versioned(COUNTS_AND_WOULD_HOLD, &(stored, starts, held))?,
     };
     Ok(bytes.to_vec())
 }
 
 /// Decodes the result of [`encode_counts`].
 pub(super) fn decode_counts(bytes: &[u8]) -> Result<Counts, RowError> {
-    let (stored, [block, home, alone]): (CountsV1, _) =
-        if format_of(COUNTS, bytes)? <= COUNTS.format {
-            (decode_versioned(COUNTS, bytes)?, [0; 3])
-        } else {
-            decode_versioned(COUNTS_AND_STARTS, bytes)?
-        };
+    let format = format_of(COUNTS, bytes)?;
+    let (stored, [block, home, alone], would_hold): (CountsV1, _, _) = if format <= COUNTS.format {
+        (decode_versioned(COUNTS, bytes)?, [0; 3], 0)
+    } else if format == COUNTS_AND_STARTS.format {
+        let (stored, starts) = decode_versioned(COUNTS_AND_STARTS, bytes)?;
+        (stored, starts, 0)
+    } else {
+        decode_versioned(COUNTS_AND_WOULD_HOLD, bytes)?
+    };
     let mut counts = Counts {
         admitted: stored.admitted,
         deferred: stored.deferred,
         rejected: stored.rejected,
         throttled: stored.throttled,
         ungated: stored.ungated,
+        would_hold,
         starts: Starts { block, home, alone },
         units: Default::default(),
     };
@@ -165,7 +176,8 @@ mod tests {
             any::<(u64, i64)>().prop_map(|(charged, corrected)| Units { charged, corrected }),
             0..5,
         );
-        (any::<([u64; 5], Option<[u64; 3]>)>(), units).prop_map(|((numbers, starts), units)| {
+        let numbers = any::<([u64; 5], Option<[u64; 3]>, Option<u64>)>();
+        (numbers, units).prop_map(|((numbers, starts, would_hold), units)| {
             let [block, home, alone] = starts.unwrap_or_default();
             let [admitted, deferred, rejected, throttled, ungated] = numbers;
             Counts {
@@ -174,6 +186,7 @@ mod tests {
                 rejected,
                 throttled,
                 ungated,
+                would_hold: would_hold.unwrap_or_default(),
                 starts: Starts { block, home, alone },
                 units,
             }
@@ -204,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_both_formats_are_frozen() {
+    fn the_bytes_of_all_formats_are_frozen() {
         let key = Key::of(
             &TargetName::new("a/x").unwrap(),
             &TenantName::new("t").unwrap(),
@@ -229,6 +242,10 @@ mod tests {
             alone: 8,
         };
         let frozen = b"\x02\x01\x02\x03\x04\x05\x01\x02rq\xfb\x2c\x01\x03\x06\x07\x08";
+        assert_eq!(encode_counts(&counts).unwrap(), frozen);
+        assert_eq!(decode_counts(frozen).unwrap(), counts);
+        counts.would_hold = 9;
+        let frozen = b"\x03\x01\x02\x03\x04\x05\x01\x02rq\xfb\x2c\x01\x03\x06\x07\x08\x09";
         assert_eq!(encode_counts(&counts).unwrap(), frozen);
     }
 }

@@ -270,6 +270,14 @@ pub const AUDIT_OUTCOME_WAIT: Duration = Duration::from_millis(300);
 pub const AUDIT_PAGE_RECORDS_MAX: usize = 1_000;
 /// Changes of targets that a node makes at once: enough to share log entries.
 pub const TARGET_CHANGES_MAX: usize = 64;
+/// Updates of tenants in a row that a node audits singly: what a person does by hand ...
+pub const TENANT_RECORDS_BURST: u32 = 20;
+/// ... and the time after which it audits one more so. Such records then take 200 days to fill the trail.
+pub const TENANT_RECORD_EVERY: Duration = Duration::from_secs(30 * 60);
+/// How long the other updates are collected for one record. Without a pause, these fill the trail in a month.
+pub const TENANT_BATCH_AGE_MAX: Duration = Duration::from_secs(5 * 60);
+/// Batches of them that a node keeps open, one for each principal and target: 16 MiB.
+pub const TENANT_BATCHES_MAX: usize = 1_024;
 
 /// A shard without a known leader for longer than this is logged as a warning. Planned moves take less, and so do most
 /// elections.

@@ -7,8 +7,7 @@ use crate::access::Caller;
 use crate::limits::{RETRY_HINT_MIN, TARGETS_NAMED_MAX, TARGETS_SEARCHED_MAX};
 use crate::request::shards::Shards;
 use crate::text::plural::quoted;
-use std::collections::BTreeSet;
-use weir_admission::{Admit, Policy, TargetName, pool_of};
+use weir_admission::{Admit, DimensionName, Policy, ScopedKind, TargetName, TierName, pool_of};
 use weir_proto::error::{Reason, WireError};
 
 /// Lists the priorities or dimensions of the policy, if the ask was refused for one that it does not have.
@@ -28,7 +27,10 @@ pub(crate) fn list_in_policy(shards: &Shards, ask: &Admit, error: WireError) -> 
 
 fn with_policy(ask: &Admit, policy: &Policy, error: WireError) -> WireError {
     if error.reason == Reason::DimensionUnknown {
-        let dimensions = BTreeSet::from_iter(policy.limits.iter().map(|it| it.dimension.as_str()));
+        let all = policy.dimensions();
+        // Under prices, the cost in money follows from the others.
+        let may_name = |name: &&str| policy.prices.is_empty() || *name != DimensionName::MICRO_USD;
+        let dimensions = all.iter().map(DimensionName::as_str).filter(may_name);
         return extended(error, &format!(" (they count {})", quoted(dimensions)));
     }
     let priorities = quoted(policy.priorities.iter().map(|it| it.name.as_str()));
@@ -43,6 +45,33 @@ fn with_policy(ask: &Admit, policy: &Policy, error: WireError) -> WireError {
     let target = &ask.target;
     let rule = format!("must be given, since target {target:?} has several: {priorities}");
     malformed("priority", rule)
+}
+
+/// Lists the tiers of the policy, or its limits with `each`, if an update of a tenant was refused for one of them.
+pub(crate) fn list_for_update(shards: &Shards, target: &TargetName, error: WireError) -> WireError {
+    let Some(field) = error.violations.first().map(|it| it.field.as_str()) else {
+        return error;
+    };
+    let listed = peek(shards, target, |state| {
+        let policy = state.policy(target)?;
+        let limits = policy.scoped_limits.iter().filter(|it| it.each.is_some());
+        let resettable = limits.clone().filter(|it| it.kind != ScopedKind::Slots);
+        let (what, names) = match field {
+            "tier" => (
+                "its tiers",
+                quoted(policy.tiers.keys().map(TierName::as_str)),
+            ),
+            "caps" | "remove_caps" => ("such limits", quoted(limits.map(|it| it.name.as_str()))),
+            "reset" => (
+                "limits that can be reset",
+                quoted(resettable.map(|it| it.name.as_str())),
+            ),
+            _ => return None,
+        };
+        let names = if names.is_empty() { "none" } else { &names };
+        Some(format!(" ({what}: {names})"))
+    });
+    extended(error, &listed.ok().flatten().unwrap_or_default())
 }
 
 /// Names some targets that the caller may use, if its request was refused for an unknown one. Those of the same pool come

@@ -4,7 +4,6 @@ use crate::request::batch::SubmitError;
 use crate::request::shards::Shards;
 use crate::text::plural::named;
 use std::time::Duration;
-use weir_admission::Rules;
 use weir_proto::error::{LeaderHint, Reason, WireError};
 use weir_raft::catalog::CatalogError;
 use weir_raft::{NodeId, UpgradeError};
@@ -86,18 +85,14 @@ pub(crate) fn not_leader(leader: Option<NodeId>, shards: &Shards) -> WireError {
     }
 }
 
-/// The API error for an operation that needs newer rules than its shard can switch to.
-pub(crate) fn upgrade_error(error: UpgradeError, shards: &Shards) -> WireError {
+/// The API error for a shard that cannot switch to newer rules. `needs` says what needs them.
+pub(crate) fn upgrade_error(error: UpgradeError, needs: &str, shards: &Shards) -> WireError {
     let (older, silent) = match error {
         UpgradeError::Voters { older, silent } => (older, silent),
         UpgradeError::Propose(error) => return wire_error(error.into(), shards),
     };
     let steps = steps_to_upgrade(&older, &silent);
-    let message = format!(
-        "provider_counts, hold_max and resume need version {} of the rules on all nodes: {steps}",
-        Rules::V2
-    );
-    WireError::new(Reason::RulesTooOld, message)
+    WireError::new(Reason::RulesTooOld, format!("{needs}: {steps}"))
 }
 
 /// What to do about the nodes that hold up an upgrade.

@@ -2,7 +2,7 @@
 //! here, whichever way it came in.
 
 use super::error::internal;
-use super::normalize::normalize;
+use super::normalize::{normalize, normalize_call};
 use super::submission::{Checked, Metadata, Prepared, Submission};
 use super::{Handler, priority};
 use crate::access::Caller;
@@ -103,7 +103,9 @@ impl<'a> Path<'a> {
         let first = calls.first().ok_or_else(|| internal("no call"))?;
         let mut submission = Submission::with_capacity(shards.shard_of(&first.target), calls.len());
         for call in calls {
-            submission.push(call.into(), Metadata::Nothing);
+            let mut report = Operation::from(call);
+            normalize_call(shards, &mut report)?;
+            submission.push(report, Metadata::Nothing);
         }
         Ok(submission)
     }
@@ -163,6 +165,7 @@ impl<'a> Path<'a> {
         let shards = &self.handler.shards;
         // Another node may have left the priority open, and a caller may spell out the name that stands for that.
         priority::resolve(shards, &mut operation)?;
+        normalize_call(shards, &mut operation)?;
         let target = operation.target().ok_or_else(|| internal("no target"))?;
         Ok(Prepared {
             shard: shards.shard_of(target),

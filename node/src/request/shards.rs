@@ -89,13 +89,13 @@ impl Shards {
         group.map_or_else(Stamp::default, |group| group.now())
     }
 
-    /// The dimensions of a target's policy in this node's replica; empty without a policy. Copies the policy, so do not
+    /// The dimensions of a target's policy in this node's replica; empty without a policy. Reads all its prices, so do not
     /// call it often.
     pub fn dimensions(&self, target: &TargetName) -> BTreeSet<DimensionName> {
         let group = self.groups().group(self.shard_of(target));
-        let view = group.and_then(|group| group.peek(|state| state.view(target, state.now())));
-        let limits = view.map(|view| view.policy.limits).unwrap_or_default();
-        limits.into_iter().map(|limit| limit.dimension).collect()
+        let of_policy = |state: &State| Some(state.policy(target)?.dimensions());
+        let dimensions = group.and_then(|group| group.peek(of_policy));
+        dimensions.unwrap_or_default()
     }
 
     /// Submits operations of one shard, and resolves to their outcomes. If all of them free capacity, they also wait

@@ -33,6 +33,7 @@ mod violations;
 pub use admin::accounts;
 pub use admin::explain;
 pub use admin::history;
+pub use admin::needs;
 pub use admin::page;
 pub use admin::policy;
 pub use admin::target;

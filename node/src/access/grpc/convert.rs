@@ -5,6 +5,7 @@ use crate::net::tls::Presented;
 use crate::request::error::internal;
 use http::header::AUTHORIZATION;
 use tonic::Request;
+use weir_admission::LabelName;
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
 use weir_raft::NodeId;
@@ -35,6 +36,23 @@ impl Caller {
         if let Some(policy) = policy {
             let weights = &mut policy.tenant_weights;
             weights.retain(|tenant, _| self.sees_tenant(tenant));
+            for tier in policy.tiers.values_mut() {
+                tier.names.retain(|tenant| self.sees_tenant(tenant));
+            }
+            for limit in &mut policy.scoped_limits {
+                if limit.each() == LabelName::TENANT {
+                    limit.caps.retain(|tenant, _| self.sees_tenant(tenant));
+                }
+            }
+        }
+    }
+
+    /// The same for a target, with its policy.
+    pub(crate) fn redact_target(&self, target: &mut wire::Target) {
+        self.redact(&mut target.policy);
+        for limit in target.accounts.iter_mut().flat_map(|it| &mut it.limits) {
+            let tenants = &mut limit.would_hold_tenants;
+            tenants.retain(|it| self.sees_tenant(&it.tenant));
         }
     }
 }

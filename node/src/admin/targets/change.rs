@@ -3,12 +3,15 @@
 use super::submit::{Intent, TargetChange};
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
+use crate::request::error::malformed;
 use tokio::time::Instant;
 use weir_admission::{
-    AdminOperation, AdminOutcome, DeletePolicy, Micros, Outcome, PutPolicy, TargetName, TargetView,
+    AdminOperation, AdminOutcome, DeletePolicy, Micros, Outcome, PutPolicy, Rules, TargetName,
+    TargetView,
 };
 use weir_policy::diff::{Change, Field, changes};
 use weir_policy::write_span;
+use weir_proto::convert::needs::newest_keys;
 use weir_proto::convert::policy::write;
 use weir_proto::convert::target::{answer_delete, answer_put, read_put, unexpected};
 use weir_proto::error::WireError;
@@ -21,14 +24,16 @@ const LOG: &str = "weir_node::service::targets";
 /// target's shard, with `NO_QUORUM` if the shard or the audit trail has none, and with `RULES_TOO_OLD` if it needs rules
 /// that not all nodes know.
 impl Admin {
-    /// Creates or replaces a policy.
+    /// Creates or replaces a policy, for a client that `knows` the keys of these rules.
     ///
     /// # Errors
-    /// `MALFORMED` with all that is wrong with the policy; another version is in force than expected; the shard is full.
+    /// `MALFORMED` with all that is wrong with the policy, or if the one in force has keys that the client cannot see;
+    /// another version is in force than expected; the shard is full.
     pub(crate) async fn put_target(
         &self,
         caller: &Caller,
         mut put: wire::PutTargetRequest,
+        knows: Rules,
         deadline: Option<Instant>,
     ) -> Result<wire::PutTargetResponse, WireError> {
         let caller = self.authorize(caller, Method::PutTarget)?;
@@ -36,6 +41,7 @@ impl Admin {
         self.resolve_names(&caller, &mut put)?;
         let put = read_put(&put, self.context(principal))?;
         let target = put.target.clone();
+        let put = Put { put, knows };
         let answer = self.change_target(principal, put, deadline).await?;
         if answer.changed {
             tracing::info!(target: LOG, %target, version = answer.version, %principal, "policy applied");
@@ -86,17 +92,37 @@ impl Admin {
     }
 }
 
-impl TargetChange for PutPolicy {
+struct Put {
+    put: PutPolicy,
+    /// The newest rules whose keys its client knows.
+    knows: Rules,
+}
+
+impl TargetChange for Put {
     type Answer = wire::PutTargetResponse;
 
     fn operation(&self) -> AdminOperation {
-        AdminOperation::PutPolicy(Box::new(self.clone()))
+        AdminOperation::PutPolicy(Box::new(self.put.clone()))
+    }
+
+    /// A client that reads a policy, changes it and puts it back drops the keys that it does not know.
+    fn check(&self, now: &TargetView) -> Result<(), WireError> {
+        // One that sends such keys knows them, whatever it is called.
+        let knows = self.knows.max(self.put.policy.rules_needed());
+        if now.policy.rules_needed() <= knows {
+            return Ok(());
+        }
+        let (target, keys) = (&now.name, newest_keys(&now.policy));
+        let rule = format!(
+            "would erase the {keys} of target {target:?}, which this client is too old to see; use a newer one"
+        );
+        Err(malformed("policy", rule))
     }
 
     /// Lists only the keys that change; of a new target, those that differ from their defaults.
     fn intent(&self, now: Option<&TargetView>) -> Intent {
         let old = now.map(|target| write(&target.policy));
-        let changes = changes(old.as_ref(), &write(&self.policy));
+        let changes = changes(old.as_ref(), &write(&self.put.policy));
         Intent {
             verb: "put",
             before: lines(&changes, |it| &it.old),
@@ -113,7 +139,7 @@ impl TargetChange for PutPolicy {
     }
 
     fn repeats(&self, now: &TargetView) -> bool {
-        self.policy == now.policy
+        self.put.policy == now.policy
     }
 
     fn has_changed(answer: &Self::Answer) -> bool {

@@ -2,14 +2,19 @@
 //!
 //! A target is kept in its shard, so these methods are served by that shard's leader, and every `read` is linearizable. Each
 //! `change` says what it is for the rules, for the audit trail and for its caller; `submit` takes all of them through the
-//! same steps.
+//! same steps. A take of the `ledger` is such a change. Updates of `tenants` are far more frequent, so they neither wait for
+//! each other nor get audit records of their own (`tenant_trail`).
 
 mod change;
+mod ledger;
 mod read;
 mod submit;
 pub mod summary;
+mod tenant_trail;
+mod tenants;
 
 pub(super) use self::submit::TargetLocks;
+pub(super) use self::tenant_trail::TenantTrail;
 
 use super::Admin;
 use crate::access::Caller;

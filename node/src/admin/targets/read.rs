@@ -5,6 +5,7 @@ use crate::admin::Admin;
 use crate::request::batch::SubmitError;
 use crate::request::choices::{list_in_policy, list_targets};
 use crate::request::error::wire_error;
+use crate::request::normalize::normalize_labels;
 use crate::request::priority;
 use tokio::time::Instant;
 use weir_admission::{Operation, Rules, ShardId, Stamp, State, TargetName};
@@ -92,7 +93,8 @@ impl Admin {
         priority::fill_in(shards, &call.target, &mut call.priority, priority::only)?;
         let random = &self.groups().host().random;
         let new_id = || format!("explain-{:032x}", random.draw::<u128>());
-        let ask = convert::explain::read(call, new_id, self.context(&viewer))?;
+        let mut ask = convert::explain::read(call, new_id, self.context(&viewer))?;
+        normalize_labels(shards, &ask.target, &mut ask.labels)?;
         let (target, shard) = (&ask.target, shards.shard_of(&ask.target));
         // The dry run first advances the target to the current time, and rejects invalid requests.
         let dry_run = Operation::from(ask.clone());
@@ -121,7 +123,7 @@ impl Admin {
     }
 
     /// The error for a target without a policy. It names some that the caller may use.
-    fn unknown(&self, caller: &Caller, target: &TargetName) -> WireError {
+    pub(super) fn unknown(&self, caller: &Caller, target: &TargetName) -> WireError {
         let error = WireError::target_unknown(target.as_str());
         list_targets(&self.shards, caller, error)
     }
@@ -137,7 +139,7 @@ fn view(
 ) -> Option<wire::Target> {
     let mut target = convert::target::write(&state.view(name, now)?, shard);
     target.returns_percent = if_counted(target.returns_percent, state.rules());
-    caller.redact(&mut target.policy);
+    caller.redact_target(&mut target);
     Some(target)
 }
 

@@ -11,9 +11,10 @@ use tokio::time::Instant;
 use weir_admission::{
     AdminOperation, Operation, Outcome, Principal, Rules, ShardId, TargetName, TargetView,
 };
+use weir_proto::convert::needs::needs_rules;
 use weir_proto::error::{Reason, WireError};
 use weir_raft::UpgradeError;
-use weir_raft::catalog::{Audit, CatalogError};
+use weir_raft::catalog::Audit;
 
 /// A change that an operator asks for, as the rules, the audit trail and the operator see it.
 pub(super) trait TargetChange: Send + Sync + 'static {
@@ -25,6 +26,11 @@ pub(super) trait TargetChange: Send + Sync + 'static {
 
     /// What it would do to the target as that is `now`; `None` stands for a target without a policy.
     fn intent(&self, now: Option<&TargetView>) -> Intent;
+
+    /// Refuses it, before anything is recorded, if it must not be made to the target as that is `now`.
+    fn check(&self, _now: &TargetView) -> Result<(), WireError> {
+        Ok(())
+    }
 
     /// Reads the outcome of its operation.
     fn answer(outcome: Outcome, target: &TargetName) -> Result<Self::Answer, WireError>;
@@ -85,6 +91,7 @@ impl Admin {
         let lock = self.target_locks.lock(&target).await;
         let now = self.read_shard(&target, |state, now| state.view(&target, now));
         let now = now.await?;
+        now.iter().try_for_each(|now| change.check(now))?;
         let intent = audit_of(who, &target, change.intent(now.as_ref()), now.as_ref());
         let this = self.clone();
         let perform = async move {
@@ -116,7 +123,7 @@ impl Admin {
     ) -> Result<Outcome, WireError> {
         let shard = self.shards.shard_of(target);
         // Here, because the group would refuse the whole entry, with the operations of other callers.
-        self.require_rules(shard, operation.rules_needed()).await?;
+        self.require_rules(shard, &operation).await?;
         let outcomes = self.shards.submit(shard, vec![operation], deadline).await;
         let outcomes = outcomes.map_err(|error| wire_error(error, &self.shards))?;
         let [outcome] =
@@ -124,23 +131,32 @@ impl Admin {
         Ok(outcome)
     }
 
-    /// Switches a shard to newer rules, if it needs them and the feature level has them.
-    async fn require_rules(&self, shard: ShardId, needed: Rules) -> Result<(), WireError> {
-        let groups = self.groups();
+    /// Switches a shard to newer rules, if the operation needs them and the feature level has them.
+    async fn require_rules(&self, shard: ShardId, operation: &Operation) -> Result<(), WireError> {
+        let (groups, needed) = (self.groups(), operation.rules_needed());
         let Some(group) = groups.group(shard).filter(|it| it.rules() < needed) else {
             return Ok(());
         };
-        if needed > Rules::V2 && groups.is_founded() && groups.catalog().get().is_none() {
-            if groups.catalog().is_behind() {
-                let message =
-                    "this node has not caught up with the feature level; nothing happened";
-                return Err(WireError::new(Reason::NoQuorum, message));
-            }
-            let message = format!("blocks, alone_for or home: {}", CatalogError::Absent);
-            return Err(WireError::new(Reason::RulesTooOld, message));
+        let needs = needs_rules(operation);
+        let has_catalog = groups.catalog().get().is_some();
+        if needed > Rules::V2 && groups.is_founded() && !has_catalog && groups.catalog().is_behind()
+        {
+            let message = "this node has not caught up with the feature level; nothing happened";
+            return Err(WireError::new(Reason::NoQuorum, message));
+        }
+        let below_level = || {
+            let message =
+                format!("{needs}: once every node runs the new program, run `weir ctl upgrade`");
+            WireError::new(Reason::RulesTooOld, message)
+        };
+        if needed > Rules::V2 && groups.is_founded() && !has_catalog {
+            return Err(below_level());
         }
         let mut upgraded = group.upgrade().await;
         if upgraded.is_ok() && group.rules() < needed {
+            if needed > Rules::V2 {
+                return Err(below_level());
+            }
             // This node itself keeps the level down.
             let older = vec![groups.identity().node];
             upgraded = Err(UpgradeError::Voters {
@@ -148,7 +164,7 @@ impl Admin {
                 silent: Vec::new(),
             });
         }
-        upgraded.map_err(|error| upgrade_error(error, &self.shards))
+        upgraded.map_err(|error| upgrade_error(error, &needs, &self.shards))
     }
 }
 

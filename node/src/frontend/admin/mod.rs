@@ -8,6 +8,7 @@
 //! do not read, and `reflection`.
 
 mod access;
+mod accounts;
 mod audit;
 mod backup;
 mod cluster;
@@ -22,6 +23,7 @@ use crate::admin::Admin;
 use crate::limits::{ANSWER_BYTES_MAX, CLIENT_MESSAGE_BYTES_MAX, POLICY_MESSAGE_BYTES_MAX};
 use tonic::service::Routes;
 use weir_proto::v1::access_service_server::AccessServiceServer;
+use weir_proto::v1::accounts_service_server::AccountsServiceServer;
 use weir_proto::v1::audit_service_server::AuditServiceServer;
 use weir_proto::v1::backup_service_server::BackupServiceServer;
 use weir_proto::v1::cluster_service_server::ClusterServiceServer;
@@ -47,7 +49,12 @@ pub(crate) fn add_to(routes: Routes, admin: &Admin) -> Routes {
     let targets = TargetsServiceServer::new(service())
         .max_decoding_message_size(POLICY_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
+    // A page of a ledger is smaller than a policy.
+    let accounts = AccountsServiceServer::new(service())
+        .max_decoding_message_size(POLICY_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(ANSWER_BYTES_MAX);
     let routes = routes
+        .add_service(LargeResponses::new(accounts, accounts::LARGE))
         .add_service(LargeResponses::new(access, access::LARGE))
         .add_service(LargeResponses::new(audit, audit::LARGE))
         .add_service(backup)

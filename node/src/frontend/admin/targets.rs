@@ -4,6 +4,7 @@ use super::AdminService;
 use crate::access::Caller;
 use crate::frontend::metadata::deadline_of;
 use tonic::{Request, Response, Status};
+use weir_admission::Rules;
 use weir_proto::convert::page::Page;
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
@@ -19,8 +20,9 @@ impl TargetsService for AdminService {
         request: Request<wire::PutTargetRequest>,
     ) -> Result<Response<wire::PutTargetResponse>, Status> {
         let deadline = deadline_of(request.metadata());
+        let knows = rules_known_by(agent_of(&request));
         let (caller, asked) = (Caller::of(&request)?, request.into_inner());
-        let answer = self.0.put_target(&caller, asked, deadline).await?;
+        let answer = self.0.put_target(&caller, asked, knows, deadline).await?;
         Ok(Response::new(answer))
     }
 
@@ -38,9 +40,7 @@ impl TargetsService for AdminService {
         request: Request<wire::ListTargetsRequest>,
     ) -> Result<Response<wire::ListTargetsResponse>, Status> {
         let caller = Caller::of(&request)?;
-        let agent = request.metadata().get("user-agent");
-        let agent = agent.and_then(|agent| agent.to_str().ok()).unwrap_or("");
-        let page = Page::read(request.get_ref(), agent).map_err(WireError::from)?;
+        let page = Page::read(request.get_ref(), agent_of(&request)).map_err(WireError::from)?;
         Ok(Response::new(self.0.list_targets(&caller, page).await?))
     }
 
@@ -84,5 +84,20 @@ impl TargetsService for AdminService {
         let (caller, asked) = (Caller::of(&request)?, request.into_inner());
         let answer = self.0.explain(&caller, asked, deadline).await?;
         Ok(Response::new(answer))
+    }
+}
+
+fn agent_of<T>(request: &Request<T>) -> &str {
+    let agent = request.metadata().get("user-agent");
+    agent.and_then(|agent| agent.to_str().ok()).unwrap_or("")
+}
+
+/// The newest rules whose keys a client is taken to know. Weir's clients drop unknown fields, and before version 4 they
+/// named no version. The libraries of other languages keep such fields.
+fn rules_known_by(agent: &str) -> Rules {
+    if agent.starts_with("tonic/") || agent.starts_with("weir-client ") {
+        Rules::V3
+    } else {
+        Rules::NEWEST
     }
 }

@@ -3,16 +3,19 @@
 //! The rules compare bytes, and a target's shard follows from its bytes. Composing every name would cut off those that are
 //! stored decomposed, so they are looked up instead, in this node's replicas and in the catalog's list of
 //! [`verbatim`] targets. A client that computed another shard from its own spelling is redirected like any that asks a
-//! follower.
+//! follower. Labels are rewritten after the check, by `accounts`.
 
+mod accounts;
 mod verbatim;
 
+pub(crate) use self::accounts::{normalize_call, normalize_labels, normalize_update};
 pub(crate) use self::verbatim::{Verbatim, verbatim_targets};
 pub(crate) use weir_proto::call::Named;
 
 use super::error::not_leader;
 use crate::request::shards::Shards;
-use weir_admission::{Policy, State, TargetName, TenantName, pool_of};
+use std::cell::LazyCell;
+use weir_admission::{Policy, State, TargetName, pool_of};
 use weir_proto::call::{Form, NameField, Names, UnitsField};
 use weir_proto::error::WireError;
 use weir_proto::spelling::Spellings;
@@ -100,11 +103,15 @@ pub(super) fn peek<R: Default>(
 }
 
 fn follow_policy<F: Form>(names: Names<'_, F>, policy: &Policy) {
-    let is_tenant =
-        |text: &str| TenantName::new(text).is_ok_and(|it| policy.tenant_weights.contains_key(&it));
     let is_priority = |text: &str| policy.priorities.iter().any(|it| it.name.as_str() == text);
-    let is_dimension = |text: &str| policy.limits.iter().any(|it| it.dimension.as_str() == text);
-    replace(names.tenant, is_tenant);
+    // Only when a dimension has several spellings: that reads all prices.
+    let dimensions = LazyCell::new(|| policy.dimensions());
+    let is_dimension = |text: &str| dimensions.iter().any(|it| it.as_str() == text);
+    if let Some(tenant) = names.tenant
+        && let Some(stored) = accounts::tenant(policy, tenant.text())
+    {
+        tenant.set(&stored);
+    }
     replace(names.priority, is_priority);
     replace(names.dimension, is_dimension);
     for units in [names.units, names.units_max].into_iter().flatten() {

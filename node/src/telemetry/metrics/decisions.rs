@@ -11,13 +11,19 @@ use prometheus_client::registry::{Registry, Unit};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_admission::{AdmitOutcome, DimensionName, Micros, PriorityName, TargetName};
+use weir_admission::{AdmitOutcome, DimensionName, Micros, PriorityName, Rejected, TargetName};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct DecisionLabels {
     target: String,
     priority: String,
     outcome: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct RejectionLabels {
+    target: String,
+    cause: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -36,6 +42,8 @@ struct RefusalLabels {
 pub(super) struct DecisionMetrics {
     decisions: Family<DecisionLabels, Counter>,
     decision_series: Series<PriorityName, ByOutcome>,
+    rejections: Family<RejectionLabels, Counter>,
+    rejection_series: Series<&'static str, ()>,
     duration: Histogram,
     defer_delay: Histogram,
     upstream_429: Family<UpstreamLabels, Counter>,
@@ -49,6 +57,8 @@ impl Default for DecisionMetrics {
         DecisionMetrics {
             decisions: Family::default(),
             decision_series: Series::new(METRIC_SERIES_MAX),
+            rejections: Family::default(),
+            rejection_series: Series::new(METRIC_SERIES_MAX),
             duration: Histogram::new(exponential_buckets(0.000_25, 2.0, 14)),
             defer_delay: Histogram::new(exponential_buckets(0.001, 4.0, 9)),
             upstream_429: Family::default(),
@@ -73,6 +83,11 @@ impl DecisionMetrics {
             "admit_decisions",
             "Decisions by target, priority and outcome, without dry runs",
             self.decisions.clone(),
+        );
+        registry.register(
+            "rejections",
+            "Rejected asks by target and cause, without dry runs",
+            self.rejections.clone(),
         );
         registry.register_with_unit(
             "admit_duration",
@@ -113,7 +128,10 @@ impl DecisionMetrics {
                         self.defer_delay.observe(seconds(deferred.retry_in));
                         (&mut counters.deferred, "deferred")
                     }
-                    AdmitOutcome::Rejected(_) => (&mut counters.rejected, "rejected"),
+                    AdmitOutcome::Rejected(rejected) => {
+                        self.rejected(target, rejected);
+                        (&mut counters.rejected, "rejected")
+                    }
                 };
                 let create = || {
                     self.decisions.get_or_create_owned(&DecisionLabels {
@@ -126,6 +144,25 @@ impl DecisionMetrics {
             });
             self.duration.observe(after);
         }
+    }
+
+    fn rejected(&self, target: &TargetName, rejected: &Rejected) {
+        let cause = match rejected {
+            Rejected::NeverFits { .. } => "never_fits",
+            Rejected::Deadline { .. } => "deadline",
+            Rejected::QueueFull { .. } => "queue_full",
+            Rejected::QueueMax { .. } => "queue_max",
+            Rejected::Shed => "shed",
+            Rejected::AccountsFull => "accounts_full",
+            Rejected::IdConflict => "id_conflict",
+            Rejected::Stale => "stale",
+        };
+        let mut series = self.rejection_series.lock();
+        series.with(target, &cause, |(), own| {
+            let target = value_if(own, target.as_str());
+            let labels = RejectionLabels { target, cause };
+            self.rejections.get_or_create(&labels).inc();
+        });
     }
 
     pub(super) fn throttled(

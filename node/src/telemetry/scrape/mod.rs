@@ -1,8 +1,10 @@
 //! Metrics that are read at scrape time: log positions of the groups, and queues, shares and free capacity of targets.
 //!
 //! They describe state that the node has anyway, so nothing has to update them on the path of a request, and a target that is
-//! removed takes its series with it. Those of `members` and placement come from this node's copy of the catalog.
+//! removed takes its series with it. Those of scoped limits and ledgers are in `accounts`. Those of `members` and placement
+//! come from this node's copy of the catalog.
 
+mod accounts;
 mod members;
 
 use crate::limits::METRIC_SERIES_MAX;
@@ -137,6 +139,7 @@ struct Targets {
     available: Vec<(DimensionLabels, u64)>,
     lent: Vec<(DimensionLabels, u64)>,
     silent_loans: Vec<(TargetLabels, u64)>,
+    accounts: accounts::Accounts,
 }
 
 impl Targets {
@@ -155,12 +158,16 @@ impl Targets {
         }
         // If a dimension has several limits, the tightest counts.
         let mut dimensions: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
-        for (limit, used) in view.policy.limits.iter().zip(&view.limits) {
-            let free = used.cap.saturating_sub(used.used).saturating_sub(used.lent);
-            let (least, lent) = dimensions
-                .entry(limit.dimension.as_str())
-                .or_insert((free, 0));
-            (*least, *lent) = (free.min(*least), used.lent.max(*lent));
+        let plain = view.policy.limits.iter().zip(&view.limits);
+        let plain = plain.map(|(limit, it)| (&limit.dimension, it.cap, it.used, it.lent));
+        let scoped = view.policy.scoped_limits.iter().zip(&view.accounts.limits);
+        let for_all_calls = scoped
+            .filter(|(limit, _)| limit.enforce && limit.only.is_empty())
+            .filter_map(|(limit, it)| Some((&limit.dimension, it.cap, it.used?, 0)));
+        for (dimension, cap, used, lent) in plain.chain(for_all_calls) {
+            let free = cap.saturating_sub(used).saturating_sub(lent);
+            let (least, most_lent) = dimensions.entry(dimension.as_str()).or_insert((free, 0));
+            (*least, *most_lent) = (free.min(*least), lent.max(*most_lent));
         }
         for (name, (free, lent)) in dimensions {
             let labels = || DimensionLabels {
@@ -176,6 +183,7 @@ impl Targets {
         let silent = view.loans.iter().filter(is_silent).count();
         self.silent_loans
             .push((TargetLabels { target }, silent as u64));
+        self.accounts.add(view);
     }
 
     fn encode(self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
@@ -220,7 +228,7 @@ impl Targets {
         for (labels, late) in &self.late {
             ConstCounter::new(*late).encode(metric.encode_family(labels)?)?;
         }
-        Ok(())
+        self.accounts.encode(encoder)
     }
 }
 

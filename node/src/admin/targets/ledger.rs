@@ -1,0 +1,85 @@
+//! Reads a target's ledger page by page, and takes out the rows that were billed.
+
+use super::submit::{Intent, TargetChange};
+use crate::access::{Caller, Method};
+use crate::admin::Admin;
+use tokio::time::Instant;
+use weir_admission::{
+    AdminOperation, LedgerRow, Outcome, State, TakeLedger, TargetName, TargetView,
+};
+use weir_proto::convert::accounts::{answer_take, read_ledger, read_take, write_ledger};
+use weir_proto::error::WireError;
+use weir_proto::{money, v1 as wire};
+
+/// Both fail with `TARGET_UNKNOWN` if the target has neither a policy nor a ledger, and with `NOT_LEADER` or `NO_QUORUM`
+/// unless this node leads its shard.
+impl Admin {
+    /// One page, without the rows of tenants that are not the caller's. So it may be empty although more follow.
+    pub(crate) async fn read_ledger(
+        &self,
+        caller: &Caller,
+        mut request: wire::ReadLedgerRequest,
+    ) -> Result<wire::ReadLedgerResponse, WireError> {
+        let caller = self.authorize(caller, Method::ReadLedger)?;
+        self.resolve_names(&caller, &mut request)?;
+        let query = read_ledger(&request)?;
+        let read = |state: &State, _| state.ledger(&query.target, query.from, query.most);
+        let found = self.read_shard(&query.target, read).await?;
+        let mut page = found.ok_or_else(|| self.unknown(&caller, &query.target))?;
+        page.rows.retain(|row| match &row.tenant {
+            Some(tenant) => caller.sees_tenant(tenant.as_str()),
+            None => caller.sees_all_tenants(),
+        });
+        Ok(write_ledger(&page))
+    }
+
+    /// Subtracts rows that were read. If that is not proposed by its `deadline`, it never will be.
+    ///
+    /// # Errors
+    /// `VERSION_CONFLICT` if another take came in between; `RULES_TOO_OLD`.
+    pub(crate) async fn take_ledger(
+        &self,
+        caller: &Caller,
+        mut request: wire::TakeLedgerRequest,
+        deadline: Option<Instant>,
+    ) -> Result<wire::TakeLedgerResponse, WireError> {
+        let caller = self.authorize(caller, Method::TakeLedger)?;
+        self.resolve_names(&caller, &mut request)?;
+        let take = read_take(&request)?;
+        self.change_target(caller.name(), take, deadline).await
+    }
+}
+
+impl TargetChange for TakeLedger {
+    type Answer = wire::TakeLedgerResponse;
+
+    fn operation(&self) -> AdminOperation {
+        AdminOperation::TakeLedger(Box::new(self.clone()))
+    }
+
+    /// Has the totals, with which an export can be matched to its take.
+    fn intent(&self, _: Option<&TargetView>) -> Intent {
+        let sum =
+            |of: fn(&LedgerRow) -> u128| self.rows.iter().map(of).fold(0, u128::saturating_add);
+        Intent {
+            verb: "take",
+            before: Vec::new(),
+            after: vec![
+                format!("number = {}", self.number),
+                format!("rows = {}", self.rows.len()),
+                format!("calls = {}", sum(|row| row.calls.into())),
+                format!("settled = {}", money::pico_usd(sum(|row| row.settled))),
+                format!("estimated = {}", money::pico_usd(sum(|row| row.estimated))),
+            ],
+        }
+    }
+
+    fn answer(outcome: Outcome, target: &TargetName) -> Result<Self::Answer, WireError> {
+        answer_take(outcome, target)
+    }
+
+    fn describe(answer: &Self::Answer) -> String {
+        let repeated = answer.already.then(|| "already = true".to_owned());
+        repeated.unwrap_or_default()
+    }
+}
