@@ -6,10 +6,11 @@ use crate::history::{Answer, ReadError};
 use crate::limits::RETRY_HINT_MAX;
 use crate::request::normalize::normalize;
 use std::collections::BTreeMap;
-use weir_proto::convert;
+use weir_admission::DimensionName;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::limits::HISTORY_POINTS_MAX;
 use weir_proto::v1 as wire;
+use weir_proto::{convert, money};
 
 impl Admin {
     /// The use of a target that this node has counted. The cluster's is the sum over all nodes.
@@ -53,6 +54,14 @@ pub fn used(point: &wire::HistoryPoint) -> BTreeMap<&str, i64> {
         *sum = sum.saturating_add(*units);
     }
     used
+}
+
+/// The use of `micro_usd` as a number of dollars, such as `0.25` or `-1.50`; `None` if the step has none.
+pub fn spent_usd(point: &wire::HistoryPoint) -> Option<String> {
+    let micro_usd = *used(point).get(DimensionName::MICRO_USD)?;
+    let sign = if micro_usd < 0 { "-" } else { "" };
+    let usd = money::decimal(micro_usd.unsigned_abs().into(), money::MICRO);
+    Some(format!("{sign}{usd}"))
 }
 
 fn read_error(error: ReadError) -> WireError {

@@ -1,5 +1,6 @@
 //! Answers about single calls.
 
+use super::accounts::usd;
 use crate::admin::names::{grant_text, word};
 use crate::admin::targets::summary::{binding_limit, earliest_by};
 use serde_json::{Value, json};
@@ -15,6 +16,8 @@ pub fn decision(request: &wire::AdmitRequest, answer: &wire::AdmitResponse) -> V
             "reply_window_us": admitted.reply_window_us,
             "grant": admitted.grant.as_ref().map(grant_text),
             "charged": admitted.charged,
+            "extend_every_us": admitted.extend_every_us,
+            "would_hold": would_hold(admitted),
         }),
         Some(Decision::Deferred(deferred)) => json!({
             "decision": "deferred",
@@ -27,6 +30,7 @@ pub fn decision(request: &wire::AdmitRequest, answer: &wire::AdmitResponse) -> V
         Some(Decision::Rejected(rejected)) => json!({
             "decision": "rejected",
             "reason": rejected.reason().as_str_name(),
+            "cause": cause(rejected),
             "limit": rejected.limit,
             "cap": rejected.cap,
             "cost": rejected.cost,
@@ -45,9 +49,22 @@ pub fn decision(request: &wire::AdmitRequest, answer: &wire::AdmitResponse) -> V
     object
 }
 
+fn would_hold(admitted: &wire::Admitted) -> Option<&String> {
+    Some(&admitted.would_hold).filter(|limit| !limit.is_empty())
+}
+
+/// Why a queue had no place, if the policy or the number of accounts is the cause.
+fn cause(rejected: &wire::Rejected) -> Option<String> {
+    let cause = Some(rejected.cause()).filter(|it| *it != wire::QueueFullCause::Unspecified);
+    cause.map(|cause| word(cause.as_str_name(), "QUEUE_FULL_CAUSE_"))
+}
+
 /// The answer to a release.
 pub fn released(answer: &wire::ReleaseResponse) -> Value {
-    json!({ "status": word(answer.status().as_str_name(), "RELEASE_STATUS_") })
+    json!({
+        "status": word(answer.status().as_str_name(), "RELEASE_STATUS_"),
+        "price_usd": answer.price_pico_usd.map(|price| usd(price.into())),
+    })
 }
 
 /// The answer to a cancel.
@@ -75,7 +92,7 @@ pub fn explained(request: &wire::ExplainRequest, answer: &wire::ExplainResponse)
             "grant": known.grant.as_ref().map(grant_text),
         })
     });
-    let limits = answer.limits.iter().map(|limit| {
+    let limit = |limit: &wire::LimitAhead| {
         json!({
             "name": limit.name,
             "dimension": limit.dimension,
@@ -86,7 +103,11 @@ pub fn explained(request: &wire::ExplainRequest, answer: &wire::ExplainResponse)
             "cap": limit.cap,
             "earliest_in_us": earliest_by(decision, limit),
         })
-    });
+    };
+    let admitted = match decision {
+        Some(Decision::Admitted(admitted)) => Some(admitted),
+        Some(Decision::Deferred(_) | Decision::Rejected(_)) | None => None,
+    };
     let priorities = answer.priorities.iter().map(|priority| {
         json!({
             "name": priority.name,
@@ -110,7 +131,10 @@ pub fn explained(request: &wire::ExplainRequest, answer: &wire::ExplainResponse)
         "held_for_us": answer.held_for_us,
         "returns_percent": answer.returns_percent,
         "policy_version": version,
-        "limits": limits.collect::<Vec<_>>(),
+        "labels": request.labels,
+        "would_hold": admitted.and_then(would_hold),
+        "limits": answer.limits.iter().map(limit).collect::<Vec<_>>(),
+        "scoped_limits": answer.scoped_limits.iter().map(limit).collect::<Vec<_>>(),
         "priorities": priorities.collect::<Vec<_>>(),
     })
 }

@@ -1,6 +1,6 @@
 //! The usage history.
 
-use crate::admin::history::used;
+use crate::admin::history::{spent_usd, used};
 use serde_json::{Value, json};
 use weir_client::History;
 use weir_proto::v1 as wire;
@@ -15,12 +15,16 @@ pub fn history(query: &wire::ReadHistoryRequest, history: &History) -> Value {
             "rejected": point.rejected,
             "throttled": point.throttled,
             "ungated": point.ungated,
+            "would_hold": point.would_hold,
             "charged": point.charged,
             "corrected": point.corrected,
             "used": used(point),
         });
         if let Some(wire::Starts { block, home, alone }) = point.starts {
             value["starts"] = json!({ "block": block, "home": home, "alone": alone });
+        }
+        if let Some(usd) = spent_usd(point) {
+            value["spent_usd"] = json!(usd);
         }
         match query.by() {
             wire::HistoryBy::Unspecified => {}

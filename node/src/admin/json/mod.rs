@@ -8,6 +8,7 @@
 //! parsers that use doubles would round it.
 
 mod access;
+mod accounts;
 mod calls;
 mod history;
 mod members;
@@ -16,6 +17,7 @@ mod status;
 mod targets;
 
 pub use self::access::*;
+pub use self::accounts::*;
 pub use self::calls::*;
 pub use self::history::*;
 pub use self::members::*;

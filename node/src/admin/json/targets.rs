@@ -1,5 +1,6 @@
 //! Targets and their current use.
 
+use super::accounts::accounts;
 use super::policy::policy;
 use crate::admin::targets::summary::Activity;
 use serde_json::{Value, json};
@@ -31,6 +32,7 @@ pub fn target(target: &wire::Target) -> Value {
         "limits": target.limits.iter().map(limit_use).collect::<Vec<_>>(),
         "priorities": target.priorities.iter().map(priority_use).collect::<Vec<_>>(),
         "loans": target.loans.iter().map(loan).collect::<Vec<_>>(),
+        "accounts": target.accounts.as_ref().map(accounts),
     })
 }
 
@@ -103,6 +105,7 @@ pub fn watched(elapsed: Duration, rows: &[Activity], missing_shards: &[u32]) -> 
             "grants": target.grants,
             "held_for_us": target.held_for_us,
             "limits": limits.collect::<Vec<_>>(),
+            "accounts": target.accounts.as_ref().map(accounts),
             "priorities": priorities.collect::<Vec<_>>(),
         })
     });

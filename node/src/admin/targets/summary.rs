@@ -1,5 +1,8 @@
 //! What tables and JSON conclude from targets, policies and explanations.
 
+use std::collections::BTreeSet;
+use weir_admission::DimensionName;
+use weir_client::LedgerRow;
 use weir_policy::diff::{Change, changes};
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
@@ -114,4 +117,35 @@ pub fn earliest_by(decision: Option<&Decision>, limit: &wire::LimitAhead) -> Opt
         Some(Decision::Admitted(_) | Decision::Deferred(_)) | None => false,
     };
     (!never).then_some(limit.earliest_in_us)
+}
+
+/// The dimensions that a policy counts or prices.
+pub fn dimensions(policy: &wire::Policy) -> BTreeSet<&str> {
+    let plain = policy.limits.iter().map(|limit| &limit.dimension);
+    let scoped = policy.scoped_limits.iter().map(|limit| &limit.dimension);
+    let values = policy.prices.values().flat_map(|it| it.values.values());
+    let priced = values.flat_map(|prices| prices.pico_usd.keys());
+    let money = (!policy.prices.is_empty()).then_some(DimensionName::MICRO_USD);
+    let named = plain.chain(scoped).chain(priced);
+    named.map(String::as_str).chain(money).collect()
+}
+
+/// Those of them that a call may name: under prices, its cost in money follows from the others.
+pub fn cost_dimensions(policy: &wire::Policy) -> BTreeSet<&str> {
+    let mut dimensions = dimensions(policy);
+    if !policy.prices.is_empty() {
+        dimensions.remove(DimensionName::MICRO_USD);
+    }
+    dimensions
+}
+
+/// All that a target's ledger has booked.
+pub fn booked_pico_usd(accounts: &wire::Accounts) -> u128 {
+    accounts.booked_pico_usd.parse().unwrap_or(0)
+}
+
+/// The sum of some rows of a ledger.
+pub fn total_pico_usd(rows: &[LedgerRow]) -> u128 {
+    let totals = rows.iter().map(LedgerRow::total_pico_usd);
+    totals.fold(0, u128::saturating_add)
 }

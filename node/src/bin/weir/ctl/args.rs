@@ -1,5 +1,6 @@
 //! Flags shared by several commands, and their parsers.
 
+use super::CtlError;
 use super::unknown::Reference;
 use clap::{Args, ValueEnum};
 use std::collections::BTreeMap;
@@ -24,6 +25,29 @@ pub(super) struct CallArgs {
     /// Upper bounds per dimension, for example tokens=4000.
     #[arg(long, value_parser = parse_units, default_value = "", hide_default_value = true)]
     pub(super) cost_max: Units,
+    #[command(flatten)]
+    pub(super) labels: LabelArgs,
+}
+
+/// The labels of a call, or of an account.
+#[derive(Clone, Debug, Args)]
+pub(super) struct LabelArgs {
+    /// A label that selects limits, accounts or prices, for example model=gpt-5. May be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label)]
+    label: Vec<(String, String)>,
+}
+
+impl LabelArgs {
+    /// The labels by name, each given once.
+    pub(super) fn read(&self) -> Result<BTreeMap<String, String>, CtlError> {
+        let mut labels = BTreeMap::new();
+        for (name, value) in &self.label {
+            if labels.insert(name.clone(), value.clone()).is_some() {
+                return Err(CtlError::Usage(format!("--label {name:?} is given twice")));
+            }
+        }
+        Ok(labels)
+    }
 }
 
 #[derive(Clone, Debug, Args)]
@@ -157,6 +181,11 @@ fn parse_units(text: &str) -> Result<Units, String> {
         }
     }
     Ok(units.into())
+}
+
+fn parse_label(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("it must be NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {

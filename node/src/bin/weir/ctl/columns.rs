@@ -46,8 +46,8 @@ pub(super) const TARGETS: &str = "\
 Columns:
     VERSION         current version of the policy
     SHARD           shard that the target belongs to
-    USED            for each limit: units currently counted against its cap, and the cap
-    WAITING         calls in the queue
+    USED            for each limit: units currently counted against its cap, and the cap; with `each`, only the cap
+    WAITING         calls in the queue, and after a + those that are blocked: they wait for an account
     GRANTS          admitted calls that are not released yet";
 
 /// For `target`.
@@ -59,6 +59,15 @@ Columns of limits:
     ENFORCED BY     provider, or us (Weir alone)
     COUNTS          what the provider counts: a call's use, or its reservation
 
+Columns of scoped limits, if the policy has any:
+    SCOPED LIMIT    its name
+    USED, CAP       units that count now, and the cap without exceptions. With `each`, `weir ctl quota` has a tenant's use
+    PER, KIND       its period, or for slots their TTL; sliding, bucket, fixed or slots
+    RESETS IN       time until the next reset of a fixed window
+    HELD            asks that it has deferred or rejected
+    WOULD HOLD      with enforce = false: calls that it would have held. A line below names their latest tenants
+    SCOPE           its `each` and `only`
+
 Columns of loans, if branches in other regions have any:
     LENT TO, REGION the branch's node, and its region
     BLOCK           units that it may start before their grants arrive
@@ -68,7 +77,7 @@ Columns of loans, if branches in other regions have any:
     ENDS IN         time until the loan is forgotten, unless it is renewed
 
 Columns of priorities:
-    WEIGHT, WAITING its weight, and the calls in its queue
+    WEIGHT, WAITING its weight, or strict with any starvation limit; the calls in its queue
     ADMITTED, DEFERRED, REJECTED
                     answers since the target was created
     429             released calls that the provider had refused
@@ -81,7 +90,7 @@ Columns of priorities:
 
 /// For `explain`.
 pub(super) const EXPLAIN: &str = "\
-Columns of limits:
+Columns of limits, which for a scoped limit are about the call's account:
     COST            units that the call would be charged
     AHEAD           units of the calls that go first
     USED, CAP       units currently counted against the cap, and the cap
@@ -102,8 +111,8 @@ Columns:
     LEADER          node that leads the target's shard
     ADMITTED/s, DEFERRED/s, 429/s
                     answers per second, and released calls that the provider had refused, since the last refresh
-    WAITING         calls in the queue of each priority
-    USED            for each limit: percentage of its cap in use; `closed` if the cap is 0; `held` after a
+    WAITING         calls in the queue of each priority, and those that are blocked: they wait for an account
+    USED            for each limit without `each`: percentage of its cap in use; `closed` if the cap is 0; `held` after a
                     Retry-After, which `weir ctl resume` ends";
 
 /// For `history`.
@@ -116,7 +125,33 @@ Columns:
                     answers; a waiting call is counted as deferred each time it asks
     429             released calls that the provider had refused
     UNGATED         calls that clients let through without a decision and reported later
+    WOULD HOLD      admitted calls that a limit with enforce = false would have held
+    SPENT           their use in money, each call rounded up to a millionth of a dollar. Bill from `weir ctl ledger`
     USED            units charged, adjusted by the releases of the step: negative if they refunded more";
+
+/// For `quota`.
+pub(super) const QUOTA: &str = "\
+Columns:
+    USED            units that count against the cap now; corrections can take this above the cap
+    REMAINING       units that could start now, if no call waited and none was paced
+    CAP             the account's cap, after tiers and exceptions
+    RESETS IN       time until the next reset of a fixed window, or else until all present use has expired
+    KIND            sliding, bucket, fixed or slots
+    SCOPE           whose calls the account counts. Without `each`, other tenants use it too";
+
+/// For `ledger`.
+pub(super) const LEDGER: &str = "\
+Columns:
+    TENANT          the tenant; (overflow) for all calls that found the ledger full, which is empty in CSV and JSON
+    VALUE           the value of the priced label, such as a model
+    CALLS           calls that were booked
+    SETTLED         prices of the calls that reported their whole use
+    ESTIMATED       prices of the others: they left out a priced dimension, or their grants expired
+    TOTAL           both together. No amount is rounded
+
+In CSV, a name that a spreadsheet would take for a formula or shorten as a number, such as =1+1 or 007, gets an
+apostrophe in front, and so does a name that begins with one. Remove a first apostrophe to get the name. If any name is
+not ASCII, the file begins with the byte order mark of UTF-8.";
 
 /// For `versions`.
 pub(super) const VERSIONS: &str = "\
@@ -158,6 +193,10 @@ mod tests {
             ("watch.txt", WATCH),
             ("versions.txt", VERSIONS),
             ("history.txt", HISTORY),
+            ("history-spent.txt", HISTORY),
+            ("target-scoped.txt", TARGET),
+            ("quota.txt", QUOTA),
+            ("ledger.txt", LEDGER),
         ] {
             let heads = heads(file);
             assert!(heads.len() > 2, "{file}: {heads:?}");

@@ -32,6 +32,8 @@ mod unknown;
 mod when;
 
 use self::args::{AdmitArgs, CancelArgs, ExplainArgs, ReleaseArgs};
+use self::commands::accounts::ledger::{self, LedgerArgs};
+use self::commands::accounts::tenant::{self, QuotaArgs, TenantArgs};
 use self::commands::apply::{ApplyArgs, RollbackArgs};
 use self::commands::history::HistoryArgs;
 use self::commands::leadership::DrainArgs;
@@ -113,6 +115,14 @@ enum Command {
     /// Show past use of a target: calls admitted and deferred and units used, per time step.
     #[command(after_long_help = columns::HISTORY)]
     History(HistoryArgs),
+    /// Show what a tenant has left: each of its limits with use, remainder and reset.
+    #[command(after_long_help = columns::QUOTA)]
+    Quota(QuotaArgs),
+    /// Set a tenant's tier or its own caps, or reset its use, without changing the policy. Without a flag, show its terms.
+    Tenant(TenantArgs),
+    /// Show or export what each tenant has spent, and take it out of the ledger once it is billed.
+    #[command(after_long_help = columns::LEDGER)]
+    Ledger(LedgerArgs),
     /// End a target's hold after a Retry-After, so that calls start again.
     Resume {
         /// The target.
@@ -206,6 +216,7 @@ impl Command {
                 | Command::Apply(_)
                 | Command::Rollback(_)
                 | Command::Watch(_)
+                | Command::Ledger(_)
                 | Command::Member(_)
                 | Command::OkToStop(_)
                 | Command::Placement(_)
@@ -323,6 +334,9 @@ async fn answer(client: Client, args: CtlArgs) -> Result<(String, Exit), CtlErro
         }
         Command::Backup { file } => commands::backup::backup(&client, &file, form).await?,
         Command::History(args) => return commands::history::history(&client, args, form).await,
+        Command::Quota(args) => tenant::quota(&client, args, form).await?,
+        Command::Tenant(args) => tenant::tenant(&client, args, form).await?,
+        Command::Ledger(args) => return ledger::run(&client, args, form).await,
         Command::Admit(args) => return commands::direct::admit(&client, args, form).await,
         Command::Explain(args) => commands::direct::explain(&client, args, form).await?,
         Command::Release(args) => return commands::direct::release(&client, args, form).await,

@@ -7,8 +7,9 @@
 use super::CtlError;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use weir_admission::{TargetName, pool_of};
+use weir_admission::{DimensionName, TargetName, pool_of};
 use weir_client::{Client, Error};
+use weir_node::admin::targets::summary;
 use weir_node::limits::TARGETS_NAMED_MAX;
 use weir_node::plural::quoted;
 use weir_proto::error::Reason;
@@ -155,11 +156,13 @@ async fn target_names(client: &Client) -> Option<Vec<String>> {
 }
 
 fn uncounted(target: &str, policy: &wire::Policy, dimensions: &[String]) -> Vec<String> {
-    let known = BTreeSet::from_iter(policy.limits.iter().map(|it| &*it.dimension));
-    let known = Vec::from_iter(known);
+    let known = Vec::from_iter(summary::cost_dimensions(policy));
     let unknown = dimensions.iter().filter(|it| !is_among(it, &known));
     unknown
         .map(|dimension| {
+            if dimension == DimensionName::MICRO_USD && !policy.prices.is_empty() {
+                return format!("target {target:?} computes {dimension:?} from its prices, so it was left out");
+            }
             let known = quoted(known.iter().copied());
             format!("no limit of target {target:?} counts {dimension:?}, so it was left out; they count {known}")
         })

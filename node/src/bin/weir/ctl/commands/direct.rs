@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use weir_admission::TargetName;
 use weir_client::{Client, Error};
+use weir_node::admin::targets::summary::{cost_dimensions, dimensions};
 use weir_node::exit::Exit;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::region::ASK_STRIDE;
@@ -32,7 +33,7 @@ pub(in crate::ctl) async fn admit(
         ask: if may_use_block { ASK_STRIDE } else { args.ask },
         cost: (*args.call.cost).clone(),
         cost_max: (*args.call.cost_max).clone(),
-        labels: Default::default(),
+        labels: args.call.labels.read()?,
         // On the wire 0 means no deadline.
         deadline_us: args.deadline.map_or(0, |deadline| micros(deadline).max(1)),
         dry_run: args.dry_run,
@@ -112,11 +113,11 @@ fn unknown_name(call: &CallArgs, policy: &wire::Policy) -> Option<String> {
             "--priority {priority}: target {target} has no such priority; it has {known}"
         ));
     }
-    let dimensions: BTreeSet<&str> = policy.limits.iter().map(|one| &*one.dimension).collect();
+    let (all, dimensions) = (dimensions(policy), cost_dimensions(policy));
     let costs = [("--cost", &call.cost), ("--cost-max", &call.cost_max)];
     costs.into_iter().find_map(|(flag, units)| {
         let mut names = units.keys();
-        let unknown = names.find(|name| !dimensions.contains(name.as_str()))?;
+        let unknown = names.find(|name| !all.contains(name.as_str()))?;
         let known = Vec::from_iter(dimensions.iter().copied()).join(", ");
         Some(format!(
             "{flag} {unknown}: target {target} has no such dimension; it has {known}"
@@ -208,7 +209,7 @@ pub(in crate::ctl) async fn explain(
         cost: (*args.call.cost).clone(),
         cost_max: (*args.call.cost_max).clone(),
         admission_id: args.id,
-        labels: Default::default(),
+        labels: args.call.labels.read()?,
     };
     let answer = match client.explain(request.clone()).await {
         Ok(answer) => answer,
@@ -229,15 +230,19 @@ pub(in crate::ctl) async fn explain(
 async fn newest_ask(client: &Client, args: &CancelArgs) -> Result<(u64, u32), CtlError> {
     let target = client.get_target(&args.target).await?;
     let policy = target.policy.unwrap_or_default();
-    let (Some(limit), Some(priority)) = (policy.limits.first(), policy.priorities.last()) else {
+    let dimension = cost_dimensions(&policy).pop_first();
+    let (Some(dimension), Some(priority)) = (dimension, policy.priorities.last()) else {
         return Err(CtlError::usage("--attempt is missing"));
     };
-    // The cost does not matter: only the known state of the call is needed.
+    // The cost does not matter, as long as it has a price: only the known state of the call is needed.
+    let priced = (policy.prices.iter())
+        .filter_map(|(label, prices)| Some((label.clone(), prices.values.keys().next()?.clone())));
     let request = wire::ExplainRequest {
         target: args.target.clone(),
         tenant: args.tenant.clone(),
         priority: priority.name.clone(),
-        cost: [(limit.dimension.clone(), 1)].into(),
+        cost: [(dimension.to_owned(), 1)].into(),
+        labels: priced.collect(),
         admission_id: args.id.clone(),
         ..wire::ExplainRequest::default()
     };

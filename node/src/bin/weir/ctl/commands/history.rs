@@ -9,6 +9,7 @@ use clap::Args;
 use std::io::{IsTerminal, stdout};
 use std::time::Duration;
 use weir_client::{Client, Error, History};
+use weir_node::admin::targets::summary::dimensions;
 use weir_node::exit::Exit;
 use weir_proto::v1 as wire;
 
@@ -101,9 +102,8 @@ pub(in crate::ctl) async fn history(
 
 /// True if a limit counts the dimension, or did within the history.
 fn counts(policy: &wire::Policy, history: &History, dimension: &str) -> bool {
-    let mut limits = policy.limits.iter();
     let mut points = history.points.iter();
-    limits.any(|limit| limit.dimension == dimension)
+    dimensions(policy).contains(dimension)
         || points.any(|point| point.charged.contains_key(dimension))
 }
 

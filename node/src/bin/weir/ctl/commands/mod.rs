@@ -5,6 +5,7 @@
 //! pages and of the reference.
 
 pub(super) mod access;
+pub(super) mod accounts;
 pub(super) mod apply;
 pub(super) mod audit;
 pub(super) mod backup;

@@ -4,7 +4,9 @@ use super::hold::how_to_end;
 use super::{json, json_text, span, units};
 use crate::ctl::Form;
 use crate::shell::quoted;
+use weir_admission::DimensionName;
 use weir_node::admin::names::grant_text;
+use weir_proto::money;
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
 
@@ -45,7 +47,7 @@ fn text(request: &wire::AdmitRequest, answer: &wire::AdmitResponse) -> String {
                 .as_ref()
                 .map_or("none (dry run)".into(), grant_text);
             lines.push(format!("grant        {grant}"));
-            lines.push(format!("charged      {}", units(&admitted.charged)));
+            lines.extend(charges(admitted));
             let window = span(admitted.reply_window_us);
             lines.push(format!(
                 "valid        if received within {window} of asking"
@@ -68,7 +70,9 @@ fn text(request: &wire::AdmitRequest, answer: &wire::AdmitResponse) -> String {
         }
         Some(Decision::Rejected(rejected)) => {
             lines.push(format!("rejected     {}", rejected.message));
-            if rejected.reason() == wire::RejectReason::Deadline {
+            let is_early = rejected.reason() == wire::RejectReason::Deadline
+                || rejected.cause() == wire::QueueFullCause::QueueMax;
+            if is_early {
                 lines.push(format!("earliest in  {}", span(rejected.earliest_in_us)));
             }
         }
@@ -79,6 +83,25 @@ fn text(request: &wire::AdmitRequest, answer: &wire::AdmitResponse) -> String {
         lines.push(format!("policy       version {}", answer.policy_version));
     }
     lines.iter().map(|line| format!("{line}\n")).collect()
+}
+
+/// What an admitted call was charged, and what follows from the limits that count it.
+fn charges(admitted: &wire::Admitted) -> Vec<String> {
+    let mut charged = admitted.charged.clone();
+    let price = charged.remove(DimensionName::MICRO_USD);
+    let mut lines = vec![format!("charged      {}", units(charged))];
+    lines.extend(price.map(|it| format!("price        {} until released", money::micro_usd(it))));
+    if admitted.extend_every_us > 0 {
+        let every = span(admitted.extend_every_us);
+        lines.push(format!(
+            "slots        need a heartbeat every {every}; this command sends none, so they last for their ttl"
+        ));
+    }
+    if !admitted.would_hold.is_empty() {
+        let limit = &admitted.would_hold;
+        lines.push(format!("would hold   limit {limit}, if it were enforced"));
+    }
+    lines
 }
 
 /// What a deferred caller may come back to: nothing after a dry run.
@@ -103,8 +126,10 @@ pub(in crate::ctl) fn released(answer: &wire::ReleaseResponse, form: Form) -> St
         wire::ReleaseStatus::Unknown => "unknown grant: mistyped, or ended too long ago",
         wire::ReleaseStatus::Unspecified => "the cluster returned no status",
     };
+    let booked = |price: u64| format!("; booked {}", money::pico_usd(price.into()));
+    let booked = answer.price_pico_usd.map(booked).unwrap_or_default();
     match form {
-        Form::Table => format!("{sentence}\n"),
+        Form::Table => format!("{sentence}{booked}\n"),
         Form::Json => json_text(&json::released(answer)),
     }
 }

@@ -1,5 +1,6 @@
 //! The answer to `explain`.
 
+use super::accounts::amount;
 use super::target::{by_limit, if_counted};
 use super::{hold, json, json_text, lines, span, table};
 use crate::ctl::Form;
@@ -92,6 +93,11 @@ fn known_text(known: &wire::KnownCall) -> String {
 
 fn sentence(decision: Option<&Decision>) -> String {
     match decision {
+        Some(Decision::Admitted(admitted)) if !admitted.would_hold.is_empty() => format!(
+            "admitted, start in {}; limit {} would hold it if it were enforced",
+            span(admitted.start_in_us),
+            admitted.would_hold
+        ),
         Some(Decision::Admitted(admitted)) => {
             format!("admitted, start in {}", span(admitted.start_in_us))
         }
@@ -124,14 +130,15 @@ fn limits_table(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> 
         "CAP",
         "EARLIEST IN",
     ]);
-    for limit in &answer.limits {
+    for limit in answer.limits.iter().chain(&answer.scoped_limits) {
+        let amount = |units| amount(&limit.dimension, units);
         table.add_row([
             limit.name.clone(),
             limit.dimension.clone(),
-            limit.cost.to_string(),
-            limit.ahead.to_string(),
-            limit.used.to_string(),
-            limit.cap.to_string(),
+            amount(limit.cost),
+            amount(limit.ahead),
+            amount(limit.used),
+            amount(limit.cap),
             earliest_by(decision, limit).map_or("never".into(), span),
         ]);
     }

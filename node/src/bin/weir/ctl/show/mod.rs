@@ -4,6 +4,7 @@
 //! use it too. The tests compare both forms with the golden files in `node/tests/golden`.
 
 mod access;
+mod accounts;
 mod blocked;
 mod decision;
 mod explain;
@@ -19,6 +20,7 @@ mod tests;
 mod watch;
 
 pub(super) use self::access::*;
+pub(super) use self::accounts::{TenantTerms, ledger, ledger_csv, quota, taken, terms};
 pub(super) use self::decision::*;
 pub(super) use self::explain::*;
 pub(super) use self::history::plot::{Paper, plot};

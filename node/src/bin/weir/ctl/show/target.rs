@@ -1,5 +1,6 @@
 //! The output of `target` and `targets`.
 
+use super::accounts::{amount, scoped};
 use super::{hold, incomplete, json, json_text, lines, span, table, units, word};
 use crate::ctl::Form;
 use weir_client::TargetList;
@@ -27,17 +28,18 @@ pub(in crate::ctl) fn targets(list: &TargetList, form: Form) -> String {
         Form::Table => {
             let mut table = table(&["TARGET", "VERSION", "SHARD", "USED", "WAITING", "GRANTS"]);
             for target in &list.targets {
-                let used: Vec<String> = target
-                    .limits
-                    .iter()
-                    .map(|limit| format!("{}: {}/{}", limit.name, limit.used, limit.cap))
-                    .collect();
+                let limits = target.policy.iter().flat_map(|policy| &policy.limits);
+                let used = limits.zip(&target.limits).map(|(limit, seen)| {
+                    let [used, cap] = [seen.used, seen.cap].map(|it| amount(&limit.dimension, it));
+                    format!("{}: {used}/{cap}", seen.name)
+                });
+                let used: Vec<String> = used.chain(scoped::used(target)).collect();
                 table.add_row([
                     target.name.clone(),
                     target.version.to_string(),
                     target.shard.to_string(),
                     used.join(", "),
-                    target.waiting.to_string(),
+                    waiting(target),
                     target.grants.to_string(),
                 ]);
             }
@@ -47,6 +49,14 @@ pub(in crate::ctl) fn targets(list: &TargetList, form: Form) -> String {
             }
             text
         }
+    }
+}
+
+/// Calls in the queue, and after a plus those that wait for an account.
+fn waiting(target: &wire::Target) -> String {
+    match target.accounts.as_ref().map_or(0, |it| it.blocked) {
+        0 => target.waiting.to_string(),
+        blocked => format!("{}+{blocked}", target.waiting),
     }
 }
 
@@ -77,10 +87,14 @@ fn text(target: &wire::Target) -> String {
     if target.held_for_us > 0 {
         text += &format!("{}\n", hold(&target.name, target.held_for_us));
     }
+    text += &scoped::summary(target);
     text += &late_line(target);
     text.push('\n');
-    text += &limits_table(target, &policy);
-    text.push('\n');
+    if !policy.limits.is_empty() {
+        text += &limits_table(target, &policy);
+        text.push('\n');
+    }
+    text += &scoped::limits_table(target);
     if !target.loans.is_empty() {
         text += &loans_table(target);
         text.push('\n');
@@ -122,8 +136,8 @@ fn limits_table(target: &wire::Target, policy: &wire::Policy) -> String {
         table.add_row([
             limit.name.clone(),
             limit.dimension.clone(),
-            in_use.used.to_string(),
-            limit.cap.to_string(),
+            amount(&limit.dimension, in_use.used),
+            amount(&limit.dimension, limit.cap),
             span(limit.per_us),
             span(in_use.guard_us),
             word(limit.kind().as_str_name(), "LIMIT_KIND_"),
@@ -176,7 +190,7 @@ fn priorities_table(target: &wire::Target, policy: &wire::Policy) -> String {
     for (priority, seen) in policy.priorities.iter().zip(&target.priorities) {
         table.add_row([
             priority.name.clone(),
-            priority.weight.to_string(),
+            weight(priority),
             seen.waiting.to_string(),
             seen.admitted.to_string(),
             seen.deferred.to_string(),
@@ -188,6 +202,14 @@ fn priorities_table(target: &wire::Target, policy: &wire::Policy) -> String {
         ]);
     }
     lines(&table)
+}
+
+fn weight(priority: &wire::Priority) -> String {
+    match (priority.strict, priority.starvation_limit) {
+        (false, _) => priority.weight.to_string(),
+        (true, None) => "strict".into(),
+        (true, Some(limit)) => format!("strict:{limit}"),
+    }
 }
 
 /// The policy's settings besides limits and priorities, as in a policy file.

@@ -72,21 +72,22 @@ fn rate(count: u64, elapsed: Duration) -> f64 {
 
 fn waiting(row: &Activity) -> String {
     let priorities = row.target.priorities.iter();
-    let list: Vec<String> = priorities
-        .map(|priority| format!("{}: {}", priority.name, priority.waiting))
-        .collect();
+    let queues = priorities.map(|priority| format!("{}: {}", priority.name, priority.waiting));
+    let blocked = row.target.accounts.iter().filter(|all| all.blocked > 0);
+    let blocked = blocked.map(|all| format!("{} blocked", all.blocked));
+    let list: Vec<String> = queues.chain(blocked).collect();
     list.join(", ")
 }
 
 fn used(row: &Activity) -> String {
-    let limits = row.target.limits.iter();
-    let list: Vec<String> = limits
-        .map(|limit| match limit.cap {
-            0 => format!("{}: closed", limit.name),
-            cap => {
-                let percent = u128::from(limit.used) * 100 / u128::from(cap);
-                format!("{}: {percent} %", limit.name)
-            }
+    let plain = row.target.limits.iter();
+    let plain = plain.map(|limit| (&limit.name, limit.used, limit.cap));
+    let scoped = row.target.accounts.iter().flat_map(|all| &all.limits);
+    let shared = scoped.filter_map(|limit| Some((&limit.name, limit.used?, limit.cap)));
+    let list: Vec<String> = (plain.chain(shared))
+        .map(|(name, used, cap)| match cap {
+            0 => format!("{name}: closed"),
+            cap => format!("{name}: {} %", u128::from(used) * 100 / u128::from(cap)),
         })
         .collect();
     let held = if row.target.held_for_us > 0 {

@@ -8,8 +8,9 @@ use super::{json, json_text, lines, table, units};
 use crate::ctl::Form;
 use crate::ctl::when;
 use clap::ValueEnum;
+use weir_admission::DimensionName;
 use weir_client::History;
-use weir_node::admin::history::used;
+use weir_node::admin::history::{spent_usd, used};
 use weir_proto::v1 as wire;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -83,6 +84,10 @@ fn text(range: &Range, history: &History) -> String {
     if has_branches {
         head.extend(["BLOCK", "HOME", "ALONE"]);
     }
+    let would_hold = history.points.iter().any(|point| point.would_hold > 0);
+    head.extend(would_hold.then_some("WOULD HOLD"));
+    let has_money = history.points.iter().any(|it| spent_usd(it).is_some());
+    head.extend(has_money.then_some("SPENT"));
     head.push("USED");
     let mut table = table(&head);
     for point in &history.points {
@@ -104,7 +109,12 @@ fn text(range: &Range, history: &History) -> String {
             let wire::Starts { block, home, alone } = point.starts.unwrap_or_default();
             row.extend([block, home, alone].map(|count| count.to_string()));
         }
-        row.push(units(used(point)));
+        row.extend(would_hold.then(|| point.would_hold.to_string()));
+        let dollars = |usd| format!("${usd}").replace("$-", "-$");
+        row.extend(has_money.then(|| spent_usd(point).map_or("-".into(), dollars)));
+        let mut used = used(point);
+        used.remove(DimensionName::MICRO_USD);
+        row.push(units(used));
         table.add_row(row);
     }
     let mut text = lines(&table);

@@ -1,6 +1,7 @@
 //! The usage history as a bar chart, one line per time step.
 
 use super::{Range, notes, used};
+use crate::ctl::show::accounts::amount;
 use crate::ctl::show::span;
 use crate::ctl::when;
 use comfy_table::Table;
@@ -67,7 +68,7 @@ pub(in crate::ctl) fn plot(
     let most = most.max().unwrap_or(0).max(cap.unwrap_or(0)).max(1);
     let numbers = |bar: &Bar| match dimension {
         None => format!("{} + {}", bar.first, bar.second),
-        Some(_) => bar.first.to_string(),
+        Some(dimension) => amount(dimension, bar.first),
     };
     let number_width = bars
         .values()
