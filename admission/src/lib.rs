@@ -35,6 +35,8 @@
 //! | `gate/` | how one target answers; `gate/ask/mod.rs` is the heart of the crate |
 //! | `queue/` | who is ahead of whom: weighted fair queueing among priorities, then among tenants |
 //! | `meters/` | when a cost fits under the limits, and why the cap holds at the provider |
+//! | `accounts/` | limits for each tenant, user or model, fixed windows and slots, and who waits for them |
+//! | `ledger/` | what calls cost, and what each tenant has spent |
 //! | `calls/`, `grants/` | what is remembered of each call, so that retries are safe |
 //! | `loans/`, [`branch`] | how a region far from the leader starts calls on units that were lent to it |
 //! | `encoding/` | how a state becomes bytes, also while it changes |
@@ -59,6 +61,7 @@
     )
 )]
 
+mod accounts;
 pub mod branch;
 mod calls;
 mod collections;
@@ -67,6 +70,7 @@ mod estimate;
 mod gate;
 mod grants;
 mod invariant;
+mod ledger;
 pub mod limits;
 mod loans;
 mod meters;

@@ -40,6 +40,14 @@ pub enum Bug {
     WakeTakenForGrant,
     /// The client uses a grant that came after its reply window.
     LateGrantUsed,
+    /// What a tenant's own account has used does not count.
+    AccountIgnored,
+    /// A heartbeat does not keep a grant's slots.
+    HeartbeatIgnored,
+    /// A fixed window resets whenever a leader tells the time.
+    ResetOnEveryCalendar,
+    /// A call that does not report its use is missing from the ledger.
+    EstimateNotBooked,
 }
 
 #[cfg(not(feature = "planted-bugs"))]
@@ -59,7 +67,7 @@ thread_local! {
 #[cfg(feature = "planted-bugs")]
 impl Bug {
     /// Every bug.
-    pub const ALL: [Bug; 17] = [
+    pub const ALL: [Bug; 21] = [
         Bug::SyncSkipped,
         Bug::VoteNotSynced,
         Bug::WallTimeUsed,
@@ -77,6 +85,10 @@ impl Bug {
         Bug::GuardTooSmall,
         Bug::WakeTakenForGrant,
         Bug::LateGrantUsed,
+        Bug::AccountIgnored,
+        Bug::HeartbeatIgnored,
+        Bug::ResetOnEveryCalendar,
+        Bug::EstimateNotBooked,
     ];
 
     /// Plants this bug, and no other, in all that runs on this thread from now on. A simulation has one thread.

@@ -96,6 +96,14 @@ impl Calls {
         waiting.filter_map(|admission| Some((admission.queue, admission.ticket()?)))
     }
 
+    /// The same with the keys of their calls.
+    pub(crate) fn keyed_tickets(&self) -> impl Iterator<Item = (AdmissionKey, QueueKey, &Ticket)> {
+        self.due(Time::MAX).filter_map(|key| {
+            let admission = self.get(key)?;
+            Some((key, admission.queue, admission.ticket()?))
+        })
+    }
+
     /// `is_for` says whether a grant is remembered as that of a call in a queue.
     pub(crate) fn check(
         &self,

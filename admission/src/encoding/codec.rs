@@ -174,6 +174,14 @@ macro_rules! stored_fields {
             $(pub(crate) $field: F),*
         }
 
+        impl<F> Fields<F> {
+            /// All of them, in the order of their list.
+            #[allow(dead_code, reason = "the first format of a target has another order")]
+            pub(crate) fn all(self) -> impl Iterator<Item = F> {
+                [$(self.$field),*].into_iter()
+            }
+        }
+
         impl $type {
             pub(crate) fn fields(&self) -> Fields<&dyn $crate::encoding::codec::Field> {
                 Fields { $($field: &self.$field),* }

@@ -11,6 +11,8 @@
 //! | [`Calls`] | whether a message is new, repeated or stale, and what its call has |
 //! | [`FairQueue`] | who is ahead of a call |
 //! | [`MeterSet`], [`Traffic`], [`Dimensions`] | when a cost fits behind those ahead |
+//! | [`Accounts`] | when a cost fits under the scoped limits, and who waits for those |
+//! | [`Ledger`] | what tenants have spent |
 //! | [`Grants`] | what was charged for a call that may be running |
 //! | [`Loans`] | what branches may start without asking |
 //!
@@ -19,7 +21,8 @@
 //! An ask ([`ask`]) ends in a grant, a ticket or a rejection. A ticket ([`waiting`]) keeps the call's place until its
 //! caller returns, and [`near`] finds the tickets whose callers are worth waking. A grant is ended by a release, a
 //! cancel or a report ([`settle`]), which corrects the meters and the queue alike. Whatever nobody ends, [`sweep`]
-//! does. Operators change the policy under all this ([`put`]), and branches extend their loans ([`lend`]).
+//! does. Operators change the policy under all this ([`put`]), and branches extend their loans ([`lend`]). Under a
+//! policy with scoped limits, prices or a bounded queue, [`scoped`] adds its steps to each of these.
 //!
 //! # Invariants
 //!
@@ -40,6 +43,7 @@ mod lend;
 mod near;
 mod prefetch;
 mod put;
+mod scoped;
 mod settle;
 mod stored;
 mod sweep;
@@ -48,9 +52,11 @@ mod view;
 mod waiting;
 
 use crate::Rules;
+use crate::accounts::Accounts;
 use crate::calls::Calls;
 use crate::grants::Grants;
 use crate::invariant::Checked;
+use crate::ledger::Ledger;
 use crate::loans::Loans;
 use crate::meters::{Dimensions, MeterSet, Traffic};
 use crate::policy::versions::Policies;
@@ -62,6 +68,7 @@ pub(crate) use ask::Ask;
 pub(crate) use checkpoint::TargetCopy;
 pub(crate) use journal::Journal;
 pub(crate) use prefetch::Prefetch;
+pub(crate) use scoped::Scoped;
 pub(crate) use settle::{CallEnd, Ungated};
 
 /// A target.
@@ -85,6 +92,14 @@ pub(crate) struct Target {
     grants: Grants,
     /// What branches may start without waiting.
     loans: Loans,
+    /// Scoped limits, their use, and who waits for them.
+    accounts: Accounts,
+    /// What tenants have spent.
+    ledger: Ledger,
+    /// Calls that were shed from a full queue.
+    shed: u64,
+    /// After its deletion, it is remembered at least until then, for its ledger.
+    kept_until: Time,
     checkpoint: Stage,
 }
 
@@ -101,6 +116,10 @@ impl Target {
             calls: Calls::default(),
             grants: Grants::default(),
             loans: Loans::default(),
+            accounts: Accounts::default(),
+            ledger: Ledger::default(),
+            shed: 0,
+            kept_until: Time::ZERO,
             checkpoint: Stage::Idle,
         }
     }
@@ -121,6 +140,10 @@ impl Target {
         &self.fair_queue
     }
 
+    pub(crate) fn accounts(&self) -> &Accounts {
+        &self.accounts
+    }
+
     pub(crate) fn calls(&self) -> &Calls {
         &self.calls
     }
@@ -132,13 +155,22 @@ impl Target {
 
     /// When the use and the loans of a deleted target have expired.
     pub(crate) fn counts_until(&self) -> Time {
-        self.meters.retired_until().max(self.loans.until())
+        let used = self
+            .meters
+            .retired_until()
+            .max(self.accounts.retired_until());
+        used.max(self.loans.until()).max(self.kept_until)
     }
 
-    /// Number of tenants, calls and grants that are remembered.
+    /// Number of tenants, calls, grants, accounts and rows of the ledger that are remembered.
     pub(crate) fn record_count(&self) -> usize {
         let calls = self.calls.len().saturating_add(self.grants.len());
-        calls.saturating_add(self.fair_queue.tenant_count())
+        let others = [
+            self.fair_queue.tenant_count(),
+            self.accounts.record_count(),
+            self.ledger.len(),
+        ];
+        others.into_iter().fold(calls, usize::saturating_add)
     }
 
     /// Checks each part, and that they agree. Linear in the target's size: for tests and for untrusted bytes.
@@ -152,6 +184,7 @@ impl Target {
             .check(|id, key, queue| self.grants.is_for(id, key, queue))?;
         let grants = self.grants.all_live().map(|grant| grant.queue);
         self.fair_queue
-            .check(&policy.priorities, self.calls.tickets(), grants)
+            .check(&policy.priorities, self.calls.tickets(), grants)?;
+        self.check_accounts()
     }
 }

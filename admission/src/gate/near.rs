@@ -33,7 +33,8 @@ impl Skips {
 }
 
 impl Target {
-    /// Serial numbers of up to `most` tickets that would be granted now, in queue order.
+    /// Serial numbers of up to `most` tickets that would be granted now, in queue order. After them come those
+    /// that were just shed, whose callers should learn that too.
     pub(crate) fn near(&self, now: Time, most: usize) -> Vec<u64> {
         let mut near = Vec::new();
         let mut ahead = Sums::default();
@@ -64,6 +65,7 @@ impl Target {
             }
             ahead.add(&own);
         }
+        near.extend(self.accounts.queues().just_shed(now));
         near
     }
 }

@@ -10,10 +10,15 @@ use crate::{Micros, Policy, Principal, Rules};
 impl Target {
     /// Puts a valid policy of the author `by` in force. Use, tags and places are kept, later charges follow
     /// the new caps, and a hold after a Retry-After ends.
-    pub(crate) fn put(&mut self, now: Time, policy: Policy, by: &Principal) {
+    pub(crate) fn put(&mut self, now: Time, secret: u128, policy: Policy, by: &Principal) {
+        let labelled = self.leave_accounts(now);
         let freed = self.dimensions.assign(&policy);
         self.meters
             .put(now, &policy, &self.dimensions, &self.traffic, self.rules);
+        if self.rules.has_accounts() {
+            self.accounts
+                .put(now, secret, &policy, &self.dimensions, &self.traffic);
+        }
         if !freed.is_empty() {
             self.traffic.clear_dimensions(freed);
             self.grants.clear_dimensions(freed);
@@ -32,6 +37,7 @@ impl Target {
         for key in self.all_waiting() {
             self.requeue(now, key);
         }
+        self.enter_accounts(now, &labelled);
     }
 
     /// Puts a ticket back in the queue with its share of the new caps, or drops it if its priority is gone. One that
@@ -74,16 +80,17 @@ impl Target {
         }
         self.policies.retire();
         self.meters.delete(now, &self.dimensions, &self.traffic);
+        self.accounts.delete(now, &self.dimensions, &self.traffic);
         self.fair_queue.delete();
     }
 
-    fn all_waiting(&self) -> Vec<AdmissionKey> {
+    pub(super) fn all_waiting(&self) -> Vec<AdmissionKey> {
         self.calls.due(Time::MAX).collect()
     }
 
     /// Ends a hold after a Retry-After, and returns what was left of it.
     pub(crate) fn resume(&mut self, now: Time) -> Micros {
-        let held_for = self.traffic.held_for(now);
+        let held_for = self.traffic.held_for(now).max(self.accounts.resume(now));
         self.traffic.resume(now);
         if self.calls.waiting() > 0 {
             self.fair_queue.returns_mut().starts_changed();
@@ -94,6 +101,7 @@ impl Target {
     /// See [`State::assume_spent`](crate::State::assume_spent).
     pub(crate) fn assume_spent(&mut self, now: Time, per_max: Micros) {
         self.meters.assume_spent(now, per_max, &mut self.traffic);
+        self.accounts.assume_spent(now, per_max);
     }
 
     /// Goes on under newer rules, and gives the state that they add its first value.
@@ -113,7 +121,8 @@ impl Target {
     fn begin_tracking_presence(&mut self) {
         let lapse = self.lapse();
         for key in self.all_waiting() {
-            self.change_ticket(key, |ticket| {
+            // No presence changes, so no queue needs the time.
+            self.change_ticket(Time::ZERO, key, |ticket| {
                 (ticket.check_at, ticket.active_from) = (ticket.due.after(lapse), Time::ZERO)
             });
         }

@@ -1,6 +1,6 @@
 //! Ends grants and places in the queue: release, cancel, extend, report, and undoing a start.
 
-use super::{Journal, Target};
+use super::{Journal, Scoped, Target};
 use crate::calls::{AdmissionState, AskId, Cancelled, Reported};
 use crate::grants::{Grant, NotOwned};
 use crate::invariant::Certain;
@@ -12,8 +12,8 @@ use crate::types::owner::Owner;
 use crate::types::time::Time;
 use crate::types::units::{Known, Units, is_zero};
 use crate::{
-    CallOutcome, CancelOutcome, ExtendOutcome, GrantId, Micros, Refusal, ReleaseOutcome,
-    ReportOutcome,
+    Amounts, CallOutcome, CancelOutcome, EnforcedBy, ExtendOutcome, GrantId, Micros, Refusal,
+    ReleaseOutcome, Released, ReportOutcome, ScopedLimit,
 };
 
 /// A call sent ungated, with its names resolved.
@@ -22,6 +22,10 @@ pub(crate) struct Ungated<'a> {
     pub(crate) id: AskId,
     pub(crate) member: Member<'a>,
     pub(crate) known: Known,
+    /// The same by name, as prices need it.
+    pub(crate) actual: &'a Amounts,
+    /// Its accounts and prices; `None` under a policy without either.
+    pub(crate) scoped: Option<&'a Scoped>,
     /// How long ago it was sent.
     pub(crate) age: Micros,
 }
@@ -29,6 +33,8 @@ pub(crate) struct Ungated<'a> {
 /// How a granted call ended, with its names resolved.
 pub(crate) struct CallEnd<'a> {
     pub(crate) known: &'a Known,
+    /// The same by name, as prices need it.
+    pub(crate) actual: &'a Amounts,
     pub(crate) outcome: CallOutcome,
     /// See [`crate::Release::sent_late`].
     pub(crate) sent_late: Option<Micros>,
@@ -48,36 +54,58 @@ impl Target {
         owner: Owner,
         end: CallEnd<'_>,
         journal: Journal<'_>,
-    ) -> Result<ReleaseOutcome, Refusal> {
+    ) -> Result<Released, Refusal> {
         let CallEnd {
             known,
+            actual,
             outcome,
             sent_late,
         } = end;
-        let grant = match self.grants.release(now, id, owner) {
+        let ended = |outcome, price| Ok(Released { outcome, price });
+        let mut grant = match self.grants.release(now, id, owner) {
             Ok(grant) => grant,
-            Err(NotOwned::Released) => return Ok(ReleaseOutcome::Already),
-            Err(NotOwned::Expired) => return Ok(ReleaseOutcome::Expired),
-            Err(NotOwned::Unknown) => return Ok(ReleaseOutcome::Unknown),
+            Err(NotOwned::Released) => {
+                return ended(ReleaseOutcome::Already, self.grants.price(id));
+            }
+            Err(NotOwned::Expired) => return ended(ReleaseOutcome::Expired, self.grants.price(id)),
+            Err(NotOwned::Unknown) => return ended(ReleaseOutcome::Unknown, None),
             Err(NotOwned::Foreign) => return Err(Refusal::NotOwner),
         };
         if let CallOutcome::Throttled { retry_after } = outcome {
             self.throttled(now, &grant, retry_after);
         }
+        let price = self.book_release(id, &grant, outcome, actual);
         if let (CallOutcome::Ok, Some(uncertain)) = (outcome, &grant.charge.uncertain) {
-            self.fair_queue.learn(grant.queue, uncertain, known);
+            // An estimate teaches nothing.
+            let priced = price.map(|price| {
+                self.with_money(known, (!price.is_estimate).then(|| price.micro_usd()))
+            });
+            self.fair_queue
+                .learn(grant.queue, uncertain, priced.as_ref().unwrap_or(known));
         }
-        match self.used(&grant, known, outcome) {
-            Some(used) => self.settle(now, &grant, &used, sent_late, journal),
-            None => self.refund(now, &grant, Ending::Over, journal),
+        let mut used = self.used(&grant, known, outcome);
+        if let (Some(used), Some(price)) = (&mut used, price) {
+            *used = self.with_money(used, price.micro_usd());
         }
-        Ok(ReleaseOutcome::Applied)
+        match used {
+            Some(used) => self.settle(now, &mut grant, &used, sent_late, journal),
+            None => self.refund(now, &mut grant, Ending::Over, journal),
+        }
+        ended(ReleaseOutcome::Applied, price.map(|price| price.pico_usd))
     }
 
-    /// Holds the target after a 429.
+    /// Holds the target after a 429, or only those of the provider's limits that count the call among some others.
     fn throttled(&mut self, now: Time, grant: &Grant, retry_after: Micros) {
         let policy = self.policies.settings();
-        let periods = policy.limits.iter().map(|limit| limit.per);
+        let scoped = policy
+            .scoped_limits
+            .iter()
+            .filter(|limit| limit.enforced_by == EnforcedBy::Provider);
+        let periods = policy
+            .limits
+            .iter()
+            .map(|limit| limit.per)
+            .chain(scoped.filter_map(ScopedLimit::nominal_period));
         let hold_max = if self.rules.bounds_holds() {
             policy
                 .hold_max
@@ -85,7 +113,14 @@ impl Target {
         } else {
             Micros::MAX
         };
-        self.traffic.hold(now.after(retry_after.min(hold_max)));
+        let until = now.after(retry_after.min(hold_max));
+        if !grant
+            .debits
+            .as_ref()
+            .is_some_and(|debits| self.accounts.hold(now, policy, debits, until))
+        {
+            self.traffic.hold(until);
+        }
         if let Some(rank) = self
             .fair_queue
             .tenant(grant.queue)
@@ -116,12 +151,13 @@ impl Target {
     fn settle(
         &mut self,
         now: Time,
-        grant: &Grant,
+        grant: &mut Grant,
         used: &Units,
         sent_late: Option<Micros>,
         journal: Journal<'_>,
     ) {
         self.record(journal, grant, used);
+        self.settle_accounts(now, grant, Some(used), sent_late, Ending::Over);
         self.meters
             .settle(now, grant.start, &grant.charge, used, sent_late);
         let counted = self.meters.with_reservations(used, &grant.charge.units);
@@ -141,8 +177,9 @@ impl Target {
     }
 
     /// Takes back the whole charge of an ended grant.
-    fn refund(&mut self, now: Time, grant: &Grant, ending: Ending, journal: Journal<'_>) {
+    fn refund(&mut self, now: Time, grant: &mut Grant, ending: Ending, journal: Journal<'_>) {
         self.record(journal, grant, &Units::default());
+        self.settle_accounts(now, grant, None, None, ending);
         self.meters.refund(now, grant.start, &grant.charge);
         self.fair_queue.returns_mut().starts_changed();
         self.fair_queue
@@ -150,15 +187,21 @@ impl Target {
     }
 
     /// Undoes a start that was not used. The call waits again at its old place.
-    pub(super) fn undo(&mut self, now: Time, id: GrantId, journal: Journal<'_>) {
-        let Some(grant) = self
+    pub(super) fn undo(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        member: Member<'_>,
+        journal: Journal<'_>,
+    ) {
+        let Some(mut grant) = self
             .grants
             .revoke(id)
             .certain("only live grants are undone")
         else {
             return;
         };
-        self.refund(now, &grant, Ending::Undone, journal);
+        self.refund(now, &mut grant, Ending::Undone, journal);
         // The ask that undid the start decides about this ticket in the same operation.
         let ticket = Ticket {
             place: grant.place,
@@ -168,8 +211,9 @@ impl Target {
             check_at: now,
             active_from: now,
             presence: Presence::Lapsed,
+            passage: self.passage_after_undo(member, &grant),
         };
-        self.add_ticket(grant.admission, grant.queue, ticket);
+        self.add_ticket(now, grant.admission, grant.queue, ticket);
     }
 
     /// Gives up what an attempt has, unless a newer ask was seen.
@@ -186,8 +230,8 @@ impl Target {
                 return Ok(CancelOutcome::PlaceDropped);
             }
             Cancelled::Grant(grant) => {
-                if let Ok(grant) = self.grants.release(now, grant, id.owner) {
-                    self.refund(now, &grant, Ending::Over, journal);
+                if let Ok(mut grant) = self.grants.release(now, grant, id.owner) {
+                    self.refund(now, &mut grant, Ending::Over, journal);
                     self.deactivate(now, id.key);
                     return Ok(CancelOutcome::GrantRefunded);
                 }
@@ -203,7 +247,7 @@ impl Target {
         Ok(CancelOutcome::Nothing)
     }
 
-    /// Extends the lifetime of a live grant, whose call may have been sent by now.
+    /// Extends the lifetime of a live grant and its slots, whose call may have been sent by now.
     pub(crate) fn extend(
         &mut self,
         now: Time,
@@ -221,6 +265,11 @@ impl Target {
             Err(NotOwned::Foreign) => return Err(Refusal::NotOwner),
         };
         self.meters.confirm(now, start, &grant.charge, sent_late);
+        if let Some(debits) = &mut grant.debits {
+            self.accounts
+                .confirm(now, debits, start, &grant.charge, sent_late);
+            self.accounts.heartbeat(now, debits);
+        }
         let expires_in = grant.expires.since(now);
         Ok(ExtendOutcome::Extended { expires_in })
     }
@@ -239,11 +288,12 @@ impl Target {
             Reported::Granted(id) => {
                 let end = CallEnd {
                     known: &call.known,
+                    actual: call.actual,
                     outcome: CallOutcome::Ok,
                     sent_late: None,
                 };
                 let released = self.release(now, id, call.id.owner, end, journal);
-                let settled = released == Ok(ReleaseOutcome::Applied);
+                let settled = released.is_ok_and(|it| it.outcome == ReleaseOutcome::Applied);
                 return Ok(if settled {
                     ReportOutcome::Settled
                 } else {
@@ -270,7 +320,10 @@ impl Target {
     }
 
     fn charge_ungated(&mut self, now: Time, call: &Ungated<'_>) {
-        let units = call.known.map(Option::unwrap_or_default);
+        let mut units = call.known.map(Option::unwrap_or_default);
+        if let Some(scoped) = call.scoped {
+            units = self.charge_ungated_scoped(now, call, scoped, units);
+        }
         self.count_ungated(now, now.before(call.age), &units, self.busy());
         self.fair_queue
             .serve_ungated(call.member, self.meters.share(&units));

@@ -5,7 +5,7 @@ use crate::encoding::codec::{Canonical, DecodeError, Field, Reader, Writer};
 use crate::planted::Bug;
 use crate::queue::ticket::Presence;
 use crate::types::time::Time;
-use crate::{Rules, calls, grants, meters, queue};
+use crate::{Rules, calls, grants, ledger, meters, queue};
 
 /// The stored fields of each part of a target.
 struct Parts<F> {
@@ -17,6 +17,10 @@ struct Parts<F> {
     calls: calls::Fields<F>,
     grants: grants::Fields<F>,
     loans: F,
+    accounts: [F; 7],
+    ledger: ledger::Fields<F>,
+    shed: F,
+    kept_until: F,
 }
 
 impl<F> Parts<F> {
@@ -31,7 +35,15 @@ impl<F> Parts<F> {
             calls,
             grants,
             loans,
+            accounts,
+            ledger,
+            shed,
+            kept_until,
         } = self;
+        let of_accounts = accounts
+            .into_iter()
+            .chain(ledger.all())
+            .chain([shed, kept_until]);
         [
             policies,
             dimensions,
@@ -58,6 +70,7 @@ impl<F> Parts<F> {
         .into_iter()
         .chain(format.learns_from_all_tenants().then_some(fair_queue.usage))
         .chain(format.has_loans().then_some(loans))
+        .chain(of_accounts.filter(move |_| format.has_accounts()))
     }
 }
 
@@ -72,6 +85,10 @@ impl Target {
             calls: self.calls.fields(),
             grants: self.grants.fields(),
             loans: &self.loans,
+            accounts: self.accounts.fields(),
+            ledger: self.ledger.fields(),
+            shed: &self.shed,
+            kept_until: &self.kept_until,
         };
         parts.layout(self.rules)
     }
@@ -86,6 +103,10 @@ impl Target {
             calls: self.calls.fields_mut(),
             grants: self.grants.fields_mut(),
             loans: &mut self.loans,
+            accounts: self.accounts.fields_mut(),
+            ledger: self.ledger.fields_mut(),
+            shed: &mut self.shed,
+            kept_until: &mut self.kept_until,
         };
         parts.layout(self.rules)
     }
@@ -106,6 +127,7 @@ impl Canonical for Target {
         for (queue, ticket) in target.calls.tickets() {
             target.fair_queue.update(queue, ticket, Presence::Lapsed);
         }
+        target.restore_accounts();
         while Bug::SnapshotWithoutPlaces.is_planted()
             && let Some((key, ticket)) = target.calls.next_due(Time::MAX)
         {

@@ -26,18 +26,19 @@ impl Target {
             ];
             swept == [false; 3]
         });
-        none_due && none_ended && none_over
+        self.sweep_accounts(now) && none_due && none_ended && none_over
     }
 
     /// False if it is time for none. The charge of an expired grant stays until it leaves the log.
     fn expire_next_grant(&mut self, now: Time) -> bool {
         let next = self.grants.next_expiry(now);
         if let Expiry::Of(id) = next
-            && let Some(grant) = self
+            && let Some(mut grant) = self
                 .grants
                 .expire(now, id)
                 .certain("only live grants expire")
         {
+            self.abandon(now, id, &mut grant);
             self.fair_queue
                 .end_grant(now, grant.queue, Share::NONE, Ending::Over);
         }
@@ -76,8 +77,9 @@ impl Target {
     fn forget_oldest_grant(&mut self, now: Time) -> bool {
         let next = self.grants.next_expiry(Time::MAX);
         if let Expiry::Of(id) = next
-            && let Some(grant) = self.grants.revoke(id).certain("only live grants expire")
+            && let Some(mut grant) = self.grants.revoke(id).certain("only live grants expire")
         {
+            self.abandon(now, id, &mut grant);
             self.fair_queue
                 .end_grant(now, grant.queue, Share::NONE, Ending::Over);
             self.calls.forget_call_of(grant.admission, id);
@@ -119,7 +121,7 @@ mod tests {
             ..Policy::default()
         };
         let mut target = Target::new(Rules::NEWEST);
-        target.put(Time::ZERO, policy, &Principal::new("admin").unwrap());
+        target.put(Time::ZERO, 0, policy, &Principal::new("admin").unwrap());
         let mut cost = [0; crate::limits::DIMENSIONS_MAX];
         cost[0] = 1;
         let ask = Ask {
@@ -144,6 +146,7 @@ mod tests {
             deadline: None,
             wake: false,
             window: None,
+            scoped: None,
         };
         let id = GrantId {
             index: 1,

@@ -13,12 +13,12 @@ impl Target {
             return false;
         };
         if now < ticket.due.after(self.lapse()) {
-            self.change_ticket(key, |ticket| ticket.check_at = ticket.due);
+            self.change_ticket(now, key, |ticket| ticket.check_at = ticket.due);
         } else if ticket.presence == Presence::Lapsed {
             self.drop_ticket(now, key);
         } else {
             let due = now.after(self.kept_for());
-            self.change_ticket(key, |ticket| {
+            self.change_ticket(now, key, |ticket| {
                 (ticket.presence, ticket.due, ticket.check_at) = (Presence::Lapsed, due, due)
             });
         }

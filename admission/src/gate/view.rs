@@ -18,15 +18,15 @@ impl Target {
             policy: self.policies.in_force()?.clone(),
             limits: self.meters.view(now, |of| self.loans.lent(now, of)),
             loans: self.loans.view(now, &limits),
-            accounts: Default::default(),
+            accounts: self.accounts_view(now),
             tenants: self.fair_queue.tenant_count() as u64,
             grants: self.grants.live_count(),
             waiting: priorities.iter().map(|priority| priority.waiting).sum(),
             priorities,
             held_for: self.traffic.held_for(now),
             returns_percent: self.fair_queue.returns().percent(),
-            reply_window: self.meters.reply_window(),
-            reply_window_max: self.meters.reply_window_max(),
+            reply_window: self.reply_window(),
+            reply_window_max: self.reply_window_max(),
         })
     }
 
@@ -43,7 +43,9 @@ impl Target {
         let ahead = self.fair_queue.ahead(rank, claim.place, Among::All);
         Explanation {
             outcome: self.ask_dry(now, ask),
-            scoped_limits: Vec::new(),
+            scoped_limits: ask.scoped.map_or_else(Vec::new, |scoped| {
+                self.explain_scoped(now, ask, scoped, &claim)
+            }),
             waits: claim.waited,
             known: self
                 .calls

@@ -6,7 +6,9 @@
 
 use super::Target;
 use super::ask::{Ask, Claim};
+use super::scoped::listed;
 use crate::Micros;
+use crate::accounts::Passage;
 use crate::calls::{AdmissionKey, AdmissionState, AskId};
 use crate::limits::{BUSY_BURST_HORIZONS, EXPIRE_MAX, EXPIRE_MIN, LAPSE_HORIZONS};
 use crate::queue::ticket::{Presence, Ticket};
@@ -20,11 +22,50 @@ const _: () = assert!(
 
 /// When a caller is expected; see the fields of [`Ticket`].
 #[derive(Clone, Copy)]
-struct Appointment {
+pub(super) struct Appointment {
     due: Time,
     presence: Presence,
     check_at: Time,
     active_from: Time,
+}
+
+impl Appointment {
+    /// That of a ticket.
+    pub(super) fn of(ticket: &Ticket) -> Appointment {
+        let &Ticket {
+            due,
+            presence,
+            check_at,
+            active_from,
+            ..
+        } = ticket;
+        Appointment {
+            due,
+            presence,
+            check_at,
+            active_from,
+        }
+    }
+
+    /// The ticket for a claim.
+    pub(super) fn ticket(self, claim: &Claim, passage: Option<Box<Passage>>) -> Ticket {
+        let Appointment {
+            due,
+            presence,
+            check_at,
+            active_from,
+        } = self;
+        Ticket {
+            place: claim.place,
+            units: claim.charge.units,
+            share: claim.share,
+            due,
+            check_at,
+            presence,
+            active_from,
+            passage,
+        }
+    }
 }
 
 impl Target {
@@ -40,38 +81,35 @@ impl Target {
 
     /// Gives a call a ticket for its claim, or updates the one that it has.
     pub(super) fn keep_place(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim, due: Time) {
+        let building = || self.meters.time_to_free(claim.charge.certain());
+        let appointment = self.appointment_of(now, ask, claim, due, building);
+        let (key, units) = (ask.id.key, claim.charge.units);
+        let stays = |ticket: &Ticket| ticket.presence != Presence::Lapsed && ticket.units == units;
+        if self.calls.ticket(key).is_some_and(stays) {
+            return self.reschedule(now, key, appointment);
+        }
+        self.add_ticket(now, key, ask.member.queue, appointment.ticket(claim, None));
+    }
+
+    /// The appointment of a caller that is `due` back then. `building` is how long its cost takes to become free.
+    pub(super) fn appointment_of(
+        &self,
+        now: Time,
+        ask: &Ask<'_>,
+        claim: &Claim,
+        due: Time,
+        building: impl FnOnce() -> Micros,
+    ) -> Appointment {
         let active_from = if ask.wake {
             now
         } else if claim.waited {
             // Small calls would take every unit as it becomes free. A caller that has shown itself to be alive is
             // therefore active early enough for the room of a large call to build up.
-            let building = self.meters.time_to_free(claim.charge.certain());
-            due.before(building.saturating_sub(self.lapse()))
+            due.before(building().saturating_sub(self.lapse()))
         } else {
             due
         };
-        let appointment = self.appointment(now, due, active_from);
-        let (key, units) = (ask.id.key, claim.charge.units);
-        let stays = |ticket: &Ticket| ticket.presence != Presence::Lapsed && ticket.units == units;
-        if self.calls.ticket(key).is_some_and(stays) {
-            return self.reschedule(key, appointment);
-        }
-        let Appointment {
-            due,
-            presence,
-            check_at,
-            active_from,
-        } = appointment;
-        let ticket = Ticket {
-            place: claim.place,
-            units,
-            share: claim.share,
-            due,
-            check_at,
-            presence,
-            active_from,
-        };
-        self.add_ticket(key, ask.member.queue, ticket);
+        self.appointment(now, due, active_from)
     }
 
     fn appointment(&self, now: Time, due: Time, active_from: Time) -> Appointment {
@@ -102,14 +140,19 @@ impl Target {
                 .tenant(admission.queue)
                 .and_then(TenantQueue::rank)
         {
-            let sleep = self.sleep(&self.wait_of(now, rank, ticket));
+            // A blocked caller was told the time for its timer in the first place.
+            let sleep = if ticket.is_blocked() {
+                Micros::MAX
+            } else {
+                self.sleep(&self.wait_of(now, rank, ticket))
+            };
             let due = ticket.due.min(now.after(sleep));
-            self.reschedule(id.key, self.appointment(now, due, due));
+            self.reschedule(now, id.key, self.appointment(now, due, due));
         }
     }
 
-    fn reschedule(&mut self, key: AdmissionKey, new: Appointment) {
-        self.change_ticket(key, |ticket| {
+    pub(super) fn reschedule(&mut self, now: Time, key: AdmissionKey, new: Appointment) {
+        self.change_ticket(now, key, |ticket| {
             (ticket.due, ticket.presence) = (new.due, new.presence);
             ticket.active_from = new.active_from;
             ticket.check_at = ticket.check_at.min(new.check_at);
@@ -142,38 +185,75 @@ impl Target {
                 return true;
             }
         };
-        self.change_ticket(key, |ticket| (ticket.presence, ticket.check_at) = next);
+        self.change_ticket(now, key, |ticket| (ticket.presence, ticket.check_at) = next);
         true
     }
 
     /// Changes the times or the presence of a ticket.
-    pub(super) fn change_ticket(&mut self, key: AdmissionKey, change: impl FnOnce(&mut Ticket)) {
+    pub(super) fn change_ticket(
+        &mut self,
+        now: Time,
+        key: AdmissionKey,
+        change: impl FnOnce(&mut Ticket),
+    ) {
         self.calls.change_ticket(key, |queue, ticket| {
             let was = ticket.presence;
             change(ticket);
             self.fair_queue.update(queue, ticket, was);
+            if was != ticket.presence
+                && let Some(listed) = listed(&self.fair_queue, key, queue, ticket)
+            {
+                self.accounts
+                    .queues_mut()
+                    .update(now, listed, was, ticket.presence);
+            }
         });
     }
 
     /// Gives a call a ticket instead of what it has.
-    pub(super) fn add_ticket(&mut self, key: AdmissionKey, queue: QueueKey, ticket: Ticket) {
-        self.set_state(key, AdmissionState::Waiting(Box::new(ticket.clone())));
-        self.fair_queue.enter(queue, &ticket);
+    pub(super) fn add_ticket(
+        &mut self,
+        now: Time,
+        key: AdmissionKey,
+        queue: QueueKey,
+        ticket: Ticket,
+    ) {
+        self.set_state(now, key, AdmissionState::Waiting(Box::new(ticket)));
+        if let Some(ticket) = self.calls.ticket(key) {
+            self.fair_queue.enter(queue, ticket);
+            if let Some(listed) = listed(&self.fair_queue, key, queue, ticket) {
+                self.accounts.queues_mut().enter(now, listed);
+            }
+        }
     }
 
-    /// Replaces what a call has. If that was a ticket, it leaves the queue.
-    pub(super) fn set_state(&mut self, key: AdmissionKey, state: AdmissionState) {
-        if let Some((queue, ticket)) = self.calls.set_state(key, state) {
-            self.fair_queue.leave(queue, &ticket);
+    /// Replaces what a call has. If that was a ticket, it leaves all queues and is returned. Its places stay taken.
+    pub(super) fn set_state(
+        &mut self,
+        now: Time,
+        key: AdmissionKey,
+        state: AdmissionState,
+    ) -> Option<Box<Ticket>> {
+        let (queue, ticket) = self.calls.set_state(key, state)?;
+        self.fair_queue.leave(queue, &ticket);
+        if let Some(listed) = listed(&self.fair_queue, key, queue, &ticket) {
+            self.accounts.queues_mut().leave(now, listed);
         }
+        Some(ticket)
     }
 
     /// Drops a call's ticket, if it has one. That costs its tenant nothing.
     pub(super) fn drop_ticket(&mut self, now: Time, key: AdmissionKey) {
         if let Some(admission) = self.calls.get(key)
-            && let Some(ticket) = admission.ticket()
+            && admission.ticket().is_some()
+            && let queue = admission.queue
+            && let Some(ticket) = self.set_state(now, key, AdmissionState::Inactive)
         {
-            self.fair_queue.give_up_place(admission.queue, ticket.share);
+            if !ticket.is_blocked() {
+                self.fair_queue.give_up_place(queue, ticket.share);
+            }
+            let seats = ticket.passage.iter().flat_map(|passage| &passage.seats);
+            self.accounts.give_up(now, queue, seats);
             self.fair_queue.returns_mut().starts_changed();
             self.deactivate(now, key);
         }
@@ -181,7 +261,7 @@ impl Target {
 
     /// Lets a call have nothing, and schedules it to be forgotten.
     pub(super) fn deactivate(&mut self, now: Time, key: AdmissionKey) {
-        self.set_state(key, AdmissionState::Inactive);
+        self.set_state(now, key, AdmissionState::Inactive);
         if let Some(queue) = self.calls.forget_later(now, key) {
             self.fair_queue.rest(now, queue);
         }

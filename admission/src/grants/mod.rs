@@ -25,7 +25,7 @@ use crate::types::owner::Owner;
 use crate::types::time::Time;
 use crate::types::units::DimensionSet;
 use crate::{GrantId, Micros};
-use record::GrantRecord;
+use record::{Booked, GrantRecord};
 use table::Table;
 
 pub(crate) use record::Grant;
@@ -87,6 +87,23 @@ impl Grants {
         self.table.get(id)?.live()
     }
 
+    /// What was booked for an ended grant, in pico-USD.
+    pub(crate) fn price(&self, id: GrantId) -> Option<u64> {
+        let GrantRecord::Booked(booked) = self.table.get(id)? else {
+            return None;
+        };
+        Some(booked.price)
+    }
+
+    /// The ids of all live grants, in order.
+    pub(crate) fn live_ids(&self) -> Vec<GrantId> {
+        let live = self
+            .table
+            .iter()
+            .filter(|(_, record)| record.live().is_some());
+        live.map(|(id, _)| id).collect()
+    }
+
     /// The live ones among several grants.
     pub(crate) fn live_among(
         &self,
@@ -145,7 +162,7 @@ impl Grants {
         owner: Owner,
         until: Time,
         late: Option<Micros>,
-    ) -> Result<(&Grant, Start), NotOwned> {
+    ) -> Result<(&mut Grant, Start), NotOwned> {
         let grant = owned_by(self.table.get_mut(id).ok_or(NotOwned::Unknown)?, owner)?;
         grant.expires = grant.expires.max(until);
         let start = grant.start;
@@ -165,6 +182,32 @@ impl Grants {
         let grant = record.end(false).ok_or(NotOwned::Released)?;
         self.forget_later(now, id);
         Ok(grant)
+    }
+
+    /// A live grant, for writing.
+    pub(crate) fn live_mut(&mut self, id: GrantId) -> Option<&mut Grant> {
+        let GrantRecord::Live(grant) = self.table.get_mut(id)? else {
+            return None;
+        };
+        Some(grant)
+    }
+
+    /// Remembers the price of a grant that has just ended, in pico-USD, for a repeated release.
+    pub(crate) fn note_price(&mut self, id: GrantId, price: u64) {
+        if let Some(record) = self.table.get_mut(id)
+            && let GrantRecord::Ended {
+                admission,
+                owner,
+                expired,
+            } = *record
+        {
+            *record = GrantRecord::Booked(Box::new(Booked {
+                admission,
+                owner,
+                expired,
+                price,
+            }));
+        }
     }
 
     /// Ends a grant that was never released.
@@ -269,6 +312,9 @@ fn owned_by(record: &mut GrantRecord, owner: Owner) -> Result<&mut Grant, NotOwn
     match record {
         GrantRecord::Live(grant) => Ok(grant),
         GrantRecord::Ended { expired: true, .. } => Err(NotOwned::Expired),
-        GrantRecord::Ended { expired: false, .. } => Err(NotOwned::Released),
+        GrantRecord::Booked(booked) if booked.expired => Err(NotOwned::Expired),
+        GrantRecord::Ended { expired: false, .. } | GrantRecord::Booked(_) => {
+            Err(NotOwned::Released)
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! The record of one grant.
 
+use crate::accounts::Debits;
 use crate::calls::AdmissionKey;
-use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer};
+use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
 use crate::estimate::Charge;
 use crate::meters::Start;
 use crate::queue::QueueKey;
@@ -25,6 +26,8 @@ pub(crate) struct Grant {
     pub(crate) place: Place,
     /// When it ends unless it is released or extended.
     pub(crate) expires: Time,
+    /// What it has charged to accounts, and its bill; `None` under a policy without either.
+    pub(crate) debits: Option<Box<Debits>>,
 }
 
 /// A grant, or what is remembered of it.
@@ -39,13 +42,33 @@ pub(super) enum GrantRecord {
         /// True if it expired.
         expired: bool,
     },
+    /// The same with a price. Boxed, so that records without one stay small.
+    Booked(Box<Booked>),
 }
+
+/// An ended grant whose call is in the ledger.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Booked {
+    pub(super) admission: AdmissionKey,
+    pub(super) owner: u64,
+    pub(super) expired: bool,
+    /// In pico-USD.
+    pub(super) price: u64,
+}
+
+canonical!(Booked {
+    admission,
+    owner,
+    expired,
+    price
+});
 
 impl GrantRecord {
     pub(super) fn owner(&self) -> u64 {
         match self {
             GrantRecord::Live(grant) => grant.owner,
             GrantRecord::Ended { owner, .. } => *owner,
+            GrantRecord::Booked(booked) => booked.owner,
         }
     }
 
@@ -53,6 +76,7 @@ impl GrantRecord {
         match self {
             GrantRecord::Live(grant) => grant.admission,
             GrantRecord::Ended { admission, .. } => *admission,
+            GrantRecord::Booked(booked) => booked.admission,
         }
     }
 
@@ -60,7 +84,7 @@ impl GrantRecord {
     pub(super) fn live(&self) -> Option<&Grant> {
         match self {
             GrantRecord::Live(grant) => Some(grant),
-            GrantRecord::Ended { .. } => None,
+            GrantRecord::Ended { .. } | GrantRecord::Booked(_) => None,
         }
     }
 
@@ -78,7 +102,7 @@ impl GrantRecord {
             },
         ) {
             GrantRecord::Live(grant) => Some(grant),
-            GrantRecord::Ended { .. } => None,
+            GrantRecord::Ended { .. } | GrantRecord::Booked(_) => None,
         }
     }
 }
@@ -91,6 +115,9 @@ impl Canonical for Grant {
         self.charge.uncertain.put(out);
         (self.place.tag, self.place.serial).put(out);
         self.expires.put(out);
+        if out.format().has_accounts() {
+            self.debits.put(out);
+        }
     }
     fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let (admission, queue) = Canonical::take(from)?;
@@ -99,6 +126,11 @@ impl Canonical for Grant {
         let uncertain = Canonical::take(from)?;
         let (tag, serial) = Canonical::take(from)?;
         let expires = Canonical::take(from)?;
+        let debits = if from.format().has_accounts() {
+            Canonical::take(from)?
+        } else {
+            None
+        };
         let (charge, place) = (Charge { units, uncertain }, Place { tag, serial });
         Ok(Grant {
             admission,
@@ -109,6 +141,7 @@ impl Canonical for Grant {
             share,
             place,
             expires,
+            debits,
         })
     }
 }
@@ -130,6 +163,10 @@ impl Canonical for GrantRecord {
                 owner.put(out);
                 expired.put(out);
             }
+            GrantRecord::Booked(booked) => {
+                out.push(2);
+                booked.put(out);
+            }
         }
     }
     fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -141,6 +178,7 @@ impl Canonical for GrantRecord {
                 owner: Canonical::take(from)?,
                 expired: Canonical::take(from)?,
             }),
+            2 if from.format().has_accounts() => Canonical::take(from).map(GrantRecord::Booked),
             2.. => Err(error),
         }
     }

@@ -23,6 +23,19 @@ impl Dimensions {
             .position(|named| named.as_ref() == Some(dimension))
     }
 
+    /// The index of [`DimensionName::MICRO_USD`], if the policy has that dimension.
+    pub(crate) fn money(&self) -> Option<usize> {
+        let money = self
+            .iter()
+            .find(|(_, name)| name.as_str() == DimensionName::MICRO_USD);
+        money.map(|(index, _)| index)
+    }
+
+    /// The units of one dimension in a cost.
+    pub(crate) fn units_of(&self, units: &Units, dimension: &DimensionName) -> u64 {
+        self.index_of(dimension).map_or(0, |index| at(units, index))
+    }
+
     /// The indices in use, with their dimensions.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, &DimensionName)> {
         let indexed = self.0.iter().enumerate();

@@ -6,12 +6,14 @@ use super::{Dimensions, Pace, Start, Traffic};
 use crate::encoding::codec::{canonical, stored_fields};
 use crate::estimate::{Bounds, Charge, Cost};
 use crate::invariant::{Checked, ensure};
-use crate::limits::{CONFIRM_PART, HORIZON_MAX, UNITS_MAX, WINDOW_KNOB_MAX};
+use crate::limits::{HORIZON_MAX, UNITS_MAX, WINDOW_KNOB_MAX};
 use crate::loans::Metered;
 use crate::planted::Bug;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
-use crate::{EnforcedBy, Limit, LimitAhead, LimitUse, Micros, Rejected};
+use crate::{
+    EnforcedBy, Extent, Kind, Limit, LimitAhead, LimitLeft, LimitUse, Micros, Rejected, ScopedKind,
+};
 
 /// Meters that count the same calls. A call has to fit into all that are in force.
 #[derive(Debug, Default)]
@@ -93,17 +95,9 @@ impl MeterSet {
         periods.fold(WINDOW_KNOB_MAX, Micros::min)
     }
 
-    /// The reply window of a start.
-    pub(crate) fn window_of(&self, start: Start) -> Micros {
-        start.within.unwrap_or_else(|| self.reply_window())
-    }
-
-    /// When a call that still runs should say how late it was sent, if that frees enough of a cap: well before its
-    /// start could leave any log.
-    pub(crate) fn confirm_after(&self, start: Start) -> Option<Micros> {
-        let window = start.within?;
-        let shortest = self.of_provider().map(|meter| meter.limit().per).min()?;
-        (window.saturating_mul(CONFIRM_PART) > shortest).then_some(shortest / 2)
+    /// The shortest period that a provider enforces.
+    pub(crate) fn shortest_of_provider(&self) -> Option<Micros> {
+        self.of_provider().map(|meter| meter.limit().per).min()
     }
 
     fn of_provider(&self) -> impl Iterator<Item = &Meter> {
@@ -230,6 +224,43 @@ impl MeterSet {
     /// The use of each, without loans.
     pub(crate) fn used(&self, now: Time) -> impl Iterator<Item = u64> {
         self.in_force.iter().map(move |meter| meter.used(now))
+    }
+
+    /// When the present use of each has expired.
+    pub(crate) fn unused_at(&self, now: Time) -> impl Iterator<Item = Time> {
+        self.in_force.iter().map(move |meter| {
+            let all = Need {
+                cost: meter.largest_fitting(),
+                skip_pacer: true,
+                ..Need::default()
+            };
+            meter.earliest(now, all)
+        })
+    }
+
+    /// What any tenant has left of each.
+    pub(crate) fn left(&self, now: Time) -> impl Iterator<Item = LimitLeft> {
+        self.in_force
+            .iter()
+            .zip(self.unused_at(now))
+            .map(move |(meter, unused_at)| {
+                let (limit, used) = (meter.limit(), meter.used(now).saturating_add(meter.lent));
+                LimitLeft {
+                    name: limit.name.clone(),
+                    dimension: limit.dimension.clone(),
+                    kind: match limit.kind {
+                        Kind::Sliding => ScopedKind::Sliding,
+                        Kind::Bucket => ScopedKind::Bucket,
+                    },
+                    extent: Extent::default(),
+                    value: None,
+                    enforce: true,
+                    cap: limit.cap,
+                    used,
+                    remaining: meter.largest_fitting().saturating_sub(used),
+                    resets_in: Some(unused_at.since(now)),
+                }
+            })
     }
 
     pub(crate) fn view(&self, now: Time, lent: impl Fn(Metered<'_>) -> u64) -> Vec<LimitUse> {

@@ -4,7 +4,7 @@
 use super::strict::Strict;
 use super::{Among, FairQueue, PriorityQueue, Rank, Tag};
 use crate::PriorityAhead;
-use crate::limits::{OVERSLEPT_MUCH, PRIORITY_CREDIT_NS, STARVATION_TURNS_MAX, WAITING_CREDIT_NS};
+use crate::limits::{OVERSLEPT_MUCH, PRIORITY_CREDIT_NS, STARVATION_TURNS_MAX};
 use crate::queue::order::Sums;
 use crate::queue::ticket::Place;
 use crate::types::units::Share;
@@ -218,7 +218,7 @@ impl FairQueue {
         // Where callers oversleep, an empty queue does not show that nobody wants to call.
         let waits = || !priority.tickets.is_empty() || self.returns.overslept() >= OVERSLEPT_MUCH;
         let credit = if self.rules.credits_waiting() && waits() {
-            WAITING_CREDIT_NS
+            priority.waiting_credit_ns()
         } else {
             PRIORITY_CREDIT_NS
         };

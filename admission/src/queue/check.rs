@@ -27,20 +27,24 @@ impl FairQueue {
         ensure(follows, "strict priorities are within their limits")?;
         let ranked = |_, queue: &TenantQueue| queue.rank() == self.rank_of(&queue.priority);
         ensure(self.tenants.all(ranked), "queues point to their priority")?;
-        let mut counts = BTreeMap::<QueueKey, (u32, u32)>::new();
+        let mut counts = BTreeMap::<QueueKey, (u32, u32, u32)>::new();
         let (mut queued, mut active) = (0u64, 0u64);
         for (key, ticket) in tickets {
             ensure(
                 ticket.place.serial < self.next_serial,
                 "places were given out",
             )?;
+            let (tickets, blocked, _) = counts.entry(key).or_default();
+            if ticket.is_blocked() {
+                *blocked = blocked.saturating_add(1);
+                continue;
+            }
             queued = queued.saturating_add(u64::from(ticket.presence != Presence::Lapsed));
             active = active.saturating_add(u64::from(ticket.presence == Presence::Active));
-            let (tickets, _) = counts.entry(key).or_default();
             *tickets = tickets.saturating_add(1);
         }
         for key in grants {
-            let (_, grants) = counts.entry(key).or_default();
+            let (.., grants) = counts.entry(key).or_default();
             *grants = grants.saturating_add(1);
         }
         let lengths = self
@@ -57,7 +61,7 @@ impl FairQueue {
             .map(|priority| priority.active().len());
         ensure(lengths.sum::<u64>() == active, "lines know who is here")?;
         let counted = |key, queue: &TenantQueue| {
-            (queue.tickets, queue.grants) == counts.remove(&key).unwrap_or_default()
+            (queue.tickets, queue.blocked, queue.grants) == counts.remove(&key).unwrap_or_default()
         };
         ensure(
             self.tenants.all(counted),

@@ -55,7 +55,7 @@ pub(crate) mod ticket;
 
 use crate::collections::digest_map::DigestMap;
 use crate::collections::paged_queue::PagedQueue;
-use crate::encoding::codec::stored_fields;
+use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, stored_fields};
 use crate::estimate::Usage;
 use crate::invariant::Certain;
 use crate::limits::{UNDERSERVED_MEMORY, UNDERSERVED_NS};
@@ -105,6 +105,22 @@ stored_fields!(FairQueue {
     usage,
     returns
 });
+
+/// For a queue that is stored whole. [`FairQueue::reset`] has to follow its decoding.
+impl Canonical for FairQueue {
+    fn put(&self, out: &mut Writer) {
+        self.fields().all().for_each(|field| field.write(out));
+    }
+
+    fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut queue = FairQueue::new(from.format());
+        queue
+            .fields_mut()
+            .all()
+            .try_for_each(|field| field.read(from))?;
+        Ok(queue)
+    }
+}
 
 /// A tenant in a priority of the policy.
 #[derive(Clone, Copy)]

@@ -18,7 +18,13 @@ canonical_newtype!(Rank);
 
 impl Rank {
     /// Of a priority that the policy does not name. Out of range, so every lookup misses.
-    pub(super) const NONE: Rank = Rank(usize::MAX);
+    pub(crate) const NONE: Rank = Rank(usize::MAX);
+    pub(crate) const FIRST: Rank = Rank(0);
+
+    /// Its entry in a list by rank.
+    pub(crate) fn of<T>(self, priorities: &[T]) -> Option<&T> {
+        priorities.get(self.0)
+    }
 }
 
 /// Which tickets count as ahead.
@@ -61,6 +67,8 @@ pub(super) struct PriorityQueue {
     /// Time and cost of its last ask.
     pub(super) last_ask: Option<(Time, Units)>,
     counts: Counts,
+    /// The credit of those who wait, in nanoseconds of cap time, if that is more than [`WAITING_CREDIT_NS`].
+    pub(super) credit_ns: u64,
 }
 
 /// The tickets whose callers are active. `None` until one sleeps, which saves fleets with wakes a second tree.
@@ -88,7 +96,7 @@ canonical!(PriorityQueue {
     tickets,
     active,
     last_ask,
-    counts; V4: strict });
+    counts; V4: credit_ns, strict });
 canonical!(Counts {
     admitted,
     deferred,
@@ -118,6 +126,7 @@ impl PriorityQueue {
             active: Active(None),
             last_ask: None,
             counts: Counts::default(),
+            credit_ns: 0,
         }
     }
 
@@ -139,11 +148,16 @@ impl PriorityQueue {
         }
     }
 
+    /// How far it, or one of its tenants, can fall behind while waiting and still catch up.
+    pub(super) fn waiting_credit_ns(&self) -> i128 {
+        WAITING_CREDIT_NS.max(self.credit_ns.into())
+    }
+
     /// A tenant's tag. Idling saves it a small credit; while it `waits`, it keeps a larger claim. Both count at the
     /// default tenant weight, so that one scale serves all tenants.
     pub(super) fn tenant_tag(&self, tag: Tag, waits: bool) -> Tag {
         let credit = if waits {
-            WAITING_CREDIT_NS
+            self.waiting_credit_ns()
         } else {
             TENANT_CREDIT_NS
         };

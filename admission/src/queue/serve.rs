@@ -4,7 +4,7 @@ use super::returns::Returns;
 use super::ticket::{Place, Presence, Ticket};
 use super::{Ending, Event, FairQueue, HAVE_A_QUEUE, Member, QueueKey, Rank, Tag, TenantQueue};
 use crate::Policy;
-use crate::estimate::Uncertain;
+use crate::estimate::{Holding, Uncertain};
 use crate::invariant::Certain;
 use crate::types::time::Time;
 use crate::types::units::{Known, Share, Units};
@@ -27,7 +27,8 @@ impl FairQueue {
             // Time that it has idled must not turn into the claim of a priority that waits.
             priority.tag = tag;
         }
-        self.next_serial = self.next_serial.saturating_add(1);
+        // A call that was blocked keeps its number.
+        self.next_serial = self.next_serial.max(place.serial.saturating_add(1));
         let queue = self
             .tenants
             .get_or_insert_with(member.queue, || TenantQueue::new(member, policy));
@@ -48,11 +49,13 @@ impl FairQueue {
         }
     }
 
-    /// Adds a ticket.
+    /// Adds a ticket. A blocked one only keeps its tenant from being forgotten.
     pub(crate) fn enter(&mut self, key: QueueKey, ticket: &Ticket) {
         if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
-            queue.tickets = queue.tickets.saturating_add(1);
-            if let Some(priority) = self.priorities.get_mut(queue.rank.0) {
+            *queue.count_of(ticket) = queue.count_of(ticket).saturating_add(1);
+            if let Some(priority) = self.priorities.get_mut(queue.rank.0)
+                && !ticket.is_blocked()
+            {
                 priority.shift(ticket, Presence::Lapsed, ticket.presence);
             }
         }
@@ -61,8 +64,10 @@ impl FairQueue {
     /// Removes a ticket.
     pub(crate) fn leave(&mut self, key: QueueKey, ticket: &Ticket) {
         if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
-            queue.tickets = queue.tickets.saturating_sub(1);
-            if let Some(priority) = self.priorities.get_mut(queue.rank.0) {
+            *queue.count_of(ticket) = queue.count_of(ticket).saturating_sub(1);
+            if let Some(priority) = self.priorities.get_mut(queue.rank.0)
+                && !ticket.is_blocked()
+            {
                 priority.shift(ticket, ticket.presence, Presence::Lapsed);
             }
         }
@@ -71,6 +76,7 @@ impl FairQueue {
     /// Follows a ticket whose presence `was` another.
     pub(crate) fn update(&mut self, key: QueueKey, ticket: &Ticket, was: Presence) {
         if was != ticket.presence
+            && !ticket.is_blocked()
             && let Some(queue) = self.tenants.get(key)
             && let Some(priority) = self.priorities.get_mut(queue.rank.0)
         {
@@ -144,6 +150,30 @@ impl FairQueue {
         }
         if queue.rest(now) {
             self.idle.push_back((now, key));
+        }
+    }
+
+    /// Moves the tags by the `change` of the share of a call that is not among the grants, if its tenant is still known.
+    pub(crate) fn correct(&mut self, key: QueueKey, change: Share, ending: Ending) {
+        if let Some(queue) = self.tenants.get_mut(key) {
+            queue.correct(change, self.usual_weight, ending);
+            if let Some(priority) = self.priorities.get_mut(queue.rank.0) {
+                priority.advance(change, self.total_weight);
+            }
+        }
+    }
+
+    /// Lets those who wait fall this far behind and still catch up, if that is more than usual.
+    pub(crate) fn widen_credit(&mut self, credit_ns: u64) {
+        for priority in &mut self.priorities {
+            priority.credit_ns = credit_ns;
+        }
+    }
+
+    /// Learns how long a call has kept its slots.
+    pub(crate) fn learn_holding(&mut self, key: QueueKey, held: Holding) {
+        if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
+            queue.holding.learn(held);
         }
     }
 

@@ -1,15 +1,17 @@
 //! One tenant in one priority.
 
+use super::ticket::Ticket;
 use super::{Ending, Member, Rank, Tag, Weight};
 use crate::collections::digest_map::{Epoch, Record};
 use crate::encoding::codec::canonical;
-use crate::estimate::Usage;
+use crate::estimate::{Holding, Usage};
 use crate::types::time::Time;
 use crate::types::units::Share;
 use crate::{Policy, PriorityName, TenantName};
 use std::hint::black_box;
 
-/// Keyed digest of a tenant and a priority.
+/// Keyed digest of a tenant and a priority, and of the accounts that its calls share with only some others. A backlog
+/// for one model must not put the tenant's calls for another last, where they would keep that model from other tenants.
 pub(crate) type QueueKey = u128;
 
 /// One tenant in one priority.
@@ -25,6 +27,10 @@ pub(crate) struct TenantQueue {
     pub(super) tag: Tag,
     /// Number of tickets, lapsed ones included.
     pub(super) tickets: u32,
+    /// Number of tickets that wait for an account instead, lapsed ones included.
+    pub(super) blocked: u32,
+    /// How long its calls keep their slots.
+    pub(super) holding: Holding,
     /// Number of live grants.
     pub(super) grants: u32,
     pub(super) usage: Usage,
@@ -44,7 +50,7 @@ canonical!(TenantQueue {
     grants,
     usage,
     idle_since,
-    listed, epoch; V2: tag });
+    listed, epoch; V2: tag; V4: blocked, holding });
 
 impl Record for TenantQueue {
     fn epoch(&mut self) -> &mut Epoch {
@@ -62,6 +68,8 @@ impl TenantQueue {
             finish: Tag::NEVER,
             tag: Tag::NEVER,
             tickets: 0,
+            blocked: 0,
+            holding: Holding::default(),
             grants: 0,
             usage: Usage::default(),
             idle_since: Time::ZERO,
@@ -83,9 +91,13 @@ impl TenantQueue {
         Some(self.rank).filter(|rank| *rank != Rank::NONE)
     }
 
-    /// Number of tickets, lapsed ones included.
+    /// Number of tickets, lapsed and blocked ones included.
     pub(crate) fn tickets(&self) -> u32 {
-        self.tickets
+        self.tickets.saturating_add(self.blocked)
+    }
+
+    pub(crate) fn holding(&self) -> Holding {
+        self.holding
     }
 
     /// Reads one field in each of its cache lines, to prefetch them.
@@ -100,8 +112,17 @@ impl TenantQueue {
         }
     }
 
+    /// The number that counts a ticket.
+    pub(super) fn count_of(&mut self, ticket: &Ticket) -> &mut u32 {
+        if ticket.is_blocked() {
+            &mut self.blocked
+        } else {
+            &mut self.tickets
+        }
+    }
+
     pub(super) fn is_idle(&self) -> bool {
-        self.tickets == 0 && self.grants == 0
+        self.tickets == 0 && self.blocked == 0 && self.grants == 0
     }
 
     /// Notes the time if it is idle. True if it has to be added to the idle queues.

@@ -1,5 +1,6 @@
 //! What a waiting call has.
 
+use crate::accounts::Passage;
 use crate::encoding::codec::{canonical, canonical_tags};
 use crate::queue::Tag;
 use crate::types::time::Time;
@@ -30,6 +31,17 @@ pub(crate) struct Ticket {
     pub(crate) presence: Presence,
     /// While it is sleeping: when it becomes active.
     pub(crate) active_from: Time,
+    /// Its places in account queues; `None` under a policy without accounts.
+    pub(crate) passage: Option<Box<Passage>>,
+}
+
+impl Ticket {
+    /// True if it waits for an account. Its tag then means nothing: it has no place in the target's queue.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.passage
+            .as_ref()
+            .is_some_and(|passage| passage.is_blocked)
+    }
 }
 
 /// Whether others have to leave room for a ticket.
@@ -49,5 +61,5 @@ canonical!(Ticket {
     units,
     share,
     due,
-    check_at, presence; V2: active_from });
+    check_at, presence; V2: active_from; V4: passage });
 canonical_tags!(Presence, "the presence of a caller" { Active = 0, Lapsed = 1, Sleeping = 2 });

@@ -1,7 +1,7 @@
 //! Applies the operations of operators.
 
 use super::State;
-use crate::limits::TARGETS_MAX;
+use crate::limits::{CALENDAR_EVERY, LEDGER_PAGE_MAX, TARGETS_MAX};
 use crate::types::time::Time;
 use crate::{
     AdminOperation, AdminOutcome, DeletePolicy, PolicyOutcome, PutPolicy, Refusal, TargetName,
@@ -21,8 +21,24 @@ impl State {
             AdminOperation::DeletePolicy(delete) => {
                 self.delete_policy(delete).map(AdminOutcome::Policy)
             }
-            AdminOperation::UpdateTenant(_) | AdminOperation::TakeLedger(_) => {
-                Err(Refusal::RulesTooOld)
+            AdminOperation::UpdateTenant(update) => {
+                let now = Time::from(self.now);
+                Ok(AdminOutcome::Tenant(
+                    self.with_policy(&update.target)?.update_tenant(now, update),
+                ))
+            }
+            AdminOperation::TakeLedger(take) if take.rows.len() > LEDGER_PAGE_MAX => {
+                Err(Refusal::Malformed {
+                    field: "rows",
+                    rule: "must be at most 1000",
+                })
+            }
+            AdminOperation::TakeLedger(take) => {
+                let target = self
+                    .targets
+                    .get_mut(&take.target)
+                    .ok_or(Refusal::TargetUnknown)?;
+                Ok(AdminOutcome::Taken(target.take_ledger(take)))
             }
             AdminOperation::Resume(target) => {
                 let now = Time::from(self.now);
@@ -48,6 +64,7 @@ impl State {
         if self.targets.get(&put.target).is_none() && self.targets.len() >= TARGETS_MAX {
             return PolicyOutcome::Full;
         }
+        let secret = self.secret();
         let target = self.targets.get_or_insert(&put.target, self.rules);
         if target.policies().in_force() == Some(&put.policy) {
             return PolicyOutcome::Put {
@@ -56,7 +73,12 @@ impl State {
             };
         }
         self.deleted.retain(|(_, name)| *name != put.target);
-        target.put(now, put.policy.clone(), &put.principal);
+        target.put(now, secret, put.policy.clone(), &put.principal);
+        // Without any fixed window, leaders propose no calendars, and the last one may be far off by now.
+        let is_recent = |(at, _): &&(Time, _)| now.since(*at) <= 2 * CALENDAR_EVERY;
+        if let Some((at, calendar)) = self.calendar.as_ref().filter(is_recent) {
+            target.set_calendar(now, *at, calendar);
+        }
         PolicyOutcome::Put {
             version: target.policies().version(),
             changed: true,

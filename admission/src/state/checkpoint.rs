@@ -56,6 +56,9 @@ impl State {
             after_targets: encoded(format, |out| {
                 self.deleted.put(out);
                 self.cursor.put(out);
+                if format.has_accounts() {
+                    self.calendar.put(out);
+                }
             }),
         };
         self.checkpoint = Current(Some(eager));

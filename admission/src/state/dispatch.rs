@@ -1,6 +1,8 @@
 //! Hands operations on calls to their target.
 
-use super::resolve::{Digests, ask_of, check_admit, check_id, rank_of, settled};
+use super::resolve::{
+    Digests, ask_of, check_admit, check_id, rank_of, scoped_of, scoped_of_report, settled,
+};
 use crate::gate::{CallEnd, Journal, Target, Ungated};
 use crate::queue::Member;
 use crate::types::time::Time;
@@ -41,7 +43,7 @@ impl<'a> Dispatch<'a> {
         journal: Journal<'_>,
     ) -> Result<WorkerOutcome, Refusal> {
         let digests = digests.under(self.rules);
-        match operation {
+        let outcome = match operation {
             WorkerOperation::Admit(admit) => self
                 .admit(id, admit, digests, journal)
                 .map(WorkerOutcome::Admit),
@@ -50,7 +52,12 @@ impl<'a> Dispatch<'a> {
             WorkerOperation::Extend(extend) => self.extend(extend, digests),
             WorkerOperation::Unwake(name) => self.unwake(name, digests),
             WorkerOperation::Report(report) => self.report(report, digests, journal),
+        };
+        // What the operation has freed is for the next in line at once, who can then be woken.
+        if let Some(target) = &mut self.target {
+            target.balance(self.now);
         }
+        outcome
     }
 
     /// A target with a policy.
@@ -77,7 +84,8 @@ impl<'a> Dispatch<'a> {
         check_admit(admit)?;
         let (now, secret) = (self.now, self.secret);
         let target = self.target()?;
-        let ask = ask_of(target, secret, digests, admit)?;
+        let scoped = scoped_of(target, admit, &admit.labels)?;
+        let ask = ask_of(target, secret, digests, admit, scoped.as_ref())?;
         if admit.dry_run {
             return Ok(target.ask_dry(now, &ask));
         }
@@ -94,12 +102,13 @@ impl<'a> Dispatch<'a> {
         let target = self.any_target()?;
         let end = CallEnd {
             known: &settled(target, &release.actual),
+            actual: &release.actual,
             outcome: release.outcome,
             sent_late: release.sent_late,
         };
         target
             .release(now, release.grant, digests.owner, end, journal)
-            .map(|it| WorkerOutcome::Release(it.into()))
+            .map(WorkerOutcome::Release)
     }
 
     fn cancel(
@@ -141,8 +150,10 @@ impl<'a> Dispatch<'a> {
         check_id(&report.admission_id)?;
         let now = self.now;
         let target = self.target()?;
+        let scoped = scoped_of_report(target, report);
         let member = Member {
-            queue: digests.queue.unwrap_or_default(),
+            queue: digests.queue.unwrap_or_default()
+                ^ scoped.as_ref().map_or(0, |it| it.route.shared),
             rank: rank_of(target, &report.priority)?,
             tenant: &report.tenant,
             priority: &report.priority,
@@ -151,6 +162,8 @@ impl<'a> Dispatch<'a> {
             id: digests.ask_id(report.attempt, u32::MAX),
             member,
             known: settled(target, &report.actual),
+            actual: &report.actual,
+            scoped: scoped.as_ref(),
             age: report.age,
         };
         target

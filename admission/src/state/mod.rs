@@ -38,10 +38,10 @@ mod targets;
 use crate::collections::hash::sip128;
 use crate::encoding::codec::{Canonical, DecodeError, Reader, canonical, encoded};
 use crate::gate::{Prefetch, Target};
-use crate::limits::PREFETCH_MAX;
+use crate::limits::{PREFETCH_MAX, TTL_MIN};
 use crate::types::time::Time;
 use crate::{
-    GrantId, Micros, Operation, Outcome, Refusal, Rules, Settlement, Stamp, TargetName,
+    Calendar, GrantId, Micros, Operation, Outcome, Refusal, Rules, Settlement, Stamp, TargetName,
     WorkerOperation,
 };
 pub use checkpoint::{Checkpoint, CheckpointStep};
@@ -66,6 +66,8 @@ pub struct State {
     /// The target that [`State::sweep_next`] swept last.
     cursor: Option<TargetName>,
     checkpoint: checkpoint::Current,
+    /// The last one, with the time of its entry.
+    calendar: Option<(Time, Calendar)>,
 }
 
 canonical!(State {
@@ -75,8 +77,9 @@ canonical!(State {
     targets,
     deleted,
     cursor,
-    checkpoint
+    checkpoint; V4: calendar
 });
+canonical!(Calendar { wall, ends });
 
 impl State {
     /// An empty state under these rules.
@@ -121,7 +124,7 @@ impl State {
         batch: &[Operation],
         settlements: &mut [Option<Settlement>],
     ) -> Vec<Outcome> {
-        self.now = self.now.max(stamp);
+        self.advance(stamp);
         self.forget_deleted();
         self.sweep_next();
         let mut outcomes = Vec::with_capacity(batch.len());
@@ -153,6 +156,19 @@ impl State {
             }
         }
         outcomes
+    }
+
+    /// Moves the time to a stamp, but never back. Slots outlast a gap in the log, in which no heartbeat could arrive.
+    fn advance(&mut self, stamp: Stamp) {
+        let before = Time::from(self.now);
+        self.now = self.now.max(stamp);
+        let now = Time::from(self.now);
+        if now.since(before) > TTL_MIN / 2 {
+            self.targets.change_where(
+                |target| target.accounts().holds_slots(),
+                |target| target.note_gap(before, now),
+            );
+        }
     }
 
     /// The target that all operations of a group name, swept up to now.
@@ -280,12 +296,19 @@ impl State {
         self.secret.unwrap_or(0)
     }
 
-    /// Removes deleted targets whose use has expired.
+    /// Removes deleted targets whose use has expired, and whose ledgers have been taken.
     fn forget_deleted(&mut self) {
         let now = Time::from(self.now);
         while self.deleted.first().is_some_and(|(until, _)| *until <= now) {
-            if let Some((_, name)) = self.deleted.pop_first() {
-                self.targets.remove(&name);
+            let Some((_, name)) = self.deleted.pop_first() else {
+                break;
+            };
+            let target = self.targets.get_mut(&name);
+            match target
+                .and_then(|target| target.keep_for_ledger(now).then(|| target.counts_until()))
+            {
+                Some(until) => _ = self.deleted.insert((until, name)),
+                None => self.targets.remove(&name),
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Read-only queries of a state.
 
 use super::State;
-use super::resolve::{Digester, ask_of, check_admit};
+use super::resolve::{Digester, ask_of, check_admit, scoped_of};
 use crate::{
     Admit, CalendarPeriod, Explanation, Labels, LedgerPage, Policy, PolicyVersion, PriorityName,
     Quota, Refusal, Stamp, TargetName, TargetView, TenantName,
@@ -46,7 +46,7 @@ impl State {
     }
 
     /// Tickets whose earliest start is near: if their callers asked at `now`, the calls would probably start within the
-    /// policy's horizon. In queue order, at most `most`.
+    /// policy's horizon. In queue order, at most `most`; then those of calls that were just shed.
     ///
     /// This is a hint for waking waiters. It changes nothing, and nothing depends on when or how often it is
     /// called.
@@ -68,37 +68,49 @@ impl State {
     /// each value of a label. Limits whose `only` excludes a given label or `priority` are left out.
     pub fn quota(
         &self,
-        _target: &TargetName,
-        _tenant: &TenantName,
-        _priority: Option<&PriorityName>,
-        _labels: &Labels,
-        _now: Stamp,
+        target: &TargetName,
+        tenant: &TenantName,
+        priority: Option<&PriorityName>,
+        labels: &Labels,
+        now: Stamp,
     ) -> Option<Quota> {
-        None
+        self.targets
+            .get(target)?
+            .quota(self.now.max(now).into(), tenant, priority, labels)
     }
 
     /// Up to `most` rows of a target's ledger, `from` 0 or from the `next` of an earlier page. `None` if the target is
     /// not [remembered](State::remembers); a deleted one is until its ledger has been taken.
-    pub fn ledger(&self, _target: &TargetName, _from: u128, _most: usize) -> Option<LedgerPage> {
-        None
+    pub fn ledger(&self, target: &TargetName, from: u128, most: usize) -> Option<LedgerPage> {
+        Some(self.targets.get(target)?.ledger_page(from, most))
     }
 
     /// The periods that a [`Calendar`](crate::Calendar) has to have; `None` if no target has a fixed window. Linear in
     /// the number of targets.
     pub fn calendar_periods(&self) -> Option<BTreeSet<CalendarPeriod>> {
-        None
+        let mut periods = self
+            .targets
+            .iter()
+            .flat_map(|(_, target)| target.accounts().calendar_periods())
+            .peekable();
+        periods.peek()?;
+        Some(periods.flatten().cloned().collect())
     }
 
     /// True if a fixed window does not know when it ends, so that a calendar is due at once. Linear in the number of
     /// targets.
     pub fn lacks_calendar(&self) -> bool {
-        false
+        self.targets
+            .iter()
+            .any(|(_, target)| target.accounts().lacks_calendar(self.now.into()))
     }
 
     /// True if any call has a slot, so that the log has to [tick](crate::SystemOperation::Tick). Linear in the number of
     /// targets.
     pub fn holds_slots(&self) -> bool {
-        false
+        self.targets
+            .iter()
+            .any(|(_, target)| target.accounts().holds_slots())
     }
 
     /// Explains the answer that an ask would get, as of the last stamp. Expired tickets that were not swept
@@ -114,7 +126,12 @@ impl State {
             .ok_or(Refusal::TargetUnknown)?;
         let secret = self.secret();
         let digests = Digester::new(secret).of_ask(admit).under(self.rules);
-        let ask = ask_of(target, secret, digests, admit)?;
+        let scoped = scoped_of(
+            target,
+            admit,
+            target.labels_of(digests.admission).unwrap_or(&admit.labels),
+        )?;
+        let ask = ask_of(target, secret, digests, admit, scoped.as_ref())?;
         Ok(target.explain(self.now.into(), &ask))
     }
 }

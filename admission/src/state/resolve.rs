@@ -4,14 +4,15 @@
 use crate::calls::{AdmissionKey, AskId};
 use crate::collections::hash::{Fold, keyed};
 use crate::estimate::Bounds;
-use crate::gate::{Ask, Target};
+use crate::gate::{Ask, Scoped, Target};
+use crate::ledger::Bill;
 use crate::limits::{ADMISSION_ID_BYTES_MAX, CALLER_DURATION_MAX, DIMENSIONS_MAX};
 use crate::queue::{Member, QueueKey, Rank};
 use crate::types::owner::Owner;
 use crate::types::units::{Known, Units};
 use crate::{
-    Admit, Amounts, DimensionName, Estimate, Principal, PriorityName, Refusal, Rules, TenantName,
-    WorkerOperation,
+    Admit, Amounts, DimensionName, Estimate, Labels, Principal, PriorityName, Refusal, Report,
+    Rules, TenantName, WorkerOperation,
 };
 
 /// Checks that need no target.
@@ -38,9 +39,10 @@ pub(super) fn ask_of<'a>(
     secret: u128,
     digests: Digests,
     admit: &'a Admit,
+    scoped: Option<&'a Scoped>,
 ) -> Result<Ask<'a>, Refusal> {
     let rank = rank_of(target, &admit.priority)?;
-    let bounds = bounds(target, &admit.cost, &admit.cost_max)?;
+    let bounds = bounds(target, &admit.cost, &admit.cost_max, scoped)?;
     let body = body(admit);
     let known = target.calls().get(digests.admission);
     let mut id = digests.ask_id(admit.attempt, admit.ask);
@@ -53,9 +55,12 @@ pub(super) fn ask_of<'a>(
     }
     let queue = match known {
         Some(known) if known.body == body => known.queue,
-        Some(_) | None => digests
-            .queue
-            .unwrap_or_else(|| queue_key(secret, &admit.tenant, &admit.priority)),
+        Some(_) | None => {
+            let queue = digests
+                .queue
+                .unwrap_or_else(|| queue_key(secret, &admit.tenant, &admit.priority));
+            queue ^ scoped.map_or(0, |scoped| scoped.route.shared)
+        }
     };
     Ok(Ask {
         id,
@@ -72,6 +77,38 @@ pub(super) fn ask_of<'a>(
         deadline: admit.deadline,
         wake: admit.wake,
         window: target.own_window(admit.answer_within),
+        scoped,
+    })
+}
+
+/// The accounts and prices of an ask with these labels; `None` under a policy without either.
+#[inline]
+pub(super) fn scoped_of(
+    target: &Target,
+    admit: &Admit,
+    labels: &Labels,
+) -> Result<Option<Scoped>, Refusal> {
+    let policy = target.policies().settings();
+    if !policy.has_accounts() {
+        return Ok(None);
+    }
+    let bill = Bill::of(policy, labels)?;
+    Ok(Some(Scoped {
+        route: target
+            .accounts()
+            .route(&admit.tenant, &admit.priority, labels),
+        bill,
+    }))
+}
+
+/// The same for a report, which is never refused for its labels.
+pub(super) fn scoped_of_report(target: &Target, report: &Report) -> Option<Scoped> {
+    let policy = target.policies().settings();
+    policy.has_accounts().then(|| Scoped {
+        route: target
+            .accounts()
+            .route(&report.tenant, &report.priority, &report.labels),
+        bill: Bill::of_ungated(policy, &report.labels, &report.actual),
     })
 }
 
@@ -110,7 +147,12 @@ pub(super) fn settled(target: &Target, actual: &Amounts) -> Known {
 }
 
 /// The bounds of a cost. Where the upper one is reserved, both are that.
-fn bounds(target: &Target, cost: &Amounts, cost_max: &Amounts) -> Result<Bounds, Refusal> {
+fn bounds(
+    target: &Target,
+    cost: &Amounts,
+    cost_max: &Amounts,
+    scoped: Option<&Scoped>,
+) -> Result<Bounds, Refusal> {
     let mut lower = Units::default();
     for (dimension, units) in cost.iter() {
         if let Some(least) = entry(target, &mut lower, dimension)? {
@@ -124,11 +166,35 @@ fn bounds(target: &Target, cost: &Amounts, cost_max: &Amounts) -> Result<Bounds,
             *most = units;
         }
     }
+    if let Some(bill) = scoped.and_then(|scoped| scoped.bill.as_ref()) {
+        for (field, amounts) in [("cost", cost), ("cost_max", cost_max)] {
+            let names_money = amounts
+                .iter()
+                .any(|(name, _)| name.as_str() == DimensionName::MICRO_USD);
+            ensure(
+                !names_money,
+                field,
+                "must not name micro_usd, which follows from the target's prices",
+            )?;
+        }
+        [lower, upper] = [lower, upper].map(|units| {
+            let price =
+                bill.price(|dimension| Some(target.dimensions().units_of(&units, dimension)));
+            // A call that names its use only afterwards must not pass a budget that is spent.
+            target.with_money(&units, price.micro_usd().max(u64::from(!bill.is_free())))
+        });
+    }
     let lower = match target.policies().settings().estimate {
         Estimate::Reserve => upper,
         Estimate::Learned => target.meters().with_reservations(&lower, &upper),
     };
-    Ok(Bounds { lower, upper })
+    let mut bounds = Bounds { lower, upper };
+    if let Some(scoped) = scoped {
+        target
+            .accounts()
+            .reserve(target.policies().settings(), &scoped.route, &mut bounds);
+    }
+    Ok(bounds)
 }
 
 /// The entry of a dimension; `None` if its limits were removed. A name that never had one is probably misspelt, and

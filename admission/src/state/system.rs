@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::types::time::Time;
-use crate::{Refusal, Renew, RenewOutcome, Rules, SystemOperation, SystemOutcome};
+use crate::{Calendar, Refusal, Renew, RenewOutcome, Rules, SystemOperation, SystemOutcome};
 
 impl State {
     pub(super) fn apply_system(
@@ -21,7 +21,17 @@ impl State {
                 self.upgrade(*rules);
                 Ok(SystemOutcome::Upgraded)
             }
-            SystemOperation::Calendar(_) | SystemOperation::Tick => Ok(SystemOutcome::Noted),
+            SystemOperation::Calendar(calendar) => {
+                self.set_calendar(calendar).map(|()| SystemOutcome::Noted)
+            }
+            SystemOperation::Tick => {
+                let now = Time::from(self.now);
+                self.targets.change_where(
+                    |target| target.accounts().holds_slots(),
+                    |target| _ = target.sweep(now),
+                );
+                Ok(SystemOutcome::Noted)
+            }
             SystemOperation::Renew(renew) => self.extend_loan(renew).map(SystemOutcome::Renew),
         }
     }
@@ -32,6 +42,19 @@ impl State {
             self.rules = rules;
             self.targets.change_each(|target| target.upgrade(rules));
         }
+    }
+
+    fn set_calendar(&mut self, calendar: &Calendar) -> Result<(), Refusal> {
+        if let Some((field, rule)) = calendar.violation() {
+            return Err(Refusal::Malformed { field, rule });
+        }
+        let now = Time::from(self.now);
+        self.targets.change_where(
+            |target| target.accounts().calendar_periods().next().is_some(),
+            |target| target.set_calendar(now, now, calendar),
+        );
+        self.calendar = Some((now, calendar.clone()));
+        Ok(())
     }
 
     fn extend_loan(&mut self, renew: &Renew) -> Result<RenewOutcome, Refusal> {

@@ -74,8 +74,21 @@ impl Targets {
     }
 
     /// Changes all targets.
-    pub(super) fn change_each(&mut self, mut change: impl FnMut(&mut Target)) {
-        for target in self.by_name.values_mut() {
+    pub(super) fn change_each(&mut self, change: impl FnMut(&mut Target)) {
+        self.change_where(|_| true, change);
+    }
+
+    /// Changes some of them. A checkpoint need not copy the others early.
+    pub(super) fn change_where(
+        &mut self,
+        is_concerned: impl Fn(&Target) -> bool,
+        mut change: impl FnMut(&mut Target),
+    ) {
+        for target in self
+            .by_name
+            .values_mut()
+            .filter(|target| is_concerned(target))
+        {
             target.begin_checkpoint();
             change(target);
         }

@@ -1,6 +1,7 @@
 //! Validated names.
 
 use crate::limits::NAME_BYTES_MAX;
+use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
 
@@ -161,6 +162,13 @@ impl LabelName {
 impl LabelValue {
     /// Among prices, this stands for all values that are not listed, and for a missing label.
     pub const OTHERS: &str = "*";
+}
+
+/// Values are looked up by the names of tenants and priorities too.
+impl Borrow<str> for LabelValue {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
 }
 
 impl DimensionName {

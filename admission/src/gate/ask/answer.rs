@@ -3,7 +3,8 @@
 use super::earliest_start::Wait;
 use crate::estimate::Charge;
 use crate::gate::Target;
-use crate::limits::{RETRY_IN_MAX, RETRY_IN_MIN, WAKE_GRACE, WAKE_MARGIN};
+use crate::grants::Grant;
+use crate::limits::{CONFIRM_PART, RETRY_IN_MAX, RETRY_IN_MIN, WAKE_GRACE, WAKE_MARGIN};
 use crate::meters::Start;
 use crate::queue::ticket::Place;
 use crate::types::time::Time;
@@ -13,7 +14,47 @@ impl Target {
     /// The reply window for a caller that wants this one; `None` for the policy's.
     pub(crate) fn own_window(&self, wanted: Micros) -> Option<Micros> {
         (wanted > 0 && self.rules.has_own_reply_windows())
-            .then(|| wanted.min(self.meters.reply_window_max()))
+            .then(|| wanted.min(self.reply_window_max()))
+    }
+
+    /// The reply window of callers that name none.
+    pub(in crate::gate) fn reply_window(&self) -> Micros {
+        self.accounts
+            .reply_windows()
+            .map_or_else(|| self.meters.reply_window(), |all| all.usual)
+    }
+
+    /// The longest that a caller can get.
+    pub(in crate::gate) fn reply_window_max(&self) -> Micros {
+        self.accounts
+            .reply_windows()
+            .map_or_else(|| self.meters.reply_window_max(), |all| all.longest)
+    }
+
+    /// The reply window of a start.
+    pub(in crate::gate) fn window_of(&self, start: Start) -> Micros {
+        start.within.unwrap_or_else(|| self.reply_window())
+    }
+
+    /// When a call that still runs should say how late it was sent, if that frees enough of a cap: well before its
+    /// start could leave any log.
+    fn confirm_after(&self, start: Start) -> Option<Micros> {
+        let window = start.within?;
+        let all = self.accounts.reply_windows();
+        let shortest = all.map_or_else(
+            || self.meters.shortest_of_provider(),
+            |all| all.shortest_period,
+        )?;
+        (window.saturating_mul(CONFIRM_PART) > shortest).then_some(shortest / 2)
+    }
+
+    /// The answer that gives a grant.
+    pub(in crate::gate) fn granted(&self, now: Time, id: GrantId, grant: &Grant) -> Admitted {
+        let mut admitted = self.admitted(now, grant.start, Some(id), &grant.charge);
+        if let Some(debits) = &grant.debits {
+            debits.tell(&mut admitted);
+        }
+        admitted
     }
 
     pub(in crate::gate) fn admitted(
@@ -27,11 +68,8 @@ impl Target {
             grant,
             start_in: start.at.since(now),
             // If the start has passed, a part of the window has too.
-            reply_window: self
-                .meters
-                .window_of(start)
-                .saturating_sub(now.since(start.at)),
-            confirm_after: self.meters.confirm_after(start).unwrap_or(0),
+            reply_window: self.window_of(start).saturating_sub(now.since(start.at)),
+            confirm_after: self.confirm_after(start).unwrap_or(0),
             extend_every: 0,
             would_hold: None,
             charged: self.dimensions.amounts(&charge.units),
@@ -53,12 +91,17 @@ impl Target {
             limit: binding.map(|(limit, _)| limit.name.clone()),
             own_limit: binding
                 .and_then(|(limit, _)| (limit.enforced_by == EnforcedBy::Us).then(Extent::default)),
-            place_until: retry_in
-                .saturating_add(self.lapse())
-                .saturating_add(self.kept_for()),
+            place_until: self.place_until(retry_in),
             ticket: place.map(|place| place.serial),
             policy_version: self.policies.version(),
         }
+    }
+
+    /// How long the place of a caller is kept that is told to return after this time.
+    pub(in crate::gate) fn place_until(&self, retry_in: Micros) -> Micros {
+        retry_in
+            .saturating_add(self.lapse())
+            .saturating_add(self.kept_for())
     }
 
     /// When a caller without wakes should return: for its earliest start, allowing for the usual lateness.

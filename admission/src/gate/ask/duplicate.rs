@@ -52,6 +52,12 @@ impl Target {
     fn repeat(&self, now: Time, ask: &Ask<'_>) -> Option<AdmitOutcome> {
         let admission = self.calls.get(ask.id.key)?;
         if let Some(ticket) = admission.ticket() {
+            if let Some(answer) = ask
+                .scoped
+                .and_then(|scoped| self.repeat_scoped(now, ask, scoped, ticket))
+            {
+                return Some(answer);
+            }
             let wait = self.wait_of(now, ask.member.rank, ticket);
             let retry_in = match ticket.presence {
                 Presence::Lapsed => self.sleep(&wait),
@@ -65,10 +71,8 @@ impl Target {
         }
         let id = admission.grant()?;
         let grant = self.grants.live(id)?;
-        let usable = now <= grant.start.at.after(self.meters.window_of(grant.start));
-        usable.then(|| {
-            AdmitOutcome::Admitted(self.admitted(now, grant.start, Some(id), &grant.charge))
-        })
+        let usable = now <= grant.start.at.after(self.window_of(grant.start));
+        usable.then(|| AdmitOutcome::Admitted(self.granted(now, id, grant)))
     }
 
     /// Gives an unused grant again if its start is still ahead and its window long enough. Otherwise it is undone.
@@ -80,12 +84,12 @@ impl Target {
         if start.at >= now
             && ask
                 .window
-                .is_none_or(|wanted| wanted <= self.meters.window_of(start))
+                .is_none_or(|wanted| wanted <= self.window_of(start))
         {
-            let again = self.admitted(now, start, Some(id), &grant.charge);
+            let again = self.granted(now, id, grant);
             return Recognised::Answered(AdmitOutcome::Admitted(again));
         }
-        self.undo(now, id, journal);
+        self.undo(now, id, ask.member, journal);
         if self.rules.counts_late_grants() {
             let named = ask.window.is_some();
             self.fair_queue
@@ -95,7 +99,7 @@ impl Target {
         let twice = now.since(start.at).saturating_mul(2);
         let measured = self
             .own_window(twice)
-            .filter(|window| *window > self.meters.reply_window());
+            .filter(|window| *window > self.reply_window());
         Recognised::Late {
             window: ask.window.or(measured),
         }

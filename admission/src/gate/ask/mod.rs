@@ -20,13 +20,14 @@ pub(super) mod earliest_start;
 
 use super::ask::duplicate::Recognised;
 use super::ask::earliest_start::{EarliestStart, Wait};
-use super::{Journal, Target};
+use super::{Journal, Scoped, Target};
+use crate::accounts::Debits;
 use crate::calls::{AdmissionState, AskId};
 use crate::estimate::{Bounds, Charge};
 use crate::grants::Grant;
 use crate::limits::{TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
 use crate::meters::{Pace, Start};
-use crate::queue::ticket::Place;
+use crate::queue::ticket::{Place, Ticket};
 use crate::queue::{Event, Member, TenantQueue};
 use crate::types::time::Time;
 use crate::types::units::Share;
@@ -48,6 +49,8 @@ pub(crate) struct Ask<'a> {
     pub(crate) wake: bool,
     /// The reply window of its grant; `None` for the policy's.
     pub(crate) window: Option<Micros>,
+    /// Its accounts and prices; `None` under a policy without either.
+    pub(crate) scoped: Option<&'a Scoped>,
 }
 
 /// What a call wants, and where it stands.
@@ -83,6 +86,9 @@ impl Target {
 
     /// Decides an ask that has no answer yet.
     fn decide(&mut self, now: Time, id: GrantId, ask: &Ask<'_>) -> Result<AdmitOutcome, Rejected> {
+        if let Some(scoped) = ask.scoped {
+            return self.decide_scoped(now, id, ask, scoped);
+        }
         if let Some(never) = self.meters.never_fits(&ask.bounds, self.policies.version()) {
             self.drop_ticket(now, ask.id.key);
             return Err(never);
@@ -95,7 +101,7 @@ impl Target {
         }
         match earliest_start {
             EarliestStart::WithinReach(start) => Ok(AdmitOutcome::Admitted(
-                self.grant(now, id, ask, claim, start),
+                self.grant(now, id, ask, claim, start, None),
             )),
             EarliestStart::Later(wait) => {
                 Ok(AdmitOutcome::Deferred(self.defer(now, ask, &claim, &wait)))
@@ -109,6 +115,9 @@ impl Target {
 
     /// The answer to a dry run.
     pub(crate) fn ask_dry(&self, now: Time, ask: &Ask<'_>) -> AdmitOutcome {
+        if let Some(scoped) = ask.scoped {
+            return self.ask_dry_scoped(now, ask, scoped);
+        }
         if let Some(never) = self.meters.never_fits(&ask.bounds, self.policies.version()) {
             return AdmitOutcome::Rejected(never);
         }
@@ -134,15 +143,27 @@ impl Target {
                 &ask.bounds,
                 self.fair_queue.usage_of_all(),
                 usage,
-                |index| self.meters.largest_fitting(index),
+                |index| self.largest_fitting(ask, index),
             )
         };
-        let place = self.calls.ticket(ask.id.key).map(|ticket| ticket.place);
+        let ticket = self.calls.ticket(ask.id.key);
         Claim {
-            place: place.unwrap_or_else(|| self.fair_queue.next_place(ask.member)),
+            place: self.place_of(ask.member, ticket),
             share: self.meters.share(&charge.units),
             charge,
-            waited: place.is_some(),
+            waited: ticket.is_some(),
+        }
+    }
+
+    /// The place that a call has in the target's queue, or would get. A blocked one keeps only its serial number.
+    pub(super) fn place_of(&self, member: Member<'_>, ticket: Option<&Ticket>) -> Place {
+        match ticket {
+            Some(ticket) if !ticket.is_blocked() => ticket.place,
+            Some(ticket) => Place {
+                serial: ticket.place.serial,
+                ..self.fair_queue.next_place(member)
+            },
+            None => self.fair_queue.next_place(member),
         }
     }
 
@@ -172,19 +193,19 @@ impl Target {
     }
 
     /// Takes the call out of the queue, charges it, and records its grant.
-    fn grant(
+    pub(super) fn grant(
         &mut self,
         now: Time,
         id: GrantId,
         ask: &Ask<'_>,
         claim: Claim,
         start: Start,
+        debits: Option<Box<Debits>>,
     ) -> Admitted {
-        self.set_state(ask.id.key, AdmissionState::Granted(id));
+        self.set_state(now, ask.id.key, AdmissionState::Granted(id));
         self.charge(start, &claim.charge);
         self.fair_queue.serve(ask.member, claim.place, claim.share);
         self.fair_queue.count(ask.member.rank, Event::Admitted);
-        let answer = self.admitted(now, start, Some(id), &claim.charge);
         let grant = Grant {
             admission: ask.id.key,
             queue: ask.member.queue,
@@ -194,7 +215,9 @@ impl Target {
             share: claim.share,
             place: claim.place,
             expires: self.grant_expiry(now),
+            debits,
         };
+        let answer = self.granted(now, id, &grant);
         self.grants.add(id, grant);
         self.enforce_id_bound(now);
         answer

@@ -37,6 +37,17 @@ pub(crate) struct Key {
     pub(crate) serial: u64,
 }
 
+impl Key {
+    pub(crate) const FIRST: Key = Key {
+        tag: i128::MIN,
+        serial: 0,
+    };
+    pub(crate) const LAST: Key = Key {
+        tag: i128::MAX,
+        serial: u64::MAX,
+    };
+}
+
 /// Sums over a set of tickets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sums {

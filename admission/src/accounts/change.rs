@@ -1,0 +1,350 @@
+//! Puts the scoped limits of a new policy in force, so that none of them is a fresh cap.
+//!
+//! A scope keeps its accounts if the new policy has the same one, or one that overlaps it. Within a scope, a limit goes
+//! on with the use of an old one that counted the same dimension in the same way, whatever its name and its caps. If it
+//! replaces one of another kind or period, what that counted at the change counts as started then.
+
+use super::limit::{Shape, Tracked};
+use super::scope::{Scope, shared_account};
+use super::{Accounts, Setup};
+use crate::limits::{HORIZON_MAX, SCOPED_LIMITS_MAX, SWEEP_PER_OPERATION_MAX, WINDOW_KNOB_MAX};
+use crate::meters::{Dimensions, MeterSet, Traffic};
+use crate::types::time::Time;
+use crate::{Calendar, CalendarPeriod, Micros, Policy, Rules, ScopedKind, ScopedLimit};
+use std::cmp::Reverse;
+
+/// What the limits of the whole target and the scoped ones allow together; see the methods of [`MeterSet`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReplyWindows {
+    pub(crate) usual: Micros,
+    pub(crate) longest: Micros,
+    /// The shortest period that a provider enforces.
+    pub(crate) shortest_period: Option<Micros>,
+}
+
+impl ReplyWindows {
+    /// `None` without scoped limits.
+    pub(super) fn of(policy: &Policy) -> Option<ReplyWindows> {
+        policy.scoped_limits.first()?;
+        let limits = policy
+            .limits
+            .iter()
+            .cloned()
+            .chain(policy.scoped_limits.iter().map(ScopedLimit::as_limit));
+        let meters = MeterSet::unused(&with_limits(policy, limits.collect()));
+        Some(ReplyWindows {
+            usual: meters.reply_window(),
+            longest: meters.reply_window_max(),
+            shortest_period: meters.shortest_of_provider(),
+        })
+    }
+}
+
+/// All that meters read of a policy, with other limits.
+fn with_limits(policy: &Policy, limits: Vec<crate::Limit>) -> Policy {
+    Policy {
+        limits,
+        reply_window: policy.reply_window,
+        send_spread: policy.send_spread,
+        ..Policy::default()
+    }
+}
+
+/// The limits before a change that no new one has continued, each with the time at which it was retired, if it was.
+type Unclaimed = Vec<(Option<Time>, Tracked)>;
+
+impl Accounts {
+    pub(crate) fn reply_windows(&self) -> Option<ReplyWindows> {
+        self.reply_windows
+    }
+
+    /// Follows a new policy, and drops all queues. The `dimensions` are already those of this policy, and `traffic` is
+    /// the target's. Linear in the accounts if a limit with `each` changes its kind or period.
+    pub(crate) fn put(
+        &mut self,
+        now: Time,
+        secret: u128,
+        policy: &Policy,
+        dimensions: &Dimensions,
+        traffic: &Traffic,
+    ) {
+        self.setup.secret.get_or_insert(secret);
+        self.setup.retired.retain(|(until, _)| *until > now);
+        let overlapping = self.used_by_overlapping(now, policy);
+        let scopes = self.setup.put_scopes(policy);
+        let in_force = self.setup.limits.drain(..).map(|limit| (None, limit));
+        let mut old: Unclaimed = in_force
+            .chain(
+                self.setup
+                    .retired
+                    .drain(..)
+                    .map(|(until, it)| (Some(until), it)),
+            )
+            .collect();
+        let limits = || policy.scoped_limits.iter().zip(&scopes);
+        // First all that are unchanged, so that none of them loses its use to a neighbour.
+        let mut continued: Vec<_> = limits()
+            .map(|(limit, scope)| claim(&mut old, limit, *scope, true))
+            .collect();
+        for ((limit, scope), found) in limits()
+            .zip(&mut continued)
+            .filter(|(_, found)| found.is_none())
+        {
+            *found = claim(&mut old, limit, *scope, false);
+        }
+        for (((limit, scope), found), overlapping) in limits().zip(continued).zip(overlapping) {
+            let is_new = found.is_none();
+            let mut tracked =
+                found.unwrap_or_else(|| Tracked::new(self.setup.new_id(), *scope, limit));
+            tracked.follow(limit, dimensions);
+            let replaced = old
+                .iter()
+                .filter(|(retired, old)| is_new && retired.is_none() && tracked.replaces(old));
+            let replaced: Vec<_> = replaced.map(|(_, old)| old).collect();
+            let overlapping = overlapping.into_iter().filter(|(other, _)| other != scope);
+            let others = overlapping
+                .map(|(_, used)| used)
+                .reduce(u64::saturating_add);
+            if let Some(shared) = &mut tracked.meter {
+                // Only a limit of whose calls nothing is known assumes its `initial_use`.
+                let is_unknown = is_new && replaced.is_empty() && others.is_none();
+                let traffic = if is_unknown { traffic } else { &shared.traffic };
+                shared.meters.put(
+                    now,
+                    &with_limits(policy, vec![limit.as_limit()]),
+                    dimensions,
+                    traffic,
+                    Rules::V4,
+                );
+            }
+            self.inherit(
+                now,
+                (&mut tracked, limit.cap),
+                &replaced,
+                others.unwrap_or(0),
+            );
+            self.setup.limits.push(tracked);
+        }
+        self.setup.retire(now, old);
+        self.reply_windows = ReplyWindows::of(policy);
+        self.queues.clear(policy, dimensions.width());
+    }
+
+    /// For each shared limit whose scope is new, what the scopes that overlap it have used in its dimension, by their ids.
+    fn used_by_overlapping(&self, now: Time, policy: &Policy) -> Vec<Vec<(u64, u64)>> {
+        let Setup { scopes, limits, .. } = &self.setup;
+        let used = |limit: &ScopedLimit| {
+            let is_known = scopes
+                .iter()
+                .any(|old| !old.limits.is_empty() && old.is_that_of(limit));
+            if is_known || limit.each.is_some() || limit.kind == ScopedKind::Slots {
+                return Vec::new();
+            }
+            let (new, shape) = (Scope::of(0, limit), Shape::of(limit));
+            let used = scopes
+                .iter()
+                .filter(|old| old.overlaps(&new))
+                .filter_map(|scope| {
+                    let related = limits
+                        .iter()
+                        .filter(|old| old.scope == scope.id && old.shape.is_related_to(&shape));
+                    let nearest = related.min_by_key(|old| old.shape.per.abs_diff(shape.per))?;
+                    Some((
+                        scope.id,
+                        nearest.used(now, self.table.get(shared_account(scope.id))),
+                    ))
+                });
+            used.collect()
+        };
+        policy.scoped_limits.iter().map(used).collect()
+    }
+
+    /// Counts as started now what the `replaced` limits count, and in a shared account what `others` do too.
+    fn inherit(
+        &mut self,
+        now: Time,
+        (tracked, cap): (&mut Tracked, u64),
+        replaced: &[&Tracked],
+        others: u64,
+    ) {
+        let account = shared_account(tracked.scope);
+        let Some(old) = replaced
+            .iter()
+            .min_by_key(|old| old.shape.per.abs_diff(tracked.shape.per))
+        else {
+            return self.table.assume(now, (tracked, cap), account, now, others);
+        };
+        if tracked.is_shared {
+            let used = old
+                .used(now, self.table.get(account))
+                .saturating_add(others);
+            return self.table.assume(now, (tracked, cap), account, now, used);
+        }
+        let gauge = tracked.gauge(now, cap);
+        self.table.change_each(|account| {
+            let used = old.used(now, Some(account));
+            if used > 0
+                && let Some(counter) = account.counter_mut(tracked)
+            {
+                counter.charge(&gauge, (now, now), used);
+            }
+        });
+    }
+
+    /// Retires all limits, and drops all queues. The terms of tenants stay as long as the target is remembered.
+    pub(crate) fn delete(&mut self, now: Time, dimensions: &Dimensions, traffic: &Traffic) {
+        if let Some(secret) = self.setup.secret {
+            self.put(now, secret, &Policy::default(), dimensions, traffic);
+        }
+    }
+
+    /// Forgets accounts without use. True if no more are due.
+    pub(crate) fn sweep(&mut self, now: Time) -> bool {
+        (0..SWEEP_PER_OPERATION_MAX).any(|_| !self.table.sweep_next(now, &self.setup))
+    }
+
+    /// See [`State::assume_spent`](crate::State::assume_spent). The lost cluster may have used accounts that this copy
+    /// does not know, so a limit with counters closes all of them.
+    pub(crate) fn assume_spent(&mut self, now: Time, per_max: Micros) {
+        let latest = now
+            .after(HORIZON_MAX)
+            .after(self.reply_windows.map_or(WINDOW_KNOB_MAX, |it| it.longest));
+        for tracked in self
+            .setup
+            .limits
+            .iter_mut()
+            .filter(|it| it.shape.per <= per_max)
+        {
+            match &mut tracked.meter {
+                Some(shared) => shared
+                    .meters
+                    .assume_spent(now, per_max, &mut shared.traffic),
+                None => tracked.spent_until = latest.after(tracked.shape.per),
+            }
+        }
+    }
+}
+
+/// Fixed windows.
+impl Accounts {
+    fn fixed(&self) -> impl Iterator<Item = &Tracked> {
+        self.setup
+            .limits
+            .iter()
+            .filter(|it| it.shape.kind == ScopedKind::Fixed)
+    }
+
+    /// For each fixed window, the period that it needs in a calendar, if any.
+    pub(crate) fn calendar_periods(&self) -> impl Iterator<Item = Option<&CalendarPeriod>> {
+        self.fixed().map(|it| it.shape.calendar.as_ref())
+    }
+
+    /// True if a fixed window does not know when it ends.
+    pub(crate) fn lacks_calendar(&self, now: Time) -> bool {
+        self.fixed().any(|it| it.gauge(now, 0).end.is_none())
+    }
+
+    /// Tells all fixed windows the calendar that was proposed `at` that time.
+    pub(crate) fn set_calendar(&mut self, now: Time, at: Time, calendar: &Calendar) {
+        for tracked in self
+            .setup
+            .limits
+            .iter_mut()
+            .filter(|it| it.shape.kind == ScopedKind::Fixed)
+        {
+            let mut window = tracked.window;
+            window.set_clock(now, (at, calendar), tracked.rhythm());
+            tracked.window = window;
+            self.queues
+                .account_changed(now, shared_account(tracked.scope));
+        }
+    }
+}
+
+/// Takes the old limit that a new one continues: one of its scope that counts `exactly` like it, or any meter of its
+/// dimension, which converts itself.
+fn claim(old: &mut Unclaimed, limit: &ScopedLimit, scope: u64, exactly: bool) -> Option<Tracked> {
+    let shape = Shape::of(limit);
+    let continues = |old: &Tracked| {
+        let converts = !exactly
+            && limit.is_metered()
+            && old.meter.is_some()
+            && old.shape.dimension == shape.dimension;
+        old.scope == scope && (converts || old.shape.counts_like(&shape))
+    };
+    let index = old.iter().position(|(_, old)| continues(old))?;
+    Some(old.remove(index).1)
+}
+
+impl Shape {
+    /// True if the use of one says something about that of the other.
+    fn is_related_to(&self, other: &Shape) -> bool {
+        self.dimension == other.dimension && ![self.kind, other.kind].contains(&ScopedKind::Slots)
+    }
+}
+
+impl Tracked {
+    fn replaces(&self, old: &Tracked) -> bool {
+        self.scope == old.scope && self.shape.is_related_to(&old.shape)
+    }
+}
+
+impl Setup {
+    fn new_id(&mut self) -> u64 {
+        self.next_id = self.next_id.saturating_add(1);
+        self.next_id
+    }
+
+    /// Gives each limit of a policy its scope, and returns their ids in the policy's order.
+    fn put_scopes(&mut self, policy: &Policy) -> Vec<u64> {
+        let mut old = std::mem::take(&mut self.scopes);
+        let is_kept = |scope: &Scope| {
+            policy
+                .scoped_limits
+                .iter()
+                .any(|limit| scope.is_that_of(limit))
+        };
+        let mut ids = Vec::new();
+        for (position, limit) in policy.scoped_limits.iter().enumerate() {
+            if !self.scopes.iter().any(|scope| scope.is_that_of(limit)) {
+                let new = Scope::of(0, limit);
+                let same = old.iter().position(|scope| scope.is_that_of(limit));
+                let similar = || {
+                    old.iter()
+                        .position(|scope| !is_kept(scope) && scope.overlaps(&new))
+                };
+                let id = same.or_else(similar).map(|index| old.remove(index).id);
+                let id = id.unwrap_or_else(|| self.new_id());
+                self.scopes.push(Scope { id, ..new });
+            }
+            if let Some(scope) = self.scopes.iter_mut().find(|scope| scope.is_that_of(limit)) {
+                scope.limits.push(position);
+                ids.push(scope.id);
+            }
+        }
+        self.scopes.sort_by_key(Scope::breadth);
+        self.scopes.extend(old.into_iter().map(|scope| Scope {
+            limits: Vec::new(),
+            ..scope
+        }));
+        ids
+    }
+
+    /// Keeps those of the old limits whose use expires last, and the scopes that any limit has.
+    fn retire(&mut self, now: Time, old: Unclaimed) {
+        // Twice the period covers margins, use that is carried over a reset, and months of 31 days.
+        let until = |limit: &Tracked| {
+            now.after(limit.shape.per.saturating_mul(2))
+                .after(WINDOW_KNOB_MAX)
+        };
+        self.retired = old
+            .into_iter()
+            .map(|(known, limit)| (known.unwrap_or_else(|| until(&limit)), limit))
+            .collect();
+        self.retired.sort_by_key(|(until, _)| Reverse(*until));
+        self.retired.truncate(SCOPED_LIMITS_MAX);
+        self.scopes.retain(|scope| {
+            !scope.limits.is_empty() || self.retired.iter().any(|(_, it)| it.scope == scope.id)
+        });
+    }
+}

@@ -1,0 +1,374 @@
+//! Charges a call to its accounts, and corrects that when the call ends.
+
+use super::limit::Tracked;
+use super::scope::{AccountKey, shared_account};
+use super::slots::Lease;
+use super::{Accounts, Caller, Route, Seat, Stop, Waiter};
+use crate::encoding::codec::canonical;
+use crate::estimate::Charge;
+use crate::estimate::Holding;
+use crate::ledger::Bill;
+use crate::limits::{HEARTBEATS_PER_TTL, WALL_SKEW};
+use crate::meters::{Pace, Start};
+use crate::queue::order::Sums;
+use crate::queue::{Ending, QueueKey};
+use crate::types::time::Time;
+use crate::types::units::{Share, Units, at};
+use crate::{
+    Admitted, GrantId, Labels, LimitName, Micros, Policy, ProviderCounts, Rules, ScopedKind,
+};
+
+/// What is assumed of `send_spread` at the boundary of a fixed window, unless the policy names it: the largest default.
+const SPREAD_DEFAULT: Micros = 100_000;
+
+/// What a grant has under a policy with accounts.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Debits {
+    pub(crate) labels: Labels,
+    /// Keyed digest of its tenant.
+    pub(crate) digest: u128,
+    /// One for each limit that counts it.
+    pub(super) list: Vec<Debit>,
+    /// The places that it had where calls were waiting.
+    pub(crate) seats: Vec<Seat>,
+    pub(super) lease: Option<Lease>,
+    pub(crate) bill: Option<Bill>,
+    would_hold: Option<LimitName>,
+}
+
+/// The charge of a grant in one limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Debit {
+    /// The limit's id.
+    pub(super) limit: u64,
+    pub(super) account: AccountKey,
+    pub(super) units: u64,
+    /// See [`Counter::charge`](super::counter::Counter::charge).
+    pub(super) mark: u64,
+}
+
+canonical!(Debits {
+    labels,
+    digest,
+    list,
+    seats,
+    lease,
+    bill,
+    would_hold
+});
+canonical!(Debit {
+    limit,
+    account,
+    units,
+    mark
+});
+
+/// A start that is granted.
+#[derive(Clone, Copy)]
+pub(crate) struct Granted {
+    pub(crate) id: GrantId,
+    pub(crate) start: Start,
+    /// Its reply window.
+    pub(crate) window: Micros,
+}
+
+/// A grant that has ended.
+#[derive(Clone, Copy)]
+pub(crate) struct Ended<'a> {
+    pub(crate) start: Start,
+    pub(crate) charge: &'a Charge,
+    /// What its call has used; `None` if it counts for nothing.
+    pub(crate) used: Option<&'a Units>,
+    /// How late it was sent, if that is known.
+    pub(crate) sent_late: Option<Micros>,
+}
+
+impl Debits {
+    /// Adds to an answer what the caller has to know of them.
+    pub(crate) fn tell(&self, admitted: &mut Admitted) {
+        admitted.extend_every = self.lease.map_or(0, |lease| lease.ttl / HEARTBEATS_PER_TTL);
+        admitted.would_hold.clone_from(&self.would_hold);
+    }
+}
+
+impl Accounts {
+    /// Serves the `seats` of a call that is granted, and charges every account of its route.
+    pub(crate) fn charge(
+        &mut self,
+        now: Time,
+        waiter: &Waiter<'_>,
+        route: &Route,
+        granted: Granted,
+        seats: Vec<Seat>,
+    ) -> Debits {
+        self.serve(now, waiter, &seats);
+        let mut debits = Debits {
+            labels: route.labels.clone(),
+            digest: route.digest,
+            seats,
+            ..Debits::default()
+        };
+        for stop in &route.stops {
+            for nth in 0.. {
+                let scope = self.setup.scopes.get(stop.scope);
+                let Some(&position) = scope.and_then(|scope| scope.limits.get(nth)) else {
+                    break;
+                };
+                self.charge_limit(now, waiter, (*stop, position), granted, &mut debits);
+            }
+            self.queues.account_changed(now, stop.account);
+        }
+        self.slots.add(debits.lease);
+        debits
+    }
+
+    /// Charges the limit at this position of the policy, in the account of a stop.
+    fn charge_limit(
+        &mut self,
+        now: Time,
+        waiter: &Waiter<'_>,
+        (stop, position): (Stop, usize),
+        granted: Granted,
+        debits: &mut Debits,
+    ) -> Option<()> {
+        let (Waiter { caller, charge, .. }, Granted { id, start, window }) = (*waiter, granted);
+        let limit = caller.policy.scoped_limits.get(position)?;
+        let cap = self.cap(limit, caller);
+        let would_hold = !limit.enforce && self.holds(now, caller, stop, position, charge);
+        let tracked = self.setup.limits.get_mut(position)?;
+        if would_hold {
+            tracked.would_hold(caller.tenant);
+            debits.would_hold.get_or_insert_with(|| limit.name.clone());
+        }
+        let (units, mut mark) = (at(&charge.units, tracked.index), 0);
+        if let Some(shared) = &mut tracked.meter {
+            let busy = (self.queues.blocked_at(stop) > 0).then_some(caller.policy.horizon);
+            shared.meters.expire(now);
+            shared.traffic.record_grant(start.at, &charge.units);
+            shared.meters.charge(
+                start,
+                charge,
+                Pace {
+                    largest: shared.traffic.largest(),
+                    busy,
+                    rules: Rules::V4,
+                },
+            );
+        } else {
+            // A provider's clock may be ahead by as much as the reset is delayed for one that is behind.
+            let arrival = window
+                .saturating_add(caller.policy.send_spread.unwrap_or(SPREAD_DEFAULT))
+                .saturating_add(2 * WALL_SKEW);
+            let latest = start
+                .at
+                .after(if tracked.is_provided { arrival } else { 0 });
+            mark =
+                self.table
+                    .charge(now, (tracked, cap), stop.account, (start.at, latest), units)?;
+        }
+        debits.list.push(Debit {
+            limit: tracked.id,
+            account: stop.account,
+            units,
+            mark,
+        });
+        if let Some(ttl) = limit.ttl.filter(|_| units > 0) {
+            debits.lease = Some(Lease::shortest(debits.lease, id, start.at, ttl));
+        }
+        Some(())
+    }
+
+    /// True if the limit at this position would not grant a charge now, even with nobody ahead.
+    fn holds(
+        &self,
+        now: Time,
+        caller: Caller<'_>,
+        stop: Stop,
+        position: usize,
+        charge: &Charge,
+    ) -> bool {
+        let limit = self
+            .setup
+            .limits
+            .get(position)
+            .zip(caller.policy.scoped_limits.get(position));
+        limit.is_some_and(|(tracked, limit)| {
+            let earliest = self.earliest(
+                now,
+                caller,
+                (tracked, limit),
+                self.table.get(stop.account),
+                charge,
+                &Sums::default(),
+            );
+            earliest.since(now) > tracked.reach(caller.policy)
+                || at(&charge.units, tracked.index)
+                    > tracked.largest_fitting(self.cap(limit, caller))
+        })
+    }
+
+    /// Charges a call that started without a grant. It may overdraw its accounts, and takes no slots: it has ended.
+    pub(crate) fn charge_ungated(
+        &mut self,
+        now: Time,
+        caller: Caller<'_>,
+        route: &Route,
+        start: Time,
+        units: &Units,
+    ) {
+        for stop in &route.stops {
+            let limits = self
+                .limits_at(caller.policy, *stop)
+                .filter(|(.., limit)| limit.kind != ScopedKind::Slots);
+            let limits: Vec<_> = limits
+                .map(|(position, _, limit)| (position, self.cap(limit, caller)))
+                .collect();
+            for (position, cap) in limits {
+                let Some(tracked) = self.setup.limits.get_mut(position) else {
+                    continue;
+                };
+                tracked.roll(now);
+                if tracked.still_counts(now, start) {
+                    let units = at(units, tracked.index);
+                    self.table
+                        .assume(now, (tracked, cap), stop.account, start, units);
+                }
+            }
+            self.queues.account_changed(now, stop.account);
+        }
+    }
+
+    /// Frees the slots of a grant that has ended, and replaces its other charges by what its call has used.
+    pub(crate) fn settle(
+        &mut self,
+        now: Time,
+        caller: Caller<'_>,
+        debits: &mut Debits,
+        ended: Ended<'_>,
+    ) {
+        let Ended {
+            start,
+            charge,
+            used,
+            sent_late,
+        } = ended;
+        self.free_slots(now, debits);
+        for debit in &debits.list {
+            let position = self
+                .setup
+                .limits
+                .iter()
+                .position(|tracked| tracked.id == debit.limit);
+            let Some((position, limit)) =
+                position.and_then(|it| Some((it, caller.policy.scoped_limits.get(it)?)))
+            else {
+                continue;
+            };
+            let cap = self.cap(limit, caller);
+            // The two differ if the dimension has left the policy meanwhile. The charge then stays as it is.
+            let is_current =
+                |tracked: &&mut Tracked| at(&charge.units, tracked.index) == debit.units;
+            let Some(tracked) = self.setup.limits.get_mut(position).filter(is_current) else {
+                continue;
+            };
+            let counted = used.map_or(0, |used| match limit.provider_counts {
+                ProviderCounts::Use => at(used, tracked.index),
+                ProviderCounts::Reservation => at(used, tracked.index).max(debit.units),
+            });
+            match (&mut tracked.meter, used) {
+                (Some(shared), Some(used)) => {
+                    shared.meters.settle(now, start, charge, used, sent_late)
+                }
+                (Some(shared), None) => shared.meters.refund(now, start, charge),
+                (None, _) if limit.kind == ScopedKind::Slots || counted == debit.units => continue,
+                (None, _) => self
+                    .table
+                    .correct(now, (tracked, cap), debit, start.at, counted),
+            }
+            self.queues.account_changed(now, debit.account);
+        }
+    }
+
+    /// Corrects the tags of a grant's queues for a call that has `used` these units and has `held` its slots that long.
+    /// `least` is its share of the target's own limits, and `None` takes its whole share back.
+    pub(crate) fn correct_shares(
+        &mut self,
+        caller: Caller<'_>,
+        tenant: QueueKey,
+        debits: &mut Debits,
+        used: Option<(&Units, Share, Holding)>,
+        ending: Ending,
+    ) {
+        for seat in &mut debits.seats {
+            let share = used.map_or(Share::NONE, |(units, least, held)| {
+                self.share(caller, seat.stop, units, least, held)
+            });
+            if let Some(order) = self.queues.order_mut(seat.stop.queue) {
+                order.correct(tenant, share.minus(seat.share), ending);
+            }
+            if ending == Ending::Over {
+                seat.share = share;
+            }
+        }
+    }
+
+    /// Counts a start only for as `late` as its call was sent.
+    pub(crate) fn confirm(
+        &mut self,
+        now: Time,
+        debits: &Debits,
+        start: Start,
+        charge: &Charge,
+        late: Option<Micros>,
+    ) {
+        for tracked in self.debited(debits) {
+            if let Some(shared) = &mut tracked.meter {
+                shared.meters.confirm(now, start, charge, late);
+            }
+        }
+    }
+
+    /// Holds the provider's limits that count only some calls, among them that of this grant. False if there is none,
+    /// so that the provider's 429 concerns the whole target.
+    pub(crate) fn hold(
+        &mut self,
+        now: Time,
+        policy: &Policy,
+        debits: &Debits,
+        until: Time,
+    ) -> bool {
+        let mut held = false;
+        for (tracked, limit) in self.setup.limits.iter_mut().zip(&policy.scoped_limits) {
+            let is_partial = limit.enforce && tracked.is_provided && !limit.only.is_empty();
+            if is_partial && debits.list.iter().any(|debit| debit.limit == tracked.id) {
+                tracked.held_until = tracked.held_until.max(until);
+                self.queues
+                    .account_changed(now, shared_account(tracked.scope));
+                held = true;
+            }
+        }
+        held
+    }
+
+    /// Ends all holds, and returns what was left of the longest.
+    pub(crate) fn resume(&mut self, now: Time) -> Micros {
+        let mut longest = 0;
+        for tracked in self
+            .setup
+            .limits
+            .iter_mut()
+            .filter(|tracked| tracked.held_until > now)
+        {
+            longest = longest.max(std::mem::replace(&mut tracked.held_until, now).since(now));
+            self.queues
+                .account_changed(now, shared_account(tracked.scope));
+        }
+        longest
+    }
+
+    /// The limits in force that a grant was charged to.
+    pub(super) fn debited(&mut self, debits: &Debits) -> impl Iterator<Item = &mut Tracked> {
+        let limits = self.setup.limits.iter_mut();
+        limits.filter(|tracked| debits.list.iter().any(|debit| debit.limit == tracked.id))
+    }
+}

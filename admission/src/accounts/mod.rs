@@ -1,0 +1,210 @@
+//! The scoped limits of a target: whose account counts a call, what each account has used, and who waits for one.
+//!
+//! A limit's *scope* is its `each` and its `only`. Limits with the same scope count in the same *accounts*: one for
+//! each tenant or value, or a single *shared* one. A call's [`Route`] lists the accounts that count it, narrowest
+//! first: by label, by tenant, shared by some calls, shared by all.
+//!
+//! # Waiting without delaying others
+//!
+//! A call that its account cannot take must stay out of the target's queue, where it would take the turns of others.
+//! So it waits in an *account queue* (`queues.rs`), which is a [`FairQueue`](crate::queue::FairQueue) of its own. The
+//! calls at its front are *eligible* as far as they fit into the account together. Only they have a place at the next
+//! stop of their route, and in the end in the target's queue. The others are *blocked*. Eligibility reserves nothing
+//! for good: a call that enters ahead, or a correction, blocks the last eligible call again, and every grant checks
+//! each account itself.
+//!
+//! Calls share a queue only if all their later accounts are the same too. Otherwise calls for a model that is used up
+//! would fill their tenant's quota, and keep it from other models. The queues of one account take turns by leaving room
+//! for the oldest of their first calls.
+//!
+//! # Parts
+//!
+//! | file | what it has |
+//! |---|---|
+//! | `scope.rs`, `terms.rs` | which accounts count a call, and with which caps |
+//! | `limit.rs`, `window.rs` | what a limit keeps for all its accounts, such as the end of a fixed window |
+//! | `table.rs`, `counter.rs` | the use of each account |
+//! | `wait.rs` | when a call fits |
+//! | `queues.rs`, `seat.rs` | who waits, and in which order |
+//! | `debit.rs`, `slots.rs` | what a grant has charged, and when its slots lapse |
+//! | `change.rs`, `view.rs` | new policies, and what operators see |
+//!
+//! # Invariants
+//!
+//! - Use belongs to a scope and a dimension, not to a name, a cap or a tier. No change of these frees any.
+//! - Only an account without use is forgotten, and a queue exists only while calls have places in it.
+//! - An account of a tenant never grants a start in the future, which would delay the starts of other tenants.
+
+mod change;
+mod counter;
+mod debit;
+mod limit;
+mod queues;
+mod scope;
+mod seat;
+mod slots;
+mod table;
+mod terms;
+mod view;
+mod wait;
+mod window;
+
+use crate::Policy;
+use crate::collections::digest_map::DigestMap;
+use crate::encoding::codec::{Field, canonical};
+use crate::invariant::{Checked, ensure};
+use crate::meters::Dimensions;
+use crate::types::time::Time;
+use limit::Tracked;
+use queues::Queues;
+use scope::Scope;
+use slots::Slots;
+use table::Table;
+use terms::TenantTerms;
+
+pub(crate) use change::ReplyWindows;
+pub(crate) use debit::{Debits, Ended, Granted};
+pub(crate) use queues::{Head, Listed, QueueId, Standing};
+pub(crate) use scope::{Caller, Route, Stop};
+pub(crate) use seat::{Passage, Seat, Waiter};
+pub(crate) use wait::AccountWait;
+
+/// The scoped limits of one target, with their accounts.
+#[derive(Debug, Default)]
+pub(crate) struct Accounts {
+    setup: Setup,
+    table: Table,
+    terms: DigestMap<TenantTerms>,
+    queues: Queues,
+    slots: Slots,
+    /// From the policy; `None` without scoped limits.
+    reply_windows: Option<ReplyWindows>,
+}
+
+/// The limits and their scopes.
+#[derive(Debug, Default)]
+struct Setup {
+    /// The key of all digests: the state's secret when the target first had a policy under these rules.
+    secret: Option<u128>,
+    /// Those of the limits in force in the order of routes, then those that only retired limits have.
+    scopes: Vec<Scope>,
+    /// One for each scoped limit of the policy, in its order.
+    limits: Vec<Tracked>,
+    /// Limits of earlier policies, each until its use has expired. They are not charged, but can return.
+    retired: Vec<(Time, Tracked)>,
+    /// The id of the next scope or limit.
+    next_id: u64,
+}
+
+canonical!(Setup {
+    secret,
+    scopes,
+    limits,
+    retired,
+    next_id
+});
+
+impl Setup {
+    /// The limit with this id, in force or retired.
+    fn limit(&self, id: u64) -> Option<&Tracked> {
+        let retired = self.retired.iter().map(|(_, limit)| limit);
+        self.limits
+            .iter()
+            .chain(retired)
+            .find(|limit| limit.id == id)
+    }
+}
+
+impl Accounts {
+    /// The key of the digests that stand for tenants and values.
+    pub(crate) fn secret(&self) -> u128 {
+        self.setup.secret.unwrap_or(0)
+    }
+
+    pub(crate) fn queues(&self) -> &Queues {
+        &self.queues
+    }
+
+    pub(crate) fn queues_mut(&mut self) -> &mut Queues {
+        &mut self.queues
+    }
+
+    /// When the use of all retired limits has expired.
+    pub(crate) fn retired_until(&self) -> Time {
+        let untils = self.setup.retired.iter().map(|(until, _)| *until);
+        untils.max().unwrap_or(Time::ZERO)
+    }
+
+    /// Number of accounts, terms and queues.
+    pub(crate) fn record_count(&self) -> usize {
+        self.table
+            .len()
+            .saturating_add(self.terms.len())
+            .saturating_add(self.queues.len())
+    }
+
+    /// The stored fields, in the order of their bytes.
+    pub(crate) fn fields(&self) -> [&dyn Field; 7] {
+        let (table, queues) = (self.table.fields(), self.queues.fields());
+        [
+            &self.setup,
+            table.accounts,
+            table.checks,
+            &self.terms,
+            queues.by_id,
+            queues.shed,
+            &self.slots,
+        ]
+    }
+
+    pub(crate) fn fields_mut(&mut self) -> [&mut dyn Field; 7] {
+        let (table, queues) = (self.table.fields_mut(), self.queues.fields_mut());
+        [
+            &mut self.setup,
+            table.accounts,
+            table.checks,
+            &mut self.terms,
+            queues.by_id,
+            queues.shed,
+            &mut self.slots,
+        ]
+    }
+
+    /// Rebuilds what the policy determines. Tickets and grants have to follow.
+    pub(crate) fn restore(&mut self, policy: &Policy, dimensions: &Dimensions) {
+        self.reply_windows = ReplyWindows::of(policy);
+        self.queues.restore(policy, dimensions.width());
+    }
+
+    /// Checks the limits against the policy in force, and the slots against what all live grants have charged.
+    pub(crate) fn check<'a>(
+        &self,
+        policy: &Policy,
+        dimensions: &Dimensions,
+        debits: impl Iterator<Item = &'a Debits>,
+    ) -> Checked {
+        let Setup { scopes, limits, .. } = &self.setup;
+        ensure(
+            limits.len() == policy.scoped_limits.len(),
+            "each scoped limit is tracked",
+        )?;
+        for (position, (tracked, limit)) in limits.iter().zip(&policy.scoped_limits).enumerate() {
+            tracked.check(limit, dimensions)?;
+            let mut listing = scopes
+                .iter()
+                .filter(|scope| scope.limits.contains(&position));
+            let is_own = |scope: &Scope| scope.id == tracked.scope && scope.is_that_of(limit);
+            ensure(
+                listing.next().is_some_and(is_own) && listing.next().is_none(),
+                "a limit is in its scope",
+            )?;
+        }
+        let listed = scopes.iter().map(|scope| scope.limits.len());
+        ensure(
+            listed.fold(0, usize::saturating_add) == limits.len(),
+            "scopes list only limits",
+        )?;
+        self.table.check(&self.setup)?;
+        self.check_slots(debits)
+    }
+}

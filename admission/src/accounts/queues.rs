@@ -1,0 +1,552 @@
+//! The account queues of a target, and the indexes by which the gate finds its next step among them.
+//!
+//! Calls own their tickets, and everything here follows those. Only the tags, the first calls and the times of the next
+//! checks are stored; the rest is rebuilt from the tickets.
+
+use super::scope::AccountKey;
+use super::{Passage, Stop};
+use crate::calls::AdmissionKey;
+use crate::collections::digest_map::{DigestMap, Epoch, Record};
+use crate::collections::paged_queue::PagedQueue;
+use crate::encoding::codec::{canonical, stored_fields, transient};
+use crate::invariant::{Checked, ensure};
+use crate::limits::WAKE_GRACE;
+use crate::queue::order::Key;
+use crate::queue::ticket::{Place, Presence, Ticket};
+use crate::queue::{FairQueue, QueueKey, Rank};
+use crate::types::time::Time;
+use crate::types::units::Units;
+use crate::{Policy, Rules};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Queues of one account that are checked when its use changes, oldest first. The callers in others return by timer.
+const SIBLINGS_CHECKED_MAX: usize = 8;
+/// Shed calls whose callers are woken at one time. The others learn it when they return.
+const SHED_WAKES_MAX: usize = 1_024;
+
+/// Stands for an account and all later ones of a route.
+pub(crate) type QueueId = u128;
+
+/// Where a call stands in an account queue. Blocked calls whose callers sleep have neither: they wait to be asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Standing {
+    /// It fits behind those ahead, and has a place further on.
+    Eligible,
+    /// It does not, and its caller is active.
+    Blocked,
+}
+
+/// Who goes first among the queues of one account: strict priorities by rank, then the older call.
+pub(super) type Precedence = (Rank, u64);
+
+/// The first call of a queue, unless it is blocked further on. The other queues of its account leave room for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Head {
+    precedence: Precedence,
+    units: Units,
+}
+
+/// The calls that have one account and all later ones in common.
+#[derive(Debug)]
+struct AccountQueue {
+    account: AccountKey,
+    /// An eligible call counts as active in it even while its caller sleeps: its part of the account is taken.
+    order: FairQueue,
+    head: Option<Head>,
+    /// When a call may next become eligible or blocked, unless something else happens.
+    check_at: Option<Time>,
+    members: Members,
+    epoch: Epoch,
+}
+
+/// The calls in a queue.
+#[derive(Debug, Default)]
+struct Members {
+    /// Lapsed ones included.
+    count: u64,
+    by_place: BTreeMap<(Standing, Rank, Key), AdmissionKey>,
+}
+
+/// The queues of one account.
+#[derive(Debug, Default)]
+struct Siblings {
+    /// Calls that wait for the account, except lapsed ones.
+    blocked: u64,
+    /// By the precedence of their heads; those without one last.
+    queues: BTreeSet<(Precedence, QueueId)>,
+}
+
+/// All account queues of a target.
+#[derive(Debug, Default)]
+pub(crate) struct Queues {
+    by_id: DigestMap<AccountQueue>,
+    /// Serial numbers of the calls that were shed lately, with the time.
+    shed: PagedQueue<(Time, u64)>,
+    by_account: BTreeMap<AccountKey, Siblings>,
+    due: BTreeSet<(Time, QueueId)>,
+    /// The calls that count against the target's `queue_max`, by rank and serial number. `None` without one.
+    backlog: Option<BTreeMap<(Rank, u64), AdmissionKey>>,
+    /// Blocked calls, except lapsed ones.
+    blocked: u64,
+    /// Tickets that wait for accounts of their own tenants, lapsed ones included.
+    blocked_by_own: u64,
+    /// Number of dimensions in costs.
+    width: usize,
+}
+
+stored_fields!(Queues { by_id, shed });
+canonical!(Head { precedence, units });
+canonical!(AccountQueue {
+    account,
+    order,
+    head,
+    check_at,
+    members,
+    epoch
+});
+transient!(Members);
+
+impl Record for AccountQueue {
+    fn epoch(&mut self) -> &mut Epoch {
+        &mut self.epoch
+    }
+}
+
+impl AccountQueue {
+    fn listing(&self, id: QueueId) -> (Precedence, QueueId) {
+        (
+            self.head
+                .map_or((Rank::NONE, u64::MAX), |head| head.precedence),
+            id,
+        )
+    }
+}
+
+/// A ticket with what its call's record says.
+#[derive(Clone, Copy)]
+pub(crate) struct Listed<'a> {
+    pub(crate) key: AdmissionKey,
+    pub(crate) tenant: QueueKey,
+    pub(crate) rank: Rank,
+    pub(crate) ticket: &'a Ticket,
+    pub(crate) passage: &'a Passage,
+}
+
+impl Listed<'_> {
+    /// Its standing and presence in one of its queues, if its caller has this presence.
+    fn within(&self, queue: QueueId, presence: Presence) -> (Option<Standing>, Presence) {
+        let is_blocked = self
+            .passage
+            .blocked_at()
+            .is_some_and(|stop| stop.queue == queue);
+        match (presence, is_blocked) {
+            (Presence::Lapsed, _) | (Presence::Sleeping, true) => (None, presence),
+            (Presence::Active, true) => (Some(Standing::Blocked), presence),
+            (Presence::Active | Presence::Sleeping, false) => {
+                (Some(Standing::Eligible), Presence::Active)
+            }
+        }
+    }
+}
+
+pub(super) fn precedence(policy: &Policy, rank: Rank, serial: u64) -> Precedence {
+    (
+        if rank.of(&policy.priorities).is_some_and(|it| it.strict) {
+            rank
+        } else {
+            Rank::NONE
+        },
+        serial,
+    )
+}
+
+/// Questions.
+impl Queues {
+    pub(super) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    pub(crate) fn order(&self, id: QueueId) -> Option<&FairQueue> {
+        self.by_id.get(id).map(|queue| &queue.order)
+    }
+
+    pub(super) fn blocked(&self) -> u64 {
+        self.blocked
+    }
+
+    pub(crate) fn blocked_by_own(&self) -> u64 {
+        self.blocked_by_own
+    }
+
+    /// Number of calls that wait for the account of a stop.
+    pub(crate) fn blocked_at(&self, stop: Stop) -> u64 {
+        self.by_account
+            .get(&stop.account)
+            .map_or(0, |siblings| siblings.blocked)
+    }
+
+    /// The cost of the foremost head in the account's other queues, if that goes `before` a call.
+    pub(super) fn head_before(&self, stop: Stop, before: Precedence) -> Option<&Units> {
+        let siblings = &self.by_account.get(&stop.account)?.queues;
+        let (_, id) = siblings
+            .range(..(before, 0))
+            .find(|(_, id)| *id != stop.queue)?;
+        self.by_id.get(*id)?.head.as_ref().map(|head| &head.units)
+    }
+
+    /// The calls that count against the target's `queue_max`, by rank and serial number.
+    pub(crate) fn backlog(&self) -> Option<&BTreeMap<(Rank, u64), AdmissionKey>> {
+        self.backlog.as_ref()
+    }
+
+    /// Serial numbers of the calls that were just shed.
+    pub(crate) fn just_shed(&self, now: Time) -> impl Iterator<Item = u64> {
+        let recent = self
+            .shed
+            .iter()
+            .filter(move |(at, _)| now.since(*at) < WAKE_GRACE);
+        recent.map(|(_, serial)| *serial)
+    }
+
+    /// The queue whose check is most overdue.
+    pub(crate) fn next_due(&self, now: Time) -> Option<QueueId> {
+        self.due
+            .first()
+            .filter(|(at, _)| *at <= now)
+            .map(|(_, id)| *id)
+    }
+
+    /// The first and the last call of each priority with this standing in a queue.
+    pub(crate) fn ends(
+        &self,
+        id: QueueId,
+        standing: Standing,
+    ) -> impl Iterator<Item = [AdmissionKey; 2]> {
+        let members = self.by_id.get(id).map(|queue| &queue.members.by_place);
+        let mut from = std::ops::Bound::Included((standing, Rank::FIRST, Key::FIRST));
+        std::iter::from_fn(move || {
+            let mut rest = members?.range((from, std::ops::Bound::Unbounded));
+            let (&(_, rank, _), first) = rest.next().filter(|((of, ..), _)| *of == standing)?;
+            let (place, last) = members?.range(..=(standing, rank, Key::LAST)).next_back()?;
+            from = std::ops::Bound::Excluded(*place);
+            Some([*first, *last])
+        })
+    }
+
+    /// True if the account of a queue has others too.
+    pub(crate) fn has_siblings(&self, id: QueueId) -> bool {
+        let siblings = self
+            .by_id
+            .get(id)
+            .and_then(|queue| self.by_account.get(&queue.account));
+        siblings.is_some_and(|siblings| siblings.queues.len() > 1)
+    }
+
+    /// Checks the queues against all tickets that have places in them.
+    pub(crate) fn check<'a>(
+        &self,
+        policy: &Policy,
+        tickets: impl Iterator<Item = Listed<'a>>,
+    ) -> Checked {
+        let mut seated = BTreeMap::<QueueId, Vec<(QueueKey, Ticket)>>::new();
+        for listed in tickets {
+            let Passage {
+                seats, is_blocked, ..
+            } = listed.passage;
+            ensure(
+                !is_blocked || !seats.is_empty(),
+                "a blocked call waits for an account",
+            )?;
+            for seat in seats {
+                let (id, account) = (seat.stop.queue, seat.stop.account);
+                ensure(
+                    self.by_id.get(id).is_some_and(|it| it.account == account),
+                    "a seat has its queue",
+                )?;
+                let (_, presence) = listed.within(id, listed.ticket.presence);
+                seated
+                    .entry(id)
+                    .or_default()
+                    .push((listed.tenant, seat.ticket(listed.ticket, presence)));
+            }
+        }
+        for (id, queue) in self.by_id.sorted() {
+            let tickets = seated.remove(&id).unwrap_or_default();
+            ensure(
+                queue.members.count == tickets.len() as u64,
+                "account queues count their calls",
+            )?;
+            ensure(
+                !tickets.is_empty() || queue.check_at.is_some(),
+                "an empty queue is about to be dropped",
+            )?;
+            let tickets = tickets.iter().map(|(tenant, ticket)| (*tenant, ticket));
+            queue
+                .order
+                .check(&policy.priorities, tickets, std::iter::empty())?;
+        }
+        Ok(())
+    }
+}
+
+/// Following the tickets.
+impl Queues {
+    /// The order of a stop's queue, which is created if it is missing.
+    pub(super) fn open(&mut self, now: Time, stop: Stop, policy: &Policy) -> &mut FairQueue {
+        if self.by_id.get(stop.queue).is_none() {
+            // They need their heads from now on.
+            self.account_changed(now, stop.account);
+        }
+        let queue = self.by_id.get_or_insert_with(stop.queue, || {
+            let mut order = FairQueue::new(Rules::V4);
+            order.put(policy);
+            order.reset(Some(policy), self.width);
+            let (members, epoch) = Default::default();
+            let queue = AccountQueue {
+                account: stop.account,
+                order,
+                head: None,
+                check_at: None,
+                members,
+                epoch,
+            };
+            self.by_account
+                .entry(stop.account)
+                .or_default()
+                .queues
+                .insert(queue.listing(stop.queue));
+            queue
+        });
+        &mut queue.order
+    }
+
+    pub(super) fn order_mut(&mut self, id: QueueId) -> Option<&mut FairQueue> {
+        self.by_id.get_mut(id).map(|queue| &mut queue.order)
+    }
+
+    /// Adds a ticket.
+    pub(crate) fn enter(&mut self, now: Time, listed: Listed<'_>) {
+        for seat in &listed.passage.seats {
+            if let Some(order) = self.order_mut(seat.stop.queue) {
+                order.enter(listed.tenant, &seat.ticket(listed.ticket, Presence::Lapsed));
+            }
+        }
+        self.count(listed, 1);
+        self.update(now, listed, Presence::Lapsed, listed.ticket.presence);
+    }
+
+    /// Removes a ticket.
+    pub(crate) fn leave(&mut self, now: Time, listed: Listed<'_>) {
+        self.update(now, listed, listed.ticket.presence, Presence::Lapsed);
+        self.count(listed, -1);
+        for seat in &listed.passage.seats {
+            if let Some(order) = self.order_mut(seat.stop.queue) {
+                order.leave(listed.tenant, &seat.ticket(listed.ticket, Presence::Lapsed));
+            }
+        }
+    }
+
+    /// Follows a ticket whose presence changes, and has its queues checked.
+    pub(crate) fn update(&mut self, now: Time, listed: Listed<'_>, from: Presence, to: Presence) {
+        self.shift(listed, from, to);
+        for seat in &listed.passage.seats {
+            self.check_by(seat.stop.queue, now);
+        }
+    }
+
+    /// Adds a ticket whose stored queues count it already.
+    pub(crate) fn restore_ticket(&mut self, listed: Listed<'_>) {
+        self.count(listed, 1);
+        self.shift(listed, Presence::Lapsed, listed.ticket.presence);
+    }
+
+    fn count(&mut self, listed: Listed<'_>, change: i64) {
+        for seat in &listed.passage.seats {
+            if let Some(queue) = self.by_id.get_mut(seat.stop.queue) {
+                queue.members.count = queue.members.count.saturating_add_signed(change);
+            }
+        }
+        if listed
+            .passage
+            .blocked_at()
+            .is_some_and(|stop| !stop.is_shared)
+        {
+            self.blocked_by_own = self.blocked_by_own.saturating_add_signed(change);
+        }
+    }
+
+    fn shift(&mut self, listed: Listed<'_>, from: Presence, to: Presence) {
+        let Listed {
+            key,
+            tenant,
+            rank,
+            ticket,
+            passage,
+        } = listed;
+        let serial = ticket.place.serial;
+        for seat in &passage.seats {
+            let id = seat.stop.queue;
+            let Some(queue) = self.by_id.get_mut(id) else {
+                continue;
+            };
+            let ((stood, was), (stands, is)) = (listed.within(id, from), listed.within(id, to));
+            queue.order.update(tenant, &seat.ticket(ticket, is), was);
+            let place = Key::from(Place {
+                tag: seat.tag,
+                serial,
+            });
+            if let Some(stood) = stood {
+                queue.members.by_place.remove(&(stood, rank, place));
+            }
+            if let Some(stands) = stands {
+                queue.members.by_place.insert((stands, rank, place), key);
+            }
+        }
+        let counts = |presence| i64::from(presence != Presence::Lapsed);
+        let blocked_at = passage.blocked_at();
+        if let Some(siblings) = blocked_at.and_then(|stop| self.by_account.get_mut(&stop.account)) {
+            let change = counts(to).saturating_sub(counts(from));
+            siblings.blocked = siblings.blocked.saturating_add_signed(change);
+            self.blocked = self.blocked.saturating_add_signed(change);
+        }
+        if let Some(backlog) = self
+            .backlog
+            .as_mut()
+            .filter(|_| blocked_at.is_none_or(|stop| stop.is_shared))
+        {
+            match to {
+                Presence::Active | Presence::Sleeping => backlog.insert((rank, serial), key),
+                Presence::Lapsed => backlog.remove(&(rank, serial)),
+            };
+        }
+    }
+
+    /// Lets the caller of a call that was shed be woken.
+    pub(crate) fn note_shed(&mut self, now: Time, serial: u64) {
+        while self.shed.len() >= SHED_WAKES_MAX
+            || self
+                .shed
+                .front()
+                .is_some_and(|(at, _)| now.since(*at) >= WAKE_GRACE)
+        {
+            self.shed.pop_front();
+        }
+        self.shed.push_back((now, serial));
+    }
+}
+
+/// Checks of the boundary between eligible and blocked calls.
+impl Queues {
+    /// Has the queues of an account checked, because its use or its cap has changed.
+    pub(super) fn account_changed(&mut self, now: Time, account: AccountKey) {
+        let Some(siblings) = self.by_account.get(&account) else {
+            return;
+        };
+        let first = siblings.queues.iter().take(SIBLINGS_CHECKED_MAX);
+        for (_, id) in first.copied().collect::<Vec<_>>() {
+            self.check_by(id, now);
+        }
+    }
+
+    fn check_by(&mut self, id: QueueId, at: Time) {
+        if self
+            .by_id
+            .get(id)
+            .is_some_and(|queue| queue.check_at.is_none_or(|known| known > at))
+        {
+            self.schedule(id, Some(at));
+        }
+    }
+
+    fn schedule(&mut self, id: QueueId, at: Option<Time>) {
+        let Some(queue) = self.by_id.get_mut(id) else {
+            return;
+        };
+        if let Some(old) = std::mem::replace(&mut queue.check_at, at) {
+            self.due.remove(&(old, id));
+        }
+        self.due.extend(at.map(|at| (at, id)));
+    }
+
+    /// Ends the check of a queue in which no call has to move. The next is `at` that time. A queue without calls is dropped.
+    pub(crate) fn checked(&mut self, now: Time, id: QueueId, at: Option<Time>, head: Option<Head>) {
+        self.schedule(id, at);
+        let Some(queue) = self.by_id.get_mut(id) else {
+            return;
+        };
+        queue.order.sweep_idle(now);
+        let (account, is_empty, is_new_head) =
+            (queue.account, queue.members.count == 0, queue.head != head);
+        if !is_empty && !is_new_head {
+            return;
+        }
+        let siblings = self.by_account.entry(account).or_default();
+        siblings.queues.remove(&queue.listing(id));
+        queue.head = head;
+        if is_empty {
+            self.by_id.remove(id);
+        } else {
+            siblings.queues.insert(queue.listing(id));
+        }
+        if siblings.queues.is_empty() {
+            self.by_account.remove(&account);
+        }
+        if is_new_head {
+            self.account_changed(now, account);
+        }
+    }
+
+    /// Drops all queues, for a new policy.
+    pub(super) fn clear(&mut self, policy: &Policy, width: usize) {
+        // One by one, so that a checkpoint can copy them.
+        let ids: Vec<_> = self.by_id.sorted().map(|(id, _)| id).collect();
+        ids.into_iter().for_each(|id| self.by_id.remove(id));
+        self.restore(policy, width);
+    }
+
+    /// Rebuilds the indexes, as if there were no tickets.
+    pub(super) fn restore(&mut self, policy: &Policy, width: usize) {
+        let (by_id, shed) = (
+            std::mem::take(&mut self.by_id),
+            std::mem::take(&mut self.shed),
+        );
+        let backlog = policy.queue_max.map(|_| BTreeMap::new());
+        *self = Queues {
+            by_id,
+            shed,
+            backlog,
+            width,
+            ..Queues::default()
+        };
+        self.by_id
+            .change_each(|queue| queue.order.reset(Some(policy), width));
+        for (id, queue) in self.by_id.sorted() {
+            self.by_account
+                .entry(queue.account)
+                .or_default()
+                .queues
+                .insert(queue.listing(id));
+            self.due.extend(queue.check_at.map(|at| (at, id)));
+        }
+    }
+}
+
+impl Head {
+    /// The foremost of the first calls of a queue's priorities, unless it is blocked at a later account.
+    pub(crate) fn among<'a>(
+        policy: &Policy,
+        id: QueueId,
+        first: impl Iterator<Item = Listed<'a>>,
+    ) -> Option<Head> {
+        let of = |listed: &Listed<'_>| precedence(policy, listed.rank, listed.ticket.place.serial);
+        let foremost = first.min_by_key(of)?;
+        let is_stuck = foremost
+            .passage
+            .blocked_at()
+            .is_some_and(|stop| stop.queue != id);
+        (!is_stuck).then(|| Head {
+            precedence: of(&foremost),
+            units: foremost.ticket.units,
+        })
+    }
+}

@@ -1,0 +1,214 @@
+//! The places of one call in account queues: how it takes them, gives them up, and is served.
+
+use super::counter::product;
+use super::{Accounts, Caller, QueueId, Stop};
+use crate::encoding::codec::canonical;
+use crate::estimate::Charge;
+use crate::estimate::Holding;
+use crate::queue::ticket::{Place, Presence, Ticket};
+use crate::queue::{Ending, Member, QueueKey, Tag};
+use crate::types::time::Time;
+use crate::types::units::{Share, Units, at};
+use crate::{Labels, ScopedKind};
+
+/// A tenant that waits for slots can fall behind by this many turns of one slot and still catch up. Calls of others are
+/// corrected by their whole length when they end, which the usual two seconds would not cover.
+const SLOT_CREDIT_TURNS: u64 = 64;
+
+/// What a ticket has under a policy with accounts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Passage {
+    pub(crate) labels: Labels,
+    /// Keyed digest of its tenant.
+    pub(crate) digest: u128,
+    /// Its places, along its route as far as it has got.
+    pub(crate) seats: Vec<Seat>,
+    /// True if it waits at the last of them. It then has no place in the target's queue.
+    pub(crate) is_blocked: bool,
+    /// True if it has lost its place to a newer call. It stays, lapsed, until its caller has been told.
+    pub(crate) is_shed: bool,
+}
+
+/// A place in an account queue. Its serial number is that of the call's ticket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Seat {
+    pub(crate) stop: Stop,
+    pub(super) tag: Tag,
+    /// What it has moved the tags by.
+    pub(super) share: Share,
+}
+
+canonical!(Passage {
+    labels,
+    digest,
+    seats,
+    is_blocked,
+    is_shed
+});
+canonical!(Seat { stop, tag, share });
+
+/// A call that waits or asks, as accounts see it.
+#[derive(Clone, Copy)]
+pub(crate) struct Waiter<'a> {
+    pub(crate) caller: Caller<'a>,
+    pub(crate) member: Member<'a>,
+    pub(crate) serial: u64,
+    pub(crate) charge: &'a Charge,
+    /// Its dominant share of the limits of the whole target.
+    pub(crate) share: Share,
+    /// How long its tenant's calls keep their slots.
+    pub(crate) holding: Holding,
+}
+
+impl Passage {
+    /// The account that it waits for.
+    pub(crate) fn blocked_at(&self) -> Option<Stop> {
+        self.seats
+            .last()
+            .filter(|_| self.is_blocked)
+            .map(|seat| seat.stop)
+    }
+
+    pub(crate) fn seat_in(&self, queue: QueueId) -> Option<&Seat> {
+        self.seats.iter().find(|seat| seat.stop.queue == queue)
+    }
+}
+
+impl Seat {
+    /// A ticket as the queue of this seat counts it.
+    pub(super) fn ticket(&self, of: &Ticket, presence: Presence) -> Ticket {
+        let place = Place {
+            tag: self.tag,
+            serial: of.place.serial,
+        };
+        Ticket {
+            place,
+            share: self.share,
+            presence,
+            passage: None,
+            ..*of
+        }
+    }
+}
+
+impl Accounts {
+    /// The dominant share of a cost in an account and in the limits of the whole target, where it is `least`. Whichever
+    /// of them is scarce, the order at this stop decides who gets it.
+    pub(super) fn share(
+        &self,
+        caller: Caller<'_>,
+        stop: Stop,
+        units: &Units,
+        least: Share,
+        held: Holding,
+    ) -> Share {
+        let shares = self
+            .enforced(caller.policy, stop)
+            .map(|(_, tracked, limit)| {
+                Share::from_nanos(tracked.cap_time_ns(
+                    at(units, tracked.index),
+                    self.cap(limit, caller),
+                    held,
+                ))
+            });
+        shares.fold(least, Share::max)
+    }
+
+    /// Gives a call places at these stops. It keeps those of its `old` seats that are among them, and gives up the
+    /// others. Its ticket must not be in the queues meanwhile.
+    pub(crate) fn seat(
+        &mut self,
+        now: Time,
+        waiter: &Waiter<'_>,
+        stops: &[Stop],
+        old: &[Seat],
+    ) -> Vec<Seat> {
+        let Waiter {
+            caller,
+            member,
+            serial,
+            ..
+        } = *waiter;
+        let mut seats = Vec::new();
+        for &stop in stops {
+            if let Some(seat) = old.iter().find(|seat| seat.stop == stop) {
+                seats.push(*seat);
+                continue;
+            }
+            let share = self.share(
+                caller,
+                stop,
+                &waiter.charge.units,
+                waiter.share,
+                waiter.holding,
+            );
+            let credit_ns = self.slot_credit_ns(now, caller, stop);
+            let order = self.queues.open(now, stop, caller.policy);
+            order.widen_credit(credit_ns);
+            let tag = order.next_place(member).tag;
+            order.take_place(member, Place { tag, serial }, share, caller.policy);
+            seats.push(Seat { stop, tag, share });
+        }
+        let left = old.iter().filter(|seat| !seats.contains(seat));
+        self.give_up(now, member.queue, left);
+        seats
+    }
+
+    fn slot_credit_ns(&self, now: Time, caller: Caller<'_>, stop: Stop) -> u64 {
+        let slots = self
+            .enforced(caller.policy, stop)
+            .filter(|(.., limit)| limit.kind == ScopedKind::Slots);
+        let credits = slots.filter_map(|(_, tracked, limit)| {
+            let turns = product(tracked.gauge(now, 0).per, SLOT_CREDIT_TURNS * 1_000);
+            u64::try_from(turns.checked_div(self.cap(limit, caller).into())?).ok()
+        });
+        credits.max().unwrap_or(0)
+    }
+
+    /// Takes back places that will not be served. That costs their tenant nothing.
+    pub(crate) fn give_up<'a>(
+        &mut self,
+        now: Time,
+        tenant: QueueKey,
+        seats: impl Iterator<Item = &'a Seat>,
+    ) {
+        for seat in seats {
+            if let Some(order) = self.queues.order_mut(seat.stop.queue) {
+                order.give_up_place(tenant, seat.share);
+                order.rest(now, tenant);
+            }
+        }
+    }
+
+    /// Those of an undone grant's seats to which its call can return. A queue may have been dropped since, or begun anew.
+    pub(crate) fn reclaim(&self, member: Member<'_>, seats: &[Seat]) -> Vec<Seat> {
+        let kept = seats.iter().filter_map(|seat| {
+            let order = self
+                .queues
+                .order(seat.stop.queue)
+                .filter(|order| order.tenant(member.queue).is_some())?;
+            Some(Seat {
+                tag: seat.tag.min(order.next_place(member).tag),
+                ..*seat
+            })
+        });
+        kept.collect()
+    }
+
+    /// Advances the tags for a call that is granted. Its queues may be gone before it ends, so they do not count it.
+    pub(super) fn serve(&mut self, now: Time, waiter: &Waiter<'_>, seats: &[Seat]) {
+        for seat in seats {
+            if let Some(order) = self.queues.order_mut(seat.stop.queue) {
+                order.serve(
+                    waiter.member,
+                    Place {
+                        tag: seat.tag,
+                        serial: waiter.serial,
+                    },
+                    seat.share,
+                );
+                order.end_grant(now, waiter.member.queue, Share::NONE, Ending::Over);
+            }
+        }
+    }
+}

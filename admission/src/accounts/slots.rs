@@ -1,0 +1,248 @@
+//! How long a grant keeps its slots.
+//!
+//! A call has its slots from its grant until it ends. Its worker may die, so they also lapse one TTL after its last
+//! heartbeat. A lapse frees only the slots: the grant can still be released, and a heartbeat that comes after all takes
+//! them again, even above the cap, because the call is evidently running.
+//!
+//! Heartbeats cannot arrive while a shard has no leader. The leader ticks while slots are held, so a gap in the log is
+//! such a time, and after one no slot lapses until every live worker has had the time for a heartbeat.
+
+use super::counter::Counter;
+use super::debit::Debit;
+use super::{Accounts, Debits, Route};
+use crate::encoding::codec::{canonical, transient};
+use crate::estimate::Holding;
+use crate::invariant::{Checked, ensure};
+use crate::limits::HEARTBEATS_PER_TTL;
+use crate::planted::Bug;
+use crate::types::time::Time;
+use crate::types::units::{Units, at};
+use crate::{GrantId, Micros, Policy, ScopedKind};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A grant's claim to its slots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Lease {
+    grant: GrantId,
+    /// The shortest of its limits.
+    pub(super) ttl: Micros,
+    /// When they lapse; `None` once they are free.
+    until: Option<Time>,
+}
+
+/// The leases of a target.
+#[derive(Debug, Default)]
+pub(super) struct Slots {
+    /// Nothing lapses before this.
+    grace_until: Time,
+    schedule: Schedule,
+}
+
+/// The grants that have slots, by when those lapse.
+#[derive(Debug, Default)]
+struct Schedule(BTreeSet<(Time, GrantId)>);
+
+canonical!(Lease { grant, ttl, until });
+canonical!(Slots {
+    grace_until,
+    schedule
+});
+transient!(Schedule);
+
+impl Lease {
+    /// The lease of a grant that starts `at` that time, with one more limit.
+    pub(super) fn shortest(known: Option<Lease>, grant: GrantId, at: Time, ttl: Micros) -> Lease {
+        let ttl = known.map_or(ttl, |known| known.ttl.min(ttl));
+        Lease {
+            grant,
+            ttl,
+            until: Some(at.after(ttl)),
+        }
+    }
+
+    fn listing(self) -> Option<(Time, GrantId)> {
+        Some((self.until?, self.grant))
+    }
+}
+
+impl Slots {
+    pub(super) fn add(&mut self, lease: Option<Lease>) {
+        self.schedule.0.extend(lease.and_then(Lease::listing));
+    }
+}
+
+impl Debits {
+    pub(crate) fn is_leased_only_to(&self, grant: GrantId) -> bool {
+        self.lease.is_none_or(|lease| lease.grant == grant)
+    }
+
+    pub(crate) fn holds_slots(&self) -> bool {
+        self.lease.is_some_and(|lease| lease.until.is_some())
+    }
+}
+
+impl Accounts {
+    /// True if any grant has slots.
+    pub(crate) fn holds_slots(&self) -> bool {
+        !self.slots.schedule.0.is_empty()
+    }
+
+    /// The grant whose slots are the first to lapse by `now`.
+    pub(crate) fn next_lapse(&self, now: Time) -> Option<GrantId> {
+        let (until, grant) = self.slots.schedule.0.first()?;
+        (now >= self.slots.grace_until.max(*until)).then_some(*grant)
+    }
+
+    /// Notes that the log had no entry `from` then until `now`. One grace does not lead to another: a shard that keeps
+    /// failing must free the slots of the dead in the end.
+    pub(crate) fn note_gap(&mut self, from: Time, now: Time) {
+        let slots = self
+            .setup
+            .limits
+            .iter()
+            .filter(|it| it.shape.kind == ScopedKind::Slots);
+        if let Some(ttl) = slots.map(|it| it.shape.per).min()
+            && now.since(from) > ttl / 2
+            && from >= self.slots.grace_until
+        {
+            self.slots.grace_until = now.after(ttl / HEARTBEATS_PER_TTL);
+        }
+    }
+
+    /// Frees the slots of a grant, unless they are free.
+    pub(crate) fn free_slots(&mut self, now: Time, debits: &mut Debits) {
+        if let Some(lease) = &mut debits.lease
+            && let Some(until) = lease.until.take()
+        {
+            self.slots.schedule.0.remove(&(until, lease.grant));
+            self.change_slots(now, &debits.list, u64::saturating_sub);
+        }
+    }
+
+    /// Keeps the slots of a grant for another TTL, or takes them again.
+    pub(crate) fn heartbeat(&mut self, now: Time, debits: &mut Debits) {
+        let Some(lease) = debits
+            .lease
+            .as_mut()
+            .filter(|_| !Bug::HeartbeatIgnored.is_planted())
+        else {
+            return;
+        };
+        match lease.listing() {
+            Some(old) => drop(self.slots.schedule.0.remove(&old)),
+            None => self.change_slots(now, &debits.list, u64::saturating_add),
+        }
+        lease.until = lease.until.max(Some(now.after(lease.ttl)));
+        self.slots.add(debits.lease);
+    }
+
+    fn change_slots(&mut self, now: Time, list: &[Debit], change: fn(u64, u64) -> u64) {
+        for debit in list {
+            if let Some(limit) = self
+                .setup
+                .limit(debit.limit)
+                .filter(|it| it.shape.kind == ScopedKind::Slots)
+            {
+                if let Some(Counter::Slots(held)) = self
+                    .table
+                    .reopen(now, debit.account, limit)
+                    .counter_mut(limit)
+                {
+                    *held = change(*held, debit.units);
+                }
+                self.queues.account_changed(now, debit.account);
+            }
+        }
+    }
+
+    /// Learns how long a call that was released has kept its slots.
+    pub(crate) fn learn_holding(&mut self, debits: &Debits, held: Holding) {
+        for tracked in self
+            .debited(debits)
+            .filter(|it| it.shape.kind == ScopedKind::Slots)
+        {
+            tracked.holding.learn(held);
+        }
+    }
+
+    /// Lets a running call take the slots of the limits on its route that have not counted it. If it had none so far,
+    /// its worker sends no heartbeats, and they lapse after one TTL.
+    pub(crate) fn adopt(
+        &mut self,
+        now: Time,
+        policy: &Policy,
+        route: &Route,
+        (id, units): (GrantId, &Units),
+        debits: &mut Debits,
+    ) {
+        let mut new = Vec::new();
+        for stop in &route.stops {
+            for (_, tracked, limit) in self.limits_at(policy, *stop) {
+                let (units, is_known) = (
+                    at(units, tracked.index),
+                    debits.list.iter().any(|it| it.limit == tracked.id),
+                );
+                if let Some(ttl) = limit.ttl.filter(|_| units > 0 && !is_known) {
+                    new.push(Debit {
+                        limit: tracked.id,
+                        account: stop.account,
+                        units,
+                        mark: 0,
+                    });
+                    if debits.lease.is_none() {
+                        debits.lease = Some(Lease::shortest(None, id, now, ttl));
+                    }
+                }
+            }
+        }
+        if debits.holds_slots() {
+            self.slots.add(debits.lease);
+            self.change_slots(now, &new, u64::saturating_add);
+        }
+        debits.list.append(&mut new);
+    }
+
+    /// Lists the slots of a stored grant.
+    pub(crate) fn restore_grant(&mut self, debits: &Debits) {
+        self.slots.add(debits.lease);
+    }
+
+    /// Checks that the slots which count are those of the grants that have not lapsed.
+    pub(super) fn check_slots<'a>(&self, debits: impl Iterator<Item = &'a Debits>) -> Checked {
+        let is_slots = |id| {
+            self.setup
+                .limit(id)
+                .is_some_and(|it| it.shape.kind == ScopedKind::Slots)
+        };
+        let (mut expected, mut leases) = (BTreeMap::<_, u64>::new(), 0usize);
+        for debits in debits.filter(|debits| debits.holds_slots()) {
+            leases = leases.saturating_add(1);
+            for debit in debits
+                .list
+                .iter()
+                .filter(|debit| debit.units > 0 && is_slots(debit.limit))
+            {
+                let held = expected.entry((debit.account, debit.limit)).or_default();
+                *held = held.saturating_add(debit.units);
+            }
+        }
+        ensure(
+            leases == self.slots.schedule.0.len(),
+            "slots that are held lapse in time",
+        )?;
+        let held = self
+            .table
+            .counters()
+            .filter_map(|(account, limit, counter)| match counter {
+                Counter::Slots(held @ 1..) if is_slots(limit) => Some(((account, limit), *held)),
+                Counter::Slots(_)
+                | Counter::Sliding(_)
+                | Counter::Bucket(_)
+                | Counter::Fixed(_) => None,
+            });
+        ensure(
+            held.collect::<BTreeMap<_, _>>() == expected,
+            "held slots are those of live grants",
+        )
+    }
+}

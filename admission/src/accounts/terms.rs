@@ -1,0 +1,174 @@
+//! The cap that applies to one account: the policy's exceptions and tiers, and the terms that operators set by tenant.
+
+use super::{Accounts, Caller};
+use crate::collections::digest_map::{Epoch, Record};
+use crate::encoding::codec::canonical;
+use crate::limits::TENANT_TERMS_MAX;
+use crate::types::time::Time;
+use crate::{
+    LabelName, LimitName, Policy, ScopedKind, ScopedLimit, TenantName, TenantOutcome, Terms,
+    TierName, UpdateTenant,
+};
+
+/// The terms of one tenant. They are never empty.
+#[derive(Debug)]
+pub(super) struct TenantTerms {
+    tenant: TenantName,
+    pub(super) terms: Terms,
+    epoch: Epoch,
+}
+
+canonical!(TenantTerms {
+    tenant,
+    terms,
+    epoch
+});
+canonical!(Terms { tier, caps });
+
+impl Record for TenantTerms {
+    fn epoch(&mut self) -> &mut Epoch {
+        &mut self.epoch
+    }
+}
+
+impl Accounts {
+    /// The cap of the caller's account in a limit. The most specific setting wins.
+    pub(super) fn cap(&self, limit: &ScopedLimit, caller: Caller<'_>) -> u64 {
+        let Some(each) = &limit.each else {
+            return limit.cap;
+        };
+        let own = || self.terms.get(caller.digest)?.terms.caps.get(&limit.name);
+        let exception = if each.as_str() == LabelName::TENANT {
+            own().or_else(|| limit.caps.get(caller.tenant.as_str()))
+        } else {
+            caller
+                .labels
+                .get(each)
+                .and_then(|value| limit.caps.get(value))
+                .or_else(own)
+        };
+        let of_tier = || {
+            limit.tier_caps.first_key_value()?;
+            limit.tier_caps.get(self.tier(caller)?)
+        };
+        exception.or_else(of_tier).copied().unwrap_or(limit.cap)
+    }
+
+    /// The tier in the caller's terms while the policy has it, or else the one that lists its tenant.
+    pub(super) fn tier<'a>(&'a self, caller: Caller<'a>) -> Option<&'a TierName> {
+        let tiers = &caller.policy.tiers;
+        let own = self
+            .terms
+            .get(caller.digest)
+            .and_then(|it| it.terms.tier.as_ref());
+        let listing = || {
+            tiers
+                .iter()
+                .find(|(_, tenants)| tenants.contains(caller.tenant))
+        };
+        own.filter(|tier| tiers.contains_key(*tier))
+            .or_else(|| listing().map(|(tier, _)| tier))
+    }
+
+    /// Applies an operator's update under the policy in force.
+    pub(crate) fn update_tenant(
+        &mut self,
+        now: Time,
+        policy: &Policy,
+        update: &UpdateTenant,
+    ) -> TenantOutcome {
+        if let Some(refusal) = refusal(policy, update) {
+            return refusal;
+        }
+        let digest = self.digest_of(&update.tenant);
+        let known = self.terms.get(digest).map(|it| it.terms.clone());
+        let is_full = known.is_none() && self.terms.len() >= TENANT_TERMS_MAX;
+        let terms = updated(known.unwrap_or_default(), policy, update);
+        if terms == Terms::default() {
+            self.terms.remove(digest);
+        } else if is_full {
+            return TenantOutcome::Full;
+        } else {
+            let new = || TenantTerms {
+                tenant: update.tenant.clone(),
+                terms: Terms::default(),
+                epoch: Epoch::default(),
+            };
+            self.terms.get_or_insert_with(digest, new).terms = terms.clone();
+        }
+        for scope in self
+            .setup
+            .scopes
+            .iter()
+            .filter(|scope| scope.each.is_some())
+        {
+            let account = self.account_in(scope, &update.tenant, digest, &update.labels);
+            let limits = self.setup.limits.iter().zip(&policy.scoped_limits);
+            for (tracked, limit) in limits.filter(|(tracked, _)| tracked.scope == scope.id) {
+                if limit.kind != ScopedKind::Slots
+                    && (update.reset_all || update.reset.contains(&limit.name))
+                {
+                    self.table.reset(account, tracked.id);
+                }
+            }
+            self.queues.account_changed(now, account);
+        }
+        TenantOutcome::Updated(terms)
+    }
+}
+
+fn per_tenant<'a>(policy: &'a Policy, name: &LimitName) -> Option<&'a ScopedLimit> {
+    policy
+        .scoped_limits
+        .iter()
+        .find(|limit| limit.name == *name && limit.each.is_some())
+}
+
+/// Why an update cannot be applied, if it cannot. An exception can be removed even if its limit is gone.
+fn refusal(policy: &Policy, update: &UpdateTenant) -> Option<TenantOutcome> {
+    let tier = update
+        .tier
+        .iter()
+        .flatten()
+        .find(|tier| !policy.tiers.contains_key(*tier));
+    let set = update
+        .caps
+        .iter()
+        .filter(|(_, cap)| cap.is_some())
+        .map(|(name, _)| name);
+    let unknown = set
+        .chain(&update.reset)
+        .find(|name| per_tenant(policy, name).is_none());
+    let is_slots =
+        |name: &&LimitName| per_tenant(policy, name).is_some_and(|it| it.kind == ScopedKind::Slots);
+    tier.cloned()
+        .map(TenantOutcome::TierUnknown)
+        .or(unknown.cloned().map(TenantOutcome::LimitUnknown))
+        .or(update
+            .reset
+            .iter()
+            .find(is_slots)
+            .cloned()
+            .map(TenantOutcome::NotResettable))
+}
+
+fn updated(mut terms: Terms, policy: &Policy, update: &UpdateTenant) -> Terms {
+    if let Some(tier) = &update.tier {
+        terms.tier.clone_from(tier);
+    }
+    for (name, cap) in &update.caps {
+        match cap {
+            Some(cap) => terms
+                .caps
+                .insert(name.clone(), (*cap).min(crate::limits::UNITS_MAX)),
+            None => terms.caps.remove(name),
+        };
+    }
+    // Exceptions outlast their limit, in case its policy is rolled back, but not without bound.
+    if terms.caps.len() > crate::limits::SCOPED_LIMITS_MAX {
+        terms
+            .caps
+            .retain(|name, _| per_tenant(policy, name).is_some());
+    }
+    terms
+}

@@ -1,0 +1,357 @@
+//! When a call fits into an account, behind those ahead of it in the account's queue.
+
+use super::counter::{Counter, Need};
+use super::limit::Tracked;
+use super::queues::precedence;
+use super::table::Account;
+use super::{Accounts, Caller, Passage, Route, Stop, Waiter};
+use crate::estimate::{Bounds, Charge};
+use crate::limits::{ACCOUNTS_MAX, UNITS_MAX};
+use crate::meters::Demand;
+use crate::planted::Bug;
+use crate::queue::Among;
+use crate::queue::order::Sums;
+use crate::queue::ticket::Place;
+use crate::types::time::Time;
+use crate::types::units::{Units, at};
+use crate::{
+    EnforcedBy, Extent, Micros, Policy, ProviderCounts, Rejected, ScopedKind, ScopedLimit,
+};
+
+/// What a call waits for at one stop of its route.
+#[derive(Clone, Copy)]
+pub(crate) struct AccountWait {
+    pub(crate) stop: Stop,
+    /// Behind all calls ahead.
+    pub(crate) longest: Delay,
+    /// Behind only those that are eligible, or whose callers are active.
+    pub(crate) shortest: Delay,
+    /// Number of calls ahead.
+    pub(crate) ahead: u64,
+}
+
+/// The first possible start in one account.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Delay {
+    /// The time until then.
+    pub(crate) time: Micros,
+    /// The time until it can be granted. For a meter, that is a horizon earlier.
+    pub(crate) until_grant: Micros,
+    /// Position in the policy of the limit that keeps it from being granted longest, if any does.
+    pub(crate) limit: Option<usize>,
+    /// The smallest `queue_max` among all such limits, with the position of its limit.
+    pub(crate) queue_max: Option<(u32, usize)>,
+    /// True if the first of these limits counts slots. The time is then a guess.
+    pub(crate) is_for_slots: bool,
+}
+
+impl AccountWait {
+    /// True if the call may go on. It passes sleepers ahead unless they can be trusted to come for their starts, which
+    /// they cannot where the time of a start is a guess.
+    pub(crate) fn passes(&self, trusts_sleepers: bool) -> bool {
+        self.until_passing(trusts_sleepers).until_grant == 0
+    }
+
+    pub(crate) fn until_passing(&self, trusts_sleepers: bool) -> Delay {
+        if trusts_sleepers && !self.longest.is_for_slots {
+            self.longest
+        } else {
+            self.shortest
+        }
+    }
+}
+
+impl Accounts {
+    /// The limits of a stop, each with its position in the policy.
+    pub(super) fn limits_at<'a>(
+        &'a self,
+        policy: &'a Policy,
+        stop: Stop,
+    ) -> impl Iterator<Item = (usize, &'a Tracked, &'a ScopedLimit)> {
+        let positions = self
+            .setup
+            .scopes
+            .get(stop.scope)
+            .map_or(&[][..], |scope| &scope.limits);
+        positions.iter().filter_map(|it| {
+            Some((
+                *it,
+                self.setup.limits.get(*it)?,
+                policy.scoped_limits.get(*it)?,
+            ))
+        })
+    }
+
+    /// Those of them that hold calls.
+    pub(super) fn enforced<'a>(
+        &'a self,
+        policy: &'a Policy,
+        stop: Stop,
+    ) -> impl Iterator<Item = (usize, &'a Tracked, &'a ScopedLimit)> {
+        self.limits_at(policy, stop)
+            .filter(|(.., limit)| limit.enforce)
+    }
+
+    fn enforced_on<'a>(
+        &'a self,
+        policy: &'a Policy,
+        route: &'a Route,
+    ) -> impl Iterator<Item = (&'a Tracked, &'a ScopedLimit)> {
+        let limits = route
+            .stops
+            .iter()
+            .flat_map(|stop| self.enforced(policy, *stop));
+        limits.map(|(_, tracked, limit)| (tracked, limit))
+    }
+
+    /// Raises the lower bounds to the upper ones where a limit of the route counts reservations.
+    pub(crate) fn reserve(&self, policy: &Policy, route: &Route, bounds: &mut Bounds) {
+        for (tracked, limit) in self.enforced_on(policy, route) {
+            if limit.provider_counts == ProviderCounts::Reservation
+                && let Some(lower) = bounds.lower.get_mut(tracked.index)
+            {
+                *lower = at(&bounds.upper, tracked.index);
+            }
+        }
+    }
+
+    /// The largest cost in a dimension that all accounts of a route can admit.
+    pub(crate) fn largest_fitting(&self, caller: Caller<'_>, route: &Route, index: usize) -> u64 {
+        let limits = self
+            .enforced_on(caller.policy, route)
+            .filter(|(tracked, _)| tracked.index == index);
+        limits
+            .map(|(tracked, limit)| tracked.largest_fitting(self.cap(limit, caller)))
+            .fold(UNITS_MAX, u64::min)
+    }
+
+    /// The rejection of a call that can never start, or for whose accounts there is no memory.
+    pub(crate) fn never_fits(
+        &self,
+        caller: Caller<'_>,
+        route: &Route,
+        bounds: &Bounds,
+        policy_version: u64,
+    ) -> Option<Rejected> {
+        let too_large = self
+            .enforced_on(caller.policy, route)
+            .find_map(|(tracked, limit)| {
+                let cap = tracked.largest_fitting(self.cap(limit, caller));
+                // A cap of 0 stops every call that may have a cost.
+                let cost = at(
+                    if cap == 0 {
+                        &bounds.upper
+                    } else {
+                        &bounds.lower
+                    },
+                    tracked.index,
+                );
+                (cost > cap).then(|| Rejected::NeverFits {
+                    limit: limit.name.clone(),
+                    cap,
+                    cost,
+                    policy_version,
+                })
+            });
+        let free = ACCOUNTS_MAX.saturating_sub(self.table.len());
+        let own = route.stops.iter().filter(|stop| !stop.is_shared);
+        let needed = own.filter(|stop| self.enforced(caller.policy, **stop).next().is_some());
+        let is_full = free < route.stops.len()
+            && needed
+                .filter(|stop| self.table.get(stop.account).is_none())
+                .count()
+                > free;
+        too_large.or(is_full.then_some(Rejected::AccountsFull))
+    }
+
+    /// The wait of a call at the place that its `passage` has at a stop, or that it would get.
+    pub(crate) fn wait(
+        &self,
+        now: Time,
+        waiter: &Waiter<'_>,
+        stop: Stop,
+        passage: Option<&Passage>,
+    ) -> AccountWait {
+        let all = self.ahead(waiter, stop, passage, Among::All);
+        let longest = self.delay(now, waiter.caller, stop, waiter.charge, &all);
+        let mut shortest = longest;
+        if longest.until_grant > 0
+            && self
+                .queues
+                .order(stop.queue)
+                .is_some_and(|order| order.is_anyone_sleeping())
+        {
+            let active = self.ahead(waiter, stop, passage, Among::Active);
+            let delay = self.delay(now, waiter.caller, stop, waiter.charge, &active);
+            // Without its sleepers, another priority may put later calls first.
+            if delay.until_grant < longest.until_grant {
+                shortest = delay;
+            }
+        }
+        AccountWait {
+            stop,
+            longest,
+            shortest,
+            ahead: all.count,
+        }
+    }
+
+    /// Sums over the calls ahead in a stop's queue, and the one of another queue for which it leaves room.
+    pub(super) fn ahead(
+        &self,
+        waiter: &Waiter<'_>,
+        stop: Stop,
+        passage: Option<&Passage>,
+        among: Among,
+    ) -> Sums {
+        let Waiter { member, serial, .. } = *waiter;
+        let mut ahead = self
+            .queues
+            .order(stop.queue)
+            .map_or_else(Sums::default, |order| {
+                let seat = passage.and_then(|passage| passage.seat_in(stop.queue));
+                let tag = seat.map_or_else(|| order.next_place(member).tag, |seat| seat.tag);
+                order.ahead(member.rank, Place { tag, serial }, among)
+            });
+        if let Some(units) = self
+            .queues
+            .head_before(stop, precedence(waiter.caller.policy, member.rank, serial))
+        {
+            ahead.add(&Sums {
+                units: *units,
+                share: 0,
+                count: 1,
+            });
+        }
+        ahead
+    }
+
+    fn delay(
+        &self,
+        now: Time,
+        caller: Caller<'_>,
+        stop: Stop,
+        charge: &Charge,
+        ahead: &Sums,
+    ) -> Delay {
+        let mut delay = Delay::default();
+        let account = self.table.get(stop.account);
+        for (position, tracked, limit) in self.enforced(caller.policy, stop) {
+            let time = self
+                .earliest(now, caller, (tracked, limit), account, charge, ahead)
+                .since(now);
+            let until_grant = time.saturating_sub(tracked.reach(caller.policy));
+            delay.time = delay.time.max(time);
+            if until_grant > delay.until_grant {
+                (delay.until_grant, delay.limit) = (until_grant, Some(position));
+                delay.is_for_slots = limit.kind == ScopedKind::Slots;
+            }
+            let bound = limit
+                .queue_max
+                .filter(|_| until_grant > 0)
+                .map(|max| (max, position));
+            delay.queue_max = delay.queue_max.into_iter().chain(bound).min();
+        }
+        delay
+    }
+
+    /// The first time from `now` on at which one limit has room for a charge behind the calls `ahead`.
+    pub(super) fn earliest(
+        &self,
+        now: Time,
+        caller: Caller<'_>,
+        (tracked, limit): (&Tracked, &ScopedLimit),
+        account: Option<&Account>,
+        charge: &Charge,
+        ahead: &Sums,
+    ) -> Time {
+        let open = now.max(tracked.held_until);
+        if let Some(shared) = &tracked.meter {
+            let sigmas_milli = caller.policy.estimate_sigmas_milli;
+            let demand = Demand {
+                charge,
+                ahead: &ahead.units,
+                room: Units::default(),
+                sigmas_milli,
+                unpaced: false,
+            };
+            return shared.meters.earliest(now, open, &demand).start;
+        }
+        let cap = self.cap(limit, caller);
+        // A ticket that has outgrown a lowered cap has to get to the front, where its caller is woken and rejected.
+        let cost = at(&charge.units, tracked.index).min(tracked.largest_fitting(cap));
+        if cost == 0 {
+            return open;
+        }
+        let need = Need {
+            cost,
+            ahead: at(&ahead.units, tracked.index),
+            calls_ahead: ahead.count,
+        };
+        let empty = Counter::empty(limit.kind);
+        let counter = account.and_then(|account| account.counter(tracked.id));
+        let counter = counter.filter(|_| tracked.is_shared || !Bug::AccountIgnored.is_planted());
+        counter
+            .unwrap_or(&empty)
+            .earliest(&tracked.gauge(now, cap), need)
+            .max(open)
+            .max(tracked.spent_until)
+    }
+
+    /// The start of a call that passes all its stops. Only a shared meter can put it ahead, by a horizon at most.
+    pub(crate) fn start(
+        &self,
+        now: Time,
+        caller: Caller<'_>,
+        wait: &AccountWait,
+        charge: &Charge,
+    ) -> Time {
+        match (wait.longest.time, wait.ahead) {
+            (0, _) | (_, 0) => now.after(wait.longest.time),
+            (1.., 1..) => now.after(
+                self.delay(now, caller, wait.stop, charge, &Sums::default())
+                    .time,
+            ),
+        }
+    }
+
+    /// How long the account of a stop takes to free a call's cost at an even pace.
+    pub(crate) fn time_to_free(&self, waiter: &Waiter<'_>, stop: Stop) -> Micros {
+        let share = self.share(
+            waiter.caller,
+            stop,
+            waiter.charge.certain(),
+            waiter.share,
+            waiter.holding,
+        );
+        share.as_nanos().unsigned_abs() / 1_000
+    }
+
+    /// Whom the limit at this position counts together, if we enforce it and its waits are known.
+    pub(crate) fn own_limit(policy: &Policy, position: usize) -> Option<Extent> {
+        let limit = policy.scoped_limits.get(position)?;
+        let only = limit.selector().map(|(label, _)| label.clone());
+        (limit.enforced_by == EnforcedBy::Us && limit.kind != ScopedKind::Slots).then(|| Extent {
+            each: limit.each.clone(),
+            only,
+        })
+    }
+
+    /// Counts an ask that the limit at this position has deferred or rejected.
+    pub(crate) fn count_held(&mut self, position: usize) {
+        if let Some(tracked) = self.setup.limits.get_mut(position) {
+            tracked.counts.held = tracked.counts.held.saturating_add(1);
+        }
+    }
+}
+
+impl Tracked {
+    /// How far ahead it grants starts.
+    pub(super) fn reach(&self, policy: &Policy) -> Micros {
+        if self.meter.is_some() {
+            policy.horizon
+        } else {
+            0
+        }
+    }
+}

@@ -1,0 +1,334 @@
+//! How an ask is answered under a policy with accounts.
+
+use super::places::Progress;
+use super::{Call, Scoped};
+use crate::accounts::{AccountWait, Accounts, Granted};
+use crate::calls::AdmissionKey;
+use crate::gate::Target;
+use crate::gate::ask::earliest_start::{EarliestStart, Wait};
+use crate::gate::ask::{Ask, Claim};
+use crate::limits::{RETRY_IN_MAX, RETRY_IN_MIN, WAKE_GRACE};
+use crate::meters::Start;
+use crate::queue::Event;
+use crate::queue::ticket::{Presence, Ticket};
+use crate::types::time::Time;
+use crate::{AdmitOutcome, Admitted, Deferred, GrantId, LimitAhead, Micros, Rejected};
+
+/// What an ask would lead to.
+enum Plan {
+    Grant(Start),
+    Defer {
+        answer: Deferred,
+        /// The position on its route of the account that blocks it; `None` if it waits in the target's queue.
+        blocked_at: Option<usize>,
+        /// The call whose place it takes.
+        victim: Option<AdmissionKey>,
+    },
+    Reject(Rejected),
+}
+
+impl Target {
+    /// Decides an ask that has no answer yet.
+    pub(in crate::gate) fn decide_scoped(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        ask: &Ask<'_>,
+        scoped: &Scoped,
+    ) -> Result<AdmitOutcome, Rejected> {
+        let claim = self.claim(ask);
+        let call = self.call(ask.id.key, ask.member, &scoped.route, &claim);
+        let progress = self.progress(now, &call);
+        let plan = self.plan(now, ask, &call, &progress);
+        if let Some(limit) = progress.longest.and_then(|wait| wait.longest.limit) {
+            self.accounts.count_held(limit);
+        }
+        match (self.calls.ticket(ask.id.key), &plan) {
+            (_, Plan::Reject(_)) => {}
+            // Only now, so that the plan is the one that a wake or a dry run has seen.
+            (Some(ticket), _) => self.fair_queue.returns_mut().returned(now, ticket),
+            (None, _) => self.calls.open(ask.id, ask.member.queue, ask.body),
+        }
+        if progress.blocked.is_none() {
+            self.fair_queue
+                .note_ask(now, ask.member.rank, &claim.charge.units);
+        }
+        match plan {
+            Plan::Grant(start) => Ok(AdmitOutcome::Admitted(self.grant_scoped(
+                now,
+                id,
+                (ask, scoped),
+                claim,
+                start,
+            ))),
+            Plan::Defer {
+                answer,
+                blocked_at,
+                victim,
+            } => {
+                if let Some(victim) = victim {
+                    self.shed(now, victim);
+                }
+                let building = || match progress.blocked {
+                    Some((_, wait)) => self
+                        .accounts
+                        .time_to_free(&call.waiter(self.policies.settings()), wait.stop),
+                    None => self.meters.time_to_free(claim.charge.certain()),
+                };
+                let appointment =
+                    self.appointment_of(now, ask, &claim, now.after(answer.retry_in), building);
+                self.keep_places(now, &call, blocked_at, appointment);
+                self.fair_queue.count(ask.member.rank, Event::Deferred);
+                Ok(AdmitOutcome::Deferred(Deferred {
+                    ticket: Some(claim.place.serial),
+                    ..answer
+                }))
+            }
+            Plan::Reject(rejected) => {
+                self.drop_ticket(now, ask.id.key);
+                Err(rejected)
+            }
+        }
+    }
+
+    /// The answer to a dry run.
+    pub(in crate::gate) fn ask_dry_scoped(
+        &self,
+        now: Time,
+        ask: &Ask<'_>,
+        scoped: &Scoped,
+    ) -> AdmitOutcome {
+        let claim = self.claim(ask);
+        let call = self.call(ask.id.key, ask.member, &scoped.route, &claim);
+        match self.plan(
+            now,
+            &Ask {
+                wake: false,
+                ..*ask
+            },
+            &call,
+            &self.progress(now, &call),
+        ) {
+            Plan::Grant(start) => {
+                AdmitOutcome::Admitted(self.admitted(now, start, None, &claim.charge))
+            }
+            Plan::Defer { answer, .. } => AdmitOutcome::Deferred(answer),
+            Plan::Reject(rejected) => AdmitOutcome::Rejected(rejected),
+        }
+    }
+
+    /// The last answer again to a call that is blocked or was shed; `None` if it waits in the target's queue.
+    pub(in crate::gate) fn repeat_scoped(
+        &self,
+        now: Time,
+        ask: &Ask<'_>,
+        scoped: &Scoped,
+        ticket: &Ticket,
+    ) -> Option<AdmitOutcome> {
+        ticket
+            .passage
+            .as_ref()
+            .filter(|passage| passage.is_blocked || passage.is_shed)?;
+        let claim = self.claim(ask);
+        let call = self.call(ask.id.key, ask.member, &scoped.route, &claim);
+        let line = self.wait(now, ask.member.rank, claim.place, &claim.charge);
+        let retry_in = match ticket.presence {
+            Presence::Lapsed => RETRY_IN_MIN,
+            Presence::Active | Presence::Sleeping => ticket.due.since(now).max(RETRY_IN_MIN),
+        };
+        let answer = self.deferred_by(&self.progress(now, &call), &line, retry_in);
+        Some(AdmitOutcome::Deferred(Deferred {
+            ticket: Some(ticket.place.serial),
+            ..answer
+        }))
+    }
+
+    /// The effect of each scoped limit on an ask.
+    pub(in crate::gate) fn explain_scoped(
+        &self,
+        now: Time,
+        ask: &Ask<'_>,
+        scoped: &Scoped,
+        claim: &Claim,
+    ) -> Vec<LimitAhead> {
+        let call = self.call(ask.id.key, ask.member, &scoped.route, claim);
+        let passage = self
+            .calls
+            .ticket(call.key)
+            .and_then(|ticket| ticket.passage.as_deref());
+        self.accounts.explain(
+            now,
+            &call.waiter(self.policies.settings()),
+            call.route,
+            passage,
+        )
+    }
+
+    /// The largest cost in a dimension that all limits of an ask can admit.
+    pub(in crate::gate) fn largest_fitting(&self, ask: &Ask<'_>, index: usize) -> u64 {
+        let of_target = self.meters.largest_fitting(index);
+        ask.scoped.map_or(of_target, |Scoped { route, .. }| {
+            let caller = route.caller(self.policies.settings(), ask.member.tenant);
+            of_target.min(self.accounts.largest_fitting(caller, route, index))
+        })
+    }
+
+    fn plan(&self, now: Time, ask: &Ask<'_>, call: &Call<'_>, progress: &Progress) -> Plan {
+        if let Some(rejected) = self.impossible(ask, call) {
+            return Plan::Reject(rejected);
+        }
+        let answer = match progress.blocked {
+            Some((_, wait)) => {
+                let line = self.wait(now, ask.member.rank, call.claim.place, &call.claim.charge);
+                self.deferred_by(progress, &line, self.retry_blocked(&wait, ask.wake))
+            }
+            None => match self.earliest_start(now, ask, call.claim) {
+                EarliestStart::WithinReach(start) => {
+                    return Plan::Grant(Start {
+                        at: start.at.max(progress.start),
+                        ..start
+                    });
+                }
+                EarliestStart::AfterDeadline(rejected) => return Plan::Reject(rejected),
+                EarliestStart::Later(wait) => {
+                    let retry_in = if ask.wake {
+                        self.patience(&wait)
+                    } else {
+                        self.sleep(&wait)
+                    };
+                    self.deferred(&wait, retry_in, None)
+                }
+            },
+        };
+        match self.place_for(call, progress, &answer) {
+            Err(rejected) => Plan::Reject(rejected),
+            // A blocked call takes its later places only when it gets there, so it may yet miss a deadline that it is
+            // accepted with.
+            Ok(_)
+                if ask
+                    .deadline
+                    .is_some_and(|deadline| answer.earliest_in > deadline) =>
+            {
+                Plan::Reject(Rejected::Deadline {
+                    earliest_in: answer.earliest_in,
+                })
+            }
+            Ok(victim) => Plan::Defer {
+                answer,
+                blocked_at: progress.blocked.map(|(at, _)| at),
+                victim,
+            },
+        }
+    }
+
+    /// The rejection of a call that no wait would help.
+    fn impossible(&self, ask: &Ask<'_>, call: &Call<'_>) -> Option<Rejected> {
+        let passage = self
+            .calls
+            .ticket(call.key)
+            .and_then(|ticket| ticket.passage.as_ref());
+        if passage.is_some_and(|passage| passage.is_shed) {
+            return Some(Rejected::Shed);
+        }
+        let (caller, version) = (
+            call.route
+                .caller(self.policies.settings(), ask.member.tenant),
+            self.policies.version(),
+        );
+        let never = self.meters.never_fits(&ask.bounds, version);
+        never.or_else(|| {
+            self.accounts
+                .never_fits(caller, call.route, &ask.bounds, version)
+        })
+    }
+
+    /// The answer to a call that waits for the longest of its accounts, or for the target's queue (`line`) after them.
+    fn deferred_by(&self, progress: &Progress, line: &Wait, retry_in: Micros) -> Deferred {
+        let in_line = self.deferred(line, retry_in, None);
+        let Some(wait) = progress
+            .longest
+            .filter(|wait| wait.longest.time >= line.longest)
+        else {
+            return in_line;
+        };
+        let policy = self.policies.settings();
+        let limit = wait
+            .longest
+            .limit
+            .and_then(|position| policy.scoped_limits.get(position));
+        Deferred {
+            earliest_in: wait.longest.time,
+            place: wait.ahead,
+            limit: limit.map(|limit| limit.name.clone()),
+            own_limit: wait
+                .longest
+                .limit
+                .and_then(|position| Accounts::own_limit(policy, position)),
+            ..in_line
+        }
+    }
+
+    /// When a blocked caller should return. Only an operation makes its call eligible, and there may be no other than its
+    /// own ask. So even one that can be woken comes in time, unless it waits for a release.
+    fn retry_blocked(&self, wait: &AccountWait, wake: bool) -> Micros {
+        let (longest, shortest) = (wait.longest, wait.shortest);
+        let sleep = if wake && longest.is_for_slots {
+            longest.time.saturating_mul(2).saturating_add(WAKE_GRACE)
+        } else {
+            let expected = self.expected(shortest.time, longest.time);
+            // A meter grants ahead, so its callers can allow for their usual lateness. Others would come too early.
+            let is_paced = longest.until_grant < longest.time;
+            expected.saturating_sub(if is_paced {
+                self.fair_queue.returns().lateness()
+            } else {
+                0
+            })
+        };
+        sleep.clamp(RETRY_IN_MIN, RETRY_IN_MAX)
+    }
+
+    fn expected(&self, shortest: Micros, longest: Micros) -> Micros {
+        shortest.saturating_add(
+            self.fair_queue
+                .returns()
+                .expected_part(longest.saturating_sub(shortest)),
+        )
+    }
+
+    /// Takes the call out of all queues, charges it, and records its grant.
+    fn grant_scoped(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        (ask, scoped): (&Ask<'_>, &Scoped),
+        claim: Claim,
+        start: Start,
+    ) -> Admitted {
+        let call = self.call(ask.id.key, ask.member, &scoped.route, &claim);
+        let old = self.leave_places(now, &call, true);
+        let (granted, waiter) = (
+            Granted {
+                id,
+                start,
+                window: self.window_of(start),
+            },
+            call.waiter(self.policies.settings()),
+        );
+        // Where nobody waits, there is no order to keep.
+        let contended = call
+            .route
+            .stops
+            .iter()
+            .filter(|stop| self.accounts.queues().order(stop.queue).is_some());
+        let contended: Vec<_> = contended.copied().collect();
+        let seats = self.accounts.seat(now, &waiter, &contended, &old);
+        let mut debits = self
+            .accounts
+            .charge(now, &waiter, call.route, granted, seats);
+        debits.bill.clone_from(&scoped.bill);
+        if let Some(bill) = &mut debits.bill {
+            bill.charge(|dimension| self.dimensions.units_of(&claim.charge.units, dimension));
+        }
+        self.grant(now, id, ask, claim, start, Some(Box::new(debits)))
+    }
+}

@@ -1,0 +1,110 @@
+//! Whether one more call may wait, and whose place it takes in a full queue.
+
+use super::Call;
+use super::places::Progress;
+use crate::calls::AdmissionKey;
+use crate::gate::Target;
+use crate::limits::{BLOCKED_MAX, TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
+use crate::queue::ticket::Presence;
+use crate::queue::{Rank, TenantQueue};
+use crate::types::time::Time;
+use crate::{Deferred, Rejected, WhenFull};
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+
+impl Target {
+    /// Lets a call wait that would get this `answer`. Returns the call that has to be shed for it, if any.
+    ///
+    /// A call that waits already keeps its place, except where no call may wait.
+    pub(super) fn place_for(
+        &self,
+        call: &Call<'_>,
+        progress: &Progress,
+        answer: &Deferred,
+    ) -> Result<Option<AdmissionKey>, Rejected> {
+        let (policy, queues) = (self.policies.settings(), self.accounts.queues());
+        let full = |limit: Option<usize>| Rejected::QueueMax {
+            limit: limit
+                .and_then(|position| policy.scoped_limits.get(position))
+                .map(|limit| limit.name.clone()),
+            own_limit: answer.own_limit.clone(),
+            earliest_in: answer.earliest_in,
+        };
+        if let Some((max, limit)) = progress.full
+            && (max == 0 || !call.claim.waited)
+        {
+            return Err(full(Some(limit)));
+        }
+        if call.claim.waited {
+            return Ok(None);
+        }
+        let waits_for_own = progress
+            .blocked
+            .is_some_and(|(_, wait)| !wait.stop.is_shared);
+        let tenant = self
+            .fair_queue
+            .tenant(call.member.queue)
+            .map_or(0, TenantQueue::tickets)
+            >= TICKETS_PER_TENANT_MAX;
+        if tenant
+            || self.calls.waiting() >= TICKETS_PER_TARGET_MAX
+            || (waits_for_own && queues.blocked_by_own() >= BLOCKED_MAX)
+        {
+            return Err(Rejected::QueueFull { tenant });
+        }
+        let bounded = queues
+            .backlog()
+            .zip(policy.queue_max)
+            .filter(|_| !waits_for_own);
+        match bounded {
+            Some((backlog, max)) if backlog.len() >= max as usize => {
+                victim(backlog, policy.when_full, call.member.rank)
+                    .map(Some)
+                    .ok_or_else(|| full(None))
+            }
+            Some(_) | None => Ok(None),
+        }
+    }
+
+    /// Takes a call out of all queues. Its ticket stays until its caller is due back, to be told.
+    pub(super) fn shed(&mut self, now: Time, key: AdmissionKey) {
+        let (kept_for, mut woken) = (self.place_until(0), None);
+        self.change_ticket(now, key, |ticket| {
+            woken = (ticket.presence == Presence::Active).then_some(ticket.place.serial);
+            (ticket.presence, ticket.check_at) =
+                (Presence::Lapsed, ticket.due.max(now).after(kept_for));
+            if let Some(passage) = &mut ticket.passage {
+                passage.is_shed = true;
+            }
+        });
+        if let Some(serial) = woken {
+            self.accounts.queues_mut().note_shed(now, serial);
+        }
+        self.fair_queue.returns_mut().starts_changed();
+        self.shed = self.shed.saturating_add(1);
+    }
+}
+
+/// The call that loses its place to a new one of this rank.
+fn victim(
+    backlog: &BTreeMap<(Rank, u64), AdmissionKey>,
+    when_full: WhenFull,
+    rank: Rank,
+) -> Option<AdmissionKey> {
+    let victim = match when_full {
+        WhenFull::Refuse => None,
+        WhenFull::DropOldest => {
+            let next_rank = |((rank, _), _): &(&(Rank, u64), _)| {
+                backlog
+                    .range((Excluded((*rank, u64::MAX)), Unbounded))
+                    .next()
+            };
+            std::iter::successors(backlog.first_key_value(), next_rank)
+                .min_by_key(|((_, serial), _)| *serial)
+        }
+        WhenFull::ShedLowest => backlog
+            .last_key_value()
+            .filter(|((lowest, _), _)| *lowest > rank),
+    };
+    victim.map(|(_, key)| *key)
+}

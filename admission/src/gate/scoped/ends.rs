@@ -1,0 +1,244 @@
+//! What the end of a grant does to its accounts, its slots and the ledger.
+
+use super::Scoped;
+use crate::accounts::{Caller, Debits, Ended};
+use crate::estimate::Holding;
+use crate::gate::{Target, Ungated};
+use crate::grants::Grant;
+use crate::invariant::Certain;
+use crate::ledger::Price;
+use crate::limits::{DIMENSIONS_MAX, SLOT_LAPSES_PER_OPERATION_MAX};
+use crate::queue::Ending;
+use crate::types::time::Time;
+use crate::types::units::Units;
+use crate::{Amounts, CallOutcome, GrantId, Micros};
+
+impl Target {
+    /// The same values by index, but for the one of `micro_usd`.
+    pub(crate) fn with_money<T: Copy>(
+        &self,
+        values: &[T; DIMENSIONS_MAX],
+        money: T,
+    ) -> [T; DIMENSIONS_MAX] {
+        let mut values = *values;
+        if let Some(value) = self
+            .dimensions
+            .money()
+            .and_then(|index| values.get_mut(index))
+        {
+            *value = money;
+        }
+        values
+    }
+
+    /// Books a call that was released, if it has prices. Providers bill nothing for a call that they refuse.
+    pub(in crate::gate) fn book_release(
+        &mut self,
+        id: GrantId,
+        grant: &Grant,
+        outcome: CallOutcome,
+        actual: &Amounts,
+    ) -> Option<Price> {
+        let bill = grant.debits.as_ref()?.bill.as_ref()?;
+        match outcome {
+            CallOutcome::Ok | CallOutcome::Failed => {
+                self.book(id, grant, bill.price(|dimension| actual.get(dimension)))
+            }
+            CallOutcome::Throttled { .. } | CallOutcome::NotSent => {
+                self.grants.note_price(id, 0);
+                Some(bill.price(|_| Some(0)))
+            }
+        }
+    }
+
+    fn book(&mut self, id: GrantId, grant: &Grant, price: Price) -> Option<Price> {
+        let bill = grant.debits.as_ref()?.bill.as_ref()?;
+        let tenant = self
+            .fair_queue
+            .tenant(grant.queue)
+            .certain("grants have a queue")?
+            .tenant();
+        self.ledger
+            .book(self.accounts.secret(), tenant, bill, price);
+        self.grants.note_price(id, price.pico_usd);
+        Some(price)
+    }
+
+    /// Ends a grant that was never released. Its call may have been sent, so its charges stay and are booked.
+    pub(in crate::gate) fn abandon(&mut self, now: Time, id: GrantId, grant: &mut Grant) {
+        let Some(debits) = &mut grant.debits else {
+            return;
+        };
+        self.accounts.free_slots(now, debits);
+        if let Some(price) = debits.bill.as_ref().map(|bill| bill.price(|_| None)) {
+            self.book(
+                id,
+                grant,
+                Price {
+                    is_estimate: true,
+                    ..price
+                },
+            );
+        }
+    }
+
+    /// Frees the slots of an ended grant, and replaces its charges by what was `used`; `None` takes them back.
+    #[inline]
+    pub(in crate::gate) fn settle_accounts(
+        &mut self,
+        now: Time,
+        grant: &mut Grant,
+        used: Option<&Units>,
+        sent_late: Option<Micros>,
+        ending: Ending,
+    ) {
+        if let Some(mut debits) = grant.debits.take() {
+            let ended = Ended {
+                start: grant.start,
+                charge: &grant.charge,
+                used,
+                sent_late,
+            };
+            if used.is_some() && debits.holds_slots() {
+                self.accounts
+                    .learn_holding(&debits, Holding::of(now.since(grant.start.at)));
+            }
+            self.end_turns(now, grant, &mut debits, used, ending);
+            if let Some(record) = self
+                .fair_queue
+                .tenant(grant.queue)
+                .certain("grants have a queue")
+            {
+                let labels = debits.labels.clone();
+                let caller = Caller {
+                    policy: self.policies.settings(),
+                    tenant: record.tenant(),
+                    digest: debits.digest,
+                    labels: &labels,
+                };
+                self.accounts.settle(now, caller, &mut debits, ended);
+            }
+            grant.debits = Some(debits);
+        }
+    }
+
+    /// Corrects the order of a grant's account queues by what its call has `used`, and for how long.
+    fn end_turns(
+        &mut self,
+        now: Time,
+        grant: &Grant,
+        debits: &mut Debits,
+        used: Option<&Units>,
+        ending: Ending,
+    ) {
+        let held = Holding::of(now.since(grant.start.at));
+        if used.is_some() && debits.holds_slots() {
+            self.fair_queue.learn_holding(grant.queue, held);
+        }
+        if let Some(record) = self
+            .fair_queue
+            .tenant(grant.queue)
+            .filter(|_| !debits.seats.is_empty())
+        {
+            let labels = debits.labels.clone();
+            let caller = Caller {
+                policy: self.policies.settings(),
+                tenant: record.tenant(),
+                digest: debits.digest,
+                labels: &labels,
+            };
+            let used = used.map(|used| (used, self.meters.share(used), held));
+            self.accounts
+                .correct_shares(caller, grant.queue, debits, used, ending);
+        }
+    }
+
+    /// Frees the slots whose heartbeats have stopped, a bounded number of them. True if no more are due.
+    pub(super) fn lapse_slots(&mut self, now: Time) -> bool {
+        (0..SLOT_LAPSES_PER_OPERATION_MAX).any(|_| {
+            self.accounts
+                .next_lapse(now)
+                .and_then(|id| self.lapse_slots_of(now, id))
+                .is_none()
+        })
+    }
+
+    fn lapse_slots_of(&mut self, now: Time, id: GrantId) -> Option<()> {
+        let live = self
+            .grants
+            .live_mut(id)
+            .certain("only live grants have slots")?;
+        let mut debits = live.debits.take()?;
+        let grant = Grant {
+            charge: live.charge.clone(),
+            debits: None,
+            ..*live
+        };
+        self.end_turns(
+            now,
+            &grant,
+            &mut debits,
+            Some(&grant.charge.units),
+            Ending::Over,
+        );
+        self.accounts.free_slots(now, &mut debits);
+        self.grants.live_mut(id)?.debits = Some(debits);
+        Some(())
+    }
+
+    /// After a change of the policy: lets new limits of slots count the calls that are running. The queues in which
+    /// these had their places are gone.
+    pub(super) fn adopt_grants(&mut self, now: Time) {
+        let policy = self.policies.settings();
+        let has_slots = policy.scoped_limits.iter().any(|limit| limit.ttl.is_some());
+        let is_concerned = |id: &GrantId| {
+            self.grants
+                .live(*id)
+                .and_then(|it| it.debits.as_ref())
+                .is_some_and(|it| !it.seats.is_empty())
+        };
+        let ids: Vec<_> = self
+            .grants
+            .live_ids()
+            .into_iter()
+            .filter(|id| has_slots || is_concerned(id))
+            .collect();
+        for id in ids {
+            let Some(grant) = self.grants.live_mut(id) else {
+                continue;
+            };
+            let Some(record) = self.fair_queue.tenant(grant.queue) else {
+                continue;
+            };
+            let debits = grant.debits.get_or_insert_default();
+            let route = self
+                .accounts
+                .route(record.tenant(), record.priority(), &debits.labels);
+            (debits.digest, debits.seats) = (route.digest, Vec::new());
+            self.accounts
+                .adopt(now, policy, &route, (id, &grant.charge.units), debits);
+        }
+    }
+
+    /// Books a call that was sent ungated, and charges it to its accounts. Returns its `units` with its price.
+    pub(in crate::gate) fn charge_ungated_scoped(
+        &mut self,
+        now: Time,
+        call: &Ungated<'_>,
+        scoped: &Scoped,
+        mut units: Units,
+    ) -> Units {
+        if let Some(bill) = &scoped.bill {
+            let price = bill.price(|dimension| call.actual.get(dimension));
+            self.ledger
+                .book(self.accounts.secret(), call.member.tenant, bill, price);
+            units = self.with_money(&units, price.micro_usd());
+        }
+        let caller = scoped
+            .route
+            .caller(self.policies.settings(), call.member.tenant);
+        self.accounts
+            .charge_ungated(now, caller, &scoped.route, now.before(call.age), &units);
+        units
+    }
+}

@@ -1,0 +1,158 @@
+//! The gate's steps under a policy with scoped limits, prices or a bounded queue.
+//!
+//! A call then passes the [accounts](crate::accounts) of its route before it reaches the target's queue, and its grant
+//! is charged to all of them in the same operation. A target without these keys takes none of the steps here.
+//!
+//! - `ask.rs` decides an ask. It first makes a plan, which changes nothing and serves dry runs too.
+//! - `bounds.rs` says whether one more call may wait, and sheds another for it.
+//! - `places.rs` moves a ticket along its route: when its caller asks, when the policy changes, and when the sweep finds
+//!   that a blocked call fits or an eligible one no longer does.
+//! - `ends.rs` settles the accounts and books the price when a grant ends, however it does.
+//! - `admin.rs` has what operators and leaders read and set.
+
+mod admin;
+mod ask;
+mod bounds;
+mod ends;
+mod places;
+
+use super::Target;
+use super::ask::Claim;
+use crate::Policy;
+use crate::accounts::{Listed, Route, Waiter};
+use crate::calls::AdmissionKey;
+use crate::estimate::Holding;
+use crate::invariant::{Checked, ensure};
+use crate::ledger::Bill;
+use crate::queue::ticket::{Presence, Ticket};
+use crate::queue::{FairQueue, Member, QueueKey, TenantQueue};
+use crate::types::time::Time;
+
+/// The accounts and the prices of a call.
+pub(crate) struct Scoped {
+    pub(crate) route: Route,
+    /// `None` under a policy without prices.
+    pub(crate) bill: Option<Bill>,
+}
+
+/// A call on its route.
+struct Call<'a> {
+    key: AdmissionKey,
+    member: Member<'a>,
+    route: &'a Route,
+    claim: &'a Claim,
+    /// How long its tenant's calls keep their slots.
+    holding: Holding,
+}
+
+impl<'a> Call<'a> {
+    fn waiter(&self, policy: &'a Policy) -> Waiter<'a> {
+        Waiter {
+            caller: self.route.caller(policy, self.member.tenant),
+            member: self.member,
+            serial: self.claim.place.serial,
+            charge: &self.claim.charge,
+            share: self.claim.share,
+            holding: self.holding,
+        }
+    }
+}
+
+/// A ticket as account queues list it; `None` under a policy without accounts.
+pub(super) fn listed<'a>(
+    queue: &FairQueue,
+    key: AdmissionKey,
+    tenant: QueueKey,
+    ticket: &'a Ticket,
+) -> Option<Listed<'a>> {
+    let passage = ticket.passage.as_deref()?;
+    Some(Listed {
+        key,
+        tenant,
+        rank: queue.tenant(tenant)?.rank()?,
+        ticket,
+        passage,
+    })
+}
+
+impl Target {
+    fn call<'a>(
+        &self,
+        key: AdmissionKey,
+        member: Member<'a>,
+        route: &'a Route,
+        claim: &'a Claim,
+    ) -> Call<'a> {
+        let holding = self
+            .fair_queue
+            .tenant(member.queue)
+            .map(TenantQueue::holding);
+        Call {
+            key,
+            member,
+            route,
+            claim,
+            holding: holding.unwrap_or_default(),
+        }
+    }
+
+    /// The part of the sweep that concerns accounts. True if nothing more is due.
+    pub(super) fn sweep_accounts(&mut self, now: Time) -> bool {
+        let done = [
+            self.lapse_slots(now),
+            self.accounts.sweep(now),
+            self.balance(now),
+        ];
+        done == [true; 3]
+    }
+
+    /// Rebuilds what is not stored.
+    pub(super) fn restore_accounts(&mut self) {
+        self.accounts
+            .restore(self.policies.settings(), &self.dimensions);
+        self.ledger.restore();
+        for (key, queue, ticket) in self.calls.keyed_tickets() {
+            if let Some(listed) = listed(&self.fair_queue, key, queue, ticket) {
+                self.accounts.queues_mut().restore_ticket(listed);
+            }
+        }
+        for debits in self
+            .grants
+            .all_live()
+            .filter_map(|grant| grant.debits.as_deref())
+        {
+            self.accounts.restore_grant(debits);
+        }
+    }
+
+    pub(super) fn check_accounts(&self) -> Checked {
+        let policy = self.policies.settings();
+        let debits = self
+            .grants
+            .all_live()
+            .filter_map(|grant| grant.debits.as_deref());
+        self.accounts.check(policy, &self.dimensions, debits)?;
+        self.ledger.check(self.accounts.secret())?;
+        let owns_its_lease = |id| {
+            self.grants
+                .live(id)
+                .and_then(|it| it.debits.as_ref())
+                .is_none_or(|it| it.is_leased_only_to(id))
+        };
+        ensure(
+            self.grants.live_ids().into_iter().all(owns_its_lease),
+            "a lease is that of its grant",
+        )?;
+        let listed = |(key, queue, ticket)| listed(&self.fair_queue, key, queue, ticket);
+        let is_sound =
+            |it: Listed<'_>| !it.passage.is_shed || it.ticket.presence == Presence::Lapsed;
+        let mut passages = self.calls.keyed_tickets().map(listed);
+        ensure(
+            passages.all(|it| it.is_some() == policy.has_accounts() && it.is_none_or(is_sound)),
+            "tickets have a passage exactly under a policy with accounts",
+        )?;
+        self.accounts
+            .queues()
+            .check(policy, self.calls.keyed_tickets().filter_map(listed))
+    }
+}

@@ -1,0 +1,372 @@
+//! Moves tickets along their routes.
+
+use super::{Call, listed};
+use crate::Labels;
+use crate::accounts::{AccountWait, Caller, Head, Passage, QueueId, Seat, Standing, Waiter};
+use crate::calls::{AdmissionKey, AdmissionState};
+use crate::estimate::Charge;
+use crate::gate::Target;
+use crate::gate::ask::Claim;
+use crate::gate::waiting::Appointment;
+use crate::grants::Grant;
+use crate::invariant::Certain;
+use crate::limits::SWEEP_PER_OPERATION_MAX;
+use crate::queue::Member;
+use crate::queue::ticket::{Presence, Ticket};
+use crate::types::time::Time;
+use std::collections::BTreeMap;
+
+/// How far a call gets on its route.
+pub(super) struct Progress {
+    /// The first account that blocks it, with its position on the route.
+    pub(super) blocked: Option<(usize, AccountWait)>,
+    /// The one that would do so longest.
+    pub(super) longest: Option<AccountWait>,
+    /// The smallest `queue_max` that is reached in any of them, with the position of its limit in the policy.
+    pub(super) full: Option<(u32, usize)>,
+    /// Its first possible start, if none blocks it.
+    pub(super) start: Time,
+}
+
+impl Target {
+    /// Finds the wait at each stop, at the place that the call has there or would get.
+    pub(super) fn progress(&self, now: Time, call: &Call<'_>) -> Progress {
+        let waiter = call.waiter(self.policies.settings());
+        let ticket = self.calls.ticket(call.key);
+        let mut progress = Progress {
+            blocked: None,
+            longest: None,
+            full: None,
+            start: now,
+        };
+        for (position, stop) in call.route.stops.iter().enumerate() {
+            let wait = self.accounts.wait(
+                now,
+                &waiter,
+                *stop,
+                ticket.and_then(|it| it.passage.as_deref()),
+            );
+            if wait.passes(self.trusts_sleepers(ticket, stop.queue)) {
+                progress.start = progress.start.max(self.accounts.start(
+                    now,
+                    waiter.caller,
+                    &wait,
+                    waiter.charge,
+                ));
+                continue;
+            }
+            progress.blocked = progress.blocked.or(Some((position, wait)));
+            if progress
+                .longest
+                .is_none_or(|known| known.longest.time < wait.longest.time)
+            {
+                progress.longest = Some(wait);
+            }
+            let full = wait
+                .longest
+                .queue_max
+                .filter(|(max, _)| self.accounts.queues().blocked_at(*stop) >= u64::from(*max));
+            progress.full = progress.full.into_iter().chain(full).min();
+        }
+        progress
+    }
+
+    /// True if a call has to leave room for the sleepers ahead in a queue. One that is eligible stays so without,
+    /// or it would go back and forth with the callers' punctuality.
+    fn trusts_sleepers(&self, ticket: Option<&Ticket>, queue: QueueId) -> bool {
+        let passage = ticket
+            .filter(|it| it.presence != Presence::Lapsed)
+            .and_then(|it| it.passage.as_deref());
+        let is_eligible = passage.is_some_and(|it| {
+            it.seat_in(queue).is_some() && it.blocked_at().is_none_or(|at| at.queue != queue)
+        });
+        !is_eligible && self.fair_queue.returns().are_punctual()
+    }
+
+    /// Gives a call a ticket with places up to the stop at which it is blocked, or else up to the target's queue.
+    pub(super) fn keep_places(
+        &mut self,
+        now: Time,
+        call: &Call<'_>,
+        blocked_at: Option<usize>,
+        appointment: Appointment,
+    ) {
+        let stops = blocked_at
+            .and_then(|at| call.route.stops.get(..=at))
+            .unwrap_or(&call.route.stops);
+        let is_same = |passage: &Passage| {
+            passage.is_blocked == blocked_at.is_some()
+                && passage.labels == call.route.labels
+                && passage.seats.iter().map(|seat| &seat.stop).eq(stops)
+        };
+        let stays = |ticket: &Ticket| {
+            ticket.presence != Presence::Lapsed
+                && ticket.units == call.claim.charge.units
+                && ticket.passage.as_deref().is_some_and(is_same)
+        };
+        if self.calls.ticket(call.key).is_some_and(stays) {
+            return self.reschedule(now, call.key, appointment);
+        }
+        let old = self.leave_places(now, call, blocked_at.is_none());
+        let passage = Passage {
+            labels: call.route.labels.clone(),
+            digest: call.route.digest,
+            seats: self
+                .accounts
+                .seat(now, &call.waiter(self.policies.settings()), stops, &old),
+            is_blocked: blocked_at.is_some(),
+            is_shed: false,
+        };
+        self.add_ticket(
+            now,
+            call.key,
+            call.member.queue,
+            appointment.ticket(call.claim, Some(Box::new(passage))),
+        );
+    }
+
+    /// Takes a call's ticket out of all queues, if it has one, and returns its seats. Afterwards the call has the place
+    /// of its claim in the target's queue if it is `in_line`, and otherwise none.
+    pub(super) fn leave_places(&mut self, now: Time, call: &Call<'_>, in_line: bool) -> Vec<Seat> {
+        let old = call
+            .claim
+            .waited
+            .then(|| self.set_state(now, call.key, AdmissionState::Inactive))
+            .flatten();
+        let mut share = old
+            .as_ref()
+            .filter(|ticket| !ticket.is_blocked())
+            .map(|ticket| ticket.share);
+        // A new call that is blocked takes a place too, for its serial number and its tenant's record.
+        if share.is_none() && (in_line || old.is_none()) {
+            self.fair_queue.take_place(
+                call.member,
+                call.claim.place,
+                call.claim.share,
+                self.policies.settings(),
+            );
+            share = Some(call.claim.share);
+        }
+        if let Some(share) = share.filter(|_| !in_line) {
+            self.fair_queue.give_up_place(call.member.queue, share);
+        }
+        old.and_then(|ticket| ticket.passage)
+            .map(|passage| passage.seats)
+            .unwrap_or_default()
+    }
+
+    /// The passage of a call whose grant is undone, under a policy with accounts.
+    pub(in crate::gate) fn passage_after_undo(
+        &self,
+        member: Member<'_>,
+        grant: &Grant,
+    ) -> Option<Box<Passage>> {
+        let debits = grant.debits.as_deref();
+        self.policies.settings().has_accounts().then(|| {
+            Box::new(Passage {
+                labels: debits.map(|it| it.labels.clone()).unwrap_or_default(),
+                digest: self.accounts.digest_of(member.tenant),
+                seats: self
+                    .accounts
+                    .reclaim(member, debits.map_or(&[], |it| &it.seats)),
+                is_blocked: false,
+                is_shed: false,
+            })
+        })
+    }
+
+    /// Runs a step for a waiting call, with the cost that it has in the queues.
+    fn with_waiting(
+        &mut self,
+        key: AdmissionKey,
+        labels: &Labels,
+        step: impl FnOnce(&mut Target, &Call<'_>, Appointment),
+    ) -> Option<()> {
+        let (queue, ticket) = self
+            .calls
+            .get(key)
+            .and_then(|it| Some((it.queue, it.ticket()?)))?;
+        let record = self
+            .fair_queue
+            .tenant(queue)
+            .certain("tickets have a queue")?;
+        let (tenant, priority) = (record.tenant().clone(), record.priority().clone());
+        let member = Member {
+            queue,
+            rank: record.rank()?,
+            tenant: &tenant,
+            priority: &priority,
+        };
+        let route = self.accounts.route(&tenant, &priority, labels);
+        let claim = Claim {
+            place: self.place_of(member, Some(ticket)),
+            charge: Charge::exact(ticket.units),
+            share: ticket.share,
+            waited: true,
+        };
+        let (call, appointment) = (
+            self.call(key, member, &route, &claim),
+            Appointment::of(ticket),
+        );
+        step(self, &call, appointment);
+        Some(())
+    }
+
+    /// Moves a waiting call as far as it gets now, forwards or back.
+    fn reroute(&mut self, now: Time, key: AdmissionKey, labels: &Labels) {
+        self.with_waiting(key, labels, |target, call, appointment| {
+            let blocked_at = target
+                .progress(now, call)
+                .blocked
+                .map(|(position, _)| position);
+            target.keep_places(now, call, blocked_at, appointment);
+        });
+    }
+
+    /// Before a change of the policy: puts all tickets into the target's queue alone, and returns their labels.
+    pub(in crate::gate) fn leave_accounts(&mut self, now: Time) -> BTreeMap<AdmissionKey, Labels> {
+        let mut labelled = BTreeMap::new();
+        if !self.policies.settings().has_accounts() {
+            return labelled;
+        }
+        for key in self.waiting_by_age() {
+            let Some(passage) = self.calls.ticket(key).and_then(|it| it.passage.as_deref()) else {
+                continue;
+            };
+            let labels = passage.labels.clone();
+            self.with_waiting(key, &labels, |target, call, appointment| {
+                target.leave_places(now, call, true);
+                target.add_ticket(
+                    now,
+                    key,
+                    call.member.queue,
+                    appointment.ticket(call.claim, None),
+                );
+            });
+            labelled.insert(key, labels);
+        }
+        labelled
+    }
+
+    /// After it: sends them along their new routes, oldest first. One from a policy without accounts has no labels until
+    /// its caller returns.
+    pub(in crate::gate) fn enter_accounts(
+        &mut self,
+        now: Time,
+        labelled: &BTreeMap<AdmissionKey, Labels>,
+    ) {
+        self.adopt_grants(now);
+        if self.policies.settings().has_accounts() {
+            for key in self.waiting_by_age() {
+                self.reroute(now, key, labelled.get(&key).unwrap_or(&Labels::NONE));
+            }
+        }
+    }
+
+    fn waiting_by_age(&self) -> Vec<AdmissionKey> {
+        let mut keys = self.all_waiting();
+        keys.sort_by_cached_key(|key| self.calls.ticket(*key).map(|ticket| ticket.place.serial));
+        keys
+    }
+}
+
+/// The boundary between eligible and blocked calls.
+impl Target {
+    /// Checks the queues that are due, in a bounded number of steps. True if none are left.
+    #[inline]
+    pub(crate) fn balance(&mut self, now: Time) -> bool {
+        (0..SWEEP_PER_OPERATION_MAX).any(|_| {
+            let due = self.accounts.queues().next_due(now);
+            due.map(|id| self.balance_queue(now, id)).is_none()
+        })
+    }
+
+    /// Moves one call of a queue, which then stays due, or else says when to check it next.
+    fn balance_queue(&mut self, now: Time, id: QueueId) {
+        match self.next_move(now, id) {
+            Ok(key) => {
+                let passage = self.calls.ticket(key).and_then(|it| it.passage.as_deref());
+                let labels = passage.map(|it| it.labels.clone()).unwrap_or_default();
+                self.reroute(now, key, &labels);
+            }
+            Err(check_at) => {
+                let head = self.head_of(id);
+                self.accounts.queues_mut().checked(now, id, check_at, head);
+            }
+        }
+    }
+
+    /// The last eligible call of a priority if it no longer fits, or the first blocked one if it does. Without either,
+    /// the time at which a blocked one will; `None` if that takes a release.
+    fn next_move(&self, now: Time, id: QueueId) -> Result<AdmissionKey, Option<Time>> {
+        let queues = self.accounts.queues();
+        for [_, last] in queues.ends(id, Standing::Eligible) {
+            if self
+                .wait_in(now, last, id)
+                .is_some_and(|wait| !wait.passes(false))
+            {
+                return Ok(last);
+            }
+        }
+        let mut check_at = None;
+        for [first, _] in queues.ends(id, Standing::Blocked) {
+            let Some(wait) = self.wait_in(now, first, id) else {
+                continue;
+            };
+            let delay = wait.until_passing(self.fair_queue.returns().are_punctual());
+            if delay.until_grant == 0 {
+                return Ok(first);
+            }
+            let at = (!delay.is_for_slots).then(|| now.after(delay.until_grant));
+            check_at = at.into_iter().chain(check_at).min();
+        }
+        Err(check_at)
+    }
+
+    /// The wait of a call in one of its queues.
+    fn wait_in(&self, now: Time, key: AdmissionKey, id: QueueId) -> Option<AccountWait> {
+        let admission = self.calls.get(key).certain("queues list waiting calls")?;
+        let (ticket, record) = (
+            admission.ticket()?,
+            self.fair_queue.tenant(admission.queue)?,
+        );
+        let passage = ticket.passage.as_deref()?;
+        let waiter = Waiter {
+            caller: Caller {
+                policy: self.policies.settings(),
+                tenant: record.tenant(),
+                digest: passage.digest,
+                labels: &passage.labels,
+            },
+            member: Member {
+                queue: admission.queue,
+                rank: record.rank()?,
+                tenant: record.tenant(),
+                priority: record.priority(),
+            },
+            serial: ticket.place.serial,
+            charge: &Charge::exact(ticket.units),
+            share: ticket.share,
+            holding: record.holding(),
+        };
+        Some(
+            self.accounts
+                .wait(now, &waiter, passage.seat_in(id)?.stop, Some(passage)),
+        )
+    }
+
+    fn head_of(&self, id: QueueId) -> Option<Head> {
+        let queues = self.accounts.queues();
+        if !queues.has_siblings(id) {
+            return None;
+        }
+        let ends = queues
+            .ends(id, Standing::Eligible)
+            .chain(queues.ends(id, Standing::Blocked));
+        let first = ends.filter_map(|[key, _]| {
+            let admission = self.calls.get(key)?;
+            listed(&self.fair_queue, key, admission.queue, admission.ticket()?)
+        });
+        Head::among(self.policies.settings(), id, first)
+    }
+}
