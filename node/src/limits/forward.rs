@@ -5,7 +5,7 @@ use super::{
     SUBMISSION_OPERATIONS_MAX,
 };
 use std::time::Duration;
-use weir_admission::limits::{DIMENSIONS_MAX, NAME_BYTES_MAX};
+use weir_admission::limits::{DIMENSIONS_MAX, LABELS_MAX, NAME_BYTES_MAX};
 
 /// Unanswered operations that a node forwards, to all leaders together: half of a shard's queue. More are refused as
 /// overload.
@@ -38,8 +38,9 @@ const _: () = assert!(
     FORWARD_LEADER_WAIT_MAX.as_millis() + FORWARD_ANSWER_WAIT_MAX.as_millis()
         < CALL_DURATION_MAX.as_millis()
 );
-// A reported call has five names besides its dimensions. Twice their length leaves room for its numbers.
+// A reported call has five names besides its dimensions, and travels once without its labels and once with them. Each name
+// has a length and at most two numbers.
 const _: () = assert!(
-    SUBMISSION_OPERATIONS_MAX * (5 + DIMENSIONS_MAX) * 2 * NAME_BYTES_MAX
+    SUBMISSION_OPERATIONS_MAX * 2 * (5 + DIMENSIONS_MAX + LABELS_MAX) * (NAME_BYTES_MAX + 19)
         < FORWARD_MESSAGE_BYTES_MAX
 );

@@ -5,12 +5,12 @@ use crate::limits::SUBMISSION_OPERATIONS_MAX;
 use crate::net::tls::Presented;
 use crate::request::error::{internal, malformed};
 use crate::request::{Answered, Checked};
-use weir_admission::{DimensionName, Operation, ShardId, Stamp, SystemOperation};
+use weir_admission::{DimensionName, Operation, Rules, ShardId, Stamp, SystemOperation};
 use weir_proto::convert::{link, session};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::peer::v1::forwarded_credential::Connection;
 use weir_proto::peer::v1::{CheckedOperation, ForwardedCredential};
-use weir_proto::stored::{decode_batch, encode_batch};
+use weir_proto::stored::{batch_format, decode_batch, encode_batch};
 use weir_proto::v1::SessionAnswer;
 use weir_raft::NodeId;
 
@@ -27,7 +27,7 @@ impl Checked {
     /// # Errors
     /// `MALFORMED` unless it is one operation of a kind that branches send.
     pub(crate) fn read(message: &CheckedOperation) -> Result<Checked, WireError> {
-        let (_, operations) = decode_batch(&message.batch).map_err(bad_batch)?;
+        let operations = read_operations(message)?;
         match <[Operation; 1]>::try_from(operations) {
             Ok([operation]) if is_of_branch(&operation) => Ok(checked(operation, message)),
             Ok(_) | Err(_) => Err(bad_batch("must hold one operation of a branch")),
@@ -39,7 +39,7 @@ impl Checked {
     /// # Errors
     /// `MALFORMED` unless they are operations of a worker, and few enough for one submission.
     pub(crate) fn read_forwarded(message: &CheckedOperation) -> Result<Vec<Checked>, WireError> {
-        let (_, all) = decode_batch(&message.batch).map_err(bad_batch)?;
+        let all = read_operations(message)?;
         let is_valid = (1..=SUBMISSION_OPERATIONS_MAX).contains(&all.len())
             && all.iter().all(|it| it.as_worker().is_some());
         if !is_valid {
@@ -56,14 +56,36 @@ fn is_of_branch(operation: &Operation) -> bool {
     )
 }
 
+/// The newest format of batches that every program with links reads.
+const COMMON_FORMAT: Rules = Rules::V3;
+
+/// The receiver may be older than this node, and this node's copy of the catalog may lag behind a raise. So what needs a
+/// newer format is sent in both.
 pub(super) fn write_operations(
     operations: &[Operation],
     throttled: Option<&DimensionName>,
 ) -> Result<CheckedOperation, WireError> {
-    Ok(CheckedOperation {
+    let mut message = CheckedOperation {
         batch: encode_batch(Stamp::ZERO, operations).map_err(bad_batch)?,
         throttled_dimension: throttled.map(ToString::to_string).unwrap_or_default(),
-    })
+        ..CheckedOperation::default()
+    };
+    if batch_format(operations) > COMMON_FORMAT {
+        let mut plain = operations.to_vec();
+        let restricted = plain
+            .iter_mut()
+            .try_for_each(|it| it.restrict_to(COMMON_FORMAT));
+        restricted.map_err(|_| bad_batch("must hold operations that every node knows"))?;
+        let plain = encode_batch(Stamp::ZERO, &plain).map_err(bad_batch)?;
+        message.full_batch = std::mem::replace(&mut message.batch, plain);
+    }
+    Ok(message)
+}
+
+fn read_operations(message: &CheckedOperation) -> Result<Vec<Operation>, WireError> {
+    let full = Some(&message.full_batch).filter(|it| !it.is_empty());
+    let (_, operations) = decode_batch(full.unwrap_or(&message.batch)).map_err(bad_batch)?;
+    Ok(operations)
 }
 
 fn checked(operation: Operation, message: &CheckedOperation) -> Checked {
@@ -125,6 +147,36 @@ pub(in crate::region) fn unreadable() -> WireError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use weir_admission::Principal;
+    use weir_proto::convert::{RequestContext, admit};
+    use weir_proto::v1::AdmitRequest;
+
+    #[test]
+    fn labels_reach_a_new_leader_and_do_not_stop_an_old_one() {
+        let request = AdmitRequest {
+            target: "api".into(),
+            tenant: "acme".into(),
+            priority: "p".into(),
+            admission_id: "a".into(),
+            attempt: 1,
+            ask: 1,
+            cost: [("requests".into(), 1)].into(),
+            labels: [("model".into(), "large".into())].into(),
+            ..AdmitRequest::default()
+        };
+        let context = RequestContext {
+            principal: &Principal::new("worker").unwrap(),
+            shards: 1,
+            wakes: false,
+        };
+        let mut sent = [Operation::from(admit::read(request, context).unwrap())];
+        let message = write_operations(&sent, None).unwrap();
+        assert_eq!(read_operations(&message).unwrap(), sent);
+
+        sent[0].restrict_to(Rules::V3).unwrap();
+        assert_eq!(decode_batch(&message.batch).unwrap().1, sent);
+        assert!(write_operations(&sent, None).unwrap().full_batch.is_empty());
+    }
 
     #[test]
     fn a_credential_arrives_as_it_was_presented() {
