@@ -62,6 +62,10 @@ async fn from_level_1(rig: &mut Rig) {
     roll(rig, Version::Old).await;
     roll(rig, Version::New).await;
     all_have(rig, Rules::V2).await;
+}
+
+/// Afterwards the old program refuses a node's directory, and leaves it to the new one.
+async fn raise(rig: &mut Rig) {
     rig.client.upgrade(&[]).await.unwrap();
     all_have(rig, Rules::NEWEST).await;
 
@@ -115,6 +119,7 @@ async fn a_cluster_can_be_rolled_back_until_its_level_is_raised() {
     } else {
         from_level_1(&mut rig).await;
     }
+    raise(&mut rig).await;
 
     rig.assert_answered_since(begun_us);
     load.finish().await;

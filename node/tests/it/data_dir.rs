@@ -30,7 +30,7 @@ async fn start_error(config: Config) -> String {
 /// The identity file of a newer format.
 fn of_newer_format(identity: &str) -> String {
     let (body, _) = identity.split_once("checksum").unwrap();
-    let body = body.replace("format 2", "format 3");
+    let body = body.replace("format 3", "format 4");
     format!("{body}checksum {:08x}\n", crc32fast::hash(body.as_bytes()))
 }
 
@@ -83,7 +83,7 @@ async fn a_directory_of_another_node_cluster_or_format_is_refused_and_unchanged(
     let before_text = String::from_utf8(before.clone()).unwrap();
     std::fs::write(&identity, of_newer_format(&before_text)).unwrap();
     let error = start_error(config.clone()).await;
-    assert!(error.contains("format 3; this version reads 2"), "{error}");
+    assert!(error.contains("format 4; this version reads 3"), "{error}");
 
     // The refused starts changed nothing.
     std::fs::write(&identity, before).unwrap();

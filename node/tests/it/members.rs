@@ -251,7 +251,7 @@ async fn members_change_only_after_an_upgrade() {
     expect(&cluster, "member list", 0, "3 of 3 shards in place").await;
     expect(&cluster, "upgrade", 1, "node 1").await;
     allow_upgrade(&mut cluster).await.unwrap();
-    expect(&cluster, "status", 0, "`weir ctl upgrade` raises it to 3").await;
+    expect(&cluster, "status", 0, "`weir ctl upgrade` raises it to 4").await;
     expect(&cluster, "member add 2", 2, "`weir ctl upgrade`").await;
     let client = Client::new(Options::new(cluster.client_addresses())).unwrap();
     let mut with_home = policy();
@@ -265,7 +265,7 @@ async fn members_change_only_after_an_upgrade() {
         "{refused}"
     );
     for _ in 0..2 {
-        expect(&cluster, "upgrade", 0, "feature level 3").await;
+        expect(&cluster, "upgrade", 0, "feature level 4").await;
     }
     expect(&cluster, "member add 2", 0, "is invited").await;
     cluster.shutdown().await;

@@ -1,6 +1,6 @@
 //! The feature level is raised only when every member allows it, and keeps older programs out afterwards.
 //!
-//! Both programs here are made up. Level 3 has the second rules in them, so that level 4 has newer ones to switch to.
+//! The old program here is this one without the knowledge of level 4.
 
 use crate::membership::{edit, settled};
 use crate::world::{PATIENCE, World, admit, eventually, put};
@@ -22,13 +22,13 @@ const FOURTH: FeatureLevel = FeatureLevel(4);
 const OLD: FeatureLevels = feature_levels(&[
     (FeatureLevel(1), Rules::V1),
     (FeatureLevel(2), Rules::V2),
-    (THIRD, Rules::V2),
+    (THIRD, Rules::V3),
 ]);
 const NEW: FeatureLevels = feature_levels(&[
     (FeatureLevel(1), Rules::V1),
     (FeatureLevel(2), Rules::V2),
-    (THIRD, Rules::V2),
-    (FOURTH, Rules::V3),
+    (THIRD, Rules::V3),
+    (FOURTH, Rules::V4),
 ]);
 
 /// Nodes that start from now on run this program, and allow all of its levels.
@@ -102,7 +102,7 @@ async fn raises(world: &World, node: NodeId) -> Vec<String> {
 /// Waits until every running node has level 4 and its rules.
 async fn all_at_fourth(world: &World) {
     let is_there = |node| {
-        world.groups(node).feature_level() == FOURTH && world.group(node, 0).rules() == Rules::V3
+        world.groups(node).feature_level() == FOURTH && world.group(node, 0).rules() == Rules::V4
     };
     eventually("the new rules", async || {
         world.running().into_iter().all(is_there).then_some(())
@@ -123,8 +123,11 @@ fn assert_too_old(why: &impl ToString) {
 
 #[test]
 fn released_levels_keep_their_rules() {
-    let rules = [0, 1, 2, 3].map(|level| FeatureLevel(level).rules());
-    assert_eq!(rules, [Rules::V1, Rules::V1, Rules::V2, Rules::V3]);
+    let rules = [0, 1, 2, 3, 4].map(|level| FeatureLevel(level).rules());
+    assert_eq!(
+        rules,
+        [Rules::V1, Rules::V1, Rules::V2, Rules::V3, Rules::V4]
+    );
     assert_eq!(FeatureLevel(u32::MAX).rules(), Rules::NEWEST);
 }
 
@@ -150,7 +153,7 @@ async fn a_raise_is_refused_until_every_member_has_restarted_with_a_program_that
     world.start(three).await;
     refused(&world, one, &[three], &[]).await;
     assert_eq!(catalog(&world, one).await.level, THIRD);
-    assert_eq!(world.group(one, 0).rules(), Rules::V2);
+    assert_eq!(world.group(one, 0).rules(), Rules::V3);
     let unraised = identity(&world, one);
     assert!(unraised.contains("format 2"));
 
@@ -309,10 +312,10 @@ async fn a_restored_cluster_has_the_level_of_its_catalog_or_of_its_newest_shard(
     };
     for (saved, rules, restored) in [
         (None, Rules::V1, THIRD),
-        (Some(THIRD), Rules::V2, THIRD),
-        (Some(FOURTH), Rules::V2, FOURTH),
+        (Some(THIRD), Rules::V3, THIRD),
+        (Some(FOURTH), Rules::V3, FOURTH),
         // The level was raised while the backup was taken.
-        (Some(THIRD), Rules::V3, FOURTH),
+        (Some(THIRD), Rules::V4, FOURTH),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let (config, host) = node(NEW, &dir);
