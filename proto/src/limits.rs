@@ -1,12 +1,14 @@
 //! All limits of wire and stored formats, with units and reasons.
 
 use weir_admission::limits::{
-    BATCH_OPERATIONS_MAX, LIMITS_MAX, NAME_BYTES_MAX, PRIORITIES_MAX, TENANT_WEIGHTS_MAX,
+    BATCH_OPERATIONS_MAX, CALENDAR_ENDS, CALENDAR_ZONES_MAX, DIMENSIONS_MAX, LABELS_MAX,
+    LEDGER_PAGE_MAX, LIMITS_MAX, NAME_BYTES_MAX, POLICY_ENTRIES_BYTES_MAX, PRIORITIES_MAX,
+    SCOPED_LIMITS_MAX, TENANT_WEIGHTS_MAX, TIERS_MAX,
 };
 
 /// Calls of one report. A report becomes one batch and leaves room for other operations.
 pub const REPORT_CALLS_MAX: usize = 256;
-/// Bytes of one request that is neither a policy nor sent in a session.
+/// Bytes of one request that is no policy or take, and is not sent in a session.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// Operations of one session frame: half a log entry, so that frames of two clients fit into one.
 pub const FRAME_OPERATIONS_MAX: usize = 256;
@@ -32,8 +34,8 @@ pub const HISTORY_STEPS_MAX: u64 = 1440;
 /// Points in one history response, over all steps: a few megabytes.
 pub const HISTORY_POINTS_MAX: usize = 20_000;
 
-/// Bytes of a stored batch: a full batch of ordinary operations (256 KiB) plus one policy with the maximum number
-/// of tenant weights.
+/// Bytes of a stored batch: a full batch of ordinary operations (256 KiB) plus one policy of the
+/// largest size.
 pub const STORED_BATCH_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Bytes of any other stored value or peer message: several batches.
 pub const STORED_VALUE_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -43,9 +45,24 @@ pub(crate) const DECODER_BYTES_MAX: usize = 8 * STORED_VALUE_BYTES_MAX;
 
 /// Maximum size of a stored policy: names with their lengths, and integers at their widest.
 const POLICY_BYTES_MAX: usize = LIMITS_MAX * (2 * (NAME_BYTES_MAX + 1) + 7 * 9)
-    + PRIORITIES_MAX * (NAME_BYTES_MAX + 1 + 5)
-    + TENANT_WEIGHTS_MAX * (NAME_BYTES_MAX + 1 + 5)
-    + 128;
+    + SCOPED_LIMITS_MAX * (5 * (NAME_BYTES_MAX + 1) + 16 * 9)
+    + PRIORITIES_MAX * (NAME_BYTES_MAX + 1 + 12)
+    + TIERS_MAX * NAMED_NUMBER_BYTES
+    + POLICY_ENTRIES_BYTES_MAX
+    + 4 * NAMED_NUMBER_BYTES;
+/// A stored name and a number, both at their longest.
+const NAMED_NUMBER_BYTES: usize = NAME_BYTES_MAX + 1 + 9;
+
+// The rules bound the entries of all maps together, but only if a policy has more than weights.
+const _: () = assert!(TENANT_WEIGHTS_MAX * (NAME_BYTES_MAX + 1 + 5) <= POLICY_ENTRIES_BYTES_MAX);
+// A report, a take and a calendar cannot be split over several batches.
+const _: () = assert!(
+    REPORT_CALLS_MAX * (6 + DIMENSIONS_MAX + 2 * LABELS_MAX) * NAMED_NUMBER_BYTES
+        < STORED_BATCH_BYTES_MAX
+);
+const _: () = assert!(LEDGER_PAGE_MAX * 3 * NAMED_NUMBER_BYTES < POLICY_BYTES_MAX);
+const _: () =
+    assert!(CALENDAR_ZONES_MAX * CALENDAR_ENDS * NAMED_NUMBER_BYTES < STORED_BATCH_BYTES_MAX);
 
 const _: () = assert!(POLICY_BYTES_MAX + 256 * 1024 < STORED_BATCH_BYTES_MAX);
 const _: () = assert!(STORED_BATCH_BYTES_MAX < STORED_VALUE_BYTES_MAX);
