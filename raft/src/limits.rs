@@ -200,6 +200,10 @@ pub const DIGEST_RECORDS_MAX: usize = 16_384;
 pub const SUPERVISE_EVERY: Duration = Duration::from_secs(1);
 /// How often the leader of a shard with older rules asks its voters for theirs: a tenth of its heartbeats.
 pub const UPGRADE_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Pause before a leader tries again to tell its shard the wall time: a small part of the shortest fixed window.
+pub const CALENDAR_RETRY_AFTER: Duration = Duration::from_millis(250);
+/// Once a majority of wall clocks are this close, a leader waits for no more. NTP keeps clocks closer than that.
+pub const WALL_CLOCKS_AGREE: Duration = Duration::from_millis(50);
 /// Consecutive checks at which the preferred leader must be ready before it gets leadership.
 pub const READY_CHECKS: u32 = 3;
 /// Checks before a failed transfer is retried; doubles each time ...

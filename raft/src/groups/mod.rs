@@ -118,7 +118,8 @@ impl Groups {
             catalog,
             ..
         } = self.inner.context.clone();
-        let handler = PeerHandler::new(connections, gossip, catalog, self.inner.consensus.clone());
+        let (groups, wall) = (self.inner.consensus.clone(), Arc::clone(&self.host().wall));
+        let handler = PeerHandler::new(connections, gossip, catalog, groups, wall);
         tonic::service::Routes::new(handler.into_service())
     }
 

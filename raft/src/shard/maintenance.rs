@@ -1,5 +1,5 @@
-//! Maintains one shard's replica on this node: takes snapshots, bounds the log, upgrades the rules, and deletes the
-//! replica when it has moved away.
+//! Maintains one shard's replica on this node: takes snapshots, bounds the log, upgrades the rules, keeps time, and
+//! deletes the replica when it has moved away.
 
 use crate::consensus::cores::Cores;
 use crate::consensus::state_machine::{Machine, ShardMachine};
@@ -34,6 +34,7 @@ impl ReplicaMaintenance {
             tokio::select! {
                 why = self.supervisor.run() => break why,
                 () = self.upgrade() => {}
+                () = self.group.keep_time() => {}
                 () = self.maintain_until_moved() => {}
             }
             if let Err(error) = self.delete_replica().await {

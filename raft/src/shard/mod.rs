@@ -15,7 +15,8 @@
 //!    operations among its [`proposals`] instead, and returns them with their outcomes.
 //!
 //! [`maintenance`] runs beside this. It takes snapshots, bounds the log, and deletes the replica once the shard has
-//! moved away.
+//! moved away. On the leader it also runs [`timekeeping`], which proposes the [`wall_time`] for fixed windows, and ticks
+//! while slots are held.
 //!
 //! # Invariants
 //!
@@ -33,7 +34,9 @@ pub(crate) mod propose;
 pub(crate) mod replica;
 pub(crate) mod seam;
 pub(crate) mod state_machine;
+mod timekeeping;
 mod upgrade;
+mod wall_time;
 
 pub use upgrade::UpgradeError;
 

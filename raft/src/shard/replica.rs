@@ -10,9 +10,11 @@ use openraft::entry::RaftEntry;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use weir_admission::planted::Bug;
-use weir_admission::{Checkpoint, CheckpointStep, Operation, Rules, ShardId, Stamp, State};
+use weir_admission::{
+    AdminOperation, Checkpoint, CheckpointStep, Operation, Rules, ShardId, Stamp, State,
+};
 use weir_proto::stored::{StoredError, decode_batch};
 
 /// Records copied at a time for a snapshot, which takes a few tenths of a millisecond.
@@ -44,6 +46,8 @@ pub(crate) struct Replica {
     apply_lock: Arc<tokio::sync::Mutex<()>>,
     anchor: watch::Sender<Option<Anchor>>,
     interval: SnapshotInterval,
+    /// Signalled when an entry has put a policy.
+    policy_put: Notify,
 }
 
 struct Inner {
@@ -119,6 +123,7 @@ impl Replica {
             apply_lock: Arc::new(tokio::sync::Mutex::new(())),
             anchor: watch::Sender::new(None),
             interval,
+            policy_put: Notify::new(),
         })
     }
 
@@ -147,6 +152,11 @@ impl Replica {
     /// Follows the anchor of the newest term.
     pub(crate) fn anchors(&self) -> watch::Receiver<Option<Anchor>> {
         self.anchor.subscribe()
+    }
+
+    /// Waits until this node has applied a put since the last such wait ended.
+    pub(crate) async fn policy_put(&self) {
+        self.policy_put.notified().await;
     }
 
     /// Position and membership of the last entry applied.
@@ -245,6 +255,10 @@ impl Replica {
         drop(inner);
         if anchor != anchor_before {
             self.anchor.send_replace(anchor);
+        }
+        let is_put = |it: &Operation| matches!(it, Operation::Admin(AdminOperation::PutPolicy(_)));
+        if operations.iter().any(is_put) {
+            self.policy_put.notify_one();
         }
         applied.operations = operations;
         Ok(applied)

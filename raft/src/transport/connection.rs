@@ -36,6 +36,7 @@ pub(crate) enum Method {
     PreVote,
     TakesLead,
     NewestRules,
+    WallClock,
     TransferLeader,
     /// `Greet` on the wire.
     Gossip,
@@ -107,6 +108,12 @@ impl Connection {
         }
     }
 
+    /// The time since 1970 on the peer's wall clock.
+    pub(crate) async fn wall_clock(&self, timeout: Duration) -> Result<Duration, Status> {
+        let call = self.call(Method::WallClock, ANY_GROUP, &(), timeout);
+        call.await.map(Duration::from_micros)
+    }
+
     /// Calls the peer. It succeeds only if each side accepts the other's directory.
     pub(crate) async fn call<A: DeserializeOwned>(
         &self,
@@ -142,6 +149,7 @@ impl Connection {
             Method::PreVote => client.pre_vote(envelope).await,
             Method::TakesLead => client.takes_lead(envelope).await,
             Method::NewestRules => client.newest_rules(envelope).await,
+            Method::WallClock => client.wall_clock(envelope).await,
             Method::TransferLeader => client.transfer_leader(envelope).await,
             Method::Gossip => client.greet(envelope).await,
             Method::Fetch => client.fetch(envelope).await,

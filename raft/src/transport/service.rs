@@ -2,6 +2,7 @@
 
 use super::{Connection, Connections, append, body, check_certificate, snapshot};
 use crate::consensus::Consensus;
+use crate::host::WallClock;
 use crate::limits::{CONTACT_WITHIN, PEER_MESSAGE_BYTES, PEER_SNAPSHOTS_AT_ONCE};
 use crate::membership::catalog::{CatalogHandle, LogPosition};
 use crate::membership::gossip::Gossip;
@@ -34,6 +35,7 @@ struct Inner {
     /// In order of their numbers.
     groups: Vec<Consensus>,
     snapshots: Semaphore,
+    wall: WallClock,
 }
 
 type Answer = Result<Response<Envelope>, Status>;
@@ -45,6 +47,7 @@ impl PeerHandler {
         gossip: Gossip,
         catalog: CatalogHandle,
         groups: Vec<Consensus>,
+        wall: WallClock,
     ) -> Self {
         let snapshots = Semaphore::new(PEER_SNAPSHOTS_AT_ONCE);
         Self {
@@ -54,6 +57,7 @@ impl PeerHandler {
                 catalog,
                 groups,
                 snapshots,
+                wall,
             }),
         }
     }
@@ -206,6 +210,12 @@ impl PeerService for PeerHandler {
             .feature_level_max
             .min(FeatureLevel::REPLY_WINDOWS);
         self.answer(request.get_ref(), &level.rules().number())
+    }
+
+    async fn wall_clock(&self, request: Request<Envelope>) -> Answer {
+        let (_, ()) = self.open(&request)?;
+        let us = u64::try_from((self.inner.wall)().as_micros()).unwrap_or(u64::MAX);
+        self.answer(request.get_ref(), &us)
     }
 
     async fn transfer_leader(&self, request: Request<Envelope>) -> Answer {

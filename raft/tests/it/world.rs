@@ -18,6 +18,7 @@ use weir_admission::{
 };
 use weir_raft::Host;
 use weir_raft::catalog::Profile;
+use weir_raft::host::WallClock;
 use weir_raft::{
     Clock, Committed, Config, FeatureLevels, Group, Groups, MonotonicClock, NodeId, ProposeError,
     StartError, peer_server,
@@ -32,6 +33,8 @@ pub(crate) struct World {
     pub(crate) gate: Arc<Gate>,
     pub(crate) config: Config,
     pub(crate) clocks: BTreeMap<NodeId, Arc<dyn Clock>>,
+    /// Wall clocks instead of the machine's, from a node's next start.
+    pub(crate) walls: BTreeMap<NodeId, WallClock>,
     pub(crate) disks: BTreeMap<NodeId, Arc<Faults>>,
     /// Nodes that, from their next start, answer peers as a program does that knows only the first rules.
     pub(crate) older: BTreeSet<NodeId>,
@@ -82,6 +85,7 @@ impl World {
             levels: FeatureLevels::KNOWN,
             seeds: 1,
             joined: BTreeSet::new(),
+            walls: BTreeMap::new(),
             disks,
             older: BTreeSet::new(),
             nodes: BTreeMap::new(),
@@ -160,6 +164,7 @@ impl World {
         let connector = self.gate.connector(node);
         let address: SocketAddr = config.members[&node].peer.parse().unwrap();
         let clock = Arc::clone(&self.clocks[&node]);
+        let wall = self.walls.get(&node).cloned();
         let disk = Arc::new(FaultyDisk(Arc::clone(&self.disks[&node])));
         let (older, levels) = (self.older.contains(&node), self.levels);
         let (started, starting) = oneshot::channel();
@@ -173,6 +178,7 @@ impl World {
                 let host = Host {
                     disk,
                     clock,
+                    wall: wall.unwrap_or(Host::real().wall),
                     connector,
                     levels,
                     ..Host::real()
@@ -359,7 +365,8 @@ impl World {
         last
     }
 
-    /// Waits until every running node has the newest rules. After that a leader writes nothing by itself.
+    /// Waits until every running node has the newest rules. After that a leader writes nothing by itself, except for
+    /// fixed windows and slots.
     pub(crate) async fn upgraded(&self, shard: u32) {
         let upgraded =
             |node| self.group(node, shard).rules() == self.config.feature_level_max.rules();

@@ -1,0 +1,129 @@
+//! What a leader proposes because time passes: calendars for fixed windows, and ticks while slots are held.
+//!
+//! The rules read no clock, so both enter the log as operations. A shard with neither fixed windows nor held slots gets
+//! no entry. Its leader looks at its targets once a minute, after a put, and once whenever its log has fallen silent.
+
+use super::Group;
+use super::wall_time::Median;
+use crate::ProposeError;
+use crate::limits::CALENDAR_RETRY_AFTER;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout_at};
+use weir_admission::limits::{CALENDAR_EVERY, TICK_EVERY, WALL_SKEW};
+use weir_admission::{
+    Calendar, CalendarPeriod, Operation, State, SystemOperation, WallTime, ZoneName,
+};
+use weir_proto::zones;
+
+impl Group {
+    /// Keeps the shard's time whenever this node leads. Each term starts afresh, and so begins with a calendar. Never
+    /// returns.
+    pub(crate) async fn keep_time(&self) {
+        let mut leadership = self.leadership();
+        loop {
+            let leads = leadership.borrow_and_update().leader == Some(self.consensus().node());
+            tokio::select! {
+                biased;
+                changed = leadership.changed() => if changed.is_err() {
+                    return std::future::pending().await;
+                },
+                () = self.keep_calendar(), if leads => {}
+                () = self.keep_ticking(), if leads => {}
+            }
+        }
+    }
+
+    async fn keep_calendar(&self) {
+        loop {
+            // Errors are normal around an election.
+            while self.renew_calendar().await.is_err() {
+                sleep(CALENDAR_RETRY_AFTER).await;
+            }
+            let due = Instant::now() + Duration::from_micros(CALENDAR_EVERY);
+            // Only a put is a reason to look sooner: a window in an unknown zone lacks its calendar for good.
+            while timeout_at(due, self.replica().policy_put()).await.is_ok() {
+                if self.peek(State::lacks_calendar) {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Proposes a calendar if the shard needs one, and waits until it is applied.
+    async fn renew_calendar(&self) -> Result<(), ProposeError> {
+        // From here on the replica has all that earlier leaders committed.
+        let leader_term = self.leader_term().await?;
+        let Some(periods) = self.peek(State::calendar_periods) else {
+            return Ok(());
+        };
+        let median = self.wall_time().await.ok_or(ProposeError::NoQuorum)?;
+        if !self.accepts(median) {
+            return Ok(());
+        }
+        let order = self.inner.order.lock().await;
+        // Under the lock, so that the wall time is that of the entry's stamp.
+        let wall = median.at(self.replica().host().clock.now());
+        let batch = vec![self.calendar(wall, periods).into()];
+        let pending = self.write(&leader_term, batch).await?;
+        drop(order);
+        pending.await.map(drop)
+    }
+
+    /// False if the clocks contradict each other and the last calendar still serves, since cluster time carries it on.
+    fn accepts(&self, median: Median) -> bool {
+        if median.doubt <= Duration::from_micros(WALL_SKEW) {
+            return true;
+        }
+        tracing::warn!(
+            shard = self.shard().0,
+            apart = ?median.doubt,
+            "the wall clocks of the shard's voters disagree, and no majority of them settles it; set them right, or \
+             fixed windows may reset at the wrong time"
+        );
+        self.peek(State::lacks_calendar)
+    }
+
+    fn calendar(&self, wall: WallTime, periods: BTreeSet<CalendarPeriod>) -> Calendar {
+        let mut calendar = Calendar {
+            wall,
+            ..Calendar::default()
+        };
+        for period in periods {
+            let Some(ends) = zones::ends(&period, wall) else {
+                tracing::warn!(
+                    shard = self.shard().0,
+                    zone = period.zone.as_ref().map_or("UTC", ZoneName::as_str),
+                    "this program cannot tell when days begin in a time zone, so its fixed windows will stop \
+                     resetting; upgrade this node, or give the limit another zone"
+                );
+                continue;
+            };
+            calendar.ends.insert(period, ends);
+        }
+        calendar
+    }
+
+    async fn keep_ticking(&self) {
+        let every = Duration::from_micros(TICK_EVERY);
+        // An entry after which no slot was held. Only a later one can change that.
+        let mut idle_at = None;
+        loop {
+            let (applied, stamp) = self.replica().peek_at(|at, state| (at, state.now()));
+            let silent = self.now().as_micros().saturating_sub(stamp.as_micros());
+            if silent < TICK_EVERY {
+                sleep(Duration::from_micros(TICK_EVERY - silent)).await;
+                continue;
+            }
+            let pause = sleep(every);
+            if idle_at != Some(applied) && self.peek(State::holds_slots) {
+                // The next tick makes up for one that fails.
+                let tick = vec![Operation::System(SystemOperation::Tick)];
+                drop(self.submit(tick).await);
+            } else {
+                idle_at = Some(applied);
+            }
+            pause.await;
+        }
+    }
+}
