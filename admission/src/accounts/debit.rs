@@ -99,9 +99,9 @@ impl Accounts {
         waiter: &Waiter<'_>,
         route: &Route,
         granted: Granted,
-        seats: Vec<Seat>,
+        mut seats: Vec<Seat>,
     ) -> Debits {
-        self.serve(now, waiter, &seats);
+        self.serve(now, waiter, &mut seats);
         let mut debits = Debits {
             labels: route.labels.clone(),
             digest: route.digest,

@@ -144,7 +144,10 @@ impl Accounts {
             );
             let credit_ns = self.slot_credit_ns(now, caller, stop);
             let order = self.queues.open(now, stop, caller.policy);
-            order.widen_credit(credit_ns);
+            if credit_ns > 0 {
+                order.widen_credit(credit_ns);
+                order.forfeit(member);
+            }
             let tag = order.next_place(member).tag;
             order.take_place(member, Place { tag, serial }, share, caller.policy);
             seats.push(Seat { stop, tag, share });
@@ -154,6 +157,7 @@ impl Accounts {
         seats
     }
 
+    /// The credit of those who wait for the slots of a stop; 0 if it has none.
     fn slot_credit_ns(&self, now: Time, caller: Caller<'_>, stop: Stop) -> u64 {
         let slots = self
             .enforced(caller.policy, stop)
@@ -196,18 +200,39 @@ impl Accounts {
     }
 
     /// Advances the tags for a call that is granted. Its queues may be gone before it ends, so they do not count it.
-    pub(super) fn serve(&mut self, now: Time, waiter: &Waiter<'_>, seats: &[Seat]) {
+    pub(super) fn serve(&mut self, now: Time, waiter: &Waiter<'_>, seats: &mut [Seat]) {
+        let Waiter {
+            caller,
+            member,
+            serial,
+            ..
+        } = *waiter;
         for seat in seats {
+            // A call for slots keeps the share of its place, which its end corrects in full. Any other is served for
+            // its present estimate, as in the target's queue.
+            let is_for_slots = self.slot_credit_ns(now, caller, seat.stop) > 0;
+            if !is_for_slots {
+                seat.share = self.share(
+                    caller,
+                    seat.stop,
+                    &waiter.charge.units,
+                    waiter.share,
+                    waiter.holding,
+                );
+            }
             if let Some(order) = self.queues.order_mut(seat.stop.queue) {
+                if is_for_slots {
+                    order.forfeit(member);
+                }
                 order.serve(
-                    waiter.member,
+                    member,
                     Place {
                         tag: seat.tag,
-                        serial: waiter.serial,
+                        serial,
                     },
                     seat.share,
                 );
-                order.end_grant(now, waiter.member.queue, Share::NONE, Ending::Over);
+                order.end_grant(now, member.queue, Share::NONE, Ending::Over);
             }
         }
     }

@@ -153,6 +153,23 @@ impl FairQueue {
         }
     }
 
+    /// Forfeits what a waiting tenant is behind beyond its credit, from its finish tag as well as from its start tag.
+    ///
+    /// Queues for slots call this before each place and each grant, so that the two tags stay exactly the tenant's waiting
+    /// shares apart. Their shares are estimates of time, which can be off tenfold. Otherwise a backlog that was
+    /// overestimated once would put all its tenant's later places in front of the others.
+    pub(crate) fn forfeit(&mut self, member: Member<'_>) {
+        if let Some(queue) = self
+            .tenants
+            .get_mut(member.queue)
+            .filter(|queue| !queue.is_idle())
+            && let Some(priority) = self.priorities.get(member.rank.0)
+        {
+            let tag = priority.tenant_tag(queue.tag, true);
+            (queue.tag, queue.finish) = (tag, queue.finish.moved(queue.tag, tag));
+        }
+    }
+
     /// Moves the tags by the `change` of the share of a call that is not among the grants, if its tenant is still known.
     pub(crate) fn correct(&mut self, key: QueueKey, change: Share, ending: Ending) {
         if let Some(queue) = self.tenants.get_mut(key) {

@@ -48,6 +48,11 @@ impl Tag {
         self.max(Tag(front.0.saturating_sub(credit_ns.saturating_mul(SCALE))))
     }
 
+    /// This tag, moved as far as another has moved `from` one point `to` another.
+    pub(super) fn moved(self, from: Tag, to: Tag) -> Tag {
+        Tag(self.0.saturating_add(to.0.saturating_sub(from.0)))
+    }
+
     /// The share that leads from here to `later`, in nanoseconds, and whether it was rounded down. `None` if that tag
     /// is earlier.
     pub(super) fn share_until(self, later: Tag, weight: Weight) -> Option<(i128, bool)> {

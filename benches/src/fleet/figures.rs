@@ -28,6 +28,10 @@ pub struct Figures {
 pub struct GroupFigures {
     /// Calls that were sent.
     pub calls: usize,
+    /// The tokens that they used.
+    pub tokens: u64,
+    /// The time that they took at the provider.
+    pub service: Micros,
     /// 95th percentile of the time from the first ask to sending.
     pub wait_p95: Micros,
     /// The longest such time.
@@ -41,6 +45,7 @@ pub(super) struct Arrival {
     pub(super) tenant: usize,
     pub(super) tokens: u64,
     pub(super) waited: Micros,
+    pub(super) service: Micros,
 }
 
 impl Arrival {
@@ -112,12 +117,14 @@ impl Record {
             .arrivals
             .iter()
             .filter(|arrival| arrival.group == group);
-        let mut waits: Vec<Micros> = served.map(|arrival| arrival.waited).collect();
+        let mut waits: Vec<Micros> = served.clone().map(|arrival| arrival.waited).collect();
         let calls = waits.len();
         let unserved = self.unserved.iter().filter(|(of, _)| *of == group);
         waits.extend(unserved.map(|(_, since)| end - since));
         GroupFigures {
             calls,
+            tokens: served.clone().map(|arrival| arrival.tokens).sum(),
+            service: served.map(|arrival| arrival.service).sum(),
             wait_p95: percentile(waits.iter().copied(), 95),
             wait_max: percentile(waits, 100),
         }

@@ -37,9 +37,10 @@ pub fn three_priorities(cap: Cap, callers: [usize; 3], seconds: u64) -> Load {
     }
 }
 
-fn one_priority(cap: Cap, groups: Vec<Group>, judged: std::ops::Range<Micros>) -> Load {
+pub(super) fn one_priority(cap: Cap, groups: Vec<Group>, judged: std::ops::Range<Micros>) -> Load {
     Load {
         caps: vec![cap],
+        scoped: Vec::new(),
         change: None,
         reply_window: None,
         weights: vec![1],

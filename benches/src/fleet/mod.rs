@@ -24,13 +24,14 @@ mod events;
 mod figures;
 pub mod loads;
 mod names;
+pub mod quotas;
 mod random;
 pub mod regions;
 mod run;
 
 pub use figures::{Figures, GroupFigures};
 use std::ops::RangeInclusive;
-use weir_admission::Micros;
+use weir_admission::{Micros, ScopedLimit};
 
 /// A millisecond.
 pub const MS: Micros = 1_000;
@@ -45,6 +46,8 @@ pub type Between = RangeInclusive<u64>;
 pub struct Load {
     /// Sliding limits that a provider enforces. The first should be the one that binds.
     pub caps: Vec<Cap>,
+    /// Limits for each tenant or for some models, fixed windows and slots.
+    pub scoped: Vec<ScopedLimit>,
     /// A time at which the first cap changes, and its new units.
     pub change: Option<(Micros, u64)>,
     /// The policy's reply window, unless it is the default.
@@ -77,7 +80,8 @@ pub enum Dimension {
     Tokens,
 }
 
-/// Callers that behave alike, each making one call after the other. Groups of one priority share their tenants.
+/// Callers that behave alike, each making one call after the other. Groups of one priority share their tenants of
+/// the same number.
 #[derive(Clone, Debug)]
 pub struct Group {
     /// Index into [`Load::weights`].
@@ -86,6 +90,10 @@ pub struct Group {
     pub callers: usize,
     /// Weights of the tenants to which they belong in turn. Not empty.
     pub tenants: Vec<u32>,
+    /// The number of the first of these tenants.
+    pub first_tenant: usize,
+    /// The value of their label `model`.
+    pub model: Option<&'static str>,
     /// How they come back when deferred.
     pub back: Back,
     /// How late a timer fires, or an engine runs the next step.
@@ -112,6 +120,8 @@ pub struct Group {
     pub end: Micros,
     /// Percentage of deferrals after which a caller never returns. Its work begins anew five seconds later.
     pub lost_percent: u64,
+    /// Percentage of calls that are never released.
+    pub unreleased_percent: u64,
 }
 
 /// How a deferred caller comes back.
@@ -150,6 +160,9 @@ impl Default for Group {
             begin: 0..=200 * MS,
             end: Micros::MAX,
             lost_percent: 0,
+            unreleased_percent: 0,
+            first_tenant: 0,
+            model: None,
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use super::{Cap, Dimension};
 use weir_admission::{
-    DimensionName, Limit, LimitName, Principal, PriorityName, TargetName, TenantName,
+    DimensionName, LabelName, LabelValue, Labels, Limit, LimitName, Principal, PriorityName,
+    TargetName, TenantName,
 };
 
 #[expect(clippy::expect_used, reason = "all names and costs are made here")]
@@ -28,6 +29,15 @@ pub(super) fn priority(number: usize) -> PriorityName {
 
 pub(super) fn dimension(of: Dimension) -> DimensionName {
     valid(DimensionName::new(&format!("{of:?}")))
+}
+
+pub(super) fn model_label() -> LabelName {
+    valid(LabelName::new("model"))
+}
+
+pub(super) fn labels(model: Option<&str>) -> Labels {
+    let label = model.map(|model| (model_label(), valid(LabelValue::new(model))));
+    Labels::new(Vec::from_iter(label)).unwrap_or_default()
 }
 
 pub(super) fn sliding(number: usize, cap: Cap) -> Limit {

@@ -1,7 +1,7 @@
 //! The operations of a run.
 
 use super::Caller;
-use crate::fleet::names::{dimension, principal, priority, sliding, target, tenant, valid};
+use crate::fleet::names::{dimension, labels, principal, priority, sliding, target, tenant, valid};
 use crate::fleet::{Back, Cap, Dimension, Load};
 use weir_admission::{
     Admit, Amounts, CallOutcome, Extend, GrantId, Micros, Operation, Policy, Priority, PutPolicy,
@@ -24,6 +24,7 @@ pub(super) fn put(load: &Load, first_cap: u64) -> Operation {
     };
     let mut policy = Policy {
         limits: load.caps.iter().enumerate().map(limit).collect(),
+        scoped_limits: load.scoped.clone(),
         reply_window: load.reply_window,
         ..Policy::default()
     };
@@ -40,7 +41,7 @@ pub(super) fn put(load: &Load, first_cap: u64) -> Operation {
         for (number, &weight) in group.tenants.iter().enumerate() {
             policy
                 .tenant_weights
-                .insert(tenant(group.priority, number), weight);
+                .insert(tenant(group.priority, group.first_tenant + number), weight);
         }
     }
     Operation::from(PutPolicy {
@@ -55,7 +56,7 @@ pub(super) fn ask(load: &Load, caller: &Caller) -> Operation {
     let group = &load.groups[caller.group];
     Operation::from(Admit {
         target: target(),
-        tenant: tenant(group.priority, caller.tenant),
+        tenant: tenant(group.priority, group.first_tenant + caller.tenant),
         principal: principal(),
         priority: priority(group.priority),
         admission_id: caller.call.to_le_bytes().into(),
@@ -68,7 +69,7 @@ pub(super) fn ask(load: &Load, caller: &Caller) -> Operation {
         dry_run: false,
         wake: group.back == Back::Woken || caller.only_queues,
         answer_within: if group.name_windows { caller.window } else { 0 },
-        labels: weir_admission::Labels::NONE,
+        labels: labels(group.model),
     })
 }
 

@@ -12,7 +12,7 @@ use super::random::Random;
 use super::{Back, Figures, Group, Load, MS, SECOND};
 use std::collections::{BTreeMap, VecDeque};
 use weir_admission::{
-    AdmitOutcome, Admitted, Deferred, Micros, Operation, Outcome, Rules, Stamp, State,
+    AdmitOutcome, Admitted, Calendar, Deferred, Micros, Operation, Outcome, Rules, Stamp, State,
     WorkerOutcome,
 };
 
@@ -95,6 +95,11 @@ impl Load {
         for (at, units) in [(0, self.caps[0].units)].into_iter().chain(self.change) {
             run.events
                 .schedule(at, Event::Apply(messages::put(self, units)));
+        }
+        if !self.scoped.is_empty() {
+            // Fixed windows begin with the run.
+            run.events
+                .schedule(0, Event::Apply(Calendar::default().into()));
         }
         run.events.schedule(0, Event::Wake);
         for (group, of) in self.groups.iter().enumerate() {
@@ -271,24 +276,27 @@ impl<'a> Run<'a> {
         let caller = &mut self.callers[number];
         let waited = sent - caller.since.take().unwrap_or(sent);
         caller.late = 0;
+        let service = self.random.draw(&group.service);
         self.record.arrivals.push(Arrival {
+            service,
             at,
             group: caller.group,
             tenant: caller.tenant,
             tokens,
             waited,
         });
-        let done = at + self.random.draw(&group.service);
+        let done = at + service;
         let (way, sent_late) = (self.one_way(number), group.name_windows.then_some(late));
         if (1..done - sent).contains(&admitted.confirm_after) {
             let extend = messages::extend(grant, sent_late);
             self.events
                 .schedule(sent + admitted.confirm_after + way, Event::Apply(extend));
         }
-        self.events.schedule(
-            done + way,
-            Event::Apply(messages::release(self.load, grant, tokens, sent_late)),
-        );
+        if group.unreleased_percent == 0 || self.random.draw(&(0..=99)) >= group.unreleased_percent
+        {
+            let release = messages::release(self.load, grant, tokens, sent_late);
+            self.events.schedule(done + way, Event::Apply(release));
+        }
         let pause = self.random.draw(&group.pause);
         self.events.schedule(done + pause, Event::Begin(number));
     }
