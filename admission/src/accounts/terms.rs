@@ -34,7 +34,9 @@ impl Record for TenantTerms {
 impl Accounts {
     /// The cap of the caller's account in a limit. The most specific setting wins.
     pub(super) fn cap(&self, limit: &ScopedLimit, caller: Caller<'_>) -> u64 {
-        let Some(each) = &limit.each else {
+        let has_exceptions =
+            !limit.caps.is_empty() || !limit.tier_caps.is_empty() || self.terms.len() > 0;
+        let Some(each) = limit.each.as_ref().filter(|_| has_exceptions) else {
             return limit.cap;
         };
         let own = || self.terms.get(caller.digest)?.terms.caps.get(&limit.name);

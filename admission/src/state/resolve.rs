@@ -177,12 +177,18 @@ fn bounds(
                 "must not name micro_usd, which follows from the target's prices",
             )?;
         }
-        [lower, upper] = [lower, upper].map(|units| {
+        let priced = |units: &Units| {
             let price =
-                bill.price(|dimension| Some(target.dimensions().units_of(&units, dimension)));
+                bill.price(|dimension| Some(target.dimensions().units_of(units, dimension)));
             // A call that names its use only afterwards must not pass a budget that is spent.
-            target.with_money(&units, price.micro_usd().max(u64::from(!bill.is_free())))
-        });
+            target.with_money(units, price.micro_usd().max(u64::from(!bill.is_free())))
+        };
+        lower = priced(&lower);
+        upper = if cost_max.is_empty() {
+            lower
+        } else {
+            priced(&upper)
+        };
     }
     let lower = match target.policies().settings().estimate {
         Estimate::Reserve => upper,
