@@ -473,3 +473,59 @@ tests:
             exp_annotations:
               summary: "A branch of t holds a block and is not heard"
               runbook: docs/operate/runbook.md#a-region-is-cut-off
+
+  - name: WeirLedgerFilling, but not while there is room
+    interval: 30s
+    input_series:
+      - {series: 'weir_ledger_rows{job="weir",target="t"}', values: '80001x60'}
+      - {series: 'weir_ledger_rows{job="weir",target="u"}', values: '80000x60'}
+    alert_rule_test:
+      - alertname: WeirLedgerFilling
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, target: t}
+            exp_annotations:
+              summary: "The ledger of t has over 80 % of its rows"
+              runbook: docs/operate/runbook.md#a-ledger-is-full
+
+  - name: WeirLedgerOverflows, but not after a take
+    interval: 30s
+    input_series:
+      - {series: 'weir_ledger_overflow_calls{job="weir",target="t"}', values: '0x50 1x10'}
+      - {series: 'weir_ledger_overflow_calls{job="weir",target="u"}', values: '9x50 0x10'}
+    alert_rule_test:
+      - alertname: WeirLedgerOverflows
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: weir, target: t}
+            exp_annotations:
+              summary: "Calls to t are booked without their tenants"
+              runbook: docs/operate/runbook.md#a-ledger-is-full
+
+  - name: WeirAccountsFilling, but not a short peak
+    interval: 30s
+    input_series:
+      - {series: 'weir_accounts{job="weir",target="t"}', values: '840000x60'}
+      - {series: 'weir_accounts{job="weir",target="u"}', values: '1000x57 900000x2'}
+    alert_rule_test:
+      - alertname: WeirAccountsFilling
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, target: t}
+            exp_annotations:
+              summary: "t has over 80 % of the accounts that it can have"
+              runbook: docs/operate/runbook.md#a-target-has-too-many-accounts
+
+  - name: WeirTermsFilling, but not while there is room
+    interval: 30s
+    input_series:
+      - {series: 'weir_tenants_with_terms{job="weir",target="t"}', values: '200001x60'}
+      - {series: 'weir_tenants_with_terms{job="weir",target="u"}', values: '100000x60'}
+    alert_rule_test:
+      - alertname: WeirTermsFilling
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, target: t}
+            exp_annotations:
+              summary: "t has terms for over 80 % of the tenants that can have them"
+              runbook: docs/operate/runbook.md#a-target-has-too-many-accounts

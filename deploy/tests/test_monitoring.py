@@ -16,6 +16,16 @@ DASHBOARD = CHART / "monitoring/dashboard.json"
 ALERTS = [rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]]
 # Panels about what this test's cluster does not have.
 MAY_BE_EMPTY = {"Errors", "Starts in regions, by source", "Certificates expire in"}
+# A target for the panels about quotas and money. Its second call would be held, and its third is rejected.
+QUOTAS = """
+[[target]]
+name = "quotas"
+prices.model."*" = { requests = "1" }
+priority = [{ name = "p", weight = 1 }]
+limit = [
+  { name = "running", dimension = "requests", kind = "slots", cap = 8, ttl = "5m" },
+  { name = "trial", each = "tenant", dimension = "requests", cap = 1, per = "1h", enforce = false }]
+"""
 
 
 def test_every_alert_passes_a_test():
@@ -79,6 +89,10 @@ def test_panels_fill_and_a_lost_quorum_is_noticed(compose):
     for outcome in ("ok --actual requests=1", "throttled"):
         grant = json.loads(ctl("admit openai/gpt-5 --tenant a --priority batch --cost requests=1 --output json"))
         ctl(f"release openai/gpt-5 {grant['grant']} --outcome {outcome}")
+    ctl("apply -f /dev/stdin", input=QUOTAS)
+    for _ in range(2):
+        ctl("admit quotas")
+    compose("exec", "-T", "node1", "sh", "-c", "! weir ctl admit quotas --cost requests=9")
     for panel in json.loads(DASHBOARD.read_text())["panels"]:
         print(title := panel["title"])
         for target in panel.get("targets", []):

@@ -175,6 +175,39 @@ groups:
           summary: "Over 10 % of the grants of {{ $labels.target }} come too late"
           runbook: docs/operate/runbook.md#grants-come-too-late
 
+      # Calls in the overflow row cannot be billed to anybody, so the first alert comes while there is room.
+      - alert: WeirLedgerFilling
+        expr: max by (job, target) (weir_ledger_rows) > 0.8 * 100000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The ledger of {{ $labels.target }} has over 80 % of its rows"
+          runbook: docs/operate/runbook.md#a-ledger-is-full
+
+      - alert: WeirLedgerOverflows
+        expr: max by (job, target) (weir_ledger_overflow_calls) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Calls to {{ $labels.target }} are booked without their tenants"
+          runbook: docs/operate/runbook.md#a-ledger-is-full
+
+      - alert: WeirAccountsFilling
+        expr: max by (job, target) (weir_accounts) > 0.8 * 1048576
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.target }} has over 80 % of the accounts that it can have"
+          runbook: docs/operate/runbook.md#a-target-has-too-many-accounts
+
+      - alert: WeirTermsFilling
+        expr: max by (job, target) (weir_tenants_with_terms) > 0.8 * 250000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.target }} has terms for over 80 % of the tenants that can have them"
+          runbook: docs/operate/runbook.md#a-target-has-too-many-accounts
+
       # A node says when a renewal is overdue, by the certificate's lifetime. The second part is for older nodes.
       - alert: WeirCertificateExpires
         expr: |
