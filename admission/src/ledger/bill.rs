@@ -48,6 +48,15 @@ impl Price {
     }
 }
 
+impl Policy {
+    /// The units of `micro_usd` that a [report](crate::Report) with these labels and this use is charged; `None` without
+    /// prices.
+    pub fn reported_micro_usd(&self, labels: &Labels, actual: &Amounts) -> Option<u64> {
+        let bill = Bill::of_ungated(self, labels, actual)?;
+        Some(bill.price(|dimension| actual.get(dimension)).micro_usd())
+    }
+}
+
 impl Bill {
     /// The bill of a call with these labels, without units; `None` if the policy has no prices.
     ///

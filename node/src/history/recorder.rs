@@ -7,9 +7,10 @@ use crate::request::batch::Propose;
 use crate::telemetry::metrics::{EstimateMetrics, Measured};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use std::collections::BTreeMap;
 use weir_admission::{
-    Admit, AdmitOutcome, Amounts, CallOutcome, GrantId, Operation, Outcome, ReportOutcome,
-    Settlement, ShardId, WorkerOperation, WorkerOutcome,
+    Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, GrantId, Operation, Outcome,
+    ReportOutcome, Settlement, ShardId, WorkerOperation, WorkerOutcome,
 };
 use weir_raft::{Committed, Group, ProposeError};
 
@@ -32,16 +33,35 @@ impl Propose for Counted {
     async fn propose(&self, batch: Vec<Operation>) -> Result<Self::Pending, ProposeError> {
         let pending = self.group.submit(batch).await?;
         let (history, estimates) = (self.recorder.0.clone(), self.estimates.clone());
+        let group = self.group.clone();
         let counted = async move {
             let committed = pending.await?;
             if let Some(history) = history {
-                history.count(&committed);
+                history.count(&committed, &prices_of_reports(&group, &committed));
             }
             estimates.settled(measured(&committed));
             Ok(committed)
         };
         Ok(counted.boxed())
     }
+}
+
+/// The price in micro-USD of each report in an entry, by its offset. A report's outcome does not tell it, so it is computed
+/// again, by the policy that is in force a moment later.
+fn prices_of_reports(group: &Group, committed: &Committed) -> BTreeMap<u32, u64> {
+    let price = |(offset, operation): (u32, &Operation)| {
+        let Operation::Worker(WorkerOperation::Report(call)) = operation else {
+            return None;
+        };
+        group.peek(|state| {
+            let policy = state.policy(&call.target)?;
+            Some((
+                offset,
+                policy.reported_micro_usd(&call.labels, &call.actual)?,
+            ))
+        })
+    };
+    (0..).zip(&committed.operations).filter_map(price).collect()
 }
 
 /// Charge and reported use of the calls that an entry released. Only of successful calls: the use of failed ones says
@@ -87,8 +107,8 @@ impl Recorder {
 }
 
 impl Shared {
-    /// Counts the outcomes of one entry in the current minute.
-    pub(super) fn count(&self, committed: &Committed) {
+    /// Counts the outcomes of one entry in the current minute, with the `prices` of its reports.
+    pub(super) fn count(&self, committed: &Committed, prices: &BTreeMap<u32, u64>) {
         let now = self.now();
         let mut minutes = self.minutes();
         let minute = minutes.at(now);
@@ -112,7 +132,7 @@ impl Shared {
                 ) => {
                     let row = minute.row(Key::of(&call.target, &call.tenant, &call.priority));
                     row.ungated += 1;
-                    charge(row, &call.actual);
+                    charge_report(row, &call.actual, prices.get(&offset).copied());
                 }
                 // All other outcomes charge nothing new.
                 _ => {}
@@ -152,6 +172,18 @@ fn count_settlement(minute: &mut Minute, operation: &Operation, settlement: &Set
         && let CallOutcome::Throttled { .. } = release.outcome
     {
         minute.row(key()).throttled += 1;
+    }
+}
+
+/// A price replaces the money that the caller has named.
+fn charge_report(row: &mut Counts, actual: &Amounts, micro_usd: Option<u64>) {
+    let Some((price, money)) = micro_usd.zip(DimensionName::new(DimensionName::MICRO_USD).ok())
+    else {
+        return charge(row, actual);
+    };
+    let others = actual.iter().filter(|(dimension, _)| **dimension != money);
+    for (dimension, units) in others.chain([(&money, price)]).filter(|it| it.1 > 0) {
+        row.count(dimension, units, 0);
     }
 }
 

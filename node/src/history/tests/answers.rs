@@ -181,7 +181,7 @@ impl World {
         };
         let committed = self.apply(operation);
         self.count(act, &committed.outcomes[0]);
-        history.count(&committed);
+        history.count(&committed, &Default::default());
     }
 
     fn sum(&mut self, call: usize) -> &mut Sum {

@@ -22,6 +22,8 @@ pub(super) struct Findings {
     longest: Option<(Micros, TargetName, LimitName)>,
     /// Limits that go on with their recorded use, although that may be too low.
     trusted: usize,
+    /// Targets with prices, whose ledgers may lack later bookings and takes.
+    ledgers: usize,
 }
 
 impl Findings {
@@ -55,6 +57,7 @@ impl Findings {
             used_up: 0,
             longest: None,
             trusted: 0,
+            ledgers: 0,
         }
     }
 
@@ -89,16 +92,20 @@ impl Findings {
 
     fn count_limits(&mut self, state: &State) {
         for target in state.target_names() {
-            for limit in state
-                .policy(target)
-                .iter()
-                .flat_map(|policy| &policy.limits)
-            {
-                if limit.per > self.per_max {
+            let Some(policy) = state.policy(target) else {
+                continue;
+            };
+            self.ledgers += usize::from(!policy.prices.is_empty());
+            let plain = policy.limits.iter().map(|it| (it.per, &it.name));
+            // Calls that began later hold slots for one TTL at most, since their heartbeats are refused.
+            let scoped = policy.scoped_limits.iter();
+            let scoped = scoped.filter_map(|it| Some((it.nominal_period().or(it.ttl)?, &it.name)));
+            for (per, name) in plain.chain(scoped) {
+                if per > self.per_max {
                     self.trusted += 1;
                 } else {
                     self.used_up += 1;
-                    let this = (limit.per, target.clone(), limit.name.clone());
+                    let this = (per, target.clone(), name.clone());
                     self.longest = self.longest.take().max(Some(this));
                 }
             }
@@ -125,6 +132,13 @@ impl fmt::Display for Findings {
                 f,
                 "\n{} will go on with the recorded use, and can be exceeded by later grants",
                 counted(self.trusted, "limit")
+            )?;
+        }
+        if self.ledgers > 0 {
+            writeln!(
+                f,
+                "\n{} will be as recorded: later spending is missing, and what was taken later is billed twice unless you subtract it",
+                counted(self.ledgers, "ledger")
             )?;
         }
         Ok(())

@@ -77,6 +77,12 @@ fn counted(release: &Release, charged: &Amounts, policy: Option<&Policy>) -> Opt
         let most: &mut u64 = units.entry(limit.dimension.clone()).or_default();
         *most = used.max(*most).max(if reserves { charged } else { 0 });
     }
+    // The policy may have got scoped limits or prices since the call started on the block.
+    for dimension in policy.into_iter().flat_map(Policy::dimensions) {
+        if let Some(used) = release.actual.get(&dimension).or(charged.get(&dimension)) {
+            units.entry(dimension).or_insert(used);
+        }
+    }
     Amounts::new(units.into_iter().collect()).ok()
 }
 
@@ -175,7 +181,7 @@ impl BranchTask {
                 attempt: ask.attempt,
                 actual: call.units.clone(),
                 age: age.min(CALLER_DURATION_MAX),
-                labels: weir_admission::Labels::NONE,
+                labels: ask.labels.clone(),
             };
             let report = Operation::from(report);
             self.upstream.send(&report.into(), Purpose::HandIn(*id));
