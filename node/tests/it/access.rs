@@ -1,5 +1,6 @@
 //! Access control, as workers and operators meet it.
 
+mod accounts;
 mod audit;
 mod stale;
 

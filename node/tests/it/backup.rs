@@ -9,11 +9,11 @@ use weir_node::dev::{Cluster, ClusterOptions};
 use weir_proto::v1 as wire;
 use weir_raft::{FeatureLevel, NodeId};
 
-fn within(dir: &Path, name: &str) -> String {
+pub(crate) fn within(dir: &Path, name: &str) -> String {
     dir.join(name).to_str().unwrap().to_owned()
 }
 
-fn options_in(dir: &Path, name: &str, nodes: usize) -> ClusterOptions {
+pub(crate) fn options_in(dir: &Path, name: &str, nodes: usize) -> ClusterOptions {
     ClusterOptions {
         nodes,
         data_dir: Some(dir.join(name)),
@@ -22,7 +22,7 @@ fn options_in(dir: &Path, name: &str, nodes: usize) -> ClusterOptions {
 }
 
 /// Runs a command that writes node 1 of the cluster `name`, and expects its exit code and a text.
-async fn expect(dir: &Path, name: &str, command: &[&str], (code, text): (i32, &str)) {
+pub(crate) async fn expect(dir: &Path, name: &str, command: &[&str], (code, text): (i32, &str)) {
     let data_dir = within(&dir.join(name), "node-1");
     let (found, stdout, stderr) = run(&[command, &["--data-dir", &data_dir]].concat()).await;
     let said = stdout + &stderr;
@@ -32,7 +32,7 @@ async fn expect(dir: &Path, name: &str, command: &[&str], (code, text): (i32, &s
     );
 }
 
-async fn start_written(dir: &Path, name: &str) -> Cluster {
+pub(crate) async fn start_written(dir: &Path, name: &str) -> Cluster {
     let cluster = Cluster::start(options_in(dir, name, 1)).await.unwrap();
     cluster.ready(PATIENCE).await.unwrap();
     cluster

@@ -8,6 +8,7 @@
 )]
 
 mod access;
+mod accounts;
 mod admit;
 mod backup;
 mod bad_input;

@@ -247,6 +247,7 @@ async fn the_schema_is_available_by_reflection() {
         .map(|service| service.name)
         .collect();
     for name in [
+        "weir.v1.AccountsService",
         "weir.v1.AdmissionService",
         "weir.v1.TargetsService",
         "weir.v1.ClusterService",

@@ -6,6 +6,7 @@
 mod page;
 
 use self::page::{code, sentence, table};
+use crate::accounts::{HIGH, parsed};
 use crate::command::{run, weir};
 use crate::ctl::ctl_json;
 use crate::observe::http;
@@ -20,14 +21,27 @@ use weir_node::metrics::{ClosedConnection, Metrics};
 use weir_proto::v1::CallOutcome;
 
 /// The parts of the page, each with the beginnings of its metrics' names after `weir_`.
-const PARTS: [(&str, &[&str]); 9] = [
+const PARTS: [(&str, &[&str]); 10] = [
     (
         "calls",
-        &["admit_", "defer_", "estimate_", "refused_", "upstream_"],
+        &[
+            "admit_",
+            "defer_",
+            "estimate_",
+            "refused_",
+            "rejections",
+            "upstream_",
+        ],
     ),
     (
         "targets",
         &["bucket_", "late_", "queue_", "served_", "share_"],
+    ),
+    (
+        "accounts",
+        &[
+            "accounts", "blocked_", "booked_", "ledger_", "limit_", "shed_", "tenants_",
+        ],
     ),
     ("regions", &["branch_", "lent_", "silent_", "starts_"]),
     ("members", &["feature_", "members", "replicas", "shards_"]),
@@ -100,7 +114,8 @@ fn label_names(sample: &str) -> Vec<String> {
     names.collect()
 }
 
-/// A call through the branch in `eu`, and at the leader an error, a call that succeeds and one that gets a 429.
+/// A call through the branch in `eu`, and at the leader an error, a call that succeeds, one that gets a 429 and one that a
+/// scoped limit rejects.
 async fn make_calls(cluster: &Cluster) {
     let patient = Options::new(cluster.client_addresses())
         .try_timeout(Duration::from_secs(10))
@@ -125,6 +140,12 @@ async fn make_calls(cluster: &Cluster) {
         settled.outcome = outcome.into();
         raw.release(settled).await.unwrap();
     }
+
+    let closed = "limit = [{ dimension = 'requests', kind = 'slots', cap = 0, ttl = '30s' }]";
+    let closed = parsed(&format!("{HIGH}\n{closed}"));
+    near.put_target("closed", closed, None).await.unwrap();
+    let call = Call::new("closed", "acme", "high").cost("requests", 1);
+    near.admit_wait(&call).await.unwrap_err();
 }
 
 /// Scrapes a process with certificates, first while it waits to be invited, and then as a member.

@@ -47,7 +47,7 @@ fn error_of(answer: &wire::SessionAnswer) -> WireError {
     }
 }
 
-fn decision(answer: &wire::SessionAnswer) -> &Decision {
+pub(crate) fn decision(answer: &wire::SessionAnswer) -> &Decision {
     match &answer.answer {
         Some(Answer::Admit(answer)) => answer.decision.as_ref().unwrap(),
         other => panic!("no decision: {other:?}"),

@@ -3,7 +3,7 @@
 use super::*;
 
 /// The records of `ops` as `what | before | after`, once `last` is among them. Outcomes may follow their answers.
-async fn trail_until(ops: &User, last: &str) -> Vec<String> {
+pub(super) async fn trail_until(ops: &User, last: &str) -> Vec<String> {
     let line = |record: &Value| {
         let parts = ["what", "before", "after"].map(|key| record[key].as_str().unwrap());
         parts.join(" | ").replace('\n', "; ")

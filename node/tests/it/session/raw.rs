@@ -81,7 +81,7 @@ fn frame(next: &mut u64, operations: Vec<Operation>) -> wire::SessionRequest {
 
 impl Raw {
     /// Opens a session and exchanges hellos.
-    pub(super) async fn connect(cluster: &Cluster, node: NodeId) -> Raw {
+    pub(crate) async fn connect(cluster: &Cluster, node: NodeId) -> Raw {
         let mut session = open(cluster, node).await;
         session.send(hello()).await;
         let answer = session.receive().await.unwrap();
@@ -98,7 +98,7 @@ impl Raw {
     }
 
     /// Sends one frame, and returns the sequence number of its first operation.
-    pub(super) async fn ask(&mut self, operations: Vec<Operation>) -> u64 {
+    pub(crate) async fn ask(&mut self, operations: Vec<Operation>) -> u64 {
         let first = self.next;
         let frame = frame(&mut self.next, operations);
         self.out.as_ref().unwrap().send(frame).await.unwrap();
@@ -132,7 +132,7 @@ impl Raw {
     }
 
     /// Receives `count` answers, by sequence number.
-    pub(super) async fn answers(&mut self, count: usize) -> BTreeMap<u64, wire::SessionAnswer> {
+    pub(crate) async fn answers(&mut self, count: usize) -> BTreeMap<u64, wire::SessionAnswer> {
         let mut answers = BTreeMap::new();
         while answers.len() < count {
             let Some(Message::Frame(frame)) = self.receive().await else {

@@ -194,6 +194,13 @@ fn greeting(cluster: &Cluster, args: &DevArgs, target: &wire::Target) -> String 
 /// What the target allows, and commands to paste.
 fn to_try(target: &wire::Target, ctl: &str, region: Option<&str>) -> String {
     let policy = target.policy.clone().unwrap_or_default();
+    if !policy.scoped_limits.is_empty() || !policy.prices.is_empty() {
+        // An earlier run has left this policy, and what a call needs depends on its labels.
+        let name = &target.name;
+        return format!(
+            "\nTarget {name} has the policy of an earlier run:\n\n  {ctl} target {name}\n"
+        );
+    }
     let limits = policy.limits.iter().map(|limit| {
         let per = write_span(limit.per_us);
         format!("{} {} per {per}", limit.cap, limit.dimension)

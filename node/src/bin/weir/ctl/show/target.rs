@@ -217,6 +217,7 @@ fn knobs(policy: &wire::Policy) -> String {
     let weights = ("tenant_weights", units(&policy.tenant_weights));
     let rows = settings(policy).into_iter().map(|it| (it.key, it.text));
     rows.chain([weights])
+        .chain(scoped::sizes(policy))
         .map(|(key, value)| format!("{key:<22} {value}\n"))
         .collect()
 }

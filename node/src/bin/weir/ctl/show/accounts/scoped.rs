@@ -89,6 +89,25 @@ pub(in crate::ctl::show) fn limits_table(target: &wire::Target) -> String {
     format!("{}{notes}\n", lines(&table))
 }
 
+/// The keys that may have thousands of entries, with only their sizes. JSON has the entries.
+pub(in crate::ctl::show) fn sizes(policy: &wire::Policy) -> Vec<(&'static str, String)> {
+    let tiers = (policy.tiers.iter())
+        .map(|(tier, tenants)| format!("{tier}: {}", counted(tenants.names.len(), "tenant")));
+    let caps = policy.scoped_limits.iter().filter_map(|limit| {
+        let count = limit.caps.len() + limit.tier_caps.len();
+        (count > 0).then(|| format!("{}: {}", limit.name, counted(count, "exception")))
+    });
+    let prices = (policy.prices.iter())
+        .map(|(label, it)| format!("{label}: {}", counted(it.values.len(), "value")));
+    let keys: [(_, Vec<String>); 3] = [
+        ("tiers", tiers.collect()),
+        ("caps", caps.collect()),
+        ("prices", prices.collect()),
+    ];
+    let set = keys.into_iter().filter(|(_, parts)| !parts.is_empty());
+    set.map(|(key, parts)| (key, parts.join(", "))).collect()
+}
+
 fn period(limit: &wire::ScopedLimit) -> String {
     match (limit.per_us, limit.ttl_us) {
         (Some(per), _) => span(per),
@@ -114,7 +133,7 @@ fn notes(seen: &wire::ScopedUse) -> String {
     let (name, mut text) = (&seen.name, String::new());
     if seen.held_for_us > 0 {
         let left = span(seen.held_for_us);
-        text += &format!("limit {name} is held for {left} after a Retry-After\n");
+        text += &format!("limit {name} is held for {left} after a Retry-After or a restore\n");
     }
     if !seen.would_hold_tenants.is_empty() {
         let tenants = seen.would_hold_tenants.iter();

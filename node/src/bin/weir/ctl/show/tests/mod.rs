@@ -1,5 +1,6 @@
 //! Compares all output with golden files. `WEIR_GOLDEN=write cargo test` rewrites them.
 
+mod accounts;
 mod calls;
 mod cluster;
 mod targets;

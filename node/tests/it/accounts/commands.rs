@@ -1,0 +1,243 @@
+//! Quotas and terms in `weir ctl`, and the puts that a node refuses.
+
+use super::*;
+use crate::ctl::{ctl, ctl_json};
+use crate::observe::http;
+use weir_client::{Error, TenantUpdate};
+use weir_node::dev::ClusterOptions;
+use weir_raft::FeatureLevel;
+
+/// Runs a command, and expects its exit code and some texts, with single spaces.
+async fn expect(cluster: &Cluster, line: &str, code: i32, texts: &[&str]) -> String {
+    let (found, stdout, stderr) = ctl(cluster, &Vec::from_iter(line.split(' '))).await;
+    let said = Vec::from_iter((stdout + &stderr).split_whitespace()).join(" ");
+    let has_all = texts.iter().all(|text| said.contains(text));
+    assert!(found == code && has_all, "{line}: {found}\n{said}");
+    said
+}
+
+#[tokio::test]
+async fn a_tenant_is_upgraded_charged_and_reset() {
+    let cluster = start(1).await;
+    Gate::with(&cluster, "api", PLANS).await;
+    let call = "api --tenant acme --cost requests=1,input=1000 --label model=large";
+    let grant = expect(&cluster, &format!("admit {call} -q"), 0, &[]).await;
+    let release = format!("release api {grant} --actual input=1000,output=200");
+    let explain = format!("explain {call}");
+    for (line, code, texts) in [
+        (&*release, 0, &["released; booked $0.006"][..]),
+        (
+            "quota api --tenant acme",
+            0,
+            &["no tier", "calls requests 1 99 100", "$0.006 $4.994 $5.00"],
+        ),
+        (
+            "tenant api acme --tier premium --cap budget=$49.99",
+            0,
+            &["tier premium cap budget = $49.99"],
+        ),
+        (
+            &explain,
+            0,
+            &[
+                "calls requests 1 0 1 2000",
+                "budget micro_usd $0.003 $0.00 $0.006 $49.99",
+            ],
+        ),
+        (
+            "target api",
+            0,
+            &["1 tenant with terms", "$0.006 booked", "month in UTC"],
+        ),
+        ("history api --by tenant", 0, &["SPENT", "acme"]),
+        (
+            "tenant api acme --reset budget",
+            0,
+            &["tier premium", "reset \"budget\""],
+        ),
+        (
+            "quota api --tenant acme",
+            0,
+            &["calls requests 1 1999", "$0.00 $49.99 $49.99"],
+        ),
+        (
+            "tenant api acme --no-tier --remove-cap budget --reset",
+            0,
+            &["caps as in the policy"],
+        ),
+        ("quota api --tenant acme", 0, &["calls requests 0 100 100"]),
+        ("ledger api", 0, &["acme large 1 $0.006 $0.00 $0.006"]),
+        (
+            "tenant api acme --tier gold",
+            2,
+            &["--tier must be", "(its tiers: \"premium\")"],
+        ),
+        (
+            "tenant api acme --cap rpm=5",
+            2,
+            &["--cap must", "\"calls\", \"budget\""],
+        ),
+        (
+            "tenant api acme --cap budget=9.99",
+            2,
+            &["'budget=$49.99' in single quotes"],
+        ),
+        (
+            "tenant api acme --label user=u",
+            2,
+            &["--label must be empty without reset"],
+        ),
+        (
+            "quota api --tenant acme --priority low",
+            2,
+            &["--priority must be", "\"high\""],
+        ),
+        ("quota apo --tenant acme", 1, &["\"api\""]),
+        ("explain api", 2, &["--label \"model\" must be set"]),
+        (
+            "explain api --cost tokens=1",
+            2,
+            &["it has input, output, requests"],
+        ),
+    ] {
+        expect(&cluster, line, code, texts).await;
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn both_spellings_of_a_name_reach_one_account() {
+    let (composed, decomposed) = ("\u{e9}", "e\u{301}");
+    let keys = format!(
+        "{HIGH}\ntiers = {{ '{decomposed}' = [] }}\nprices.model.'{decomposed}' = {{ '{decomposed}' = '1', requests = '0' }}\n\
+         limit = [{{ each = 'user', dimension = '{decomposed}', kind = 'fixed', cap = 9, per = '31d' }}]"
+    );
+    let cluster = start(1).await;
+    let gate = Gate::with(&cluster, TARGET, &keys).await;
+    for name in [composed, decomposed] {
+        let call = weir_client::Call::new(TARGET, name, "high").cost(name, 1);
+        let call = call.label("user", name).label("model", name);
+        let guard = gate.client.admit_wait(&call).await.unwrap();
+        guard
+            .settle(weir_client::Outcome::Ok, [(name, 1)])
+            .await
+            .unwrap();
+    }
+    // In a session, an ask whose other names are ASCII takes a shorter way.
+    let call = weir_client::Call::new(TARGET, "acme", "high").cost("requests", 1);
+    let call = call.label("model", composed);
+    gate.client
+        .admit_wait(&call)
+        .await
+        .unwrap()
+        .not_sent()
+        .await
+        .unwrap();
+    let update = TenantUpdate::new(TARGET, composed)
+        .tier(composed)
+        .cap(composed, 5);
+    gate.client.update_tenant(update).await.unwrap();
+    let query = QuotaQuery::new(TARGET, decomposed).label("user", decomposed);
+    let quota = gate.client.quota(query).await.unwrap();
+    assert_eq!(quota.tier.as_deref(), Some(decomposed));
+    assert_eq!((quota.limits[0].used, quota.limits[0].cap), (2, 5));
+    assert_eq!(gate.ledger().await, [(composed.into(), (2 * MICRO).into())]);
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_limit_that_is_not_enforced_shows_in_metrics_and_in_the_history() {
+    let keys = format!(
+        "{HIGH}\nprices.model.'*' = {{ input = '250' }}\nlimit = [\
+         {{ name = 'trial', each = 'tenant', dimension = 'requests', cap = 1, per = '1h', enforce = false }},\
+         {{ name = 'all', dimension = 'requests', kind = 'fixed', cap = 3, per = '31d', queue_max = 0, enforced_by = 'us' }}]"
+    );
+    let cluster = start(1).await;
+    let gate = Gate::with(&cluster, "api", &keys).await;
+    for _ in 0..3 {
+        gate.spend("acme", "any", [1_000, 0]).await;
+    }
+    expect(&cluster, "admit api", 1, &["rejected", "earliest in"]).await;
+    expect(
+        &cluster,
+        "target api",
+        0,
+        &["trial would lately have held \"acme\": 2"],
+    )
+    .await;
+    let history = ctl_json(&cluster, &["history", "api", "--tenant", "acme"]).await;
+    let points = history["points"].as_array().unwrap().iter();
+    let would_hold = points.map(|point| point["would_hold"].as_u64());
+    assert_eq!(would_hold.sum::<Option<u64>>(), Some(2), "{history}");
+    let (.., metrics) = http(&cluster, leader(&cluster), "/metrics").await;
+    for line in [
+        r#"weir_limit_would_hold_total{target="api",limit="trial"} 2"#,
+        r#"weir_limit_held_total{target="api",limit="all"} 1"#,
+        r#"weir_limit_used_units{target="api",limit="all"} 3"#,
+        r#"weir_bucket_available{target="api",dimension="requests"} 0"#,
+        r#"weir_rejections_total{target="api",cause="queue_max"} 1"#,
+        r#"weir_booked_usd_total{target="api"} 0.75"#,
+        r#"weir_ledger_rows{target="api"} 1"#,
+    ] {
+        assert!(metrics.lines().any(|it| it == line), "{line} in {metrics}");
+    }
+    assert!(!metrics.contains("acme"), "{metrics}");
+    cluster.shutdown().await;
+}
+
+#[track_caller]
+fn assert_invalid(result: Result<impl std::fmt::Debug, Error>, texts: &[&str]) {
+    let has_all = |message: &str| texts.iter().all(|text| message.contains(text));
+    let is_it = matches!(&result, Err(Error::Invalid { message }) if has_all(message));
+    assert!(is_it, "{result:?}, not {texts:?}");
+}
+
+#[tokio::test]
+async fn a_put_cannot_name_an_unknown_zone_or_erase_what_its_client_cannot_see() {
+    let cluster = start(1).await;
+    let gate = Gate::with(&cluster, TARGET, PLANS).await;
+    let mut nowhere = parsed(PLANS);
+    nowhere.scoped_limits[1].zone = Some("Europe/Atlantis".into());
+    let refused = gate.client.put_target(TARGET, nowhere, None).await;
+    assert_invalid(refused, &["zone", "Europe/Atlantis"]);
+
+    let put = wire::PutTargetRequest {
+        target: TARGET.into(),
+        policy: Some(policy()),
+        expected_version: None,
+    };
+    // It names itself as the first release does.
+    let refused = targets(&cluster, leader(&cluster)).put_target(put).await;
+    let message = error(&refused.unwrap_err()).message;
+    assert!(message.contains("tiers and prices of target"), "{message}");
+    gate.client
+        .put_target(TARGET, policy(), None)
+        .await
+        .unwrap();
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_older_cluster_names_the_keys_and_the_upgrade() {
+    let options = ClusterOptions {
+        nodes: 1,
+        ..options()
+    };
+    let cluster = Cluster::start_with(options, |config| {
+        config.membership.feature_level_max = Some(FeatureLevel::CATALOG);
+    });
+    let cluster = cluster.await.unwrap();
+    cluster.ready(PATIENCE).await.unwrap();
+    let client = Gate::at(&cluster, TARGET).client;
+    let refused = client.put_target(TARGET, parsed(PLANS), None).await;
+    assert_invalid(refused, &["tiers and prices need version 4", "upgrade"]);
+    client.put_target(TARGET, policy(), None).await.unwrap();
+    let refused = client.update_tenant(TenantUpdate::new(TARGET, "acme").reset_all());
+    assert_invalid(
+        refused.await,
+        &["terms of tenants need version 4", "`weir ctl upgrade`"],
+    );
+    let quota = client.quota(QuotaQuery::new(TARGET, "acme")).await.unwrap();
+    assert_eq!(quota.limit("requests").unwrap().remaining, 100);
+    cluster.shutdown().await;
+}
