@@ -13,6 +13,12 @@ pub(crate) struct Ticket(pub(crate) weir_client::Ticket);
 
 #[pymethods]
 impl Ticket {
+    /// Seconds for which no outage lets the call through, because a limit of our own deferred it; otherwise zero.
+    #[getter]
+    fn held_for(&self) -> f64 {
+        self.0.held_for().as_secs_f64()
+    }
+
     fn __str__(&self) -> String {
         self.0.to_string()
     }

@@ -5,7 +5,7 @@ use crate::argument::Argument;
 use crate::guard::Guard;
 use crate::operation::Operation;
 use crate::runtime::{ProcessLocal, Runtime, spare_descriptors, tracker};
-use crate::{error, request};
+use crate::{error, request, tenant};
 use pyo3::prelude::*;
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -192,6 +192,25 @@ impl Client {
         }))
     }
 
+    fn resume(&self, target: Bound<'_, PyAny>, grant: Bound<'_, PyAny>) -> PyResult<Guard> {
+        let (py, target) = (target.py(), Argument::new("target", target).text()?);
+        let (owner, grant) = (self.0.get()?.clone(), request::grant(grant)?);
+        let guard = owner.runtime.enter(|| owner.client.resume(&target, grant));
+        Ok(Guard::new(owner, guard.map_err(|it| error::of(py, it))?))
+    }
+
+    fn quota(&self, query: &Bound<'_, PyAny>) -> PyResult<Operation> {
+        let (query, client) = (tenant::query(query)?, self.0.get()?.client.clone());
+        Ok(Operation::new(self.0.runtime, async move {
+            client.quota(query).await.map(tenant::Quota)
+        }))
+    }
+
+    fn update_tenant(&self, update: &Bound<'_, PyAny>) -> PyResult<Operation> {
+        let (update, client) = (tenant::Update::of(update)?, self.0.get()?.client.clone());
+        Ok(Operation::new(self.0.runtime, update.send(client)))
+    }
+
     fn priorities(&self, target: Bound<'_, PyAny>) -> PyResult<Operation> {
         let target = Argument::new("target", target).text()?;
         let client = self.0.get()?.client.clone();
@@ -203,7 +222,7 @@ impl Client {
         }))
     }
 
-    /// Logs a warning if no limit of the target counts a dimension in any of these spellings. Does not wait.
+    /// Logs a warning if no limit or price of the target counts a dimension in any of these spellings. Does not wait.
     fn check_dimension(&self, target: String, spellings: Vec<String>) -> PyResult<()> {
         let owner = self.0.get()?;
         let dimensions = owner.runtime.dimensions();

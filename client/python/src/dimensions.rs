@@ -7,6 +7,7 @@ use crate::lock;
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use weir_client::Client;
+use weir_client::wire::Policy;
 
 /// A target and a dimension.
 type Key = (String, String);
@@ -43,8 +44,7 @@ impl Dimensions {
             known.checking.remove(&key);
             match read {
                 Ok(target) => {
-                    let limits = target.policy.unwrap_or_default().limits;
-                    let counted = BTreeSet::from_iter(limits.into_iter().map(|it| it.dimension));
+                    let counted = counted_by(target.policy.unwrap_or_default());
                     if spellings.iter().any(|it| counted.contains(it)) {
                         known.pass(key);
                     } else {
@@ -57,6 +57,18 @@ impl Dimensions {
             }
         })
     }
+}
+
+/// The dimensions that have a limit or a price.
+fn counted_by(policy: Policy) -> BTreeSet<String> {
+    let limited = policy.limits.into_iter().map(|it| it.dimension);
+    let scoped = policy.scoped_limits.into_iter().map(|it| it.dimension);
+    let prices = policy
+        .prices
+        .into_values()
+        .flat_map(|it| it.values.into_values());
+    let priced = prices.flat_map(|it| it.pico_usd.into_keys());
+    limited.chain(scoped).chain(priced).collect()
 }
 
 impl Known {

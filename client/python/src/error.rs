@@ -2,10 +2,10 @@
 
 use crate::answer::Instance;
 use pyo3::prelude::*;
-use weir_client::{Error, OptionsError, RejectReason, Rejection};
+use weir_client::{Error, OptionsError, QueueFullCause, RejectReason, Rejection};
 
 /// The fields with which the message of an invalid request can begin, and their names in Python.
-const FIELDS: [(&str, &str); 10] = [
+const FIELDS: [(&str, &str); 13] = [
     ("grant", "grant"),
     ("target", "target"),
     ("tenant", "tenant"),
@@ -14,6 +14,9 @@ const FIELDS: [(&str, &str); 10] = [
     ("cost", "cost"),
     ("cost_max", "cost_max"),
     ("labels", "labels"),
+    ("tier", "tier"),
+    ("caps", "caps"),
+    ("reset", "reset"),
     ("actual", "actual"),
     ("dimension", "dimension"),
 ];
@@ -77,6 +80,7 @@ fn rejected<'py>(exception: Instance<'py>, rejection: &Rejection) -> PyResult<In
         .with("field", field)?
         .with("retryable", retryable)?
         .with("retry_in", retry_in.map(|it| it.as_secs_f64()))?
+        .with("cause", rejection.cause().map(QueueFullCause::as_str))?
         .with("limit", &rejection.limit)?
         .with("cap", rejection.cap)?
         .with("cost", rejection.cost)

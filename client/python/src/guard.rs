@@ -7,8 +7,8 @@ use crate::{error, request};
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use tokio::sync::RwLock;
 use weir_client::{Error, Extension};
@@ -22,23 +22,32 @@ pub(crate) struct Guard {
     charged: BTreeMap<String, u64>,
     #[pyo3(get)]
     ungated: bool,
+    #[pyo3(get)]
+    would_hold: Option<String>,
 }
 
 struct Held {
     owner: Owner,
-    /// Extensions borrow it; the release waits for them and takes it.
+    /// Extensions borrow it; the release waits for them, takes it, and keeps the lock until it is answered.
     guard: RwLock<Option<weir_client::Guard>>,
+    price_pico_usd: OnceLock<u64>,
 }
 
 impl Guard {
     pub(crate) fn new(owner: Owner, guard: weir_client::Guard) -> Guard {
         let (charged, ungated) = (guard.charged().clone(), guard.is_ungated());
-        let guard = RwLock::new(Some(guard));
+        let would_hold = guard.would_hold().map(str::to_owned);
+        let held = Held {
+            owner,
+            guard: RwLock::new(Some(guard)),
+            price_pico_usd: OnceLock::new(),
+        };
         Guard {
-            held: ProcessLocal::new(owner.runtime, Arc::new(Held { owner, guard })),
+            held: ProcessLocal::new(held.owner.runtime, Arc::new(held)),
             released: AtomicBool::new(false),
             charged,
             ungated,
+            would_hold,
         }
     }
 }
@@ -68,10 +77,15 @@ impl Guard {
         self.released.store(true, Ordering::Relaxed);
         let mut release = Box::pin(async move {
             let _pending = held.owner.releases.token();
-            let Some(guard) = held.guard.write().await.take() else {
+            let mut locked = held.guard.write().await;
+            let Some(guard) = locked.take() else {
                 return Ok(());
             };
-            guard.settle(outcome, actual).await.map(drop)
+            let receipt = guard.settle_with_receipt(outcome, actual).await?;
+            if let Some(price) = receipt.price_pico_usd {
+                held.price_pico_usd.get_or_init(|| price);
+            }
+            Ok(())
         });
         // The first poll checks the arguments and queues the release, ahead of the caller's next ask.
         match runtime.enter(|| {
@@ -87,6 +101,20 @@ impl Guard {
             }),
         }
         Ok(())
+    }
+
+    /// Waits for the answer to the release.
+    fn price(&self) -> PyResult<Operation> {
+        let held = self.held.get()?.clone();
+        if !self.released() {
+            return Err(PyRuntimeError::new_err(
+                "the call has no price yet: settle it first",
+            ));
+        }
+        Ok(Operation::new(self.held.runtime, async move {
+            let _answered = held.guard.read().await;
+            Ok(held.price_pico_usd.get().copied())
+        }))
     }
 
     /// The guard that succeeds this one, with a new grant unless its own is still current.
@@ -107,7 +135,11 @@ impl Guard {
     }
 
     fn detach(&self) -> PyResult<Option<String>> {
-        let Ok(mut guard) = self.held.get()?.guard.try_write() else {
+        let held = self.held.get()?;
+        if self.released() {
+            return Ok(None);
+        }
+        let Ok(mut guard) = held.guard.try_write() else {
             return Err(PyRuntimeError::new_err("the grant is being extended"));
         };
         self.released.store(true, Ordering::Relaxed);

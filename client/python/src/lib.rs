@@ -16,6 +16,7 @@ mod log;
 mod operation;
 mod request;
 mod runtime;
+mod tenant;
 mod wakeups;
 
 #[pyo3::pymodule]

@@ -6,12 +6,12 @@ import uuid
 from pathlib import Path
 from typing import Any
 
-from weir_client import Call, Outcome, Throttled, sync
+from weir_client import Call, Client, Outcome, Throttled, sync
 
 SEEDS = os.environ["WEIR_SERVER"].split(",")
 HERE = Path(__file__).parent
 # Seconds for which the target closes just before the first ask.
-HOLDS = {"held": float(os.environ.get("HELD_FOR", 6)), "brief": 0.9, "revoked": 300, "stamped": 300, "expired": 300}
+HOLDS = {"brief": 0.9, "revoked": 300, "stamped": 300, "expired": 300}
 
 
 def is_first(case: str) -> bool:
@@ -20,10 +20,31 @@ def is_first(case: str) -> bool:
     return first
 
 
+def note_tickets(client: Any) -> None:
+    """Notes in a file that a ticket has come back through the engine."""
+    try_admit = client.try_admit
+
+    def noting(self: object, call: Call, ticket: object = None, **options: object) -> object:
+        if ticket is not None and call.labels == {"case": "held"}:
+            (HERE / "ticket").touch()
+        return try_admit(self, call, ticket, **options)
+
+    client.try_admit = noting
+
+
+note_tickets(Client)
+note_tickets(sync.Client)
+
+
 def describe(prompt: str) -> Call:
     target, case = prompt.split()
     if case == "plain":
         return Call(target, tenant=uuid.UUID(int=7), cost={"tokens": importlib.import_module("numpy").int64(100)})
+    if case == "held":
+        if is_first(case):
+            with sync.Client(SEEDS) as client, client.admit(target, cost={"turns": 1}, labels={"case": case}):
+                pass
+        return Call(target, cost={"turns": 1, "tokens": 100}, labels={"case": case})
     if case in HOLDS and is_first(case):
         # From here, so that it does not matter how long the engine takes to start the task.
         with sync.Client(SEEDS) as client, client.admit(target, priority="batch", cost={"requests": 1}) as grant:

@@ -142,6 +142,12 @@ class Cluster:
         self.apply(policy)
         return name
 
+    def target_with(self, keys: str) -> str:
+        """Creates a target with these lines of a policy file and the priority `batch`, and returns its name."""
+        name, priority = f"test/{uuid.uuid4().hex}", '[{ name = "batch", weight = 1 }]'
+        self.apply(f'[[target]]\nname = "{name}"\npriority = {priority}\n{keys}')
+        return name
+
 
 @contextmanager
 def cluster(directory: Path, nodes: int = 1, flags: Sequence[str] = ()) -> Iterator[Cluster]:

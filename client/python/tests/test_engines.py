@@ -48,6 +48,12 @@ class App:
     def target(self) -> str:
         return self.weir.target({"requests": 10, "tokens": 1000}, "10m")
 
+    def held_target(self, seconds: int = 6) -> str:
+        """With a limit of our own for a label, which the case `held` spends just before it asks."""
+        turns = f'{{ each = "case", dimension = "turns", kind = "bucket", cap = 1, per = "{seconds}s" }}'
+        tokens = '{ dimension = "tokens", cap = 1000, per = "10m", burst = "10m", enforced_by = "us" }'
+        return self.weir.target_with(f"limit = [{turns}, {tokens}]")
+
     def calls(self) -> list[str]:
         return (self.directory / "calls").read_text().split()
 
@@ -56,13 +62,14 @@ class App:
         assert (self.weir.used(target)["tokens"], self.weir.count(target, "waiting")) == (tokens, 0)
 
     def check(self, submit: Submit, while_deferred: Callable[[], object] = lambda: None) -> None:
-        held, free = self.target(), self.target()
+        held, free = self.held_target(), self.target()
         held_result = submit(f"{held} held")
         eventually(lambda: self.weir.count(held, "deferred"), "a deferral")
         assert submit(f"{free} free")() == {"text": "free", "tokens": 7}
         while_deferred()
         assert held_result() == {"text": "held", "tokens": 7}
         self.expect_tokens(held, 7)
+        assert (self.directory / "ticket").exists()
 
         assert submit(f"{free} 429")()["text"] == "429"
         assert submit(f"{free} unmeasured")() == {"text": "unmeasured"}
@@ -358,7 +365,6 @@ def test_the_dbos_example_as_it_is(tmp_path: Path) -> None:
 def test_airflow(app: App) -> None:
     port = free_port()
     env = {
-        "HELD_FOR": "15",
         "AIRFLOW_HOME": str(app.directory / "home"),
         "AIRFLOW__API__BASE_URL": f"http://127.0.0.1:{port}",
         "AIRFLOW__CORE__DAGS_ARE_PAUSED_AT_CREATION": "false",
@@ -367,7 +373,7 @@ def test_airflow(app: App) -> None:
         "AIRFLOW__CORE__LOAD_EXAMPLES": "false",
         "AIRFLOW__CORE__PARALLELISM": "1",
     }
-    held, free, refused = app.target(), app.target(), app.target()
+    held, free, refused = app.held_target(15), app.target(), app.target()
     assert app.start("airflow", "db", "migrate", **env).wait() == 0
     app.start("airflow", "api-server", "--apps=execution", "--host=127.0.0.1", f"--port={port}", **env)
     assert app.start("airflow", "dags", "reserialize", **env).wait() == 0
@@ -390,4 +396,5 @@ def test_airflow(app: App) -> None:
     assert [call for call in app.calls() if call != "openai"] == ["free", "held"]
     app.expect_tokens(refused, 100 + 7)
     app.expect_tokens(held, 7)
+    assert (app.directory / "ticket").exists()
     app.expect_tokens(free, 7)

@@ -72,10 +72,13 @@ def test_a_missing_priority_among_several_is_refused_with_their_names(weir: Clus
 def test_calls_without_a_priority_are_charged_after_an_outage(own_weir: Cluster) -> None:
     target = own_weir.target({"requests": 100_000}, "10m", priorities={"only": 1})
     modes: list[Mode] = ["open", "local"]
-    clients = [Client(own_weir.seeds, mode=mode, local_share=1, ungated_after=1) for mode in modes]
+    # Patient, so that the only outage is the one below, in which connections are refused at once.
+    options: dict[str, Any] = {"local_share": 1, "ungated_after": 1, "try_timeout": 5}
+    clients = [Client(own_weir.seeds, mode=mode, **options) for mode in modes]
     for client in clients:
-        with client, client.admit(target, cost=ONE):
-            pass
+        # The flush at the end waits until the release is answered and the local mode has read the policy.
+        with client, client.admit(target, cost=ONE) as grant:
+            assert not grant.ungated
     for node in (1, 2, 3):
         own_weir.kill(node)
     for client in clients:

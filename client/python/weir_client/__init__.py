@@ -23,6 +23,7 @@ from ._base import Mode, Transport
 from ._call import Call
 from ._native import Ticket, __version__
 from ._outcome import Outcome, Throttled, outcome_of
+from ._quota import LimitLeft, Quota, Terms
 from ._tokens import usage_of
 from .errors import (
     Conflict,
@@ -51,14 +52,17 @@ __all__ = [
     "Grant",
     "Internal",
     "Invalid",
+    "LimitLeft",
     "Mode",
     "Origin",
     "Outcome",
     "Overloaded",
+    "Quota",
     "Rejected",
     "Settlement",
     "Stats",
     "TargetUnknown",
+    "Terms",
     "Throttled",
     "Ticket",
     "Transport",

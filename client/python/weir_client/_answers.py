@@ -24,7 +24,8 @@ class Deferral:
     ticket: Ticket
     """For the next ask of the same call, or to cancel it. `str(ticket)` serves in any process."""
     origin: Origin
-    """Unless it is `cluster`, the following fields are zero or empty."""
+    """Unless it is `cluster`, the following fields are zero or empty. But a call that is held in an outage, because a
+    limit of our own is spent, has `no_answer` with an `earliest_in`."""
     earliest_in: float
     """Estimated seconds until the earliest start."""
     place: int

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import timedelta
+from decimal import Decimal
 from typing import TYPE_CHECKING, Any, overload
 
 from ._answers import Cancellation, Deferral, Settlement
 from ._base import OK, BaseClient, BaseGrant
 from ._call import Call, CallFields, call_of
+from ._money import price_of
+from ._names import Name
 from ._native import Ticket
 from ._outcome import Outcome
+from ._quota import Quota, TenantChanges, Terms, query_of, update_of
 from ._trace import AskSpan, current_span, traceparent
 from ._use import Use
 from ._wait import in_task
@@ -52,7 +56,7 @@ class Client(BaseClient):
         with AskSpan(call) as span:
             for pause in self._pauses_until_started(call):
                 await asyncio.sleep(pause)
-            grant = Grant(self, call, await in_task(self._rust.admit(call, span.traceparent)), span)
+            grant = Grant(self, call.target, await in_task(self._rust.admit(call, span.traceparent)), span)
         with grant:
             yield grant
 
@@ -85,6 +89,46 @@ class Client(BaseClient):
         """
         return await in_task(self._release(target, grant, outcome, actual))
 
+    def resume(self, target: str, grant: str) -> Grant:
+        """Takes up a grant from `Grant.detach` while its call runs, and sends the heartbeats that keep its slots.
+
+        It is released like any other, but is no permission to send: it is never current, and `charged` is empty.
+        """
+        return Grant(self, target, self._rust.resume(target, grant), None)
+
+    async def quota(
+        self, target: str, tenant: Name, *, priority: str | None = None, labels: Mapping[str, str] | None = None
+    ) -> Quota:
+        """Tells a tenant each of its limits, with what is used, what remains and when it resets. Charges nothing.
+
+        Args:
+            target: The name of a target.
+            tenant: As in a `Call`.
+            priority: Leaves out the limits that count only other priorities.
+            labels: Select the accounts of limits for each value of a label, and leave out the limits of other values.
+
+        Raises:
+            WeirError: A name is wrong or unknown, or there was no answer in ten seconds.
+        """
+        return await in_task(self._rust.quota(query_of(target, tenant, priority, labels)))
+
+    async def update_tenant(self, target: str, tenant: Name, **changes: Unpack[TenantChanges]) -> Terms:
+        """Sets a tenant's tier or its own caps, or resets its use. All of it happens or nothing.
+
+        Args:
+            target: The name of a target.
+            tenant: As in a `Call`. It need not have called before.
+            changes: `tier` is a tier of the policy, or `None` for the one that the policy gives it. `caps` has, by the
+                name of a limit, units as an integer, dollars as a `Decimal` or as `"$49.99"`, or `None` to remove its
+                own cap. `reset` lists the limits whose use is forgotten, or is `True` for all but slots. `labels`
+                select the accounts to reset. Whatever is not mentioned stays.
+
+        Raises:
+            WeirError: The policy has no such tier or limit, dollars are given for a limit of something else, the caller
+                lacks permission, or there was no answer in ten seconds.
+        """
+        return await in_task(self._rust.update_tenant(update_of(target, tenant, changes)))
+
     async def priorities(self, target: str) -> list[str]:
         """Reads the names of a target's priorities, highest first. Raises `TargetUnknown` or `Unavailable`."""
         return await in_task(self._rust.priorities(target))
@@ -98,7 +142,7 @@ class Grant(BaseGrant):
     """The right to send one call, now.
 
     As a context manager it is released at the end of the block unless it was before: as served, at its estimate, or
-    by what the exception says (`outcome_of`).
+    by what the exception says (`outcome_of`). Until then a thread of the client sends the heartbeats of its slots.
     """
 
     async def __aenter__(self) -> Self:
@@ -114,6 +158,14 @@ class Grant(BaseGrant):
         `Client.admit`, and the grant has then ended.
         """
         self._guard = await in_task(self._guard.renew())
+
+    async def price(self) -> Decimal | None:
+        """What the ledger has booked for the call, in dollars. Waits for the answer to its release.
+
+        `None` if the policy has no prices, the call was ungated or detached, or the cluster did not answer within
+        `answer_within`. Raises `RuntimeError` before the grant has ended.
+        """
+        return price_of(await in_task(self._guard.price()))
 
     async def extend(self) -> float | None:
         """Keeps the grant of a long call. Returns the seconds until it expires; `None` if ended or ungated."""

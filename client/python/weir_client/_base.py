@@ -125,17 +125,17 @@ class BaseGrant:
     outcome: Outcome | None = None
     """How the call ended, once the grant is released."""
 
-    def __init__(self, client: BaseClient, call: Call, guard: _native.Guard, span: AskSpan) -> None:
+    def __init__(self, client: BaseClient, target: str, guard: _native.Guard, span: AskSpan | None) -> None:
         self._client = client
-        self._target = call.target
+        self._target = target
         self._guard = guard
-        self._end_span = span.admitted(guard)
+        self._end_span = None if span is None else span.admitted(guard)
 
     @classmethod
     def _or_deferral(
         cls, client: BaseClient, call: Call, answer: _native.Guard | Deferral, span: AskSpan
     ) -> Self | Deferral:
-        return span.deferred(answer) if isinstance(answer, Deferral) else cls(client, call, answer, span)
+        return span.deferred(answer) if isinstance(answer, Deferral) else cls(client, call.target, answer, span)
 
     def __repr__(self) -> str:
         return f"<Grant charged={self.charged} ungated={self.ungated} outcome={self.outcome}>"
@@ -162,6 +162,11 @@ class BaseGrant:
     def ungated(self) -> bool:
         """True if the call goes out in an outage, without a decision by the cluster."""
         return self._guard.ungated
+
+    @property
+    def would_hold(self) -> str | None:
+        """The first limit with `enforce = false` that would have held the call, if there is one."""
+        return self._guard.would_hold
 
     def is_current(self) -> bool:
         """True if the call may still be sent, as it may when the grant is returned.
@@ -200,9 +205,10 @@ class BaseGrant:
             self._ended()
 
     def detach(self) -> str | None:
-        """Gives up the grant for its name, which any process can pass to `Client.release`.
+        """Gives up the grant for its name, which any process can pass to `Client.resume` or `Client.release`.
 
-        If none does, the estimate stays. `None` if the call is ungated or the grant has ended.
+        If none does, the estimate stays and the call's slots are freed after their TTL.
+        `None` if the call is ungated or the grant has ended.
         """
         name = self._guard.detach()
         self._ended()

@@ -31,7 +31,7 @@ class Call:
     cost_max: Mapping[str, int] | None = None
     """Upper bounds, for example input tokens plus the maximum output tokens."""
     labels: Mapping[str, str] | None = None
-    """Up to 8, for example the model."""
+    """Up to 8, for example the model. Limits and prices can depend on them. The cluster stores them: give no secret."""
     deadline: float | timedelta | None = None
     """Give up after this many seconds, counted from each `admit`, `try_admit` or `turn`."""
     # From the system, because a generator in the process would repeat itself in forked workers.

@@ -10,7 +10,7 @@ from typing import Any
 from . import Call, Client, Deferral, WrongType, sync
 from ._base import BaseGrant
 from ._measure import Measure, settle_with
-from ._place import Place
+from ._place import Place, held_ticket
 
 _log = logging.getLogger("weir_client")
 
@@ -26,6 +26,8 @@ class Deferred:
     """Seconds until the next ask."""
     place: Place | None
     """`None` if the cluster did not answer."""
+    ticket: str | None
+    """For the next ask, if it needs one."""
 
 
 @dataclass(frozen=True)
@@ -47,21 +49,21 @@ class Gated:
         if not isinstance(self.client, kind):
             raise WrongType(f"client must be a weir_client.{name} for {self.function.__name__}", field="client")
 
-    def try_run(self, key: object, /, *args: Any, **kwargs: Any) -> Any:
+    def try_run(self, key: object, ticket: str | None, /, *args: Any, **kwargs: Any) -> Any:
         """The function's result, or `Deferred`. Equal keys have the same place in line, in any process."""
         call = self._describe(key, args, kwargs)
-        answer = self.client.try_admit(call, wait=self.wait)
+        answer = self.client.try_admit(call, ticket, wait=self.wait)
         if isinstance(answer, Deferral):
-            return Deferred(answer.retry_in, Place.of(call, answer))
+            return Deferred(answer.retry_in, Place.of(call, answer), held_ticket(answer))
         with answer:
             return self._settle(answer, self.function(*args, **kwargs))
 
-    async def try_run_async(self, key: object, /, *args: Any, **kwargs: Any) -> Any:
+    async def try_run_async(self, key: object, ticket: str | None, /, *args: Any, **kwargs: Any) -> Any:
         """As `try_run`."""
         call = self._describe(key, args, kwargs)
-        answer = await self.client.try_admit(call, wait=self.wait)
+        answer = await self.client.try_admit(call, ticket, wait=self.wait)
         if isinstance(answer, Deferral):
-            return Deferred(answer.retry_in, Place.of(call, answer))
+            return Deferred(answer.retry_in, Place.of(call, answer), held_ticket(answer))
         with answer:
             return self._settle(answer, await self.function(*args, **kwargs))
 

@@ -13,9 +13,22 @@ from ._answers import Deferral
 from ._asyncio import Client
 from ._call import Call
 from ._names import name_of
-from .errors import WeirError
+from .errors import Rejected, WeirError
 
 _log = logging.getLogger("weir_client")
+
+
+def held_ticket(deferral: Deferral) -> str | None:
+    """The ticket, if the call's next ask needs it so that no outage lets it through a limit that is spent.
+
+    The place is kept by the call's id, so other tickets need not travel.
+    """
+    return str(deferral.ticket) if deferral.ticket.held_for > 0 else None
+
+
+def is_turned_away(error: BaseException) -> bool:
+    """True if the policy says that the call is not to wait. An adapter that retried it would queue it after all."""
+    return isinstance(error, Rejected) and error.cause in ("queue_max", "shed")
 
 
 @dataclass(frozen=True, slots=True)

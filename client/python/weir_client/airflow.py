@@ -17,6 +17,9 @@ __all__ = ["gated"]
 P = ParamSpec("P")
 T = TypeVar("T")
 
+# The key of `Deferred.ticket` in the task's state store, before the number of its try. It must not change.
+_TICKET = "weir_ticket_"
+
 
 def gated(
     client: sync.Client, call: Describe, *, actual: Measure | None = None, wait: float = 10.0
@@ -38,10 +41,14 @@ def gated(
 
         @functools.wraps(function)
         def run(*args: P.args, **kwargs: P.kwargs) -> T:
-            task = get_current_context()["ti"]
+            context = get_current_context()
+            task, store = context["ti"], context["task_state_store"]
+            name = f"{_TICKET}{task.try_number}"
+            stored = store.get(name) if context["task_reschedule_count"] else None
+            ticket = stored if isinstance(stored, str) else None
             key = (task.dag_id, task.run_id, task.task_id, task.map_index, task.try_number)
             try:
-                result = gate.try_run(key, *args, **kwargs)
+                result = gate.try_run(key, ticket, *args, **kwargs)
             except WeirError as error:
                 if error.retryable:
                     raise
@@ -50,6 +57,10 @@ def gated(
                 # The task's process may end without running exit handlers.
                 client.flush()
             if isinstance(result, Deferred):
+                if result.ticket is not None:
+                    store.set(name, result.ticket)
+                elif ticket is not None:
+                    store.delete(name)
                 retry_at = datetime.now(timezone.utc) + timedelta(seconds=result.retry_in)
                 raise AirflowRescheduleException(retry_at)  # type: ignore[no-untyped-call]
             return cast(T, result)

@@ -29,6 +29,8 @@ T = TypeVar("T")
 
 # The header of a deferred task's message that holds its place. Brokers store it: it must not change.
 _PLACE = "weir_place"
+# The one that holds `Deferred.ticket`, with the number of the retry that it belongs to. Likewise.
+_TICKET = "weir_ticket"
 # The attribute of a gated function that holds its client.
 _CLIENT = "_weir_client"
 # The shortest countdown of Celery's delayed delivery on quorum queues, which counts in whole seconds.
@@ -62,7 +64,7 @@ def gated(
             try:
                 if task is None or task.request.is_eager:
                     return cast(T, _run_in_place(gate, args, kwargs))
-                result = gate.try_run((task.request.id, task.request.retries), *args, **kwargs)
+                result = gate.try_run((task.request.id, task.request.retries), _ticket_of(task), *args, **kwargs)
             except Exception as error:
                 if task is not None and (throttled := _as_throttled(task, client, error)):
                     raise throttled from error
@@ -85,9 +87,16 @@ def _task_of(function: Callable[..., object]) -> Any:
     return task if inspect.unwrap(task.run) is inspect.unwrap(function) else None
 
 
+def _ticket_of(task: Any) -> str | None:
+    """A retry inherits the headers, but is another call."""
+    retries, _, ticket = str((task.request.headers or {}).get(_TICKET, "")).partition(" ")
+    return ticket if ticket and retries == str(task.request.retries) else None
+
+
 def _run_in_place(gate: Gated, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-    key = uuid.uuid4()
-    while isinstance(result := gate.try_run(key, *args, **kwargs), Deferred):
+    key, ticket = uuid.uuid4(), None
+    while isinstance(result := gate.try_run(key, ticket, *args, **kwargs), Deferred):
+        ticket = result.ticket
         try:
             time.sleep(result.retry_in)
         except BaseException:
@@ -103,8 +112,12 @@ def _send_again(task: Any, client: sync.Client, deferred: Deferred) -> Retry:
     if detect_quorum_queues(task.app, task.app.producer_pool.connections.connection.transport.driver_type)[0]:
         countdown = max(countdown, _QUORUM_COUNTDOWN_MIN_S)
     again = task.signature_from_request(countdown=countdown, retries=task.request.retries)
+    headers = {name: value for name, value in (again.options.get("headers") or {}).items() if name != _TICKET}
     if deferred.place is not None:
-        again.set(headers={**(again.options.get("headers") or {}), _PLACE: deferred.place.text()})
+        headers[_PLACE] = deferred.place.text()
+    if deferred.ticket is not None:
+        headers[_TICKET] = f"{task.request.retries} {deferred.ticket}"
+    again.set(headers=headers)
     try:
         again.apply_async()
     except Exception:

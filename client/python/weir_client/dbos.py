@@ -15,6 +15,7 @@ from dbos import DBOS
 from . import Client, Throttled, WeirError, sync
 from ._engine import Deferred, Describe, Gated
 from ._measure import Measure
+from ._place import is_turned_away
 from ._sleepers import Sleepers
 
 __all__ = ["gated"]
@@ -56,12 +57,16 @@ def gated(
             name=f"{name}.call",
             retries_allowed=max_attempts > 1,
             max_attempts=max_attempts,
-            should_retry=lambda error: not isinstance(error, WeirError) or error.retryable,
+            should_retry=_should_retry,
         )
         run = (_in_tasks if asynchronous else _in_threads)(gate, queue, DBOS.workflow(name=f"{name}.ask"), as_step)
         return cast(F, DBOS.workflow(name=name)(functools.wraps(function)(run)))
 
     return decorate
+
+
+def _should_retry(error: BaseException) -> bool:
+    return not isinstance(error, WeirError) or (error.retryable and not is_turned_away(error))
 
 
 def _ended(ids: list[str]) -> Iterator[str]:
@@ -84,7 +89,12 @@ def _stored(gate: Gated, workflow_id: str, result: object) -> dict[str, Any]:
         return {"result": result}
     if result.place is not None:
         _sleepers.add(workflow_id, gate.client, result.place)
-    return {"retry_in": result.retry_in}
+    return {"retry_in": result.retry_in, "ticket": result.ticket}
+
+
+def _ticket_in(answer: dict[str, Any]) -> list[str]:
+    """The last argument of the next ask. It is left out where possible, for workers that do not know it."""
+    return [ticket] if (ticket := answer.get("ticket")) else []
 
 
 @contextmanager
@@ -110,17 +120,18 @@ def _storable_errors(gate: Gated) -> Iterator[None]:
 # So the text of the two functions `ask` must not change.
 def _in_threads(gate: Gated, queue: str, as_workflow: Callable[[Any], Any], as_step: Callable[[Any], Any]) -> Any:
     @as_step
-    def step(key: str, args: Any, kwargs: Any) -> Any:
+    def step(key: str, args: Any, kwargs: Any, ticket: str | None = None) -> Any:
         with _storable_errors(gate):
-            return _stored(gate, key, gate.try_run(key, *args, **kwargs))
+            return _stored(gate, key, gate.try_run(key, ticket, *args, **kwargs))
 
     @as_workflow
     def ask(*arguments: Any) -> Any:
         return step(*arguments)
 
     def run(*args: Any, **kwargs: Any) -> Any:
+        answer: dict[str, Any] = {}
         while True:
-            answer = DBOS.enqueue_workflow(queue, ask, DBOS.workflow_id, args, kwargs).get_result()
+            answer = DBOS.enqueue_workflow(queue, ask, DBOS.workflow_id, args, kwargs, *_ticket_in(answer)).get_result()
             if "result" in answer:
                 return answer["result"]
             DBOS.sleep(answer["retry_in"])
@@ -130,17 +141,18 @@ def _in_threads(gate: Gated, queue: str, as_workflow: Callable[[Any], Any], as_s
 
 def _in_tasks(gate: Gated, queue: str, as_workflow: Callable[[Any], Any], as_step: Callable[[Any], Any]) -> Any:
     @as_step
-    async def step(key: str, args: Any, kwargs: Any) -> Any:
+    async def step(key: str, args: Any, kwargs: Any, ticket: str | None = None) -> Any:
         with _storable_errors(gate):
-            return _stored(gate, key, await gate.try_run_async(key, *args, **kwargs))
+            return _stored(gate, key, await gate.try_run_async(key, ticket, *args, **kwargs))
 
     @as_workflow
     async def ask(*arguments: Any) -> Any:
         return await step(*arguments)
 
     async def run(*args: Any, **kwargs: Any) -> Any:
+        answer: dict[str, Any] = {}
         while True:
-            handle = await DBOS.enqueue_workflow_async(queue, ask, DBOS.workflow_id, args, kwargs)
+            handle = await DBOS.enqueue_workflow_async(queue, ask, DBOS.workflow_id, args, kwargs, *_ticket_in(answer))
             if "result" in (answer := await handle.get_result()):
                 return answer["result"]
             await DBOS.sleep_async(answer["retry_in"])

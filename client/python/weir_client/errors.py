@@ -1,6 +1,6 @@
 """Why a request failed. All errors can be pickled, as engines do to carry them between processes."""
 
-from typing import Any
+from typing import Any, Literal
 
 
 class WeirError(Exception):
@@ -44,13 +44,20 @@ class Rejected(WeirError):
     """The call cannot be admitted as it is. `reason` is one of:
 
     - `never_fits`: its `cost` is above the `cap` of `limit`.
-    - `queue_full`, `tenant_queue_full`: too many calls are waiting. Only these are `retryable`.
+    - `queue_full`, `tenant_queue_full`: too many calls are waiting. Only these are `retryable`. See `cause`.
     - `deadline`: its earliest start, `retry_in`, is after its deadline.
     - `id_conflict`: its id was used for a different call.
     - `stale`: a newer attempt with the same id took over.
     - `other`: a reason that this client does not know.
     """
 
+    cause: Literal["queue_max", "shed", "accounts_full"] | None = None
+    """With `queue_full`, the rule that refused the call, unless the queue has as many calls as any can have:
+
+    - `queue_max`: as many wait as the target, or `limit`, allows. The call would fit after `retry_in`.
+    - `shed`: the call waited, and has lost its place to a newer one.
+    - `accounts_full`: it needs a new account, and the target has as many as it can have.
+    """
     limit: str = ""
     cap: int = 0
     cost: int = 0
@@ -89,7 +96,7 @@ class Conflict(WeirError):
 
 
 class Full(WeirError):
-    """The shard has the maximum number of targets."""
+    """The shard has the maximum number of targets, or the target that of tenants with terms."""
 
     reason = "full"
 

@@ -7,10 +7,10 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from restate import Context, RunOptions, TerminalError
 
-from . import Client, WeirError
+from . import Client, Rejected, WeirError
 from ._engine import Deferred, Describe, Gated
 from ._measure import Measure
-from ._place import Place
+from ._place import Place, is_turned_away
 
 __all__ = ["gated"]
 
@@ -20,6 +20,7 @@ T = TypeVar("T")
 # Journals hold these texts: they must not change.
 _DEFERRED = "deferred by Weir, seconds: "
 _PLACE = "weir_place"
+_TICKET = "weir_ticket"
 
 
 def gated(
@@ -33,7 +34,8 @@ def gated(
     """Makes a function a durable step that runs when Weir admits it. A handler awaits `function(ctx, ...)`.
 
     A handler awaits one at a time, so that its journal has a fixed order. Deferrals do not count against the retry
-    policy. An error of Weir that is not retryable is a `TerminalError` with status 422.
+    policy. An error of Weir that is not retryable is a `TerminalError` with status 422. A call that is shed or
+    exceeds a `queue_max` is one with status 429, and has `cause`, `limit` and `retry_in` in its metadata.
 
     Args:
         client: The client of the service's process.
@@ -55,36 +57,44 @@ def gated(
             try:
                 result = await gate.try_run_async(*args, **kwargs)
             except WeirError as error:
+                if isinstance(error, Rejected) and is_turned_away(error):
+                    details = {"cause": error.cause, "limit": error.limit, "retry_in": error.retry_in}
+                    raise TerminalError(str(error), status_code=429, metadata=_metadata(details)) from error
                 if error.retryable:
                     raise
                 raise TerminalError(str(error), status_code=422) from error
             if isinstance(result, Deferred):
                 # As a failure, so that results keep their own type and serialization.
-                metadata = {_PLACE: result.place.text()} if result.place else None
+                metadata = _metadata({_PLACE: result.place and result.place.text(), _TICKET: result.ticket})
                 raise TerminalError(f"{_DEFERRED}{result.retry_in}", status_code=429, metadata=metadata)
             return result
 
         async def run(ctx: Context, /, *args: P.args, **kwargs: P.kwargs) -> T:
             key = (ctx.request().id, str(ctx.uuid()))
             ask = functools.partial(ctx.run_typed, function.__name__, step, options or RunOptions(), key)
-            return cast(T, await _until_served(ctx, client, lambda: ask(*args, **kwargs)))
+            return cast(T, await _until_served(ctx, client, lambda ticket: ask(ticket, *args, **kwargs)))
 
         return run
 
     return decorate
 
 
-async def _until_served(ctx: Context, client: Client, ask: Callable[[], Awaitable[Any]]) -> Any:
-    place = None
+def _metadata(values: dict[str, Any]) -> dict[str, str] | None:
+    return {name: str(value) for name, value in values.items() if value} or None
+
+
+async def _until_served(ctx: Context, client: Client, ask: Callable[[str | None], Awaitable[Any]]) -> Any:
+    place = ticket = None
     try:
         while True:
             try:
-                return await ask()
+                return await ask(ticket)
             except TerminalError as error:
                 if not error.message.startswith(_DEFERRED):
                     raise
                 retry_in = float(error.message.removeprefix(_DEFERRED))
                 place = Place.read((error.metadata or {}).get(_PLACE)) or place
+                ticket = (error.metadata or {}).get(_TICKET)
             await ctx.sleep(timedelta(seconds=retry_in))
     except TerminalError:
         # That is how a cancel arrives; a suspension is no `TerminalError`. Giving up a place twice does no harm, so it

@@ -38,7 +38,8 @@ def _listens(port: int) -> bool:
         return probe.connect_ex((HOST, port)) == 0
 
 
-def _policy(slow: int) -> str:
+def provider_policy(slow: int) -> str:
+    """The provider's caps."""
     lines = ["[[target]]", f'name = "{TARGET}"', "rejected_counts = false"]
     for dimension, cap in CAPS.items():
         lines += ["[[target.limit]]", f'dimension = "{dimension}"', f"cap = {cap}", f'per = "{slow}s"']
@@ -74,22 +75,23 @@ class Fleet:
         self._wait_for("Valkey", lambda: _listens(port))
         return [f"{HOST}:{port}"]
 
-    def start_weir(self, slow: int) -> list[str]:
-        """Three nodes with the provider's caps. Returns their addresses."""
+    def start_weir(self, policy: str, shards: int | None = None) -> list[str]:
+        """Three nodes with this policy. Returns their addresses."""
         ports = {node: next(self._ports) for node in (1, 2, 3)}
         members = "".join(
             f'[[cluster.member]]\nid = {node}\nclient = "{HOST}:{port}"\n'
             f'peer = "{HOST}:{next(self._ports)}"\nadmin = "{HOST}:{next(self._ports)}"\n'
             for node, port in ports.items()
         )
+        settings = "" if shards is None else f"shards = {shards}\n"
         for node in ports:
             name = f"weir{node}"
-            config = f'[node]\nid = {node}\ndata_dir = "{name}"\n[cluster]\nname = "fleet"\n{members}'
+            config = f'[node]\nid = {node}\ndata_dir = "{name}"\n[cluster]\nname = "fleet"\n{settings}{members}'
             (self._folder / f"{name}.toml").write_text(config)
             self._start(name, self._weir, "server", "--config", f"{name}.toml")
         self._wait_for("Weir", lambda: all(map(_listens, ports.values())))
         servers = [f"{HOST}:{port}" for port in ports.values()]
-        (self._folder / "policy.toml").write_text(_policy(slow))
+        (self._folder / "policy.toml").write_text(policy)
         self._ctl(servers[0], "apply", "--yes", "-f", "policy.toml")
         return servers
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from agent import Agent
 from figures import Record
-from fleet import Fleet
+from fleet import Fleet, provider_policy
 from provider import Provider
 from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.common import Priority
@@ -46,7 +46,7 @@ async def run(workload: Workload, gate: str, method: Method, weir: str) -> Recor
         with tempfile.TemporaryDirectory() as folder, closing(Fleet(Path(folder), weir)) as fleet:
             servers = []
             if gate == "weir":
-                servers = fleet.start_weir(slow)
+                servers = fleet.start_weir(provider_policy(slow))
             elif gate == "paper":
                 servers = fleet.start_valkey()
             temporal = fleet.start_temporal(durable=workload.kill == "temporal", fair=gate == "queue-rate")

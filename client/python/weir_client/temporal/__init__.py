@@ -7,6 +7,6 @@ from .._tokens import usage_of
 from ._gate import Gate
 from ._gated import gated
 from ._plugin import WeirPlugin
-from ._usage import settle
+from ._usage import price, settle
 
-__all__ = ["Gate", "WeirPlugin", "gated", "settle", "usage_of"]
+__all__ = ["Gate", "WeirPlugin", "gated", "price", "settle", "usage_of"]

@@ -32,6 +32,8 @@ class Attempt:
         self.info = activity.info()
         self.place: Place | None = None
         """Its place in line, once it has one."""
+        self.ticket = header.ticket
+        """From `held_ticket`, for the next attempt."""
         self._began = time.monotonic()
 
     @property
@@ -87,7 +89,7 @@ class Attempt:
         place = self.place.text() if self.place else None
         return ApplicationError(
             f"waits {seconds:.2f} s for {self.gate.target}: {why}",
-            Sleep(seconds, self.info.activity_id, self.info.attempt - 1, throttled, place).detail(),
+            Sleep(seconds, self.info.activity_id, self.info.attempt - 1, throttled, place, self.ticket).detail(),
             type=DEFERRED,
             non_retryable=self.header.workflow_sleeps,
             next_retry_delay=None if self.header.workflow_sleeps else timedelta(seconds=seconds),

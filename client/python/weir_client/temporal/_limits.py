@@ -23,6 +23,12 @@ PAUSE_S = 1.0
 """Sleep after a 429 without Retry-After, and between asks in an outage."""
 QUEUE_FULL_PAUSE_S = (5.0, 15.0)
 """Range of the sleep of a call that found the line full: thousands wait, so there is no hurry."""
+FAR_WAIT_S = 3_600.0
+"""A call that sleeps on its workflow's timer keeps its place, by asking each minute, only this close to its start."""
+FAR_SLEEP_PART = 0.1
+"""Before that, it sleeps for this part of what it has waited. A month then takes 160 sleeps instead of 45 000."""
+HELD_SLEEP_MAX_S = 60.0
+"""Longest sleep of a call that is held in an outage. Sleeps grow to it, by the same part of the outage."""
 OUTAGE_MAX_S = 60.0
 """Default of how long calls outlast a cluster that decides nothing: enough to restart all of its nodes."""
 THROTTLES_MAX = 10

@@ -15,7 +15,7 @@ from .._answers import Deferral
 from .._asyncio import Client, Grant, Turn
 from .._call import Call
 from .._native import Ticket
-from .._place import Place
+from .._place import Place, held_ticket, is_turned_away
 from ..errors import DeadlinePassed, Invalid, Rejected, Unavailable, WeirError
 from . import _limits as limits
 from ._attempt import Attempt
@@ -71,7 +71,7 @@ class _Wait:
 
     def __init__(self, line: Line, target: Target, attempt: Attempt, call: Call) -> None:
         self._line, self._target, self._attempt, self._call = line, target, attempt, call
-        self._ticket: Ticket | None = None
+        self._ticket: Ticket | str | None = attempt.ticket
         self._watch_s = 0.0
 
     async def run(self) -> Grant:
@@ -89,14 +89,14 @@ class _Wait:
                 is_retry = not (attempt.header.workflow_sleeps or attempt.info.is_local)
                 sleepers.add(attempt.info, attempt.place, self._watch_s, is_retry=is_retry)
             raise
-        attempt.place = None
+        attempt.place = attempt.ticket = None
         sleepers.admitted(attempt.info, self._call.id)
         return grant
 
     async def _grant_or_sleep(self) -> Grant:
         if self._attempt.time_left() <= 0:
             raise self._too_late("no time is left")
-        answer = await self._ask()
+        answer = await self._first_ask()
         expected_max, total_max = self._bounds()
         if isinstance(answer, Deferral) and answer.retry_in <= expected_max:
             # The last ask tells the cluster that this caller can no longer be woken.
@@ -105,12 +105,35 @@ class _Wait:
             if answer.ungated:
                 self._target.sent_ungated(self._call.priority)
             return answer
+        if answer.origin == "no_answer" and (held_for := max(answer.earliest_in, answer.ticket.held_for)):
+            pause = max(answer.retry_in, min(self._target.undecided() * limits.FAR_SLEEP_PART, limits.HELD_SLEEP_MAX_S))
+            why = "the cluster does not answer, and a limit was spent"
+            raise self._sleep(self._stretched(min(pause, held_for), held_for), why)
         if answer.origin in _UNDECIDED:
             raise self._outage(answer.retry_in, _UNDECIDED[answer.origin])
         early = min(limits.RETURN_EARLY_S, expected_max / 2)
         limit = f" at the limit {answer.limit!r}" if answer.limit else ""
         why = f"{answer.place} calls are ahead{limit}; see: {_explain_command(self._call)}"
-        raise self._sleep(answer.retry_in - early, why)
+        raise self._sleep(self._stretched(answer.retry_in - early, answer.earliest_in), why)
+
+    def _stretched(self, pause: float, earliest_in: float) -> float:
+        """Only sleeps on a timer add to the history."""
+        attempt = self._attempt
+        if not attempt.header.workflow_sleeps:
+            return pause
+        return max(pause, min(far_sleep(attempt.age(), earliest_in), attempt.time_left() / 2))
+
+    async def _first_ask(self) -> Grant | Deferral:
+        """A retry has no header from its last attempt, so in an outage it asks Temporal whether it was held."""
+        attempt, answer = self._attempt, await self._ask()
+        is_blind = answer.ungated if isinstance(answer, Grant) else answer.origin == "no_answer" and not attempt.ticket
+        if not is_blind or attempt.info.attempt == 1 or attempt.header.workflow_sleeps:
+            return answer
+        if isinstance(answer, Grant):
+            answer.not_sent()
+        if ticket := await self._line.sleepers.last_ticket(attempt.info):
+            self._ticket = attempt.ticket = ticket
+        return await self._ask() if ticket or isinstance(answer, Grant) else answer
 
     def _bounds(self) -> tuple[float, float]:
         """The longest expected wait that stays in place, and the longest time in the slot."""
@@ -155,7 +178,7 @@ class _Wait:
         except WeirError as error:
             raise self._after(error) from None
         if isinstance(answer, Deferral):
-            self._ticket = answer.ticket
+            self._ticket, self._attempt.ticket = answer.ticket, held_ticket(answer)
             if place := Place.of(self._call, answer):
                 self._attempt.place, self._watch_s = place, answer.retry_in + limits.WATCH_AFTER_DUE_S
         if isinstance(answer, Grant) or answer.origin not in _UNDECIDED:
@@ -166,6 +189,8 @@ class _Wait:
         """A sleep if the error may pass, or else the error."""
         if isinstance(error, Rejected) and error.reason == "stale":
             return self._sleep(limits.PAUSE_S, "an attempt that has timed out still asks")
+        if is_turned_away(error):
+            return error
         if isinstance(error, Rejected) and error.retryable:
             return self._sleep(random.uniform(*limits.QUEUE_FULL_PAUSE_S), str(error))
         if isinstance(error, Invalid) and error.field == "priority" and self._attempt.gate.priority is None:
@@ -186,6 +211,11 @@ class _Wait:
     def _too_late(self, why: str) -> DeadlinePassed:
         field = "schedule_to_close_timeout"
         return DeadlinePassed(f"the call to {self._call.target} cannot start within its {field}: {why}", field=field)
+
+
+def far_sleep(waited: float, earliest_in: float) -> float:
+    """Seconds to sleep without keeping the place, for a call whose start is far off; otherwise at most zero."""
+    return min(waited * limits.FAR_SLEEP_PART, earliest_in - limits.FAR_WAIT_S)
 
 
 def _explain_command(call: Call) -> str:

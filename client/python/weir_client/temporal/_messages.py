@@ -36,6 +36,8 @@ class Header:
     """Since the activity was first scheduled."""
     throttles: int = 0
     """429s so far."""
+    ticket: str | None = None
+    """That of the last `Sleep`."""
 
     def added_to(self, headers: Mapping[str, Payload]) -> dict[str, Payload]:
         data = json.dumps(asdict(self), separators=(",", ":")).encode()
@@ -64,6 +66,8 @@ class Sleep:
     throttled: bool
     place: str | None = None
     """From `Place.text`, if the call was put in line."""
+    ticket: str | None = None
+    """From `held_ticket`."""
 
     def detail(self) -> str:
         return json.dumps(asdict(self))

@@ -15,6 +15,7 @@ from datetime import timedelta
 
 from temporalio import activity
 from temporalio.api.enums.v1 import ActivityExecutionStatus, WorkflowExecutionStatus
+from temporalio.api.failure.v1 import Failure
 from temporalio.api.workflowservice.v1 import DescribeActivityExecutionRequest
 from temporalio.client import Client as TemporalClient
 from temporalio.service import RPCError, RPCStatusCode
@@ -22,6 +23,7 @@ from temporalio.service import RPCError, RPCStatusCode
 from .._asyncio import Client
 from .._place import Place
 from . import _limits as limits
+from ._messages import Sleep
 
 _log = logging.getLogger("weir_client.temporal")
 _TIMEOUT = timedelta(seconds=limits.DESCRIBE_MAX_S)
@@ -61,6 +63,7 @@ class Sleepers:
         # By run id, in the order in which they are checked.
         self._runs: dict[str, _Run] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
+        self._temporal: Callable[[], TemporalClient] | None = None
         self._cancels: set[asyncio.Task[bool]] = set()
         self._warned = False
 
@@ -85,10 +88,24 @@ class Sleepers:
         if self._loop is not None:
             self._loop.call_soon_threadsafe(self._ended, run_id, activity_id, place, context=Context())
 
+    async def last_ticket(self, info: activity.Info) -> str | None:
+        """The ticket in the failure with which an activity's last attempt went to sleep, if Temporal tells it."""
+        if self._temporal is None or info.is_local:
+            return None
+        try:
+            temporal = self._temporal()
+            failure = await _last_failure(temporal, info)
+            sleep = None if failure is None else Sleep.read(await temporal.data_converter.decode_failure(failure))
+        except Exception as error:
+            self._cannot_check(error)
+            return None
+        return None if sleep is None else sleep.ticket
+
     @asynccontextmanager
     async def watching(self, temporal: Callable[[], TemporalClient]) -> AsyncIterator[None]:
         """For as long as the worker runs. `temporal` returns its client, which may be replaced meanwhile."""
         self._loop, watch = asyncio.get_running_loop(), asyncio.create_task(self._watch(temporal))
+        self._temporal = temporal
         try:
             yield
         finally:
@@ -170,7 +187,8 @@ class Sleepers:
             self._warned = True
             _log.warning(
                 "Temporal does not describe the workflows of sleeping calls, so those that are terminated keep their "
-                "places until these lapse. Allow this worker to call DescribeWorkflowExecution: %r",
+                "places until these lapse, and an outage may let a call through a limit that is spent. Allow this "
+                "worker to call DescribeWorkflowExecution: %r",
                 error,
             )
 
@@ -193,6 +211,18 @@ async def _pending(temporal: TemporalClient, workflow_id: str | None, run_id: st
     if described.workflow_execution_info.status not in _OPEN_WORKFLOW:
         return None
     return {pending.activity_id for pending in described.pending_activities}
+
+
+async def _last_failure(temporal: TemporalClient, info: activity.Info) -> Failure | None:
+    if info.workflow_id is None:
+        request = DescribeActivityExecutionRequest(
+            namespace=temporal.namespace, activity_id=info.activity_id, run_id=_run_id(info)
+        )
+        described = await temporal.workflow_service.describe_activity_execution(request, timeout=_TIMEOUT)
+        return described.info.last_failure
+    handle = temporal.get_workflow_handle(info.workflow_id, run_id=_run_id(info))
+    pending = (await handle.describe(rpc_timeout=_TIMEOUT)).raw_description.pending_activities
+    return next((it.last_failure for it in pending if it.activity_id == info.activity_id), None)
 
 
 def _run_id(info: activity.Info) -> str:

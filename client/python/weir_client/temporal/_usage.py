@@ -5,6 +5,7 @@ import logging
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from decimal import Decimal
 
 from .._asyncio import Grant
 from .._measure import Measure, settle_with
@@ -22,6 +23,12 @@ def settle(**actual: object) -> None:
     process than its worker.
     """
     settle_by(lambda _: actual, None)
+
+
+async def price() -> Decimal | None:
+    """After `settle`, what the activity's call cost, as `Grant.price` tells it. `None` where `settle` does nothing."""
+    grant = _held.get()
+    return None if grant is None else await grant.price()
 
 
 def settle_by(usage: Measure, result: object) -> None:

@@ -127,6 +127,7 @@ async def _until_served(running: Handle, start: Callable[[Input], Handle], input
 
             waited = workflow.now() - began
             header = replace(header, waited_s=waited.total_seconds(), throttles=header.throttles + sleep.throttled)
+            header = replace(header, ticket=sleep.ticket)
             if policy and policy.maximum_attempts:
                 policy = replace(policy, maximum_attempts=max(1, policy.maximum_attempts - sleep.failures))
             again = replace(

@@ -59,9 +59,16 @@ pub struct Guard {
 
 /// What permits the call.
 enum Right {
-    Granted { grant: Arc<LiveGrant> },
-    Resumed { id: v1::Grant },
-    Ungated { key: UngatedKey, _slots: LocalSlots },
+    Granted {
+        grant: Arc<LiveGrant>,
+    },
+    Resumed {
+        id: v1::Grant,
+    },
+    Ungated {
+        key: Box<UngatedKey>,
+        _slots: LocalSlots,
+    },
 }
 
 /// How the call ended.
@@ -267,7 +274,14 @@ impl Guard {
         charged: BTreeMap<String, u64>,
         slots: LocalSlots,
     ) -> Guard {
-        let mut guard = Guard::new(owner, target, Right::Ungated { key, _slots: slots });
+        let mut guard = Guard::new(
+            owner,
+            target,
+            Right::Ungated {
+                key: Box::new(key),
+                _slots: slots,
+            },
+        );
         guard.charged = charged.into();
         guard
     }
