@@ -208,7 +208,7 @@ fn a_newer_format_is_refused() {
         .replace("format 1", "format 7");
     let checksum = crc32fast::hash(body.as_bytes());
     std::fs::write(&file, format!("{body}checksum {checksum:08x}\n")).unwrap();
-    refused(dir.path(), &ours(), "format 7; this version reads 2");
+    refused(dir.path(), &ours(), "format 7; this version reads 3");
 }
 
 /// An initialisation that failed halfway can be repeated.

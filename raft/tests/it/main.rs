@@ -26,5 +26,6 @@ mod simulated;
 mod snapshots;
 mod store;
 mod succession;
+mod timekeeping;
 mod upgrade;
 mod world;
