@@ -5,7 +5,9 @@ use crate::wire;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
-use weir_admission::{Admit, Principal, Report, ShardId, TargetName, shard_of};
+use weir_admission::{
+    Admit, LabelName, LabelValue, Labels, Principal, Report, ShardId, TargetName, shard_of,
+};
 use weir_proto::convert::{self, RequestContext, labels_digest};
 use weir_proto::v1;
 
@@ -24,7 +26,10 @@ proptest! {
     fn asks_round_trip(admit in generate::admit(), labels in wire::labels()) {
         let request = wire::admit(&admit, labels.clone());
         let labels_digest = labels_digest(&labels);
-        let expected = Admit { labels_digest, ..admit.clone() };
+        // An empty value counts in the digest, but is no label.
+        let labels = labels.iter().filter_map(|(name, value)| LabelName::new(name).ok().zip(LabelValue::new(value).ok()));
+        let labels = Labels::new(labels.collect()).unwrap();
+        let expected = Admit { labels_digest, labels, ..admit.clone() };
         let read = convert::admit::read(request.clone(), caller(&admit.principal));
         prop_assert_eq!(read, Ok(expected));
         let unary = RequestContext { wakes: false, ..caller(&admit.principal) };
@@ -94,7 +99,7 @@ proptest! {
 
     #[test]
     fn deadlines_of_zero_mean_none(admit in generate::admit(), deadline in option::of(1..9_u64)) {
-        let admit = Admit { deadline, labels_digest: 0, ..admit };
+        let admit = Admit { deadline, labels_digest: 0, labels: Labels::NONE, ..admit };
         let request = wire::admit(&admit, [].into());
         prop_assert_eq!(request.deadline_us, deadline.unwrap_or(0));
         let read = convert::admit::read(request, caller(&admit.principal)).unwrap();

@@ -161,7 +161,7 @@ pub(crate) fn batches_v3() -> Vec<Fixture> {
     ]
 }
 
-fn batch(name: &'static str, stamp_us: u64, operations: Vec<Operation>) -> Fixture {
+pub(crate) fn batch(name: &'static str, stamp_us: u64, operations: Vec<Operation>) -> Fixture {
     Fixture {
         name,
         stamp: Stamp::from_micros(stamp_us),

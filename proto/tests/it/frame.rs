@@ -38,8 +38,9 @@ prop_compose! {
         [start_in, reply_window, confirm_after, policy_version] in [number(), number(), number(), number()],
         grant in proptest::option::of(grant()),
         charged in amounts(),
+        (extend_every, would_hold) in (number(), proptest::option::of(crate::generate::limit_name())),
     ) -> Admitted {
-        Admitted { grant, start_in, reply_window, confirm_after, charged, policy_version, extend_every: 0, would_hold: None,}
+        Admitted { grant, start_in, reply_window, confirm_after, charged, policy_version, extend_every, would_hold }
     }
 }
 

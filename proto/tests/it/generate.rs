@@ -1,5 +1,6 @@
 //! Generators of valid domain values.
 
+use crate::generate_accounts;
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
@@ -104,7 +105,13 @@ pub(crate) fn grant() -> impl Strategy<Value = GrantId> {
 
 pub(crate) fn admit() -> impl Strategy<Value = Admit> {
     let who = (target(), tenant(), principal(), priority(), admission_id());
-    let what = (attempt(), 1..=u32::MAX, costs(), any::<u64>());
+    let what = (
+        attempt(),
+        1..=u32::MAX,
+        costs(),
+        any::<u64>(),
+        generate_accounts::labels(),
+    );
     (
         who,
         what,
@@ -113,7 +120,7 @@ pub(crate) fn admit() -> impl Strategy<Value = Admit> {
         any::<(bool, bool)>(),
     )
         .prop_map(|(who, what, deadline, answer_within, (dry_run, wake))| {
-            let (attempt, ask, (cost, cost_max), labels_digest) = what;
+            let (attempt, ask, (cost, cost_max), labels_digest, labels) = what;
             let (target, tenant, principal, priority, admission_id) = who;
             Admit {
                 target,
@@ -131,7 +138,7 @@ pub(crate) fn admit() -> impl Strategy<Value = Admit> {
                 // A dry run leaves no waiter to wake.
                 wake: wake && !dry_run,
                 answer_within: answer_within.unwrap_or(0),
-                labels: weir_admission::Labels::NONE,
+                labels,
             }
         })
 }
@@ -205,20 +212,27 @@ pub(crate) fn extend() -> impl Strategy<Value = Extend> {
 
 pub(crate) fn report() -> impl Strategy<Value = Report> {
     let who = (target(), tenant(), principal(), priority(), admission_id());
-    (who, attempt(), amounts(), 0..=CALLER_DURATION_MAX).prop_map(|(who, attempt, actual, age)| {
-        let (target, tenant, principal, priority, admission_id) = who;
-        Report {
-            target,
-            tenant,
-            principal,
-            priority,
-            admission_id,
-            attempt,
-            actual,
-            age,
-            labels: weir_admission::Labels::NONE,
-        }
-    })
+    (
+        who,
+        attempt(),
+        amounts(),
+        0..=CALLER_DURATION_MAX,
+        generate_accounts::labels(),
+    )
+        .prop_map(|(who, attempt, actual, age, labels)| {
+            let (target, tenant, principal, priority, admission_id) = who;
+            Report {
+                target,
+                tenant,
+                principal,
+                priority,
+                admission_id,
+                attempt,
+                actual,
+                age,
+                labels,
+            }
+        })
 }
 
 fn limit() -> impl Strategy<Value = Limit> {
@@ -374,14 +388,18 @@ fn policy_of_rules_2() -> impl Strategy<Value = Policy> {
 
 pub(crate) fn put_policy() -> impl Strategy<Value = PutPolicy> {
     let expected = option::of(any::<u64>());
-    (target(), principal(), policy(), expected).prop_map(
-        |(target, principal, policy, expected_version)| PutPolicy {
+    (
+        target(),
+        principal(),
+        prop_oneof![policy(), generate_accounts::policy()],
+        expected,
+    )
+        .prop_map(|(target, principal, policy, expected_version)| PutPolicy {
             target,
             principal,
             policy,
             expected_version,
-        },
-    )
+        })
 }
 
 pub(crate) fn delete_policy() -> impl Strategy<Value = DeletePolicy> {
@@ -405,5 +423,6 @@ pub(crate) fn operation() -> impl Strategy<Value = Operation> {
         target().prop_map(|it| Operation::Admin(AdminOperation::Resume(it))),
         Just(Operation::System(SystemOperation::Upgrade(Rules::V2))),
         renew().prop_map(Operation::from),
+        generate_accounts::operation(),
     ]
 }

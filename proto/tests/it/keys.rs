@@ -2,7 +2,7 @@
 //!
 //! The policies are drawn from the table of keys itself, so a new key is tested as soon as it has a row.
 
-use crate::generate;
+use crate::{generate, generate_accounts};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -56,7 +56,10 @@ impl Draws {
             KeyRange::Units(range) | KeyRange::Time(range) => self.within(range.clone()),
             KeyRange::TimeUpTo(_) => self.within(0..=1_000_000),
             KeyRange::Choice(words) => self.draw() % words.len() as u64,
+            // Few random scoped limits are valid, so those have a generator of their own.
+            KeyRange::Tables { .. } if key.name == "scoped_limits" => 0,
             KeyRange::Tables { .. } => 1 + self.draw() % 2,
+            KeyRange::Map(_) => self.draw() % 3,
             KeyRange::Flag | KeyRange::Name | KeyRange::UniqueName { .. } => self.draw() % 2,
         }
     }
@@ -103,12 +106,13 @@ fn versions() -> Vec<Rules> {
 
 /// A valid policy with any keys of some version.
 fn policy() -> impl Strategy<Value = Policy> {
-    (prop::sample::select(versions()), vec(any::<u64>(), 200))
+    let drawn = (prop::sample::select(versions()), vec(any::<u64>(), 200))
         .prop_map(|(version, numbers)| {
             let numbers = numbers.into_iter();
             Policy::read_keys(&mut Draws { numbers, names: 0 }, version).unwrap()
         })
-        .prop_filter("must be valid", |policy| policy.violations().is_empty())
+        .prop_filter("must be valid", |policy| policy.violations().is_empty());
+    prop_oneof![3 => drawn, 1 => generate_accounts::policy()]
 }
 
 fn target() -> TargetName {

@@ -5,16 +5,20 @@
     reason = "a test that cannot go on has failed; its helpers fail like it"
 )]
 
+mod accounts;
 mod address;
 mod answer;
 mod convert;
 mod errors;
 mod fixtures;
+mod fixtures_v4;
 mod frame;
 mod frame_reading;
 mod generate;
+mod generate_accounts;
 mod golden;
 mod keys;
+mod money;
 mod page;
 mod refuse;
 mod renew;
@@ -24,3 +28,4 @@ mod stored;
 mod stored_fixtures;
 mod stored_hostile;
 mod wire;
+mod zones;

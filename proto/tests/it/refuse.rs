@@ -454,7 +454,7 @@ fn limits_of_a_policy_are_checked() {
                 };
                 policy(r).limits = (0..33).map(named).collect();
             },
-            &["policy.limits must have 1 to 32 limits, has 33"],
+            &["policy.limits must have 0 to 32 limits, has 33"],
         ),
         (
             |r| policy(r).limits[1].name = "rps".into(),

@@ -4,8 +4,9 @@ use crate::{generate, wire};
 use proptest::prelude::*;
 use weir_admission::{
     AdmitOutcome, Admitted, Amounts, CallOutcome, CancelOutcome, Deferred, DimensionName,
-    ExtendOutcome, GrantId, LimitName, Operation, Outcome, Principal, Refusal, Rejected, Release,
-    ReleaseOutcome, ReportOutcome, ShardId, TargetName, WorkerOperation,
+    ExtendOutcome, Extent, GrantId, LabelName, LimitName, Operation, Outcome, Principal, Refusal,
+    Rejected, Release, ReleaseOutcome, Released, ReportOutcome, ShardId, TargetName,
+    WorkerOperation,
 };
 use weir_proto::call;
 use weir_proto::convert::session::{self, NameCache};
@@ -255,8 +256,8 @@ fn outcomes() -> Vec<Outcome> {
         confirm_after: 3,
         charged: Amounts::new(vec![(dimension.clone(), 4)]).unwrap(),
         policy_version: 5,
-        extend_every: 0,
-        would_hold: None,
+        extend_every: 6,
+        would_hold: Some(limit.clone()),
     };
     let deferred = Deferred {
         retry_in: 1,
@@ -266,9 +267,24 @@ fn outcomes() -> Vec<Outcome> {
         place_until: 4,
         ticket: None,
         policy_version: 5,
-        own_limit: None,
+        own_limit: Some(Extent::default()),
     };
     let rejections = [
+        Rejected::QueueMax {
+            limit: Some(limit.clone()),
+            own_limit: Some(Extent {
+                each: LabelName::new("user").ok(),
+                only: LabelName::new("model").ok(),
+            }),
+            earliest_in: 1,
+        },
+        Rejected::QueueMax {
+            limit: None,
+            own_limit: None,
+            earliest_in: 1,
+        },
+        Rejected::Shed,
+        Rejected::AccountsFull,
         Rejected::NeverFits {
             limit,
             cap: 1,
@@ -288,6 +304,11 @@ fn outcomes() -> Vec<Outcome> {
     all.extend(rejections.map(AdmitOutcome::Rejected).map(Outcome::from));
     use {CancelOutcome as C, ExtendOutcome as E, ReleaseOutcome as L, ReportOutcome as R};
     all.extend([L::Applied, L::Already, L::Expired, L::Unknown].map(Outcome::from));
+    let priced = |price| Released {
+        outcome: L::Applied,
+        price: Some(price),
+    };
+    all.extend([0, 7].map(priced).map(Outcome::from));
     all.extend([C::PlaceDropped, C::GrantRefunded, C::Nothing, C::Stale].map(Outcome::from));
     all.extend([E::Extended { expires_in: 1 }, E::Ended, E::Unknown].map(Outcome::from));
     all.extend([R::Charged, R::Settled, R::Already].map(Outcome::from));

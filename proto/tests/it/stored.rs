@@ -40,30 +40,32 @@ fn said(error: StoredError) -> String {
 #[test]
 fn a_newer_format_is_refused() {
     let mut bytes = batch();
-    bytes[0] = 4;
+    bytes[0] = 5;
     assert_eq!(
         decode_batch(&bytes).unwrap_err(),
         StoredError::NewerFormat {
             what: "batch",
-            found: 4,
-            known: 3
+            found: 5,
+            known: 4
         }
     );
     bytes.splice(0..1, [252, 0xff, 0xff, 0xff, 0xff]);
     assert_eq!(
         said(decode_batch(&bytes).unwrap_err()),
-        "batch has format 4294967295, the newest known here is 3"
+        "batch has format 4294967295, the newest known here is 4"
     );
 }
 
 #[test]
 fn a_format_holds_only_what_belongs_to_it() {
     // Format, stamp, number of operations, then the operations.
-    let table: [(&[u8], &str); 5] = [
+    let table: [(&[u8], &str); 7] = [
         (&[1, 0, 1, 10, 2], "kind is unknown"),
-        (&[2, 0, 1, 10, 4], "known here, 1 to 3, is 4"),
+        (&[2, 0, 1, 10, 5], "known here, 1 to 4, is 5"),
         (&[2, 0, 1, 11], "kind is unknown"),
         (&[3, 0, 1, 10, 3], "format is newer than the batch needs"),
+        (&[4, 0, 1, 10, 4], "format is newer than the batch needs"),
+        (&[3, 0, 1, 15], "operations[0].kind is unknown"),
         (&[2, 0, 0], "format is newer than the batch needs"),
     ];
     for (bytes, expected) in table {

@@ -1,12 +1,14 @@
 //! Every version can read the bytes written by earlier ones.
 
 use crate::fixtures::{Fixture, batches_v1, batches_v2, batches_v3};
+use crate::fixtures_v4::batches_v4;
 use std::path::PathBuf;
 use weir_proto::stored::{BATCH_FORMAT, decode_batch, encode_batch};
 
 /// All fixtures, with their formats.
 fn fixtures() -> impl Iterator<Item = (u32, Fixture)> {
-    let formats: [_; BATCH_FORMAT as usize] = [batches_v1(), batches_v2(), batches_v3()];
+    let formats: [_; BATCH_FORMAT as usize] =
+        [batches_v1(), batches_v2(), batches_v3(), batches_v4()];
     (1..)
         .zip(formats)
         .flat_map(|(format, all)| all.into_iter().map(move |one| (format, one)))

@@ -16,7 +16,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bodies_never_panic(format in 1..=3_u8, kind in 0..12_u8, body in vec(any::<u8>(), 0..512)) {
+    fn arbitrary_bodies_never_panic(format in 1..=4_u8, kind in 0..16_u8, body in vec(any::<u8>(), 0..512)) {
         let mut bytes = vec![format, 0, 1, kind];
         bytes.extend_from_slice(&body);
         check(&bytes);
@@ -62,6 +62,14 @@ fn lengths_beyond_the_bytes_are_refused() {
             ]),
         ),
         ("limits", after(&[1, 0, 1, 5, 1, b't'])),
+        ("caps", after(&[4, 0, 1, 12, 1, b't', 1, b'u', 0])),
+        ("reset", after(&[4, 0, 1, 12, 1, b't', 1, b'u', 0, 0])),
+        (
+            "labels",
+            after(&[4, 0, 1, 12, 1, b't', 1, b'u', 0, 0, 0, 0]),
+        ),
+        ("rows", after(&[4, 0, 1, 13, 1, b't', 1])),
+        ("ends", after(&[4, 0, 1, 14, 1])),
         ("tenant_weights", after(&[1, 0, 1, 5, 1, b't', 0, 0])),
     ];
     for (field, bytes) in table {
@@ -77,4 +85,15 @@ fn lengths_beyond_the_bytes_are_refused() {
     let text = [&[1][..], &endless, b"text"].concat();
     let error = decode_versioned::<String>(KIND, &text).unwrap_err();
     assert!(matches!(error, StoredError::TooLong { .. }), "{error:?}");
+}
+
+#[test]
+fn a_second_encoding_of_a_set_and_a_calendar_that_goes_back_are_refused() {
+    let reset = |one, two| [4, 0, 1, 12, 1, b't', 1, b'u', 0, 0, 2, 1, one, 1, two, 0, 0];
+    let calendar = |wall| [4, 0, 1, 14, wall, 1, 0, 0, 5, 6, 7];
+    assert!(decode_batch(&reset(b'a', b'b')).is_ok() && decode_batch(&calendar(4)).is_ok());
+    for bytes in [&reset(b'b', b'a')[..], &reset(b'a', b'a'), &calendar(5)] {
+        let error = decode_batch(bytes).unwrap_err();
+        assert!(matches!(error, StoredError::Invalid { .. }), "{error:?}");
+    }
 }

@@ -7,8 +7,8 @@ use prost::Message;
 use std::collections::BTreeMap;
 use weir_admission::limits::LABELS_MAX;
 use weir_admission::{
-    Admit, Amounts, AskName, CallOutcome, DeletePolicy, Extend, GrantId, Principal, PutPolicy,
-    Release, Report, ShardId, TargetName, shard_of,
+    Admit, Amounts, AskName, CallOutcome, DeletePolicy, Extend, GrantId, Labels, Principal,
+    PutPolicy, Release, Report, ShardId, TargetName, shard_of,
 };
 use weir_proto::convert::{self, RequestContext};
 use weir_proto::v1;
@@ -16,6 +16,13 @@ use weir_proto::v1;
 /// Valid labels.
 pub(crate) fn labels() -> impl Strategy<Value = BTreeMap<String, String>> {
     btree_map(generate::name(), "[a-z0-9]{0,128}", 0..=LABELS_MAX)
+}
+
+pub(crate) fn label_map(labels: &Labels) -> BTreeMap<String, String> {
+    let pairs = labels.as_slice().iter();
+    pairs
+        .map(|(name, value)| (name.to_string(), value.to_string()))
+        .collect()
 }
 
 fn text(id: &[u8]) -> String {
@@ -101,7 +108,7 @@ pub(crate) fn report(reports: &[Report]) -> v1::ReportRequest {
         attempt: report.attempt,
         actual: amounts(&report.actual),
         age_us: report.age,
-        labels: Default::default(),
+        labels: label_map(&report.labels),
     };
     v1::ReportRequest {
         calls: reports.iter().map(call).collect(),
@@ -167,6 +174,10 @@ pub(crate) fn read_as_anything(bytes: &[u8]) {
     let _ = v1::ListVersionsRequest::decode(bytes).map(|m| convert::target::read_name(&m.target));
     let _ = v1::ExplainRequest::decode(bytes)
         .map(|m| convert::explain::read(m, || "new".into(), caller));
+    let _ = v1::GetQuotaRequest::decode(bytes).map(|m| convert::accounts::read_quota(&m));
+    let _ = v1::UpdateTenantRequest::decode(bytes).map(|m| convert::accounts::read_update(&m));
+    let _ = v1::ReadLedgerRequest::decode(bytes).map(|m| convert::accounts::read_ledger(&m));
+    let _ = v1::TakeLedgerRequest::decode(bytes).map(|m| convert::accounts::read_take(&m));
     let _ = v1::GetTargetRequest::decode(bytes).map(|m| convert::target::read_name(&m.target));
     let _ = v1::DeleteTargetRequest::decode(bytes).map(|m| convert::target::read_name(&m.target));
 }

@@ -1,0 +1,173 @@
+//! The values behind the stored fixtures of format 4. Existing values must never change; new ones may be added.
+
+use crate::fixtures::{Fixture, admit, amounts, batch, batches_v3};
+use weir_admission::{
+    Admit, Calendar, CalendarPeriod, CalendarUnit, EnforcedBy, InitialUse, Labels, LedgerRow,
+    Operation, Policy, Priority, ProviderCounts, PutPolicy, Report, Rules, ScopedKind, ScopedLimit,
+    SystemOperation, TakeLedger, UpdateTenant, WhenFull,
+};
+
+macro_rules! name {
+    ($kind:ident, $text:literal) => {
+        weir_admission::$kind::new($text).unwrap()
+    };
+}
+
+/// Each new kind of operation and each new field, and all older fixtures in this format.
+pub(crate) fn batches_v4() -> Vec<Fixture> {
+    let tick = Operation::System(SystemOperation::Tick);
+    let upgrade = Operation::System(SystemOperation::Upgrade(Rules::V4));
+    let older = batches_v3().into_iter().flat_map(|batch| batch.operations);
+    let labelled = Admit {
+        labels: labels(),
+        ..admit()
+    };
+    vec![
+        batch("labels", 1, vec![labelled.into(), report().into()]),
+        batch("put_scoped", 2, vec![put().into()]),
+        batch("update_tenant", 3, vec![update().into()]),
+        batch("take_ledger", 4, vec![take().into()]),
+        batch("calendar", 5, vec![calendar().into()]),
+        batch("older", 6, older.chain([upgrade, tick]).collect()),
+    ]
+}
+
+fn labels() -> Labels {
+    let model = (name!(LabelName, "model"), name!(LabelValue, "large"));
+    let user = (name!(LabelName, "user"), name!(LabelValue, "zoë"));
+    Labels::new(vec![model, user]).unwrap()
+}
+
+fn report() -> Report {
+    let ask = admit();
+    Report {
+        target: ask.target,
+        tenant: ask.tenant,
+        principal: ask.principal,
+        priority: ask.priority,
+        admission_id: ask.admission_id,
+        attempt: 7,
+        actual: amounts(&[("input", 300)]),
+        age: 1_000_000,
+        labels: labels(),
+    }
+}
+
+fn put() -> PutPolicy {
+    let input = || name!(DimensionName, "input");
+    let budget = ScopedLimit {
+        kind: ScopedKind::Fixed,
+        calendar: Some(CalendarUnit::Month),
+        zone: Some(name!(ZoneName, "Europe/Berlin")),
+        each: Some(name!(LabelName, "tenant")),
+        caps: [(name!(LabelValue, "initech"), 200)].into(),
+        tier_caps: [(name!(TierName, "premium"), 70_000)].into(),
+        queue_max: Some(0),
+        enforced_by: EnforcedBy::Us,
+        initial_use: InitialUse::Empty,
+        ..ScopedLimit::new(
+            name!(LimitName, "budget"),
+            name!(DimensionName, "micro_usd"),
+            500,
+        )
+    };
+    let family = ScopedLimit {
+        kind: ScopedKind::Bucket,
+        per: Some(60_000_000),
+        burst: Some(6_000_000),
+        only: [(
+            name!(LabelName, "model"),
+            [name!(LabelValue, "large")].into(),
+        )]
+        .into(),
+        enforce: false,
+        provider_counts: ProviderCounts::Reservation,
+        ..ScopedLimit::new(name!(LimitName, "large"), input(), 400_000)
+    };
+    let slots = ScopedLimit {
+        kind: ScopedKind::Slots,
+        ttl: Some(30_000_000),
+        ..ScopedLimit::new(name!(LimitName, "running"), input(), 64)
+    };
+    let strict = Priority {
+        strict: true,
+        starvation_limit: Some(9),
+        ..Priority::new(name!(PriorityName, "interactive"), 1)
+    };
+    let prices = [(name!(LabelValue, "*"), [(input(), 75_000)].into())];
+    let policy = Policy {
+        scoped_limits: vec![budget, family, slots],
+        tiers: [(
+            name!(TierName, "premium"),
+            [name!(TenantName, "acme")].into(),
+        )]
+        .into(),
+        queue_max: Some(500),
+        when_full: WhenFull::ShedLowest,
+        prices: [(name!(LabelName, "model"), prices.into())].into(),
+        ..Policy::new(
+            Vec::new(),
+            vec![strict, Priority::new(name!(PriorityName, "batch"), 3)],
+        )
+    };
+    PutPolicy {
+        target: name!(TargetName, "api"),
+        principal: name!(Principal, "operator"),
+        policy,
+        expected_version: None,
+    }
+}
+
+fn update() -> UpdateTenant {
+    UpdateTenant {
+        target: name!(TargetName, "api"),
+        tenant: name!(TenantName, "acme"),
+        tier: Some(Some(name!(TierName, "premium"))),
+        caps: [
+            (name!(LimitName, "a"), Some(300)),
+            (name!(LimitName, "b"), None),
+        ]
+        .into(),
+        reset: [name!(LimitName, "budget")].into(),
+        reset_all: true,
+        labels: labels(),
+    }
+}
+
+fn take() -> TakeLedger {
+    let row = LedgerRow {
+        tenant: Some(name!(TenantName, "acme")),
+        value: Some(name!(LabelValue, "large")),
+        calls: 3,
+        settled: (5 << 64) + 6,
+        estimated: 75_000,
+    };
+    let overflow = LedgerRow {
+        calls: 1,
+        ..LedgerRow::default()
+    };
+    TakeLedger {
+        target: name!(TargetName, "api"),
+        number: 2,
+        rows: vec![row, overflow],
+    }
+}
+
+fn calendar() -> Calendar {
+    let wall = 1_700_000_000_000_000;
+    let ends = |unit, zone| {
+        (
+            CalendarPeriod { unit, zone },
+            [wall + 1, wall + 2, wall + 3],
+        )
+    };
+    let berlin = Some(name!(ZoneName, "Europe/Berlin"));
+    Calendar {
+        wall,
+        ends: [
+            ends(CalendarUnit::Day, None),
+            ends(CalendarUnit::Month, berlin),
+        ]
+        .into(),
+    }
+}

@@ -1,0 +1,81 @@
+//! Amounts of dollars are read and written exactly.
+
+use proptest::prelude::*;
+use weir_proto::money::MoneyError::{
+    AmbiguousComma, Malformed, Negative, TooLarge, TooManyDecimals,
+};
+use weir_proto::money::{MICRO, PICO, decimal, dollars, micro_usd, parse, pico_usd};
+
+#[test]
+fn amounts_are_read_as_people_type_them() {
+    for (text, scale, amount) in [
+        ("$49.99", MICRO, 49_990_000),
+        (" $ 49.99 ", 2, 4_999),
+        ("1,000.50", 2, 100_050),
+        ("12,345,678", 0, 12_345_678),
+        ("1_000", 0, 1_000),
+        ("0.000_001", MICRO, 1),
+        ("5e-7", PICO, 500_000),
+        ("1.5E+3", 0, 1_500),
+        (".5", 1, 5),
+        ("5.", 0, 5),
+        ("0.07500000000000000000000000", MICRO, 75_000),
+        ("0e999", MICRO, 0),
+        ("18446744073709.551615", MICRO, u64::MAX),
+    ] {
+        assert_eq!(parse(text, scale), Ok(amount), "{text}");
+    }
+}
+
+#[test]
+fn nothing_is_guessed_or_rounded() {
+    let (fine, large) = (TooManyDecimals { scale: MICRO }, TooLarge { scale: MICRO });
+    let cases: [(_, &[&str]); 5] = [
+        (
+            AmbiguousComma,
+            &["49,99", "0,075", "1.000,50", "1000,000", "1,0000"],
+        ),
+        (Negative, &["-1", "$-1", "-$1"]),
+        (fine, &["0.0000001", "5e-7", "1e-2147483648"]),
+        (large, &["18446744073709.551616", "1e14", "1e2147483647"]),
+        (
+            Malformed,
+            &[
+                "", "$", ".", "1.2.3", "1 000", "€5", "5e", "e5", "_1", "1,", "NaN", "٣",
+            ],
+        ),
+    ];
+    for (error, texts) in cases {
+        for text in texts {
+            assert_eq!(parse(text, MICRO), Err(error), "{text}");
+        }
+    }
+    assert_eq!(
+        large.to_string(),
+        "must be at most $18,446,744,073,709.551615"
+    );
+}
+
+#[test]
+fn amounts_are_written_with_cents_and_all_other_decimals() {
+    assert_eq!(micro_usd(0), "$0.00");
+    assert_eq!(micro_usd(75_000), "$0.075");
+    assert_eq!(micro_usd(500_000_000), "$500.00");
+    assert_eq!(micro_usd(1_000_500_000), "$1,000.50");
+    assert_eq!(pico_usd(1), "$0.000000000001");
+    assert_eq!(decimal(1_234_567, 0), "1234567.00");
+}
+
+proptest! {
+    #[test]
+    fn what_is_written_is_read_back(number in any::<u64>(), shift in 0..64, scale in 0..=PICO) {
+        let amount: u64 = number >> shift;
+        prop_assert_eq!(parse(&dollars(amount.into(), scale), scale), Ok(amount));
+        prop_assert_eq!(parse(&decimal(amount.into(), scale), scale), Ok(amount));
+    }
+
+    #[test]
+    fn no_text_panics(text in "[-+$0-9.,_eE é]{0,24}", scale in any::<u32>()) {
+        let _ = parse(&text, scale);
+    }
+}
