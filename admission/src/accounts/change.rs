@@ -6,6 +6,7 @@
 
 use super::limit::{Shape, Tracked};
 use super::scope::{Scope, shared_account};
+use super::table::Account;
 use super::{Accounts, Setup};
 use crate::limits::{HORIZON_MAX, SCOPED_LIMITS_MAX, SWEEP_PER_OPERATION_MAX, WINDOW_KNOB_MAX};
 use crate::meters::{Dimensions, MeterSet, Traffic};
@@ -94,12 +95,14 @@ impl Accounts {
         }
         for (((limit, scope), found), overlapping) in limits().zip(continued).zip(overlapping) {
             let is_new = found.is_none();
-            let mut tracked =
-                found.unwrap_or_else(|| Tracked::new(self.setup.new_id(), *scope, limit));
+            // One that returns has not counted what came in between.
+            let was_in_force = matches!(found, Some((None, _)));
+            let new = || Tracked::new(self.setup.new_id(), *scope, limit);
+            let mut tracked = found.map_or_else(new, |(_, tracked)| tracked);
             tracked.follow(limit, dimensions);
-            let replaced = old
-                .iter()
-                .filter(|(retired, old)| is_new && retired.is_none() && tracked.replaces(old));
+            let replaced = old.iter().filter(|(retired, old)| {
+                !was_in_force && retired.is_none() && tracked.replaces(old)
+            });
             let replaced: Vec<_> = replaced.map(|(_, old)| old).collect();
             let overlapping = overlapping.into_iter().filter(|(other, _)| other != scope);
             let others = overlapping
@@ -159,7 +162,7 @@ impl Accounts {
         policy.scoped_limits.iter().map(used).collect()
     }
 
-    /// Counts as started now what the `replaced` limits count, and in a shared account what `others` do too.
+    /// Counts as started now what the `replaced` limits count beyond its own use, and in a shared account what `others` do too.
     fn inherit(
         &mut self,
         now: Time,
@@ -174,17 +177,21 @@ impl Accounts {
         else {
             return self.table.assume(now, (tracked, cap), account, now, others);
         };
+        tracked.roll(now);
+        tracked.spent_until = tracked.spent_until.max(old.spent_until);
+        let beyond = |account: Option<&Account>| {
+            old.used(now, account)
+                .saturating_sub(tracked.used(now, account))
+        };
         if tracked.is_shared {
-            let used = old
-                .used(now, self.table.get(account))
-                .saturating_add(others);
+            let used = beyond(self.table.get(account)).saturating_add(others);
             return self.table.assume(now, (tracked, cap), account, now, used);
         }
         let gauge = tracked.gauge(now, cap);
         self.table.change_each(|account| {
-            let used = old.used(now, Some(account));
+            let used = beyond(Some(account));
             if used > 0
-                && let Some(counter) = account.counter_mut(tracked)
+                && let Some(counter) = account.counter_mut(now, tracked)
             {
                 counter.charge(&gauge, (now, now), used);
             }
@@ -263,7 +270,12 @@ impl Accounts {
 
 /// Takes the old limit that a new one continues: one of its scope that counts `exactly` like it, or any meter of its
 /// dimension, which converts itself.
-fn claim(old: &mut Unclaimed, limit: &ScopedLimit, scope: u64, exactly: bool) -> Option<Tracked> {
+fn claim(
+    old: &mut Unclaimed,
+    limit: &ScopedLimit,
+    scope: u64,
+    exactly: bool,
+) -> Option<(Option<Time>, Tracked)> {
     let shape = Shape::of(limit);
     let continues = |old: &Tracked| {
         let converts = !exactly
@@ -273,7 +285,7 @@ fn claim(old: &mut Unclaimed, limit: &ScopedLimit, scope: u64, exactly: bool) ->
         old.scope == scope && (converts || old.shape.counts_like(&shape))
     };
     let index = old.iter().position(|(_, old)| continues(old))?;
-    Some(old.remove(index).1)
+    Some(old.remove(index))
 }
 
 impl Shape {

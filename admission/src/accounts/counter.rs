@@ -55,6 +55,8 @@ pub(super) struct Bucket {
     rest: u64,
     /// The cap when it was last charged. A new cap keeps what is owed, and refills from the next charge on.
     rate: u64,
+    /// By how much `full_at` has been brought forward, in all.
+    given_back: Micros,
 }
 
 /// The use of a fixed window.
@@ -170,7 +172,7 @@ impl Counter {
             }
             Counter::Bucket(bucket) => {
                 bucket.take(gauge, at.max(gauge.now), units);
-                bucket.full_at.since(Time::ZERO)
+                bucket.full_at.after(bucket.given_back).since(Time::ZERO)
             }
             Counter::Fixed(tally) => {
                 let is_carried = gauge.end.is_some_and(|end| latest >= end);
@@ -197,8 +199,12 @@ impl Counter {
                 bucket.take(gauge, gauge.now, new.saturating_sub(old))
             }
             Counter::Bucket(bucket) => {
-                // What it has lacked all the time since that start cannot have overflowed.
-                let lacked = product(Time::ZERO.after(mark).since(gauge.now), bucket.rate);
+                // What it has lacked all the time since that start cannot have overflowed. That is at least what is
+                // left of the call's own units, and what it lacked then, less all that has come back since.
+                let refilled = product(gauge.now.since(at), bucket.rate);
+                let own = product(old, gauge.per).saturating_sub(refilled);
+                let full_at = Time::ZERO.after(mark).before(bucket.given_back);
+                let lacked = product(full_at.since(gauge.now), bucket.rate).max(own);
                 let refund = product(old.saturating_sub(new), gauge.per).min(lacked);
                 bucket.owe(
                     gauge.now,
@@ -254,8 +260,10 @@ impl Bucket {
         let rate = rate.max(1);
         let whole = owed.checked_div(rate.into()).unwrap_or(0);
         let rest = owed.saturating_sub(whole.saturating_mul(rate.into()));
+        let full_at = at.after(narrow(whole));
         *self = Bucket {
-            full_at: at.after(narrow(whole)),
+            full_at,
+            given_back: self.given_back.saturating_add(self.full_at.since(full_at)),
             rest: narrow(rest),
             rate,
         };
@@ -321,7 +329,8 @@ fn narrow(value: u128) -> u64 {
 canonical!(Bucket {
     full_at,
     rest,
-    rate
+    rate,
+    given_back
 });
 canonical!(Tally {
     window,

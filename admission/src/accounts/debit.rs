@@ -43,8 +43,8 @@ pub(super) struct Debit {
     pub(super) limit: u64,
     pub(super) account: AccountKey,
     pub(super) units: u64,
-    /// See [`Counter::charge`](super::counter::Counter::charge).
-    pub(super) mark: u64,
+    /// Since when its counter counts, and the mark of [`Counter::charge`](super::counter::Counter::charge).
+    pub(super) mark: (Time, u64),
 }
 
 canonical!(Debits {
@@ -140,7 +140,7 @@ impl Accounts {
             tracked.would_hold(caller.tenant);
             debits.would_hold.get_or_insert_with(|| limit.name.clone());
         }
-        let (units, mut mark) = (at(&charge.units, tracked.index), 0);
+        let (units, mut mark) = (at(&charge.units, tracked.index), Default::default());
         if let Some(shared) = &mut tracked.meter {
             let busy = (self.queues.blocked_at(stop) > 0).then_some(caller.policy.horizon);
             shared.meters.expire(now);

@@ -146,7 +146,7 @@ impl Accounts {
                 if let Some(Counter::Slots(held)) = self
                     .table
                     .reopen(now, debit.account, limit)
-                    .counter_mut(limit)
+                    .counter_mut(now, limit)
                 {
                     *held = change(*held, debit.units);
                 }
@@ -187,7 +187,7 @@ impl Accounts {
                         limit: tracked.id,
                         account: stop.account,
                         units,
-                        mark: 0,
+                        mark: Default::default(),
                     });
                     if debits.lease.is_none() {
                         debits.lease = Some(Lease::shortest(None, id, now, ttl));

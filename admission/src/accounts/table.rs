@@ -27,12 +27,27 @@ stored_fields!(Table { accounts, checks });
 /// The use of one scope by one tenant or value.
 #[derive(Debug, Default)]
 pub(super) struct Account {
-    /// By the ids of their limits.
-    counters: Vec<(u64, Counter)>,
+    counters: Vec<Kept>,
     epoch: Epoch,
 }
 
+/// The counter of one limit in an account.
+#[derive(Debug)]
+struct Kept {
+    /// The limit's id.
+    limit: u64,
+    /// When it was created, and a microsecond later for each reset. A charge from before either is not in it, so
+    /// refunding that would free the use of other calls.
+    since: Time,
+    counter: Counter,
+}
+
 canonical!(Account { counters, epoch });
+canonical!(Kept {
+    limit,
+    since,
+    counter
+});
 
 impl Record for Account {
     fn epoch(&mut self) -> &mut Epoch {
@@ -44,19 +59,25 @@ impl Account {
     pub(super) fn counter(&self, limit: u64) -> Option<&Counter> {
         self.counters
             .iter()
-            .find(|(id, _)| *id == limit)
-            .map(|(_, counter)| counter)
+            .find(|kept| kept.limit == limit)
+            .map(|kept| &kept.counter)
     }
 
     /// The counter of a limit, for writing; created if it is missing.
-    pub(super) fn counter_mut(&mut self, limit: &Tracked) -> Option<&mut Counter> {
+    pub(super) fn counter_mut(&mut self, now: Time, limit: &Tracked) -> Option<&mut Counter> {
+        self.kept_mut(now, limit).map(|kept| &mut kept.counter)
+    }
+
+    fn kept_mut(&mut self, now: Time, limit: &Tracked) -> Option<&mut Kept> {
         if self.counter(limit.id).is_none() {
             self.counters.reserve_exact(1);
-            self.counters
-                .push((limit.id, Counter::empty(limit.shape.kind)));
+            self.counters.push(Kept {
+                limit: limit.id,
+                since: now,
+                counter: Counter::empty(limit.shape.kind),
+            });
         }
-        let counter = self.counters.iter_mut().find(|(id, _)| *id == limit.id);
-        counter.map(|(_, counter)| counter)
+        self.counters.iter_mut().find(|kept| kept.limit == limit.id)
     }
 }
 
@@ -100,10 +121,13 @@ impl Table {
         key: AccountKey,
         start: (Time, Time),
         units: u64,
-    ) -> Option<u64> {
+    ) -> Option<(Time, u64)> {
         limit.roll(now);
-        let counter = self.open(now, key, limit)?.counter_mut(limit)?;
-        Some(counter.charge(&limit.gauge(now, cap), start, units))
+        let kept = self.open(now, key, limit)?.kept_mut(now, limit)?;
+        Some((
+            kept.since,
+            kept.counter.charge(&limit.gauge(now, cap), start, units),
+        ))
     }
 
     /// Counts units that were not granted as started at `start`, in a limit's meter or in its counter.
@@ -139,23 +163,26 @@ impl Table {
         units: u64,
     ) {
         limit.roll(now);
-        if let Some(counter) = self
+        let (since, mark) = debit.mark;
+        if let Some(kept) = self
             .open(now, debit.account, limit)
-            .and_then(|it| it.counter_mut(limit))
+            .and_then(|it| it.kept_mut(now, limit))
+            && (kept.since == since || units > debit.units)
         {
-            counter.correct(
-                &limit.gauge(now, cap),
-                (start, debit.mark),
-                debit.units,
-                units,
-            );
+            kept.counter
+                .correct(&limit.gauge(now, cap), (start, mark), debit.units, units);
         }
     }
 
     /// Forgets the use of one limit in one account.
     pub(super) fn reset(&mut self, key: AccountKey, limit: u64) {
-        if let Some(account) = self.accounts.get_mut(key) {
-            account.counters.retain(|(id, _)| *id != limit);
+        let counters = self
+            .accounts
+            .get_mut(key)
+            .into_iter()
+            .flat_map(|it| &mut it.counters);
+        for kept in counters.filter(|kept| kept.limit == limit) {
+            (kept.since, kept.counter) = (kept.since.after(1), Counter::empty(kept.counter.kind()));
         }
     }
 
@@ -171,9 +198,9 @@ impl Table {
         };
         let mut longest = None;
         if let Some(account) = self.accounts.get_mut(key) {
-            account.counters.retain(|(id, counter)| {
+            account.counters.retain(|Kept { limit, counter, .. }| {
                 let counting = setup
-                    .limit(*id)
+                    .limit(*limit)
                     .filter(|limit| counter.used(&limit.gauge(now, 0)) > 0);
                 longest = longest.max(counting.map(|limit| limit.shape.per));
                 counting.is_some()
@@ -193,7 +220,7 @@ impl Table {
             account
                 .counters
                 .iter()
-                .map(move |(id, counter)| (key, *id, counter))
+                .map(move |kept| (key, kept.limit, &kept.counter))
         })
     }
 
@@ -202,9 +229,9 @@ impl Table {
             self.checks.len() == self.len(),
             "each account is checked in time",
         )?;
-        let suits = |(id, counter): &(u64, Counter)| {
+        let suits = |Kept { limit, counter, .. }: &Kept| {
             setup
-                .limit(*id)
+                .limit(*limit)
                 .is_none_or(|it| it.shape.kind == counter.kind())
         };
         ensure(

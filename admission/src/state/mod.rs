@@ -292,6 +292,13 @@ impl State {
         }
     }
 
+    /// Returns what keeps the account queues from being at rest as of the last stamp: a check is due, or the last
+    /// eligible call does not fit. Each operation does a bounded number of checks, so only repeated sweeps lead there. For tests.
+    pub fn check_balance(&self) -> Result<(), &'static str> {
+        let mut targets = self.targets.iter();
+        targets.try_for_each(|(_, target)| target.check_balance(self.now.into()))
+    }
+
     fn secret(&self) -> u128 {
         self.secret.unwrap_or(0)
     }

@@ -9,7 +9,7 @@ use crate::gate::Target;
 use crate::gate::ask::Claim;
 use crate::gate::waiting::Appointment;
 use crate::grants::Grant;
-use crate::invariant::Certain;
+use crate::invariant::{Certain, Checked, ensure};
 use crate::limits::SWEEP_PER_OPERATION_MAX;
 use crate::queue::Member;
 use crate::queue::ticket::{Presence, Ticket};
@@ -223,18 +223,18 @@ impl Target {
         });
     }
 
-    /// Before a change of the policy: puts all tickets into the target's queue alone, and returns their labels.
-    pub(in crate::gate) fn leave_accounts(&mut self, now: Time) -> BTreeMap<AdmissionKey, Labels> {
-        let mut labelled = BTreeMap::new();
+    /// Before a change of the policy: puts all tickets into the target's queue alone, and returns their passages.
+    pub(in crate::gate) fn leave_accounts(&mut self, now: Time) -> BTreeMap<AdmissionKey, Passage> {
+        let mut passages = BTreeMap::new();
         if !self.policies.settings().has_accounts() {
-            return labelled;
+            return passages;
         }
         for key in self.waiting_by_age() {
             let Some(passage) = self.calls.ticket(key).and_then(|it| it.passage.as_deref()) else {
                 continue;
             };
-            let labels = passage.labels.clone();
-            self.with_waiting(key, &labels, |target, call, appointment| {
+            let passage = passage.clone();
+            self.with_waiting(key, &passage.labels, |target, call, appointment| {
                 target.leave_places(now, call, true);
                 target.add_ticket(
                     now,
@@ -243,9 +243,9 @@ impl Target {
                     appointment.ticket(call.claim, None),
                 );
             });
-            labelled.insert(key, labels);
+            passages.insert(key, passage);
         }
-        labelled
+        passages
     }
 
     /// After it: sends them along their new routes, oldest first. One from a policy without accounts has no labels until
@@ -253,12 +253,18 @@ impl Target {
     pub(in crate::gate) fn enter_accounts(
         &mut self,
         now: Time,
-        labelled: &BTreeMap<AdmissionKey, Labels>,
+        passages: &BTreeMap<AdmissionKey, Passage>,
     ) {
         self.adopt_grants(now);
         if self.policies.settings().has_accounts() {
             for key in self.waiting_by_age() {
-                self.reroute(now, key, labelled.get(&key).unwrap_or(&Labels::NONE));
+                let old = passages.get(&key);
+                self.reroute(now, key, old.map_or(&Labels::NONE, |it| &it.labels));
+                self.change_ticket(now, key, |ticket| {
+                    if let Some(passage) = &mut ticket.passage {
+                        passage.is_shed = old.is_some_and(|it| it.is_shed);
+                    }
+                });
             }
         }
     }
@@ -281,6 +287,34 @@ impl Target {
         })
     }
 
+    /// See [`State::check_balance`](crate::State::check_balance).
+    pub(crate) fn check_balance(&self, now: Time) -> Checked {
+        let queues = self.accounts.queues();
+        ensure(queues.next_due(now).is_none(), "no account queue is due")?;
+        let passages = self
+            .calls
+            .tickets()
+            .filter_map(|(_, ticket)| ticket.passage.as_deref());
+        let mut seats = passages.flat_map(|passage| &passage.seats);
+        ensure(
+            seats.all(|seat| self.overdrawing(now, seat.stop.queue).is_none()),
+            "the last eligible calls fit",
+        )
+    }
+
+    /// The last eligible call of a priority in a queue, if it no longer fits.
+    fn overdrawing(&self, now: Time, id: QueueId) -> Option<AdmissionKey> {
+        let mut last = self
+            .accounts
+            .queues()
+            .ends(id, Standing::Eligible)
+            .map(|[_, last]| last);
+        last.find(|key| {
+            self.wait_in(now, *key, id)
+                .is_some_and(|wait| !wait.passes(false))
+        })
+    }
+
     /// Moves one call of a queue, which then stays due, or else says when to check it next.
     fn balance_queue(&mut self, now: Time, id: QueueId) {
         match self.next_move(now, id) {
@@ -300,13 +334,8 @@ impl Target {
     /// the time at which a blocked one will; `None` if that takes a release.
     fn next_move(&self, now: Time, id: QueueId) -> Result<AdmissionKey, Option<Time>> {
         let queues = self.accounts.queues();
-        for [_, last] in queues.ends(id, Standing::Eligible) {
-            if self
-                .wait_in(now, last, id)
-                .is_some_and(|wait| !wait.passes(false))
-            {
-                return Ok(last);
-            }
+        if let Some(last) = self.overdrawing(now, id) {
+            return Ok(last);
         }
         let mut check_at = None;
         for [first, _] in queues.ends(id, Standing::Blocked) {
