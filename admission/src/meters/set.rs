@@ -314,6 +314,8 @@ impl MeterSet {
 /// Changes of the use.
 impl MeterSet {
     /// Charges a granted start.
+    // Scoped limits call this too. Unless it stays inline, an ask without any takes more instructions.
+    #[inline(always)]
     pub(crate) fn charge(&mut self, start: Start, charge: &Charge, pace: Pace<'_>) {
         for meter in self.counting() {
             meter.charge(start, charge.at(meter.dimension_index), pace);

@@ -11,6 +11,8 @@ use crate::types::units::{Known, Share, Units};
 
 impl FairQueue {
     /// Gives out the [next place](FairQueue::next_place) to a call of this share.
+    // Scoped limits call this too. Unless it stays inline, an ask without any takes more instructions.
+    #[inline(always)]
     pub(crate) fn take_place(
         &mut self,
         member: Member<'_>,
@@ -85,6 +87,7 @@ impl FairQueue {
     }
 
     /// Advances the tags for a call that is granted.
+    #[inline(always)]
     pub(crate) fn serve(&mut self, member: Member<'_>, place: Place, share: Share) {
         let mut tag = place.tag;
         if let Some(queue) = self.tenants.get_mut(member.queue).certain(HAVE_A_QUEUE) {

@@ -193,6 +193,8 @@ impl Target {
     }
 
     /// Takes the call out of the queue, charges it, and records its grant.
+    // Scoped limits call this too. Unless it stays inline, an ask without any takes more instructions.
+    #[inline(always)]
     pub(super) fn grant(
         &mut self,
         now: Time,
@@ -224,6 +226,7 @@ impl Target {
     }
 
     /// Counts a granted start against the limits.
+    #[inline(always)]
     fn charge(&mut self, start: Start, charge: &Charge) {
         self.traffic.record_grant(start.at, &charge.units);
         let pace = Pace {

@@ -29,6 +29,7 @@ enum Plan {
 
 impl Target {
     /// Decides an ask that has no answer yet.
+    #[inline(never)]
     pub(in crate::gate) fn decide_scoped(
         &mut self,
         now: Time,

@@ -281,6 +281,11 @@ impl Target {
     /// Checks the queues that are due, in a bounded number of steps. True if none are left.
     #[inline]
     pub(crate) fn balance(&mut self, now: Time) -> bool {
+        self.accounts.queues().next_due(now).is_none() || self.balance_due(now)
+    }
+
+    #[inline(never)]
+    fn balance_due(&mut self, now: Time) -> bool {
         (0..SWEEP_PER_OPERATION_MAX).any(|_| {
             let due = self.accounts.queues().next_due(now);
             due.map(|id| self.balance_queue(now, id)).is_none()

@@ -131,6 +131,7 @@ impl Meter {
     }
 
     /// The first time at or after `now` at which a call may start.
+    #[inline(always)]
     pub(super) fn earliest(&self, now: Time, need: Need) -> Time {
         if need.cost == 0 && need.variance == 0 {
             // A limit never delays a call that does not use it.
@@ -154,6 +155,7 @@ impl Meter {
 /// Changes of the use.
 impl Meter {
     /// Charges a granted start.
+    #[inline(always)]
     pub(super) fn charge(&mut self, start: Start, cost: Cost, pace: Pace<'_>) {
         if cost == Cost::NONE {
             return;
