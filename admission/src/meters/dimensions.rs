@@ -1,7 +1,7 @@
 //! The index of each dimension in a target's costs.
 
-use crate::encoding::codec::canonical_newtype;
-use crate::limits::DIMENSIONS_MAX;
+use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer};
+use crate::limits::{DIMENSIONS_MAX, UNITS_MAX};
 use crate::types::units::{DimensionSet, Units, at};
 use crate::{Amounts, DimensionName, Policy};
 
@@ -11,14 +11,31 @@ pub(super) const NO_INDEX: usize = DIMENSIONS_MAX;
 /// The dimension at each index of [`Units`]. It keeps its index while the policy names it, so the costs of tickets and
 /// grants stay valid across changes.
 #[derive(Debug, Default)]
-pub(crate) struct Dimensions([Option<DimensionName>; DIMENSIONS_MAX]);
+pub(crate) struct Dimensions {
+    by_index: [Option<DimensionName>; DIMENSIONS_MAX],
+    /// The same in the order in which answers list them. Not stored.
+    by_name: Vec<(DimensionName, usize)>,
+}
 
-canonical_newtype!(Dimensions);
+impl Canonical for Dimensions {
+    fn put(&self, out: &mut Writer) {
+        self.by_index.put(out);
+    }
+
+    fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut dimensions = Dimensions {
+            by_index: Canonical::take(from)?,
+            by_name: Vec::new(),
+        };
+        dimensions.sort();
+        Ok(dimensions)
+    }
+}
 
 impl Dimensions {
     /// The index of a dimension that the policy names.
     pub(crate) fn index_of(&self, dimension: &DimensionName) -> Option<usize> {
-        self.0
+        self.by_index
             .iter()
             .position(|named| named.as_ref() == Some(dimension))
     }
@@ -38,7 +55,7 @@ impl Dimensions {
 
     /// The indices in use, with their dimensions.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, &DimensionName)> {
-        let indexed = self.0.iter().enumerate();
+        let indexed = self.by_index.iter().enumerate();
         indexed.filter_map(|(index, dimension)| Some((index, dimension.as_ref()?)))
     }
 
@@ -50,10 +67,26 @@ impl Dimensions {
 
     /// Units by name, without zeros.
     pub(crate) fn amounts(&self, units: &Units) -> Amounts {
-        let mut list = Vec::with_capacity(units.iter().filter(|units| **units > 0).count());
-        let charged = self.iter().filter(|(index, _)| at(units, *index) > 0);
-        list.extend(charged.map(|(index, name)| (name.clone(), at(units, index))));
-        Amounts::new(list).unwrap_or_default()
+        let charged = || {
+            self.by_name
+                .iter()
+                .filter(|(_, index)| at(units, *index) > 0)
+        };
+        let mut list = Vec::with_capacity(charged().count());
+        list.extend(
+            charged().map(|(name, index)| (name.clone(), at(units, *index).min(UNITS_MAX))),
+        );
+        Amounts::from_sorted(list)
+    }
+
+    fn sort(&mut self) {
+        self.by_name = self
+            .iter()
+            .map(|(index, name)| (name.clone(), index))
+            .collect();
+        self.by_name.sort();
+        // Only bytes that no replica has written can have a name twice.
+        self.by_name.dedup_by(|one, other| one.0 == other.0);
     }
 
     /// Gives each dimension of a new policy an index. Returns the indices whose dimensions it no longer names: they may
@@ -66,14 +99,15 @@ impl Dimensions {
                 freed.insert(index);
             }
         }
-        freed.clear(&mut self.0);
+        freed.clear(&mut self.by_index);
         for dimension in &named {
             if self.index_of(dimension).is_none()
-                && let Some(free) = self.0.iter_mut().find(|named| named.is_none())
+                && let Some(free) = self.by_index.iter_mut().find(|named| named.is_none())
             {
                 *free = Some(dimension.clone());
             }
         }
+        self.sort();
         freed
     }
 }

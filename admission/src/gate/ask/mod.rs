@@ -96,7 +96,9 @@ impl Target {
         let claim = self.enqueue(now, ask)?;
         let earliest_start = self.earliest_start(now, ask, &claim);
         // Only now, so that the earliest start is the one that a wake or a dry run has seen.
-        if let Some(ticket) = self.calls.ticket(ask.id.key) {
+        if claim.waited
+            && let Some(ticket) = self.calls.ticket(ask.id.key)
+        {
             self.fair_queue.returns_mut().returned(now, ticket);
         }
         match earliest_start {
