@@ -58,7 +58,7 @@ fn the_sample_policies_are_valid() {
     let text = std::fs::read_to_string(sample("policy.toml")).unwrap();
     let targets = weir_policy::parse(&text).unwrap();
     let names: Vec<_> = targets.iter().map(|target| target.name.as_str()).collect();
-    assert_eq!(names, ["openai/gpt-5", "payments/charge"]);
+    assert_eq!(names, ["openai/gpt-5", "payments/charge", "search/answers"]);
     for target in targets {
         weir_proto::convert::policy::read(&target.policy).unwrap();
     }

@@ -22,6 +22,7 @@
 //!
 //! In the other direction, [`write()`] makes a file of a policy, and [`settings`] lists its values for tables and JSON.
 //! [`reference()`] describes every key for `weir ctl policy-keys`, and a test keeps the tables of the manual equal to it.
+//! [`prices`] makes the prices of a policy from an open table.
 #![cfg_attr(
     test,
     allow(clippy::disallowed_methods, reason = "tests run on this machine")
@@ -35,6 +36,7 @@ mod key;
 mod keys;
 mod limit;
 mod place;
+pub mod prices;
 mod read;
 mod setting;
 mod span;

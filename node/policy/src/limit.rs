@@ -93,7 +93,8 @@ impl FileLimit {
         let units = typed(item).filter(|units| key == "cap" || *units <= UNITS_MAX);
         units.ok_or_else(|| {
             let expected = format!("a number of units (0 to {UNITS_MAX}) without quotes");
-            let may_be_money = item.get_ref().is_float() || text.is_some();
+            let is_not_whole = |text: &str| text.parse::<u64>().is_err();
+            let may_be_money = item.get_ref().is_float() || text.is_some_and(is_not_whole);
             let hint = may_be_money.then_some("; dollars are written as \"$49.99\"");
             reader.wrong_type(path, &expected, item) + hint.unwrap_or_default()
         })
@@ -283,7 +284,7 @@ fn in_files(row: &weir_admission::Key) -> Key {
 fn cap_usd() -> Key {
     let mut row = Limit::cap;
     (row.name, row.since) = ("cap_usd", Rules::V4);
-    row.default = || KeyDefault::Words("as cap says");
+    row.default = || KeyDefault::Words("none");
     row.doc =
         "A budget in US dollars, instead of `cap`: `cap_usd = 49.99`. The target needs `prices`.";
     Key {

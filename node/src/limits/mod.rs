@@ -211,6 +211,8 @@ const _: () = assert!(START_ABANDONED_AFTER.as_millis() < STOP_WITHIN.as_millis(
 pub const START_PROBES_LINGER: Duration = Duration::from_secs(1);
 /// Bytes of a configuration or policy file. Far beyond any real one; it ends the reading of an endless pipe.
 pub const TOML_FILE_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// Bytes of a table of prices. The open ones have a few megabytes at most.
+pub const PRICE_TABLE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Longest time between two messages to systemd: `systemctl status` is at most this far behind `/readyz`.
 pub const SYSTEMD_STATUS_EVERY: Duration = Duration::from_secs(1);
 /// Timeout of a call, whatever deadline its client set.

@@ -27,6 +27,7 @@ mod names;
 mod observe;
 mod otlp;
 mod overload;
+mod policies;
 mod process;
 mod reference;
 mod regions;

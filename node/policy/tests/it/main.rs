@@ -8,6 +8,7 @@
 mod changes;
 mod examples;
 mod mistakes;
+mod prices;
 mod round_trip;
 mod warnings;
 

@@ -31,6 +31,7 @@ const LIMITS: &[(&str, &str)] = &[
     ("D; cap = 1; kind = 'fixed'; per = '2s'", "line 18: limit[2].per: must be at least 10s for a fixed window of the provider"),
     ("D; cap = 1; each = 'tenant'; per = '32d'", "line 18: limit[2].per: must be 1s to 31d"),
     ("D; cap = 1; per = '1d'; zone = 'UTC'", "line 18: limit[2].zone: needs per = \"day\" or \"month\""),
+    ("D; cap = 1; kind = 'fixed'; per = 'day'; zone = 'America/Los Angeles'", "line 19: limit[2].zone: must be a time zone of the IANA database, \"America/Los Angeles\" is not; did you mean \"America/Los_Angeles\"?"),
     ("D; cap = 1; kind = 'slots'", "line 14: limit[2].ttl: is required for slots, for example \"30s\""),
     ("D; cap = 1; kind = 'slots'; ttl = '1s'", "line 18: limit[2].ttl: must be 10s to 5m"),
     ("D; cap = 1; kind = 'slots'; ttl = '30s'; per = 'day'", "line 19: limit[2].per: must not be set for slots"),

@@ -4,6 +4,7 @@ use crate::admin::targets::summary::{Applied, Planned};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use weir_policy::diff::{Change, Field};
+use weir_policy::prices::Note;
 use weir_policy::{
     Description, Setting, limit_settings, reference, scoped_limit_settings, settings,
 };
@@ -16,18 +17,13 @@ pub fn policy(policy: &wire::Policy) -> Value {
     });
     let limits = policy.limits.iter().map(limit);
     let scoped_limits = policy.scoped_limits.iter().map(scoped_limit);
-    let prices = policy.prices.iter().map(|(label, prices)| {
-        let values = prices.values.iter();
-        let values = values.map(|(value, it)| (value, json!({ "pico_usd": it.pico_usd })));
-        (label, Value::from_iter(values))
-    });
     let lists = [
         ("limits", limits.collect()),
         ("scoped_limits", scoped_limits.collect()),
         ("priorities", priorities.collect()),
         ("tenant_weights", json!(policy.tenant_weights)),
         ("tiers", name_lists(&policy.tiers)),
-        ("prices", prices.collect()),
+        ("prices", prices(&policy.prices)),
     ];
     object(lists, settings(policy))
 }
@@ -47,6 +43,14 @@ fn scoped_limit(limit: &wire::ScopedLimit) -> Value {
         }
     }
     object
+}
+
+fn prices(prices: &BTreeMap<String, wire::LabelPrices>) -> Value {
+    Value::from_iter(prices.iter().map(|(label, prices)| {
+        let values = prices.values.iter();
+        let values = values.map(|(value, it)| (value, json!({ "pico_usd": it.pico_usd })));
+        (label, Value::from_iter(values))
+    }))
 }
 
 fn name_lists(lists: &BTreeMap<String, wire::Names>) -> Value {
@@ -75,6 +79,18 @@ pub fn versions(target: &str, versions: &[wire::PolicyVersion]) -> Value {
         })
     });
     json!({ "target": target, "versions": list.collect::<Vec<_>>() })
+}
+
+/// One version of a target's policy.
+pub fn exported(target: &str, version: u64, of_version: &wire::Policy) -> Value {
+    json!({ "target": target, "version": version, "policy": policy(of_version) })
+}
+
+/// Prices from an open table, as in a policy, with what was left out or simplified.
+pub fn imported(by_label: &BTreeMap<String, wire::LabelPrices>, notes: &[Note]) -> Value {
+    let notes = notes.iter();
+    let notes = notes.map(|note| json!({ "what": note.what, "models": note.models }));
+    json!({ "prices": prices(by_label), "notes": Value::from_iter(notes) })
 }
 
 /// What a dry run would change.

@@ -34,7 +34,8 @@ mod when;
 use self::args::{AdmitArgs, CancelArgs, ExplainArgs, ReleaseArgs};
 use self::commands::accounts::ledger::{self, LedgerArgs};
 use self::commands::accounts::tenant::{self, QuotaArgs, TenantArgs};
-use self::commands::apply::{ApplyArgs, RollbackArgs};
+use self::commands::apply::prices::{self, PricesCommand};
+use self::commands::apply::{ApplyArgs, ExportArgs, RollbackArgs};
 use self::commands::history::HistoryArgs;
 use self::commands::leadership::DrainArgs;
 use self::commands::member::MemberCommand;
@@ -100,6 +101,11 @@ enum Command {
     },
     /// Restore an earlier version of a policy, as a new version.
     Rollback(RollbackArgs),
+    /// Print a target's policy as a policy file.
+    Export(ExportArgs),
+    /// Import the prices of models.
+    #[command(subcommand)]
+    Prices(PricesCommand),
     /// List the targets of all shards.
     #[command(after_long_help = columns::TARGETS)]
     Targets,
@@ -202,6 +208,9 @@ impl Command {
 
     /// The file that it reads, if any.
     fn input(&self) -> Option<&Path> {
+        if let Command::Prices(command) = self {
+            return Some(command.file());
+        }
         let Command::Apply(args) = self else {
             return None;
         };
@@ -215,6 +224,7 @@ impl Command {
             Command::Access(commands::access::AccessCommand::Disable { .. })
                 | Command::Apply(_)
                 | Command::Rollback(_)
+                | Command::Prices(_)
                 | Command::Watch(_)
                 | Command::Ledger(_)
                 | Command::Member(_)
@@ -309,6 +319,8 @@ async fn answer(client: Client, args: CtlArgs) -> Result<(String, Exit), CtlErro
         Command::Upgrade(args) => commands::upgrade::run(&client, args, form).await?,
         Command::Access(command) => commands::access::run(&client, command, form).await?,
         Command::Audit(args) => commands::audit::run(&client, args, form).await?,
+        Command::Export(args) => commands::apply::export(&client, args, form).await?,
+        Command::Prices(command) => return prices::run(&client, command, form).await,
         Command::PolicyKeys => show::keys(form),
         Command::Versions { target } => {
             show::versions(&target, &client.list_versions(&target).await?, form)

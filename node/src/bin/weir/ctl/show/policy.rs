@@ -1,14 +1,20 @@
-//! Policies: planned changes, results and earlier versions.
+//! Policies: planned changes, results, earlier versions and imported prices.
 
 use super::{json, json_text, lines, span, table};
 use crate::ctl::Form;
+use std::collections::BTreeMap;
 use weir_node::admin::targets::summary::{Applied, Planned};
 use weir_node::plural::counted;
-use weir_policy::diff::{Field, changes};
+use weir_policy::diff::{Change, Field, changes};
+use weir_policy::prices::{Import, Note};
 use weir_proto::v1 as wire;
 
 /// Maximum number of changes shown per version.
 const CHANGES_SHOWN: usize = 3;
+/// Changes that a plan shows of each table of tiers, prices or exceptions. It counts the others.
+const ENTRIES_SHOWN: usize = 10;
+/// Models that a note about imported prices names. It counts the others.
+const MODELS_SHOWN: usize = 3;
 
 /// The planned changes. Tables include unchanged defaults only on request.
 pub(in crate::ctl) fn planned(planned: &[Planned], defaults: bool, form: Form) -> String {
@@ -26,13 +32,13 @@ fn plan_text(planned: &Planned, defaults: bool) -> String {
     if planned.changes.is_empty() {
         return format!("{head}: no changes\n");
     }
-    let shown = || {
-        let changes = planned.changes.iter();
-        changes.filter(|change| defaults || !change.is_default)
-    };
-    let longest = shown().map(|change| change.key.chars().count()).max();
+    let mut shown = Vec::from_iter(&planned.changes);
+    shown.retain(|change| defaults || !change.is_default);
+    let left_out = planned.changes.len() - shown.len();
+    let counted_only = shorten(&mut shown);
+    let longest = shown.iter().map(|change| change.key.chars().count()).max();
     let width = longest.unwrap_or(0);
-    let changes = shown().map(|change| {
+    let changes = shown.iter().map(|change| {
         let (old, new) = (text(&change.old), text(&change.new));
         match planned.in_force {
             0 => format!("  {:<width$}  {new}\n", change.key),
@@ -40,7 +46,6 @@ fn plan_text(planned: &Planned, defaults: bool) -> String {
         }
     });
     let changes: String = changes.collect();
-    let left_out = planned.changes.len() - shown().count();
     let note = match left_out {
         0 => String::new(),
         count => format!(
@@ -48,7 +53,69 @@ fn plan_text(planned: &Planned, defaults: bool) -> String {
             counted(count, "other key")
         ),
     };
-    format!("{head}\n{changes}{note}")
+    format!("{head}\n{changes}{counted_only}{note}")
+}
+
+/// Removes the changes of each long table but the first few, and returns lines that count them.
+fn shorten(changes: &mut Vec<&Change>) -> String {
+    let mut tables: BTreeMap<&str, (usize, BTreeMap<&str, usize>)> = BTreeMap::new();
+    changes.retain(|&change| {
+        let Some(table) = &change.among else {
+            return true;
+        };
+        let (seen, counts) = tables.entry(table).or_default();
+        *seen += 1;
+        let what = match (&change.old, &change.new) {
+            (None, _) => "new",
+            (_, None) => "removed",
+            _ => "changed",
+        };
+        if *seen > ENTRIES_SHOWN {
+            *counts.entry(what).or_default() += 1;
+        }
+        *seen <= ENTRIES_SHOWN
+    });
+    let long = tables.iter().filter(|(_, (seen, _))| *seen > ENTRIES_SHOWN);
+    String::from_iter(long.map(|(table, (seen, counts))| {
+        let counts = counts.iter().map(|(what, count)| format!("{count} {what}"));
+        let (more, counts) = (seen - ENTRIES_SHOWN, Vec::from_iter(counts).join(", "));
+        format!("  {more} more in {table}: {counts} (--output json lists all)\n")
+    }))
+}
+
+/// A version of a policy as a file.
+pub(in crate::ctl) fn exported(target: &str, version: &wire::PolicyVersion, form: Form) -> String {
+    let policy = version.policy.clone().unwrap_or_default();
+    match form {
+        Form::Table => weir_policy::write(target, &policy),
+        Form::Json => json_text(&json::exported(target, version.version, &policy)),
+    }
+}
+
+/// Imported prices as lines of a policy file.
+pub(in crate::ctl) fn imported(label: &str, import: Import, form: Form) -> String {
+    let prices = [(label.to_owned(), import.prices)].into();
+    match form {
+        Form::Table => weir_policy::write_prices(&prices),
+        Form::Json => json_text(&json::imported(&prices, &import.notes)),
+    }
+}
+
+/// A warning for each thing that an import has left out or simplified.
+pub(in crate::ctl) fn import_notes(notes: &[Note]) -> String {
+    let mut text = String::new();
+    for note in notes {
+        let named = note.models.iter().take(MODELS_SHOWN);
+        let named = Vec::from_iter(named.map(|model| format!("{model:?}"))).join(", ");
+        text += &match note.models.len().saturating_sub(MODELS_SHOWN) {
+            0 => format!("warning: {named}: {}\n", note.what),
+            more => format!("warning: {named} and {more} more: {}\n", note.what),
+        };
+    }
+    if notes.iter().any(|note| note.models.len() > MODELS_SHOWN) {
+        text += "note: --output json without --target names all these models\n";
+    }
+    text
 }
 
 fn text(field: &Option<Field>) -> &str {

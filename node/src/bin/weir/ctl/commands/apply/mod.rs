@@ -1,4 +1,8 @@
 //! `apply` and `rollback`: show the changes of a policy, then replace only the version they were shown against.
+//!
+//! `prices.rs` changes only the prices of a policy, in the same way. `export` prints what `apply` reads.
+
+pub(in crate::ctl) mod prices;
 
 use crate::ctl::progress::Progress;
 use crate::ctl::show;
@@ -8,6 +12,7 @@ use clap::Args;
 use futures::{StreamExt, stream};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use weir_admission::Rules;
 use weir_client::{Client, Error};
 use weir_node::admin::targets::summary::Planned;
 use weir_node::exit::Exit;
@@ -17,6 +22,7 @@ use weir_node::plural::counted;
 use weir_node::toml_text;
 use weir_policy::diff::changes;
 use weir_policy::{FileTarget, Mistake, write_span};
+use weir_proto::convert;
 use weir_proto::v1 as wire;
 
 /// Puts in flight. Each waits for three commits, two of them for the audit trail; together they share the syncs.
@@ -45,6 +51,14 @@ pub(in crate::ctl) struct RollbackArgs {
     change: ChangeArgs,
 }
 
+#[derive(Clone, Debug, Args)]
+pub(in crate::ctl) struct ExportArgs {
+    /// The target.
+    target: String,
+    /// One of its versions. Default: the one in force.
+    version: Option<u64>,
+}
+
 /// How a change is made.
 #[derive(Clone, Debug, Args)]
 struct ChangeArgs {
@@ -71,13 +85,14 @@ fn plan(
     old: Option<&wire::Policy>,
     policy: wire::Policy,
 ) -> Planned {
-    for limit in starting_full(old, &policy) {
+    let plain = starting_full(old, &policy).map(|it| (&it.name, &it.dimension, it.per_us));
+    let shared =
+        shared_starting_full(old, &policy).map(|it| (&it.name, &it.dimension, it.per_us()));
+    for (name, dimension, per_us) in plain.chain(shared) {
         eprintln!(
-            "warning: {target}: past use of {:?} is unknown, so limit {:?} starts as used up if the target is \
-             busy, for {}; initial_use = \"empty\" starts it unused",
-            limit.dimension,
-            limit.name,
-            write_span(limit.per_us)
+            "warning: {target}: past use of {dimension:?} is unknown, so limit {name:?} starts as used up if the \
+             target is busy, for {}; initial_use = \"empty\" starts it unused",
+            write_span(per_us)
         );
     }
     for (limit, known) in lengthened(old, &policy) {
@@ -95,6 +110,12 @@ fn plan(
         eprintln!(
             "warning: {target}: no limit counts {dimension:?} any more, so calls may use any amount of it; under \
              version 1 of the rules (see `weir ctl status`) calls that name it are refused"
+        );
+    }
+    if old.is_some_and(|old| !old.prices.is_empty()) && policy.prices.is_empty() {
+        eprintln!(
+            "warning: {target}: its prices are removed, so calls are no longer booked in the ledger; `weir ctl export` \
+             prints the policy with them"
         );
     }
     Planned::new(target, in_force, old, policy)
@@ -156,22 +177,40 @@ pub(in crate::ctl) async fn rollback(
         let _progress = Progress::start("the versions");
         client.list_versions(&args.target).await?
     };
-    let (Some(in_force), Some(wanted)) = (
-        versions.first(),
-        versions.iter().find(|one| one.version == args.version),
-    ) else {
-        let known: Vec<String> = versions.iter().map(|one| one.version.to_string()).collect();
-        return Err(CtlError::Refused(format!(
-            "target {:?} has no version {}; known versions: {}",
-            args.target,
-            args.version,
-            known.join(", ")
-        )));
-    };
+    let in_force = find_version(&args.target, &versions, None)?;
+    let wanted = find_version(&args.target, &versions, Some(args.version))?;
     let policy = wanted.policy.clone().unwrap_or_default();
     let (version, old) = (in_force.version, in_force.policy.as_ref());
     let planned = plan(args.target, version, old, policy);
     carry_out(client, vec![planned], &args.change, form).await
+}
+
+pub(in crate::ctl) async fn export(
+    client: &Client,
+    args: ExportArgs,
+    form: Form,
+) -> Result<String, CtlError> {
+    let versions = client.list_versions(&args.target).await?;
+    let wanted = find_version(&args.target, &versions, args.version)?;
+    Ok(show::exported(&args.target, wanted, form))
+}
+
+/// The version with this number, or without one the version in force.
+fn find_version<'a>(
+    target: &str,
+    versions: &'a [wire::PolicyVersion],
+    number: Option<u64>,
+) -> Result<&'a wire::PolicyVersion, CtlError> {
+    let mut all = versions.iter();
+    let found = all.find(|one| number.is_none_or(|number| one.version == number));
+    found.ok_or_else(|| {
+        let known: Vec<String> = versions.iter().map(|one| one.version.to_string()).collect();
+        CtlError::Refused(format!(
+            "target {target:?} has no version {}; known versions: {}",
+            number.unwrap_or_default(),
+            known.join(", ")
+        ))
+    })
 }
 
 /// True if the limit remembers when its calls started, and needs that from an earlier limit to inherit its use.
@@ -201,6 +240,24 @@ fn starting_full<'a>(
     })
 }
 
+/// The same for scoped limits with one account, which inherit only from other scoped ones. The rules for this are in
+/// `admission/src/accounts/change.rs`.
+fn shared_starting_full<'a>(
+    old: Option<&'a wire::Policy>,
+    new: &'a wire::Policy,
+) -> impl Iterator<Item = &'a wire::ScopedLimit> {
+    new.scoped_limits.iter().filter(move |limit| {
+        let is_paced =
+            [wire::ScopedKind::Sliding, wire::ScopedKind::Bucket].contains(&limit.kind());
+        let is_other = |known: &wire::ScopedLimit| known.dimension != limit.dimension;
+        is_paced
+            && limit.each.is_none()
+            && limit.enforce != Some(false)
+            && limit.initial_use() == wire::InitialUse::Full
+            && old.is_some_and(|old| old.scoped_limits.iter().all(is_other))
+    })
+}
+
 /// Sliding limits whose period is up to twice the longest that counted their dimension, each with that old limit.
 fn lengthened<'a>(
     old: Option<&'a wire::Policy>,
@@ -222,11 +279,38 @@ fn lengthened<'a>(
 
 /// Dimensions whose last limit is removed.
 fn no_longer_limited<'a>(old: Option<&'a wire::Policy>, new: &wire::Policy) -> BTreeSet<&'a str> {
-    let limits = old.into_iter().flat_map(|old| &old.limits);
-    limits
-        .map(|limit| limit.dimension.as_str())
-        .filter(|dimension| new.limits.iter().all(|kept| kept.dimension != *dimension))
-        .collect()
+    fn limited(policy: &wire::Policy) -> BTreeSet<&str> {
+        let plain = policy.limits.iter().map(|it| it.dimension.as_str());
+        let scoped = policy.scoped_limits.iter().map(|it| it.dimension.as_str());
+        plain.chain(scoped).collect()
+    }
+    let (mut removed, kept) = (old.map(limited).unwrap_or_default(), limited(new));
+    removed.retain(|dimension| !kept.contains(dimension));
+    removed
+}
+
+/// A node that is older than a key drops it in silence, and would put the rest: a budget would be missing. Without a
+/// status this is not checked; newer nodes refuse what their cluster cannot do yet.
+async fn check_nodes(client: &Client, planned: &[Planned]) -> Result<(), CtlError> {
+    let needed = planned.iter().filter_map(|one| {
+        let needed = convert::policy::read(&one.policy).ok()?.rules_needed();
+        (needed > Rules::V3 && !one.changes.is_empty()).then_some((needed, &one.target))
+    });
+    let Some((needed, target)) = needed.max() else {
+        return Ok(());
+    };
+    let needed = needed.number();
+    let nodes = client.status().await.unwrap_or_default().nodes;
+    let mut old = nodes
+        .iter()
+        .filter(|it| it.reachable && it.newest_rules < needed);
+    old.next().map_or(Ok(()), |node| {
+        Err(CtlError::Refused(format!(
+            "target {target:?} needs version {needed} of the rules, which node {} does not know; upgrade every \
+             node, then run `weir ctl upgrade`",
+            node.node_id
+        )))
+    })
 }
 
 /// Shows the plan, asks for confirmation and applies the changes.
@@ -236,6 +320,7 @@ async fn carry_out(
     args: &ChangeArgs,
     form: Form,
 ) -> Result<(String, Exit), CtlError> {
+    check_nodes(client, &planned).await?;
     let homes = planned.iter().filter_map(|one| {
         let (target, place) = (one.target.clone(), one.policy.home.clone()?);
         Some(Reference::Home { target, place })
@@ -378,6 +463,27 @@ mod tests {
                 0,
                 "a new target starts empty"
             );
+        }
+    }
+
+    #[test]
+    fn scoped_limits_count_for_the_warnings() {
+        let with = |keys: &str| {
+            let limit = format!("limit = [{{ dimension = 'd', cap = 1, per = '1m', {keys} }}]");
+            let text = format!("[[target]]\nname = 't'\npriority = [['p', 1]]\n{limit}");
+            weir_policy::parse(&text).unwrap()[0].spelt_out().unwrap()
+        };
+        let plain = with("");
+        for (keys, warnings) in [
+            ("only.model = 'm'", 1),
+            ("only.model = 'm', initial_use = 'empty'", 0),
+            ("each = 'tenant'", 0),
+            ("kind = 'fixed'", 0),
+        ] {
+            let new = with(keys);
+            assert_eq!(shared_starting_full(Some(&plain), &new).count(), warnings);
+            assert_eq!(shared_starting_full(Some(&new), &new).count(), 0);
+            assert!(no_longer_limited(Some(&plain), &new).is_empty());
         }
     }
 
