@@ -1,9 +1,9 @@
 //! Estimates costs between a lower and an upper bound, and how long calls keep their slots.
 
-use crate::Micros;
 use crate::encoding::codec::{canonical, canonical_newtype};
 use crate::limits::{DIMENSIONS_MAX, UNITS_MAX};
 use crate::types::units::{DimensionSet, Known, Units, at};
+use crate::{Micros, Rules};
 
 /// Number of samples after which the prior no longer counts.
 const PRIOR_SAMPLES: u32 = 16;
@@ -88,6 +88,7 @@ impl Charge {
         bounds: &Bounds,
         of_all: &Usage,
         of_tenant: Option<&Usage>,
+        rules: Rules,
         largest: impl Fn(usize) -> u64,
     ) -> Charge {
         let mut units = bounds.lower;
@@ -104,9 +105,16 @@ impl Charge {
             if span == 0 {
                 continue;
             }
-            let prior = of_all.at(index).over(span, Cost::guess(span));
+            let (learned, largest) = (of_all.at(index), largest(index));
+            let room = largest.saturating_sub(*units);
+            let open = if span >= room && rules.guesses_within_caps() {
+                learned.likely_span(room).min(span)
+            } else {
+                span
+            };
+            let prior = learned.over(span, Cost::guess(open));
             let above = of_tenant.map_or(prior, |usage| usage.at(index).over(span, prior));
-            *units = units.saturating_add(above.units).min(largest(index));
+            *units = units.saturating_add(above.units).min(largest);
             *variance = above.variance;
             uncertain.dimensions.insert(index);
         }
@@ -187,6 +195,14 @@ canonical!(Learned {
 });
 
 impl Learned {
+    /// The span to guess from if only the `room` under a limit bounds a cost. It halves with each sample, so the calls
+    /// that run at once double, but it stays twice their mean. The guess from it is at least one unit.
+    fn likely_span(&self, room: u64) -> u64 {
+        let halved = room.checked_shr(self.samples).unwrap_or(0);
+        let seen = u64::try_from(self.mean).unwrap_or(0).saturating_mul(2);
+        halved.max(seen).min(room).max(2)
+    }
+
     /// The cost to expect between 0 and `span`. The prior fades out with the number of samples.
     fn over(&self, span: u64, prior: Cost) -> Cost {
         let known = i128::from(self.samples.min(PRIOR_SAMPLES));

@@ -118,6 +118,17 @@ pub const PUNCTUAL_MIN: u32 = 16;
 /// From this average of oversleeping on, a priority keeps its claim while its queue is empty. One caller that is very
 /// late does not reach it.
 pub const OVERSLEPT_MUCH: Micros = 100_000;
+/// Sleepers are in doubt while more callers than this have lately stayed away than have returned. A fleet that loses a
+/// fifth of its callers gets there once in a thousand calls.
+pub const DOUBT_USUAL: u32 = 4;
+/// A queue that has just formed begins with this count, so four callers have to return before the others are trusted.
+pub const DOUBT_START: u32 = 2 * DOUBT_USUAL;
+/// The highest count: after many have died, it takes as many returns to be trusted again as to be punctual.
+pub const DOUBT_MAX: u32 = DOUBT_USUAL + PUNCTUAL_MIN;
+/// Shortest time after which a caller behind doubtful sleepers has to return. Many engines have no faster timers.
+pub const DOUBT_SLEEP_MIN: Micros = SECOND;
+/// A guess of more than this part of a cap, 1/16, holds up the queue, so callers with wakes come back to renew it too.
+pub const LARGE_GUESS_PART: u64 = 16;
 /// Until a target has learned what calls use, waits are guesses, and sleepers return after this time at the latest.
 pub const LEARNING_SLEEP: Micros = SECOND;
 /// They sleep this much longer for each ticket ahead, so that a long queue asks 16 times a second.
@@ -186,10 +197,13 @@ pub const BRANCH_SILENCE: Micros = 7 * SECOND;
 pub const ALONE_FOR_MAX: Micros = 3_600 * SECOND;
 /// Shortest period under `alone_for`: only starts that still count after [`BRANCH_SILENCE`] are replaced.
 pub const ALONE_PERIOD_MIN: Micros = 10 * SECOND;
-/// Longest period under `alone_for`: for one period, a silent branch's use counts twice.
+/// Longest period under `alone_for`: what is kept for a dead branch lies idle for one period more.
 pub const ALONE_PERIOD_MAX: Micros = 600 * SECOND;
 /// Resolution of a branch's record of its own starts: at most 2400 entries for each dimension.
 pub(crate) const RECENT_QUANTUM: Micros = 250_000;
+/// Parts of a period by which a branch tells the ages of its starts. At a minute, what is kept for it then begins to
+/// count in steps of a second.
+pub const AGE_SLICES: usize = 64;
 /// Calls that a branch owes: all of them could wait in one tenant's queue. Further ones ask the leader first.
 pub const DEBTS_MAX: usize = TICKETS_PER_TENANT_MAX as usize;
 /// Waiting calls that a branch knows of, and likewise its tenants' estimates. Each extension reads them all.

@@ -178,6 +178,27 @@ impl Rules {
     }
 }
 
+/// Version 4, for callers and regions that left the cap idle.
+impl Rules {
+    /// Until the sleepers in a queue have shown themselves to be alive, a caller behind them returns soon after there is
+    /// room without them. Before, it slept as if they would all return, for up to a minute.
+    pub(crate) const fn doubts_sleepers(self) -> bool {
+        self.includes(Rules::V4)
+    }
+
+    /// An upper bound beyond what a limit can admit says nothing about the cost, which is then guessed from the limit and
+    /// the first releases. Before, each of the first calls was charged the whole cap, and so waited for a whole period.
+    pub(crate) const fn guesses_within_caps(self) -> bool {
+        self.includes(Rules::V4)
+    }
+
+    /// What is kept for a silent branch counts only as its own starts leave the log. Before, they counted twice, which
+    /// stalled all other regions.
+    pub(crate) const fn keeps_use_by_age(self) -> bool {
+        self.includes(Rules::V4)
+    }
+}
+
 impl Default for Rules {
     /// The newest.
     fn default() -> Self {

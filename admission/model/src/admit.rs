@@ -158,12 +158,14 @@ impl Target {
             return;
         }
         let charge = Charge::exact(ticket.units.clone());
-        let due = self.now + self.sleep(&self.outlook(class, ticket, &charge), &charge);
+        let outlook = self.outlook(class, ticket, &charge);
+        let due = self.now + self.sleep(&outlook, &charge);
+        let unexpected = self.unexpected_for(&outlook, &charge);
         if let Some(call) = self.calls.get_mut(&name)
             && let Has::Ticket(ticket) = &mut call.has
         {
             ticket.due = ticket.due.min(due);
-            ticket.sleeps_until = Some(ticket.due).filter(|due| *due > self.now);
+            ticket.sleeps_until = Some(ticket.due + unexpected).filter(|due| *due > self.now);
         }
     }
 
@@ -324,13 +326,17 @@ impl Target {
             self.deactivate(&ask.call);
             return refusal;
         }
-        let patience = self.wake_patience(ask, &outlook);
+        if (0..self.classes.len()).all(|class| self.queued(class).is_empty()) {
+            self.doubt = self.doubt.max(8);
+        }
+        let unexpected = self.unexpected_for(&outlook, &charge);
+        let patience = self.wake_patience(ask, &outlook, &charge);
         let back_in = patience.unwrap_or(self.sleep(&outlook, &charge));
         let answer = self.deferred(outlook, back_in, Some(ticket.serial));
         self.recall_for(&charge.units, self.now + back_in);
         let active_in = match (ask.admit.wake, fresh) {
             (true, _) => 0,
-            (false, true) => back_in,
+            (false, true) => back_in + unexpected,
             (false, false) => back_in.saturating_sub(self.head_start(&charge)),
         };
         let ticket = Ticket {
@@ -443,22 +449,45 @@ impl Target {
 
     /// When a caller with wakes returns unprompted: after twice the wait plus 1 s, at most 60 s. `None` if
     /// its earliest start is too near for a wake.
-    fn wake_patience(&self, ask: &Ask<'_>, outlook: &Outlook) -> Option<u64> {
+    fn wake_patience(&self, ask: &Ask<'_>, outlook: &Outlook, charge: &Charge) -> Option<u64> {
         let wait = outlook.longest;
         let told = ask.admit.wake && wait > self.policy().horizon.max(outlook.reach) + 20_000;
-        told.then(|| (2 * wait + super::SECOND).min(60 * super::SECOND))
+        told.then(|| (2 * wait + super::SECOND).min(self.longest_absence(outlook, charge)))
     }
 
-    /// A sleeper expects the usual share of the others to return, and allows for the average lateness.
+    /// A minute; less behind sleepers that are in doubt, and with a guess of more than 1/16 of a cap.
+    fn longest_absence(&self, outlook: &Outlook, charge: &Charge) -> u64 {
+        let mut most = 60 * super::SECOND;
+        if outlook.doubted && outlook.shortest < outlook.longest {
+            most = most.min(super::SECOND.max(outlook.shortest * 3 / 2));
+        }
+        let is_large = |it: &super::Meter| 16 * of(&charge.units, it.dimension()) > it.limit.cap;
+        if self.is_guess(charge) && self.meters.iter().any(is_large) {
+            most = most.min((16 + outlook.ahead) * super::SECOND / 16);
+        }
+        most
+    }
+
+    /// A sleeper that has to return before its start is not expected while it is due.
+    fn unexpected_for(&self, outlook: &Outlook, charge: &Charge) -> u64 {
+        let is_early = self.expected(outlook, charge) > self.longest_absence(outlook, charge);
+        u64::from(is_early) * self.lapse()
+    }
+
+    /// A sleeper allows for the average lateness.
     fn sleep(&self, outlook: &Outlook, charge: &Charge) -> u64 {
+        let sleep = self.expected(outlook, charge).saturating_sub(self.lateness);
+        sleep.clamp(1_000, self.longest_absence(outlook, charge))
+    }
+
+    /// It expects the usual share of the others to return.
+    fn expected(&self, outlook: &Outlook, charge: &Charge) -> u64 {
         let sleeping = outlook.longest.saturating_sub(outlook.shortest);
         let mut sleep = outlook.shortest + sleeping * outlook.returning.min(896) / 896;
         if self.is_guess(charge) {
             sleep = sleep.min((16 + outlook.ahead) * super::SECOND / 16);
         }
         sleep
-            .saturating_sub(self.lateness)
-            .clamp(1_000, 60 * super::SECOND)
     }
 
     fn deferred(&self, outlook: Outlook, retry_in: u64, ticket: Option<u64>) -> Deferred {

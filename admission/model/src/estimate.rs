@@ -26,6 +26,12 @@ impl Learned {
         (first * (16 - known) + learned * known) / 16
     }
 
+    /// The span of a call whose upper bound is beyond the room: half as much for each call seen, or twice their mean.
+    fn open(&self, room: u64) -> u64 {
+        let open = (i128::from(room) >> self.seen).max(2 * self.mean);
+        open.min(room.into()).max(2) as u64
+    }
+
     /// Mean and variance for a span.
     fn over(&self, span: u64, prior: (u64, u128)) -> (u64, u128) {
         let span = i128::from(span);
@@ -96,11 +102,16 @@ impl Target {
                 .and_then(|queue| queue.learned.get(dimension));
             let span = most - least;
             let of_all = self.learned.get(dimension).copied().unwrap_or_default();
-            let prior = of_all.over(span, (span / 2, u128::from(span / 4).pow(2)));
-            let (mean, variance) = learned.copied().unwrap_or_default().over(span, prior);
+
             // An estimate never exceeds what can be admitted.
             let limits = self.meters.iter().filter(|m| m.dimension() == dimension);
             let largest = limits.map(|meter| meter.largest()).min();
+            let open = match largest.filter(|largest| most >= largest) {
+                Some(largest) => span.min(of_all.open(largest.saturating_sub(least))),
+                None => span,
+            };
+            let prior = of_all.over(span, (open / 2, u128::from(open / 4).pow(2)));
+            let (mean, variance) = learned.copied().unwrap_or_default().over(span, prior);
             units.insert(
                 dimension.clone(),
                 (least + mean).min(largest.unwrap_or(u64::MAX)),

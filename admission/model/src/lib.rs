@@ -81,6 +81,8 @@ struct Target {
     /// Returns in time since earliest starts last changed.
     punctual: u64,
     overslept: u64,
+    /// Callers that stayed away, less those that returned when due, from 0 to 20.
+    doubt: u64,
     /// From the calls of all tenants.
     learned: BTreeMap<DimensionName, estimate::Learned>,
     largest: Units,

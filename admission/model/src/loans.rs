@@ -7,11 +7,17 @@ use weir_admission::{Amounts, Blocks, Lent, Limit, LoanView, Renew, RenewOutcome
 /// What a branch may use alone under each limit of some policy.
 type Kept = Vec<(Limit, u64)>;
 
+/// For each limit of a policy, a branch's starts and the times until which the log covers them.
+type Logged = Vec<Vec<(u64, u64)>>;
+
 pub(super) struct Loan {
     /// Never empty.
     extensions: Vec<Extension>,
     /// The most of all answers that may be in use.
     kept: Kept,
+    /// The same of those answers whose starts are not known to be in the logs, and all the others.
+    at_once: Kept,
+    by_age: Vec<(Kept, Logged)>,
     /// Its branch starts nothing after this.
     last: u64,
     /// Of all policies in its time.
@@ -25,6 +31,7 @@ struct Extension {
     wanted: Units,
     size: Units,
     kept: Kept,
+    logged: Logged,
 }
 
 /// Two clocks may be 0.2 % apart.
@@ -41,6 +48,18 @@ fn under(kept: &Kept, limit: &Limit) -> u64 {
     same.map(|(old, units)| units * span.div_ceil(old.per))
         .min()
         .unwrap_or(0)
+}
+
+/// The starts that stay in the log for more than 5 s. Each may be older by the 1 s that an extension takes, and must be
+/// there for a grant 1 s ahead.
+fn logged(now: u64, limit: &Limit, by_age: &[u64; 64]) -> Vec<(u64, u64)> {
+    let width = limit.per.div_ceil(64);
+    let until =
+        |slice: u64| (now + limit.per - SECOND).saturating_sub(with_drift(slice * width + SECOND));
+    let slices = (1..)
+        .zip(by_age)
+        .map(|(slice, units)| (until(slice) / width * width, *units));
+    slices.filter(|it| it.0 > now + 5 * SECOND).collect()
 }
 
 fn amounts(units: &Units) -> Amounts {
@@ -66,12 +85,43 @@ impl Loan {
         self.end(self.longest_period)
     }
 
-    fn alone(&self, now: u64, limit: &Limit) -> u64 {
+    fn may_be_alone(&self, now: u64) -> bool {
         let mut pairs = self.extensions.windows(2);
         let confirmed = pairs.rfind(|pair| pair[0].is_confirmed_by(&pair[1].asked));
         let heard = confirmed.unwrap_or(&self.extensions)[0].at;
-        let may_be_alone = self.newest().asked.alone || heard + 5 * SECOND <= now;
-        u64::from(may_be_alone) * under(&self.kept, limit)
+        self.newest().asked.alone || heard + 5 * SECOND <= now
+    }
+
+    fn alone(&self, now: u64, limit: &Limit) -> u64 {
+        let uncovered = |(kept, logged): &(Kept, Logged)| {
+            let starts = &logged[kept.iter().position(|it| it.0 == *limit).unwrap()];
+            let covered = starts.iter().filter(|it| it.0 > now).map(|it| it.1);
+            under(kept, limit).saturating_sub(covered.sum())
+        };
+        let most = self
+            .by_age
+            .iter()
+            .map(uncovered)
+            .fold(under(&self.at_once, limit), u64::max);
+        u64::from(self.may_be_alone(now)) * most
+    }
+
+    /// Adds the newest answer to those that may be in use.
+    fn open_newest(&mut self, limits: &[Limit]) {
+        let (kept, logged) = (self.newest().kept.clone(), self.newest().logged.clone());
+        let most = |old: &Kept, new: &Kept| -> Kept {
+            limits
+                .iter()
+                .map(|it| (it.clone(), under(old, it).max(under(new, it))))
+                .collect()
+        };
+        self.kept = most(&self.kept, &kept);
+        if logged.is_empty() {
+            self.at_once = most(&self.at_once, &kept);
+        } else {
+            self.at_once = most(&self.at_once, &Kept::new());
+            self.by_age.push((kept, logged));
+        }
     }
 
     fn counts(&self, now: u64, meter: &Meter) -> u64 {
@@ -102,6 +152,10 @@ impl Target {
         self.loans.retain(|_, loan| loan.until() > now);
         for loan in self.loans.values_mut() {
             loan.longest_period = loan.longest_period.max(longest);
+            if loan.newest().version != self.version {
+                (loan.at_once, loan.by_age) = (loan.kept.clone(), Vec::new());
+                loan.extensions.last_mut().unwrap().logged.clear();
+            }
         }
     }
 
@@ -127,13 +181,7 @@ impl Target {
         if lends && self.held_until <= self.now {
             self.lend(&mut loan, policy.alone_for > 0);
         }
-        let most = |it: &Limit| {
-            (
-                it.clone(),
-                under(&loan.kept, it).max(under(&loan.newest().kept, it)),
-            )
-        };
-        loan.kept = policy.limits.iter().map(most).collect();
+        loan.open_newest(&policy.limits);
         let term = (60 * SECOND).max(7 * SECOND + policy.alone_for);
         loan.last = loan.last.max(self.now + with_drift(term));
         loan.longest_period = loan.longest_period.max(self.longest_period());
@@ -162,6 +210,8 @@ impl Target {
         let mut loan = self.loans.remove(&renew.branch).unwrap_or(Loan {
             extensions: Vec::new(),
             kept: Kept::new(),
+            at_once: Kept::new(),
+            by_age: Vec::new(),
             last: 0,
             longest_period: 0,
         });
@@ -171,6 +221,13 @@ impl Target {
             .filter(|it| it.is_confirmed_by(renew))
         {
             loan.kept = before.kept.clone();
+            (loan.at_once, loan.by_age) = match before.logged.is_empty() {
+                true => (before.kept.clone(), Vec::new()),
+                false => (
+                    Kept::new(),
+                    vec![(before.kept.clone(), before.logged.clone())],
+                ),
+            };
         }
         loan.extensions.push(Extension {
             asked: renew.clone(),
@@ -179,6 +236,7 @@ impl Target {
             wanted: Units::new(),
             size: Units::new(),
             kept: Kept::new(),
+            logged: Logged::new(),
         });
         loan
     }
@@ -197,11 +255,16 @@ impl Target {
             {
                 let (logged, cap) = (meter.used(self.now), meter.limit.cap);
                 let used = asked.used[place].min(logged);
-                let kept = if logged > cap {
+                let mut kept = if logged > cap {
                     used * cap / logged
                 } else {
                     used
                 };
+                if let Some(by_age) = asked.used_by_age.get(place) {
+                    let starts = self::logged(self.now, &meter.limit, by_age);
+                    kept = kept.min(starts.iter().map(|it| it.1).sum());
+                    answer.logged.push(starts);
+                }
                 answer.kept.push((meter.limit.clone(), kept));
             }
         }
@@ -248,7 +311,11 @@ impl Target {
             },
             counts: self.meters.iter().map(|it| loan.counts(now, it)).collect(),
             silent_for: now - loan.newest().at,
-            alone: self.meters.iter().any(|it| loan.alone(now, &it.limit) > 0),
+            alone: loan.may_be_alone(now)
+                && self
+                    .meters
+                    .iter()
+                    .any(|it| under(&loan.kept, &it.limit) > 0),
             ends_in: loan.until() - now,
         };
         self.loans

@@ -52,6 +52,8 @@ pub(super) struct Outlook {
     pub(super) reach: u64,
     /// How many of 1024 usually do.
     pub(super) returning: u64,
+    /// True if they may all be dead.
+    pub(super) doubted: bool,
 }
 
 impl Target {
@@ -292,6 +294,11 @@ impl Target {
     /// Moving averages of returning callers: a new one counts 1/16, in the lateness 1/32.
     pub(super) fn record_return(&mut self, ticket: &Ticket) {
         let late = self.now.saturating_sub(ticket.due);
+        if self.now >= ticket.due {
+            self.doubt = self
+                .doubt
+                .saturating_sub(1 + u64::from(ticket.lapsed.is_some()));
+        }
         self.missing = self.missing * 15 / 16;
         self.overslept = self.overslept * 15 / 16;
         if ticket.lapsed.is_some() {
@@ -331,6 +338,7 @@ impl Target {
                 - self.now,
             ahead: all.tickets,
             returning: 1_024 - self.missing,
+            doubted: self.doubt > 4,
         }
     }
 }

@@ -73,8 +73,12 @@ impl Target {
             ticket.sleeps_until.take_if(|until| *until <= now);
             if ticket.lapsed.is_some_and(|dropped| dropped <= now) {
                 self.drop_ticket(&name);
-            } else if ticket.lapsed.is_none() && ticket.due + lapse <= now {
+            } else if ticket.lapsed.is_none()
+                && ticket.sleeps_until.is_none()
+                && ticket.due + lapse <= now
+            {
                 ticket.lapsed = Some(now + lapse + expire);
+                self.doubt = 20.min(self.doubt + 1);
                 self.missing = 1_024 - (1_024 - self.missing) * 15 / 16;
                 self.punctual = 0;
             }

@@ -170,7 +170,7 @@ impl Queues {
         self.by_id.get(id).map(|queue| &queue.order)
     }
 
-    pub(super) fn blocked(&self) -> u64 {
+    pub(crate) fn blocked(&self) -> u64 {
         self.blocked
     }
 

@@ -172,6 +172,7 @@ impl Branch {
         let now = Time::from(now);
         self.debts.repay_at(debt, now.after(grant.start_in));
         self.tenants.charged(now, admit, &grant.charged);
+        self.decided_under(grant.policy_version);
     }
 
     /// Restores the block for a call that was certainly not sent. No effect if it is no longer owed.
@@ -194,6 +195,22 @@ impl Branch {
     pub fn answered(&mut self, now: Stamp, admit: &Admit, outcome: &AdmitOutcome) {
         if !admit.dry_run {
             self.tenants.answered(now.into(), admit, outcome);
+        }
+        match outcome {
+            AdmitOutcome::Admitted(admitted) => self.decided_under(admitted.policy_version),
+            AdmitOutcome::Deferred(deferred) => self.decided_under(deferred.policy_version),
+            AdmitOutcome::Rejected(_) => {}
+        }
+    }
+
+    /// A policy that the branch has yet to learn may lend no blocks, so it stops using its own until the next extension.
+    fn decided_under(&mut self, policy_version: u64) {
+        if self
+            .terms
+            .as_ref()
+            .is_some_and(|terms| terms.policy_version() < policy_version)
+        {
+            self.suspend();
         }
     }
 
@@ -270,6 +287,8 @@ impl Branch {
             call: self.call(time).cloned().unwrap_or_default(),
             holds: terms.map_or_else(Amounts::default, |terms| terms.holds(time, &self.debts)),
             used: terms.map_or_else(Vec::new, |terms| self.recent.used(time, terms.policy())),
+            used_by_age: terms
+                .map_or_else(Vec::new, |terms| self.recent.by_age(time, terms.policy())),
             alone: self.alone.is_some() || !self.reports.is_empty(),
         };
         self.sent = Some(Sent {

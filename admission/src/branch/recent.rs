@@ -4,7 +4,7 @@
 //! A start that is missing here is merely not replaced. So a sum includes only starts that are certainly within its
 //! period, while each is replaced only when it has certainly left.
 
-use crate::limits::RECENT_QUANTUM;
+use crate::limits::{AGE_SLICES, RECENT_QUANTUM};
 use crate::types::time::Time;
 use crate::{Amounts, DimensionName, Limit, Micros, Policy};
 use std::collections::BTreeMap;
@@ -18,6 +18,8 @@ struct Bucket {
     units: u64,
     /// When the last reply window ended.
     sent_by: Time,
+    /// The longest reply window. The leader has logged each start at most that much earlier.
+    window: Micros,
 }
 
 impl Recent {
@@ -26,6 +28,7 @@ impl Recent {
         for (dimension, units) in used.iter() {
             let bucket = self.0.entry((quantum, dimension.clone())).or_default();
             bucket.units = bucket.units.saturating_add(units);
+            bucket.window = bucket.window.max(window);
             bucket.sent_by = bucket.sent_by.max(start.after(window));
         }
     }
@@ -44,6 +47,28 @@ impl Recent {
             units.fold(0, u64::saturating_add).min(limit.cap)
         };
         limits().map(used).collect()
+    }
+
+    /// See [`crate::Renew::used_by_age`]. Empty if the policy lets no branch go on alone.
+    pub(super) fn by_age(&self, now: Time, policy: &Policy) -> Vec<[u64; AGE_SLICES]> {
+        let by_age = |limit: &Limit| {
+            let mut slices = [0u64; AGE_SLICES];
+            let width = limit.per.div_ceil(AGE_SLICES as u64);
+            for ((at, dimension), bucket) in &self.0 {
+                let age = now.since(*at).saturating_add(bucket.window);
+                let index = age
+                    .checked_div(width)
+                    .and_then(|it| usize::try_from(it).ok());
+                if *dimension == limit.dimension
+                    && let Some(units) = index.and_then(|index| slices.get_mut(index))
+                {
+                    *units = units.saturating_add(bucket.units).min(limit.cap);
+                }
+            }
+            slices
+        };
+        let limits = policy.limits.iter().filter(|_| policy.alone_for > 0);
+        limits.map(by_age).collect()
     }
 
     /// All starts, with the times by which they were sent.

@@ -22,6 +22,7 @@ struct Call {
     tenant: TenantName,
     principal: Principal,
     priority: PriorityName,
+    labels: Labels,
     units: Amounts,
     /// The end of its reply window.
     sent_by: Time,
@@ -60,6 +61,7 @@ impl Reports {
             tenant: admit.tenant.clone(),
             principal: admit.principal.clone(),
             priority: admit.priority.clone(),
+            labels: admit.labels.clone(),
             units: admitted.charged.clone(),
             sent_by,
             // An age cannot be negative.
@@ -110,7 +112,6 @@ impl Reports {
             // call from that earlier time.
             let id = format!("alone/{node}/{start}/{}", grant.index);
             let report = Report {
-                labels: Labels::NONE,
                 target: target.clone(),
                 tenant: call.tenant.clone(),
                 principal: call.principal.clone(),
@@ -119,6 +120,7 @@ impl Reports {
                 attempt: 1,
                 actual: call.units.clone(),
                 age: now.since(call.sent_by),
+                labels: call.labels.clone(),
             };
             (*grant, report)
         };

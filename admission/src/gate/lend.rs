@@ -2,7 +2,7 @@
 
 use super::Target;
 use crate::limits::{BLOCK_IDLE_MILLI, BLOCKS_BUSY_MILLI, PACED_PERIOD_MAX, RECALL_TAKES};
-use crate::loans::{Loan, Metered, Offer};
+use crate::loans::{Loan, Logged, Metered, Offer};
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{Amounts, DimensionName, Lent, Renew, RenewOutcome};
@@ -59,11 +59,14 @@ impl Target {
             let least = blocks.entry(dimension).or_insert((wanted, size));
             *least = (least.0.min(wanted), least.1.min(size));
         }
+        let mut kept = self.kept(renew, &logged);
+        let logged = self.bound_by_ages(now, renew, &mut kept);
         Offer {
             policy_version,
             wanted: Amounts::without_zeros(blocks.iter().map(|(it, (wanted, _))| (*it, *wanted))),
             size: Amounts::without_zeros(blocks.iter().map(|(it, (_, size))| (*it, *size))),
-            kept: self.kept(renew, &logged),
+            kept,
+            logged,
         }
     }
 
@@ -98,10 +101,25 @@ impl Target {
         .collect()
     }
 
+    /// Keeps no more than will still be in the logs when the branch counts as silent, if it tells the ages of its starts.
+    fn bound_by_ages(&self, now: Time, renew: &Renew, kept: &mut [u64]) -> Vec<Logged> {
+        if !self.rules.keeps_use_by_age() {
+            return Vec::new();
+        }
+        let limits = self.policies.settings().limits.iter();
+        let each = limits.zip(&renew.used_by_age).zip(kept);
+        each.map(|((limit, by_age), kept)| {
+            let logged = Logged::new(now, limit.per, by_age);
+            *kept = logged.units().min(*kept);
+            logged
+        })
+        .collect()
+    }
+
     /// Tells the meters what the loans count from now on.
     pub(super) fn count_loans(&mut self, now: Time) {
         let limits: Vec<_> = self.meters.metered().collect();
-        self.loans.review(now, &limits);
+        self.loans.review(now, &limits, self.policies.version());
         self.meters.set_lent(|of| self.loans.lent(now, of));
     }
 

@@ -2,10 +2,12 @@
 
 use super::Target;
 use crate::estimate::Charge;
-use crate::limits::{DIMENSIONS_MAX, NEAR_PASSES_MAX, NEAR_SKIPS_MAX};
+use crate::limits::{DIMENSIONS_MAX, NEAR_PASSES_MAX, NEAR_SKIPS_MAX, SWEEP_PER_OPERATION_MAX};
 use crate::queue::order::Sums;
+use crate::queue::ticket::{Place, Presence, Ticket};
 use crate::types::time::Time;
 use crate::types::units::Units;
+use std::collections::BTreeSet;
 
 /// What a search has skipped.
 #[derive(Default)]
@@ -33,6 +35,16 @@ impl Skips {
 }
 
 impl Target {
+    /// Serial numbers of the tickets that the next operation will let lapse. If their callers have died, there may be no
+    /// operation until somebody behind them is woken.
+    fn gone(&self, now: Time) -> BTreeSet<u64> {
+        let due = self.calls.due(now).take(SWEEP_PER_OPERATION_MAX);
+        let is_late = |ticket: &&Ticket| {
+            ticket.presence != Presence::Lapsed && ticket.due.after(self.lapse()) <= now
+        };
+        let late = due.filter_map(|key| self.calls.ticket(key)).filter(is_late);
+        late.map(|ticket| ticket.place.serial).collect()
+    }
     /// Serial numbers of up to `most` tickets that would be granted now, in queue order. After them come those
     /// that were just shed, whose callers should learn that too.
     pub(crate) fn near(&self, now: Time, most: usize) -> Vec<u64> {
@@ -40,7 +52,9 @@ impl Target {
         let mut ahead = Sums::default();
         let mut skips = Skips::default();
         let anyone_sleeping = self.fair_queue.is_anyone_sleeping();
-        for (rank, place, own) in self.fair_queue.in_order() {
+        let gone = self.gone(now);
+        let is_here = |(_, place, _): &(_, Place, _)| !gone.contains(&place.serial);
+        for (rank, place, own) in self.fair_queue.in_order().filter(is_here) {
             if near.len() >= most || skips.passed > NEAR_PASSES_MAX {
                 break;
             }
@@ -49,7 +63,9 @@ impl Target {
                 let earliest = self.earliest(now, rank, &charge, &ahead);
                 let wait = earliest.start.since(now);
                 let starts = if anyone_sleeping {
-                    self.may_start(&self.wait(now, rank, place, &charge), None)
+                    // Once somebody has stayed away, nobody waits for sleepers.
+                    (wait == 0 && !gone.is_empty())
+                        || self.may_start(&self.wait(now, rank, place, &charge), None)
                 } else {
                     wait <= self.reach(now, rank)
                 };

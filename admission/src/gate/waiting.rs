@@ -20,6 +20,14 @@ const _: () = assert!(
     "a burst bridges one late caller"
 );
 
+/// When a deferred caller is told to return.
+#[derive(Clone, Copy)]
+pub(super) struct Return {
+    pub(super) due: Time,
+    /// True if that is before the start that it can expect.
+    pub(super) is_early: bool,
+}
+
 /// When a caller is expected; see the fields of [`Ticket`].
 #[derive(Clone, Copy)]
 pub(super) struct Appointment {
@@ -80,9 +88,10 @@ impl Target {
     }
 
     /// Gives a call a ticket for its claim, or updates the one that it has.
-    pub(super) fn keep_place(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim, due: Time) {
+    pub(super) fn keep_place(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim, back: Return) {
+        self.note_new_queue();
         let building = || self.meters.time_to_free(claim.charge.certain());
-        let appointment = self.appointment_of(now, ask, claim, due, building);
+        let appointment = self.appointment_of(now, ask, claim, back, building);
         let (key, units) = (ask.id.key, claim.charge.units);
         let stays = |ticket: &Ticket| ticket.presence != Presence::Lapsed && ticket.units == units;
         if self.calls.ticket(key).is_some_and(stays) {
@@ -91,13 +100,20 @@ impl Target {
         self.add_ticket(now, key, ask.member.queue, appointment.ticket(claim, None));
     }
 
-    /// The appointment of a caller that is `due` back then. `building` is how long its cost takes to become free.
+    /// Call it before a ticket is added.
+    pub(super) fn note_new_queue(&mut self) {
+        if !self.fair_queue.is_anyone_waiting() && self.accounts.queues().blocked() == 0 {
+            self.fair_queue.returns_mut().queue_forms();
+        }
+    }
+
+    /// The appointment of a caller that is told to come `back`. `building` is how long its cost takes to become free.
     pub(super) fn appointment_of(
         &self,
         now: Time,
         ask: &Ask<'_>,
         claim: &Claim,
-        due: Time,
+        back: Return,
         building: impl FnOnce() -> Micros,
     ) -> Appointment {
         let active_from = if ask.wake {
@@ -105,11 +121,21 @@ impl Target {
         } else if claim.waited {
             // Small calls would take every unit as it becomes free. A caller that has shown itself to be alive is
             // therefore active early enough for the room of a large call to build up.
-            due.before(building().saturating_sub(self.lapse()))
+            back.due.before(building().saturating_sub(self.lapse()))
+        } else {
+            self.expected_from(back)
+        };
+        self.appointment(now, back.due, active_from)
+    }
+
+    /// When others begin to leave room for a sleeper that has not come back yet. They never do if it is due long before its
+    /// start: a crowd of dead ones is due at the same time, and would send the living away again.
+    fn expected_from(&self, Return { due, is_early }: Return) -> Time {
+        if is_early && self.rules.doubts_sleepers() {
+            due.after(self.lapse())
         } else {
             due
-        };
-        self.appointment(now, due, active_from)
+        }
     }
 
     fn appointment(&self, now: Time, due: Time, active_from: Time) -> Appointment {
@@ -141,13 +167,12 @@ impl Target {
                 .and_then(TenantQueue::rank)
         {
             // A blocked caller was told the time for its timer in the first place.
-            let sleep = if ticket.is_blocked() {
-                Micros::MAX
-            } else {
-                self.sleep(&self.wait_of(now, rank, ticket))
-            };
+            let wait = (!ticket.is_blocked()).then(|| self.wait_of(now, rank, ticket));
+            let sleep = wait.as_ref().map_or(Micros::MAX, |wait| self.sleep(wait));
             let due = ticket.due.min(now.after(sleep));
-            self.reschedule(now, id.key, self.appointment(now, due, due));
+            let is_early = wait.is_some_and(|wait| wait.is_cut_short());
+            let active_from = self.expected_from(Return { due, is_early });
+            self.reschedule(now, id.key, self.appointment(now, due, active_from));
         }
     }
 

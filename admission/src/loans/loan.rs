@@ -2,11 +2,13 @@
 //!
 //! Units are kept by the names of their dimensions, so that they count under any later policy.
 
+use super::ramp::{Logged, Ramp};
 use super::{Metered, outlasting, stretched};
 use crate::encoding::codec::canonical;
 use crate::limits::{ALONE_FOR_MAX, BRANCH_SILENCE, HOME_SILENCE, LEASE};
 use crate::types::time::Time;
 use crate::{Amounts, BranchId, DimensionName, Limit, LoanView, Micros, Policy, RegionName, Renew};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// What the leader answers to an extension.
@@ -18,6 +20,8 @@ pub(crate) struct Offer {
     pub(crate) size: Amounts,
     /// See [`crate::Lent::kept`].
     pub(crate) kept: Vec<u64>,
+    /// For each of those limits, the branch's starts that are in its log. Empty if they are unknown.
+    pub(crate) logged: Vec<Logged>,
 }
 
 impl Offer {
@@ -27,6 +31,7 @@ impl Offer {
             wanted: Amounts::default(),
             size: Amounts::default(),
             kept: Vec::new(),
+            logged: Vec::new(),
         }
     }
 }
@@ -76,24 +81,56 @@ struct Promise {
     made: Time,
     /// By dimension and period, units that the branch does not exceed alone.
     kept: BTreeMap<(DimensionName, Micros), u64>,
+    /// Likewise, how they begin to count. Without an entry, all count at once.
+    ramps: BTreeMap<(DimensionName, Micros), Ramp>,
 }
 
-canonical!(Promise { made, kept });
+canonical!(Promise { made, kept; V4: ramps });
+
+fn key(limit: &Limit) -> (DimensionName, Micros) {
+    (limit.dimension.clone(), limit.per)
+}
 
 impl Promise {
     fn new(made: Time, limits: &[Limit], kept: impl IntoIterator<Item = u64>) -> Promise {
         let mut promise = Promise {
             made,
             kept: BTreeMap::new(),
+            ramps: BTreeMap::new(),
         };
         for (limit, units) in limits.iter().zip(kept) {
-            let least = promise
-                .kept
-                .entry((limit.dimension.clone(), limit.per))
-                .or_insert(units);
+            let least = promise.kept.entry(key(limit)).or_insert(units);
             *least = units.min(*least);
         }
         promise
+    }
+
+    /// The promise of an answer.
+    fn of(now: Time, offer: &Offer, limits: &[Limit]) -> Promise {
+        let mut promise = Promise::new(now, limits, offer.kept.iter().copied());
+        for (limit, logged) in limits.iter().zip(&offer.logged) {
+            let ramp = Ramp::new(now, promise.within(limit), logged);
+            promise.ramps.insert(key(limit), ramp);
+        }
+        promise
+    }
+
+    /// What covers both this promise and a `newer` one.
+    fn or(&self, newer: &Promise, limits: &[Limit]) -> Promise {
+        let either = limits
+            .iter()
+            .map(|it| self.within(it).max(newer.within(it)));
+        let mut promise = Promise::new(self.made, limits, either);
+        if !(self.ramps.is_empty() && newer.ramps.is_empty()) {
+            let ramp = |it| (key(it), self.ramp(it).max(newer.made, &newer.ramp(it)));
+            promise.ramps = limits.iter().map(ramp).collect();
+        }
+        promise
+    }
+
+    fn ramp(&self, limit: &Limit) -> Cow<'_, Ramp> {
+        let flat = || Cow::Owned(Ramp::flat(self.within(limit)));
+        self.ramps.get(&key(limit)).map_or_else(flat, Cow::Borrowed)
     }
 
     /// The most that the branch starts alone within a period of this limit, which may be newer than the promise.
@@ -153,12 +190,8 @@ impl Loan {
     pub(crate) fn answer(&mut self, now: Time, offer: &Offer, policy: &Policy) {
         self.policy_version = offer.policy_version;
         (self.wanted, self.size) = (offer.wanted.clone(), offer.size.clone());
-        let limits = &policy.limits;
-        self.newest = Promise::new(now, limits, offer.kept.iter().copied());
-        let either = limits
-            .iter()
-            .map(|it| self.open.within(it).max(self.newest.within(it)));
-        self.open = Promise::new(self.open.made, limits, either);
+        self.newest = Promise::of(now, offer, &policy.limits);
+        self.open = self.open.or(&self.newest, &policy.limits);
         let term = LEASE.max(BRANCH_SILENCE.saturating_add(policy.alone_for));
         self.last = self.last.max(now.after(stretched(term)));
     }
@@ -192,11 +225,15 @@ impl Loan {
 
     /// The units among them that the branch may be starting alone.
     pub(crate) fn kept(&self, now: Time, limit: &Limit) -> u64 {
-        if self.alone || now >= self.silent_from() {
-            self.open.within(limit)
+        if self.may_be_alone(now) {
+            self.open.ramp(limit).at(now)
         } else {
             0
         }
+    }
+
+    fn may_be_alone(&self, now: Time) -> bool {
+        self.alone || now >= self.silent_from()
     }
 
     fn silent_from(&self) -> Time {
@@ -223,10 +260,23 @@ impl Loan {
         self.memory = needed.fold(self.memory, Micros::max);
     }
 
+    /// Under a newer policy, all that is kept counts at once: the logs may no longer have the branch's starts.
+    pub(super) fn follow(&mut self, policy_version: u64) {
+        if policy_version != self.policy_version {
+            self.newest.ramps.clear();
+            self.open.ramps.clear();
+        }
+    }
+
     /// The times at which it changes by itself.
-    pub(super) fn changes(&self, limits: &[Metered<'_>]) -> impl Iterator<Item = Time> {
+    pub(super) fn changes(&self, now: Time, limits: &[Metered<'_>]) -> impl Iterator<Item = Time> {
         let ends = limits.iter().map(|of| self.ends(*of));
-        ends.chain([self.silent_from(), self.until()])
+        let steps = self
+            .open
+            .ramps
+            .values()
+            .filter_map(move |it| it.next_step(now));
+        ends.chain(steps).chain([self.silent_from(), self.until()])
     }
 
     pub(super) fn view(&self, now: Time, branch: BranchId, limits: &[Metered<'_>]) -> LoanView {
@@ -240,7 +290,7 @@ impl Loan {
             },
             counts: limits.iter().map(|of| self.counts(now, *of)).collect(),
             silent_for: now.since(self.newest.made),
-            alone: limits.iter().any(|of| self.kept(now, of.limit) > 0),
+            alone: self.may_be_alone(now) && limits.iter().any(|of| self.open.within(of.limit) > 0),
             ends_in: self.until().since(now),
         }
     }

@@ -10,7 +10,8 @@
 //! no longer use it, and for one period more.
 //!
 //! If the policy lets a branch go on *alone*, the leader also promises to keep the branch's recent use free. It begins
-//! to count that promise after a shorter silence than the one after which the branch relies on it.
+//! to count that promise after a shorter silence than the one after which the branch relies on it, and only as
+//! far as the branch's earlier starts have left the log (`ramp.rs`).
 //!
 //! # Why the cap holds
 //!
@@ -19,6 +20,7 @@
 //! grows only into free room, and counts less only once its branch has said that it has less.
 
 mod loan;
+mod ramp;
 
 use crate::encoding::codec::canonical;
 use crate::invariant::{Checked, ensure};
@@ -28,6 +30,7 @@ use crate::{BranchId, Kind, Limit, LoanView, Micros};
 use std::collections::BTreeMap;
 
 pub(crate) use loan::{Loan, Offer};
+pub(crate) use ramp::Logged;
 
 /// A limit, and how long it counts a start: its period plus its margin.
 #[derive(Clone, Copy)]
@@ -147,15 +150,16 @@ impl Loans {
     }
 
     /// Forgets those that are over, and keeps the others as long as the limits in force need them.
-    pub(crate) fn review(&mut self, now: Time, limits: &[Metered<'_>]) {
+    pub(crate) fn review(&mut self, now: Time, limits: &[Metered<'_>], policy_version: u64) {
         self.by_branch.retain(|_, loan| now < loan.until());
         for loan in self.by_branch.values_mut() {
             loan.outlast(limits);
+            loan.follow(policy_version);
         }
         let changes = self
             .by_branch
             .values()
-            .flat_map(|loan| loan.changes(limits));
+            .flat_map(|loan| loan.changes(now, limits));
         self.changes_at = changes.filter(|at| *at > now).min();
     }
 

@@ -1,6 +1,6 @@
 //! What a [branch](crate::branch) and the leader say to each other about a loan.
 
-use crate::limits::LIMITS_MAX;
+use crate::limits::{AGE_SLICES, LIMITS_MAX};
 use crate::{Amounts, Policy, RegionName, TargetName};
 
 /// Identifies one [`Branch`](crate::branch::Branch) of a target, and its loan.
@@ -35,6 +35,9 @@ pub struct Renew {
     /// Units of its granted starts within the last period, for each limit of that policy in its order. Empty if it
     /// will not go on alone.
     pub used: Vec<u64>,
+    /// Those units again, by the part of the period that their age is at most: the first entry for 1/64 and so on. Empty if
+    /// the branch does not tell. Ignored before [`Rules::V4`](crate::Rules::V4).
+    pub used_by_age: Vec<[u64; AGE_SLICES]>,
     /// True while it decides alone, and until all that it started alone is reported.
     pub alone: bool,
 }
@@ -46,6 +49,8 @@ impl Renew {
             Some(("number", "must be above answered"))
         } else if self.used.len() > LIMITS_MAX {
             Some(("used", "must have at most 32 limits"))
+        } else if !self.used_by_age.is_empty() && self.used_by_age.len() != self.used.len() {
+            Some(("used_by_age", "must have the limits of used, or none"))
         } else {
             None
         }

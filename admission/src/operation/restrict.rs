@@ -21,6 +21,9 @@ impl Operation {
         }
         match self {
             Operation::Worker(operation) => operation.drop_ignored_hints(rules),
+            Operation::System(SystemOperation::Renew(renew)) => {
+                keep_if(rules.keeps_use_by_age(), &mut renew.used_by_age)
+            }
             Operation::Admin(_) | Operation::System(_) => {}
         }
         Ok(())

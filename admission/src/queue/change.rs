@@ -10,9 +10,10 @@ use crate::{Policy, Rules};
 impl FairQueue {
     /// A queue without priorities.
     pub(crate) fn new(rules: Rules) -> FairQueue {
-        let mut queue = FairQueue::default();
-        queue.upgrade(rules);
-        queue
+        FairQueue {
+            rules,
+            ..FairQueue::default()
+        }
     }
 
     /// Goes on under newer rules. So far calls were served in order, so no tenant is behind the others.
@@ -20,6 +21,9 @@ impl FairQueue {
         let old = std::mem::replace(&mut self.rules, rules);
         if !old.learns_from_returns() {
             self.returns.begin(rules);
+        }
+        if !old.doubts_sleepers() {
+            self.returns.begin_doubting();
         }
         if old.credits_waiting() {
             return;

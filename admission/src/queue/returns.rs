@@ -3,7 +3,8 @@
 use crate::encoding::codec::canonical;
 use crate::invariant::{Checked, ensure};
 use crate::limits::{
-    HORIZON_MAX, LATENESS_MAX, LATENESS_START, MISSING_USUAL, PUNCTUAL_MIN, RETURN_SAMPLES,
+    DOUBT_MAX, DOUBT_START, DOUBT_USUAL, HORIZON_MAX, LATENESS_MAX, LATENESS_START, MISSING_USUAL,
+    PUNCTUAL_MIN, RETURN_SAMPLES,
 };
 use crate::queue::ticket::{Presence, Ticket};
 use crate::types::time::Time;
@@ -25,9 +26,11 @@ pub(crate) struct Returns {
     punctual: u32,
     /// Average lateness of callers that return, up to [`HORIZON_MAX`]. Those whose tickets had not lapsed count as 0.
     overslept: Micros,
+    /// Callers that have lately stayed away, less those that came back by timer, from 0 to [`DOUBT_MAX`].
+    doubt: u32,
 }
 
-canonical!(Returns { rules, lateness; V2: missing, punctual, overslept });
+canonical!(Returns { rules, lateness; V2: missing, punctual, overslept; V4: doubt });
 
 impl Default for Returns {
     fn default() -> Returns {
@@ -37,6 +40,7 @@ impl Default for Returns {
             missing: 0,
             punctual: 0,
             overslept: 0,
+            doubt: 0,
         }
     }
 }
@@ -55,6 +59,11 @@ impl Returns {
     /// True while sleepers can be trusted to come for their starts.
     pub(crate) fn are_punctual(&self) -> bool {
         self.punctual >= PUNCTUAL_MIN
+    }
+
+    /// True while the sleepers in the queue may all be dead.
+    pub(crate) fn are_in_doubt(&self) -> bool {
+        self.doubt > DOUBT_USUAL
     }
 
     /// The share of callers that return, 0 to 100.
@@ -79,6 +88,9 @@ impl Returns {
         }
         if !self.rules.learns_from_returns() {
             return;
+        }
+        if ticket.due <= now {
+            self.doubt = self.doubt.saturating_sub(if lapsed { 2 } else { 1 });
         }
         let samples = u64::from(RETURN_SAMPLES);
         self.punctual = self
@@ -106,7 +118,18 @@ impl Returns {
         self.missing = self
             .missing
             .saturating_add(returning.div_ceil(RETURN_SAMPLES));
+        self.doubt = self.doubt.saturating_add(1).min(DOUBT_MAX);
         self.starts_changed();
+    }
+
+    /// Notes that a queue forms. Earlier callers say little about those in it.
+    pub(crate) fn queue_forms(&mut self) {
+        self.doubt = self.doubt.max(DOUBT_START);
+    }
+
+    /// Begins to doubt sleepers, whatever was counted under rules that did not store it.
+    pub(super) fn begin_doubting(&mut self) {
+        self.doubt = DOUBT_START;
     }
 
     /// Notes that sleepers may have been told other times than their earliest starts.
@@ -122,7 +145,10 @@ impl Returns {
 
     pub(crate) fn check(&self) -> Checked {
         ensure(
-            self.missing <= ALL && self.punctual <= PUNCTUAL_MIN && self.overslept <= HORIZON_MAX,
+            self.missing <= ALL
+                && self.punctual <= PUNCTUAL_MIN
+                && self.overslept <= HORIZON_MAX
+                && self.doubt <= DOUBT_MAX,
             "returns are within their bounds",
         )
     }

@@ -4,9 +4,10 @@ use crate::make::{self, amounts, limit, policy, principal, priority, target, ten
 use weir_admission::branch::{Branch, Debt, Route};
 use weir_admission::limits::LOANS_MAX;
 use weir_admission::{
-    Admit, AdmitOutcome, Admitted, BranchId, CallOutcome, EnforcedBy, Lent, Limit, Operation,
-    Outcome, Policy, RegionName, Release, Renew, RenewOutcome, ReportOutcome, Stamp, State,
-    SystemOperation, SystemOutcome, TargetView, WorkerOperation, WorkerOutcome,
+    Admit, AdmitOutcome, Admitted, BranchId, CallOutcome, EnforcedBy, LabelName, LabelValue,
+    Labels, Lent, Limit, Operation, Outcome, Policy, RegionName, Release, Renew, RenewOutcome,
+    ReportOutcome, Stamp, State, SystemOperation, SystemOutcome, TargetView, WorkerOperation,
+    WorkerOutcome,
 };
 
 pub(crate) const SECOND: u64 = 1_000_000;
@@ -279,6 +280,56 @@ fn loans_are_bounded() {
     assert!(leader.lend(make::renew(2, 2)).is_some());
     leader.now = 123 * SECOND;
     assert!(leader.lend(make::renew(200, 1)).is_some());
+}
+
+#[test]
+fn no_call_starts_on_the_block_under_a_policy_that_lends_none() {
+    let changes: [fn(&mut Policy); 2] = [
+        |policy| policy.queue_max = Some(5),
+        |policy| (policy.priorities[0].strict, policy.priorities[0].weight) = (true, 1),
+    ];
+    for change in changes {
+        let (mut leader, mut branch) = connected(0);
+        let debt = borrow(&mut branch, 0, &ask(1, 1)).unwrap();
+        let mut policy = regional(600, 60 * SECOND, 0);
+        change(&mut policy);
+        leader.apply(make::put("api/x", policy));
+        // The first answer under the new policy comes before the extension that brings it.
+        branch.repay(at(0), debt, &ask(1, 1), &leader.grant(&ask(1, 1)).unwrap());
+        assert_eq!(borrow(&mut branch, 0, &ask(2, 1)), None);
+        for second in 1..=2 {
+            leader.renew(second, &mut branch);
+            assert_eq!(borrow(&mut branch, second, &ask(2, 1)), None);
+        }
+        assert_eq!(leader.view().limits[0].lent, 0);
+    }
+}
+
+#[test]
+fn a_call_that_started_alone_is_reported_with_its_labels() {
+    let (mut leader, mut branch) = connected(120 * SECOND);
+    branch.completed(at(0), 0, &leader.grant(&ask(1, 200)).unwrap().charged);
+    leader.renew(50, &mut branch);
+    let label = (
+        LabelName::new("model").unwrap(),
+        LabelValue::new("large").unwrap(),
+    );
+    let labels = Labels::new(vec![label]).unwrap();
+    let admit = Admit {
+        labels: labels.clone(),
+        ..ask(2, 1)
+    };
+    branch.renew(at(57));
+    assert!(matches!(
+        branch.ask(at(61), &admit),
+        Route::Alone(AdmitOutcome::Admitted(_))
+    ));
+    leader.renew(63, &mut branch);
+    let reports = branch.reports(at(63));
+    assert_eq!(
+        Vec::from_iter(reports.iter().map(|it| &it.1.labels)),
+        [&labels]
+    );
 }
 
 #[test]

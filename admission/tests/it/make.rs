@@ -66,6 +66,7 @@ pub(crate) fn renew(node: u64, number: u64) -> Renew {
         call: amounts(&[("requests", 1)]),
         holds: Amounts::default(),
         used: Vec::new(),
+        used_by_age: Vec::new(),
         alone: false,
     }
 }

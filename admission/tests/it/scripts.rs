@@ -5,6 +5,7 @@
 
 use goldenscript::{Argument, Command};
 use std::error::Error;
+use weir_admission::limits::AGE_SLICES;
 use weir_admission::{
     AdminOperation, AdminOutcome, Admit, AdmitOutcome, Amounts, AskName, Blocks, BranchId,
     CallOutcome, Deferred, DeletePolicy, DimensionName, EnforcedBy, Extend, ExtendOutcome, GrantId,
@@ -36,6 +37,8 @@ struct Script {
     state: State,
     index: u64,
     now: u64,
+    /// The `retry_in` of the last deferral.
+    retry_in: u64,
 }
 
 impl goldenscript::Runner for Script {
@@ -69,6 +72,7 @@ impl goldenscript::Runner for Script {
             "renew" => self.apply(self.renew(args)?),
             "show" => self.show(),
             "near" => self.near(),
+            "told" => format!("told to return in {}", span(self.retry_in)),
             "versions" => self.versions(),
             other => return Err(format!("no command {other}").into()),
         };
@@ -86,15 +90,26 @@ impl Script {
         self.index += 1;
         let stamp = Stamp::from_micros(self.now);
         let outcomes = self.state.apply(self.index, stamp, &[operation]);
+        if let [Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred)))] =
+            &outcomes[..]
+        {
+            self.retry_in = deferred.retry_in;
+        }
         outcomes.iter().map(describe).collect()
     }
 
     /// `renew NUMBER req=1 node=1 start=1 answered=… holds=… used=…`, with an optional second word `alone`. The dimensions
-    /// are those of a call; it has units of `req`, and has used as much of each limit.
+    /// are those of a call; it has units of `req`, and has used as much of each limit. Each `aged=UNITS/SLICE` tells
+    /// the age of a part of that.
     fn renew(&self, args: &[Argument]) -> Result<Operation, Failure> {
         let usual = crate::make::renew(number(args, "node", 1)?, args[0].value.parse()?);
         let view = self.state.view(&target(), self.state.now());
         let (policy_version, limits) = view.map_or((0, 0), |it| (it.version, it.limits.len()));
+        let mut by_age = None;
+        for arg in args.iter().filter(|arg| arg.key.as_deref() == Some("aged")) {
+            let (units, slice) = arg.value.split_once('/').ok_or("units/slice")?;
+            by_age.get_or_insert([0; AGE_SLICES])[slice.parse::<usize>()?] = units.parse()?;
+        }
         Ok(Operation::from(Renew {
             branch: BranchId {
                 start: number(args, "start", 1)?,
@@ -105,6 +120,7 @@ impl Script {
             call: amounts(args, "")?,
             holds: crate::make::amounts(&[("req", number(args, "holds", 0)?)]),
             used: vec![number(args, "used", 0)?; limits],
+            used_by_age: by_age.map(|it| vec![it; limits]).unwrap_or_default(),
             alone: args.iter().any(|arg| arg.value == "alone"),
             ..usual
         }))
@@ -276,7 +292,7 @@ fn principal(args: &[Argument]) -> Result<Principal, Failure> {
 const WORDS: &[&str] = &[
     "hold_max", "within", "late", "window", "spread", "tenant", "priority", "attempt", "ask",
     "deadline", "by", "outcome", "after", "age", "burst", "expect", "blocks", "alone", "node",
-    "start", "answered", "holds", "used",
+    "start", "answered", "holds", "used", "aged",
 ];
 
 /// All other named arguments are dimensions, with the prefix `max_` for upper bounds.

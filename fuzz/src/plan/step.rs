@@ -246,6 +246,8 @@ impl Step {
     /// The bits of tenant and id name the branch, those of ask and attempt the renewal and the one answered, and those of
     /// the priority the version of the policy.
     pub(super) fn renew(&self) -> Renew {
+        let limits = if self.has(Step::ONE_COST) { 1 } else { 2 };
+        let by_age = std::array::from_fn(|age| self.span.span() >> age);
         Renew {
             target: self.target(),
             branch: BranchId {
@@ -258,7 +260,8 @@ impl Step {
             policy_version: (self.flags & 3).into(),
             call: self.amounts(self.cost),
             holds: self.amounts(self.cost_max),
-            used: vec![self.span.span(); if self.has(Step::ONE_COST) { 1 } else { 2 }],
+            used: vec![self.span.span(); limits],
+            used_by_age: vec![by_age; if self.who & 4 == 0 { limits } else { 0 }],
             alone: self.has(Step::WAKE),
         }
     }

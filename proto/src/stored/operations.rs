@@ -77,7 +77,7 @@ fields! {
     Report { target, tenant, principal, priority, admission_id, attempt, actual, age; V4: labels }
     DeletePolicy { target, expected_version }
     #[check(check_renew)]
-    Renew { target, branch, region, number, answered, policy_version, call, holds, used, alone }
+    Renew { target, branch, region, number, answered, policy_version, call, holds, used, alone; V4: used_by_age }
     BranchId { node, start }
     UpdateTenant { target, tenant, tier, caps, reset, reset_all, labels }
     TakeLedger { target, number, rows }

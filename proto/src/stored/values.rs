@@ -3,7 +3,9 @@
 use super::fault::Fault;
 use super::reader::Reader;
 use super::writer::{Output, Writer};
-use weir_admission::limits::{ADMISSION_ID_BYTES_MAX, DIMENSIONS_MAX, LIMITS_MAX, NAME_BYTES_MAX};
+use weir_admission::limits::{
+    ADMISSION_ID_BYTES_MAX, AGE_SLICES, DIMENSIONS_MAX, LIMITS_MAX, NAME_BYTES_MAX,
+};
 use weir_admission::{
     Amounts, CallOutcome, DimensionName, GrantId, LabelName, LabelValue, LimitName, Principal,
     PriorityName, RegionName, Rules, TargetName, TenantName, TierName, ZoneName,
@@ -196,6 +198,22 @@ impl Stored for Vec<u64> {
     fn read(r: &mut Reader<'_>, field: &'static str) -> Result<Self, Fault> {
         let length = r.length(field, LIMITS_MAX)?;
         (0..length).map(|_| r.u64(field)).collect()
+    }
+}
+
+/// For each limit, the units of each age.
+impl Stored for Vec<[u64; AGE_SLICES]> {
+    fn write(&self, w: &mut Writer<impl Output>) {
+        w.length(self.len(), LIMITS_MAX);
+        self.iter().flatten().for_each(|units| w.u64(*units));
+    }
+
+    fn read(r: &mut Reader<'_>, field: &'static str) -> Result<Self, Fault> {
+        let mut limits = vec![[0; AGE_SLICES]; r.length(field, LIMITS_MAX)?];
+        for units in limits.iter_mut().flatten() {
+            *units = r.u64(field)?;
+        }
+        Ok(limits)
     }
 }
 

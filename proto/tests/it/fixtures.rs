@@ -135,6 +135,7 @@ pub(crate) fn batches_v3() -> Vec<Fixture> {
         call: tokens(500),
         holds: tokens(70_000),
         used: vec![0, 123_456],
+        used_by_age: Vec::new(),
         alone: true,
     });
     let (mut off, mut alone) = (put_policy(), put_small());

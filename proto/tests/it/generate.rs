@@ -312,6 +312,11 @@ pub(crate) fn renew() -> impl Strategy<Value = Renew> {
                 policy_version,
                 call,
                 holds,
+                used_by_age: used
+                    .iter()
+                    .filter(|_| node % 2 == 0)
+                    .map(|units| std::array::from_fn(|age| units >> age))
+                    .collect(),
                 used,
                 alone,
             }

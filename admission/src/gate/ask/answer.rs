@@ -4,7 +4,7 @@ use super::earliest_start::Wait;
 use crate::estimate::Charge;
 use crate::gate::Target;
 use crate::grants::Grant;
-use crate::limits::{CONFIRM_PART, RETRY_IN_MAX, RETRY_IN_MIN, WAKE_GRACE, WAKE_MARGIN};
+use crate::limits::{CONFIRM_PART, RETRY_IN_MIN, WAKE_GRACE, WAKE_MARGIN};
 use crate::meters::Start;
 use crate::queue::ticket::Place;
 use crate::types::time::Time;
@@ -113,7 +113,8 @@ impl Target {
         };
         sleep
             .saturating_sub(self.fair_queue.returns().lateness())
-            .clamp(RETRY_IN_MIN, RETRY_IN_MAX)
+            .min(wait.return_within)
+            .max(RETRY_IN_MIN)
     }
 
     /// When a caller with wakes should return if it gets none.
@@ -124,6 +125,6 @@ impl Target {
         wait.longest
             .saturating_mul(2)
             .saturating_add(WAKE_GRACE)
-            .min(RETRY_IN_MAX)
+            .min(wait.return_within)
     }
 }

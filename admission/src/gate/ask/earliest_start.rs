@@ -4,7 +4,8 @@ use super::{Ask, Claim};
 use crate::estimate::Charge;
 use crate::gate::Target;
 use crate::limits::{
-    HEADROOM_AUTO_PART, HEADROOM_MEMORY_MIN, HORIZON_MAX, LEARNING_SLEEP, LEARNING_SLEEP_PER_PLACE,
+    DOUBT_SLEEP_MIN, HEADROOM_AUTO_PART, HEADROOM_MEMORY_MIN, HORIZON_MAX, LARGE_GUESS_PART,
+    LEARNING_SLEEP, LEARNING_SLEEP_PER_PLACE, RETRY_IN_MAX,
 };
 use crate::meters::{Demand, Earliest, Start};
 use crate::queue::order::Sums;
@@ -34,10 +35,19 @@ pub(in crate::gate) struct Wait {
     shortest: Micros,
     /// The time after which it is worth asking again.
     pub(in crate::gate) expected: Micros,
+    /// The time after which its caller has to return at the latest, also one with wakes.
+    pub(in crate::gate) return_within: Micros,
     /// The longest wait that would be granted.
     pub(in crate::gate) reach: Micros,
     /// Number of tickets ahead.
     pub(in crate::gate) ahead: u64,
+}
+
+impl Wait {
+    /// True if its caller has to return before that is worth it.
+    pub(in crate::gate) fn is_cut_short(&self) -> bool {
+        self.expected > self.return_within
+    }
 }
 
 impl Target {
@@ -70,7 +80,13 @@ impl Target {
         if ask.is_guess {
             // The first calls that end may show the wait to be far shorter.
             let spread = wait.ahead.saturating_mul(LEARNING_SLEEP_PER_PLACE);
-            wait.expected = wait.expected.min(spread.saturating_add(LEARNING_SLEEP));
+            let learning = spread.saturating_add(LEARNING_SLEEP);
+            wait.expected = wait.expected.min(learning);
+            if self.rules.guesses_within_caps()
+                && !self.meters.caps_fit(&charge.units, LARGE_GUESS_PART)
+            {
+                wait.return_within = wait.return_within.min(learning);
+            }
         }
         EarliestStart::Later(wait)
     }
@@ -138,7 +154,22 @@ impl Target {
             shortest,
             reach,
             expected,
+            return_within: self.return_within(shortest, longest),
             ahead: all.count,
+        }
+    }
+
+    /// A caller behind sleepers that may all be dead returns when the first of them have had time to show it: after one
+    /// and a half times the wait without them.
+    pub(in crate::gate) fn return_within(&self, shortest: Micros, longest: Micros) -> Micros {
+        if shortest < longest
+            && self.fair_queue.returns().are_in_doubt()
+            && self.rules.doubts_sleepers()
+        {
+            let proven = shortest.saturating_add(shortest / 2);
+            proven.clamp(DOUBT_SLEEP_MIN, RETRY_IN_MAX)
+        } else {
+            RETRY_IN_MAX
         }
     }
 

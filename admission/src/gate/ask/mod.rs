@@ -20,6 +20,7 @@ pub(super) mod earliest_start;
 
 use super::ask::duplicate::Recognised;
 use super::ask::earliest_start::{EarliestStart, Wait};
+use super::waiting::Return;
 use super::{Journal, Scoped, Target};
 use crate::accounts::Debits;
 use crate::calls::{AdmissionState, AskId};
@@ -145,6 +146,7 @@ impl Target {
                 &ask.bounds,
                 self.fair_queue.usage_of_all(),
                 usage,
+                self.rules,
                 |index| self.largest_fitting(ask, index),
             )
         };
@@ -246,8 +248,12 @@ impl Target {
         } else {
             self.sleep(wait)
         };
-        self.keep_place(now, ask, claim, now.after(retry_in));
-        self.make_way(&claim.charge.units, now.after(retry_in));
+        let back = Return {
+            due: now.after(retry_in),
+            is_early: wait.is_cut_short(),
+        };
+        self.keep_place(now, ask, claim, back);
+        self.make_way(&claim.charge.units, back.due);
         self.fair_queue.count(ask.member.rank, Event::Deferred);
         self.deferred(wait, retry_in, Some(claim.place))
     }

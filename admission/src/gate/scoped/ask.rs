@@ -7,7 +7,8 @@ use crate::calls::AdmissionKey;
 use crate::gate::Target;
 use crate::gate::ask::earliest_start::{EarliestStart, Wait};
 use crate::gate::ask::{Ask, Claim};
-use crate::limits::{RETRY_IN_MAX, RETRY_IN_MIN, WAKE_GRACE};
+use crate::gate::waiting::Return;
+use crate::limits::{RETRY_IN_MIN, WAKE_GRACE};
 use crate::meters::Start;
 use crate::queue::Event;
 use crate::queue::ticket::{Presence, Ticket};
@@ -19,6 +20,8 @@ enum Plan {
     Grant(Start),
     Defer {
         answer: Deferred,
+        /// See [`Return::is_early`].
+        is_early: bool,
         /// The position on its route of the account that blocks it; `None` if it waits in the target's queue.
         blocked_at: Option<usize>,
         /// The call whose place it takes.
@@ -64,9 +67,11 @@ impl Target {
             ))),
             Plan::Defer {
                 answer,
+                is_early,
                 blocked_at,
                 victim,
             } => {
+                self.note_new_queue();
                 if let Some(victim) = victim {
                     self.shed(now, victim);
                 }
@@ -76,8 +81,9 @@ impl Target {
                         .time_to_free(&call.waiter(self.policies.settings()), wait.stop),
                     None => self.meters.time_to_free(claim.charge.certain()),
                 };
+                let due = now.after(answer.retry_in);
                 let appointment =
-                    self.appointment_of(now, ask, &claim, now.after(answer.retry_in), building);
+                    self.appointment_of(now, ask, &claim, Return { due, is_early }, building);
                 self.keep_places(now, &call, blocked_at, appointment);
                 self.fair_queue.count(ask.member.rank, Event::Deferred);
                 Ok(AdmitOutcome::Deferred(Deferred {
@@ -178,10 +184,11 @@ impl Target {
         if let Some(rejected) = self.impossible(ask, call) {
             return Plan::Reject(rejected);
         }
-        let answer = match progress.blocked {
+        let (answer, is_early) = match progress.blocked {
             Some((_, wait)) => {
                 let line = self.wait(now, ask.member.rank, call.claim.place, &call.claim.charge);
-                self.deferred_by(progress, &line, self.retry_blocked(&wait, ask.wake))
+                let (retry_in, is_early) = self.retry_blocked(&wait, ask.wake);
+                (self.deferred_by(progress, &line, retry_in), is_early)
             }
             None => match self.earliest_start(now, ask, call.claim) {
                 EarliestStart::WithinReach(start) => {
@@ -197,7 +204,7 @@ impl Target {
                     } else {
                         self.sleep(&wait)
                     };
-                    self.deferred(&wait, retry_in, None)
+                    (self.deferred(&wait, retry_in, None), wait.is_cut_short())
                 }
             },
         };
@@ -216,6 +223,7 @@ impl Target {
             }
             Ok(victim) => Plan::Defer {
                 answer,
+                is_early,
                 blocked_at: progress.blocked.map(|(at, _)| at),
                 victim,
             },
@@ -270,8 +278,9 @@ impl Target {
     }
 
     /// When a blocked caller should return. Only an operation makes its call eligible, and there may be no other than its
-    /// own ask. So even one that can be woken comes in time, unless it waits for a release.
-    fn retry_blocked(&self, wait: &AccountWait, wake: bool) -> Micros {
+    /// own ask. So even one that can be woken comes in time, unless it waits for a release. True if that is
+    /// [early](Return::is_early).
+    fn retry_blocked(&self, wait: &AccountWait, wake: bool) -> (Micros, bool) {
         let (longest, shortest) = (wait.longest, wait.shortest);
         let sleep = if wake && longest.is_for_slots {
             longest.time.saturating_mul(2).saturating_add(WAKE_GRACE)
@@ -285,7 +294,8 @@ impl Target {
                 0
             })
         };
-        sleep.clamp(RETRY_IN_MIN, RETRY_IN_MAX)
+        let most = self.return_within(shortest.time, longest.time);
+        (sleep.min(most).max(RETRY_IN_MIN), sleep > most)
     }
 
     fn expected(&self, shortest: Micros, longest: Micros) -> Micros {

@@ -34,6 +34,8 @@ proptest! {
                 prop_assert_eq!(is_known, before.rules_needed() <= rules);
                 if is_known && rules == Rules::V1 {
                     prop_assert!(!has_hint(operation), "{:?}", operation);
+                } else if is_known && rules < Rules::V4 && let Operation::System(SystemOperation::Renew(renew)) = operation {
+                    prop_assert!(renew.used_by_age.is_empty());
                 } else {
                     prop_assert_eq!(&*operation, before);
                 }

@@ -126,6 +126,7 @@ impl Branches {
             call: Amounts::default(),
             holds: Amounts::default(),
             used: Vec::new(),
+            used_by_age: Vec::new(),
             alone: false,
         };
         Some(Operation::from(renew).into())

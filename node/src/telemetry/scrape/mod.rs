@@ -300,6 +300,7 @@ mod tests {
             call: Amounts::new(vec![(policy.limits[0].dimension.clone(), 1)]).unwrap(),
             holds: Amounts::default(),
             used: Vec::new(),
+            used_by_age: Vec::new(),
             alone: false,
         };
         let put = PutPolicy {

@@ -115,6 +115,28 @@ async fn before_home_knows_of_them() {
 }
 
 #[tokio::test]
+async fn although_a_new_policy_rejects_them() {
+    let fleet = Fleet::start(1, policy()).await;
+    fleet.network.cut_off("eu");
+    for id in ["a", "b", "c"] {
+        let grant = fleet.on_block(nth_ask(id, 1)).await;
+        fleet.release(using(7, grant)).await;
+    }
+    let mut bounded = wire::Policy {
+        queue_max: Some(0),
+        ..policy()
+    };
+    bounded.limits[0].cap = 1;
+    let home = fleet.cluster.client_addresses().into_iter().take(1);
+    let operator = Client::new(Options::new(home)).unwrap();
+    operator.put_target(TARGET, bounded, None).await.unwrap();
+
+    fleet.network.heal();
+    fleet.await_use([3, 21]).await;
+    assert_eq!(own_grant(&fleet.ask(nth_ask("d", 1)).await.unwrap()), None);
+}
+
+#[tokio::test]
 async fn after_home_has_granted_them_and_at_any_node() {
     let fleet = Fleet::start(1, policy()).await;
     let mut home = admission(&fleet.cluster, NodeId(1));

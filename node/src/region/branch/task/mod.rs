@@ -205,6 +205,10 @@ impl BranchTask {
             self.rules.close();
             self.hand_in_debts(phase);
             self.wake_sleepers(0..=u64::MAX, WAKE_SPREAD);
+        } else if self.calls.has_debts() && self.rules.policy().is_some_and(|it| !it.lends_blocks())
+        {
+            // A quota or a full queue may hold up or reject their asks, although they have run.
+            self.hand_in_debts(phase);
         }
         self.send_unreported();
         // Loan extensions are a second apart, and a node that stops may have time for only one. It should be the last.

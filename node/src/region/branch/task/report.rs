@@ -1,5 +1,6 @@
-//! Reports the calls on the block that cannot wait for their grants: no limit counts them any more, or the node is about
-//! to go. The leader charges a report at the time of its call, and counts it in the history of use.
+//! Reports the calls on the block that cannot wait for their grants: no limit counts them any more, the node is about to
+//! go, or the policy no longer lends blocks and may never grant them. The leader charges a report at the time of its call,
+//! and counts it in the history of use.
 //!
 //! A report has the id and attempt of the call's last ask. So the leader settles a grant whose answer was lost instead of
 //! counting the call again, and drops its place in the queue.
