@@ -24,12 +24,23 @@ const WAIT: Column = ("wait p95, s", 2, |it| {
 });
 const CALLS: Column = ("calls", 0, |it| it.groups[0].calls as f64);
 
+const LOWER: Column = ("lower priority's part %", 1, |it| {
+    let [lower, strict] = [0, 1].map(|group| it.groups[group].calls as f64);
+    100.0 * lower / (lower + strict)
+});
+
 /// Whether clients that can name a reply window do.
 type NameWindows = bool;
 
 fn main() {
     let usual = [USED, ASKS, SHARES, WAIT];
     print("callers who sleep", loads::sleepers(), &[true], &usual);
+    print(
+        "strict priority",
+        loads::strict(),
+        &[true],
+        &[USED, ASKS, LOWER],
+    );
     print("workflows", loads::workflows(), &[true], &usual);
     print(
         "after others died",

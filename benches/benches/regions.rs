@@ -27,10 +27,16 @@ const STEADY: [Column; 6] = [
     ("all local %", 0, |it| 100.0 * it.local),
     ("messages per call", 1, |it| it.messages),
 ];
-const FAULTY: [Column; 2] = [
+const FAULTY: [Column; 4] = [
     USED,
     ("starts meanwhile %", 0, |it| 100.0 * it.during_fault),
+    ("others' pause, s", 1, |it| seconds(it.pause)),
+    ("pause afterwards, s", 1, |it| seconds(it.pause_after)),
 ];
+
+fn seconds(time: Option<u64>) -> f64 {
+    time.map_or(f64::NAN, |time| time as f64 / SECOND as f64)
+}
 
 fn main() -> anyhow::Result<()> {
     if let Some(seeds) = std::env::args().skip(1).find(|arg| arg != "--bench") {

@@ -44,6 +44,7 @@ pub(super) fn one_priority(cap: Cap, groups: Vec<Group>, judged: std::ops::Range
         change: None,
         reply_window: None,
         weights: vec![1],
+        strict: Vec::new(),
         groups,
         judged,
     }
@@ -165,6 +166,14 @@ pub fn survivors() -> Table {
             ),
         ),
         (
+            "one timer behind 60 dead, room after 10 s",
+            behind_the_dead(60, Back::Timer { at_least: 0 }, true),
+        ),
+        (
+            "the same behind 10 000 dead",
+            behind_the_dead(10_000, Back::Timer { at_least: 0 }, true),
+        ),
+        (
             "five poll for 15 s after a raise from 10 to 100",
             Load {
                 change: Some((5 * SECOND, 100)),
@@ -175,6 +184,74 @@ pub fn survivors() -> Table {
             "five begin after 200 of 210 died",
             one_priority(requests(100, 10), killed, 60 * SECOND..90 * SECOND),
         ),
+    ]
+}
+
+/// One live caller behind sleepers that asked for one call a second and died. There is room for it after ten seconds.
+pub fn behind_the_dead(dead: usize, back: Back, shares_their_queue: bool) -> Load {
+    let live = Group {
+        back,
+        begin: 300 * MS..=300 * MS,
+        pause: 600 * SECOND..=600 * SECOND,
+        ..Group::default()
+    };
+    let dead = Group {
+        priority: usize::from(!shares_their_queue),
+        // The first ten are admitted, and two tenants have room for all the others.
+        callers: dead + 10,
+        tenants: vec![100; if dead < 5_000 { 1 } else { 2 }],
+        end: 201 * MS,
+        pause: SECOND..=SECOND,
+        ..Group::default()
+    };
+    Load {
+        weights: vec![1, 1],
+        ..one_priority(requests(10, 10), vec![live, dead], 0..90 * SECOND)
+    }
+}
+
+/// A new target whose callers name four times its cap as their upper bound, and use half a percent of it.
+pub fn oversized(callers: usize, back: Back, service: Micros) -> Load {
+    let group = Group {
+        callers,
+        back,
+        bounds: 1..=32_000,
+        tokens: 40..=40,
+        service: service..=service,
+        pause: 600 * SECOND..=600 * SECOND,
+        ..Group::default()
+    };
+    one_priority(tokens(8_000, 60), vec![group], 0..130 * SECOND)
+}
+
+/// A strict priority and a lower one, each of which wants more than the cap. The lower one is the first group.
+pub fn strict() -> Table {
+    let fleet = |per_second: u64, back, limit| {
+        let group = |priority| Group {
+            priority,
+            callers: 2 * per_second as usize,
+            tenants: vec![100; 2],
+            back,
+            ..Group::default()
+        };
+        let judged = 20 * SECOND..(20 + 2_000 / per_second) * SECOND;
+        Load {
+            weights: vec![1, 1],
+            strict: vec![limit],
+            ..one_priority(
+                requests(10 * per_second, 10),
+                vec![group(1), group(0)],
+                judged,
+            )
+        }
+    };
+    let timer = Back::Timer { at_least: 0 };
+    vec![
+        ("limit 3, woken", fleet(20, Back::Woken, Some(3))),
+        ("limit 3, timers", fleet(20, timer, Some(3))),
+        ("limit 3, timers, 200 a second", fleet(200, timer, Some(3))),
+        ("no limit, woken", fleet(20, Back::Woken, None)),
+        ("no limit, timers", fleet(20, timer, None)),
     ]
 }
 

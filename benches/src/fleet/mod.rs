@@ -54,6 +54,8 @@ pub struct Load {
     pub reply_window: Option<Micros>,
     /// Weights of the priorities, highest first.
     pub weights: Vec<u32>,
+    /// The starvation limits of the first priorities, which are strict. Their weights are 1.
+    pub strict: Vec<Option<u32>>,
     /// The callers.
     pub groups: Vec<Group>,
     /// The time that is judged. The run ends with it.

@@ -8,7 +8,7 @@ mod regions;
 
 use weir_admission::Rules;
 use weir_benches::fleet::loads::{self, Table, requests, three_priorities, tokens};
-use weir_benches::fleet::{Cap, Figures, Load, MS, SECOND};
+use weir_benches::fleet::{Back, Cap, Figures, Load, MS, SECOND};
 
 fn run(load: &Load) -> Figures {
     load.run(Rules::NEWEST, 1)
@@ -113,6 +113,60 @@ fn workflows_use_the_cap_although_their_timers_take_a_second() {
 fn nobody_waits_for_the_dead() {
     let seen = run(&row(loads::survivors(), "one caller behind 1 500 dead"));
     assert!(seen.groups[0].wait_max < SECOND, "{seen:?}");
+}
+
+const BACKS: [Back; 2] = [Back::Timer { at_least: 0 }, Back::Woken];
+
+#[test]
+fn a_caller_behind_the_dead_starts_within_twice_the_time_until_there_is_room() {
+    for back in BACKS {
+        for (dead, shares_their_queue) in [(60, true), (60, false), (10_000, true)] {
+            let seen = run(&loads::behind_the_dead(dead, back, shares_their_queue));
+            let live = seen.groups[0];
+            assert!(
+                live.calls == 1 && live.wait_max < 20 * SECOND,
+                "{dead} dead, {back:?}: {seen:?}"
+            );
+        }
+    }
+    let before = loads::behind_the_dead(60, BACKS[0], true).run(Rules::V3, 1);
+    assert!(before.groups[0].wait_max > 50 * SECOND, "{before:?}");
+}
+
+#[test]
+fn calls_flow_after_the_first_release_although_their_bound_is_above_the_cap() {
+    for back in BACKS {
+        for (callers, service, within) in [(6, 200 * MS, 6), (100, 5 * SECOND, 60)] {
+            let seen = run(&loads::oversized(callers, back, service));
+            let all = seen.groups[0];
+            assert!(
+                all.calls == callers && all.wait_max < within * SECOND,
+                "{back:?}: {seen:?}"
+            );
+        }
+    }
+    let before = loads::oversized(6, Back::Woken, 200 * MS).run(Rules::V3, 1);
+    assert!(before.groups[0].calls <= 3, "{before:?}");
+}
+
+#[test]
+fn a_strict_priority_leaves_what_its_starvation_limit_says() {
+    for (name, part) in [
+        ("limit 3, woken", 0.245..=0.255),
+        ("limit 3, timers", 0.24..=0.26),
+        ("no limit, woken", 0.0..=0.0),
+    ] {
+        let seen = run(&row(loads::strict(), name));
+        let [lower, strict] = [0, 1].map(|group| seen.groups[group].calls as f64);
+        assert!(
+            part.contains(&(lower / (lower + strict))),
+            "{name}: {seen:?}"
+        );
+        assert!(
+            seen.used > 0.98 && seen.worst_window <= 1.0,
+            "{name}: {seen:?}"
+        );
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! What a fleet in three regions gets from blocks.
 
+use weir_admission::Rules;
 use weir_benches::fleet::SECOND;
 use weir_benches::fleet::regions::loads::{self, Table};
 use weir_benches::fleet::regions::{Figures, Load};
@@ -42,6 +43,19 @@ fn a_region_that_is_cut_off_goes_on_only_if_it_may() {
             [0, 120 * SECOND].map(|it| run(loads::faulty(), name, it).during_fault);
         assert!(stops < 0.05 && goes_on > 0.75, "{name}: {stops}, {goes_on}");
     }
+}
+
+#[test]
+fn a_region_that_goes_on_alone_does_not_stall_the_others() {
+    let pause = |rules| {
+        let table = loads::faulty().into_iter();
+        let table = table.map(|(name, load)| (name, Load { rules, ..load }));
+        run(table.collect(), "cut off for 60 s", 120 * SECOND)
+            .pause
+            .unwrap()
+    };
+    let [before, now] = [Rules::V3, Rules::NEWEST].map(pause);
+    assert!(before > 10 * SECOND && now < SECOND, "{before}, {now}");
 }
 
 #[test]

@@ -26,6 +26,10 @@ pub struct Figures {
     pub messages: f64,
     /// Starts of the regions that the first fault hits, relative to as long a time before it.
     pub during_fault: f64,
+    /// The longest time without a start in the other regions while that fault lasts; `None` if it hits all.
+    pub pause: Option<Micros>,
+    /// The same in the period after it.
+    pub pause_after: Option<Micros>,
 }
 
 type Started<'a> = (&'a Call, Sent);
@@ -53,6 +57,8 @@ pub(super) fn judge(load: &Load, calls: &[Call], crossings: u64) -> Figures {
         first_local: first().filter(is_local).count() as f64 / first().count() as f64,
         messages: crossings as f64 / all.len() as f64,
         during_fault: during_fault(load, &all),
+        pause: pause(load, &all, Range::clone),
+        pause_after: pause(load, &all, |during| during.end..during.end + load.per),
     }
 }
 
@@ -83,16 +89,38 @@ fn fairness<'a>(load: &Load, calls: impl Iterator<Item = &'a Call>) -> f64 {
     jain(&Vec::from_iter(relative))
 }
 
+/// `None` if it hits all.
+fn region_of(fault: Fault) -> Option<usize> {
+    match fault {
+        Fault::CutOff(it) | Fault::Deaf(it) | Fault::Mute(it) | Fault::Dead(it) => Some(it),
+        Fault::Election(_) => None,
+    }
+}
+
+/// The longest gap between the starts of the regions that the first fault spares, at a `time` that depends on its own.
+fn pause(
+    load: &Load,
+    all: &[Started<'_>],
+    time: impl Fn(&Range<Micros>) -> Range<Micros>,
+) -> Option<Micros> {
+    let (fault, during) = load.faults.first()?;
+    let (hit, time) = (region_of(*fault)?, time(during));
+    let spared = all
+        .iter()
+        .filter(|(call, sent)| call.life.region != hit && time.contains(&sent.at));
+    let mut starts: Vec<_> = spared
+        .map(|(_, sent)| sent.at)
+        .chain([time.start, time.end])
+        .collect();
+    starts.sort_unstable();
+    starts.windows(2).map(|pair| pair[1] - pair[0]).max()
+}
+
 fn during_fault(load: &Load, all: &[Started<'_>]) -> f64 {
     let Some((fault, during)) = load.faults.first() else {
         return f64::NAN;
     };
-    let is_hit = |call: &Call| match *fault {
-        Fault::CutOff(it) | Fault::Deaf(it) | Fault::Mute(it) | Fault::Dead(it) => {
-            call.life.region == it
-        }
-        Fault::Election(_) => true,
-    };
+    let is_hit = |call: &Call| region_of(*fault).is_none_or(|it| call.life.region == it);
     let starts = |time: &Range<Micros>| {
         all.iter()
             .filter(|(call, sent)| is_hit(call) && time.contains(&sent.at))

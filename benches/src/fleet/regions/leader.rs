@@ -24,6 +24,7 @@ pub(super) struct Leader {
 impl Leader {
     pub(super) fn new(load: &Load) -> Leader {
         let mut leader = Leader {
+            state: State::with_rules(load.rules),
             drift: load.drift,
             ..Leader::default()
         };

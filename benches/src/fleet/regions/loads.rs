@@ -3,6 +3,7 @@
 use super::{Fault, Group, Load, REGIONS};
 use crate::fleet::random::Random;
 use crate::fleet::{MS, SECOND};
+use weir_admission::Rules;
 
 /// Loads by name.
 pub type Table = Vec<(&'static str, Load)>;
@@ -11,6 +12,7 @@ const EVEN: [u64; REGIONS] = [33; REGIONS];
 
 fn load(cap: u64, groups: Vec<Group>) -> Load {
     Load {
+        rules: Rules::NEWEST,
         caps: [cap, cap * 1_000_000],
         per: 60 * SECOND,
         horizon: 100 * MS,

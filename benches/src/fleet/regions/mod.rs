@@ -18,7 +18,7 @@ mod net;
 mod world;
 
 use std::ops::Range;
-use weir_admission::Micros;
+use weir_admission::{Micros, Rules};
 
 pub use figures::Figures;
 
@@ -32,6 +32,8 @@ const TENANTS: [u32; 3] = [100, 200, 100];
 /// A policy, its callers, and what goes wrong.
 #[derive(Clone, Debug)]
 pub struct Load {
+    /// The rules of the leader.
+    pub rules: Rules,
     /// Requests and tokens per period.
     pub caps: [u64; 2],
     /// The period.

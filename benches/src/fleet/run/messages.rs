@@ -30,11 +30,11 @@ pub(super) fn put(load: &Load, first_cap: u64) -> Operation {
     };
     for (number, &weight) in load.weights.iter().enumerate() {
         let name = priority(number);
+        let strict = load.strict.get(number);
         policy.priorities.push(Priority {
-            name,
-            weight,
-            starvation_limit: None,
-            strict: false,
+            strict: strict.is_some(),
+            starvation_limit: strict.copied().flatten(),
+            ..Priority::new(name, weight)
         });
     }
     for group in &load.groups {
