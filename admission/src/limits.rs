@@ -191,6 +191,9 @@ pub const LOAN_SLACK: Micros = HORIZON_MAX + BRANCH_WINDOW_MAX;
 pub const LOAN_DRIFT_PART: u64 = 500;
 /// The leader keeps a branch's use for it from this long after the last answer that it knows to have arrived.
 pub const HOME_SILENCE: Micros = 5 * SECOND;
+/// It begins sooner if it knows the ages of the branch's starts, since that costs little at first: after one more
+/// extension than is ever unconfirmed. Each second that it waits takes a second's worth of starts from the branch.
+pub const HOME_SILENCE_BY_AGE: Micros = 3 * RENEW_EVERY;
 /// The branch relies on that from this long after it sent that extension.
 pub const BRANCH_SILENCE: Micros = 7 * SECOND;
 /// Longest `alone_for`. A dead region's part of the cap lies idle that long.
@@ -283,6 +286,7 @@ const _: () = assert!(
     BRANCH_WINDOW_MAX <= PERIOD_MIN,
     "home allows every window that a branch gives"
 );
+const _: () = assert!(HOME_SILENCE_BY_AGE <= HOME_SILENCE);
 const _: () = assert!(ALONE_PERIOD_MIN > BRANCH_SILENCE);
 const _: () = assert!(
     RELEASED_MEMORY > CLIENT_RETRY_MAX,

@@ -50,7 +50,7 @@ fn under(kept: &Kept, limit: &Limit) -> u64 {
         .unwrap_or(0)
 }
 
-/// The starts that stay in the log for more than 5 s. Each may be older by the 1 s that an extension takes, and must be
+/// The starts that stay in the log for more than 3 s. Each may be older by the 1 s that an extension takes, and must be
 /// there for a grant 1 s ahead.
 fn logged(now: u64, limit: &Limit, by_age: &[u64; 64]) -> Vec<(u64, u64)> {
     let width = limit.per.div_ceil(64);
@@ -59,7 +59,7 @@ fn logged(now: u64, limit: &Limit, by_age: &[u64; 64]) -> Vec<(u64, u64)> {
     let slices = (1..)
         .zip(by_age)
         .map(|(slice, units)| (until(slice) / width * width, *units));
-    slices.filter(|it| it.0 > now + 5 * SECOND).collect()
+    slices.filter(|it| it.0 > now + 3 * SECOND).collect()
 }
 
 fn amounts(units: &Units) -> Amounts {
@@ -85,11 +85,11 @@ impl Loan {
         self.end(self.longest_period)
     }
 
-    fn may_be_alone(&self, now: u64) -> bool {
+    fn is_silent_for(&self, now: u64, seconds: u64) -> bool {
         let mut pairs = self.extensions.windows(2);
         let confirmed = pairs.rfind(|pair| pair[0].is_confirmed_by(&pair[1].asked));
         let heard = confirmed.unwrap_or(&self.extensions)[0].at;
-        self.newest().asked.alone || heard + 5 * SECOND <= now
+        self.newest().asked.alone || heard + seconds * SECOND <= now
     }
 
     fn alone(&self, now: u64, limit: &Limit) -> u64 {
@@ -103,7 +103,8 @@ impl Loan {
             .iter()
             .map(uncovered)
             .fold(under(&self.at_once, limit), u64::max);
-        u64::from(self.may_be_alone(now)) * most
+        let seconds = if self.by_age.is_empty() { 5 } else { 3 };
+        u64::from(self.is_silent_for(now, seconds)) * most
     }
 
     /// Adds the newest answer to those that may be in use.
@@ -311,7 +312,7 @@ impl Target {
             },
             counts: self.meters.iter().map(|it| loan.counts(now, it)).collect(),
             silent_for: now - loan.newest().at,
-            alone: loan.may_be_alone(now)
+            alone: loan.is_silent_for(now, 5)
                 && self
                     .meters
                     .iter()

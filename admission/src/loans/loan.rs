@@ -5,7 +5,7 @@
 use super::ramp::{Logged, Ramp};
 use super::{Metered, outlasting, stretched};
 use crate::encoding::codec::canonical;
-use crate::limits::{ALONE_FOR_MAX, BRANCH_SILENCE, HOME_SILENCE, LEASE};
+use crate::limits::{ALONE_FOR_MAX, BRANCH_SILENCE, HOME_SILENCE, HOME_SILENCE_BY_AGE, LEASE};
 use crate::types::time::Time;
 use crate::{Amounts, BranchId, DimensionName, Limit, LoanView, Micros, Policy, RegionName, Renew};
 use std::borrow::Cow;
@@ -225,7 +225,7 @@ impl Loan {
 
     /// The units among them that the branch may be starting alone.
     pub(crate) fn kept(&self, now: Time, limit: &Limit) -> u64 {
-        if self.may_be_alone(now) {
+        if self.alone || now >= self.silent_from() {
             self.open.ramp(limit).at(now)
         } else {
             0
@@ -233,11 +233,17 @@ impl Loan {
     }
 
     fn may_be_alone(&self, now: Time) -> bool {
-        self.alone || now >= self.silent_from()
+        self.alone || now >= self.open.made.after(HOME_SILENCE)
     }
 
+    /// When what is kept begins to count.
     fn silent_from(&self) -> Time {
-        self.open.made.after(HOME_SILENCE)
+        let is_by_age = !self.open.ramps.is_empty();
+        self.open.made.after(if is_by_age {
+            HOME_SILENCE_BY_AGE
+        } else {
+            HOME_SILENCE
+        })
     }
 
     /// When it stops counting against a limit.

@@ -6,7 +6,7 @@
 use super::stretched;
 use crate::Micros;
 use crate::encoding::codec::canonical_newtype;
-use crate::limits::{AGE_SLICES, HOME_SILENCE, HORIZON_MAX, RENEWAL_WINDOW};
+use crate::limits::{AGE_SLICES, HOME_SILENCE_BY_AGE, HORIZON_MAX, RENEWAL_WINDOW};
 use crate::types::time::Time;
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ impl Logged {
             let past = until.since(Time::ZERO).checked_rem(width).unwrap_or(0);
             (until.before(past), *units)
         });
-        let lasts = |(until, _): &(Time, u64)| *until > now.after(HOME_SILENCE);
+        let lasts = |(until, _): &(Time, u64)| *until > now.after(HOME_SILENCE_BY_AGE);
         Logged(slices.filter(lasts).collect())
     }
 

@@ -349,7 +349,7 @@ impl<'a> Driver<'a> {
                 .loans
                 .iter()
                 .map(|loan| loan.ends_in)
-                .chain([5 * SECOND]);
+                .chain([3 * SECOND, 5 * SECOND]);
             self.moments.extend(changes.map(|after| self.now + after));
         }
         let Operation::Worker(WorkerOperation::Admit(admit)) = operation else {
