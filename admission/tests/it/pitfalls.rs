@@ -1,6 +1,7 @@
 //! Known mistakes of rate limiters, one test each. Shorter ones are golden scripts.
 
 mod changes;
+mod dead;
 mod memory;
 
 use crate::make::{amounts, limit, policy, principal, priority, put, target, tenant};
