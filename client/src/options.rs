@@ -13,6 +13,9 @@ use weir_proto::address::{Address, AddressError, url};
 pub type Connector = Arc<dyn Fn(Endpoint) -> Channel + Send + Sync>;
 
 /// What happens to calls when the cluster has not answered for [`Options::ungated_after`].
+///
+/// The mode does not decide a call for which a limit that we enforce ourselves is known to be spent. That call is deferred or
+/// rejected as the cluster last answered, until the time that it named.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
     /// They go out, and are counted and reported later: only the provider's own limit remains. For work that is
