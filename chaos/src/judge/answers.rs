@@ -3,10 +3,10 @@
 //! Retries and duplicates are equal requests, so those are matched as a group: each that was answered needs an
 //! operation of its own with that answer, each of unknown outcome may have one, and each that was refused has none.
 
-use super::ledger::Ledgers;
 use super::logs::Position;
+use super::register::{Register, Registers};
 use super::{Check, Findings, Run};
-use crate::workload::record::{Exchange, Expect, Moment, Progress, Reply, Request};
+use crate::workload::record::{Exchange, Expect, Moment, Reply, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use weir_admission::{AdminOperation, Operation, Outcome, Principal, ShardId, WorkerOperation};
@@ -31,7 +31,7 @@ struct Group<'a> {
     logged: Vec<(Position, Reply)>,
 }
 
-pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) -> Vec<Placed> {
+pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) -> Vec<Placed> {
     let mut placed = Vec::new();
     for ((shard, operation), group) in groups(run) {
         group.place(shard, &mut placed);
@@ -55,13 +55,13 @@ pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
                 format!("request {} must {expect:?}, but got {reply:?}", sent.order),
             );
         }
-        let Request::GetTarget(get) = request else {
+        if !matches!(request, Request::GetTarget(_) | Request::ReadLedger(_)) {
             continue;
-        };
-        let shard = run.targets.shard_of(&get.target);
-        match ledgers
-            .get(get.target.as_str())
-            .and_then(|it| seen(&it.progress, reply))
+        }
+        let shard = run.targets.shard_of(request.target());
+        match registers
+            .get(request.target())
+            .and_then(|it| seen(it, reply))
         {
             Some(at) => placed.push(Placed {
                 shard,
@@ -79,7 +79,7 @@ pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
             ),
         }
     }
-    library_phantoms(run, ledgers, found);
+    library_phantoms(run, registers, found);
     placed
 }
 
@@ -186,17 +186,19 @@ impl Group<'_> {
 }
 
 /// The part of the log in which a target was as a read saw it. Reads see whole entries.
-fn seen(
-    progress: &BTreeMap<Progress, Position>,
-    reply: &Reply,
-) -> Option<RangeInclusive<Position>> {
-    let Reply::GetTarget(read) = reply else {
-        return None;
+fn seen(register: &Register<'_>, reply: &Reply) -> Option<RangeInclusive<Position>> {
+    let (first, next) = if let Reply::GetTarget(read) = reply {
+        let next = register.progress.range(read..).nth(1);
+        (register.progress.get(read)?, next.map(|(_, at)| at))
+    } else {
+        let mut ledgers = register.ledgers.iter();
+        let as_read = |page| Reply::ReadLedger(convert::accounts::write_ledger(page));
+        let (first, _) = ledgers.find(|(_, page)| as_read(page) == *reply)?;
+        (first, ledgers.next().map(|(at, _)| at))
     };
-    let next = progress.range(read..).nth(1);
-    let index = next.map_or(u64::MAX, |(_, at)| at.index.saturating_sub(1));
+    let index = next.map_or(u64::MAX, |at| at.index.saturating_sub(1));
     Some(
-        *progress.get(read)?..=Position {
+        *first..=Position {
             index,
             offset: u32::MAX,
         },
@@ -215,7 +217,7 @@ fn meets(reply: &Reply, expect: Expect) -> bool {
 }
 
 /// The library's requests are not recorded, but its calls are.
-fn library_phantoms(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
+fn library_phantoms(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) {
     let made: BTreeSet<_> = run
         .record
         .history
@@ -223,12 +225,12 @@ fn library_phantoms(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
         .iter()
         .map(|it| it.admission.as_bytes())
         .collect();
-    let ledgers = run
+    let registers = run
         .targets
         .of_library()
         .into_iter()
-        .filter_map(|it| ledgers.get(it));
-    for id in ledgers
+        .filter_map(|it| registers.get(it));
+    for id in registers
         .flat_map(|it| it.admissions.keys())
         .filter(|id| !made.contains(**id))
     {
@@ -266,7 +268,9 @@ fn operation_of(request: &Request, shards: u32) -> Option<Operation> {
         Request::PutTarget(it) => Operation::Admin(AdminOperation::PutPolicy(
             convert::target::read_put(&it, caller).ok()?.into(),
         )),
-        Request::GetTarget(_) => return None,
+        Request::UpdateTenant(it) => convert::accounts::read_update(&it).ok()?.into(),
+        Request::TakeLedger(it) => convert::accounts::read_take(&it).ok()?.into(),
+        Request::GetTarget(_) | Request::ReadLedger(_) => return None,
     })
 }
 
@@ -292,9 +296,14 @@ fn reply_to(operation: &Operation, outcome: Outcome, shard: u32) -> Option<Reply
         Operation::Admin(AdminOperation::PutPolicy(_)) => {
             convert::target::answer_put(outcome, target).map(Reply::PutTarget)
         }
+        Operation::Admin(AdminOperation::UpdateTenant(update)) => {
+            convert::accounts::answer_update(outcome, update).map(Reply::UpdateTenant)
+        }
+        Operation::Admin(AdminOperation::TakeLedger(_)) => {
+            convert::accounts::answer_take(outcome, target).map(Reply::TakeLedger)
+        }
         Operation::Worker(WorkerOperation::Unwake(_))
         | Operation::Admin(AdminOperation::DeletePolicy(_))
-        | Operation::Admin(AdminOperation::UpdateTenant(_) | AdminOperation::TakeLedger(_))
         | Operation::System(_)
         | Operation::Admin(AdminOperation::Resume(_)) => return None,
     };

@@ -1,13 +1,15 @@
-//! No window holds more than the cap, and no bucket runs short.
+//! No window holds more than the cap, and no bucket runs short: neither of a whole target, nor of an account.
 //!
 //! Calls that were sent without a grant are left out. Where a cap changes, a window is measured against the cap under which
 //! the last of its calls was granted: that decision counted all the others.
 
-use super::ledger::{Charge, Ledgers};
 use super::logs::Position;
+use super::register::{Account, Charge, Register, Registers};
 use super::sends::grant_of;
 use super::{Check, Findings, Run};
-use weir_admission::{Kind, Limit};
+use std::collections::BTreeMap;
+use weir_admission::{EnforcedBy, Kind, Limit, ScopedKind, ScopedLimit};
+use weir_kit::history::Arrival;
 
 /// A granted call under one limit.
 struct Counted {
@@ -19,41 +21,129 @@ struct Counted {
     granted: (Position, u64),
 }
 
-pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
-    for (target, ledger) in ledgers {
-        for (number, limit) in ledger.policy.limits.iter().enumerate() {
+/// Grants that share a cap, each with that cap at its time.
+pub(super) type Sharing<'a> = BTreeMap<Position, (&'a Charge<'a>, u64)>;
+
+pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) {
+    for (target, register) in registers {
+        let sends = sends_by_grant(run, target, register);
+        let mut add = |check, what: Option<String>| {
+            what.into_iter()
+                .for_each(|what| found.add(check, format!("{target}: {what}")))
+        };
+        for (number, limit) in register.policy.limits.iter().enumerate() {
             let cap = |charge: &Charge<'_>| charge.policy.limits.get(number).map_or(0, |it| it.cap);
-            let grants = ledger.charges.iter().filter(|(_, it)| it.permits_a_call());
-            let charges = grants.map(|(grant, charge)| Counted {
-                earliest_us: charge.start_us,
-                latest_us: charge.arrived_by_us(),
-                units: charge.units(limit),
-                granted: (*grant, cap(charge)),
-            });
-            let sends = run
-                .record
-                .history
-                .arrivals()
-                .filter(|(call, _)| call.target == *target);
-            let arrivals = sends.filter_map(|(call, sent)| {
-                let (grant, charge) = grant_of(ledger, call, sent)?;
-                Some(Counted {
-                    earliest_us: sent.at_us,
-                    latest_us: sent.at_us,
-                    units: *sent.costs.get(limit.dimension.as_str())?,
-                    granted: (grant, cap(charge)),
-                })
-            });
-            for (check, calls) in [
-                (Check::CapByCharges, charges.collect()),
-                (Check::CapByArrivals, arrivals.collect()),
-            ] {
-                if let Some(what) = excess(calls, limit) {
-                    found.add(check, format!("{target}: {what}"));
+            let grants = register
+                .charges
+                .iter()
+                .map(|(at, it)| (*at, (it, cap(it))))
+                .collect();
+            add(Check::CapByCharges, by_charges(&grants, limit));
+            add(Check::CapByArrivals, by_arrivals(&grants, &sends, limit));
+        }
+        for (account, (scoped, mut grants)) in by_account(register) {
+            let Some(period_us) = scoped.nominal_period() else {
+                continue;
+            };
+            let mut limit = Limit {
+                enforced_by: scoped.enforced_by,
+                burst: scoped.burst,
+                ..Limit::new(
+                    scoped.name.clone(),
+                    scoped.dimension.clone(),
+                    scoped.cap,
+                    period_us,
+                )
+            };
+            let mut check = Check::AccountCaps;
+            match scoped.kind {
+                ScopedKind::Sliding => limit.kind = Kind::Sliding,
+                ScopedKind::Bucket => limit.kind = Kind::Bucket,
+                // What holds under any wall clock. `windows` checks what a right one adds.
+                ScopedKind::Fixed => {
+                    (limit.per, limit.enforced_by, check) =
+                        (period_us / 2, EnforcedBy::Us, Check::WindowCaps);
+                    grants.values_mut().for_each(|(_, cap)| *cap *= 2);
                 }
+                ScopedKind::Slots => continue,
+            }
+            let named = |what| format!("{} {account:?}: {what}", scoped.name);
+            add(check, by_charges(&grants, &limit).map(named));
+            if limit.enforced_by == EnforcedBy::Provider {
+                add(
+                    Check::CapByArrivals,
+                    by_arrivals(&grants, &sends, &limit).map(named),
+                );
             }
         }
     }
+}
+
+/// The charges of each account whose limit is enforced.
+pub(super) fn by_account<'a>(
+    register: &'a Register<'a>,
+) -> BTreeMap<Account<'a>, (&'a ScopedLimit, Sharing<'a>)> {
+    let mut accounts = BTreeMap::new();
+    for (at, charge) in &register.charges {
+        for (account, cap) in &charge.accounts {
+            if let Some(limit) = charge
+                .policy
+                .scoped_limits
+                .get(account.limit)
+                .filter(|it| it.enforce)
+            {
+                let (_, grants) = accounts.entry(*account).or_insert((limit, Sharing::new()));
+                grants.insert(*at, (charge, *cap));
+            }
+        }
+    }
+    accounts
+}
+
+/// The calls to a target that were sent under a grant.
+pub(super) fn sends_by_grant<'a>(
+    run: &Run<'a>,
+    target: &str,
+    register: &Register<'_>,
+) -> Vec<(Position, &'a Arrival)> {
+    let sends = run
+        .record
+        .history
+        .arrivals()
+        .filter(|(call, _)| call.target == target);
+    sends
+        .filter_map(|(call, sent)| Some((grant_of(register, call, sent)?.0, sent)))
+        .collect()
+}
+
+fn by_charges(grants: &Sharing<'_>, limit: &Limit) -> Option<String> {
+    let grants = grants.iter().filter(|(_, (it, _))| it.permits_a_call());
+    let calls = grants.map(|(grant, (charge, cap))| Counted {
+        earliest_us: charge.start_us,
+        latest_us: match limit.enforced_by {
+            EnforcedBy::Provider => charge.arrived_by_us(),
+            EnforcedBy::Us => charge.start_us,
+        },
+        units: charge.units(&limit.dimension),
+        granted: (*grant, *cap),
+    });
+    excess(calls.collect(), limit)
+}
+
+fn by_arrivals(
+    grants: &Sharing<'_>,
+    sends: &[(Position, &Arrival)],
+    limit: &Limit,
+) -> Option<String> {
+    let calls = sends.iter().filter_map(|(grant, sent)| {
+        Some(Counted {
+            earliest_us: sent.at_us,
+            latest_us: sent.at_us,
+            units: *sent.costs.get(limit.dimension.as_str())?,
+            granted: (*grant, grants.get(grant)?.1),
+        })
+    });
+    excess(calls.collect(), limit)
 }
 
 /// The first run of calls that is too dense if its first call arrives as late, and its last as early as it can.

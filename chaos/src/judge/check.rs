@@ -41,6 +41,16 @@ checks! {
     CapByArrivals, "cap-by-arrivals", Safety;
     /// Nor would they, at whichever times their grants allow.
     CapByCharges, "cap-by-charges", Safety;
+    /// No account exceeds the cap that the policy, its tenant's tier and its terms give it.
+    AccountCaps, "account-caps", Safety;
+    /// No call gets a slot beyond the cap, and none loses its slot within a TTL of its last heartbeat.
+    SlotsHeld, "slots-held", Safety;
+    /// No fixed window exceeds its cap. Whatever the wall clocks say, half a period holds no more than two caps.
+    WindowCaps, "window-caps", Safety;
+    /// Wrong wall clocks of a minority do not get into a calendar.
+    CalendarTrue, "calendar-true", Safety;
+    /// After each entry, the ledger and its takes are the prices of all ended calls, to the last unit. A take counts once.
+    LedgerAddsUp, "ledger-adds-up", Safety;
     /// An attempt is charged and sent once, and an ask that was overtaken changes nothing.
     OneEffect, "one-effect", Safety;
     /// A waiting call keeps its one place.
@@ -55,7 +65,7 @@ checks! {
     SentInTime, "sent-in-time", Safety;
     /// The library sends without a grant only in an outage, and only as its mode allows.
     OutageMode, "outage-mode", Safety;
-    /// Asks that must pass do, those that must fail do, and no other call is rejected.
+    /// Asks that must pass do, and those that must fail do. Others are held or rejected only as the policy allows.
     Expected, "expected", Safety;
     /// Each answer is that of an operation in the log.
     AcknowledgedSurvives, "acknowledged-survives", Safety;
@@ -87,6 +97,12 @@ checks! {
     GatedAgain, "gated-again", Liveness;
     /// After the faults each tenant gets its share of the cap.
     Shares, "shares", Liveness;
+    /// The slot of a dead worker is free one TTL after its last heartbeat, or soon after a gap in the log.
+    SlotsReturn, "slots-return", Liveness;
+    /// After the faults the library sends the heartbeats of running calls.
+    HeartbeatsSent, "heartbeats-sent", Liveness;
+    /// A fixed window forgets the use of earlier ones.
+    WindowsReset, "windows-reset", Liveness;
     /// A shard forgets the calls that have ended.
     StateBounded, "state-bounded", Liveness;
     /// In the end each shard has one leader. The world checks this.

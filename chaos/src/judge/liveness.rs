@@ -1,11 +1,12 @@
 //! What must be true again once the faults have ended.
 
-use super::ledger::{Ledger, Ledgers};
+use super::register::{Register, Registers};
 use super::sends::{admission_of, grant_of};
 use super::{Check, Findings, Run};
 use crate::workload::record::{Exchange, Expect, micros};
 use crate::workload::targets::TENANTS;
-use weir_admission::limits::RELEASED_MEMORY;
+use std::collections::BTreeSet;
+use weir_admission::limits::{RELEASED_MEMORY, TTL_MIN};
 use weir_kit::history::Basis;
 
 /// Time for a healed shard to admit a call, in microseconds.
@@ -19,11 +20,17 @@ const CLAIMS_SETTLED_US: u64 = 2_000_000;
 const SHORTFALL_CALLS_MAX: u64 = 4;
 /// How long a record may outlast its memory: entries sweep, and for the last seconds only probes make any.
 const SWEPT_WITHIN_US: u64 = 5_000_000;
+/// The longest silence of a running call on a healthy cluster: a heartbeat that was under way when the faults ended may
+/// be lost.
+const SILENCE_MAX_US: u64 = TTL_MIN * 2 / 3;
 
-pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
+pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) {
     fresh_admissions(run, found);
-    gated_again(run, ledgers, found);
-    if let Some(what) = ledgers
+    gated_again(run, registers, found);
+    if let Some(register) = registers.get(run.targets.hosted.as_str()) {
+        heartbeats(run, register, found);
+    }
+    if let Some(what) = registers
         .get(run.targets.fair.as_str())
         .and_then(|it| shortfall(run, it))
     {
@@ -33,11 +40,11 @@ pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
         let Some((_, last)) = log.batches().next_back() else {
             continue;
         };
-        let ledgers = ledgers
+        let registers = registers
             .iter()
             .filter(|(target, _)| run.targets.shard_of(target) == *shard);
-        let most: usize = ledgers
-            .map(|(_, ledger)| records_max(ledger, last.stamp_us))
+        let most: usize = registers
+            .map(|(_, register)| records_max(register, last.stamp_us))
             .sum();
         if last.records > most {
             found.add(
@@ -76,7 +83,7 @@ fn fresh_admissions(run: &Run<'_>, found: &mut Findings) {
     }
 }
 
-fn gated_again(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
+fn gated_again(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) {
     let gated_us = micros(run.setting.faults.end) + ADMITS_WITHIN_US + GATED_WITHIN_US;
     let mut unreported = 0;
     for call in run
@@ -96,7 +103,7 @@ fn gated_again(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
                 ),
             );
         }
-        let admission = admission_of(ledgers, call);
+        let admission = admission_of(registers, call);
         unreported += u64::from(has(Basis::Ungated) && !admission.is_some_and(|it| it.is_reported));
     }
     let lost = run.record.reports_lost;
@@ -105,8 +112,25 @@ fn gated_again(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
     }
 }
 
+/// A call that is heard of twice has been running in between.
+fn heartbeats(run: &Run<'_>, register: &Register<'_>, found: &mut Findings) {
+    let healed_us = micros(run.setting.faults.end) + ADMITS_WITHIN_US;
+    for (grant, charge) in &register.charges {
+        for [from_us, until_us] in charge.signs_of_life_us.array_windows() {
+            let silence_us = until_us.saturating_sub(healed_us.max(*from_us));
+            if silence_us > SILENCE_MAX_US {
+                let what = format!(
+                    "the call of entry {} runs for {silence_us} us without one",
+                    grant.index
+                );
+                found.add(Check::HeartbeatsSent, what);
+            }
+        }
+    }
+}
+
 /// The first tenant that gets less than its share of the fair target's cap, while all have calls waiting.
-fn shortfall(run: &Run<'_>, ledger: &Ledger<'_>) -> Option<String> {
+fn shortfall(run: &Run<'_>, register: &Register<'_>) -> Option<String> {
     let healed_us = micros(run.setting.faults.end);
     let calls = run
         .record
@@ -129,12 +153,12 @@ fn shortfall(run: &Run<'_>, ledger: &Ledger<'_>) -> Option<String> {
     // The margin of the slowest of these calls is the part of the cap that nobody is entitled to.
     let grants = sends
         .iter()
-        .filter_map(|(call, sent)| grant_of(ledger, call, sent));
+        .filter_map(|(call, sent)| grant_of(register, call, sent));
     let margin_us = grants
         .map(|(_, it)| it.arrived_by_us() - it.start_us)
         .max()
         .unwrap_or(0);
-    let limit = ledger.policy.limits.first()?;
+    let limit = register.policy.limits.first()?;
     let capacity =
         limit.cap * during_us.end.saturating_sub(during_us.start) / (limit.per + margin_us);
     TENANTS.iter().find_map(|tenant| {
@@ -152,14 +176,14 @@ fn shortfall(run: &Run<'_>, ledger: &Ledger<'_>) -> Option<String> {
     })
 }
 
-/// The records that a target may have at this cluster time: itself, its tenants, and recent or unreleased calls.
-fn records_max(ledger: &Ledger<'_>, now_us: u64) -> usize {
+/// The records that a target may have at this cluster time: itself, its tenants and their accounts, and recent or unreleased calls.
+fn records_max(register: &Register<'_>, now_us: u64) -> usize {
     let is_recent = |at_us: u64| at_us + RELEASED_MEMORY + SWEPT_WITHIN_US > now_us;
-    let calls = ledger.admissions.values().map(|admission| {
+    let calls = register.admissions.values().map(|admission| {
         let grants = admission
             .grants
             .iter()
-            .filter_map(|(grant, _)| ledger.charges.get(grant));
+            .filter_map(|(grant, _)| register.charges.get(grant));
         let grants = grants
             .filter(|it| it.ended_us.is_none_or(is_recent))
             .count();
@@ -168,5 +192,19 @@ fn records_max(ledger: &Ledger<'_>, now_us: u64) -> usize {
                 grants > 0 || admission.was_left_waiting() || is_recent(admission.active_us),
             )
     });
-    1 + TENANTS.len() + calls.sum::<usize>()
+    1 + TENANTS.len() + account_records_max(register) + calls.sum::<usize>()
+}
+
+/// Each account with its queue, the terms of each tenant, and the rows of the ledger.
+fn account_records_max(register: &Register<'_>) -> usize {
+    let Some((_, ledger)) = register.ledgers.last() else {
+        return 0;
+    };
+    let debits = register.charges.values().flat_map(|it| &it.accounts);
+    let limits = &register.policy.scoped_limits;
+    // Limits with the same scope count in one record.
+    let scope = |position: usize| limits.get(position).map(|it| (&it.each, &it.only));
+    let accounts = debits.map(|(it, _)| (scope(it.limit), it.tenant, it.value));
+    let accounts: BTreeSet<_> = accounts.collect();
+    2 * accounts.len() + TENANTS.len() + ledger.rows.len()
 }

@@ -1,11 +1,16 @@
 //! What the replicas of a simulated cluster applied.
 
 use crate::workload::record::now_us;
+use crate::workload::targets::TENANTS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use weir_admission::{GrantId, Operation, Outcome, TargetName, WorkerOperation};
+use weir_admission::limits::LEDGER_PAGE_MAX;
+use weir_admission::{
+    GrantId, Labels, LedgerPage, LimitName, Operation, Outcome, Stamp, State, TargetName,
+    TenantName, WorkerOperation,
+};
 use weir_raft::NodeId;
 use weir_raft::host::{AppliedEntry, Observer};
 
@@ -53,6 +58,52 @@ pub struct Entry {
     pub digest: Option<u128>,
     /// The units that each limit then counts, for the targets of the operations.
     pub used: Vec<(TargetName, Vec<u64>)>,
+    /// The accounts of those among them that have scoped limits.
+    pub accounts: Vec<Accounts>,
+}
+
+/// What a replica shows of one target's accounts.
+#[derive(Clone, Debug)]
+pub struct Accounts {
+    /// The target.
+    pub target: TargetName,
+    /// Each limit as each tenant of the workload sees it, without labels.
+    pub uses: Vec<AccountUse>,
+    /// Its whole ledger.
+    pub ledger: LedgerPage,
+}
+
+/// One line of a tenant's quota.
+#[derive(Clone, Debug)]
+pub struct AccountUse {
+    /// The tenant.
+    pub tenant: TenantName,
+    /// The limit.
+    pub limit: LimitName,
+    /// The units that count against it.
+    pub used: u64,
+}
+
+impl Accounts {
+    /// `None` if the target has no scoped limits.
+    fn of(state: &State, target: &TargetName, now: Stamp) -> Option<Accounts> {
+        state.policy(target)?.scoped_limits.first()?;
+        let mut uses = Vec::new();
+        for tenant in TENANTS {
+            let tenant = TenantName::new(tenant.name).ok()?;
+            let quota = state.quota(target, &tenant, None, &Labels::NONE, now)?;
+            uses.extend(quota.limits.into_iter().map(|it| AccountUse {
+                tenant: tenant.clone(),
+                limit: it.name,
+                used: it.used,
+            }));
+        }
+        Some(Accounts {
+            target: target.clone(),
+            uses,
+            ledger: state.ledger(target, 0, LEDGER_PAGE_MAX)?,
+        })
+    }
 }
 
 impl Entry {
@@ -179,8 +230,11 @@ impl Observer for Replicas {
             Some(_) => &mut log.dissent,
         };
         let targets: BTreeSet<_> = operations.iter().filter_map(Operation::target).collect();
+        let accounts = targets
+            .iter()
+            .filter_map(|target| Accounts::of(state, target, stamp));
         let views = targets
-            .into_iter()
+            .iter()
             .filter_map(|target| state.view(target, stamp));
         let used = views.map(|view| (view.name, view.limits.iter().map(|it| it.used).collect()));
         entries.entry(index).or_insert_with(|| Entry {
@@ -193,6 +247,7 @@ impl Observer for Replicas {
             records,
             digest,
             used: used.collect(),
+            accounts: accounts.collect(),
         });
     }
 }

@@ -11,13 +11,15 @@
 //! each request, so that no search among possible orders is needed. [`simulated`] goes through these steps:
 //!
 //! 1. `replicas` checks that all replicas applied the same entries with the same outcomes, and that the model agrees.
-//! 2. `ledger` keeps the books of each target from that one log: what was charged, to whom, and how it ended.
+//! 2. `register` lists the charges of each target from that one log: to whom, at what price, and how each ended. After
+//!    every entry it compares them with the use and the ledger that the replica shows.
 //! 3. `answers` finds each request of a caller in the log. One that was answered must be there with that answer, and one
 //!    that was refused must not.
 //! 4. `time` checks that the log's order fits the order in which callers saw things, and that cluster time keeps pace.
 //! 5. `caps` checks every window, both as the calls arrived and as they could have arrived under their grants.
-//! 6. `sends` checks that each call left under a grant and in time, or as the outage mode of its client allows.
-//! 7. `liveness` checks that, after the faults, calls are admitted again and tenants get their shares.
+//! 6. `windows` does the same for fixed windows, by the true wall time, and checks the calendars of the leaders.
+//! 7. `sends` checks that each call left under a grant and in time, or as the outage mode of its client allows.
+//! 8. `liveness` checks that, after the faults, calls are admitted again and tenants get their shares.
 //!
 //! Each promise is a [`Check`], and a broken one a [`Finding`]. A judge that finds nothing may be blind, so
 //! `tests/it/judge_simulated.rs` falsifies the record of a good run in one way after another, and expects the finding.
@@ -25,13 +27,14 @@
 mod answers;
 mod caps;
 mod check;
-mod ledger;
 mod liveness;
 pub mod logs;
 mod promises;
+mod register;
 mod replicas;
 mod sends;
 mod time;
+mod windows;
 
 use crate::workload::targets::Targets;
 use crate::workload::{Record, Setting};
@@ -59,11 +62,12 @@ pub fn simulated(setting: &Setting, record: &Record, logs: &Logs) -> Vec<Finding
     };
     let mut found = Findings::default();
     replicas::check(&run, &mut found);
-    let ledgers = ledger::keep(&run, &mut found);
-    let placed = answers::check(&run, &ledgers, &mut found);
+    let registers = register::keep(&run, &mut found);
+    let placed = answers::check(&run, &registers, &mut found);
     time::check(&run, &placed, &mut found);
-    caps::check(&run, &ledgers, &mut found);
-    sends::check(&run, &ledgers, &mut found);
-    liveness::check(&run, &ledgers, &mut found);
+    caps::check(&run, &registers, &mut found);
+    windows::check(&run, &registers, &mut found);
+    sends::check(&run, &registers, &mut found);
+    liveness::check(&run, &registers, &mut found);
     found.into_vec()
 }

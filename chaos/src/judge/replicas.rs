@@ -2,7 +2,10 @@
 
 use super::logs::{Entry, Log};
 use super::{Check, Findings, Run};
-use weir_admission::Stamp;
+use weir_admission::limits::PERIOD_MIN;
+use weir_admission::{
+    AdminOperation, Limit, Operation, Policy, Priority, PutPolicy, Stamp, SystemOperation,
+};
 use weir_model::Model;
 
 pub(super) fn check(run: &Run<'_>, found: &mut Findings) {
@@ -25,7 +28,7 @@ pub(super) fn check(run: &Run<'_>, found: &mut Findings) {
                 );
             }
         }
-        if let Some(what) = replay(log) {
+        if let Some(what) = replay(run, log) {
             found.add(Check::ModelAgrees, format!("shard {shard} {what}"));
         }
     }
@@ -54,14 +57,46 @@ fn difference(one: &Entry, other: &Entry) -> (Check, String) {
 }
 
 /// The first outcome that is not the model's. All later ones may follow from it.
-fn replay(log: &Log) -> Option<String> {
+///
+/// The model does not answer for targets with accounts, which the register checks instead.
+fn replay(run: &Run<'_>, log: &Log) -> Option<String> {
+    let is_scoped = |operation: &Operation| {
+        (operation.target()).is_some_and(|it| run.targets.scoped().contains(&it.as_str()))
+    };
+    let for_model = |operation: &Operation| {
+        if is_scoped(operation) {
+            stand_in(operation).unwrap_or(Operation::System(SystemOperation::Tick))
+        } else {
+            operation.clone()
+        }
+    };
     let mut model = Model::default();
     log.batches().find_map(|(index, entry)| {
-        let expected = model.apply(index, Stamp::from_micros(entry.stamp_us), &entry.operations);
-        let mut both = entry.outcomes.iter().zip(&expected);
-        let (outcome, expected) = both.find(|(outcome, expected)| outcome != expected)?;
+        let operations: Vec<_> = entry.operations.iter().map(for_model).collect();
+        let expected = model.apply(index, Stamp::from_micros(entry.stamp_us), &operations);
+        let all = (entry.operations.iter()).zip(entry.outcomes.iter().zip(&expected));
+        let mut known = all.filter(|(operation, _)| !is_scoped(operation));
+        let (_, (outcome, expected)) =
+            known.find(|(_, (outcome, expected))| outcome != expected)?;
         Some(format!(
             "entry {index}: {outcome:?}, but the model has {expected:?}"
         ))
     })
+}
+
+/// For a put, one of a plain policy: the model needs the target, because the targets of a shard are swept in turn.
+fn stand_in(operation: &Operation) -> Option<Operation> {
+    let Operation::Admin(AdminOperation::PutPolicy(put)) = operation else {
+        return None;
+    };
+    let (limit, priority) = (
+        put.policy.scoped_limits.first()?,
+        put.policy.priorities.first()?,
+    );
+    let limit = Limit::new(limit.name.clone(), limit.dimension.clone(), 1, PERIOD_MIN);
+    let policy = Policy::new(vec![limit], vec![Priority::new(priority.name.clone(), 1)]);
+    Some(Operation::from(PutPolicy {
+        policy,
+        ..PutPolicy::clone(put)
+    }))
 }

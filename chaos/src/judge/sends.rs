@@ -1,7 +1,7 @@
 //! What callers sent, against what they were allowed to.
 
-use super::ledger::{Admission, Charge, Ledger, Ledgers};
 use super::logs::Position;
+use super::register::{Admission, Charge, Register, Registers};
 use super::{Check, Findings, Promises, Run, Violation, judge};
 use crate::workload::record::micros;
 use crate::workload::targets::{LOCAL_SHARE_PPM, UNGATED_AFTER};
@@ -10,13 +10,18 @@ use weir_client::Mode;
 use weir_kit::history::{Arrival, Basis, Call, End};
 use weir_kit::stats::worst_window;
 
-pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) {
+pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) {
     let promises = Promises {
         all_served: true,
         ..Promises::default()
     };
     for violation in judge(&run.record.history, &promises) {
         let is_unserved = matches!(violation, Violation::NeverServed { .. });
+        if let Violation::NeverServed { admission, .. } = &violation
+            && may_wait_for_a_late_reset(run, admission)
+        {
+            continue;
+        }
         found.add(
             if is_unserved {
                 Check::AllServed
@@ -45,7 +50,7 @@ pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
         .iter()
         .filter(|call| call.is_refused)
     {
-        if admission_of(ledgers, call).is_some_and(|it| it.is_granted) {
+        if admission_of(registers, call).is_some_and(|it| it.is_granted) {
             found.add(
                 Check::RefusedNeverHappens,
                 format!(
@@ -56,14 +61,14 @@ pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
         }
     }
     for (call, sent) in run.record.history.arrivals() {
-        if let Some((check, what)) = objection(run, ledgers, call, sent) {
+        if let Some((check, what)) = objection(run, registers, call, sent) {
             found.add(
                 check,
                 format!("{} was sent at {} us {what}", call.admission, sent.sent_us),
             );
         }
     }
-    if let Some(at_us) = ledgers
+    if let Some(at_us) = registers
         .get(run.targets.lenient.as_str())
         .and_then(|it| over_local_share(run, it))
     {
@@ -74,9 +79,19 @@ pub(super) fn check(run: &Run<'_>, ledgers: &Ledgers<'_>, found: &mut Findings) 
     }
 }
 
+/// Clocks that go back can make a fixed window last two periods, which is beyond the end of the run.
+fn may_wait_for_a_late_reset(run: &Run<'_>, admission: &str) -> bool {
+    let mut calls = run.record.history.calls.iter();
+    !run.setting.clocks_are_right
+        && calls.any(|it| it.admission == admission && it.target == run.targets.hosted)
+}
+
 /// What the log has of a call.
-pub(super) fn admission_of<'a>(ledgers: &'a Ledgers<'_>, call: &'a Call) -> Option<&'a Admission> {
-    ledgers
+pub(super) fn admission_of<'a>(
+    registers: &'a Registers<'_>,
+    call: &'a Call,
+) -> Option<&'a Admission> {
+    registers
         .get(call.target.as_str())?
         .admissions
         .get(call.admission.as_bytes())
@@ -84,14 +99,14 @@ pub(super) fn admission_of<'a>(ledgers: &'a Ledgers<'_>, call: &'a Call) -> Opti
 
 /// The grant under which a call was sent. The library does not name it, but uses the last that it got.
 pub(super) fn grant_of<'a>(
-    ledger: &'a Ledger<'_>,
+    register: &'a Register<'_>,
     call: &Call,
     sent: &Arrival,
 ) -> Option<(Position, &'a Charge<'a>)> {
     let grant = match sent.basis {
         Basis::Grant((_, index, offset)) => Position { index, offset },
         Basis::Granted => {
-            let grants = ledger
+            let grants = register
                 .admissions
                 .get(call.admission.as_bytes())?
                 .grants
@@ -104,12 +119,12 @@ pub(super) fn grant_of<'a>(
         }
         Basis::Ungated => return None,
     };
-    Some((grant, ledger.charges.get(&grant)?))
+    Some((grant, register.charges.get(&grant)?))
 }
 
 fn objection(
     run: &Run<'_>,
-    ledgers: &Ledgers<'_>,
+    registers: &Registers<'_>,
     call: &Call,
     sent: &Arrival,
 ) -> Option<(Check, String)> {
@@ -124,7 +139,7 @@ fn objection(
             )
         });
     }
-    let grant = ledgers
+    let grant = registers
         .get(call.target.as_str())
         .and_then(|it| grant_of(it, call, sent));
     let Some((grant, charge)) = grant.filter(|(_, it)| it.permits_a_call()) else {
@@ -159,8 +174,8 @@ fn heard_after_us(run: &Run<'_>, call: &Call) -> u64 {
 }
 
 /// In any period the local mode starts at most three quarters of its share, and a quarter or one call.
-fn over_local_share(run: &Run<'_>, ledger: &Ledger<'_>) -> Option<u64> {
-    let limit = ledger.policy.limits.first()?;
+fn over_local_share(run: &Run<'_>, register: &Register<'_>) -> Option<u64> {
+    let limit = register.policy.limits.first()?;
     let quarter_ppm = limit.cap * u64::from(LOCAL_SHARE_PPM) / 4;
     let allowed = (3 * quarter_ppm + quarter_ppm.max(1_000_000)) / 1_000_000;
     let local = run

@@ -9,7 +9,7 @@ use std::time::Duration;
 use weir_raft::host::{Clock, Scheduler, Work};
 
 /// What a correct wall clock shows when a simulation begins, in seconds since 1970.
-const EPOCH_S: u64 = 1_800_000_000;
+pub(crate) const EPOCH_S: u64 = 1_800_000_000;
 /// The part of a starved machine's steps that have to wait. The others overtake them.
 const STARVED_STEPS: f64 = 0.2;
 /// The longest that a part of a snapshot takes on a healthy machine, so that entries arrive between two parts.

@@ -25,6 +25,7 @@ mod net;
 mod process;
 
 pub use cluster::{Cluster, ClusterOptions, Observers};
+pub(crate) use hardware::EPOCH_S;
 pub use hardware::{Conditions, Effects, Hardware};
 pub use net::connector;
 pub use process::Exit;

@@ -1,6 +1,7 @@
 //! Callers that use the client library as workers do.
 
 use super::scene::{CallId, Scene, until};
+use super::slot_holder;
 use super::targets::{BATCH, LARGE, LOCAL_SHARE_PPM, REQUESTS, SMALL, Tenant, UNGATED_AFTER};
 use crate::sim::connector;
 use std::rc::Rc;
@@ -20,7 +21,7 @@ const FAIR_WORKERS: [(Tenant, Waits); 4] = [
 
 /// How a worker spends a deferral.
 #[derive(Clone, Copy)]
-enum Waits {
+pub(super) enum Waits {
     /// In its process, where a wake reaches it.
     Woken,
     /// On an engine's timer.
@@ -49,8 +50,10 @@ pub(super) async fn run(scene: &Rc<Scene>, mode: Mode) -> turmoil::Result {
     } else {
         Waits::Asleep
     };
+    let closed = start(scene, Mode::Closed, &scene.targets.fair, &FAIR_WORKERS)?;
+    slot_holder::start(scene, &closed);
     let clients = [
-        start(scene, Mode::Closed, &scene.targets.fair, &FAIR_WORKERS)?,
+        closed,
         start(scene, mode, &scene.targets.lenient, &[(LARGE, waits)])?,
     ];
     sleep(until(
@@ -147,14 +150,14 @@ impl Worker {
     async fn admit(&self, call: &Call, quirk: Option<Quirk>) -> Result<Guard, Error> {
         if quirk == Some(Quirk::Impatient) {
             let patience = Duration::from_millis(self.scene.draw(1..400));
-            return timeout(patience, self.wait(call))
+            return timeout(patience, wait(&self.client, call, self.waits))
                 .await
                 .unwrap_or_else(|_| {
                     self.scene.count("abandoned-call");
                     Err(Error::DeadlinePassed)
                 });
         }
-        let mut guard = self.wait(call).await?;
+        let mut guard = wait(&self.client, call, self.waits).await?;
         if quirk == Some(Quirk::Stalls) && !guard.is_ungated() {
             self.scene.count("stalled-worker");
             self.scene.pause_ms(1..500).await;
@@ -163,28 +166,6 @@ impl Worker {
             }
         }
         Ok(guard)
-    }
-
-    async fn wait(&self, call: &Call) -> Result<Guard, Error> {
-        if let Waits::Woken = self.waits {
-            return self.client.admit_wait(call).await;
-        }
-        let mut ticket = None;
-        loop {
-            let deferral = match self.client.try_admit(call, ticket).await? {
-                Answer::Admitted(guard) => return Ok(guard),
-                Answer::Rejected(rejection) => return Err(rejection.into()),
-                Answer::Deferred(deferral) => deferral,
-            };
-            // An engine stores its ticket as text, which makes the next ask a new attempt.
-            let is_stored = ticket.is_none() && !deferral.is_local();
-            ticket = if is_stored {
-                deferral.ticket.to_string().parse().ok()
-            } else {
-                Some(deferral.ticket)
-            };
-            sleep(deferral.retry_in).await;
-        }
     }
 
     /// Sends now, and settles in the background.
@@ -211,5 +192,28 @@ impl Worker {
                 .await;
             guard.settle(Outcome::Ok, [(REQUESTS, 1)]).await
         });
+    }
+}
+
+/// Asks until the call may be sent.
+pub(super) async fn wait(client: &Client, call: &Call, waits: Waits) -> Result<Guard, Error> {
+    if let Waits::Woken = waits {
+        return client.admit_wait(call).await;
+    }
+    let mut ticket = None;
+    loop {
+        let deferral = match client.try_admit(call, ticket).await? {
+            Answer::Admitted(guard) => return Ok(guard),
+            Answer::Rejected(rejection) => return Err(rejection.into()),
+            Answer::Deferred(deferral) => deferral,
+        };
+        // An engine stores its ticket as text, which makes the next ask a new attempt.
+        let is_stored = ticket.is_none() && !deferral.is_local();
+        ticket = if is_stored {
+            deferral.ticket.to_string().parse().ok()
+        } else {
+            Some(deferral.ticket)
+        };
+        sleep(deferral.retry_in).await;
     }
 }

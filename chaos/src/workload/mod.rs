@@ -7,8 +7,10 @@
 //! |---|---|
 //! | raw callers | use gRPC directly, misbehave in every way that Weir tolerates, and record each request and reply |
 //! | library callers | use [`weir_client::Client`] on sessions, woken or sleeping, in each outage mode |
+//! | slot holders | use it too, for calls that run for seconds, and some die in the middle |
 //! | probes | ask each shard for admissions that must pass, and flood one during overloads |
 //! | the operator | puts and changes policies, and reads targets from every node |
+//! | the accountant | sets the terms of tenants, and reads and takes the ledger |
 //! | the provider | counts arrivals by a clock of its own |
 //!
 //! Raw callers retry, duplicate, straggle, abandon calls, die, and release late, twice or at another target. They stop
@@ -21,6 +23,7 @@
 //! Caps are a few calls a second and always used up. The cost of a run is that of its log entries, and a full window is
 //! where an error shows.
 
+mod accountant;
 mod library;
 mod nodes;
 mod operator;
@@ -29,6 +32,8 @@ mod provider;
 mod raw;
 pub mod record;
 mod scene;
+mod scoped_policies;
+mod slot_holder;
 pub(crate) mod targets;
 
 use nodes::Nodes;
@@ -42,10 +47,12 @@ use weir_client::Mode;
 
 /// The hosts, and the outage mode of each at the lenient target. Few, because each costs time at every tick.
 const HOSTS: [(&str, Mode); 2] = [("workers-1", Mode::Open), ("workers-2", Mode::Local)];
-/// Raw callers of one host: enough that some always wait.
+/// Raw callers of one host at each of their targets: enough that some always wait.
 const RAW_CALLERS: usize = 2;
 /// No call begins this long before the end: twice what the longest queue takes to empty.
 const DRAIN: Duration = Duration::from_secs(5);
+/// The same at targets with scoped limits, where a call may wait for a reset, or for the slot of a dead worker.
+const SCOPED_DRAIN: Duration = Duration::from_secs(15);
 
 /// What workload and judge know of a run. Times count from its start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +75,8 @@ pub struct Setting {
     pub policy_changes: Vec<Duration>,
     /// When to send a leader more than it accepts. One that finds no leader is made up for later.
     pub overloads: Vec<Range<Duration>>,
+    /// False if a majority's clocks may be wrong, so that fixed windows may reset at other times than they should.
+    pub clocks_are_right: bool,
 }
 
 impl Setting {
@@ -110,16 +119,19 @@ async fn host(scene: Rc<Scene>, mode: Mode, is_first: bool) -> turmoil::Result {
         operator::create_targets(&nodes).await;
         scene.open();
         spawn_local(operator::change_policies(nodes.clone()));
+        spawn_local(accountant::keep_setting_terms(nodes.clone()));
         for target in &scene.targets.roomy {
             spawn_local(probe::keep_probing(nodes.clone(), target.clone()));
         }
     } else {
         scene.opened().await;
         spawn_local(operator::keep_reading(nodes.clone()));
+        spawn_local(accountant::keep_billing(nodes.clone()));
         spawn_local(probe::overload(nodes.clone()));
     }
     for _ in 0..RAW_CALLERS {
         spawn_local(raw::keep_calling(nodes.clone()));
+        spawn_local(raw::keep_calling_with_labels(nodes.clone()));
     }
     library::run(&scene, mode).await
 }

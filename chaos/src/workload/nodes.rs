@@ -14,6 +14,7 @@ use tonic::transport::{Channel, Endpoint};
 use weir_client::limits::RETRY_MAX;
 use weir_proto::error::WireError;
 use weir_proto::v1;
+use weir_proto::v1::accounts_service_client::AccountsServiceClient;
 use weir_proto::v1::admission_service_client::AdmissionServiceClient;
 use weir_proto::v1::targets_service_client::TargetsServiceClient;
 
@@ -144,6 +145,7 @@ fn reply_of(result: &Result<Reply, WireError>) -> Reply {
 
 async fn call(channel: Channel, request: Request) -> Result<Reply, Status> {
     let mut calls = AdmissionServiceClient::new(channel.clone());
+    let mut accounts = AccountsServiceClient::new(channel.clone());
     let mut targets = TargetsServiceClient::new(channel);
     Ok(match request {
         Request::Admit(it) => Reply::Admit(calls.admit(it).await?.into_inner()),
@@ -155,6 +157,11 @@ async fn call(channel: Channel, request: Request) -> Result<Reply, Status> {
             Reply::Report(response.get_ref().statuses().collect())
         }
         Request::PutTarget(it) => Reply::PutTarget(targets.put_target(it).await?.into_inner()),
+        Request::UpdateTenant(it) => {
+            Reply::UpdateTenant(accounts.update_tenant(it).await?.into_inner())
+        }
+        Request::ReadLedger(it) => Reply::ReadLedger(accounts.read_ledger(it).await?.into_inner()),
+        Request::TakeLedger(it) => Reply::TakeLedger(accounts.take_ledger(it).await?.into_inner()),
         Request::GetTarget(it) => {
             let target = targets
                 .get_target(it)

@@ -19,7 +19,11 @@ pub(super) async fn change_policies(nodes: Rc<Nodes>) {
     times.sort();
     for (version, at) in (2..).zip(times) {
         sleep(until(at)).await;
-        put(&nodes, &targets.raw, targets.raw_policy(version), version).await;
+        let policies = [
+            (&targets.raw, targets.raw_policy(version)),
+            (&targets.metered, targets.metered_policy(version)),
+        ];
+        join_all(policies.map(|(target, policy)| put(&nodes, target, policy, version))).await;
         scene.count("policy-change");
     }
 }

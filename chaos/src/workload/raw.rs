@@ -4,7 +4,9 @@
 use super::nodes::Nodes;
 use super::record::{Expect, Request, micros};
 use super::scene::{CallId, Scene};
+use super::scoped_policies::{MODEL, MODELS, USER, USERS};
 use super::targets::{LARGE, TENANTS, TOKENS};
+use std::collections::BTreeMap;
 use std::iter::repeat_with;
 use std::rc::Rc;
 use std::time::Duration;
@@ -49,9 +51,11 @@ enum Quirk {
     DoubleRelease,
     /// Its grant is first returned to another target.
     ForeignRelease,
+    /// Its release does not say what it has used.
+    Unmeasured,
 }
 
-const QUIRKS: [(Quirk, &str); 15] = [
+const QUIRKS: [(Quirk, &str); 16] = [
     (Quirk::DuplicatedAsk, "duplicated-ask"),
     (Quirk::RetriedAttempt, "retried-attempt"),
     (Quirk::StragglingCancel, "straggling-cancel"),
@@ -67,23 +71,37 @@ const QUIRKS: [(Quirk, &str); 15] = [
     (Quirk::LateRelease, "late-release"),
     (Quirk::DoubleRelease, "double-release"),
     (Quirk::ForeignRelease, "foreign-release"),
+    (Quirk::Unmeasured, "unmeasured-call"),
 ];
 
-/// Makes one call after another. Quirks end with the faults, so that the queue can empty.
+/// Makes one call after another at the raw target.
 pub(super) async fn keep_calling(nodes: Rc<Nodes>) {
     let scene = &nodes.scene;
-    // Dealt like cards, so that a run misses none by chance.
-    let mut quirks = repeat_with(|| scene.shuffled(QUIRKS)).flatten();
+    let mut quirks = quirks(scene);
     while scene.goes_on() {
-        let quirk = quirks.next().filter(|_| !scene.is_healed());
-        let mut call = RawCall::begin(&nodes);
-        let end = call.run(quirk.map(|(quirk, _)| quirk)).await;
-        scene.end(call.id, end.unwrap_or(End::Rejected));
-        if let (Some((_, name)), Some(_)) = (quirk, end) {
-            scene.count(name);
-        }
+        let call = RawCall::begin(&nodes, &scene.targets.raw, BTreeMap::new());
+        call.make(quirks.next()).await;
         scene.pause_ms(1..30).await;
     }
+}
+
+/// The same at the metered target. The pauses are longer, since a spent budget answers at once.
+pub(super) async fn keep_calling_with_labels(nodes: Rc<Nodes>) {
+    let scene = &nodes.scene;
+    let mut quirks = quirks(scene);
+    while scene.goes_on_scoped() {
+        let labels = [(MODEL, scene.choose(&MODELS)), (USER, scene.choose(&USERS))];
+        let labels = labels.map(|(name, value)| (name.into(), value.unwrap_or("").into()));
+        let call = RawCall::begin(&nodes, &scene.targets.metered, labels.into());
+        call.make(quirks.next()).await;
+        scene.pause_ms(500..2_500).await;
+    }
+}
+
+/// Dealt like cards, so that a run misses none by chance. They end with the faults, so that the queues can empty.
+fn quirks(scene: &Scene) -> impl Iterator<Item = (Quirk, &'static str)> {
+    let dealt = repeat_with(|| scene.shuffled(QUIRKS)).flatten();
+    dealt.take_while(|_| !scene.is_healed())
 }
 
 struct RawCall<'a> {
@@ -95,15 +113,18 @@ struct RawCall<'a> {
     /// What the call really uses.
     costs: Costs,
     duplicates: bool,
+    /// True once it was rejected because it may not wait.
+    is_turned_away: bool,
 }
 
-impl RawCall<'_> {
-    fn begin(nodes: &Rc<Nodes>) -> RawCall<'_> {
+impl<'a> RawCall<'a> {
+    fn begin(nodes: &'a Rc<Nodes>, target: &str, labels: BTreeMap<String, String>) -> RawCall<'a> {
         let scene = &*nodes.scene;
         let tenant = scene.choose(&TENANTS).unwrap_or(LARGE);
         let mut ask = v1::AdmitRequest {
             ask: 0,
-            ..scene.new_ask(&scene.targets.raw, tenant)
+            labels,
+            ..scene.new_ask(target, tenant)
         };
         let (mut costs, tokens) = (ask.cost.clone(), scene.draw(40..120));
         costs.insert(TOKENS.into(), tokens);
@@ -118,10 +139,25 @@ impl RawCall<'_> {
             ask,
             costs,
             duplicates: false,
+            is_turned_away: false,
         }
     }
 
-    /// `None` if it is rejected although it should not be.
+    async fn make(mut self, quirk: Option<(Quirk, &'static str)>) {
+        let end = self.run(quirk.map(|(quirk, _)| quirk)).await;
+        if let (Some((_, name)), Some(_)) = (quirk, end) {
+            self.scene.count(name);
+        }
+        let otherwise = if self.is_turned_away {
+            self.scene.count("spent-budget");
+            End::GivenUp
+        } else {
+            End::Rejected
+        };
+        self.scene.end(self.id, end.unwrap_or(otherwise));
+    }
+
+    /// `None` if it is rejected.
     async fn run(&mut self, quirk: Option<Quirk>) -> Option<End> {
         let Some(quirk) = quirk else {
             return self.serve().await;
@@ -151,6 +187,7 @@ impl RawCall<'_> {
                     .await;
             }
             Quirk::Throttled => return self.serve_and(|release| [throttled(release)]).await,
+            Quirk::Unmeasured => return self.serve_and(|release| [unmeasured(release)]).await,
             Quirk::DoubleRelease => {
                 return self
                     .serve_and(|release| [Request::Release(release.clone()), not_sent(release)])
@@ -227,6 +264,7 @@ impl RawCall<'_> {
             priority,
             admission_id,
             attempt,
+            labels,
             ..
         } = self.ask.clone();
         let actual = self.costs.clone();
@@ -238,15 +276,18 @@ impl RawCall<'_> {
             attempt,
             actual,
             age_us: 100_000,
-            labels: Default::default(),
+            labels,
         });
         self.later(100, [report.clone(), report]);
         End::Served
     }
 
     async fn reuse_id(&mut self) {
-        self.decision(Expect::Either).await;
-        let labels = [("model".into(), "another".into())].into();
+        // A call that was rejected leaves its id free.
+        if let (_, Decision::Rejected(_)) = self.decision(Expect::Either).await {
+            return;
+        }
+        let labels = [(MODEL.into(), "another".into())].into();
         let other = v1::AdmitRequest {
             labels,
             ..self.ask.clone()
@@ -281,6 +322,8 @@ impl RawCall<'_> {
         while stale < STALE_MAX {
             match self.decision(Expect::Either).await {
                 (asked_at, Decision::Admitted(admitted)) => {
+                    let would_hold = !admitted.would_hold.is_empty();
+                    self.scene.add("would-be-held", would_hold.into());
                     sleep(Duration::from_micros(admitted.start_in_us)).await;
                     let late_us = micros(asked_at.elapsed()).saturating_sub(admitted.start_in_us);
                     if late_us <= admitted.reply_window_us {
@@ -297,7 +340,10 @@ impl RawCall<'_> {
                     self.duplicates = false;
                     stale += 1;
                 }
-                (_, Decision::Rejected(_)) => break,
+                (_, Decision::Rejected(it)) => {
+                    self.is_turned_away = it.cause() == v1::QueueFullCause::QueueMax;
+                    break;
+                }
             }
         }
         None
@@ -370,6 +416,13 @@ impl RawCall<'_> {
 fn not_sent(release: v1::ReleaseRequest) -> Request {
     Request::Release(v1::ReleaseRequest {
         outcome: CallOutcome::NotSent.into(),
+        ..release
+    })
+}
+
+fn unmeasured(release: v1::ReleaseRequest) -> Request {
+    Request::Release(v1::ReleaseRequest {
+        actual: Costs::new(),
         ..release
     })
 }

@@ -54,6 +54,9 @@ pub enum Request {
     Report(v1::UngatedCall),
     PutTarget(v1::PutTargetRequest),
     GetTarget(v1::GetTargetRequest),
+    UpdateTenant(v1::UpdateTenantRequest),
+    ReadLedger(v1::ReadLedgerRequest),
+    TakeLedger(v1::TakeLedgerRequest),
 }
 
 /// What a node replied.
@@ -67,6 +70,9 @@ pub enum Reply {
     Report(Vec<v1::ReportStatus>),
     PutTarget(v1::PutTargetResponse),
     GetTarget(Progress),
+    UpdateTenant(v1::UpdateTenantResponse),
+    ReadLedger(v1::ReadLedgerResponse),
+    TakeLedger(v1::TakeLedgerResponse),
     Error(Reason),
 }
 
@@ -101,6 +107,9 @@ impl Request {
             Request::Report(it) => &it.target,
             Request::PutTarget(it) => &it.target,
             Request::GetTarget(it) => &it.target,
+            Request::UpdateTenant(it) => &it.target,
+            Request::ReadLedger(it) => &it.target,
+            Request::TakeLedger(it) => &it.target,
         }
     }
 }

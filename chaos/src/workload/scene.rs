@@ -1,9 +1,9 @@
 //! What all callers share: the setting, randomness, the provider and the record.
 
-use super::Setting;
 use super::provider::Provider;
 use super::record::{Exchange, Expect, Moment, Record, Reply, Request, micros, now_us};
 use super::targets::{REQUESTS, Targets, Tenant};
+use super::{SCOPED_DRAIN, Setting};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
@@ -63,6 +63,11 @@ impl Scene {
     /// True while new calls may begin.
     pub(super) fn goes_on(&self) -> bool {
         !until(self.setting.last_call()).is_zero()
+    }
+
+    /// The same for targets with scoped limits.
+    pub(super) fn goes_on_scoped(&self) -> bool {
+        !until(self.setting.end.saturating_sub(SCOPED_DRAIN)).is_zero()
     }
 
     /// True once the faults are over.

@@ -49,6 +49,10 @@ pub(crate) struct Targets {
     pub(crate) fair: String,
     /// For the library in the modes that send without a gate: a bucket.
     pub(crate) lenient: String,
+    /// For raw callers with labels: quotas, a limit of some models, prices and a budget.
+    pub(crate) metered: String,
+    /// For slot holders: slots, a provider's fixed window, a strict priority and a short queue.
+    pub(crate) hosted: String,
     /// For probes, one on each shard: a budget that is never used up.
     pub(crate) roomy: Vec<String>,
     shards: u32,
@@ -68,6 +72,8 @@ impl Targets {
             raw: name("raw", 0),
             fair: name("fair", 1),
             lenient: name("lenient", 2),
+            metered: name("metered", 0),
+            hosted: name("hosted", 1),
             roomy: (0..shards).map(|shard| name("roomy", shard)).collect(),
             shards,
             spread_us: Provider::spread_us(setting.tick),
@@ -79,8 +85,13 @@ impl Targets {
     }
 
     /// The targets that only the library calls.
-    pub(crate) fn of_library(&self) -> [&str; 2] {
-        [&self.fair, &self.lenient]
+    pub(crate) fn of_library(&self) -> [&str; 3] {
+        [&self.fair, &self.lenient, &self.hosted]
+    }
+
+    /// The targets with scoped limits and prices.
+    pub(crate) fn scoped(&self) -> [&str; 2] {
+        [&self.metered, &self.hosted]
     }
 
     /// The roomy target on the shard of the raw one.
@@ -95,6 +106,8 @@ impl Targets {
             (self.raw.as_str(), self.raw_policy(1)),
             (&self.fair, only(LimitKind::Sliding, 4, 1)),
             (&self.lenient, only(LimitKind::Bucket, 3, 2)),
+            (&self.metered, self.metered_policy(1)),
+            (&self.hosted, self.hosted_policy()),
         ];
         policies.extend(
             self.roomy
@@ -117,7 +130,7 @@ impl Targets {
         ])
     }
 
-    fn policy(&self, limits: Vec<v1::Limit>) -> v1::Policy {
+    pub(super) fn policy(&self, limits: Vec<v1::Limit>) -> v1::Policy {
         let priority = |tenant: Tenant, weight| v1::Priority {
             name: tenant.priority.into(),
             weight,
@@ -143,7 +156,7 @@ fn shard_among(target: &str, shards: u32) -> u32 {
     TargetName::new(target).map_or(0, |name| shard_of(&name, shards).0)
 }
 
-fn limit(dimension: &str, kind: LimitKind, cap: u64, seconds: u64) -> v1::Limit {
+pub(super) fn limit(dimension: &str, kind: LimitKind, cap: u64, seconds: u64) -> v1::Limit {
     v1::Limit {
         name: dimension.into(),
         dimension: dimension.into(),

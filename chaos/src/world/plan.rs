@@ -1,6 +1,7 @@
 //! What is fixed before a run begins.
 
 use super::{Fault, Scenario, membership};
+use crate::judge::Check;
 use clap::ValueEnum;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -80,6 +81,17 @@ impl Plan {
 
     pub(super) fn changes_members(&self) -> bool {
         self.faults.contains(&Fault::Membership)
+    }
+
+    /// True if a majority of each shard's voters has the right time throughout.
+    pub(super) fn keeps_most_clocks_right(&self) -> bool {
+        let has = |fault| self.faults.contains(&fault);
+        let drifts = |scenario: &Scenario| scenario.breaks.contains(&Check::TimeNotFast);
+        // Several single jumps can overlap, and a minority of the machines can be a majority of the members.
+        !(has(Fault::WallJump)
+            || has(Fault::AllWallsJump)
+            || (has(Fault::WrongWalls) && self.changes_members())
+            || self.scenario.is_some_and(drifts))
     }
 
     /// Number of machines, members or not.

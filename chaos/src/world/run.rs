@@ -127,6 +127,7 @@ fn setting(plan: &Plan, cluster: &Cluster, rng: &mut StdRng) -> Setting {
             .into_iter()
             .map(|at| at..at + OVERLOAD)
             .collect(),
+        clocks_are_right: plan.keeps_most_clocks_right(),
     }
 }
 

@@ -4,11 +4,12 @@ use std::rc::Rc;
 use std::sync::LazyLock;
 use std::time::Duration;
 use weir_admission::{
-    AdmitOutcome, Amounts, CancelOutcome, GrantId, Operation, Outcome, Rejected, ReleaseOutcome,
-    ReportOutcome, SystemOperation, WorkerOutcome,
+    AdminOperation, AdminOutcome, AdmitOutcome, Amounts, CancelOutcome, GrantId, LimitName,
+    Operation, Outcome, Rejected, ReleaseOutcome, ReportOutcome, SystemOperation, TakeOutcome,
+    TenantName, WorkerOperation, WorkerOutcome,
 };
 use weir_chaos::Cluster;
-use weir_chaos::judge::logs::{Entry, Log, Shards};
+use weir_chaos::judge::logs::{Accounts, Entry, Log, Shards};
 use weir_chaos::judge::{Check, Finding, Logs, simulated};
 use weir_chaos::sim::ClusterOptions;
 use weir_chaos::workload::record::{Exchange, Expect, Reply, Request};
@@ -55,6 +56,7 @@ static HEALTHY: LazyLock<Run> = LazyLock::new(|| {
         end: 60 * SECOND,
         policy_changes: vec![20 * SECOND, 24 * SECOND],
         overloads: Vec::new(),
+        clocks_are_right: true,
     };
     let workload = Workload::in_turmoil(&mut sim, &setting);
     while sim.elapsed() < setting.end {
@@ -110,6 +112,39 @@ impl Run {
         });
     }
 
+    fn all_entries(&mut self) -> impl Iterator<Item = &mut Entry> {
+        self.shards
+            .values_mut()
+            .flat_map(|it| it.entries.values_mut())
+    }
+
+    fn operations(&mut self) -> impl Iterator<Item = &mut Operation> {
+        self.all_entries().flat_map(|it| &mut it.operations)
+    }
+
+    fn accounts(&mut self) -> impl Iterator<Item = &mut Accounts> {
+        self.all_entries().flat_map(|it| &mut it.accounts)
+    }
+
+    /// Changes what the replica has shown of a scoped limit's use.
+    fn change_use(&mut self, limit: &str, change: impl Fn(u64) -> u64) {
+        let uses = self.accounts().flat_map(|it| &mut it.uses);
+        uses.filter(|it| it.limit.as_str() == limit)
+            .for_each(|it| it.used = change(it.used));
+    }
+
+    /// As if the rules had decided by a larger cap than the policy has.
+    fn lower_cap(&mut self, limit: &str, cap: u64) {
+        for operation in self.operations() {
+            if let Operation::Admin(AdminOperation::PutPolicy(put)) = operation {
+                let limits = put.policy.scoped_limits.iter_mut();
+                limits
+                    .filter(|it| it.name.as_str() == limit)
+                    .for_each(|it| it.cap = cap);
+            }
+        }
+    }
+
     fn dissent(&mut self, change: impl FnOnce(&mut Entry)) {
         let mut entry = self.log().entries[&64].clone();
         change(&mut entry);
@@ -158,6 +193,12 @@ fn a_healthy_run_breaks_no_promise() {
         "ungated-open",
         "ungated-local",
         "refused-closed",
+        "terms-set",
+        "ledger-taken",
+        "repeated-take",
+        "spent-budget",
+        "would-be-held",
+        "queue-full",
     ] {
         assert!(counts.contains_key(event), "no {event} in {counts:?}");
     }
@@ -393,5 +434,97 @@ fn a_cluster_that_does_not_recover() {
     finds(Check::StateBounded, |run| {
         run.entries_from(0)
             .for_each(|it| it.records += it.records / 2)
+    });
+}
+
+#[test]
+fn accounts_that_are_too_full() {
+    finds(Check::AccountCaps, |run| run.lower_cap("family", 100));
+    finds(Check::AccountCaps, |run| {
+        for operation in run.operations() {
+            if let Operation::Worker(WorkerOperation::Admit(ask)) = operation {
+                ask.tenant = TenantName::new("small").unwrap();
+            }
+        }
+    });
+    finds(Check::AccountCaps, |run| {
+        for operation in run.operations() {
+            if let Operation::Admin(AdminOperation::UpdateTenant(update)) = operation {
+                update.caps = [(LimitName::new("quota").unwrap(), Some(0))].into();
+            }
+        }
+    });
+    finds(Check::UseAddsUp, |run| run.change_use("quota", |_| 0));
+    finds(Check::Expected, |run| {
+        run.change_outcomes(|_, outcome| {
+            if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) = outcome
+            {
+                deferred.limit = LimitName::new("trial").ok();
+            }
+        })
+    });
+}
+
+#[test]
+fn slots_that_are_shared_lost_or_never_freed() {
+    finds(Check::SlotsHeld, |run| run.lower_cap("running", 2));
+    finds(Check::SlotsHeld, |run| {
+        run.change_use("running", |used| used.min(2))
+    });
+    finds(Check::SlotsReturn, |run| {
+        run.change_use("running", |used| used.max(1))
+    });
+    finds(Check::HeartbeatsSent, |run| {
+        run.setting.faults.end = 20 * SECOND;
+        run.operations()
+            .filter(|it| matches!(it, Operation::Worker(WorkerOperation::Extend(_))))
+            .for_each(|it| *it = Operation::System(SystemOperation::Tick));
+    });
+}
+
+#[test]
+fn fixed_windows_that_reset_at_wrong_times() {
+    finds(Check::WindowCaps, |run| {
+        run.sends(Some(Mode::Closed)).for_each(|it| it.sent_us /= 3)
+    });
+    finds(Check::WindowCaps, |run| {
+        run.setting.clocks_are_right = false;
+        run.lower_cap("window", 1);
+    });
+    finds(Check::WindowsReset, |run| {
+        run.change_use("budget", |used| used.max(450))
+    });
+    finds(Check::CalendarTrue, |run| {
+        for operation in run.operations() {
+            if let Operation::System(SystemOperation::Calendar(calendar)) = operation {
+                calendar.wall += 2_000_000;
+            }
+        }
+    });
+}
+
+#[test]
+fn a_ledger_that_does_not_add_up() {
+    finds(Check::LedgerAddsUp, |run| {
+        let rows = run.accounts().flat_map(|it| &mut it.ledger.rows);
+        rows.last().unwrap().settled += 1;
+    });
+    let taken = |outcome| Outcome::Admin(AdminOutcome::Taken(outcome));
+    finds(Check::LedgerAddsUp, |run| {
+        run.replace_outcomes(&taken(TakeOutcome::Already), &taken(TakeOutcome::Taken))
+    });
+    finds(Check::LedgerAddsUp, |run| {
+        run.change_outcomes(|_, outcome| {
+            if let Outcome::Worker(WorkerOutcome::Release(released)) = outcome {
+                released.price = released.price.map(|price| price + 1);
+            }
+        })
+    });
+    finds(Check::AcknowledgedSurvives, |run| {
+        for exchange in &mut run.record.exchanges {
+            if let Some((_, Reply::ReadLedger(page))) = &mut exchange.reply {
+                page.takes += 1;
+            }
+        }
     });
 }

@@ -242,6 +242,12 @@ impl Script {
         {
             let (name, weight) = arg.value.split_once('/').ok_or("name/weight")?;
             let place = usize::from(self.priorities.place(name) & 3);
+            // The plan of `accounts.rs` has a strict one.
+            let weight = if weight.starts_with("strict") {
+                "1"
+            } else {
+                weight
+            };
             policy.priorities[place] = weight.parse::<u64>()?.min(255) as u8;
         }
         for weight in policy.priorities.iter_mut().take(self.priorities.0.len()) {

@@ -21,6 +21,8 @@ fn faults_for(bug: Bug) -> &'static [Fault] {
         Bug::SnapshotWithoutIds | Bug::SnapshotWithoutPlaces | Bug::UnorderedIteration => {
             &[Fault::LongOutage]
         }
+        Bug::ResetOnEveryCalendar => &[Fault::Transfer],
+        Bug::AccountIgnored | Bug::HeartbeatIgnored | Bug::EstimateNotBooked => &[Fault::Kill],
         Bug::ClockReanchored
         | Bug::UnboundedRefund
         | Bug::RefundInWrongWindow

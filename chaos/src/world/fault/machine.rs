@@ -56,7 +56,7 @@ pub(super) async fn starve(stage: &Stage, aim: Aim) -> bool {
     .await
 }
 
-/// A correct node never reads the wall clock, so this takes hold if the node stamps an entry meanwhile.
+/// A correct node takes no stamp from the wall clock, so this takes hold if the node stamps an entry meanwhile.
 pub(super) async fn jump(stage: &Stage, aim: Aim) -> bool {
     let Some(node) = stage.cluster.leader(aim.shard) else {
         return false;

@@ -6,6 +6,7 @@ pub(super) mod network;
 pub(super) mod peers;
 pub(super) mod replication;
 pub(super) mod storage;
+mod walls;
 
 use super::stage::Stage;
 use crate::sim::DiskFault;
@@ -88,6 +89,10 @@ pub enum Fault {
     ClosedPeerPort,
     /// SIGTERM and a start at once, while no caller gets through.
     QuietRestart,
+    /// The wall clocks of a minority are wrong, by seconds or by days, and the lead moves.
+    WrongWalls,
+    /// All wall clocks jump together, and the lead moves. Later they jump back.
+    AllWallsJump,
 }
 
 /// Where a fault strikes.
@@ -155,6 +160,8 @@ impl Fault {
             Fault::StaleNames => peers::stale_names(stage, aim).await,
             Fault::ClosedPeerPort => peers::close_port(stage, aim).await,
             Fault::QuietRestart => peers::quiet_restart(stage, aim).await,
+            Fault::WrongWalls => walls::set_minority_wrong(stage, aim).await,
+            Fault::AllWallsJump => walls::set_all_wrong(stage, aim).await,
             Fault::PolicyChange | Fault::Overload | Fault::Membership => false,
         }
     }

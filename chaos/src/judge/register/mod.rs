@@ -1,27 +1,36 @@
-//! Keeps the books of each target from the operations and outcomes in the log: what was charged, to which attempt,
+//! Keeps a register of each target from the operations and outcomes in the log: what was charged, to which attempt,
 //! and how it ended. It takes every decision as given, and finds those that contradict earlier ones.
+//!
+//! A `charge` is one row of it. `accounts` adds up the rows of each scoped limit, and `money` their prices.
 
+mod accounts;
 mod charge;
+mod money;
 
-use super::logs::Position;
+use super::logs::{Accounts, Position};
 use super::{Check, Findings, Run};
 use crate::workload::record::Progress;
+pub(super) use accounts::Account;
+use accounts::{Caller, Terms};
 pub(super) use charge::{Charge, Status};
 use std::collections::BTreeMap;
 use weir_admission::limits::{EXPIRE_MIN, RELEASED_MEMORY};
 use weir_admission::{
     AdminOperation, AdminOutcome, Admit, AdmitOutcome, Admitted, AskName, CallOutcome,
-    CancelOutcome, Deferred, Extend, ExtendOutcome, Kind, Operation, Outcome, Policy,
-    PolicyOutcome, Rejected, Release, ReleaseOutcome, Report, ReportOutcome, WorkerOperation,
-    WorkerOutcome,
+    CancelOutcome, Deferred, DimensionName, Extend, ExtendOutcome, Kind, LedgerPage, Operation,
+    Outcome, Policy, PolicyOutcome, Rejected, Release, ReleaseOutcome, Released, Report,
+    ReportOutcome, TakeLedger, TenantName, TenantOutcome, WhenFull, WorkerOperation, WorkerOutcome,
 };
 
-/// The ledger of each target that has a policy.
-pub(super) type Ledgers<'a> = BTreeMap<&'a str, Ledger<'a>>;
+/// A log that is silent for this long had no leader: probes ask more often.
+const LOG_GAP_US: u64 = 3_000_000;
 
-/// The books of one target.
-pub(super) struct Ledger<'a> {
-    /// The policy in force. Policies of the workload differ only in their caps.
+/// The register of each target that has a policy.
+pub(super) type Registers<'a> = BTreeMap<&'a str, Register<'a>>;
+
+/// All that the log says of one target.
+pub(super) struct Register<'a> {
+    /// The policy in force. Policies of the workload differ only in their caps and prices.
     pub(super) policy: &'a Policy,
     /// By the ask or report that caused each.
     pub(super) charges: BTreeMap<Position, Charge<'a>>,
@@ -29,6 +38,10 @@ pub(super) struct Ledger<'a> {
     pub(super) admissions: BTreeMap<&'a [u8], Admission>,
     /// What a read may see, and from which operation on.
     pub(super) progress: BTreeMap<Progress, Position>,
+    /// Likewise for a read of the ledger, in order.
+    pub(super) ledgers: Vec<(Position, &'a LedgerPage)>,
+    terms: BTreeMap<&'a TenantName, Terms<'a>>,
+    takes: Vec<&'a TakeLedger>,
 }
 
 /// One logical call.
@@ -63,14 +76,16 @@ struct At {
     position: Position,
     /// Cluster time.
     now_us: u64,
+    /// The cluster time at which the last gap in the log ended.
+    resumed_us: u64,
     /// Simulated time.
     applied_us: u64,
 }
 
 /// The promise that an outcome breaks, and how.
-type Booked = Result<(), (Check, &'static str)>;
+type Entered = Result<(), (Check, &'static str)>;
 
-fn require(holds: bool, check: Check, otherwise: &'static str) -> Booked {
+fn require(holds: bool, check: Check, otherwise: &'static str) -> Entered {
     if holds {
         Ok(())
     } else {
@@ -78,63 +93,86 @@ fn require(holds: bool, check: Check, otherwise: &'static str) -> Booked {
     }
 }
 
-pub(super) fn keep<'a>(run: &Run<'a>, found: &mut Findings) -> Ledgers<'a> {
-    let mut ledgers = Ledgers::new();
+pub(super) fn keep<'a>(run: &Run<'a>, found: &mut Findings) -> Registers<'a> {
+    let mut registers = Registers::new();
     for (shard, log) in run.shards {
-        let mut now_us = 0;
+        let (mut now_us, mut resumed_us) = (0, 0);
         for (index, entry) in log.batches() {
+            if entry.stamp_us > now_us + LOG_GAP_US {
+                resumed_us = entry.stamp_us;
+            }
             now_us = entry.stamp_us.max(now_us);
+            let at = At {
+                position: Position { index, offset: 0 },
+                now_us,
+                resumed_us,
+                applied_us: entry.at_us,
+            };
+            let mut add =
+                |check, what| found.add(check, format!("shard {shard} entry {index}: {what}"));
             for (position, operation, outcome) in entry.decided(index) {
-                let at = At {
-                    position,
-                    now_us,
-                    applied_us: entry.at_us,
-                };
-                if let Err((check, what)) = book(&mut ledgers, at, operation, outcome) {
-                    found.add(
-                        check,
-                        format!(
-                            "shard {shard} entry {index}: {what}: {operation:?} -> {outcome:?}"
-                        ),
-                    );
+                let at = At { position, ..at };
+                if let Err((check, what)) = enter(&mut registers, at, operation, outcome) {
+                    add(check, format!("{what}: {operation:?} -> {outcome:?}"));
                 }
             }
             for (target, used) in &entry.used {
-                if let Some(what) = ledgers
+                if let Some(what) = registers
                     .get(target.as_str())
                     .and_then(|it| it.audit(now_us, used))
                 {
-                    found.add(
-                        Check::UseAddsUp,
-                        format!("shard {shard} entry {index}: {target} {what}"),
-                    );
+                    add(Check::UseAddsUp, format!("{target} {what}"));
+                }
+            }
+            for Accounts {
+                target,
+                uses,
+                ledger,
+            } in &entry.accounts
+            {
+                let Some(register) = registers.get_mut(target.as_str()) else {
+                    continue;
+                };
+                let audit = |shown| register.audit_account(at, shown, run.setting.clocks_are_right);
+                let of_ledger = register
+                    .audit_ledger(ledger)
+                    .map(|what| (Check::LedgerAddsUp, what));
+                for (check, what) in uses.iter().filter_map(audit).chain(of_ledger) {
+                    add(check, format!("{target} {what}"));
+                }
+                if register
+                    .ledgers
+                    .last()
+                    .is_none_or(|(_, last)| *last != ledger)
+                {
+                    register.ledgers.push((at.position, ledger));
                 }
             }
         }
     }
-    ledgers
+    registers
 }
 
-fn book<'a>(
-    ledgers: &mut Ledgers<'a>,
+fn enter<'a>(
+    registers: &mut Registers<'a>,
     at: At,
     operation: &'a Operation,
     outcome: &'a Outcome,
-) -> Booked {
+) -> Entered {
     if let (
         Operation::Admin(AdminOperation::PutPolicy(put)),
         Outcome::Admin(AdminOutcome::Policy(PolicyOutcome::Put { changed: true, .. })),
     ) = (operation, outcome)
     {
-        let ledger = ledgers
+        let register = registers
             .entry(put.target.as_str())
-            .or_insert_with(|| Ledger::new(&put.policy));
-        ledger.policy = &put.policy;
-        ledger.advance(at, |it| it.version += 1);
+            .or_insert_with(|| Register::new(&put.policy));
+        register.policy = &put.policy;
+        register.advance(at, |it| it.version += 1);
     }
-    let Some(ledger) = operation
+    let Some(register) = operation
         .target()
-        .and_then(|it| ledgers.get_mut(it.as_str()))
+        .and_then(|it| registers.get_mut(it.as_str()))
     else {
         return Ok(());
     };
@@ -142,23 +180,38 @@ fn book<'a>(
         (
             Operation::Worker(WorkerOperation::Admit(ask)),
             Outcome::Worker(WorkerOutcome::Admit(outcome)),
-        ) if !ask.dry_run => ledger.ask(at, ask, outcome),
+        ) if !ask.dry_run => register.ask(at, ask, outcome),
         (
             Operation::Worker(WorkerOperation::Release(release)),
             Outcome::Worker(WorkerOutcome::Release(outcome)),
-        ) => ledger.release(at, release, outcome.outcome),
+        ) => register.release(at, release, *outcome),
         (
             Operation::Worker(WorkerOperation::Cancel(name)),
             Outcome::Worker(WorkerOutcome::Cancel(outcome)),
-        ) => ledger.cancel(at, name, *outcome),
+        ) => register.cancel(at, name, *outcome),
         (
             Operation::Worker(WorkerOperation::Extend(extend)),
             Outcome::Worker(WorkerOutcome::Extend(outcome)),
-        ) => ledger.extend(extend, *outcome),
+        ) => register.extend(at, extend, *outcome),
         (
             Operation::Worker(WorkerOperation::Report(report)),
             Outcome::Worker(WorkerOutcome::Report(outcome)),
-        ) => ledger.report(at, report, *outcome),
+        ) => register.report(at, report, *outcome),
+        (
+            Operation::Admin(AdminOperation::UpdateTenant(update)),
+            Outcome::Admin(AdminOutcome::Tenant(TenantOutcome::Updated(_))),
+        ) => {
+            register
+                .terms
+                .entry(&update.tenant)
+                .or_default()
+                .update(update);
+            Ok(())
+        }
+        (
+            Operation::Admin(AdminOperation::TakeLedger(take)),
+            Outcome::Admin(AdminOutcome::Taken(outcome)),
+        ) => register.take(take, *outcome),
         _ => Ok(()),
     }
 }
@@ -170,13 +223,16 @@ impl Admission {
     }
 }
 
-impl<'a> Ledger<'a> {
-    fn new(policy: &'a Policy) -> Ledger<'a> {
-        Ledger {
+impl<'a> Register<'a> {
+    fn new(policy: &'a Policy) -> Register<'a> {
+        Register {
             policy,
             charges: BTreeMap::new(),
             admissions: BTreeMap::new(),
             progress: BTreeMap::new(),
+            ledgers: Vec::new(),
+            terms: BTreeMap::new(),
+            takes: Vec::new(),
         }
     }
 
@@ -217,7 +273,7 @@ impl<'a> Ledger<'a> {
             .filter(|it| it.status == Status::Open)
     }
 
-    fn ask(&mut self, at: At, ask: &'a Admit, outcome: &'a AdmitOutcome) -> Booked {
+    fn ask(&mut self, at: At, ask: &'a Admit, outcome: &'a AdmitOutcome) -> Entered {
         match outcome {
             AdmitOutcome::Admitted(admitted) if admitted.grant == Some(at.position) => {
                 self.decide(at, ask).and(self.grant(at, ask, admitted))
@@ -225,16 +281,47 @@ impl<'a> Ledger<'a> {
             AdmitOutcome::Admitted(admitted) => self.grant_again(at, ask, admitted),
             AdmitOutcome::Deferred(deferred) => self.defer(at, ask, deferred),
             AdmitOutcome::Rejected(Rejected::Stale | Rejected::IdConflict) => Ok(()),
-            // The workload's other rejections are of calls that never had a grant or a ticket.
-            AdmitOutcome::Rejected(_) => {
-                self.admission(at, &ask.admission_id).place = None;
-                Ok(())
-            }
+            AdmitOutcome::Rejected(rejected) => self.reject(at, ask, rejected),
         }
     }
 
+    /// A rejected ask takes back the grant or the place of an earlier one.
+    fn reject(&mut self, at: At, ask: &'a Admit, rejected: &Rejected) -> Entered {
+        let admission = self.admission(at, &ask.admission_id);
+        (admission.place, admission.is_granted) = (None, false);
+        let (_, charge) = self.attempt(&ask.admission_id, ask.attempt);
+        if let Some(charge) = charge.filter(|it| it.status == Status::Open) {
+            charge.end(Status::Refunded, at.now_us);
+        }
+        let policy = self.policy;
+        let is_allowed = match rejected {
+            Rejected::QueueMax { limit: None, .. } => policy.queue_max.is_some(),
+            Rejected::QueueMax {
+                limit: Some(name), ..
+            } => (policy.scoped_limits.iter())
+                .any(|it| it.name == *name && it.enforce && it.queue_max.is_some()),
+            Rejected::Shed => match policy.when_full {
+                WhenFull::Refuse => false,
+                WhenFull::DropOldest => true,
+                WhenFull::ShedLowest => {
+                    (policy.priorities.first()).is_some_and(|it| it.name != ask.priority)
+                }
+            },
+            // Their callers know whether to expect these.
+            Rejected::NeverFits { .. } | Rejected::Stale | Rejected::IdConflict => true,
+            Rejected::QueueFull { .. } | Rejected::AccountsFull | Rejected::Deadline { .. } => {
+                false
+            }
+        };
+        require(
+            is_allowed,
+            Check::Expected,
+            "the policy gives no reason to reject",
+        )
+    }
+
     /// An ask is decided anew, which takes back a grant that its attempt owns.
-    fn decide(&mut self, at: At, ask: &'a Admit) -> Booked {
+    fn decide(&mut self, at: At, ask: &'a Admit) -> Entered {
         let (attempt, charge) = self.attempt(&ask.admission_id, ask.attempt);
         let (is_newest, may_be_forgotten) =
             (ask.ask > attempt.ask, at.now_us >= attempt.known_until_us);
@@ -257,9 +344,19 @@ impl<'a> Ledger<'a> {
         )
     }
 
-    fn grant(&mut self, at: At, ask: &'a Admit, admitted: &'a Admitted) -> Booked {
-        self.charges
-            .insert(at.position, Charge::granted(at, admitted, self.policy));
+    fn grant(&mut self, at: At, ask: &'a Admit, admitted: &'a Admitted) -> Entered {
+        let caller = Caller {
+            tenant: &ask.tenant,
+            priority: ask.priority.as_str(),
+            labels: &ask.labels,
+        };
+        let (mut charge, accounts) = (
+            Charge::granted(at, caller, admitted, self.policy),
+            self.accounts_of(caller),
+        );
+        charge.accounts.clone_from(&accounts);
+        let price = charge.price_of(|_| None);
+        self.charges.insert(at.position, charge);
         self.attempt(&ask.admission_id, ask.attempt).0.charge = Some(at.position);
         let admission = self.admission(at, &ask.admission_id);
         admission.place = None;
@@ -267,15 +364,18 @@ impl<'a> Ledger<'a> {
         admission.grants.push((at.position, at.applied_us));
         self.advance(at, |it| it.admitted += 1);
         // Policies of the workload reserve the upper bound.
-        let cost: BTreeMap<_, _> = ask.cost.iter().chain(ask.cost_max.iter()).collect();
+        let mut cost: BTreeMap<_, _> = ask.cost.iter().chain(ask.cost_max.iter()).collect();
+        let money = DimensionName::new(DimensionName::MICRO_USD).ok();
+        cost.extend(money.as_ref().zip(price.map(|it| it.micro_usd())));
         require(
             admitted.charged.iter().eq(cost),
             Check::AllOrNothing,
             "the charge is not the cost",
         )
+        .and(self.check_slots(at, &accounts))
     }
 
-    fn grant_again(&mut self, at: At, ask: &'a Admit, admitted: &Admitted) -> Booked {
+    fn grant_again(&mut self, at: At, ask: &'a Admit, admitted: &Admitted) -> Entered {
         let (attempt, charge) = self.attempt(&ask.admission_id, ask.attempt);
         let is_own = attempt.charge == admitted.grant && ask.ask >= attempt.ask;
         let charge = charge.filter(|it| is_own && it.status == Status::Open);
@@ -289,7 +389,13 @@ impl<'a> Ledger<'a> {
         Ok(())
     }
 
-    fn defer(&mut self, at: At, ask: &'a Admit, deferred: &Deferred) -> Booked {
+    fn defer(&mut self, at: At, ask: &'a Admit, deferred: &Deferred) -> Entered {
+        let mut unenforced = self.policy.scoped_limits.iter().filter(|it| !it.enforce);
+        require(
+            !unenforced.any(|it| deferred.limit.as_ref() == Some(&it.name)),
+            Check::Expected,
+            "a limit that is not enforced holds a call",
+        )?;
         let is_duplicate = self.attempt(&ask.admission_id, ask.attempt).0.ask == ask.ask;
         let admission = self.admission(at, &ask.admission_id);
         admission.is_granted = false;
@@ -312,7 +418,18 @@ impl<'a> Ledger<'a> {
         .and(self.decide(at, ask))
     }
 
-    fn release(&mut self, at: At, release: &'a Release, outcome: ReleaseOutcome) -> Booked {
+    fn release(&mut self, at: At, release: &'a Release, released: Released) -> Entered {
+        self.end_grant(at, release, released.outcome)?;
+        let charge = self.charges.get(&release.grant);
+        let charge = charge.filter(|_| released.outcome != ReleaseOutcome::Unknown);
+        require(
+            charge.is_none_or(|it| it.may_cost(released.price)),
+            Check::LedgerAddsUp,
+            "a release names a wrong price",
+        )
+    }
+
+    fn end_grant(&mut self, at: At, release: &'a Release, outcome: ReleaseOutcome) -> Entered {
         let is_applied = outcome == ReleaseOutcome::Applied;
         let Some(charge) = self.open_grant(release.grant) else {
             return require(
@@ -326,7 +443,7 @@ impl<'a> Ledger<'a> {
             Check::GrantEndsOnce,
             "a grant has ended by itself",
         )?;
-        charge.confirm(release.sent_late);
+        charge.hear(at, release.sent_late);
         match release.outcome {
             CallOutcome::Ok | CallOutcome::Failed => charge.settle(&release.actual, at.now_us),
             CallOutcome::Throttled { .. } => charge.end(Status::Settled, at.now_us),
@@ -335,10 +452,10 @@ impl<'a> Ledger<'a> {
         Ok(())
     }
 
-    fn extend(&mut self, extend: &Extend, outcome: ExtendOutcome) -> Booked {
+    fn extend(&mut self, at: At, extend: &Extend, outcome: ExtendOutcome) -> Entered {
         let was_held = self
             .open_grant(extend.grant)
-            .map(|it| it.confirm(extend.sent_late))
+            .map(|it| it.hear(at, extend.sent_late))
             .is_some();
         let is_extended = matches!(outcome, ExtendOutcome::Extended { .. });
         require(
@@ -348,7 +465,7 @@ impl<'a> Ledger<'a> {
         )
     }
 
-    fn cancel(&mut self, at: At, name: &'a AskName, outcome: CancelOutcome) -> Booked {
+    fn cancel(&mut self, at: At, name: &'a AskName, outcome: CancelOutcome) -> Entered {
         let admission = self.admission(at, &name.admission_id);
         if matches!(outcome, CancelOutcome::Nothing | CancelOutcome::Stale) {
             return Ok(());
@@ -375,7 +492,7 @@ impl<'a> Ledger<'a> {
         )
     }
 
-    fn report(&mut self, at: At, report: &'a Report, outcome: ReportOutcome) -> Booked {
+    fn report(&mut self, at: At, report: &'a Report, outcome: ReportOutcome) -> Entered {
         let admission = self.admission(at, &report.admission_id);
         admission.is_reported = true;
         // The place is dropped, unless it is another attempt's.
@@ -392,8 +509,9 @@ impl<'a> Ledger<'a> {
         let is_first = charge.is_none() || at.now_us >= attempt.known_until_us;
         attempt.charge = Some(at.position);
         attempt.known_until_us = at.now_us + RELEASED_MEMORY;
-        self.charges
-            .insert(at.position, Charge::reported(at, report, self.policy));
+        let mut charge = Charge::reported(at, report, self.policy);
+        charge.accounts = self.accounts_of(charge.caller);
+        self.charges.insert(at.position, charge);
         require(
             is_first,
             Check::OneEffect,
@@ -405,14 +523,18 @@ impl<'a> Ledger<'a> {
     fn audit(&self, now_us: u64, used: &[u64]) -> Option<String> {
         let limits = self.policy.limits.iter().zip(used);
         limits
-            .filter(|(limit, _)| limit.kind == Kind::Sliding)
+            .filter(|(limit, _)| match limit.kind {
+                Kind::Sliding => true,
+                // It forgets its use gradually, and `caps` checks that it does so no faster than it may.
+                Kind::Bucket => false,
+            })
             .find_map(|(limit, used)| {
                 let sum_within = |period_us: u64| -> u64 {
                     let counting = self
                         .charges
                         .values()
                         .filter(|it| it.arrived_by_us() + period_us > now_us);
-                    counting.map(|it| it.units(limit)).sum()
+                    counting.map(|it| it.units(&limit.dimension)).sum()
                 };
                 // Drift and the resolution of a window add less than half a percent to the period.
                 let (least, most) = (

@@ -1,7 +1,8 @@
-//! One row of a ledger: a grant, or a call that was sent without one.
+//! One row of a register: a grant, or a call that was sent without one.
 
 use super::At;
-use weir_admission::{Admitted, Amounts, Limit, Policy, Report};
+use super::accounts::{Account, Caller};
+use weir_admission::{Admitted, Amounts, DimensionName, Policy, Report};
 
 /// What has become of a charge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +20,9 @@ pub(crate) enum Status {
 /// Times are cluster time, unless they say otherwise.
 pub(crate) struct Charge<'a> {
     pub(crate) status: Status,
+    pub(super) caller: Caller<'a>,
+    /// The accounts that count it, each with its cap at that time.
+    pub(crate) accounts: Vec<(Account<'a>, u64)>,
     /// The policy that was in force.
     pub(crate) policy: &'a Policy,
     pub(crate) start_us: u64,
@@ -28,14 +32,28 @@ pub(crate) struct Charge<'a> {
     pub(crate) within_us: u64,
     /// `None` while it is open.
     pub(crate) ended_us: Option<u64>,
-    charged: &'a Amounts,
-    actual: Option<&'a Amounts>,
+    /// Its start, or its last heartbeat.
+    pub(super) heard_us: u64,
+    /// The simulated times at which its grant, its heartbeats and its release were applied.
+    pub(crate) signs_of_life_us: Vec<u64>,
+    pub(super) charged: &'a Amounts,
+    /// `None` unless the provider has served its call, and so bills it.
+    pub(super) actual: Option<&'a Amounts>,
 }
 
 impl<'a> Charge<'a> {
-    pub(super) fn granted(at: At, admitted: &'a Admitted, policy: &'a Policy) -> Charge<'a> {
+    pub(super) fn granted(
+        at: At,
+        caller: Caller<'a>,
+        admitted: &'a Admitted,
+        policy: &'a Policy,
+    ) -> Charge<'a> {
         Charge {
             status: Status::Open,
+            caller,
+            accounts: Vec::new(),
+            heard_us: at.now_us + admitted.start_in,
+            signs_of_life_us: vec![at.applied_us],
             policy,
             start_us: at.now_us + admitted.start_in,
             started_by_us: at.applied_us + admitted.start_in,
@@ -49,17 +67,28 @@ impl<'a> Charge<'a> {
     pub(super) fn reported(at: At, report: &'a Report, policy: &'a Policy) -> Charge<'a> {
         Charge {
             status: Status::Reported,
+            caller: Caller {
+                tenant: &report.tenant,
+                priority: report.priority.as_str(),
+                labels: &report.labels,
+            },
+            accounts: Vec::new(),
+            heard_us: at.now_us,
+            signs_of_life_us: Vec::new(),
             policy,
             start_us: at.now_us.saturating_sub(report.age),
             started_by_us: at.applied_us,
             within_us: policy.reply_window.unwrap_or(0),
             ended_us: Some(at.now_us),
             charged: &report.actual,
-            actual: None,
+            actual: Some(&report.actual),
         }
     }
 
-    pub(super) fn confirm(&mut self, sent_late_us: Option<u64>) {
+    /// Notes a heartbeat or a release.
+    pub(super) fn hear(&mut self, at: At, sent_late_us: Option<u64>) {
+        self.heard_us = self.heard_us.max(at.now_us);
+        self.signs_of_life_us.push(at.applied_us);
         self.within_us = self.within_us.min(sent_late_us.unwrap_or(u64::MAX));
     }
 
@@ -82,12 +111,15 @@ impl<'a> Charge<'a> {
         self.start_us + self.within_us + self.policy.send_spread.unwrap_or(0)
     }
 
-    /// What it counts under a limit.
-    pub(crate) fn units(&self, limit: &Limit) -> u64 {
+    /// What it counts in a dimension.
+    pub(crate) fn units(&self, dimension: &DimensionName) -> u64 {
         if self.status == Status::Refunded {
             return 0;
         }
-        let actual = self.actual.and_then(|it| it.get(&limit.dimension));
-        actual.or(self.charged.get(&limit.dimension)).unwrap_or(0)
+        if dimension.as_str() == DimensionName::MICRO_USD && self.status != Status::Open {
+            return self.price().map_or(0, |price| price.micro_usd());
+        }
+        let actual = self.actual.and_then(|it| it.get(dimension));
+        actual.or(self.charged.get(dimension)).unwrap_or(0)
     }
 }

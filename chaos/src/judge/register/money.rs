@@ -1,0 +1,113 @@
+//! What each call costs, and what the ledger must therefore have.
+
+use super::{Charge, Entered, Register, require};
+use crate::judge::Check;
+use std::collections::BTreeMap;
+use weir_admission::{DimensionName, LabelValue, LedgerPage, LedgerRow, TakeLedger, TakeOutcome};
+
+/// Calls, and their settled and estimated prices in pico-USD, by tenant and priced value.
+type Sums<'a> = BTreeMap<(Option<&'a str>, Option<&'a str>), [u128; 3]>;
+
+/// What a call costs.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Price {
+    pub(super) pico_usd: u64,
+    is_estimate: bool,
+}
+
+impl Price {
+    pub(super) fn micro_usd(self) -> u64 {
+        self.pico_usd.div_ceil(1_000_000)
+    }
+}
+
+impl<'a> Charge<'a> {
+    fn priced_value(&self) -> Option<&'a str> {
+        self.caller.value(self.policy.prices.keys().next()?)
+    }
+
+    /// The price of a use, in which the charge stands for what is unknown; `None` without prices.
+    pub(super) fn price_of(&self, used: impl Fn(&DimensionName) -> Option<u64>) -> Option<Price> {
+        let by_value = self.policy.prices.values().next()?;
+        let own = self.priced_value().and_then(|value| by_value.get(value));
+        let mut price = Price::default();
+        for (dimension, each) in own.or(by_value.get(LabelValue::OTHERS))? {
+            let units = used(dimension).or(self.charged.get(dimension));
+            price.pico_usd += each * units.unwrap_or(0);
+            price.is_estimate |= used(dimension).is_none();
+        }
+        Some(price)
+    }
+
+    /// What the provider bills; `None` unless it has served the call.
+    pub(super) fn price(&self) -> Option<Price> {
+        let actual = self.actual?;
+        self.price_of(|dimension| actual.get(dimension))
+    }
+
+    /// True if a release of this ended grant may name that price.
+    pub(super) fn may_cost(&self, named: Option<u64>) -> bool {
+        named.unwrap_or(0) == self.price().unwrap_or_default().pico_usd
+    }
+}
+
+impl<'a> Register<'a> {
+    /// The accountant takes only rows that it has read, so the next number must succeed.
+    pub(super) fn take(&mut self, take: &'a TakeLedger, outcome: TakeOutcome) -> Entered {
+        let takes = self.takes.len() as u64;
+        let due = if take.number == takes + 1 {
+            TakeOutcome::Taken
+        } else if self.takes.last() == Some(&take) {
+            TakeOutcome::Already
+        } else {
+            TakeOutcome::Conflict { takes }
+        };
+        if outcome == TakeOutcome::Taken {
+            self.takes.push(take);
+        }
+        require(
+            outcome == due,
+            Check::LedgerAddsUp,
+            "a take does not count exactly once",
+        )
+    }
+
+    /// Compares a ledger and all takes with the prices of the calls.
+    pub(super) fn audit_ledger(&self, ledger: &LedgerPage) -> Option<String> {
+        let (mut booked, mut due) = (Sums::new(), Sums::new());
+        let taken = self.takes.iter().flat_map(|take| &take.rows);
+        for row @ LedgerRow { tenant, value, .. } in ledger.rows.iter().chain(taken) {
+            let tenant = tenant.as_ref().map(|it| it.as_str());
+            let sums = booked.entry((tenant, value.as_ref().map(|it| it.as_str())));
+            add(
+                sums.or_default(),
+                [row.calls.into(), row.settled, row.estimated],
+            );
+        }
+        for charge in self.charges.values() {
+            let Some(price) = charge.price() else {
+                continue;
+            };
+            let sums = due.entry((Some(charge.caller.tenant.as_str()), charge.priced_value()));
+            let pico_usd = price.pico_usd.into();
+            let call = if price.is_estimate {
+                [1, 0, pico_usd]
+            } else {
+                [1, pico_usd, 0]
+            };
+            add(sums.or_default(), call);
+        }
+        let differs = |key: &&_| booked.get(*key) != due.get(*key);
+        let key = due.keys().chain(booked.keys()).find(differs)?;
+        let (booked, due) = (booked.get(key), due.get(key));
+        Some(format!(
+            "has booked {booked:?} for {key:?}, but the calls add up to {due:?}"
+        ))
+    }
+}
+
+fn add(sums: &mut [u128; 3], more: [u128; 3]) {
+    sums.iter_mut()
+        .zip(more)
+        .for_each(|(sum, more)| *sum += more);
+}

@@ -1,0 +1,90 @@
+//! Fixed windows and calendars against the true wall time. None of it is promised if most clocks are wrong.
+
+use super::caps::{by_account, sends_by_grant};
+use super::register::Registers;
+use super::{Check, Findings, Run};
+use crate::sim::EPOCH_S;
+use std::collections::BTreeMap;
+use weir_admission::limits::WALL_SKEW;
+use weir_admission::{EnforcedBy, Operation, ScopedKind, SystemOperation};
+
+const EPOCH_US: u64 = EPOCH_S * 1_000_000;
+/// How far the provider's wall clock is off, either way. The other half of what is allowed is for the cluster's error.
+const PROVIDER_SKEW_US: u64 = WALL_SKEW / 2;
+
+pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) {
+    if !run.setting.clocks_are_right {
+        return;
+    }
+    calendars(run, found);
+    for (target, register) in registers {
+        let sends = sends_by_grant(run, target, register);
+        for (account, (limit, grants)) in by_account(register) {
+            let (ScopedKind::Fixed, Some(per)) = (limit.kind, limit.per) else {
+                continue;
+            };
+            // By the clock that counts and the number of the window.
+            let mut windows = BTreeMap::<_, u64>::new();
+            for (grant, sent) in &sends {
+                let Some((charge, cap)) = grants.get(grant) else {
+                    continue;
+                };
+                let wall_us = EPOCH_US + sent.sent_us;
+                for window in windows_of(wall_us, charge.within_us, per, limit.enforced_by) {
+                    let units = windows.entry(window).or_default();
+                    *units += charge.units(&limit.dimension);
+                    if *units > *cap {
+                        let (name, index) = (&limit.name, grant.index);
+                        let what =
+                            format!("{units} units of {cap} with the grant of entry {index}");
+                        found.add(
+                            Check::WindowCaps,
+                            format!("{target}: {name} {account:?}: {what}"),
+                        );
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The windows that count a call which was sent at this wall time, at most `late_us` after its start.
+fn windows_of(wall_us: u64, late_us: u64, per: u64, by: EnforcedBy) -> Vec<(&'static str, u64)> {
+    match by {
+        EnforcedBy::Provider => vec![
+            ("behind", (wall_us - PROVIDER_SKEW_US) / per),
+            ("ahead", (wall_us + PROVIDER_SKEW_US) / per),
+        ],
+        // Near a boundary, only the cluster's clock could say on which side a call started.
+        EnforcedBy::Us => {
+            let (first, last) = (
+                (wall_us - late_us - WALL_SKEW) / per,
+                (wall_us + WALL_SKEW) / per,
+            );
+            Vec::from_iter((first == last).then_some(("ours", first)))
+        }
+    }
+}
+
+/// A calendar is stamped before it is applied, and cluster time is no faster than real time.
+fn calendars(run: &Run<'_>, found: &mut Findings) {
+    for (shard, log) in run.shards {
+        let first_us = log.batches().next().map_or(0, |(_, it)| it.stamp_us);
+        for (index, entry) in log.batches() {
+            let earliest_us = EPOCH_US + entry.stamp_us.saturating_sub(first_us) - WALL_SKEW;
+            let true_us = earliest_us..=EPOCH_US + entry.at_us + WALL_SKEW;
+            for operation in &entry.operations {
+                if let Operation::System(SystemOperation::Calendar(calendar)) = operation
+                    && !true_us.contains(&calendar.wall)
+                {
+                    let what =
+                        format!("the wall time is not {}, but in {true_us:?}", calendar.wall);
+                    found.add(
+                        Check::CalendarTrue,
+                        format!("shard {shard} entry {index}: {what}"),
+                    );
+                }
+            }
+        }
+    }
+}
