@@ -40,5 +40,6 @@ fn print_history(bytes: &[u8]) {
             println!("  {operation:?}\n    -> {outcome:?}");
         }
         plan.note(&outcomes);
+        plan.read_ledgers(&state);
     }
 }

@@ -41,6 +41,7 @@ pub fn run(bytes: &[u8]) {
             check_answer(operation, outcome);
         }
         plan.note(&outcomes);
+        plan.read_ledgers(&one);
     }
     assert_eq!(one.digest(), two.digest(), "replicas are equal");
 }
@@ -71,7 +72,11 @@ fn read_target(state: &State, entry: &Entry) {
     };
     if let Operation::Worker(WorkerOperation::Admit(admit)) = operation {
         let _ = state.explain(admit);
+        let (tenant, priority) = (&admit.tenant, Some(&admit.priority));
+        let quota = state.quota(&admit.target, tenant, priority, &admit.labels, state.now());
+        assert_eq!(quota.is_some(), state.policy(&admit.target).is_some());
     }
+    assert!(state.calendar_periods().is_some() || !state.lacks_calendar());
     let Some(target) = operation.target() else {
         return;
     };

@@ -46,10 +46,18 @@ pub enum Kind {
     Resume,
     /// A page of the list of targets.
     List,
+    /// A read of a tenant's quota.
+    Quota,
+    /// An update of a tenant.
+    Update,
+    /// A read of a ledger's page.
+    Ledger,
+    /// A take of a ledger's rows.
+    Take,
 }
 
 /// Every kind, at the index that selects it.
-pub const KINDS: [Kind; 13] = [
+pub const KINDS: [Kind; 17] = [
     Kind::Session,
     Kind::Admit,
     Kind::Release,
@@ -63,6 +71,10 @@ pub const KINDS: [Kind; 13] = [
     Kind::Explain,
     Kind::Resume,
     Kind::List,
+    Kind::Quota,
+    Kind::Update,
+    Kind::Ledger,
+    Kind::Take,
 ];
 
 /// Memory for a message: an operation without fields takes two bytes, and lists grow by doubling.
@@ -116,6 +128,12 @@ fn read(kind: Kind, bytes: &[u8]) -> Vec<Answer> {
         Kind::Delete => decoded(bytes, |it| vec![read_delete(&it)]),
         Kind::Resume => decoded(bytes, |it| vec![read_resume(&it)]),
         Kind::List => decoded(bytes, |it| only_refused(convert::page::Page::read(&it, ""))),
+        Kind::Quota => decoded(bytes, |it| only_refused(convert::accounts::read_quota(&it))),
+        Kind::Update => decoded(bytes, |it| vec![read_update(&it)]),
+        Kind::Ledger => decoded(bytes, |it| {
+            only_refused(convert::accounts::read_ledger(&it))
+        }),
+        Kind::Take => decoded(bytes, |it| vec![read_take(&it)]),
         Kind::Get => decoded(bytes, |it: v1::GetTargetRequest| {
             only_refused(convert::target::read_name(&it.target))
         }),
@@ -223,6 +241,14 @@ fn read_resume(request: &v1::ResumeTargetRequest) -> Answer {
     Ok(Operation::Admin(AdminOperation::Resume(target)))
 }
 
+fn read_update(request: &v1::UpdateTenantRequest) -> Answer {
+    convert::accounts::read_update(request).map(Operation::from)
+}
+
+fn read_take(request: &v1::TakeLedgerRequest) -> Answer {
+    convert::accounts::read_take(request).map(Operation::from)
+}
+
 /// An accepted operation round-trips through the log and the wire.
 fn accepted(operation: &Operation) {
     let batch = std::slice::from_ref(operation);
@@ -237,6 +263,8 @@ fn accepted(operation: &Operation) {
         Request::Put(put) => read_put(&resent(&put)),
         Request::Delete(delete) => read_delete(&resent(&delete)),
         Request::Resume(resume) => read_resume(&resent(&resume)),
+        Request::Update(update) => read_update(&resent(&update)),
+        Request::Take(take) => read_take(&resent(&take)),
     }
     .expect("what was accepted is accepted again");
     if let (
@@ -244,6 +272,7 @@ fn accepted(operation: &Operation) {
         Operation::Worker(WorkerOperation::Admit(before)),
     ) = (&mut again, operation)
     {
+        // It also covers labels without a value, which an operation does not keep.
         again.labels_digest = before.labels_digest;
     }
     assert_eq!(again, *operation, "it is sent as it is");

@@ -4,21 +4,25 @@
 //! and times can also come from earlier outcomes. Every byte string is a valid plan, and records have a fixed
 //! width, so that mutations stay meaningful. [`Step::bytes`] is the inverse of [`Step::arbitrary`].
 
+mod accounts;
 mod clock;
 mod number;
 mod policy;
+mod scoped;
 mod step;
 
 pub use number::Number;
 pub use policy::{LimitPlan, PolicyPlan};
+pub use scoped::{ScopedLimitPlan, ScopedPlan};
 pub use step::{Kind, Step};
 
 use arbitrary::{Arbitrary, Unstructured};
 use clock::Clock;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use weir_admission::{
-    AdminOperation, AdmitOutcome, DeletePolicy, Extend, GrantId, Operation, Outcome, PutPolicy,
-    Release, Rules, Stamp, SystemOperation, WorkerOperation, WorkerOutcome,
+    AdminOperation, AdmitOutcome, DeletePolicy, DimensionName, Extend, GrantId, LedgerPage,
+    Operation, Outcome, Policy, PutPolicy, Release, Rules, Stamp, State, SystemOperation,
+    TargetName, WorkerOperation, WorkerOutcome,
 };
 
 /// Name pools. The first target is that of the golden scripts.
@@ -31,12 +35,29 @@ pub const PRIORITIES: [&str; 4] = ["p1", "p2", "p3", "none"];
 pub const DIMENSIONS: [&str; 10] = [
     "requests", "tokens", "images", "slots", "d4", "d5", "d6", "d7", "d8", "d9",
 ];
+/// The label on which prices depend, and its values.
+const MODEL: (&str, [&str; 3]) = ("model", ["m0", "m1", "m2"]);
+/// Another label.
+const USER: (&str, [&str; 2]) = ("user", ["ann", "dee"]);
+const TIERS: [&str; 2] = ["gold", "free"];
+const ZONES: [Option<&str>; 2] = [None, Some("Asia/Kathmandu")];
 const PRINCIPALS: [&str; 2] = ["anonymous", "mallory"];
 /// Grants remembered from outcomes; the oldest are dropped.
 const GRANTS_KEPT: usize = 64;
+/// Rows of a take: fewer than a ledger can have.
+const ROWS_TAKEN: usize = 3;
 
 fn name<N, E: std::fmt::Debug>(new: impl FnOnce(&str) -> Result<N, E>, text: &str) -> N {
     new(text).expect("names of the pools are names")
+}
+
+/// The dimension of four bits. The last is money.
+fn dimension(bits: u8) -> DimensionName {
+    let text = match bits & 0x0f {
+        0x0f => DimensionName::MICRO_USD,
+        place => DIMENSIONS[usize::from(place) % DIMENSIONS.len()],
+    };
+    name(DimensionName::new, text)
 }
 
 /// One log entry.
@@ -61,6 +82,8 @@ pub struct Plan<'a> {
     clock: Clock,
     index: u64,
     grants: VecDeque<GrantId>,
+    /// What was last read of each ledger.
+    ledgers: BTreeMap<TargetName, LedgerPage>,
 }
 
 impl<'a> Plan<'a> {
@@ -72,6 +95,7 @@ impl<'a> Plan<'a> {
             clock: Clock::default(),
             index: 0,
             grants: VecDeque::new(),
+            ledgers: BTreeMap::new(),
         }
     }
 
@@ -117,6 +141,25 @@ impl<'a> Plan<'a> {
                 self.grants.pop_front();
             }
         }
+    }
+
+    /// Reads the rows that later takes name.
+    pub fn read_ledgers(&mut self, state: &State) {
+        for target in TARGETS.map(|text| name(TargetName::new, text)) {
+            if let Some(page) = state.ledger(&target, 0, ROWS_TAKEN) {
+                self.ledgers.insert(target, page);
+            }
+        }
+    }
+
+    /// The policy that follows a put.
+    fn policy(&mut self, step: &Step) -> Option<Policy> {
+        let mut policy = PolicyPlan::arbitrary(&mut self.rest).ok()?.policy();
+        if step.has(Step::SCOPED) {
+            let scoped = ScopedPlan::arbitrary(&mut self.rest).ok()?;
+            scoped.add_to(&mut policy);
+        }
+        Some(policy)
     }
 
     fn step(&mut self) -> Option<(Step, Option<Operation>)> {
@@ -169,7 +212,7 @@ impl<'a> Plan<'a> {
             Kind::Put => Operation::from(PutPolicy {
                 target: step.target(),
                 principal: step.principal(),
-                policy: PolicyPlan::arbitrary(&mut self.rest).ok()?.policy(),
+                policy: self.policy(step)?,
                 expected_version: step.expected(),
             }),
             Kind::Delete => Operation::from(DeletePolicy {
@@ -180,6 +223,12 @@ impl<'a> Plan<'a> {
             Kind::Renew => Operation::from(step.renew()),
             Kind::Upgrade => Operation::System(SystemOperation::Upgrade(Rules::NEWEST)),
             Kind::Seed => Operation::System(SystemOperation::Seed([step.number; 16])),
+            Kind::Account if step.has(Step::OTHER) => {
+                Operation::from(step.take(self.ledgers.get(&step.target())))
+            }
+            Kind::Account => Operation::from(step.update()),
+            Kind::Time if step.has(Step::OTHER) => Operation::System(SystemOperation::Tick),
+            Kind::Time => Operation::from(step.calendar(self.clock.now)),
             Kind::Nothing => return Some(None),
         }))
     }

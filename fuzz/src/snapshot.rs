@@ -7,9 +7,10 @@ use crate::kind;
 use crate::memory::{self, Memory};
 use bytes::Bytes;
 use weir_admission::{
-    AdminOperation, Admit, Amounts, AskName, CallOutcome, DeletePolicy, Extend, GrantId, Operation,
-    Policy, Principal, PutPolicy, Release, Report, Stamp, State, TargetName, TargetView,
-    TenantName, WorkerOperation,
+    AdminOperation, Admit, Amounts, AskName, Calendar, CallOutcome, DeletePolicy, DimensionName,
+    Extend, GrantId, Labels, Operation, Policy, Principal, PutPolicy, Release, Report, Stamp,
+    State, SystemOperation, TakeLedger, TargetName, TargetView, TenantName, UpdateTenant,
+    WorkerOperation,
 };
 use weir_raft::seam;
 
@@ -37,6 +38,8 @@ const MEMORY: Memory = Memory {
 const TARGETS_TRIED: usize = 3;
 /// Number of log indices to try as grants.
 const GRANTS_TRIED: u64 = 24;
+/// Number of rows to take from a ledger.
+const ROWS_TAKEN: usize = 2;
 
 /// Runs an input.
 ///
@@ -107,6 +110,7 @@ fn read_target(state: &State, name: &TargetName, now: Stamp) {
         && let Some(admit) = asks(&view).first()
     {
         let _ = state.explain(admit);
+        let _ = state.quota(name, &admit.tenant, None, &admit.labels, state.now());
     }
 }
 
@@ -116,13 +120,36 @@ fn principal() -> Principal {
 
 /// One unit of every dimension, and as many as the caps allow.
 fn costs(policy: &Policy) -> [Amounts; 2] {
-    let mut caps: Vec<_> = (policy.limits.iter())
-        .map(|limit| (limit.dimension.clone(), limit.cap))
-        .collect();
+    let plain = policy
+        .limits
+        .iter()
+        .map(|it| (it.dimension.clone(), it.cap));
+    let scoped = policy
+        .scoped_limits
+        .iter()
+        .map(|it| (it.dimension.clone(), it.cap));
+    let mut caps: Vec<_> = plain.chain(scoped).collect();
+    // Callers cannot name money where it has prices.
+    caps.retain(|(name, _)| policy.prices.is_empty() || name.as_str() != DimensionName::MICRO_USD);
     caps.sort();
     caps.dedup_by(|later, first| later.0 == first.0);
     let ones = caps.iter().map(|(name, _)| (name.clone(), 1)).collect();
     [ones, caps].map(|list| Amounts::new(list).unwrap_or_default())
+}
+
+/// A value that has a price, or else one that a limit selects.
+fn labels(policy: &Policy) -> Labels {
+    let priced =
+        (policy.prices.iter()).filter_map(|(label, values)| Some((label, values.keys().next()?)));
+    let selectors = policy.scoped_limits.iter().filter_map(|it| it.selector());
+    let selected = selectors.filter_map(|(label, values)| Some((label, values.first()?)));
+    let first = priced.chain(selected).take(1);
+    Labels::new(
+        first
+            .map(|(label, value)| (label.clone(), value.clone()))
+            .collect(),
+    )
+    .expect("one label")
 }
 
 /// Asks with both costs, exact and bounded, in each priority.
@@ -150,6 +177,7 @@ fn asks(view: &TargetView) -> Vec<Admit> {
                 dry_run: false,
                 wake: false,
                 answer_within: 0,
+                labels: labels(&view.policy),
             });
         }
     }
@@ -183,6 +211,7 @@ fn operations(state: &State, name: &TargetName) -> Vec<Operation> {
             attempt: number,
             actual: most.clone(),
             age: 1_000_000,
+            labels: admit.labels.clone(),
         }));
         batch.push(Operation::from(admit));
     }
@@ -211,7 +240,44 @@ fn operations(state: &State, name: &TargetName) -> Vec<Operation> {
             sent_late: None,
         }));
     }
+    batch.extend(on_accounts(state, &view));
     batch.extend(replaced(&view));
+    batch
+}
+
+/// Sets the clock, changes a tenant's terms, and takes the first rows of the ledger.
+fn on_accounts(state: &State, view: &TargetView) -> Vec<Operation> {
+    let own = view
+        .policy
+        .scoped_limits
+        .iter()
+        .filter(|it| it.each.is_some());
+    let update = UpdateTenant {
+        target: view.name.clone(),
+        tenant: TenantName::new("t").expect("a name"),
+        tier: Some(view.policy.tiers.keys().next().cloned()),
+        caps: own.map(|it| (it.name.clone(), Some(it.cap / 2))).collect(),
+        reset: Default::default(),
+        reset_all: true,
+        labels: labels(&view.policy),
+    };
+    let take = state
+        .ledger(&view.name, 0, ROWS_TAKEN)
+        .map(|page| TakeLedger {
+            target: view.name.clone(),
+            number: page.takes.saturating_add(1),
+            rows: page.rows,
+        });
+    let calendar = Calendar {
+        wall: state.now().as_micros(),
+        ..Calendar::default()
+    };
+    let mut batch = vec![
+        Operation::System(SystemOperation::Tick),
+        Operation::from(calendar),
+        Operation::from(update),
+    ];
+    batch.extend(take.map(Operation::from));
     batch
 }
 
@@ -227,7 +293,10 @@ fn replaced(view: &TargetView) -> Vec<Operation> {
     };
     let mut other = view.policy.clone();
     other.limits.truncate(1);
+    other.scoped_limits.reverse();
+    other.scoped_limits.pop();
     other.priorities.reverse();
+    other.priorities.sort_by_key(|it| !it.strict);
     for limit in &mut other.limits {
         limit.cap = limit.cap / 2 + 1;
     }

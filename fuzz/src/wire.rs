@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use weir_admission::{
-    AdminOperation, Amounts, CallOutcome, GrantId, Operation, Report, ShardId, TargetName,
-    WorkerOperation, shard_of,
+    AdminOperation, Amounts, CallOutcome, GrantId, Labels, Operation, Report, ShardId, TargetName,
+    UpdateTenant, WorkerOperation, shard_of,
 };
+use weir_proto::convert::accounts::write_row;
 use weir_proto::v1;
 use weir_proto::v1::session_operation::Operation as Wire;
 
@@ -22,32 +23,41 @@ pub enum Request {
     Delete(v1::DeleteTargetRequest),
     /// An operator's resume.
     Resume(v1::ResumeTargetRequest),
+    /// An operator's update of a tenant.
+    Update(v1::UpdateTenantRequest),
+    /// An operator's take of the ledger.
+    Take(v1::TakeLedgerRequest),
 }
 
-/// The request for an operation; `None` if clients cannot send it. Labels are omitted, because an operation only
-/// has their digest.
+/// The request for an operation; `None` if clients cannot send it.
 pub fn request(operation: &Operation) -> Option<Request> {
+    match operation {
+        Operation::Worker(operation) => of_worker(operation).map(Request::Session),
+        Operation::Admin(operation) => Some(of_operator(operation)),
+        Operation::System(_) => None,
+    }
+}
+
+fn of_worker(operation: &WorkerOperation) -> Option<Wire> {
     Some(match operation {
-        Operation::Worker(WorkerOperation::Admit(admit)) => {
-            Request::Session(Wire::Admit(v1::AdmitRequest {
-                target: admit.target.to_string(),
-                tenant: admit.tenant.to_string(),
-                priority: admit.priority.to_string(),
-                admission_id: text(&admit.admission_id)?,
-                attempt: admit.attempt,
-                ask: admit.ask,
-                cost: amounts(&admit.cost),
-                cost_max: amounts(&admit.cost_max),
-                labels: BTreeMap::new(),
-                deadline_us: admit.deadline.unwrap_or(0),
-                dry_run: admit.dry_run,
-                wake: admit.wake,
-                answer_within_us: admit.answer_within,
-            }))
-        }
-        Operation::Worker(WorkerOperation::Release(release)) => {
+        WorkerOperation::Admit(admit) => Wire::Admit(v1::AdmitRequest {
+            target: admit.target.to_string(),
+            tenant: admit.tenant.to_string(),
+            priority: admit.priority.to_string(),
+            admission_id: text(&admit.admission_id)?,
+            attempt: admit.attempt,
+            ask: admit.ask,
+            cost: amounts(&admit.cost),
+            cost_max: amounts(&admit.cost_max),
+            labels: labels(&admit.labels),
+            deadline_us: admit.deadline.unwrap_or(0),
+            dry_run: admit.dry_run,
+            wake: admit.wake,
+            answer_within_us: admit.answer_within,
+        }),
+        WorkerOperation::Release(release) => {
             let (outcome, retry_after_us) = outcome(release.outcome);
-            Request::Session(Wire::Release(v1::ReleaseRequest {
+            Wire::Release(v1::ReleaseRequest {
                 target: release.target.to_string(),
                 grant: grant(release.grant, &release.target),
                 actual: amounts(&release.actual),
@@ -55,47 +65,46 @@ pub fn request(operation: &Operation) -> Option<Request> {
                 retry_after_us,
                 throttled_dimension: String::new(),
                 sent_late_us: release.sent_late.unwrap_or(0),
-            }))
+            })
         }
-        Operation::Worker(WorkerOperation::Cancel(cancel)) => {
-            Request::Session(Wire::Cancel(v1::CancelRequest {
-                target: cancel.target.to_string(),
-                tenant: cancel.tenant.to_string(),
-                admission_id: text(&cancel.admission_id)?,
-                attempt: cancel.attempt,
-                ask: cancel.ask,
-            }))
-        }
-        Operation::Worker(WorkerOperation::Extend(extend)) => {
-            Request::Session(Wire::Extend(v1::ExtendRequest {
-                target: extend.target.to_string(),
-                grant: grant(extend.grant, &extend.target),
-                sent_late_us: extend.sent_late.unwrap_or(0),
-            }))
-        }
-        Operation::Worker(WorkerOperation::Report(report)) => {
-            Request::Session(Wire::Report(ungated(report)?))
-        }
-        Operation::Admin(AdminOperation::PutPolicy(put)) => Request::Put(v1::PutTargetRequest {
+        WorkerOperation::Cancel(cancel) => Wire::Cancel(v1::CancelRequest {
+            target: cancel.target.to_string(),
+            tenant: cancel.tenant.to_string(),
+            admission_id: text(&cancel.admission_id)?,
+            attempt: cancel.attempt,
+            ask: cancel.ask,
+        }),
+        WorkerOperation::Extend(extend) => Wire::Extend(v1::ExtendRequest {
+            target: extend.target.to_string(),
+            grant: grant(extend.grant, &extend.target),
+            sent_late_us: extend.sent_late.unwrap_or(0),
+        }),
+        WorkerOperation::Report(report) => Wire::Report(ungated(report)?),
+        WorkerOperation::Unwake(_) => return None,
+    })
+}
+
+fn of_operator(operation: &AdminOperation) -> Request {
+    match operation {
+        AdminOperation::PutPolicy(put) => Request::Put(v1::PutTargetRequest {
             target: put.target.to_string(),
             policy: Some(weir_proto::convert::policy::write(&put.policy)),
             expected_version: put.expected_version,
         }),
-        Operation::Admin(AdminOperation::DeletePolicy(delete)) => {
-            Request::Delete(v1::DeleteTargetRequest {
-                target: delete.target.to_string(),
-                expected_version: delete.expected_version,
-            })
-        }
-        Operation::Admin(AdminOperation::Resume(target)) => {
-            Request::Resume(v1::ResumeTargetRequest {
-                target: target.to_string(),
-            })
-        }
-        Operation::Worker(WorkerOperation::Unwake(_)) | Operation::System(_) => {
-            return None;
-        }
-    })
+        AdminOperation::DeletePolicy(delete) => Request::Delete(v1::DeleteTargetRequest {
+            target: delete.target.to_string(),
+            expected_version: delete.expected_version,
+        }),
+        AdminOperation::Resume(target) => Request::Resume(v1::ResumeTargetRequest {
+            target: target.to_string(),
+        }),
+        AdminOperation::UpdateTenant(update) => Request::Update(update_of(update)),
+        AdminOperation::TakeLedger(take) => Request::Take(v1::TakeLedgerRequest {
+            target: take.target.to_string(),
+            number: take.number,
+            rows: take.rows.iter().map(write_row).collect(),
+        }),
+    }
 }
 
 fn ungated(report: &Report) -> Option<v1::UngatedCall> {
@@ -107,7 +116,32 @@ fn ungated(report: &Report) -> Option<v1::UngatedCall> {
         attempt: report.attempt,
         actual: amounts(&report.actual),
         age_us: report.age,
+        labels: labels(&report.labels),
     })
+}
+
+/// Labels as messages have them.
+pub fn labels(labels: &Labels) -> BTreeMap<String, String> {
+    let pairs = labels.as_slice().iter();
+    pairs
+        .map(|(name, value)| (name.to_string(), value.to_string()))
+        .collect()
+}
+
+fn update_of(update: &UpdateTenant) -> v1::UpdateTenantRequest {
+    let set = (update.caps.iter()).filter_map(|(limit, cap)| Some((limit.to_string(), (*cap)?)));
+    let removed = update.caps.iter().filter(|(_, cap)| cap.is_none());
+    v1::UpdateTenantRequest {
+        target: update.target.to_string(),
+        tenant: update.tenant.to_string(),
+        tier: (update.tier.as_ref())
+            .map(|tier| tier.as_ref().map(ToString::to_string).unwrap_or_default()),
+        caps: set.collect(),
+        remove_caps: removed.map(|(limit, _)| limit.to_string()).collect(),
+        reset: update.reset.iter().map(ToString::to_string).collect(),
+        reset_all: update.reset_all,
+        labels: labels(&update.labels),
+    }
 }
 
 fn text(id: &[u8]) -> Option<String> {

@@ -1,6 +1,7 @@
 //! Generates the initial inputs of all fuzz targets in `seeds/` from the fixtures, golden scripts and policy files
 //! of the other crates: `cargo run --example seeds`.
 
+mod accounts;
 mod script;
 
 use prost::Message;
@@ -49,8 +50,10 @@ fn main() -> Result<(), Failure> {
         }
     }
     for (name, text) in files(&root.join("admission/tests/scripts"))? {
-        seeds.script(&name, &String::from_utf8(text)?)?;
+        seeds.plan(&name, &Script::plan(&String::from_utf8(text)?)?)?;
     }
+    seeds.plan("accounts", &accounts::plan())?;
+    seeds.account_reads()?;
     for file in [
         "deploy/config/policy.toml",
         "node/policy/tests/it/examples.toml",
@@ -112,6 +115,33 @@ impl Seeds {
         self.put("snapshot", &name, of(snapshot::Kind::Body), &body)
     }
 
+    fn request(
+        &self,
+        name: &str,
+        of: client_frame::Kind,
+        request: &impl Message,
+    ) -> Result<(), Failure> {
+        let (name, kind) = (format!("{name}-{of:?}"), kind(&client_frame::KINDS, of));
+        self.put("client_frame", &name, Some(kind), &request.encode_to_vec())
+    }
+
+    /// They are no operations, so no plan has them.
+    fn account_reads(&self) -> Result<(), Failure> {
+        let quota = v1::GetQuotaRequest {
+            target: "api/x".into(),
+            tenant: "t".into(),
+            priority: "p1".into(),
+            labels: [("model".into(), "m0".into())].into(),
+        };
+        self.request("accounts", client_frame::Kind::Quota, &quota)?;
+        let page = v1::ReadLedgerRequest {
+            target: "api/x".into(),
+            page_size: 2,
+            page_token: format!("{:032x}", 7),
+        };
+        self.request("accounts", client_frame::Kind::Ledger, &page)
+    }
+
     /// The messages that clients and operators send for these operations.
     fn operations(&self, name: &str, operations: &[Operation]) -> Result<(), Failure> {
         let of = |of| Some(kind(&client_frame::KINDS, of));
@@ -133,21 +163,22 @@ impl Seeds {
                     });
                 }
                 Some(Request::Put(put)) => {
-                    let bytes = put.encode_to_vec();
-                    self.put("client_frame", name, of(client_frame::Kind::Put), &bytes)?;
+                    self.request(name, client_frame::Kind::Put, &put)?;
                     if let Some(policy) = &put.policy {
                         let file = weir_policy::write(&put.target, policy);
                         self.put("policy_file", name, None, file.as_bytes())?;
                     }
                 }
                 Some(Request::Delete(delete)) => {
-                    let bytes = delete.encode_to_vec();
-                    self.put("client_frame", name, of(client_frame::Kind::Delete), &bytes)?;
+                    self.request(name, client_frame::Kind::Delete, &delete)?
                 }
                 Some(Request::Resume(resume)) => {
-                    let bytes = resume.encode_to_vec();
-                    self.put("client_frame", name, of(client_frame::Kind::Resume), &bytes)?;
+                    self.request(name, client_frame::Kind::Resume, &resume)?
                 }
+                Some(Request::Update(update)) => {
+                    self.request(name, client_frame::Kind::Update, &update)?
+                }
+                Some(Request::Take(take)) => self.request(name, client_frame::Kind::Take, &take)?,
                 None => {}
             }
         }
@@ -219,14 +250,14 @@ impl Seeds {
         self.put("stored", "hard-state", Some(of), &hard)
     }
 
-    /// A golden script as a plan, as client messages, and as its final state.
-    fn script(&self, name: &str, text: &str) -> Result<(), Failure> {
-        let bytes = Script::plan(text)?;
-        self.put("apply", name, None, &bytes)?;
-        let mut plan = Plan::new(&bytes);
+    /// A plan as it is, as client messages, and as its final state.
+    fn plan(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
+        self.put("apply", name, None, bytes)?;
+        let mut plan = Plan::new(bytes);
         let (mut state, mut operations) = (State::default(), Vec::new());
         while let Some(entry) = plan.entry() {
             plan.note(&state.apply(entry.index, entry.stamp, &entry.batch));
+            plan.read_ledgers(&state);
             operations.extend(entry.batch);
         }
         self.state(name, &state)?;

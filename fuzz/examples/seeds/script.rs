@@ -163,7 +163,12 @@ impl Script {
                 step.cost_max[0] = Number::of_units(find(args, "holds").map_or(Ok(0), str::parse)?);
                 step.span = Number::of_span(find(args, "used").map_or(Ok(0), str::parse)?);
             }
-            Kind::Resume | Kind::Upgrade | Kind::Seed | Kind::Nothing => {}
+            Kind::Account
+            | Kind::Time
+            | Kind::Resume
+            | Kind::Upgrade
+            | Kind::Seed
+            | Kind::Nothing => {}
         }
         if let Some(late) = find(args, "within").or(find(args, "late")) {
             step.what |= Step::SLOW;

@@ -1,11 +1,11 @@
 //! Policies encoded in a few bytes.
 
-use super::{DIMENSIONS, Number, PRIORITIES, TENANTS, name};
+use super::{Number, PRIORITIES, TENANTS, dimension, name};
 use arbitrary::{Arbitrary, Unstructured};
 use weir_admission::limits::{HORIZON_DEFAULT, LIMITS_MAX, SIGMAS_MILLI_DEFAULT, WEIGHT_MAX};
 use weir_admission::{
-    Blocks, DimensionName, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, LimitName,
-    Policy, Priority, PriorityName, ProviderCounts, RegionName, TenantName,
+    Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, LimitName, Policy, Priority,
+    PriorityName, ProviderCounts, RegionName, TenantName,
 };
 
 /// A limit, not necessarily valid.
@@ -42,19 +42,12 @@ impl LimitPlan {
         bytes
     }
 
-    fn limit(&self) -> Limit {
-        let (place, suffix) = (usize::from(self.name & 0x0f), self.name >> 4);
-        let dimension = DIMENSIONS[place % DIMENSIONS.len()];
-        let text = match suffix {
-            0 => dimension.to_owned(),
-            _ => format!("{dimension} {suffix}"),
-        };
+    pub(super) fn limit(&self) -> Limit {
         let per = self.per.span();
         let either = |bit, set, unset| if self.shape & bit != 0 { set } else { unset };
-        let dimension = name(DimensionName::new, dimension);
         let plain = Limit::new(
-            name(LimitName::new, &text),
-            dimension,
+            limit_name(self.name),
+            dimension(self.name),
             self.cap.units(),
             per,
         );
@@ -79,6 +72,15 @@ impl LimitPlan {
             ..plain
         }
     }
+}
+
+/// See [`LimitPlan::name`].
+pub(super) fn limit_name(bits: u8) -> LimitName {
+    let text = match bits >> 4 {
+        0 => dimension(bits).to_string(),
+        suffix => format!("{} {suffix}", dimension(bits)),
+    };
+    name(LimitName::new, &text)
 }
 
 /// A policy, not necessarily valid.
@@ -178,6 +180,7 @@ impl PolicyPlan {
             },
             alone_for: [0, 0, 1_000_000, 120_000_000][usize::from(self.knobs >> 2 & 3)],
             home: (self.knobs & 3 == 3).then(|| name(RegionName::new, "eu")),
+            ..Policy::default()
         }
     }
 }

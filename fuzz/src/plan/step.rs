@@ -1,12 +1,14 @@
 //! One record of a plan: the encoding of an operation.
 
-use super::{DIMENSIONS, Number, PRINCIPALS, PRIORITIES, TARGETS, TENANTS, name};
+use super::{MODEL, Number, PRINCIPALS, PRIORITIES, TARGETS, TENANTS, USER, dimension, name};
+use crate::wire;
 use arbitrary::Arbitrary;
 use weir_admission::limits::UNITS_MAX;
 use weir_admission::{
-    Admit, Amounts, AskName, BranchId, CallOutcome, DimensionName, Principal, PriorityName,
-    RegionName, Renew, Report, TargetName, TenantName,
+    Admit, Amounts, AskName, BranchId, CallOutcome, LabelName, LabelValue, Labels, Principal,
+    PriorityName, RegionName, Renew, Report, TargetName, TenantName,
 };
+use weir_proto::convert::labels_digest;
 
 /// An operation and its time.
 #[derive(Arbitrary, Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,6 +61,10 @@ pub enum Kind {
     Renew,
     /// The seed.
     Seed,
+    /// An update of a tenant, or a take of the ledger.
+    Account,
+    /// A calendar, or a tick.
+    Time,
     /// Nothing; only time passes.
     Nothing,
 }
@@ -76,10 +82,10 @@ impl Step {
         Kind::Seed,
         Kind::Nothing,
         Kind::Admit,
-        Kind::Admit,
+        Kind::Account,
         Kind::Upgrade,
         Kind::Unwake,
-        Kind::Release,
+        Kind::Time,
         Kind::Resume,
         Kind::Renew,
     ];
@@ -105,6 +111,12 @@ impl Step {
     pub const BY_INDEX: u8 = 0x80;
     /// For puts and deletes: `number` is the expected version.
     pub const EXPECTS: u8 = 0x80;
+    /// For asks, reports and updates: there are labels.
+    pub const LABELLED: u8 = 0x80;
+    /// For puts: a [`ScopedPlan`](super::ScopedPlan) follows the policy.
+    pub const SCOPED: u8 = 0x08;
+    /// For [`Kind::Account`] and [`Kind::Time`]: the second of their operations.
+    pub const OTHER: u8 = 0x40;
 
     /// The operation of the step.
     pub fn kind(&self) -> Kind {
@@ -131,13 +143,24 @@ impl Step {
         name(TargetName::new, TARGETS[usize::from(self.who & 3)])
     }
 
-    fn tenant(&self) -> TenantName {
+    pub(super) fn tenant(&self) -> TenantName {
         name(TenantName::new, TENANTS[usize::from(self.who >> 2 & 3)])
     }
 
     fn id(&self) -> Box<[u8]> {
         // Eight ids, `a` to `h`.
         Box::from([b'a' + (self.who >> 4 & 7)])
+    }
+
+    /// They follow from the id, so that the asks of a call agree.
+    pub(super) fn labels(&self) -> Labels {
+        let id = usize::from(self.who >> 4 & 7);
+        let labels = [(MODEL.0, MODEL.1.get(id & 3)), (USER.0, USER.1.get(id % 3))];
+        let labels = labels.into_iter().filter(|_| self.has(Step::LABELLED));
+        let labels = labels.filter_map(|(label, value)| {
+            Some((name(LabelName::new, label), name(LabelValue::new, value?)))
+        });
+        Labels::new(labels.collect()).expect("two labels")
     }
 
     pub(super) fn principal(&self) -> Principal {
@@ -163,15 +186,10 @@ impl Step {
     }
 
     pub(super) fn amounts(&self, costs: [Number; 2]) -> Amounts {
-        let (first, second) = (self.dimensions & 0x0f, self.dimensions >> 4);
-        let places = [first, second].map(|place| usize::from(place) % DIMENSIONS.len());
-        let mut list: Vec<_> = (places.into_iter().zip(costs))
-            .map(|(place, cost)| {
-                let units = cost.units().min(UNITS_MAX);
-                (name(DimensionName::new, DIMENSIONS[place]), units)
-            })
-            .collect();
-        if places[0] == places[1] || self.has(Step::ONE_COST) {
+        let dimensions = [self.dimensions, self.dimensions >> 4].map(dimension);
+        let units = costs.map(|cost| cost.units().min(UNITS_MAX));
+        let mut list: Vec<_> = dimensions.into_iter().zip(units).collect();
+        if list[0].0 == list[1].0 || self.has(Step::ONE_COST) {
             list.truncate(1);
         }
         Amounts::new(list).expect("two dimensions")
@@ -221,6 +239,7 @@ impl Step {
             attempt,
             ask,
         } = self.ask_name();
+        let labels = self.labels();
         Admit {
             target,
             tenant,
@@ -235,7 +254,8 @@ impl Step {
             } else {
                 Amounts::default()
             },
-            labels_digest: 0,
+            labels_digest: labels_digest(&wire::labels(&labels)),
+            labels,
             deadline: self.has(Step::DEADLINE).then(|| self.span.span()),
             dry_run: self.has(Step::DRY_RUN),
             wake: self.has(Step::WAKE),
@@ -277,6 +297,7 @@ impl Step {
             attempt: ask.attempt,
             actual: self.amounts(self.cost),
             age: self.span.span(),
+            labels: self.labels(),
         }
     }
 }

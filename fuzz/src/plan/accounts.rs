@@ -1,0 +1,89 @@
+//! The steps that concern accounts: terms, takes and calendars.
+
+use super::policy::limit_name;
+use super::{Number, Step, TIERS, ZONES, name};
+use weir_admission::{
+    Calendar, CalendarPeriod, CalendarUnit, LedgerPage, TakeLedger, TierName, UpdateTenant,
+    ZoneName,
+};
+
+/// The wall time at which a plan begins, in microseconds since 1970.
+const EPOCH_US: u64 = 1_800_000_000_000_000;
+const DAY_US: u64 = 86_400_000_000;
+
+impl Step {
+    /// `dimensions` names a limit as a policy does, and the first cost is a cap. `number` has two bits for the tier, two for
+    /// the cap, and one each for resetting that limit and all.
+    pub(super) fn update(&self) -> UpdateTenant {
+        let limit = limit_name(self.dimensions);
+        let tier = |place: usize| Some(name(TierName::new, TIERS[place]));
+        let cap = match self.number >> 2 & 3 {
+            0 => None,
+            1 => Some(None),
+            _ => Some(Some(self.cost[0].units())),
+        };
+        let reset = (self.number & 0x10 != 0).then(|| limit.clone());
+        UpdateTenant {
+            target: self.target(),
+            tenant: self.tenant(),
+            tier: match self.number & 3 {
+                0 => None,
+                1 => Some(None),
+                place => Some(tier(usize::from(place & 1))),
+            },
+            caps: cap.map(|cap| (limit, cap)).into_iter().collect(),
+            reset: reset.into_iter().collect(),
+            reset_all: self.number & 0x20 != 0,
+            labels: self.labels(),
+        }
+    }
+
+    /// Takes the rows that were read. The low two bits of `number` are added to their takes, and the first cost to a sum.
+    pub(super) fn take(&self, read: Option<&LedgerPage>) -> TakeLedger {
+        let mut rows = read.map(|page| page.rows.clone()).unwrap_or_default();
+        if let Some(row) = rows.last_mut() {
+            row.settled = row.settled.saturating_add(self.cost[0].units().into());
+        }
+        TakeLedger {
+            target: self.target(),
+            number: read.map_or(0, |page| page.takes) + u64::from(self.number & 3),
+            rows,
+        }
+    }
+
+    /// The clock is ahead by `span` and behind by the first cost. The second is the length of days and months, if it is set,
+    /// and the low bits of `number` leave periods out.
+    pub(super) fn calendar(&self, now_us: u64) -> Calendar {
+        let wall = EPOCH_US
+            .saturating_add(now_us)
+            .saturating_add(self.span.span());
+        let wall = wall.saturating_sub(self.cost[0].span());
+        let units = [
+            (CalendarUnit::Day, DAY_US),
+            (CalendarUnit::Month, 30 * DAY_US),
+        ];
+        let periods = units
+            .into_iter()
+            .flat_map(|unit| ZONES.map(|zone| (unit, zone)));
+        let periods = periods
+            .enumerate()
+            .filter(|(at, _)| self.number >> *at & 1 == 0);
+        let ends = periods.map(|(_, ((unit, usual_us), zone))| {
+            let length_us = match self.cost[1] {
+                Number(0) => usual_us,
+                set => set.span().max(1),
+            };
+            let end = |n: usize| {
+                (wall / length_us)
+                    .saturating_add(n as u64 + 1)
+                    .saturating_mul(length_us)
+            };
+            let zone = zone.map(|zone| name(ZoneName::new, zone));
+            (CalendarPeriod { unit, zone }, std::array::from_fn(end))
+        });
+        Calendar {
+            wall,
+            ends: ends.collect(),
+        }
+    }
+}
