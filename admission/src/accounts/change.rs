@@ -11,7 +11,7 @@ use super::{Accounts, Setup};
 use crate::limits::{HORIZON_MAX, SCOPED_LIMITS_MAX, SWEEP_PER_OPERATION_MAX, WINDOW_KNOB_MAX};
 use crate::meters::{Dimensions, MeterSet, Traffic};
 use crate::types::time::Time;
-use crate::{Calendar, CalendarPeriod, Micros, Policy, Rules, ScopedKind, ScopedLimit};
+use crate::{Calendar, CalendarPeriod, Kind, Micros, Policy, Rules, ScopedKind, ScopedLimit};
 use std::cmp::Reverse;
 
 /// What the limits of the whole target and the scoped ones allow together; see the methods of [`MeterSet`].
@@ -99,33 +99,23 @@ impl Accounts {
             let was_in_force = matches!(found, Some((None, _)));
             let new = || Tracked::new(self.setup.new_id(), *scope, limit);
             let mut tracked = found.map_or_else(new, |(_, tracked)| tracked);
-            tracked.follow(limit, dimensions);
-            let replaced = old.iter().filter(|(retired, old)| {
-                !was_in_force && retired.is_none() && tracked.replaces(old)
-            });
+            let shape = Shape::of(limit);
+            let replaces = |old: &Tracked| old.scope == *scope && shape.is_related_to(&old.shape);
+            let replaced = old
+                .iter()
+                .filter(|(retired, old)| !was_in_force && retired.is_none() && replaces(old));
             let replaced: Vec<_> = replaced.map(|(_, old)| old).collect();
             let overlapping = overlapping.into_iter().filter(|(other, _)| other != scope);
             let others = overlapping
                 .map(|(_, used)| used)
                 .reduce(u64::saturating_add);
-            if let Some(shared) = &mut tracked.meter {
-                // Only a limit of whose calls nothing is known assumes its `initial_use`.
-                let is_unknown = is_new && replaced.is_empty() && others.is_none();
-                let traffic = if is_unknown { traffic } else { &shared.traffic };
-                shared.meters.put(
-                    now,
-                    &with_limits(policy, vec![limit.as_limit()]),
-                    dimensions,
-                    traffic,
-                    Rules::V4,
-                );
-            }
-            self.inherit(
-                now,
-                (&mut tracked, limit.cap),
-                &replaced,
-                others.unwrap_or(0),
-            );
+            // Only a limit of whose calls nothing is known assumes its `initial_use`.
+            let is_unknown = is_new && replaced.is_empty() && others.is_none();
+            let meter = with_limits(policy, vec![limit.as_limit()]);
+            let lost = tracked.put_meter(now, &meter, dimensions, is_unknown.then_some(traffic));
+            tracked.follow(limit, dimensions);
+            let others = others.unwrap_or(0).saturating_add(lost);
+            self.inherit(now, (&mut tracked, limit.cap), &replaced, others);
             self.setup.limits.push(tracked);
         }
         self.setup.retire(now, old);
@@ -296,8 +286,29 @@ impl Shape {
 }
 
 impl Tracked {
-    fn replaces(&self, old: &Tracked) -> bool {
-        self.scope == old.scope && self.shape.is_related_to(&old.shape)
+    /// Gives its meter, if it has one, the one limit of a policy. `traffic` stands in for its own. Returns the use that a
+    /// bucket could not hand over to a sliding window, for lack of a log.
+    fn put_meter(
+        &mut self,
+        now: Time,
+        policy: &Policy,
+        dimensions: &Dimensions,
+        traffic: Option<&Traffic>,
+    ) -> u64 {
+        let was_bucket = self.shape.kind == ScopedKind::Bucket;
+        let before = self.used(now, None);
+        if let Some(shared) = &mut self.meter {
+            let traffic = traffic.unwrap_or(&shared.traffic);
+            shared
+                .meters
+                .put(now, policy, dimensions, traffic, Rules::V4);
+        }
+        let needs_log = was_bucket && policy.limits.iter().any(|it| it.kind == Kind::Sliding);
+        if needs_log {
+            before.saturating_sub(self.used(now, None))
+        } else {
+            0
+        }
     }
 }
 

@@ -132,13 +132,7 @@ impl Counter {
                 }
                 fits.after(periods(units).saturating_mul(per))
             }
-            Counter::Bucket(bucket) => {
-                let owed = bucket.owed(now).saturating_add(product(units, per));
-                now.after(divided_up(
-                    owed.saturating_sub(product(cap, gauge.depth)),
-                    cap,
-                ))
-            }
+            Counter::Bucket(bucket) => now.after(bucket.wait(gauge, need)),
             Counter::Fixed(_) | Counter::Slots(_) if missing() == 0 => now,
             Counter::Fixed(tally) => {
                 let later = periods(tally.within(gauge.window).carried.saturating_add(units));
@@ -254,6 +248,24 @@ impl Bucket {
             return 0;
         }
         product(self.full_at.since(at), self.rate).saturating_add(u128::from(self.rest))
+    }
+
+    /// The time until a cost fits behind those ahead.
+    fn wait(&self, gauge: &Gauge, need: Need) -> Micros {
+        let (owed, depth) = (self.owed(gauge.now), product(gauge.cap, gauge.depth));
+        let missing = |units| {
+            owed.saturating_add(product(units, gauge.per))
+                .saturating_sub(depth)
+        };
+        let all = missing(need.cost.saturating_add(need.ahead));
+        // Until the next charge it refills at the rate of the last, whatever the cap is now.
+        let first = if self.rate == gauge.cap {
+            0
+        } else {
+            missing(need.cost).min(owed)
+        };
+        divided_up(first, self.rate)
+            .saturating_add(divided_up(all.saturating_sub(first), gauge.cap))
     }
 
     fn owe(&mut self, at: Time, owed: u128, rate: u64) {

@@ -186,8 +186,18 @@ impl Queues {
     }
 
     /// The cost of the foremost head in the account's other queues, if that goes `before` a call.
-    pub(super) fn head_before(&self, stop: Stop, before: Precedence) -> Option<&Units> {
+    ///
+    /// A call that `is_next` in its queue goes as early as that queue's head, which may be an older call of a lower
+    /// priority. Otherwise it could wait for another head that waits for this one, which waits for the call.
+    pub(super) fn head_before(
+        &self,
+        stop: Stop,
+        before: Precedence,
+        is_next: bool,
+    ) -> Option<&Units> {
         let siblings = &self.by_account.get(&stop.account)?.queues;
+        let own = is_next.then(|| self.by_id.get(stop.queue)?.head).flatten();
+        let before = own.map_or(before, |head| head.precedence.min(before));
         let (_, id) = siblings
             .range(..(before, 0))
             .find(|(_, id)| *id != stop.queue)?;
@@ -231,15 +241,6 @@ impl Queues {
             from = std::ops::Bound::Excluded(*place);
             Some([*first, *last])
         })
-    }
-
-    /// True if the account of a queue has others too.
-    pub(crate) fn has_siblings(&self, id: QueueId) -> bool {
-        let siblings = self
-            .by_id
-            .get(id)
-            .and_then(|queue| self.by_account.get(&queue.account));
-        siblings.is_some_and(|siblings| siblings.queues.len() > 1)
     }
 
     /// Checks the queues against all tickets that have places in them.
@@ -292,11 +293,7 @@ impl Queues {
 /// Following the tickets.
 impl Queues {
     /// The order of a stop's queue, which is created if it is missing.
-    pub(super) fn open(&mut self, now: Time, stop: Stop, policy: &Policy) -> &mut FairQueue {
-        if self.by_id.get(stop.queue).is_none() {
-            // They need their heads from now on.
-            self.account_changed(now, stop.account);
-        }
+    pub(super) fn open(&mut self, stop: Stop, policy: &Policy) -> &mut FairQueue {
         let queue = self.by_id.get_or_insert_with(stop.queue, || {
             let mut order = FairQueue::new(Rules::V4);
             order.put(policy);

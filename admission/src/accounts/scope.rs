@@ -181,6 +181,18 @@ impl Accounts {
         owner ^ shared_account(scope.id)
     }
 
+    /// True if calls of one account can go on to different ones. Even a lone queue then needs its head, or calls of
+    /// another route that always fit would pass it for ever.
+    pub(crate) fn routes_fork(&self) -> bool {
+        let mut later = self
+            .setup
+            .scopes
+            .iter()
+            .skip(1)
+            .filter(|scope| !scope.limits.is_empty());
+        later.any(|scope| scope.only.is_some() || scope.label().is_some())
+    }
+
     /// The route of a call.
     pub(crate) fn route(
         &self,

@@ -143,7 +143,7 @@ impl Accounts {
                 waiter.holding,
             );
             let credit_ns = self.slot_credit_ns(now, caller, stop);
-            let order = self.queues.open(now, stop, caller.policy);
+            let order = self.queues.open(stop, caller.policy);
             if credit_ns > 0 {
                 order.widen_credit(credit_ns);
                 order.forfeit(member);

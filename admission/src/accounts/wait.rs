@@ -213,10 +213,11 @@ impl Accounts {
                 let tag = seat.map_or_else(|| order.next_place(member).tag, |seat| seat.tag);
                 order.ahead(member.rank, Place { tag, serial }, among)
             });
-        if let Some(units) = self
-            .queues
-            .head_before(stop, precedence(waiter.caller.policy, member.rank, serial))
-        {
+        if let Some(units) = self.queues.head_before(
+            stop,
+            precedence(waiter.caller.policy, member.rank, serial),
+            ahead.count == 0,
+        ) {
             ahead.add(&Sums {
                 units: *units,
                 share: 0,

@@ -8,7 +8,7 @@ use crate::gate::Target;
 use crate::gate::ask::earliest_start::{EarliestStart, Wait};
 use crate::gate::ask::{Ask, Claim};
 use crate::gate::waiting::Return;
-use crate::limits::{RETRY_IN_MIN, WAKE_GRACE};
+use crate::limits::{HOLDING_START, RETRY_IN_MIN, WAKE_GRACE};
 use crate::meters::Start;
 use crate::queue::Event;
 use crate::queue::ticket::{Presence, Ticket};
@@ -187,7 +187,11 @@ impl Target {
         let (answer, is_early) = match progress.blocked {
             Some((_, wait)) => {
                 let line = self.wait(now, ask.member.rank, call.claim.place, &call.claim.charge);
-                let (retry_in, is_early) = self.retry_blocked(&wait, ask.wake);
+                let later = progress
+                    .longest
+                    .map_or(0, |it| it.shortest.time)
+                    .max(line.expected);
+                let (retry_in, is_early) = self.retry_blocked(&wait, later, ask);
                 (self.deferred_by(progress, &line, retry_in), is_early)
             }
             None => match self.earliest_start(now, ask, call.claim) {
@@ -279,10 +283,10 @@ impl Target {
 
     /// When a blocked caller should return. Only an operation makes its call eligible, and there may be no other than its
     /// own ask. So even one that can be woken comes in time, unless it waits for a release. True if that is
-    /// [early](Return::is_early).
-    fn retry_blocked(&self, wait: &AccountWait, wake: bool) -> (Micros, bool) {
+    /// [early](Return::is_early). `later` is the longest wait anywhere on its route.
+    fn retry_blocked(&self, wait: &AccountWait, later: Micros, ask: &Ask<'_>) -> (Micros, bool) {
         let (longest, shortest) = (wait.longest, wait.shortest);
-        let sleep = if wake && longest.is_for_slots {
+        let sleep = if ask.wake && longest.is_for_slots {
             longest.time.saturating_mul(2).saturating_add(WAKE_GRACE)
         } else {
             let expected = self.expected(shortest.time, longest.time);
@@ -294,6 +298,17 @@ impl Target {
                 0
             })
         };
+        // Slots may be kept for calls that wait further on, or held far longer than those of calls that have just failed
+        // at once. Polling for them all that time would flood the log.
+        let backoff = RETRY_IN_MIN
+            .saturating_mul(ask.id.ask.into())
+            .min(HOLDING_START);
+        let least = if longest.is_for_slots {
+            backoff.max(later / 2)
+        } else {
+            0
+        };
+        let sleep = sleep.max(least);
         let most = self.return_within(shortest.time, longest.time);
         (sleep.min(most).max(RETRY_IN_MIN), sleep > most)
     }

@@ -391,7 +391,7 @@ impl Target {
 
     fn head_of(&self, id: QueueId) -> Option<Head> {
         let queues = self.accounts.queues();
-        if !queues.has_siblings(id) {
+        if !self.accounts.routes_fork() {
             return None;
         }
         let ends = queues
