@@ -11,6 +11,7 @@
     reason = "only tests use the model, and it should stop where it meets the unexpected"
 )]
 
+mod accounts;
 mod admit;
 mod ends;
 mod estimate;
@@ -21,6 +22,7 @@ mod policy;
 mod time;
 mod view;
 
+pub use accounts::Auditor;
 use meter::Meter;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{

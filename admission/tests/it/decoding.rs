@@ -1,5 +1,6 @@
 //! Untrusted bytes are rejected or decode to a valid state, and never cause a panic.
 
+use crate::history::{Scope, cases, history};
 use crate::make::{limit, policy, put};
 use proptest::prelude::*;
 use weir_admission::{Kind, Limit, Operation, Stamp, State, SystemOperation};
@@ -43,6 +44,34 @@ proptest! {
         if let Ok(other) = State::decode(&bytes) {
             prop_assert_eq!(other.check(), Ok(()));
             prop_assert_eq!(other.encode(), bytes);
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(cases(48))]
+
+    #[test]
+    fn a_corrupt_state_with_accounts_is_rejected_or_goes_on(
+        history in history(Scope::Accounts, 30),
+        changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 24),
+    ) {
+        let (entries, _) = history.run();
+        let (earlier, later) = entries.split_at(entries.len().div_ceil(2));
+        let mut state = State::default();
+        for entry in earlier {
+            state.apply(entry.index, Stamp::from_micros(entry.now), &entry.batch);
+        }
+        let bytes = state.encode();
+        for (at, byte) in changes {
+            let mut bytes = bytes.clone();
+            *at.get_mut(&mut bytes) = byte;
+            if let Ok(mut other) = State::decode(&bytes) {
+                prop_assert!(other.encode() == bytes);
+                for entry in later {
+                    other.apply(entry.index, Stamp::from_micros(entry.now), &entry.batch);
+                }
+            }
         }
     }
 }

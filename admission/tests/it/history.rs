@@ -5,14 +5,16 @@
 //! so it stays meaningful when proptest shrinks it. A [`Driver`] turns it into operations, using what a fleet
 //! of clients would know from the answers so far.
 
+mod accounts;
 mod describe;
 mod driver;
 mod policies;
 mod renewals;
 
+pub(crate) use accounts::{LABELLED_IDS, labels};
 pub(crate) use describe::describe;
 pub(crate) use driver::{Driver, Entry, target};
-pub(crate) use policies::{Scope, policy};
+pub(crate) use policies::{Scope, policy, tenant};
 
 use proptest::prelude::*;
 use std::fmt;
@@ -164,6 +166,9 @@ pub(crate) enum Act {
         expect: Option<u64>,
     },
     Renew(renewals::Renewal),
+    Chore(accounts::Chore),
+    /// The n-th of the deferred callers, by when they are due, asks again.
+    Return(usize),
     Resume {
         target: usize,
     },
@@ -215,6 +220,14 @@ pub(crate) fn cases(usual: u32) -> ProptestConfig {
     }
 }
 
+/// A history with or without accounts.
+pub(crate) fn any_history(steps: usize) -> impl Strategy<Value = History> {
+    prop_oneof![
+        history(Scope::Everything, steps),
+        history(Scope::Accounts, steps / 2)
+    ]
+}
+
 pub(crate) fn history(scope: Scope, steps: usize) -> impl Strategy<Value = History> {
     let policies = prop::collection::vec(policy(scope), 1..4);
     let steps = prop::collection::vec(step(scope), 1..steps);
@@ -224,14 +237,22 @@ pub(crate) fn history(scope: Scope, steps: usize) -> impl Strategy<Value = Histo
                 other.limits.clone_from(&first.limits);
             }
         }
+        if let (Scope::SteadyAccounts, Some((first, others))) = (scope, policies.split_first_mut())
+        {
+            others
+                .iter_mut()
+                .for_each(|other| accounts::count_like(other, first));
+        }
         History { policies, steps }
     })
 }
 
 fn step(scope: Scope) -> impl Strategy<Value = Step> {
+    // Account queues fill only if many calls come before the first lapse.
+    let most = if scope.has_accounts() { 9 } else { 4 };
     prop_oneof![
         2 => wait().prop_map(Step::Wait),
-        3 => prop::collection::vec(act(scope), 0..4).prop_map(Step::Batch),
+        3 => prop::collection::vec(act(scope), 0..most).prop_map(Step::Batch),
     ]
 }
 
@@ -249,10 +270,15 @@ fn wait() -> impl Strategy<Value = Wait> {
     ]
 }
 
-fn call() -> impl Strategy<Value = CallRef> {
+fn call(scope: Scope) -> impl Strategy<Value = CallRef> {
     // Most operations go to the first target.
     let target = prop_oneof![4 => Just(0), 1 => 0..TARGETS];
-    (target, 0..TENANTS, 0..IDS).prop_map(|(target, tenant, id)| CallRef { target, tenant, id })
+    let ids = if scope.has_accounts() {
+        LABELLED_IDS
+    } else {
+        IDS
+    };
+    (target, 0..TENANTS, 0..ids).prop_map(|(target, tenant, id)| CallRef { target, tenant, id })
 }
 
 fn which() -> impl Strategy<Value = Which> {
@@ -302,12 +328,15 @@ fn late() -> impl Strategy<Value = Option<u64>> {
     prop::option::of(prop_oneof![3 => 1..30_000u64, 3 => 1..600_000u64, 1 => 1..20_000_000u64])
 }
 
-fn act(scope: Scope) -> BoxedStrategy<Act> {
-    let rarely = || prop::bool::weighted(0.03);
+fn rarely() -> impl Strategy<Value = bool> {
+    prop::bool::weighted(0.03)
+}
+
+fn ask(scope: Scope) -> impl Strategy<Value = Act> {
     let deadline =
         prop_oneof![3 => Just(None), 1 => prop_oneof![Just(0), 0..100_000u64].prop_map(Some)];
-    let ask = (
-        call(),
+    (
+        call(scope),
         which(),
         cost(),
         deadline,
@@ -325,7 +354,12 @@ fn act(scope: Scope) -> BoxedStrategy<Act> {
                 dry,
                 stranger,
             },
-        );
+        )
+}
+
+fn act(scope: Scope) -> BoxedStrategy<Act> {
+    let call = || call(scope);
+    let ask = ask(scope);
     let release = (0..8usize, end(), rarely()).prop_map(|(grant, end, stranger)| Act::Release {
         grant,
         end,
@@ -361,6 +395,12 @@ fn act(scope: Scope) -> BoxedStrategy<Act> {
         Scope::Everything => prop_oneof![
             30 => ask, 10 => release, 3 => cancel, 3 => unwake, 1 => extend, 3 => report, 2 => put,
             1 => delete, 1 => resume, 8 => renewals::renewal().prop_map(Act::Renew)
+        ]
+        .boxed(),
+        Scope::Accounts | Scope::SteadyAccounts => prop_oneof![
+            60 => ask, 20 => release, 4 => cancel, 3 => unwake, 6 => extend, 4 => report, 4 => put,
+            1 => if scope == Scope::Accounts { delete.boxed() } else { accounts::chore().boxed() }, 1 => resume, 12 => accounts::chore(),
+            20 => (0..3usize).prop_map(Act::Return)
         ]
         .boxed(),
         Scope::Exact => prop_oneof![

@@ -1,5 +1,6 @@
 //! Properties that hold for every history, judged from the answers alone.
 
+mod accounts;
 mod cap;
 mod checkpoint;
 mod lapse;

@@ -1,5 +1,6 @@
 //! Known mistakes of rate limiters, one test each. Shorter ones are golden scripts.
 
+mod bounds;
 mod changes;
 mod dead;
 mod memory;

@@ -3,15 +3,18 @@
 //! `at 1.5` sets cluster time to 1.5 s; all times are in seconds. `UPDATE_GOLDENFILES=1` rewrites the
 //! answers: review the diff.
 
+mod accounts;
+
 use goldenscript::{Argument, Command};
 use std::error::Error;
 use weir_admission::limits::AGE_SLICES;
 use weir_admission::{
     AdminOperation, AdminOutcome, Admit, AdmitOutcome, Amounts, AskName, Blocks, BranchId,
-    CallOutcome, Deferred, DeletePolicy, DimensionName, EnforcedBy, Extend, ExtendOutcome, GrantId,
-    InitialUse, Kind, Limit, LimitName, Operation, Outcome, Policy, Principal, Priority,
-    PriorityName, ProviderCounts, PutPolicy, Rejected, Release, Renew, RenewOutcome, Report, Stamp,
-    State, SystemOutcome, TargetName, TenantName, WorkerOperation, WorkerOutcome,
+    CallOutcome, Deferred, DeletePolicy, DimensionName, EnforcedBy, Estimate, Extend,
+    ExtendOutcome, GrantId, InitialUse, Kind, LedgerRow, Limit, LimitName, Operation, Outcome,
+    Policy, Principal, Priority, PriorityName, ProviderCounts, PutPolicy, Rejected, Release, Renew,
+    RenewOutcome, Report, Stamp, State, SystemOutcome, TargetName, TenantName, WorkerOperation,
+    WorkerOutcome,
 };
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scripts");
@@ -39,6 +42,10 @@ struct Script {
     now: u64,
     /// The `retry_in` of the last deferral.
     retry_in: u64,
+    /// The keys of the next policy that have commands of their own.
+    draft: Policy,
+    /// The ledger as it was last shown.
+    rows: Vec<LedgerRow>,
 }
 
 impl goldenscript::Runner for Script {
@@ -49,7 +56,10 @@ impl goldenscript::Runner for Script {
                 self.now = seconds(&args[0].value)?;
                 return Ok(String::new());
             }
-            "put" => self.apply(put(args)?),
+            "put" => {
+                let put = put(args, std::mem::take(&mut self.draft))?;
+                self.apply(put)
+            }
             "delete" => {
                 let expected_version = None;
                 self.apply(Operation::from(DeletePolicy {
@@ -74,7 +84,7 @@ impl goldenscript::Runner for Script {
             "near" => self.near(),
             "told" => format!("told to return in {}", span(self.retry_in)),
             "versions" => self.versions(),
-            other => return Err(format!("no command {other}").into()),
+            _ => self.run_for_accounts(command)?,
         };
         self.state.check()?;
         let again = State::decode(&self.state.encode())?;
@@ -180,28 +190,32 @@ fn describe(outcome: &Outcome) -> String {
             for (what, us) in [
                 ("window", admitted.reply_window),
                 ("confirm after", admitted.confirm_after),
+                ("heartbeat every", admitted.extend_every),
             ] {
                 if us > 0 {
                     text += &format!(", {what} {}", span(us));
                 }
             }
+            text.extend(
+                admitted
+                    .would_hold
+                    .iter()
+                    .map(|limit| format!(", {limit} would hold it")),
+            );
             text
         }
         Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) => {
             describe_deferred(deferred)
         }
-        Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(Rejected::NeverFits {
-            limit,
-            cap,
-            cost,
-            ..
-        }))) => {
-            format!("rejected: never fits, {limit} holds {cap}, cost {cost}")
-        }
         Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(rejected))) => {
-            format!("rejected: {rejected:?}")
+            describe_rejected(rejected)
         }
-        Outcome::Worker(WorkerOutcome::Release(release)) => format!("{:?}", release.outcome),
+        Outcome::Worker(WorkerOutcome::Release(release)) => {
+            let price = release
+                .price
+                .map(|it| format!(", {} micro-USD", accounts::money(it.into())));
+            format!("{:?}{}", release.outcome, price.unwrap_or_default())
+        }
         Outcome::Worker(WorkerOutcome::Cancel(cancel)) => format!("{cancel:?}"),
         Outcome::Worker(WorkerOutcome::Extend(ExtendOutcome::Extended { expires_in })) => {
             format!("extended, ends in {}", span(*expires_in))
@@ -233,6 +247,24 @@ fn describe(outcome: &Outcome) -> String {
         Outcome::Admin(AdminOutcome::Tenant(tenant)) => format!("{tenant:?}"),
         Outcome::Admin(AdminOutcome::Taken(taken)) => format!("{taken:?}"),
         Outcome::Refused(refusal) => format!("refused: {refusal:?}"),
+    }
+}
+
+fn describe_rejected(rejected: &Rejected) -> String {
+    match rejected {
+        Rejected::NeverFits {
+            limit, cap, cost, ..
+        } => format!("rejected: never fits, {limit} holds {cap}, cost {cost}"),
+        Rejected::QueueMax {
+            limit, earliest_in, ..
+        } => {
+            let limit = limit.as_ref().map_or("the target", LimitName::as_str);
+            format!(
+                "rejected by queue_max of {limit}, earliest in {}",
+                span(*earliest_in)
+            )
+        }
+        _ => format!("rejected: {rejected:?}"),
     }
 }
 
@@ -292,7 +324,7 @@ fn principal(args: &[Argument]) -> Result<Principal, Failure> {
 const WORDS: &[&str] = &[
     "hold_max", "within", "late", "window", "spread", "tenant", "priority", "attempt", "ask",
     "deadline", "by", "outcome", "after", "age", "burst", "expect", "blocks", "alone", "node",
-    "start", "answered", "holds", "used", "aged",
+    "start", "answered", "holds", "used", "aged", "horizon", "estimate", "model", "user",
 ];
 
 /// All other named arguments are dimensions, with the prefix `max_` for upper bounds.
@@ -326,7 +358,7 @@ fn grant(text: &str) -> Result<GrantId, Failure> {
 /// `put req=10/60 tokens=500/60/bucket priority=p1/5 burst=60`. We enforce these limits ourselves, so there
 /// is no margin, and times in the scripts are round. With `window=0.012` a provider enforces them, with that reply
 /// window and an optional `spread`. Beside `/bucket`, a limit may have `/full` and `/reservation`.
-fn put(args: &[Argument]) -> Result<Operation, Failure> {
+fn put(args: &[Argument], draft: Policy) -> Result<Operation, Failure> {
     let window = duration(args, "window")?;
     let mut policy = Policy {
         reply_window: window.or(Some(0)),
@@ -337,7 +369,12 @@ fn put(args: &[Argument]) -> Result<Operation, Failure> {
             _ => Blocks::On,
         },
         alone_for: duration(args, "alone")?.unwrap_or(0),
-        ..Policy::default()
+        horizon: duration(args, "horizon")?.unwrap_or(draft.horizon),
+        estimate: match find(args, "estimate") {
+            Some("reserve") => Estimate::Reserve,
+            _ => Estimate::Learned,
+        },
+        ..draft
     };
     let burst = duration(args, "burst")?;
     for (name, value) in dimensions(args) {
@@ -417,7 +454,7 @@ fn admit(args: &[Argument]) -> Result<Operation, Failure> {
         cost: amounts(args, "")?,
         cost_max: amounts(args, "max_")?,
         labels_digest: 0,
-        labels: weir_admission::Labels::NONE,
+        labels: accounts::labels(args)?,
         deadline: duration(args, "deadline")?,
         dry_run: plain.get(1).is_some_and(|arg| arg.value == "dry"),
         wake: plain.get(1).is_some_and(|arg| arg.value == "wake"),
@@ -469,6 +506,6 @@ fn report(args: &[Argument]) -> Result<Operation, Failure> {
         attempt: number(args, "attempt", 1)?,
         actual: amounts(args, "")?,
         age: seconds(find(args, "age").unwrap_or("0"))?,
-        labels: weir_admission::Labels::NONE,
+        labels: accounts::labels(args)?,
     }))
 }

@@ -105,6 +105,9 @@ fn ask(admit: &Admit) -> String {
     if admit.answer_within > 0 {
         text += &format!(" window {} us", admit.answer_within);
     }
+    for (name, value) in admit.labels.as_slice() {
+        text += &format!(" {name}:{value}");
+    }
     if admit.dry_run {
         text += " (dry)";
     }
@@ -136,6 +139,19 @@ fn policy(policy: &Policy) -> String {
             limit.initial_use,
             limit.provider_counts
         );
+    }
+    for limit in &policy.scoped_limits {
+        text += &format!("\n    {limit:?}");
+    }
+    if policy.queue_max.is_some() || !policy.prices.is_empty() || !policy.tiers.is_empty() {
+        let Policy {
+            queue_max,
+            when_full,
+            prices,
+            tiers,
+            ..
+        } = policy;
+        text += &format!("\n    at most {queue_max:?} wait, {when_full:?}, {prices:?}, {tiers:?}");
     }
     let priorities = policy.priorities.iter();
     let priorities: Vec<_> = priorities

@@ -1,12 +1,12 @@
 //! Turns a history into log entries.
 
 use super::policies::{DIMENSIONS, dimension, tenant};
-use super::{Act, CallRef, Cost, End, History, How, Step, Wait, Which};
+use super::{Act, CallRef, Cost, End, History, How, Step, Wait, Which, labels};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
     AdminOperation, Admit, AdmitOutcome, Amounts, AskName, BranchId, CallOutcome, DeletePolicy,
-    Extend, GrantId, Operation, Outcome, Policy, Principal, PriorityName, PutPolicy, Release,
-    Report, Stamp, State, SystemOperation, TargetName, WorkerOperation, WorkerOutcome,
+    Extend, GrantId, Labels, Operation, Outcome, Policy, Principal, PriorityName, PutPolicy,
+    Release, Report, Stamp, State, SystemOperation, TargetName, WorkerOperation, WorkerOutcome,
 };
 
 const SECOND: u64 = 1_000_000;
@@ -39,6 +39,10 @@ pub(crate) struct Driver<'a> {
     books: BTreeMap<CallRef, Book>,
     grants: Vec<(TargetName, GrantId, Amounts)>,
     renewals: BTreeMap<BranchId, u64>,
+    /// The last ask of each call that was deferred by it, with the time at which its caller is due.
+    deferred: Vec<(u64, Admit)>,
+    /// How far the wall clock has jumped.
+    skew: i64,
 }
 
 pub(crate) fn target(place: usize) -> TargetName {
@@ -61,6 +65,8 @@ impl<'a> Driver<'a> {
             books: BTreeMap::new(),
             grants: Vec::new(),
             renewals: BTreeMap::new(),
+            deferred: Vec::new(),
+            skew: 0,
         };
         let mut batch = vec![Operation::System(SystemOperation::Seed([9; 16]))];
         for place in 0..super::TARGETS {
@@ -154,6 +160,8 @@ impl<'a> Driver<'a> {
             Act::Renew(renewal) => {
                 Operation::from(renewal.written(&self.state, &mut self.renewals))
             }
+            Act::Chore(chore) => chore.written(&self.state, self.now, &mut self.skew),
+            Act::Return(nth) => self.ask_again(*nth)?,
             Act::Resume { target: place } => {
                 Operation::Admin(AdminOperation::Resume(target(*place)))
             }
@@ -165,6 +173,27 @@ impl<'a> Driver<'a> {
                 expected_version: *expect,
             }),
         })
+    }
+
+    /// None unless a policy can tell them apart, so that older rules know all of an ask.
+    fn labels(&self, id: usize) -> Labels {
+        let mut policies = self.history.policies.iter();
+        if policies.all(|it| it.scoped_limits.is_empty() && it.prices.is_empty()) {
+            return Labels::NONE;
+        }
+        labels(id)
+    }
+
+    fn ask_again(&mut self, nth: usize) -> Option<Operation> {
+        let nth = nth.min(self.deferred.len().checked_sub(1)?);
+        let (_, mut admit) = self.deferred.remove(nth);
+        let names = |call: &&CallRef| {
+            (&target(call.target), &tenant(call.tenant), &id(**call))
+                == (&admit.target, &admit.tenant, &admit.admission_id)
+        };
+        let call = *self.books.keys().find(names)?;
+        (admit.attempt, admit.ask) = self.number(call, Which::Next);
+        Some(Operation::from(admit))
     }
 
     fn report(&mut self, call: CallRef, which: Which, cost: Cost, age: u64) -> Operation {
@@ -184,7 +213,7 @@ impl<'a> Driver<'a> {
             attempt,
             actual,
             age,
-            labels: weir_admission::Labels::NONE,
+            labels: self.labels(call.id),
         })
     }
 
@@ -235,7 +264,7 @@ impl<'a> Driver<'a> {
             cost,
             cost_max,
             labels_digest: 0,
-            labels: weir_admission::Labels::NONE,
+            labels: self.labels(call.id),
             deadline: deadline.map(|ms| ms * 1_000),
             dry_run: *dry,
             // Every third caller stays connected and can be woken.
@@ -284,7 +313,12 @@ impl<'a> Driver<'a> {
             let name = dimension(place);
             let limits = view.iter().flat_map(|view| &view.policy.limits);
             let caps = limits.filter(|l| l.dimension == name).map(|l| l.cap);
-            let Some(cap) = caps.min() else { continue };
+            let scoped = view.iter().flat_map(|view| &view.policy.scoped_limits);
+            let caps = caps.chain(scoped.filter(|l| l.dimension == name).map(|l| l.cap));
+            let is_priced = view.as_ref().is_some_and(|it| !it.policy.prices.is_empty());
+            let Some(cap) = caps.min().or(is_priced.then_some(8)) else {
+                continue;
+            };
             let units = (cap * cost.sixteenths[place]).div_ceil(16);
             least.push((name.clone(), units));
             if cost.span > 0 {
@@ -358,6 +392,10 @@ impl<'a> Driver<'a> {
         let Some(view) = self.state.view(&admit.target, self.state.now()) else {
             return;
         };
+        self.deferred.retain(|(_, other)| {
+            (&other.target, &other.tenant, &other.admission_id)
+                != (&admit.target, &admit.tenant, &admit.admission_id)
+        });
         let lapse = 4 * view.policy.horizon;
         match outcome {
             Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => {
@@ -370,6 +408,10 @@ impl<'a> Driver<'a> {
                     self.moments.insert(start + period);
                     self.moments.insert(start + period + period.div_ceil(256));
                 }
+                self.moments.insert(start + 3 * admitted.extend_every);
+                let scoped = view.policy.scoped_limits.iter();
+                self.moments
+                    .extend(scoped.filter_map(|limit| Some(start + limit.per?)));
                 if let Some(grant) = admitted.grant {
                     let new = self.grants.iter().all(|(_, known, _)| *known != grant);
                     if new {
@@ -380,6 +422,10 @@ impl<'a> Driver<'a> {
             }
             Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) => {
                 let due = self.now + deferred.retry_in;
+                if !admit.dry_run {
+                    let place = self.deferred.partition_point(|(other, _)| *other <= due);
+                    self.deferred.insert(place, (due, Admit::clone(admit)));
+                }
                 self.moments.insert(due);
                 self.moments.insert(due + lapse);
                 self.moments.insert(self.now + deferred.earliest_in);

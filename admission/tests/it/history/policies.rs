@@ -15,6 +15,16 @@ pub(crate) enum Scope {
     /// Exact costs, no ungated calls, and the same limits in all policies, so that caps can be
     /// judged from the answers.
     Exact,
+    /// Scoped limits, prices and bounded queues, with their operations. No loans.
+    Accounts,
+    /// The same without deletions and margins, and with limits that count alike in all policies.
+    SteadyAccounts,
+}
+
+impl Scope {
+    pub(super) fn has_accounts(self) -> bool {
+        matches!(self, Scope::Accounts | Scope::SteadyAccounts)
+    }
 }
 
 pub(crate) const DIMENSIONS: [&str; 2] = ["requests", "tokens"];
@@ -79,7 +89,17 @@ fn starvation_limits() -> impl Strategy<Value = Vec<Option<u32>>> {
     prop::collection::vec(prop::option::weighted(0.75, 1..4u32), 1..4)
 }
 
-pub(crate) fn policy(scope: Scope) -> impl Strategy<Value = Policy> {
+pub(crate) fn policy(scope: Scope) -> BoxedStrategy<Policy> {
+    if scope.has_accounts() {
+        let keys = super::accounts::keys(scope);
+        return (plain_policy(scope), keys)
+            .prop_map(|(plain, keys)| keys.added_to(plain))
+            .boxed();
+    }
+    plain_policy(scope).boxed()
+}
+
+fn plain_policy(scope: Scope) -> impl Strategy<Value = Policy> {
     (policy_of_rules_2(scope), 0..8, starvation_limits()).prop_map(
         move |(mut policy, choice, limits)| {
             match (scope, choice) {
@@ -116,8 +136,10 @@ fn policy_of_rules_2(scope: Scope) -> impl Strategy<Value = Policy> {
     let horizon = prop::sample::select(vec![1_000, 30_000, 30_000, 30_000, 1_000_000u64]);
     let headroom = prop::sample::select(vec![Headroom::Auto, Headroom::On, Headroom::Off]);
     let estimate = match scope {
-        Scope::Everything => prop_oneof![Just(Estimate::Learned), Just(Estimate::Reserve)].boxed(),
-        Scope::Exact => Just(Estimate::Reserve).boxed(),
+        Scope::Everything | Scope::Accounts => {
+            prop_oneof![Just(Estimate::Learned), Just(Estimate::Reserve)].boxed()
+        }
+        Scope::Exact | Scope::SteadyAccounts => Just(Estimate::Reserve).boxed(),
     };
     let sigmas = prop::sample::select(vec![0, 1_250, 2_500, 10_000u32]);
     let knobs = (knob(), knob(), horizon, headroom, estimate, sigmas, knob());

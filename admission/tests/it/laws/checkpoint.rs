@@ -1,16 +1,16 @@
 //! A checkpoint equals the state at its beginning, whatever is applied until it is done.
 
-use crate::history::{Scope, cases, history};
+use crate::history::{any_history, cases};
 use proptest::prelude::*;
 use weir_admission::{CheckpointStep, Stamp, State};
 
 proptest! {
-    #![proptest_config(cases(96))]
+    #![proptest_config(cases(160))]
 
     /// Each entry may begin a checkpoint, and copies a few records of the current one.
     #[test]
     fn a_checkpoint_equals_the_state_at_its_beginning(
-        history in history(Scope::Everything, 100),
+        history in any_history(100),
         plan in prop::collection::vec((0..8u8, 1..12usize), 1..20),
     ) {
         let (entries, _) = history.run();

@@ -1,7 +1,7 @@
 //! The same log gives the same bytes, and its division into entries does not affect decisions.
 
 use super::{UNKNOWN_GRANT, sweep};
-use crate::history::{Entry, Scope, TARGETS, cases, describe, history, target};
+use crate::history::{Entry, TARGETS, any_history, cases, describe, target};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use weir_admission::{
@@ -84,10 +84,10 @@ impl Rerun {
 }
 
 proptest! {
-    #![proptest_config(cases(96))]
+    #![proptest_config(cases(160))]
 
     #[test]
-    fn the_same_log_gives_the_same_bytes(history in history(Scope::Everything, 100)) {
+    fn the_same_log_gives_the_same_bytes(history in any_history(100)) {
         let (entries, state) = history.run();
         let mut again = State::default();
         for entry in &entries {
@@ -100,7 +100,7 @@ proptest! {
 
     #[test]
     fn the_division_into_entries_changes_no_answer(
-        history in history(Scope::Everything, 100),
+        history in any_history(100),
         seed in any::<prop::sample::Index>(),
     ) {
         let (mut entries, _) = history.run();

@@ -1,0 +1,414 @@
+//! Accounts, slots, prices and the ledger, written a second time: a list of all starts, and sums over it.
+//!
+//! Which of several waiting calls goes next depends on the order of a bounded number of steps, and repeating that would
+//! be a copy of the rules. So the [`Auditor`] does not answer asks. It is told each answer and judges it:
+//!
+//! - A call that is admitted fits into all its accounts.
+//! - While no other call waits, which with `queue_max = 0` is always, a limit holds only a call that does not fit, and
+//!   names the first time at which it does. Together with the first, that determines the answer.
+//! - Caps, use, slots, prices, terms, takes and the ledger are computed here, and have to be equal.
+//!
+//! Use is an interval where the rules may keep it longer than necessary: for a sixteenth of a sliding window, after a
+//! refund to a bucket, and in the paced limits that tenants share. Ids and attempts are left to the [`Model`](crate::Model).
+//! Limits have to be enforced by us, and a new policy may change their names and caps, but not their order or what they
+//! count.
+
+mod ask;
+mod counting;
+mod money;
+
+use crate::{CallName, SECOND};
+use counting::{Resets, Start};
+use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::{
+    AdminOperation, AdminOutcome, Amounts, Calendar, CancelOutcome, GrantId, LabelValue, Labels,
+    LedgerRow, LimitName, Operation, Outcome, Policy, PolicyOutcome, PriorityName, Quota,
+    ScopedKind, ScopedLimit, SystemOperation, TargetName, TenantName, TenantOutcome, Terms,
+    TierName, UpdateTenant, WorkerOperation, WorkerOutcome,
+};
+
+/// What is wrong, if anything.
+type Verdict = Result<(), String>;
+
+fn same<T: PartialEq + std::fmt::Debug>(what: &str, told: T, expected: T) -> Verdict {
+    holds(told == expected, || {
+        format!("{what} is {told:?}, not {expected:?}")
+    })
+}
+
+fn holds(is_true: bool, otherwise: impl FnOnce() -> String) -> Verdict {
+    if is_true { Ok(()) } else { Err(otherwise()) }
+}
+
+/// Follows the answers about one target, which is swept in each log entry and never deleted.
+pub struct Auditor {
+    target: TargetName,
+    now: u64,
+    policy: Policy,
+    terms: BTreeMap<TenantName, Terms>,
+    /// Those of all limits.
+    starts: Vec<Start>,
+    /// For each limit.
+    resets: Vec<Resets>,
+    /// The last one, with its time.
+    calendar: Option<(u64, Calendar)>,
+    grants: BTreeMap<GrantId, Grant>,
+    /// Calls that may still have a place.
+    waiting: BTreeSet<CallName>,
+    /// No slot lapses before this.
+    grace_until: u64,
+    /// No Retry-After holds the target from then on.
+    held_until: u64,
+    /// One row for each call, and for each row of each take.
+    booked: Vec<LedgerRow>,
+    takes: Vec<Vec<LedgerRow>>,
+}
+
+/// Whom a call is for.
+#[derive(Clone)]
+struct Caller {
+    tenant: TenantName,
+    priority: PriorityName,
+    labels: Labels,
+}
+
+/// The position of a limit, with a tenant and a value if it has an account for each.
+type Account = (usize, Option<TenantName>, Option<LabelValue>);
+
+struct Grant {
+    call: CallName,
+    attempt: u64,
+    caller: Caller,
+    charged: Amounts,
+    prices: Option<money::Prices>,
+    /// What the ledger has for it, in pico-USD.
+    price: Option<u64>,
+    /// `None` once it has ended.
+    expires: Option<u64>,
+    /// `None` without slots.
+    ttl: Option<u64>,
+    /// `None` while it holds none.
+    lapses: Option<u64>,
+}
+
+impl Caller {
+    fn label(&self, name: &str) -> Option<LabelValue> {
+        let labels = self.labels.as_slice().iter();
+        let value = labels
+            .filter(|(known, _)| known.as_str() == name)
+            .map(|(_, value)| value.clone())
+            .next();
+        match name {
+            "priority" => LabelValue::new(self.priority.as_str()).ok(),
+            _ => value,
+        }
+    }
+
+    fn account(&self, place: usize, limit: &ScopedLimit) -> Account {
+        let tenant = limit.each.as_ref().map(|_| self.tenant.clone());
+        (
+            place,
+            tenant,
+            limit
+                .each
+                .as_ref()
+                .and_then(|each| self.label(each.as_str())),
+        )
+    }
+}
+
+impl Auditor {
+    /// Before the target's first policy.
+    pub fn new(target: TargetName) -> Auditor {
+        Auditor {
+            target,
+            now: 0,
+            policy: Policy::default(),
+            terms: BTreeMap::new(),
+            starts: Vec::new(),
+            resets: Vec::new(),
+            calendar: None,
+            grants: BTreeMap::new(),
+            waiting: BTreeSet::new(),
+            grace_until: 0,
+            held_until: 0,
+            booked: Vec::new(),
+            takes: Vec::new(),
+        }
+    }
+
+    /// Begins a log entry at this time, in microseconds. Grants may outlive their time, so it asks which of those
+    /// `has_expired`.
+    pub fn advance(&mut self, now: u64, mut has_expired: impl FnMut(GrantId) -> bool) {
+        let ttl = self
+            .policy
+            .scoped_limits
+            .iter()
+            .filter_map(|limit| limit.ttl)
+            .min();
+        if let Some(ttl) = ttl
+            && now - self.now > ttl / 2
+            && self.now >= self.grace_until
+            && self.grants.values().any(|grant| grant.lapses.is_some())
+        {
+            self.grace_until = now + ttl / 3;
+        }
+        self.now = now;
+        for (resets, limit) in self.resets.iter_mut().zip(&self.policy.scoped_limits) {
+            resets.advance(now, limit);
+        }
+        for id in Vec::from_iter(self.grants.keys().copied()) {
+            let grant = self.grants.get_mut(&id).unwrap();
+            grant
+                .lapses
+                .take_if(|lapses| now >= self.grace_until.max(*lapses));
+            if grant.expires.is_some_and(|expires| expires <= now) && has_expired(id) {
+                self.expire(id);
+            }
+        }
+    }
+
+    /// Judges the outcome of the next operation, and follows it.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn judge(&mut self, operation: &Operation, outcome: &Outcome) -> Result<(), String> {
+        if operation
+            .target()
+            .is_some_and(|target| *target != self.target)
+        {
+            return Ok(());
+        }
+        match (operation, outcome) {
+            (Operation::Worker(operation), _) => return self.judge_call(operation, outcome),
+            (
+                Operation::Admin(AdminOperation::PutPolicy(put)),
+                Outcome::Admin(AdminOutcome::Policy(PolicyOutcome::Put { changed: true, .. })),
+            ) => {
+                self.policy = put.policy.clone();
+                self.resets
+                    .resize_with(self.policy.scoped_limits.len(), Resets::default);
+                self.calendar
+                    .take_if(|(at, _)| self.now - *at > 120 * SECOND);
+                self.tell_the_time();
+            }
+            (
+                Operation::Admin(AdminOperation::UpdateTenant(update)),
+                Outcome::Admin(AdminOutcome::Tenant(told)),
+            ) => {
+                return same("the answer", told, &self.update(update));
+            }
+            (
+                Operation::Admin(AdminOperation::TakeLedger(take)),
+                Outcome::Admin(AdminOutcome::Taken(told)),
+            ) => {
+                return same("the answer", *told, self.take(take));
+            }
+            (Operation::System(SystemOperation::Calendar(calendar)), _) => {
+                self.calendar = Some((self.now, Calendar::clone(calendar)));
+                self.tell_the_time();
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn judge_call(&mut self, operation: &WorkerOperation, outcome: &Outcome) -> Verdict {
+        use weir_admission::ExtendOutcome::Extended;
+        let Outcome::Worker(answer) = outcome else {
+            return Ok(());
+        };
+        match (operation, answer) {
+            (WorkerOperation::Admit(ask), WorkerOutcome::Admit(answer)) => {
+                return self.ask(ask, answer);
+            }
+            (WorkerOperation::Release(release), WorkerOutcome::Release(told)) => {
+                return self.release(release, *told);
+            }
+            (WorkerOperation::Report(report), WorkerOutcome::Report(told)) => {
+                self.report(report, *told)
+            }
+            (WorkerOperation::Cancel(ask), WorkerOutcome::Cancel(CancelOutcome::GrantRefunded)) => {
+                let id =
+                    self.live_grant(&(ask.tenant.clone(), ask.admission_id.clone()), ask.attempt);
+                self.end(id.ok_or("no grant was left to cancel")?, None);
+            }
+            (WorkerOperation::Extend(extend), WorkerOutcome::Extend(Extended { expires_in })) => {
+                let grant = self.grants.get_mut(&extend.grant).ok_or("no such grant")?;
+                holds(grant.expires.is_some(), || {
+                    "an ended grant was extended".into()
+                })?;
+                grant.expires = Some(self.now + expires_in);
+                grant.lapses = grant.lapses.max(grant.ttl.map(|ttl| self.now + ttl));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Judges what a tenant is told to have left. `labels` name no value that any `only` selects by.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn judge_quota(
+        &self,
+        tenant: &TenantName,
+        labels: &Labels,
+        quota: &Quota,
+    ) -> Result<(), String> {
+        let caller = Caller {
+            tenant: tenant.clone(),
+            priority: self.policy.priorities[0].name.clone(),
+            labels: labels.clone(),
+        };
+        same("the tier", &quota.tier, &self.tier(tenant))?;
+        let told = &quota.limits[self.policy.limits.len()..];
+        same(
+            "the number of limits",
+            told.len(),
+            self.policy.scoped_limits.len(),
+        )?;
+        for (place, (limit, told)) in self.policy.scoped_limits.iter().zip(told).enumerate() {
+            same("the cap", told.cap, self.cap(limit, &caller))?;
+            let used = self.used(&caller.account(place, limit), self.now);
+            holds(used.contains(&told.used), || {
+                format!("{tenant} has used {used:?}, not {told:?}")
+            })?;
+            if limit.kind == ScopedKind::Fixed {
+                let end = self.resets[place].end(limit);
+                same(
+                    "the time to the reset",
+                    told.resets_in,
+                    end.map(|end| end - self.now),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    fn tell_the_time(&mut self) {
+        for (resets, limit) in self.resets.iter_mut().zip(&self.policy.scoped_limits) {
+            if let Some((at, calendar)) = self
+                .calendar
+                .as_ref()
+                .filter(|_| limit.kind == ScopedKind::Fixed)
+            {
+                resets.tell(self.now, *at, calendar, limit);
+            }
+        }
+    }
+
+    fn live_grant(&self, call: &CallName, attempt: u64) -> Option<GrantId> {
+        let is_it = |grant: &Grant| {
+            (&grant.call, grant.attempt) == (call, attempt) && grant.expires.is_some()
+        };
+        self.grants
+            .iter()
+            .rfind(|(_, grant)| is_it(grant))
+            .map(|(id, _)| *id)
+    }
+
+    /// The limits that count a call, with its account in each.
+    fn accounts(&self, caller: &Caller) -> Vec<(ScopedLimit, Account)> {
+        let counts = |limit: &ScopedLimit| {
+            let mut only = limit.only.iter();
+            only.all(|(name, values)| {
+                caller
+                    .label(name.as_str())
+                    .is_some_and(|it| values.contains(&it))
+            })
+        };
+        let limits = self
+            .policy
+            .scoped_limits
+            .iter()
+            .enumerate()
+            .filter(|(_, limit)| counts(limit));
+        limits
+            .map(|(place, limit)| (limit.clone(), caller.account(place, limit)))
+            .collect()
+    }
+
+    fn tier(&self, tenant: &TenantName) -> Option<TierName> {
+        let tiers = &self.policy.tiers;
+        let own = self.terms.get(tenant).and_then(|terms| terms.tier.clone());
+        let listed = tiers.keys().find(|tier| tiers[*tier].contains(tenant));
+        own.filter(|tier| tiers.contains_key(tier))
+            .or(listed.cloned())
+    }
+
+    fn cap(&self, limit: &ScopedLimit, caller: &Caller) -> u64 {
+        let own = self
+            .terms
+            .get(&caller.tenant)
+            .and_then(|terms| terms.caps.get(&limit.name));
+        let of_tier = self
+            .tier(&caller.tenant)
+            .and_then(|tier| limit.tier_caps.get(&tier));
+        let in_order = match limit.each.as_ref().map(|each| each.as_str()) {
+            None => [None; 3],
+            Some("tenant") => [own, limit.caps.get(caller.tenant.as_str()), of_tier],
+            Some(label) => [
+                caller.label(label).and_then(|it| limit.caps.get(&it)),
+                own,
+                of_tier,
+            ],
+        };
+        *in_order.into_iter().flatten().next().unwrap_or(&limit.cap)
+    }
+
+    fn update(&mut self, update: &UpdateTenant) -> TenantOutcome {
+        let limits = &self.policy.scoped_limits;
+        let named = |name: &LimitName| {
+            limits
+                .iter()
+                .find(|limit| limit.name == *name && limit.each.is_some())
+        };
+        if let Some(Some(tier)) = &update.tier
+            && !self.policy.tiers.contains_key(tier)
+        {
+            return TenantOutcome::TierUnknown(tier.clone());
+        }
+        let set = update
+            .caps
+            .keys()
+            .filter(|name| update.caps[*name].is_some());
+        if let Some(name) = set.chain(&update.reset).find(|name| named(name).is_none()) {
+            return TenantOutcome::LimitUnknown(name.clone());
+        }
+        if let Some(name) = update
+            .reset
+            .iter()
+            .find(|name| named(name).unwrap().ttl.is_some())
+        {
+            return TenantOutcome::NotResettable(name.clone());
+        }
+        let caller = Caller {
+            tenant: update.tenant.clone(),
+            priority: self.policy.priorities[0].name.clone(),
+            labels: update.labels.clone(),
+        };
+        for (place, limit) in limits.iter().enumerate() {
+            if limit.each.is_some()
+                && limit.ttl.is_none()
+                && (update.reset_all || update.reset.contains(&limit.name))
+            {
+                let account = caller.account(place, limit);
+                self.starts
+                    .iter_mut()
+                    .filter(|start| start.account == account)
+                    .for_each(Start::reset);
+            }
+        }
+        let terms = self.terms.entry(update.tenant.clone()).or_default();
+        terms.tier = update.tier.clone().unwrap_or(terms.tier.take());
+        terms.caps.retain(|name, _| !update.caps.contains_key(name));
+        terms.caps.extend(
+            update
+                .caps
+                .iter()
+                .filter_map(|(name, cap)| Some((name.clone(), (*cap)?))),
+        );
+        TenantOutcome::Updated(terms.clone())
+    }
+}

@@ -1,0 +1,458 @@
+//! What holds for every history with scoped limits, prices and bounded queues.
+
+use super::sweep;
+use crate::history::{
+    Entry, History, Scope, TARGETS, TENANTS, cases, describe, history, labels, target, tenant,
+};
+use crate::make::principal;
+use proptest::prelude::*;
+use std::collections::BTreeMap;
+use weir_admission::{
+    AdminOperation, AdminOutcome, Admit, AdmitOutcome, Calendar, CallOutcome, Extend,
+    ExtendOutcome, GrantId, Labels, LimitLeft, Operation, Outcome, Policy, PolicyOutcome, Release,
+    Rules, ScopedKind, ScopedLimit, Stamp, State, SystemOperation, TargetName, UpdateTenant,
+    WorkerOperation, WorkerOutcome,
+};
+use weir_model::Auditor;
+
+/// Sweeps that the small queues of a history need at most to come to rest.
+const SWEEPS_MAX: usize = 8;
+/// Asks in which 16 calls have to come to an end.
+const ASKS_MAX: usize = 20_000;
+const MINUTE: u64 = 60_000_000;
+
+fn copy(state: &State) -> State {
+    State::decode(&state.encode()).unwrap()
+}
+
+/// Sweeps all targets at that time.
+fn rest(state: &mut State, now: u64) {
+    let sweeps = (0..SWEEPS_MAX * TARGETS).map(|place| sweep(&target(place)));
+    state.apply(0, Stamp::from_micros(now), &sweeps.collect::<Vec<_>>());
+}
+
+/// Runs `judge` after each entry, and adds the history so far to its failure.
+fn judged(
+    history: &History,
+    mut judge: impl FnMut(&Entry) -> Result<(), TestCaseError>,
+) -> Result<(), TestCaseError> {
+    let (entries, _) = history.run();
+    for (place, entry) in entries.iter().enumerate() {
+        judge(entry).map_err(|failure| {
+            let log: String = entries[..=place].iter().map(describe).collect();
+            TestCaseError::fail(format!("{log}{failure}"))
+        })?;
+    }
+    Ok(())
+}
+
+/// Applies an entry. `judge` gets the first of its operations that `is_judged`, with a copy of the state before it.
+fn at_first(
+    state: &mut State,
+    entry: &Entry,
+    is_judged: impl Fn(&Operation) -> bool,
+    mut judge: impl FnMut(State, &Operation) -> Result<(), TestCaseError>,
+) -> Result<(), TestCaseError> {
+    let stamp = Stamp::from_micros(entry.now);
+    if let Some(place) = entry.batch.iter().position(is_judged) {
+        let mut before = copy(state);
+        before.apply(entry.index, stamp, &entry.batch[..place]);
+        rest(&mut before, entry.now);
+        judge(before, &entry.batch[place])?;
+    }
+    state.apply(entry.index, stamp, &entry.batch);
+    Ok(())
+}
+
+/// Only the label of a call's user, so that a quota leaves out no limit.
+fn user(id: usize) -> Labels {
+    let mut list = labels(id).as_slice().to_vec();
+    list.retain(|(name, _)| name.as_str() == "user");
+    Labels::new(list).unwrap()
+}
+
+/// The scoped limits of all accounts that a history can have.
+fn quotas(state: &State, name: &TargetName) -> Vec<Vec<LimitLeft>> {
+    let accounts = (0..TENANTS).flat_map(|place| [(place, 0), (place, 1)]);
+    let plain = state.policy(name).map_or(0, |policy| policy.limits.len());
+    let quota = |(place, id)| {
+        let mut quota = state.quota(name, &tenant(place), None, &user(id), state.now())?;
+        Some(quota.limits.split_off(plain))
+    };
+    accounts.filter_map(quota).collect()
+}
+
+fn used(state: &State, name: &TargetName) -> Vec<Vec<u64>> {
+    let quotas = quotas(state, name).into_iter();
+    quotas
+        .map(|limits| limits.iter().map(|it| it.used).collect())
+        .collect()
+}
+
+/// The position of the only limit of a policy that counts the same units as this one.
+fn counterpart(policy: &Policy, limit: &ScopedLimit) -> Option<usize> {
+    let of = |it: &ScopedLimit| {
+        (
+            it.each.clone(),
+            it.only.clone(),
+            it.dimension.clone(),
+            it.kind == ScopedKind::Slots,
+        )
+    };
+    let mut same = (0..policy.scoped_limits.len())
+        .filter(|place| of(&policy.scoped_limits[*place]) == of(limit));
+    same.next().filter(|_| same.next().is_none())
+}
+
+/// True if the change follows the rules for limits of the whole target: a shared bucket lacks at most its depth, and
+/// the starts in a shared window keep their times under a shorter period.
+fn converts_itself(old: &ScopedLimit, new: &ScopedLimit) -> bool {
+    let is_shorter = [old.kind, new.kind] == [ScopedKind::Sliding; 2]
+        && (new.per < old.per || new.enforced_by != old.enforced_by);
+    new.each.is_none() && (new.kind == ScopedKind::Bucket || is_shorter)
+}
+
+fn put_frees_nothing(mut state: State, put: &Operation) -> Result<(), TestCaseError> {
+    let name = put.target().unwrap();
+    let Some(old) = state.policy(name).cloned() else {
+        return Ok(());
+    };
+    let before = used(&state, name);
+    let outcome = state
+        .apply(0, state.now(), std::slice::from_ref(put))
+        .remove(0);
+    let is_invalid = matches!(
+        &outcome,
+        Outcome::Admin(AdminOutcome::Policy(PolicyOutcome::Invalid { .. }))
+    );
+    prop_assert!(!is_invalid, "{:?}", outcome);
+    let (new, after) = (state.policy(name).unwrap(), used(&state, name));
+    for limit in &new.scoped_limits {
+        if let Some((from, to)) = counterpart(&old, limit).zip(counterpart(new, limit))
+            && !converts_itself(&old.scoped_limits[from], limit)
+        {
+            for (before, after) in before.iter().zip(&after) {
+                let least = before[from].min(if limit.each.is_some() {
+                    u64::MAX
+                } else {
+                    limit.cap
+                });
+                prop_assert!(
+                    after[to] >= least,
+                    "{}: {:?} became {:?}",
+                    limit.name,
+                    before,
+                    after
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+fn answer(state: &mut State, admit: &Admit, now: u64) -> Option<AdmitOutcome> {
+    match state
+        .apply(u64::MAX, Stamp::from_micros(now), &[admit.clone().into()])
+        .remove(0)
+    {
+        Outcome::Worker(WorkerOutcome::Admit(answer)) => Some(answer),
+        _ => None,
+    }
+}
+
+/// The same ask by a new call.
+fn anew(ask: &Operation) -> Admit {
+    let Operation::Worker(WorkerOperation::Admit(admit)) = ask else {
+        panic!("{ask:?} is no ask");
+    };
+    Admit {
+        admission_id: b"new".as_slice().into(),
+        ask: 1,
+        dry_run: false,
+        wake: false,
+        ..Admit::clone(admit)
+    }
+}
+
+fn is_ask(operation: &Operation) -> bool {
+    matches!(operation, Operation::Worker(WorkerOperation::Admit(_)))
+}
+
+fn only_a_grant_charges(mut state: State, ask: &Operation) -> Result<(), TestCaseError> {
+    let (admit, now) = (anew(ask), state.now().as_micros());
+    let dry = Admit {
+        dry_run: true,
+        ..admit.clone()
+    };
+    let mut untouched = copy(&state);
+    untouched.apply(0, state.now(), &[]);
+    let foreseen = answer(&mut state, &dry, now);
+    prop_assert!(
+        state.encode() == untouched.encode(),
+        "a dry run has changed the state"
+    );
+    let before = used(&state, &admit.target);
+    match (foreseen, answer(&mut state, &admit, now)) {
+        (Some(AdmitOutcome::Admitted(dry)), Some(AdmitOutcome::Admitted(real))) => {
+            prop_assert_eq!((dry.start_in, dry.charged), (real.start_in, real.charged));
+            return Ok(());
+        }
+        (Some(AdmitOutcome::Deferred(dry)), Some(AdmitOutcome::Deferred(mut real))) => {
+            real.ticket = None;
+            prop_assert_eq!(dry, real);
+        }
+        (dry, real) => prop_assert_eq!(dry, real),
+    }
+    prop_assert_eq!(used(&state, &admit.target), before);
+    Ok(())
+}
+
+/// A tenant that asks for more and more, until it is blocked by its own account.
+fn blocked_calls_delay_nobody(mut state: State, ask: &Operation) -> Result<(), TestCaseError> {
+    let (ask, now) = (anew(ask), state.now().as_micros());
+    let other = Admit {
+        dry_run: true,
+        ..ask.clone()
+    };
+    for number in 0..8u8 {
+        let hog = Admit {
+            tenant: crate::make::tenant("hog"),
+            admission_id: [number].into(),
+            wake: true,
+            ..ask.clone()
+        };
+        let before = answer(&mut state, &other, now);
+        let told = answer(&mut state, &hog, now);
+        rest(&mut state, now);
+        if let Some(AdmitOutcome::Deferred(deferred)) = told
+            && deferred
+                .own_limit
+                .is_some_and(|extent| extent.each.is_some())
+        {
+            prop_assert_eq!(answer(&mut state, &other, now), before);
+        }
+    }
+    Ok(())
+}
+
+/// All callers of a history have died. New ones make its last asks again, return when they are told, and take 4 s.
+fn every_call_gets_an_end(history: &History) -> Result<(), TestCaseError> {
+    let (entries, mut state) = history.run();
+    let asks = entries
+        .iter()
+        .flat_map(|entry| &entry.batch)
+        .filter(|it| is_ask(it));
+    let mut due = BTreeMap::<_, Operation>::new();
+    for (number, ask) in (0..16u8).zip(asks.rev()) {
+        let admit = Admit {
+            admission_id: [number].into(),
+            deadline: None,
+            wake: number % 3 == 0,
+            ..anew(ask)
+        };
+        due.insert((state.now().as_micros(), number), admit.into());
+    }
+    state.apply(0, state.now(), &[Calendar::default().into()]);
+    for index in (entries.len() as u64 + 1..).take(ASKS_MAX) {
+        let Some(((now, number), operation)) = due.pop_first() else {
+            return Ok(());
+        };
+        let outcome = state
+            .apply(
+                index,
+                Stamp::from_micros(now),
+                std::slice::from_ref(&operation),
+            )
+            .remove(0);
+        let (
+            Operation::Worker(WorkerOperation::Admit(mut admit)),
+            Outcome::Worker(WorkerOutcome::Admit(answer)),
+        ) = (operation, outcome)
+        else {
+            continue;
+        };
+        match answer {
+            AdmitOutcome::Deferred(deferred) => {
+                admit.ask += 1;
+                due.insert((now + deferred.retry_in, number), Operation::from(*admit));
+            }
+            AdmitOutcome::Admitted(admitted) => {
+                let release = Release {
+                    target: admit.target,
+                    principal: admit.principal,
+                    grant: admitted.grant.unwrap(),
+                    actual: admitted.charged,
+                    outcome: CallOutcome::Ok,
+                    sent_late: None,
+                };
+                due.insert((now + 4_000_000, number), release.into());
+            }
+            AdmitOutcome::Rejected(_) => {}
+        }
+    }
+    let log: String = entries.iter().map(describe).collect();
+    Err(TestCaseError::fail(format!(
+        "{log}still waiting at {:?}: {due:?}",
+        state.now()
+    )))
+}
+
+fn has_ended(state: &State, grant: GrantId) -> bool {
+    let extend = Extend {
+        target: target(0),
+        principal: principal(),
+        grant,
+        sent_late: None,
+    };
+    let outcome = copy(state)
+        .apply(0, state.now(), &[extend.into()])
+        .remove(0);
+    !matches!(
+        outcome,
+        Outcome::Worker(WorkerOutcome::Extend(ExtendOutcome::Extended { .. }))
+    )
+}
+
+/// Has the answers about the first target audited, and after each entry its quotas and its ledger.
+fn audit(history: &History) -> Result<(), TestCaseError> {
+    let (name, mut state) = (target(0), State::default());
+    let mut auditor = Auditor::new(name.clone());
+    judged(history, |entry| {
+        rest(&mut state, entry.now);
+        auditor.advance(entry.now, |grant| has_ended(&state, grant));
+        let outcomes = state.apply(entry.index, state.now(), &entry.batch);
+        for (offset, (operation, outcome)) in entry.batch.iter().zip(&outcomes).enumerate() {
+            let verdict = auditor.judge(operation, outcome);
+            prop_assert_eq!(verdict, Ok(()), "at offset {}: {:?}", offset, outcome);
+        }
+        for (tenant, labels) in
+            (0..TENANTS).flat_map(|place| [0, 1].map(|id| (tenant(place), user(id))))
+        {
+            let quota = state
+                .quota(&name, &tenant, None, &labels, state.now())
+                .unwrap();
+            prop_assert_eq!(auditor.judge_quota(&tenant, &labels, &quota), Ok(()));
+        }
+        let mut rows = state.ledger(&name, 0, usize::MAX).unwrap().rows;
+        rows.sort_by_key(|row| (row.tenant.clone(), row.value.clone()));
+        prop_assert_eq!(rows, auditor.ledger());
+        Ok(())
+    })
+}
+
+proptest! {
+    #![proptest_config(cases(256))]
+
+    #[test]
+    fn answers_pass_the_audit(history in history(Scope::SteadyAccounts, 60)) {
+        audit(&history)?;
+    }
+
+    #[test]
+    fn they_pass_it_where_no_call_may_wait(mut history in history(Scope::SteadyAccounts, 60)) {
+        for policy in history.policies.iter_mut().filter(|it| !it.scoped_limits.is_empty()) {
+            policy.limits.clear();
+            policy.scoped_limits.iter_mut().for_each(|limit| limit.queue_max = Some(0));
+        }
+        audit(&history)?;
+    }
+}
+
+proptest! {
+    #![proptest_config(cases(96))]
+
+    #[test]
+    fn a_replica_that_restarts_after_each_entry_stays_equal(history in history(Scope::Accounts, 60)) {
+        let (mut running, mut restarting) = (State::default(), State::default());
+        judged(&history, |entry| {
+            let stamp = Stamp::from_micros(entry.now);
+            running.apply(entry.index, stamp, &entry.batch);
+            prop_assert_eq!(running.check(), Ok(()));
+            prop_assert_eq!(&restarting.apply(entry.index, stamp, &entry.batch), &entry.outcomes);
+            let bytes = restarting.encode();
+            prop_assert!(bytes == running.encode());
+            restarting = State::decode(&bytes).unwrap();
+            for name in (0..TARGETS).map(target) {
+                prop_assert_eq!(restarting.view(&name, stamp), running.view(&name, stamp));
+                prop_assert_eq!(restarting.near(&name, stamp, 99), running.near(&name, stamp, 99));
+            }
+            Ok(())
+        })?;
+    }
+
+    #[test]
+    fn account_queues_come_to_rest_and_eligible_calls_then_fit(history in history(Scope::Accounts, 60)) {
+        let mut state = State::default();
+        judged(&history, |entry| {
+            state.apply(entry.index, Stamp::from_micros(entry.now), &entry.batch);
+            // An update has only the accounts of its labels checked. Callers of the others find out when they return.
+            for operation in &entry.batch {
+                if let Operation::Admin(AdminOperation::UpdateTenant(update)) = operation {
+                    let again = [0, 1].map(|id| UpdateTenant { labels: user(id), ..*update.clone() }.into());
+                    state.apply(0, state.now(), &again);
+                }
+            }
+            rest(&mut state, entry.now);
+            prop_assert_eq!(state.check_balance(), Ok(()));
+            Ok(())
+        })?;
+    }
+
+    #[test]
+    fn no_new_policy_frees_use(history in history(Scope::Accounts, 60)) {
+        let mut state = State::default();
+        let is_put = |it: &Operation| matches!(it, Operation::Admin(AdminOperation::PutPolicy(_)));
+        judged(&history, |entry| at_first(&mut state, entry, is_put, put_frees_nothing))?;
+    }
+
+    #[test]
+    fn a_dry_run_foresees_the_answer_and_only_a_grant_charges(history in history(Scope::Accounts, 30)) {
+        let mut state = State::default();
+        judged(&history, |entry| at_first(&mut state, entry, is_ask, only_a_grant_charges))?;
+    }
+
+    #[test]
+    fn calls_that_wait_for_their_own_accounts_change_no_answer_to_others(history in history(Scope::Accounts, 20)) {
+        let mut state = State::default();
+        judged(&history, |entry| at_first(&mut state, entry, is_ask, blocked_calls_delay_nobody))?;
+    }
+
+    #[test]
+    fn calls_that_keep_asking_are_admitted_or_rejected(mut history in history(Scope::Accounts, 30)) {
+        for policy in &mut history.policies {
+            policy.hold_max = Some(MINUTE);
+            for limit in policy.limits.iter_mut().filter(|limit| limit.per > MINUTE) {
+                (limit.per, limit.burst) = (MINUTE, None);
+            }
+            for limit in policy.scoped_limits.iter_mut().filter(|limit| limit.calendar.is_some()) {
+                (limit.per, limit.calendar, limit.zone) = (Some(MINUTE), None, None);
+            }
+        }
+        every_call_gets_an_end(&history)?;
+    }
+
+    /// Rules 3 refuse most of the policies, so the first is made plain.
+    #[test]
+    fn accounts_can_begin_under_the_load_of_rules_3(
+        mut history in history(Scope::Accounts, 60),
+        plain in crate::history::policy(Scope::Everything),
+        when in any::<prop::sample::Index>(),
+    ) {
+        history.policies.insert(0, plain);
+        history.fit_rules_3();
+        let upgrade_at = 1 + when.index(history.steps.len().div_ceil(3)) as u64;
+        let [mut running, mut restarting] = [Rules::V3; 2].map(State::with_rules);
+        judged(&history, |entry| {
+            let (stamp, mut batch) = (Stamp::from_micros(entry.now), entry.batch.clone());
+            if entry.index == upgrade_at {
+                batch.push(Operation::System(SystemOperation::Upgrade(Rules::V4)));
+            }
+            let outcomes = running.apply(entry.index, stamp, &batch);
+            prop_assert_eq!(restarting.apply(entry.index, stamp, &batch), outcomes);
+            prop_assert_eq!(running.check(), Ok(()));
+            prop_assert!(running.encode() == restarting.encode());
+            restarting = copy(&restarting);
+            Ok(())
+        })?;
+    }
+}
