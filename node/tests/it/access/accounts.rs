@@ -84,11 +84,15 @@ async fn each_role_sees_and_changes_only_its_part() {
             "{seen}"
         );
     }
+    changes_are_audited(&ops).await;
+    cluster.shutdown().await;
+}
 
+async fn changes_are_audited(ops: &User) {
     ops.ctl("tenant demo/chat acme --tier premium --cap calls=7 --reset budget")
         .await;
     ops.ctl("ledger demo/chat --take").await;
-    let trail = trail_until(&ops, "done target take").await;
+    let trail = trail_until(ops, "done target take").await;
     for expected in [
         r#"begin target tenant demo/chat "acme" | tier = none; caps["calls"] = none | tier = "premium"; caps["calls"] = 7; reset "budget""#,
         "begin target take demo/chat | version = 1 | number = 1; rows = 2; calls = 2; settled = $0.00001; estimated = $0.00",
@@ -98,7 +102,6 @@ async fn each_role_sees_and_changes_only_its_part() {
             "{expected} in {trail:#?}"
         );
     }
-    cluster.shutdown().await;
 }
 
 #[tokio::test]

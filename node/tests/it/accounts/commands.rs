@@ -67,10 +67,19 @@ async fn a_tenant_is_upgraded_charged_and_reset() {
         ),
         ("quota api --tenant acme", 0, &["calls requests 0 100 100"]),
         ("ledger api", 0, &["acme large 1 $0.006 $0.00 $0.006"]),
+    ] {
+        expect(&cluster, line, code, texts).await;
+    }
+    mistakes_name_their_flags_and_what_exists(&cluster).await;
+    cluster.shutdown().await;
+}
+
+async fn mistakes_name_their_flags_and_what_exists(cluster: &Cluster) {
+    for (line, code, texts) in [
         (
             "tenant api acme --tier gold",
             2,
-            &["--tier must be", "(its tiers: \"premium\")"],
+            &["--tier must be", "(its tiers: \"premium\")"][..],
         ),
         (
             "tenant api acme --cap rpm=5",
@@ -100,9 +109,8 @@ async fn a_tenant_is_upgraded_charged_and_reset() {
             &["it has input, output, requests"],
         ),
     ] {
-        expect(&cluster, line, code, texts).await;
+        expect(cluster, line, code, texts).await;
     }
-    cluster.shutdown().await;
 }
 
 #[tokio::test]
