@@ -133,10 +133,8 @@ impl Server {
         parts: Parts<C, P>,
         transport: &Transport,
     ) -> Result<Server, StartError> {
-        let replication = weir_raft::Config {
-            retention: parts.retention,
-            ..parts.config.raft()
-        };
+        let mut replication = parts.config.raft();
+        replication.retention = parts.retention;
         let groups = Groups::start(replication, parts.host.clone()).await?;
         let metrics = Metrics::new(parts.spans);
         transport.register(&metrics);

@@ -1,9 +1,10 @@
 //! A scheduler for an LLM provider as four policies: a rate, quotas, strict priorities and prices.
 
 use super::*;
-use futures::stream::{FuturesUnordered, StreamExt};
 use std::time::{SystemTime, UNIX_EPOCH};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
+use weir_client::Call;
 
 const ONE: &[(&str, u64)] = &[("requests", 1)];
 const SECOND: Duration = Duration::from_secs(1);
@@ -92,22 +93,23 @@ async fn a_lower_priority_goes_next_at_the_starvation_limit(cluster: &Cluster) {
     let priorities = "priority = [{ name = 'high', strict = true, starvation_limit = 2 }, { name = 'low', weight = 1 }]";
     // All are in the queue before the bucket has filled again.
     let gate = Gate::with(cluster, "order", &(bucket(1, "1h") + priorities)).await;
-    let of_priority = |id: &str| wire::AdmitRequest {
-        priority: if id.starts_with("hi") { "high" } else { "low" }.into(),
-        ..gate.call(id, "a", ONE)
-    };
-    gate.admitted(&mut of_priority("first")).await;
-    let mut waiting = Vec::from(["hi0", "hi1", "hi2", "hi3", "lo0"].map(of_priority));
-    for call in &mut waiting {
-        gate.deferred(call).await;
+    gate.admitted(&mut gate.call("first", "a", ONE)).await;
+    let mut turns = JoinSet::new();
+    for (waiting, id) in (1..).zip(["hi0", "hi1", "hi2", "hi3", "lo0"]) {
+        let priority = if id.starts_with("hi") { "high" } else { "low" };
+        let call = Call::new("order", "a", priority).cost("requests", 1);
+        let client = gate.client.clone();
+        // These callers can be woken. One that sleeps on a timer may be overtaken.
+        turns.spawn(async move {
+            drop(client.admit_wait(&call).await.unwrap());
+            id
+        });
+        let queued =
+            async { while gate.client.get_target("order").await.unwrap().waiting < waiting {} };
+        timeout(PATIENCE, queued).await.unwrap();
     }
     gate.put(&(bucket(1, "1s") + priorities)).await;
-    // Backwards, so that the order is not that of the asks.
-    let turns = waiting.iter_mut().rev().map(async |call| {
-        gate.in_turn(call).await;
-        call.admission_id.clone()
-    });
-    let order: Vec<_> = FuturesUnordered::from_iter(turns).collect().await;
+    let order = timeout(PATIENCE, turns.join_all()).await.unwrap();
     assert_eq!(order, ["hi0", "hi1", "lo0", "hi2", "hi3"]);
 }
 
