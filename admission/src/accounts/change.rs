@@ -286,8 +286,8 @@ impl Shape {
 }
 
 impl Tracked {
-    /// Gives its meter, if it has one, the one limit of a policy. `traffic` stands in for its own. Returns the use that a
-    /// bucket could not hand over to a sliding window, for lack of a log.
+    /// Gives its meter, if it has one, the one limit of a policy. `traffic` stands in for its own. Returns the use
+    /// that a bucket could not hand over to a sliding window, for lack of a log.
     fn put_meter(
         &mut self,
         now: Time,

@@ -25,8 +25,14 @@ impl Auditor {
             AdmitOutcome::Admitted(_) | AdmitOutcome::Deferred(_) | AdmitOutcome::Rejected(_) => {}
         }
         // Whoever asks again has not used the grant.
-        if let Some(unused) = self.live_grant(&call, ask.attempt).filter(|_| !ask.dry_run) {
+        if let Some(unused) = self
+            .live_grant(&call, ask.attempt)
+            .filter(|id| !ask.dry_run && !self.grants[id].is_superseded)
+        {
             self.end(unused, None);
+        }
+        for grant in self.grants.values_mut().filter(|it| it.call == call) {
+            grant.is_superseded |= !ask.dry_run && grant.attempt != ask.attempt;
         }
         let is_alone = self.waiting.is_empty();
         match answer {
@@ -212,6 +218,7 @@ impl Auditor {
         let grant = Grant {
             call: (ask.tenant.clone(), ask.admission_id.clone()),
             attempt: ask.attempt,
+            is_superseded: false,
             caller: caller.clone(),
             charged: admitted.charged.clone(),
             prices: self.prices_of(&ask.labels),

@@ -107,10 +107,19 @@ impl Auditor {
         };
         let per = limit.per.unwrap_or(0);
         let (least, most) = match limit.kind {
-            ScopedKind::Sliding => (
-                sum(&|it| at < it.at + per),
-                sum(&|it| at < it.at + per + per.div_ceil(16)),
-            ),
+            ScopedKind::Sliding => {
+                let least = sum(&|it| at < it.at + per);
+                // A refund no longer finds a start that has only just expired.
+                let lingers =
+                    |it: &&&Start| (it.at + per..it.at + per + per.div_ceil(16)).contains(&at);
+                (
+                    least,
+                    starts
+                        .iter()
+                        .filter(lingers)
+                        .fold(least, |most, it| most + it.peak),
+                )
+            }
             ScopedKind::Bucket => lacking(limit, &starts, at),
             ScopedKind::Fixed => {
                 let mut resets = self.resets[account.0].clone();
@@ -136,8 +145,8 @@ impl Auditor {
     }
 }
 
-/// What a bucket lacks at a time: if it had known from the beginning what each call would use, and if it gave no refunds.
-/// It is refilled at the rate of the last start, or as fast as it takes to be full a period after it could be empty.
+/// What a bucket lacks at a time: if it had known from the beginning what each call would use, and if it gave no
+/// refunds. It is refilled at the rate of the last start, or faster if it is overdrawn by more than a period.
 fn lacking(limit: &ScopedLimit, starts: &[&Start], at: u64) -> (u64, u64) {
     let per = i128::from(limit.per.unwrap());
     let depth = limit.burst.map_or(per, i128::from);

@@ -9,7 +9,9 @@
 //! - Caps, use, slots, prices, terms, takes and the ledger are computed here, and have to be equal.
 //!
 //! Use is an interval where the rules may keep it longer than necessary: for a sixteenth of a sliding window, after a
-//! refund to a bucket, and in the paced limits that tenants share. Ids and attempts are left to the [`Model`](crate::Model).
+//! refund to a bucket, and in the paced limits that tenants share. Ids and attempts are left to the
+//! [`Model`](crate::Model).
+//!
 //! Limits have to be enforced by us, and a new policy may change their names and caps, but not their order or what they
 //! count.
 
@@ -78,6 +80,8 @@ type Account = (usize, Option<TenantName>, Option<LabelValue>);
 struct Grant {
     call: CallName,
     attempt: u64,
+    /// True once another attempt of its call has asked.
+    is_superseded: bool,
     caller: Caller,
     charged: Amounts,
     prices: Option<money::Prices>,

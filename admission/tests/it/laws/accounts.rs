@@ -274,7 +274,13 @@ fn every_call_gets_an_end(history: &History) -> Result<(), TestCaseError> {
         match answer {
             AdmitOutcome::Deferred(deferred) => {
                 admit.ask += 1;
-                due.insert((now + deferred.retry_in, number), Operation::from(*admit));
+                // No two timers are alike. In perfect lockstep, and without wakes, the callers of two queues of one
+                // account can each find the other's head awake whenever they ask.
+                let late = 200 * u64::from(number);
+                due.insert(
+                    (now + deferred.retry_in + late, number),
+                    Operation::from(*admit),
+                );
             }
             AdmitOutcome::Admitted(admitted) => {
                 let release = Release {
@@ -291,10 +297,20 @@ fn every_call_gets_an_end(history: &History) -> Result<(), TestCaseError> {
         }
     }
     let log: String = entries.iter().map(describe).collect();
-    Err(TestCaseError::fail(format!(
-        "{log}still waiting at {:?}: {due:?}",
-        state.now()
-    )))
+    let waiting = due.values().filter_map(|operation| {
+        let WorkerOperation::Admit(ask) = operation.as_worker()? else {
+            return None;
+        };
+        let explained = state.explain(ask).ok()?;
+        let Admit { admission_id, tenant, priority, labels, wake, .. } = &**ask;
+        let limits = explained.scoped_limits.iter().map(|it| (&it.name, it.used, it.ahead));
+        Some(format!(
+            "{admission_id:?} {tenant} {priority} {labels:?} wake {wake} still waits: {:?}, used and ahead {:?}\n",
+            explained.outcome,
+            Vec::from_iter(limits)
+        ))
+    });
+    Err(TestCaseError::fail(log + &waiting.collect::<String>()))
 }
 
 fn has_ended(state: &State, grant: GrantId) -> bool {
