@@ -53,6 +53,8 @@ impl FairQueue {
 
     /// Adds a ticket. A blocked one only keeps its tenant from being forgotten.
     pub(crate) fn enter(&mut self, key: QueueKey, ticket: &Ticket) {
+        // A call whose grant is undone may return to an account queue that older calls have begun anew.
+        self.next_serial = self.next_serial.max(ticket.place.serial.saturating_add(1));
         if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
             *queue.count_of(ticket) = queue.count_of(ticket).saturating_add(1);
             if let Some(priority) = self.priorities.get_mut(queue.rank.0)

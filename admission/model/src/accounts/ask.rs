@@ -3,7 +3,7 @@
 use super::counting::{Start, is_paced};
 use super::money::MICRO_USD;
 use super::{Account, Auditor, Caller, Grant, Verdict, holds, same};
-use crate::SECOND;
+use crate::{CallName, SECOND};
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, Amounts, DimensionName, GrantId, LimitName, ProviderCounts,
     Rejected, ScopedKind, ScopedLimit,
@@ -24,15 +24,8 @@ impl Auditor {
             }) if self.grants.contains_key(id) => return Ok(()),
             AdmitOutcome::Admitted(_) | AdmitOutcome::Deferred(_) | AdmitOutcome::Rejected(_) => {}
         }
-        // Whoever asks again has not used the grant.
-        if let Some(unused) = self
-            .live_grant(&call, ask.attempt)
-            .filter(|id| !ask.dry_run && !self.grants[id].is_superseded)
-        {
-            self.end(unused, None);
-        }
-        for grant in self.grants.values_mut().filter(|it| it.call == call) {
-            grant.is_superseded |= !ask.dry_run && grant.attempt != ask.attempt;
+        if !ask.dry_run {
+            self.asks_again(&call, ask.attempt);
         }
         let is_alone = self.waiting.is_empty();
         match answer {
@@ -84,6 +77,16 @@ impl Auditor {
             holds(limit.enforce && cost > cap, || "the call can fit".into())?;
         }
         Ok(())
+    }
+
+    /// An attempt that asks again has not used its grant. Those of other attempts can only be released from now on.
+    fn asks_again(&mut self, call: &CallName, attempt: u64) {
+        if let Some(unused) = self.live_grant(call, attempt) {
+            self.end(unused, None);
+        }
+        for grant in self.grants.values_mut().filter(|it| it.call == *call) {
+            grant.is_superseded |= grant.attempt != attempt;
+        }
     }
 
     /// Upper bounds are reserved.

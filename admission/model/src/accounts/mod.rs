@@ -304,7 +304,9 @@ impl Auditor {
 
     fn live_grant(&self, call: &CallName, attempt: u64) -> Option<GrantId> {
         let is_it = |grant: &Grant| {
-            (&grant.call, grant.attempt) == (call, attempt) && grant.expires.is_some()
+            (&grant.call, grant.attempt) == (call, attempt)
+                && grant.expires.is_some()
+                && !grant.is_superseded
         };
         self.grants
             .iter()
