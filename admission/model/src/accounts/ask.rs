@@ -216,6 +216,7 @@ impl Auditor {
             admitted.extend_every,
             ttl.unwrap_or(0) / 3,
         )?;
+        self.held_until = self.held_until.max(at);
         self.count(caller, Some(id), at, &admitted.charged);
         let periods = self.policy.limits.iter().map(|limit| limit.per);
         let grant = Grant {

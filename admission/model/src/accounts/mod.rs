@@ -59,7 +59,7 @@ pub struct Auditor {
     waiting: BTreeSet<CallName>,
     /// No slot lapses before this.
     grace_until: u64,
-    /// No Retry-After holds the target from then on.
+    /// From then on, neither a Retry-After nor a start that was granted ahead delays all calls.
     held_until: u64,
     /// One row for each call, and for each row of each take.
     booked: Vec<LedgerRow>,

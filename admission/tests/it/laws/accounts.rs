@@ -297,7 +297,14 @@ fn every_call_gets_an_end(history: &History) -> Result<(), TestCaseError> {
         }
     }
     let log: String = entries.iter().map(describe).collect();
-    let waiting = due.values().filter_map(|operation| {
+    Err(TestCaseError::fail(
+        log + &explain_all(&state, due.values()),
+    ))
+}
+
+/// Why these asks still wait.
+fn explain_all<'a>(state: &State, operations: impl Iterator<Item = &'a Operation>) -> String {
+    let waiting = operations.filter_map(|operation| {
         let WorkerOperation::Admit(ask) = operation.as_worker()? else {
             return None;
         };
@@ -310,7 +317,7 @@ fn every_call_gets_an_end(history: &History) -> Result<(), TestCaseError> {
             Vec::from_iter(limits)
         ))
     });
-    Err(TestCaseError::fail(log + &waiting.collect::<String>()))
+    waiting.collect()
 }
 
 fn has_ended(state: &State, grant: GrantId) -> bool {
