@@ -155,14 +155,7 @@ impl Script {
                     step.number = version.parse()?;
                 }
             }
-            Kind::Renew => {
-                let renewal = first.parse::<u8>()? & 0x0f;
-                step.number = renewal << 4 | renewal.saturating_sub(1);
-                step.who = (number(args, "node")? & 3) << 2 | (number(args, "start")? & 7) << 4;
-                step.flags |= 1;
-                step.cost_max[0] = Number::of_units(find(args, "holds").map_or(Ok(0), str::parse)?);
-                step.span = Number::of_span(find(args, "used").map_or(Ok(0), str::parse)?);
-            }
+            Kind::Renew => renewal(&mut step, first, args)?,
             Kind::Account
             | Kind::Time
             | Kind::Resume
@@ -260,6 +253,16 @@ impl Script {
         }
         Ok(policy)
     }
+}
+
+fn renewal(step: &mut Step, first: &str, args: &[Argument]) -> Result<(), Failure> {
+    let renewal = first.parse::<u8>()? & 0x0f;
+    step.number = renewal << 4 | renewal.saturating_sub(1);
+    step.who = (number(args, "node")? & 3) << 2 | (number(args, "start")? & 7) << 4;
+    step.flags |= 1;
+    step.cost_max[0] = Number::of_units(find(args, "holds").map_or(Ok(0), str::parse)?);
+    step.span = Number::of_span(find(args, "used").map_or(Ok(0), str::parse)?);
+    Ok(())
 }
 
 fn dimensions(args: &[Argument]) -> impl Iterator<Item = (&str, &str)> {
