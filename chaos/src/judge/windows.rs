@@ -1,16 +1,20 @@
 //! Fixed windows and calendars against the true wall time. None of it is promised if most clocks are wrong.
 
 use super::caps::{by_account, sends_by_grant};
+use super::logs::{Entry, Log};
 use super::register::Registers;
 use super::{Check, Findings, Run};
 use crate::sim::EPOCH_S;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use weir_admission::limits::WALL_SKEW;
 use weir_admission::{EnforcedBy, Operation, ScopedKind, SystemOperation};
 
 const EPOCH_US: u64 = EPOCH_S * 1_000_000;
 /// How far the provider's wall clock is off, either way. The other half of what is allowed is for the cluster's error.
 const PROVIDER_SKEW_US: u64 = WALL_SKEW / 2;
+/// Less lost time than this is within the cluster's half.
+const STALL_MIN_US: u64 = WALL_SKEW / 4;
 
 pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) {
     if !run.setting.clocks_are_right {
@@ -23,12 +27,17 @@ pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findin
             let (ScopedKind::Fixed, Some(per)) = (limit.kind, limit.per) else {
                 continue;
             };
+            let log = run.shards.get(&run.targets.shard_of(target));
+            let catching_up = log.map(|it| catching_up(it, per)).unwrap_or_default();
             // By the clock that counts and the number of the window.
             let mut windows = BTreeMap::<_, u64>::new();
             for (grant, sent) in &sends {
                 let Some((charge, cap)) = grants.get(grant) else {
                     continue;
                 };
+                if catching_up.iter().any(|it| it.contains(&sent.sent_us)) {
+                    continue;
+                }
                 let wall_us = EPOCH_US + sent.sent_us;
                 for window in windows_of(wall_us, charge.within_us, per, limit.enforced_by) {
                     let units = windows.entry(window).or_default();
@@ -46,6 +55,24 @@ pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findin
             }
         }
     }
+}
+
+/// The simulated times in which resets may be late. Cluster time stands still while most nodes are down, the rules learn of
+/// that only from the next calendar, and even then two resets stay half a period apart.
+fn catching_up(log: &Log, per: u64) -> Vec<Range<u64>> {
+    let entries: Vec<&Entry> = log.batches().map(|(_, entry)| entry).collect();
+    let is_calendar =
+        |it: &Operation| matches!(it, Operation::System(SystemOperation::Calendar(_)));
+    let mut spans = Vec::new();
+    for (next, [before, after]) in (1..).zip(entries.array_windows()) {
+        let counted_us = after.stamp_us.saturating_sub(before.stamp_us);
+        if before.term != after.term && after.at_us > before.at_us + counted_us + STALL_MIN_US {
+            let mut later = entries.iter().skip(next);
+            let told = later.find(|it| it.operations.iter().any(is_calendar));
+            spans.push(after.at_us..told.map_or(u64::MAX, |it| it.at_us + per));
+        }
+    }
+    spans
 }
 
 /// The windows that count a call which was sent at this wall time, at most `late_us` after its start.

@@ -68,13 +68,16 @@ async fn run(scene: &Scene, guard: Guard, runs_ms: Range<u64>) {
 }
 
 fn end_of(scene: &Scene, error: &Error) -> End {
-    match error {
-        Error::Unavailable { .. } => {}
-        Error::Rejected(it) if it.cause() == Some(QueueFullCause::Shed) => scene.count("shed-call"),
-        Error::Rejected(it) if it.cause() == Some(QueueFullCause::QueueMax) => {
-            scene.count("queue-full")
-        }
-        _ => return End::Rejected,
+    if let Error::Unavailable { .. } = error {
+        return End::GivenUp;
+    }
+    let Error::Rejected(rejection) = error else {
+        return End::Rejected;
+    };
+    match rejection.cause() {
+        Some(QueueFullCause::Shed) => scene.count("shed-call"),
+        Some(QueueFullCause::QueueMax) => scene.count("queue-full"),
+        Some(_) | None => return End::Rejected,
     }
     End::GivenUp
 }
