@@ -2,9 +2,10 @@
 
 use super::State;
 use super::resolve::{Digester, ask_of, check_admit, scoped_of};
+use crate::types::time::Time;
 use crate::{
     Admit, CalendarPeriod, Explanation, Labels, LedgerPage, Policy, PolicyVersion, PriorityName,
-    Quota, Refusal, Stamp, TargetName, TargetView, TenantName,
+    Quota, Refusal, Stamp, TargetName, TargetView, TenantName, WallTime,
 };
 use std::collections::BTreeSet;
 
@@ -95,6 +96,13 @@ impl State {
             .peekable();
         periods.peek()?;
         Some(periods.flatten().cloned().collect())
+    }
+
+    /// The wall time at `now` by the last calendar, carried on by cluster time; `None` before the first. It is behind by
+    /// the time for which the shard was down since.
+    pub fn wall_time(&self, now: Stamp) -> Option<WallTime> {
+        let (at, calendar) = self.calendar.as_ref()?;
+        Some(calendar.wall.saturating_add(Time::from(now).since(*at)))
     }
 
     /// True if a fixed window does not know when it ends, so that a calendar is due at once. Linear in the number of

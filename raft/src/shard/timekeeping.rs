@@ -4,7 +4,6 @@
 //! no entry. Its leader looks at its targets once a minute, after a put, and once whenever its log has fallen silent.
 
 use super::Group;
-use super::wall_time::Median;
 use crate::ProposeError;
 use crate::limits::CALENDAR_RETRY_AFTER;
 use std::collections::BTreeSet;
@@ -58,30 +57,23 @@ impl Group {
             return Ok(());
         };
         let median = self.wall_time().await.ok_or(ProposeError::NoQuorum)?;
-        if !self.accepts(median) {
-            return Ok(());
+        if median.doubt > Duration::from_micros(WALL_SKEW) {
+            tracing::warn!(
+                shard = self.shard().0,
+                apart = ?median.doubt,
+                "the wall clocks of the shard's voters disagree, and no majority of them settles it; set them right, or \
+                 fixed windows may reset at the wrong time"
+            );
         }
         let order = self.inner.order.lock().await;
         // Under the lock, so that the wall time is that of the entry's stamp.
-        let wall = median.at(self.replica().host().clock.now());
+        let stamp = self.now();
+        let known = self.peek(|state| state.wall_time(stamp));
+        let wall = median.at(self.replica().host().clock.now(), known);
         let batch = vec![self.calendar(wall, periods).into()];
         let pending = self.write(&leader_term, batch).await?;
         drop(order);
         pending.await.map(drop)
-    }
-
-    /// False if the clocks contradict each other and the last calendar still serves, since cluster time carries it on.
-    fn accepts(&self, median: Median) -> bool {
-        if median.doubt <= Duration::from_micros(WALL_SKEW) {
-            return true;
-        }
-        tracing::warn!(
-            shard = self.shard().0,
-            apart = ?median.doubt,
-            "the wall clocks of the shard's voters disagree, and no majority of them settles it; set them right, or \
-             fixed windows may reset at the wrong time"
-        );
-        self.peek(State::lacks_calendar)
     }
 
     fn calendar(&self, wall: WallTime, periods: BTreeSet<CalendarPeriod>) -> Calendar {

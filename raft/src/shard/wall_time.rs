@@ -37,10 +37,14 @@ impl Median {
         })
     }
 
-    /// The wall time at which the monotonic clock shows `now`.
-    pub(super) fn at(self, now: Duration) -> WallTime {
-        let wall = (self.offset + micros(now)).max(0);
-        wall.try_into().unwrap_or(WallTime::MAX)
+    /// The wall time at which the monotonic clock shows `now`. Within the doubt, it is the nearest to the time that was
+    /// `known` before: the silent voters would most likely confirm that, and one wrong clock must not move it.
+    pub(super) fn at(self, now: Duration, known: Option<WallTime>) -> WallTime {
+        let earliest = self.offset + micros(now);
+        let wall = known.map_or(earliest, |known| {
+            Offset::from(known).clamp(earliest, earliest + micros(self.doubt))
+        });
+        wall.max(0).try_into().unwrap_or(WallTime::MAX)
     }
 }
 
@@ -83,6 +87,14 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_known_time_decides_between_clocks_that_disagree() {
+        let median = Median::of(&mut [100, 900], 3).unwrap();
+        let walls =
+            [None, Some(5), Some(890), Some(5_000)].map(|known| median.at(Duration::ZERO, known));
+        assert_eq!(walls, [100, 100, 890, 900]);
+    }
 
     #[test]
     fn only_a_majority_moves_the_time_ahead() {

@@ -108,6 +108,22 @@ async fn an_unknown_zone_or_a_silent_voter_stops_no_other_window() {
 }
 
 #[tokio::test]
+async fn a_wrong_clock_beside_a_silent_voter_moves_no_window() {
+    let mut world = cluster([NOON; 3]).await;
+    world.commit(0, vec![put_daily("a", "UTC")]).await;
+    let leader = world.leader(0).await;
+    assert_eq!(known_hours_left(&world, leader, "a").await, 12);
+    let others = world.others(leader);
+    world.kill(others[0]).await;
+    set_wall(&mut world, others[0], HOUR);
+    world.start(others[0]).await;
+    world.kill(others[1]).await;
+    world.commit(0, vec![put_daily("b", "Asia/Tokyo")]).await;
+    assert_eq!(known_hours_left(&world, leader, "b").await, 3);
+    assert_eq!(hours_left(&world, leader, "a"), Some(12));
+}
+
+#[tokio::test]
 async fn the_log_ticks_only_while_slots_are_held() {
     let world = cluster([NOON; 3]).await;
     let slots = put_with("a", |it| {
