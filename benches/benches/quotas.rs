@@ -11,7 +11,7 @@ const TIMER: Back = Back::Timer { at_least: 0 };
 
 fn main() {
     println!(
-        "| load | figure | ideal | timers | woken | unequal costs | estimated costs | asks per call |"
+        "| load | figure | expected | timers | woken | unequal costs | estimated costs | asks per call |"
     );
     println!("{}|", "|---".repeat(8));
     let dying = quotas::slots("the same, and a fifth of the workers die", 20);
@@ -23,7 +23,7 @@ fn main() {
             (Costs::Estimated, TIMER),
         ];
         let runs = setups.map(|(costs, back)| case.run(costs, back, &SEEDS));
-        for (row, (figure, ideal)) in case.ideal.iter().enumerate() {
+        for (row, (figure, expected)) in case.expected.iter().enumerate() {
             let cells = runs
                 .each_ref()
                 .map(|(means, _)| format!("{:.2}", means[row]));
@@ -32,7 +32,7 @@ fn main() {
                 1.. => ("", String::new()),
             };
             println!(
-                "| {name} | {figure} | {ideal:.2} | {} | {asks} |",
+                "| {name} | {figure} | {expected:.2} | {} | {asks} |",
                 cells.join(" | ")
             );
         }
