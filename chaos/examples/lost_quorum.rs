@@ -100,8 +100,6 @@ async fn put_policy(options: Options) -> turmoil::Result {
         priorities: vec![wire::Priority {
             name: "batch".into(),
             weight: 1,
-            starvation_limit: None,
-            strict: false,
         }],
         ..Default::default()
     };

@@ -55,8 +55,6 @@ pub fn policy() -> wire::Policy {
         priorities: vec![wire::Priority {
             name: PRIORITY.into(),
             weight: 1,
-            starvation_limit: None,
-            strict: false,
         }],
         ..wire::Policy::default()
     }

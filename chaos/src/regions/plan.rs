@@ -191,8 +191,6 @@ impl Plan {
                 .map(|(name, weight)| wire::Priority {
                     name: name.into(),
                     weight,
-                    starvation_limit: None,
-                    strict: false,
                 })
                 .collect(),
             tenant_weights: TENANTS.map(|(name, weight)| (name.into(), weight)).into(),

@@ -134,8 +134,6 @@ impl Targets {
         let priority = |tenant: Tenant, weight| v1::Priority {
             name: tenant.priority.into(),
             weight,
-            starvation_limit: None,
-            strict: false,
         };
         v1::Policy {
             limits,

@@ -367,14 +367,10 @@ fn policy(caps: &[Cap]) -> Policy {
             Priority {
                 name: "interactive".into(),
                 weight: 3,
-                starvation_limit: None,
-                strict: false,
             },
             Priority {
                 name: "bulk".into(),
                 weight: 1,
-                starvation_limit: None,
-                strict: false,
             },
         ],
         // Longer than the defaults, because a busy test machine stalls for longer than a data centre.

@@ -79,8 +79,6 @@ fn tokens(cap: u64) -> Policy {
         priorities: vec![Priority {
             name: "interactive".into(),
             weight: 1,
-            starvation_limit: None,
-            strict: false,
         }],
         ..Policy::default()
     }

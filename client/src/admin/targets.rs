@@ -53,11 +53,11 @@ impl Client {
         policy: wire::Policy,
         expected_version: Option<u64>,
     ) -> Result<wire::PutTargetResponse, Error> {
-        // What is wrong with an invalid policy is left for the cluster to say.
-        if let Ok(valid) = convert::policy::read(&policy) {
-            self.require_rules(valid.rules_needed(), || policy_needs(&valid))
-                .await?;
-        }
+        // What is wrong with an invalid policy is left for the cluster to say, so it has to know all its keys: an older
+        // one would drop the wrong key with the other new ones, and accept the rest.
+        let read = convert::policy::read_unchecked(&policy);
+        self.require_rules(read.rules_needed(), || policy_needs(&read))
+            .await?;
         let request = wire::PutTargetRequest {
             target: target.to_owned(),
             policy: Some(policy),

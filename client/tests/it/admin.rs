@@ -201,7 +201,7 @@ async fn new_keys_are_not_sent_to_nodes_that_would_drop_them() {
     let fake = Fake::start();
     let client = Client::new(Options::new(NODES).connector(fake.net.connector())).unwrap();
     let limit = wire::Limit { name: "rps".into(), dimension: "requests".into(), per_us: 1_000_000, kind: wire::LimitKind::Sliding.into(), enforced_by: wire::EnforcedBy::Provider.into(), ..wire::Limit::default() };
-    let mut policy = Policy { limits: vec![limit], priorities: vec![wire::Priority { name: "p1".into(), weight: 1, starvation_limit: None, strict: false,}], ..Policy::default() };
+    let mut policy = Policy { limits: vec![limit], priorities: vec![wire::Priority { name: "p1".into(), weight: 1,}], ..Policy::default() };
     client.put_target("a/x", policy.clone(), None).await.unwrap();
     policy.hold_max_us = Some(0);
     let put = client.put_target("a/x", policy, None).await.unwrap_err();

@@ -158,6 +158,7 @@ fn defaults(policy: &wire::Policy) -> wire::Policy {
         limits: limits.collect(),
         scoped_limits: scoped_limits.collect(),
         priorities: policy.priorities.clone(),
+        strict_priorities: policy.strict_priorities.clone(),
         ..wire::Policy::default()
     };
     let mut spelt_out = convert::policy::read(&plain).map_or_else(

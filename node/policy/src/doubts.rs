@@ -4,6 +4,7 @@
 mod tests;
 
 use crate::limit::{TIER, limits_of};
+use crate::priority::FilePriority;
 use crate::setting::is_budget;
 use std::collections::BTreeSet;
 use weir_admission::{LabelName, LabelValue};
@@ -45,7 +46,10 @@ fn without_effect(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<St
     let counts_starts = |limit: &wire::ScopedLimit| {
         limit.enforced_by() == wire::EnforcedBy::Us || limit.each.is_some()
     };
-    let (lowest, is_single) = (policy.priorities.last(), policy.priorities.len() == 1);
+    let (lowest, is_single) = (
+        FilePriority::all_of(policy).last(),
+        policy.priorities.len() == 1,
+    );
     that_hold([
         (
             policy.send_spread_us.is_some() && limits.iter().all(counts_starts),
@@ -64,7 +68,7 @@ fn without_effect(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<St
             "when_full = \"shed_lowest\" sheds nothing with a single priority; \"drop_oldest\" does",
         ),
         (
-            is_single && lowest.is_some_and(|it| it.strict),
+            is_single && lowest.as_ref().is_some_and(|it| it.strict),
             "strict has no effect with a single priority",
         ),
         (

@@ -6,6 +6,7 @@ mod tests;
 use crate::entries::PRICES_EXAMPLE;
 use crate::key::{Description, Key, Table};
 use crate::limit::FileLimit;
+use crate::priority::FilePriority;
 use crate::read::{Entries, Item, Reader};
 use std::sync::LazyLock;
 use weir_admission::{KeyRange, Policy, Priority};
@@ -15,7 +16,7 @@ use weir_proto::v1 as wire;
 /// Every key, in the order of the reference.
 pub fn reference() -> Vec<Description> {
     let keys = Target::described().chain(FileLimit::described());
-    keys.chain(wire::Priority::described()).collect()
+    keys.chain(FilePriority::described()).collect()
 }
 
 /// What a `[[target]]` holds.
@@ -47,6 +48,28 @@ impl Target {
                 self.policy.scoped_limits.push(limit.keys);
                 self.origins.scoped_limits.push(i);
             }
+        }
+        Ok(())
+    }
+
+    fn read_priorities(&mut self, reader: &Reader<'_>, item: &Item<'_>) -> Result<(), String> {
+        let priorities: Vec<FilePriority> = reader.tables("priority", item)?;
+        if !priorities.is_sorted_by_key(|priority| !priority.strict) {
+            return Err(reader.error(
+                item,
+                "priority: must list strict priorities before the others",
+            ));
+        }
+        for FilePriority {
+            keys,
+            strict,
+            starvation_limit,
+        } in priorities
+        {
+            self.policy.priorities.push(keys);
+            self.policy
+                .strict_priorities
+                .extend(strict.then_some(wire::StrictPriority { starvation_limit }));
         }
         Ok(())
     }
@@ -110,6 +133,7 @@ impl Table for Target {
     ) -> Result<bool, String> {
         match key {
             "limit" => self.read_limits(reader, item)?,
+            "priority" => self.read_priorities(reader, item)?,
             "tiers" => self.policy.tiers = reader.lists(key, "{ premium = [\"acme\"] }", item)?,
             "prices" => self.policy.prices = reader.prices(item)?,
             _ => return Ok(false),
@@ -126,38 +150,5 @@ impl Table for Target {
             )),
             _ => Ok(()),
         }
-    }
-}
-
-impl Table for wire::Priority {
-    const HEADER: &'static str = "[[target.priority]]";
-
-    fn keys() -> &'static [Key] {
-        static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
-            let mut keys = Vec::from_iter(Priority::KEYS.iter().map(Key::new));
-            for key in keys.iter_mut().filter(|key| key.name == "weight") {
-                key.what += " A strict priority has none.";
-            }
-            keys
-        });
-        &KEYS
-    }
-
-    /// With a `starvation_limit`, it is `strict` that is missing, as the rules will say.
-    fn can_omit(&self, key: &str) -> bool {
-        key == "weight" && (self.strict || self.starvation_limit.is_some())
-    }
-
-    fn finish(&mut self, reader: &Reader<'_>, given: &Entries<'_, '_>) -> Result<(), String> {
-        match given.get("weight") {
-            Some(weight) if self.strict => {
-                let message = "a strict priority has no weight; remove `weight` or `strict`";
-                return Err(reader.error(weight, message));
-            }
-            // Otherwise the rules would also ask for a weight.
-            None if !self.strict => self.weight = 1,
-            Some(_) | None => {}
-        }
-        Ok(())
     }
 }

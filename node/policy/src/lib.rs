@@ -6,7 +6,7 @@
 //! rules can thus be written in files, and is shown, compared and documented, without a change here.
 //!
 //! Only where a file is not shaped like a policy is there code for single keys. `limit.rs` reads the one list of limits
-//! that a policy has as two, and `entries.rs` reads dollars, tiers and prices.
+//! that a policy has as two, `priority.rs` the strict priorities, and `entries.rs` reads dollars, tiers and prices.
 //!
 //! A file takes these steps on its way to a cluster:
 //!
@@ -37,6 +37,7 @@ mod keys;
 mod limit;
 mod place;
 pub mod prices;
+mod priority;
 mod read;
 mod setting;
 mod span;

@@ -161,12 +161,12 @@ impl Reader<'_> {
                 }
             }
             // Their tables read these themselves.
-            Field::Limits(_)
+            Field::Priorities(_)
+            | Field::Limits(_)
             | Field::ScopedLimits(_)
             | Field::NameLists(_)
             | Field::Caps(_)
             | Field::Prices(_) => {}
-            Field::Priorities(at) => *at = self.tables(name, item)?,
         }
         Ok(())
     }

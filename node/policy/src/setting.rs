@@ -3,6 +3,7 @@
 use crate::key::{Key, TIME, Table};
 use crate::keys::Target;
 use crate::limit::{CALENDAR, FileLimit, TIER};
+use crate::priority::FilePriority;
 use crate::span::write_span;
 use serde_json::{Value, json};
 use weir_admission::{DimensionName, KeyRange, Policy};
@@ -48,8 +49,8 @@ pub fn scoped_limit_settings(limit: &wire::ScopedLimit) -> Vec<Setting> {
 }
 
 /// The settings of a priority besides its name. A strict one has no weight.
-pub(crate) fn priority_settings(priority: &wire::Priority) -> Vec<Setting> {
-    let mut all = settings_of(wire::Priority::keys(), priority.clone());
+pub(crate) fn priority_settings(priority: &FilePriority) -> Vec<Setting> {
+    let mut all = settings_of(FilePriority::keys(), priority.clone());
     all.retain(|it| (it.key == "weight") != priority.strict);
     all
 }

@@ -3,6 +3,7 @@
 use crate::key::{Key, TIME, Table};
 use crate::keys::Target;
 use crate::limit::{FileLimit, limits_of};
+use crate::priority::FilePriority;
 use crate::setting::{
     Setting, cap_text, exceptions, file_limit_settings, priority_settings, settings,
 };
@@ -28,10 +29,10 @@ pub fn write(name: &str, policy: &wire::Policy) -> String {
         text += &format!("\n{}\n", FileLimit::HEADER);
         text += &limit_keys(&limit, policy);
     }
-    for priority in &policy.priorities {
-        let (header, name) = (wire::Priority::HEADER, quoted(&priority.name));
+    for priority in FilePriority::all_of(policy) {
+        let (header, name) = (FilePriority::HEADER, quoted(&priority.keys.name));
         text += &format!("\n{header}\nname = {name}\n");
-        text += &scalars(wire::Priority::keys(), priority_settings(priority));
+        text += &scalars(FilePriority::keys(), priority_settings(&priority));
     }
     text
 }

@@ -107,8 +107,6 @@ pub(crate) fn policy() -> wire::Policy {
     let priority = |name: &str, weight| wire::Priority {
         name: name.into(),
         weight,
-        starvation_limit: None,
-        strict: false,
     };
     wire::Policy {
         limits: vec![limit("requests", 100), limit("tokens", 10_000)],

@@ -67,7 +67,8 @@ fn defaults_follow_from_other_keys() {
             ..per_tenant("shared")
         };
         policy.scoped_limits.push(shared);
-        (policy.priorities[0].strict, policy.priorities[0].weight) = (true, 0);
+        policy.strict_priorities.push(v1::StrictPriority::default());
+        policy.priorities[0].weight = 0;
     });
     let policy = read(&request).unwrap().policy;
     let defaults = policy

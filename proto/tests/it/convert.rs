@@ -123,8 +123,6 @@ fn unset_policy_fields_get_their_defaults() {
         priorities: vec![v1::Priority {
             name: "p1".into(),
             weight: 1,
-            starvation_limit: None,
-            strict: false,
         }],
         ..v1::Policy::default()
     };

@@ -514,8 +514,6 @@ fn priorities_and_weights_of_a_policy_are_checked() {
                 let named = |i| v1::Priority {
                     name: format!("p{i}"),
                     weight: 1,
-                    starvation_limit: None,
-                    strict: false,
                 };
                 policy(r).priorities = (0..9).map(named).collect();
             },
@@ -534,8 +532,6 @@ fn priorities_and_weights_of_a_policy_are_checked() {
                 policy(r).priorities.push(v1::Priority {
                     name: "p1".into(),
                     weight: 10_001,
-                    starvation_limit: None,
-                    strict: false,
                 })
             },
             &[

@@ -137,8 +137,6 @@ pub(crate) fn policy() -> v1::Policy {
         priorities: vec![v1::Priority {
             name: "p1".into(),
             weight: 1,
-            starvation_limit: None,
-            strict: false,
         }],
         ..v1::Policy::default()
     }

@@ -2,6 +2,7 @@
 
 use super::{Field, list_text};
 use crate::limit::{TIER, limits_of};
+use crate::priority::FilePriority;
 use crate::setting::{Setting, cap_text, file_limit_settings, priority_settings, settings};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -124,13 +125,13 @@ fn priorities(policy: &wire::Policy) -> Vec<Line> {
     let order = Vec::from_iter(policy.priorities.iter().map(|it| it.name.as_str()));
     let (key, field) = ("priority".into(), "priorities".into());
     let mut lines = vec![Line::new(key, field, order.join(", "), json!(order))];
-    for priority in &policy.priorities {
-        let name = &priority.name;
+    for priority in FilePriority::all_of(policy) {
+        let name = &priority.keys.name;
         let (key, field) = (
             format!("priority[{name:?}]."),
             format!("priorities[{name:?}]."),
         );
-        let settings = priority_settings(priority).into_iter();
+        let settings = priority_settings(&priority).into_iter();
         let set = settings.filter(|it| !it.json.is_null());
         lines.extend(set.map(|it| Line::of(it, &key, &field)));
     }

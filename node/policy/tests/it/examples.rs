@@ -28,9 +28,12 @@ fn the_examples_are_read_as_written() {
     assert_eq!(opus.only["model"].names, ["opus-4", "opus-4.1"]);
     assert_eq!((opus.cap, anthropic.limits[0].cap), (400_000, 2_000_000));
 
-    let (slots, first) = (&vllm.scoped_limits[0], &vllm.priorities[0]);
+    let (slots, first) = (&vllm.scoped_limits[0], &vllm.strict_priorities[0]);
     assert_eq!((slots.ttl_us, slots.per_us), (Some(30_000_000), None));
-    assert_eq!((first.strict, first.starvation_limit), (true, Some(9)));
+    assert_eq!(
+        (vllm.strict_priorities.len(), first.starvation_limit),
+        (1, Some(9))
+    );
     assert_eq!(vllm.queue_max, Some(500));
     assert_eq!(vllm.when_full(), wire::WhenFull::ShedLowest);
 

@@ -103,7 +103,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("LIMIT\nprices.model.m = { a = 1, b = 1, c = 1, e = 1, f = 1, g = 1, h = 1 }", "line 3: limit: must name at most 8 dimensions, has 9; those with prices count too"),
     ("LIMIT\npriority = [{ name = 'p', strict = true,\nweight = 1 }]", "line 5: a strict priority has no weight; remove"),
     ("LIMIT\npriority = [{ name = 'p', strict = false }]", "line 4: missing field `weight`"),
-    ("LIMIT\npriority = [{ name = 'p', starvation_limit = 3 }]", "line 4: priority[0].starvation_limit: needs strict = true"),
+    ("LIMIT\npriority = [{ name = 'p', starvation_limit = 3 }]", "line 4: starvation_limit: needs strict = true"),
     ("LIMIT\npriority = [{ name = 'p', weight = 1 }, { name = 'q', strict = true }]", "line 4: priority: must list strict priorities before the others"),
 ];
 

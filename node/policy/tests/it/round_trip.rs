@@ -92,8 +92,7 @@ prop_compose! {
         let prices = wire::LabelPrices { values: values.collect() };
         policy.prices.extend((!prices.values.is_empty()).then(|| ("the model".into(), prices)));
         policy.tiers.insert("a.b".into(), tenants);
-        policy.priorities[0].strict = strict;
-        policy.priorities[0].starvation_limit = starvation_limit.filter(|_| strict);
+        policy.strict_priorities.extend(strict.then_some(wire::StrictPriority { starvation_limit }));
         let when_full = queue_max.map_or(0, |_| when_full);
         let policy = wire::Policy { scoped_limits, tenant_weights: weights, queue_max, when_full, home, ..policy };
         convert::policy::write(&convert::policy::read(&policy).unwrap())

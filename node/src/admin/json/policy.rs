@@ -12,8 +12,10 @@ use weir_proto::v1 as wire;
 
 /// A policy, with every key.
 pub fn policy(policy: &wire::Policy) -> Value {
-    let priorities = policy.priorities.iter().map(|p| {
-        json!({ "name": p.name, "weight": p.weight, "strict": p.strict, "starvation_limit": p.starvation_limit })
+    let priorities = policy.priorities.iter().enumerate().map(|(rank, p)| {
+        let strict = policy.strict_priorities.get(rank);
+        let limit = strict.and_then(|strict| strict.starvation_limit);
+        json!({ "name": p.name, "weight": p.weight, "strict": strict.is_some(), "starvation_limit": limit })
     });
     let limits = policy.limits.iter().map(limit);
     let scoped_limits = policy.scoped_limits.iter().map(scoped_limit);

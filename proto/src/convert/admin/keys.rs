@@ -113,17 +113,18 @@ pub(super) trait Message<M> {
 }
 
 /// Implements [`Message`] and [`WireTable`] from pairs of key and field. Both sides are listed in full, so neither a key
-/// without a field compiles, nor a field without a key.
+/// without a field compiles, nor a field without a key. The few that are not paired follow in two lists, and are left to
+/// the conversion of the whole policy.
 macro_rules! message {
-    ($table:ident { $($key:ident => $field:ident,)+ }) => {
+    ($table:ident { $($key:ident => $field:ident,)+ } $(keys [$($lone_key:ident),+])? $(fields [$($lone_field:ident),+])?) => {
         impl Message<v1::$table> for $table {
             fn read_keys_of(&mut self, wire: &v1::$table, path: &str, fields: &mut Fields<'_>) {
-                let $table { $($key),+ } = self;
+                let $table { $($key,)+ $($($lone_key: _,)+)? } = self;
                 $(Wire::read($key, &wire.$field, &mut Place { key: &$table::$key, path, fields });)+
             }
 
             fn to_message(&self) -> v1::$table {
-                v1::$table { $($field: Wire::write(&self.$key, &$table::$key),)+ }
+                v1::$table { $($field: Wire::write(&self.$key, &$table::$key),)+ $($($lone_field: Default::default(),)+)? }
             }
         }
 

@@ -37,6 +37,7 @@ message! {
         when_full => when_full,
         prices => prices,
     }
+    fields [strict_priorities]
 }
 
 message! {
@@ -80,9 +81,8 @@ message! {
     Priority {
         name => name,
         weight => weight,
-        strict => strict,
-        starvation_limit => starvation_limit,
     }
+    keys [strict, starvation_limit]
 }
 
 choices! {
@@ -120,10 +120,26 @@ pub fn read(policy: &v1::Policy) -> Result<Policy, Violations> {
     fields.finish(Some(policy))
 }
 
+/// Reads as much of a policy as can be read, to tell which keys it uses. It may be invalid.
+pub fn read_unchecked(policy: &v1::Policy) -> Policy {
+    read_into(&mut Fields::new(), policy)
+}
+
 /// Reads a nested policy. The result is valid only if no violation was reported.
 pub(in crate::convert) fn read_into(fields: &mut Fields<'_>, wire: &v1::Policy) -> Policy {
     let mut policy = Policy::default();
     policy.read_keys_of(wire, "", fields);
+    if wire.strict_priorities.len() > wire.priorities.len() {
+        fields.refuse(
+            "strict_priorities",
+            "must not have more entries than priorities",
+        );
+    }
+    for (priority, strict) in policy.priorities.iter_mut().zip(&wire.strict_priorities) {
+        (priority.strict, priority.starvation_limit) = (true, strict.starvation_limit);
+        // It may leave its weight out.
+        priority.weight = priority.weight.max(1);
+    }
     for violation in policy.violations() {
         fields.refuse(&violation.field, &violation.description);
     }
@@ -132,7 +148,19 @@ pub(in crate::convert) fn read_into(fields: &mut Fields<'_>, wire: &v1::Policy) 
 
 /// Converts a policy, with its defaults written out.
 pub fn write(policy: &Policy) -> v1::Policy {
-    policy.to_message()
+    let strict = policy
+        .priorities
+        .iter()
+        .take_while(|priority| priority.strict);
+    let strict = strict.map(
+        |&Priority {
+             starvation_limit, ..
+         }| v1::StrictPriority { starvation_limit },
+    );
+    v1::Policy {
+        strict_priorities: strict.collect(),
+        ..policy.to_message()
+    }
 }
 
 impl Wire<Vec<v1::Limit>> for Vec<Limit> {
@@ -180,13 +208,8 @@ impl Wire<Vec<v1::ScopedLimit>> for Vec<ScopedLimit> {
 
 impl Wire<Vec<v1::Priority>> for Vec<Priority> {
     fn read(&mut self, wire: &Vec<v1::Priority>, at: &mut Place<'_, '_>) {
-        *self = at.tables(wire, |path, wire| {
-            // Only a strict priority may leave its weight out.
-            let weight = u32::from(wire.strict);
-            Some(Priority::new(
-                Fields::stand_in(&format!("{path}name"))?,
-                weight,
-            ))
+        *self = at.tables(wire, |path, _| {
+            Some(Priority::new(Fields::stand_in(&format!("{path}name"))?, 0))
         });
     }
 

@@ -49,8 +49,6 @@ pub(crate) fn policy(workload: &Workload, provider: &ProviderConfig) -> wire::Po
             .map(|class| wire::Priority {
                 name: class.name.into(),
                 weight: class.weight,
-                starvation_limit: None,
-                strict: false,
             })
             .collect(),
         send_spread_us: Some(micros(SEND_SPREAD)),

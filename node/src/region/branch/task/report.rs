@@ -71,14 +71,22 @@ fn counted(release: &Release, charged: &Amounts, policy: Option<&Policy>) -> Opt
         CallOutcome::Throttled { .. } | CallOutcome::NotSent => return None,
     }
     let mut units = BTreeMap::new();
-    for limit in policy.iter().flat_map(|it| &it.limits) {
-        let charged = charged.get(&limit.dimension).unwrap_or(0);
-        let used = release.actual.get(&limit.dimension).unwrap_or(charged);
-        let reserves = limit.provider_counts == ProviderCounts::Reservation;
-        let most: &mut u64 = units.entry(limit.dimension.clone()).or_default();
+    let plain = policy
+        .iter()
+        .flat_map(|it| &it.limits)
+        .map(|it| (&it.dimension, it.provider_counts));
+    // The policy may have got scoped limits or prices since the call started on the block.
+    let scoped = policy
+        .iter()
+        .flat_map(|it| &it.scoped_limits)
+        .map(|it| (&it.dimension, it.provider_counts));
+    for (dimension, counts) in plain.chain(scoped) {
+        let charged = charged.get(dimension).unwrap_or(0);
+        let used = release.actual.get(dimension).unwrap_or(charged);
+        let reserves = counts == ProviderCounts::Reservation;
+        let most: &mut u64 = units.entry(dimension.clone()).or_default();
         *most = used.max(*most).max(if reserves { charged } else { 0 });
     }
-    // The policy may have got scoped limits or prices since the call started on the block.
     for dimension in policy.into_iter().flat_map(Policy::dimensions) {
         if let Some(used) = release.actual.get(&dimension).or(charged.get(&dimension)) {
             units.entry(dimension).or_insert(used);
@@ -103,7 +111,15 @@ impl BranchTask {
     pub(super) fn hand_in_debts(&mut self, phase: Phase) {
         for id in self.calls.owed_by(&(0..=u64::MAX)) {
             let may_go = |owed: &&mut Owed| {
-                !owed.is_asking && (owed.release.is_some() || phase == Phase::Ending)
+                // A report has no outcome. While there is time, a 429 waits for its grant, to hold the target and cost nothing.
+                let is_throttled = |(release, _): &(Release, _)| {
+                    matches!(release.outcome, CallOutcome::Throttled { .. })
+                };
+                let has_ended = owed
+                    .release
+                    .as_ref()
+                    .is_some_and(|it| phase != Phase::Open || !is_throttled(it));
+                !owed.is_asking && (has_ended || phase == Phase::Ending)
             };
             if self.calls.owed(id).filter(may_go).is_some() && !self.report(id) {
                 self.end_debt(id);

@@ -187,10 +187,10 @@ fn priorities_table(target: &wire::Target, policy: &wire::Policy) -> String {
         "PRIORITY", "WEIGHT", "WAITING", "ADMITTED", "DEFERRED", "REJECTED", "429", "SERVED",
         "HERE", "LATE",
     ]);
-    for (priority, seen) in policy.priorities.iter().zip(&target.priorities) {
+    for (rank, (priority, seen)) in policy.priorities.iter().zip(&target.priorities).enumerate() {
         table.add_row([
             priority.name.clone(),
-            weight(priority),
+            weight(priority, policy.strict_priorities.get(rank)),
             seen.waiting.to_string(),
             seen.admitted.to_string(),
             seen.deferred.to_string(),
@@ -204,11 +204,11 @@ fn priorities_table(target: &wire::Target, policy: &wire::Policy) -> String {
     lines(&table)
 }
 
-fn weight(priority: &wire::Priority) -> String {
-    match (priority.strict, priority.starvation_limit) {
-        (false, _) => priority.weight.to_string(),
-        (true, None) => "strict".into(),
-        (true, Some(limit)) => format!("strict:{limit}"),
+fn weight(priority: &wire::Priority, strict: Option<&wire::StrictPriority>) -> String {
+    match strict.map(|strict| strict.starvation_limit) {
+        None => priority.weight.to_string(),
+        Some(None) => "strict".into(),
+        Some(Some(limit)) => format!("strict:{limit}"),
     }
 }
 
