@@ -271,6 +271,8 @@ pub const WOULD_HOLD_TENANTS_MAX: usize = 16;
 pub const LEDGER_ROWS_MAX: usize = 100_000;
 /// Rows of a ledger that are read or taken at once: 330 KB with the longest names.
 pub const LEDGER_PAGE_MAX: usize = 1_000;
+/// How long a deleted target is remembered after the last take of its ledger, whose answer may have been lost.
+pub const TAKE_MEMORY: Micros = 86_400 * SECOND;
 
 const _: () = assert!(TTL_MAX < UNRELEASED_MEMORY_MIN);
 const _: () = assert!(2 * TICK_EVERY < TTL_MIN / 2, "ticks leave no gap");

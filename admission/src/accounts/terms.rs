@@ -143,6 +143,11 @@ fn refusal(policy: &Policy, update: &UpdateTenant) -> Option<TenantOutcome> {
         .find(|name| per_tenant(policy, name).is_none());
     let is_slots =
         |name: &&LimitName| per_tenant(policy, name).is_some_and(|it| it.kind == ScopedKind::Slots);
+    let lacks_label = |name: &LimitName| {
+        let label = per_tenant(policy, name)?.each.as_ref()?;
+        let is_missing = label.as_str() != LabelName::TENANT && update.labels.get(label).is_none();
+        is_missing.then(|| TenantOutcome::LabelMissing(name.clone(), label.clone()))
+    };
     tier.cloned()
         .map(TenantOutcome::TierUnknown)
         .or(unknown.cloned().map(TenantOutcome::LimitUnknown))
@@ -152,6 +157,7 @@ fn refusal(policy: &Policy, update: &UpdateTenant) -> Option<TenantOutcome> {
             .find(is_slots)
             .cloned()
             .map(TenantOutcome::NotResettable))
+        .or_else(|| update.reset.iter().find_map(lacks_label))
 }
 
 fn updated(mut terms: Terms, policy: &Policy, update: &UpdateTenant) -> Terms {

@@ -18,8 +18,9 @@ use crate::collections::digest_map::{DigestMap, Epoch, Record};
 use crate::collections::hash::{keyed, sip128};
 use crate::encoding::codec::{Canonical, canonical, encoded, stored_fields};
 use crate::invariant::{Checked, ensure};
-use crate::limits::{LEDGER_PAGE_MAX, LEDGER_ROWS_MAX};
+use crate::limits::{LEDGER_PAGE_MAX, LEDGER_ROWS_MAX, TAKE_MEMORY};
 use crate::planted::Bug;
+use crate::types::time::Time;
 use crate::{LabelValue, LedgerPage, LedgerRow, Rules, TakeLedger, TakeOutcome, TenantName};
 use std::collections::BTreeSet;
 
@@ -53,6 +54,8 @@ struct Totals {
     takes: u64,
     /// Digest of the rows of the last one.
     last_take: u128,
+    /// When that was.
+    last_taken_at: Time,
 }
 
 stored_fields!(Ledger { rows, totals });
@@ -61,7 +64,8 @@ canonical!(Totals {
     booked,
     taken,
     takes,
-    last_take
+    last_take,
+    last_taken_at
 });
 canonical!(LedgerRow {
     tenant,
@@ -103,6 +107,12 @@ impl LedgerRow {
 impl Ledger {
     pub(crate) fn len(&self) -> usize {
         self.rows.len()
+    }
+
+    /// True while it has rows, or an operator may still ask whether the last take was applied.
+    pub(crate) fn is_needed(&self, now: Time) -> bool {
+        self.rows.len() > 0
+            || (self.totals.takes > 0 && now.since(self.totals.last_taken_at) < TAKE_MEMORY)
     }
 
     /// All that was ever booked, in pico-USD.
@@ -161,7 +171,7 @@ impl Ledger {
     }
 
     /// Subtracts all rows of a take or none, and drops those that are then empty.
-    pub(crate) fn take(&mut self, secret: u128, take: &TakeLedger) -> TakeOutcome {
+    pub(crate) fn take(&mut self, now: Time, secret: u128, take: &TakeLedger) -> TakeOutcome {
         let digest = sip128(secret, &encoded(Rules::V4, |out| take.rows.put(out)));
         let takes = self.totals.takes;
         if takes > 0 && (take.number, digest) == (takes, self.totals.last_take) {
@@ -200,6 +210,7 @@ impl Ledger {
             taken,
             takes: take.number,
             last_take: digest,
+            last_taken_at: now,
             ..self.totals
         };
         TakeOutcome::Taken

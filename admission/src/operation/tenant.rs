@@ -1,6 +1,6 @@
 //! What an operator sets for one tenant, without changing the policy.
 
-use crate::{Labels, LimitName, TargetName, TenantName, TierName};
+use crate::{LabelName, Labels, LimitName, TargetName, TenantName, TierName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Changes a tenant's terms and resets its use, all or nothing. Its terms outlast changes of the policy.
@@ -42,6 +42,8 @@ pub enum TenantOutcome {
     LimitUnknown(LimitName),
     /// This limit counts slots, which cannot be reset.
     NotResettable(LimitName),
+    /// This limit has an account for each value of the label, and the update names none.
+    LabelMissing(LimitName, LabelName),
     /// [`TENANT_TERMS_MAX`](crate::limits::TENANT_TERMS_MAX) other tenants have terms.
     Full,
 }

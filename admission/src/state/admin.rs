@@ -38,7 +38,9 @@ impl State {
                     .targets
                     .get_mut(&take.target)
                     .ok_or(Refusal::TargetUnknown)?;
-                Ok(AdminOutcome::Taken(target.take_ledger(take)))
+                Ok(AdminOutcome::Taken(
+                    target.take_ledger(self.now.into(), take),
+                ))
             }
             AdminOperation::Resume(target) => {
                 let now = Time::from(self.now);

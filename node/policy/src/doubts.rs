@@ -111,11 +111,15 @@ fn keys_of(limit: &wire::ScopedLimit) -> Vec<String> {
 fn money_of(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Option<String> {
     if is_budget(limit, policy) {
         let (cap, dollars) = (limit.cap, money::micro_usd(limit.cap));
-        return (1..BUDGET_MIN).contains(&cap).then(|| {
+        let is_tiny = (1..BUDGET_MIN).contains(&cap).then(|| {
             format!(
                 "the cap of {cap} micro_usd is only {dollars}; for dollars, write cap = \"${cap}\""
             )
         });
+        let is_provided = limit.each.is_none() && limit.enforced_by() != wire::EnforcedBy::Us;
+        return is_tiny.or(is_provided.then(|| {
+            "this budget counts as the provider's, so clients do not keep to it in an outage; if it is your own, set enforced_by = \"us\"".into()
+        }));
     }
     let dimension = &limit.dimension;
     let is_money = WORDS_FOR_MONEY.contains(&&*stem(dimension));

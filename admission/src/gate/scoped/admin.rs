@@ -62,8 +62,8 @@ impl Target {
         self.ledger.page(from, most)
     }
 
-    pub(crate) fn take_ledger(&mut self, take: &TakeLedger) -> TakeOutcome {
-        self.ledger.take(self.accounts.secret(), take)
+    pub(crate) fn take_ledger(&mut self, now: Time, take: &TakeLedger) -> TakeOutcome {
+        self.ledger.take(now, self.accounts.secret(), take)
     }
 
     /// Remembers a deleted target for a while longer if money in it is not taken, or not even booked. True if it does.
@@ -72,7 +72,7 @@ impl Target {
             .grants
             .all_live()
             .filter_map(|grant| grant.debits.as_ref());
-        let is_kept = self.ledger.len() > 0 || debits.any(|debits| debits.bill.is_some());
+        let is_kept = self.ledger.is_needed(now) || debits.any(|debits| debits.bill.is_some());
         if is_kept {
             self.kept_until = now.after(LEDGER_CHECK_EVERY);
         }

@@ -42,6 +42,9 @@ impl Caller {
             for limit in &mut policy.scoped_limits {
                 if limit.each() == LabelName::TENANT {
                     limit.caps.retain(|tenant, _| self.sees_tenant(tenant));
+                } else if !self.sees_all_tenants() {
+                    // These name users or keys, and do not say whose.
+                    limit.caps.clear();
                 }
             }
         }
@@ -50,6 +53,15 @@ impl Caller {
     /// The same for a target, with its policy.
     pub(crate) fn redact_target(&self, target: &mut wire::Target) {
         self.redact(&mut target.policy);
+        if let Some(accounts) = target
+            .accounts
+            .as_mut()
+            .filter(|_| !self.sees_all_tenants())
+        {
+            // Less its own spending, the total would be that of the others.
+            accounts.booked_pico_usd = "0".into();
+            (accounts.ledger_rows, accounts.ledger_overflow_calls) = (0, 0);
+        }
         for limit in target.accounts.iter_mut().flat_map(|it| &mut it.limits) {
             let tenants = &mut limit.would_hold_tenants;
             tenants.retain(|it| self.sees_tenant(&it.tenant));

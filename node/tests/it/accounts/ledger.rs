@@ -17,7 +17,7 @@ async fn rows_are_taken_only_after_they_were_written() {
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full");
     let (reader, closed) = std::io::pipe().unwrap();
     drop(reader);
-    for stdout in [Stdio::from(full.unwrap()), closed.into()] {
+    for stdout in [Stdio::from(full.unwrap()), closed.into(), Stdio::null()] {
         let mut take = weir(&["ctl", "--server", &server, "ledger", TARGET, "--take"]);
         let ended = take.stdout(stdout).spawn().unwrap().wait_with_output();
         let ended = ended.await.unwrap();

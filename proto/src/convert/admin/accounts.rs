@@ -193,6 +193,12 @@ pub fn answer_update(
             },
             format!("must name limits of target {target:?} that have each, {limit:?} is not one"),
         ),
+        TenantOutcome::LabelMissing(limit, label) => (
+            "labels",
+            format!(
+                "must have {label:?}: the limit {limit:?} has an account for each of its values, and a reset needs to name one"
+            ),
+        ),
         TenantOutcome::NotResettable(limit) => (
             "reset",
             format!("must not name {limit:?}: its slots are freed when their calls end"),

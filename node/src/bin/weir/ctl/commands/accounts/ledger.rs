@@ -8,6 +8,7 @@ use clap::Args;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileTypeExt as _;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_client::{Client, Error, Ledger};
@@ -88,6 +89,11 @@ fn keep_tenant(ledger: &mut Ledger, tenant: &str) {
 /// Unlike other output, this fails if the reader has closed the pipe, and a file is synced: a full disk may show only then.
 fn write_durably(text: &str) -> io::Result<()> {
     let mut out = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    if out.metadata()?.file_type().is_char_device() {
+        return Err(io::Error::other(
+            "a terminal or /dev/null keeps no copy of the rows; redirect them to a new file",
+        ));
+    }
     out.write_all(text.as_bytes())?;
     if out.metadata()?.is_file() {
         out.sync_all()?;

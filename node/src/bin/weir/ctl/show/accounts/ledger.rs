@@ -68,10 +68,16 @@ pub(in crate::ctl) fn ledger_csv(ledger: &Ledger) -> io::Result<String> {
 /// Puts an apostrophe before a name that a spreadsheet would take for a formula, or would shorten as a number. One that begins
 /// with an apostrophe gets a second, so that removing the first always gives the name.
 fn as_text(name: &str) -> String {
+    // Where the comma is the decimal sign, spreadsheets begin a new cell after a semicolon.
+    Vec::from_iter(name.split(';').map(cell_as_text)).join(";")
+}
+
+fn cell_as_text(name: &str) -> String {
     /// Digits of a number that a spreadsheet keeps.
     const DIGITS_KEPT: usize = 15;
     let is_formula = name.starts_with(['\'', '\t', '\r'])
-        || (name.trim_start()).starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+        || (name.trim_start_matches(|it: char| it.is_whitespace() || it == '"'))
+            .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
     let is_kept = |number: u64| number.to_string() == name && name.len() <= DIGITS_KEPT;
     let is_number =
         name.trim().parse::<f64>().is_ok() && name.contains(|it: char| it.is_ascii_digit());
@@ -109,7 +115,7 @@ pub(in crate::ctl) fn taken(ledger: &Ledger) -> String {
         let (rows, number) = (part(taken.len(), in_doubt), takes.saturating_add(1));
         text += &format!(
             "unknown:    {rows}; bill them only if take {number} was theirs. `weir ctl ledger {target}` shows the \
-             number of takes, and `weir ctl audit --what 'target take'` the sums of each\n"
+             number of takes, and `weir ctl audit --what 'target take'` shows a cluster admin the sums of each\n"
         );
     }
     let from = taken.len() + in_doubt.len();
@@ -137,7 +143,10 @@ mod tests {
         for name in changed.split('|') {
             assert_eq!(as_text(name), format!("'{name}"));
         }
-        for name in ["", "acme", "a=b", "o'neil", "42", "gpt-4.1", "nan", "東京"] {
+        assert_eq!(as_text("x;=1+1;y"), "x;'=1+1;y");
+        for name in [
+            "", "a;b", "acme", "a=b", "o'neil", "42", "gpt-4.1", "nan", "東京",
+        ] {
             assert_eq!(as_text(name), name);
         }
     }

@@ -90,6 +90,15 @@ pub(in crate::ctl) fn terms(shown: &TenantTerms<'_>, form: Form) -> String {
     }
     if reset.iter().any(|limit| limit == "*") {
         text += "reset  all limits with each, except slots\n";
+        let by_label = |limit: &&LimitLeft| {
+            limit.kind != "slots" && limit.each.as_ref().is_some_and(|each| each != "tenant")
+        };
+        for limit in limits.iter().filter(by_label) {
+            text += &format!(
+                "       in {}, only the one account that --label selects\n",
+                limit.name
+            );
+        }
     } else if !reset.is_empty() {
         text += &format!("reset  {}\n", quoted(reset.iter().map(String::as_str)));
     }
