@@ -248,7 +248,10 @@ impl Target {
         let deadline = ask.admit.deadline?;
         let earliest_in = outlook.longest;
         let late = earliest_in > deadline;
-        late.then_some(AdmitOutcome::Rejected(Rejected::Deadline { earliest_in }))
+        late.then_some(AdmitOutcome::Rejected(Rejected::Deadline {
+            earliest_in,
+            own_limit: None,
+        }))
     }
 
     /// A ticket behind the tenant's other ones.

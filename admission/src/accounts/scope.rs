@@ -131,6 +131,7 @@ impl Scope {
 
     pub(super) fn extent(&self) -> Extent {
         Extent {
+            room_in: None,
             each: self.each.clone(),
             only: self.only.as_ref().map(|(label, _)| label.clone()),
         }

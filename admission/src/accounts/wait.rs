@@ -299,7 +299,8 @@ impl Accounts {
             .max(tracked.spent_until)
     }
 
-    /// The start of a call that passes all its stops. Only a shared meter can put it ahead, by a horizon at most.
+    /// The first start in the account of a wait, with nobody ahead. If the call passes there, only a shared meter can put
+    /// that in the future, by a horizon at most.
     pub(crate) fn start(
         &self,
         now: Time,
@@ -329,12 +330,13 @@ impl Accounts {
     }
 
     /// Whom the limit at this position counts together, if we enforce it and its waits are known.
-    pub(crate) fn own_limit(policy: &Policy, position: usize) -> Option<Extent> {
+    pub(crate) fn own_limit(policy: &Policy, position: usize, room_in: Micros) -> Option<Extent> {
         let limit = policy.scoped_limits.get(position)?;
         let only = limit.selector().map(|(label, _)| label.clone());
         (limit.enforced_by == EnforcedBy::Us && limit.kind != ScopedKind::Slots).then(|| Extent {
             each: limit.each.clone(),
             only,
+            room_in: Some(room_in),
         })
     }
 

@@ -164,6 +164,8 @@ pub struct Extent {
     /// The label of the limit's `only`: of these, the calls with the same value of it, or for [`LabelName::PRIORITY`]
     /// the same priority.
     pub only: Option<LabelName>,
+    /// In an answer that names a scoped limit: the time until the account has room for the call with nobody ahead.
+    pub room_in: Option<Micros>,
 }
 
 /// Why an ask is rejected.
@@ -200,6 +202,8 @@ pub enum Rejected {
     AccountsFull,
     /// The earliest start is after the deadline. The place in the queue is lost.
     Deadline {
+        /// The scoped limit that delays the call and whom it counts together with it, if we enforce that ourselves.
+        own_limit: Option<(LimitName, Extent)>,
         /// First possible start.
         earliest_in: Micros,
     },

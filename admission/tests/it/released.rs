@@ -207,7 +207,7 @@ fn released_part(outcome: &AdmitOutcome) -> String {
             let limit = it.limit.as_ref().map(ToString::to_string);
             format!("{numbers:?} {limit:?} {:?}", it.ticket)
         }
-        AdmitOutcome::Rejected(Rejected::Deadline { earliest_in }) => earliest_in.to_string(),
+        AdmitOutcome::Rejected(Rejected::Deadline { earliest_in, .. }) => earliest_in.to_string(),
         AdmitOutcome::Rejected(_) => "rejected".into(),
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 /// with the same [`crate::Call`]. Keep only the newest ticket of a call, and use it in one decision at a time.
 /// Work that runs again after a crash may use the stored ticket that it had: a call that was sent stays charged.
 ///
-/// If a limit that we enforce ourselves deferred the call, the ticket also says [for how long](Ticket::held_for).
+/// If a scoped limit that we enforce ourselves deferred the call, the ticket also says [for how long](Ticket::held_for).
 #[derive(Clone, Copy, Debug)]
 pub struct Ticket {
     pub(crate) attempt: u64,
@@ -88,7 +88,7 @@ impl Ticket {
         }
     }
 
-    /// For how much longer no outage lets the call through, because a limit that we enforce ourselves deferred it.
+    /// For how much longer no outage lets the call through, because a scoped limit that we enforce ourselves deferred it.
     /// Otherwise zero. From one machine to another, it is as exact as their wall clocks agree.
     pub fn held_for(&self) -> Duration {
         let left = |held: HeldUntil| held.instant.saturating_duration_since(Instant::now());

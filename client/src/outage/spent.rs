@@ -5,8 +5,8 @@
 //! - **that call**, whatever else is admitted. Its [ticket](crate::Ticket) says so too, for other processes.
 //! - **the tenant's other calls** in the limit's extent, which would queue behind it. One that has an answer of its own from
 //!   the same limit goes by that.
-//! - **other tenants' calls** in the extent of a shared limit, but only for one call's part of the wait. The queue is fair, so
-//!   they would not wait for all that is ahead.
+//! - **other tenants' calls** in the extent of a shared limit, but only until its account has room, or where the answer does not
+//!   say that, for one call's part of the wait. The queue is fair, so they would not wait for all that is ahead.
 //!
 //! The last two are forgotten when the cluster admits a call in the extent. None of this is consulted while the cluster
 //! answers.
@@ -34,6 +34,8 @@ pub(crate) struct Shown<'a> {
     pub(crate) earliest_in: Duration,
     /// The calls ahead; `None` if the call was rejected.
     pub(crate) place: Option<u64>,
+    /// True if it was rejected because too many wait, which holds for calls with any deadline.
+    pub(crate) is_full: bool,
 }
 
 /// Why a call cannot go out ungated.
@@ -44,6 +46,9 @@ pub(crate) struct Hold {
     pub(crate) limit: Arc<str>,
     /// True if the cluster would reject the call, because too many wait.
     pub(crate) rejects: bool,
+    /// True if a ticket may carry it. Only a scoped limit's is: released clients cannot read such a ticket, and may share
+    /// tickets with this one as long as the policy has no key that they do not know.
+    pub(crate) travels: bool,
 }
 
 /// The holds of one client.
@@ -127,16 +132,21 @@ impl Spent {
         let hold = |wait| Hold {
             until: now + wait,
             limit: Arc::clone(&limit),
-            rejects: shown.place.is_none(),
+            rejects: shown.is_full,
+            travels: shown.extent.room_in_us.is_some(),
         };
         self.calls.insert(call.key(), hold(wait));
         let target: Arc<str> = call.terms.target.as_str().into();
         for &of in Of::all_in(shown.extent) {
-            let calls = match of {
-                Of::Tenant => 1,
-                Of::AllTenants => shown.place.unwrap_or(0).saturating_add(1),
-            };
-            let mut hold = hold(wait / u32::try_from(calls).unwrap_or(u32::MAX));
+            let calls =
+                u32::try_from(shown.place.unwrap_or(0).saturating_add(1)).unwrap_or(u32::MAX);
+            let mut hold = hold(match (of, shown.extent.room_in_us) {
+                (Of::Tenant, _) => wait,
+                (Of::AllTenants, Some(room_in)) if !shown.is_full => {
+                    wait.min(Duration::from_micros(room_in))
+                }
+                (Of::AllTenants, _) => wait / calls,
+            });
             let key = call.account(shown.limit, shown.extent, of);
             if let Some(known) = self.forget(key).filter(|known| now < known.until) {
                 hold.until = hold.until.max(known.until);
@@ -184,6 +194,7 @@ impl Spent {
             until,
             limit: last.map_or_else(Arc::default, |it| it.limit.clone()),
             rejects: false,
+            travels: true,
         });
         let has_place = of_ticket.is_some() || last.is_some_and(|it| !it.rejects);
         let accounts = self.accounts_of(call).map(|(_, account)| &account.hold);

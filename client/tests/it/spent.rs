@@ -20,7 +20,7 @@ fn call(tenant: &str) -> Call {
 }
 
 fn each_tenant() -> Option<Extent> {
-    Some(Extent {
+    Some(Extent { room_in_us: Some(0),
         each: "tenant".into(),
         only: String::new(),
     })

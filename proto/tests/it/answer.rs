@@ -137,7 +137,10 @@ fn rejections_are_converted() {
             own_limit: None,
         }
     );
-    let late = rejected(Rejected::Deadline { earliest_in: 77 });
+    let late = rejected(Rejected::Deadline {
+        earliest_in: 77,
+        own_limit: None,
+    });
     assert_eq!(
         (late.reason(), late.earliest_in_us),
         (v1::RejectReason::Deadline, 77)

@@ -273,6 +273,7 @@ fn outcomes() -> Vec<Outcome> {
         Rejected::QueueMax {
             limit: Some(limit.clone()),
             own_limit: Some(Extent {
+                room_in: Some(5),
                 each: LabelName::new("user").ok(),
                 only: LabelName::new("model").ok(),
             }),
@@ -293,7 +294,10 @@ fn outcomes() -> Vec<Outcome> {
         },
         Rejected::QueueFull { tenant: false },
         Rejected::QueueFull { tenant: true },
-        Rejected::Deadline { earliest_in: 1 },
+        Rejected::Deadline {
+            earliest_in: 1,
+            own_limit: None,
+        },
         Rejected::IdConflict,
         Rejected::Stale,
     ];

@@ -222,6 +222,10 @@ impl Target {
                     .is_some_and(|deadline| answer.earliest_in > deadline) =>
             {
                 Plan::Reject(Rejected::Deadline {
+                    own_limit: answer
+                        .limit
+                        .zip(answer.own_limit)
+                        .filter(|(_, extent)| extent.room_in.is_some()),
                     earliest_in: answer.earliest_in,
                 })
             }
@@ -276,7 +280,7 @@ impl Target {
             own_limit: wait
                 .longest
                 .limit
-                .and_then(|position| Accounts::own_limit(policy, position)),
+                .and_then(|position| Accounts::own_limit(policy, position, progress.room_in)),
             ..in_line
         }
     }

@@ -1,7 +1,6 @@
 //! Moves tickets along their routes.
 
 use super::{Call, listed};
-use crate::Labels;
 use crate::accounts::{AccountWait, Caller, Head, Passage, QueueId, Seat, Standing, Waiter};
 use crate::calls::{AdmissionKey, AdmissionState};
 use crate::estimate::Charge;
@@ -14,6 +13,7 @@ use crate::limits::SWEEP_PER_OPERATION_MAX;
 use crate::queue::Member;
 use crate::queue::ticket::{Presence, Ticket};
 use crate::types::time::Time;
+use crate::{Labels, Micros};
 use std::collections::BTreeMap;
 
 /// How far a call gets on its route.
@@ -22,6 +22,8 @@ pub(super) struct Progress {
     pub(super) blocked: Option<(usize, AccountWait)>,
     /// The one that would do so longest.
     pub(super) longest: Option<AccountWait>,
+    /// The time until that one has room with nobody ahead.
+    pub(super) room_in: Micros,
     /// The smallest `queue_max` that is reached in any of them, with the position of its limit in the policy.
     pub(super) full: Option<(u32, usize)>,
     /// Its first possible start, if none blocks it.
@@ -36,6 +38,7 @@ impl Target {
         let mut progress = Progress {
             blocked: None,
             longest: None,
+            room_in: 0,
             full: None,
             start: now,
         };
@@ -61,6 +64,10 @@ impl Target {
                 .is_none_or(|known| known.longest.time < wait.longest.time)
             {
                 progress.longest = Some(wait);
+                progress.room_in = self
+                    .accounts
+                    .start(now, waiter.caller, &wait, waiter.charge)
+                    .since(now);
             }
             let full = wait
                 .longest

@@ -126,14 +126,16 @@ class _Wait:
     async def _first_ask(self) -> Grant | Deferral:
         """A retry has no header from its last attempt, so in an outage it asks Temporal whether it was held."""
         attempt, answer = self._attempt, await self._ask()
-        is_blind = answer.ungated if isinstance(answer, Grant) else answer.origin == "no_answer" and not attempt.ticket
+        is_blind = answer.ungated if isinstance(answer, Grant) else answer.origin != "cluster" and not attempt.ticket
         if not is_blind or attempt.info.attempt == 1 or attempt.header.workflow_sleeps:
+            return answer
+        if not (ticket := await self._line.sleepers.last_ticket(attempt.info)):
+            # Asking again would take a second unit of a local share.
             return answer
         if isinstance(answer, Grant):
             answer.not_sent()
-        if ticket := await self._line.sleepers.last_ticket(attempt.info):
-            self._ticket = attempt.ticket = ticket
-        return await self._ask() if ticket or isinstance(answer, Grant) else answer
+        self._ticket = attempt.ticket = ticket
+        return await self._ask()
 
     def _bounds(self) -> tuple[float, float]:
         """The longest expected wait that stays in place, and the longest time in the slot."""

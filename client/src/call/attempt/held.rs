@@ -24,6 +24,7 @@ impl AttemptDriver {
                 extent,
                 earliest_in: Duration::from_micros(it.earliest_in_us),
                 place: Some(it.place),
+                is_full: false,
             }),
             // It is about the ask, and not about the call.
             Decision::Rejected(it) if it.reason() == RejectReason::Stale => return,
@@ -32,9 +33,12 @@ impl AttemptDriver {
                 extent,
                 earliest_in: Duration::from_micros(it.earliest_in_us),
                 place: None,
+                is_full: it.reason() == RejectReason::QueueFull,
             }),
         };
-        let deferred = shown.as_ref().filter(|it| it.place.is_some());
+        let deferred = shown
+            .as_ref()
+            .filter(|it| it.place.is_some() && it.extent.room_in_us.is_some());
         self.ticket.held = deferred.map(|it| HeldUntil::after(it.earliest_in));
         let shared = &self.owner.shared;
         if shown.is_none() && !shared.knows_spent.load(Ordering::Relaxed) {
@@ -67,7 +71,7 @@ impl AttemptDriver {
         if self.deadline_at.is_some_and(|at| at < hold.until) {
             return Some(Answer::Rejected(Rejection::known_late(wait)));
         }
-        if ticket_until != Some(hold.until) {
+        if hold.travels && ticket_until != Some(hold.until) {
             self.ticket.held = Some(HeldUntil::after(wait));
         }
         self.state.handed_over();

@@ -27,7 +27,11 @@ impl Rig {
         Rig {
             spent: Spent::default(),
             now: Instant::now(),
-            extent: Extent { each, only },
+            extent: Extent {
+                each,
+                only,
+                room_in_us: None,
+            },
         }
     }
 
@@ -37,6 +41,7 @@ impl Rig {
             extent: &self.extent,
             earliest_in: SECOND * seconds,
             place,
+            is_full: place.is_none(),
         };
         let terms = &terms(call);
         self.spent.learn(Subject { terms, id }, &shown, self.now);

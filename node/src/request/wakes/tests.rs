@@ -301,7 +301,10 @@ async fn a_place_taken_over_by_another_attempt_is_not_woken() {
     let rejected =
         |rejected| Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(rejected)));
     let dropped = Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::PlaceDropped));
-    let late = rejected(Rejected::Deadline { earliest_in: 1 });
+    let late = rejected(Rejected::Deadline {
+        earliest_in: 1,
+        own_limit: None,
+    });
     let stale = rejected(Rejected::Stale);
     let nothing = Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::Nothing));
     let (again, other) = (ask_of(7, 1), ask_of(7, 2));

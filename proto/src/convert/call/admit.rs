@@ -234,6 +234,7 @@ fn write_deferred(deferred: &Deferred) -> v1::Deferred {
 
 pub(in crate::convert) fn write_extent(extent: &Extent) -> v1::Extent {
     v1::Extent {
+        room_in_us: extent.room_in,
         each: text_of(extent.each.as_ref()),
         only: text_of(extent.only.as_ref()),
     }
@@ -322,7 +323,15 @@ fn write_rejected(rejected: &Rejected) -> v1::Rejected {
             v1::QueueFullCause::AccountsFull,
             "the call needs a new account, and the target has as many in use as it can have",
         ),
-        Rejected::Deadline { earliest_in } => v1::Rejected {
+        Rejected::Deadline {
+            earliest_in,
+            own_limit,
+        } => v1::Rejected {
+            limit: own_limit
+                .as_ref()
+                .map(|(limit, _)| limit.to_string())
+                .unwrap_or_default(),
+            own_limit: own_limit.as_ref().map(|(_, extent)| write_extent(extent)),
             earliest_in_us: *earliest_in,
             ..rejection(
                 v1::RejectReason::Deadline,

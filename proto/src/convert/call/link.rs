@@ -95,6 +95,9 @@ fn read_decision(response: &v1::AdmitResponse) -> Option<AdmitOutcome> {
             v1::RejectReason::QueueFull => read_queue_full(rejected),
             v1::RejectReason::TenantQueueFull => Rejected::QueueFull { tenant: true },
             v1::RejectReason::Deadline => Rejected::Deadline {
+                own_limit: LimitName::new(&rejected.limit)
+                    .ok()
+                    .zip(rejected.own_limit.as_ref().map(read_extent)),
                 earliest_in: rejected.earliest_in_us,
             },
             v1::RejectReason::IdConflict => Rejected::IdConflict,
@@ -119,6 +122,7 @@ fn read_queue_full(rejected: &v1::Rejected) -> Rejected {
 
 fn read_extent(extent: &v1::Extent) -> Extent {
     Extent {
+        room_in: extent.room_in_us,
         each: LabelName::new(&extent.each).ok(),
         only: LabelName::new(&extent.only).ok(),
     }
