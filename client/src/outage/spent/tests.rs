@@ -132,3 +132,11 @@ fn the_oldest_holds_make_room() {
     assert_eq!(rig.hold("0 p", "1"), None);
     assert!(rig.hold("1 p", "1").is_some());
 }
+
+#[test]
+fn a_spent_window_holds_all_tenants_until_it_has_room() {
+    let mut rig = Rig::new("", "");
+    rig.extent.room_in_us = Some(3_599_000_000);
+    rig.learn("a p", "1", 3_600, Some(999));
+    assert_eq!(rig.hold("b p", "2"), Some((3_599, false)));
+}
