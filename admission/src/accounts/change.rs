@@ -188,6 +188,27 @@ impl Accounts {
         });
     }
 
+    /// What counts in the shared limit at this position of the policy.
+    pub(crate) fn shared_use(&self, now: Time, position: usize) -> Option<u64> {
+        let tracked = self.setup.limits.get(position)?;
+        Some(tracked.used(now, self.table.get(shared_account(tracked.scope))))
+    }
+
+    /// Counts as started now what that limit lacks of this use.
+    pub(crate) fn top_up(&mut self, now: Time, policy: &Policy, position: usize, used: u64) {
+        let lacking = used.saturating_sub(self.shared_use(now, position).unwrap_or(0));
+        if let Some((tracked, limit)) = self
+            .setup
+            .limits
+            .get_mut(position)
+            .zip(policy.scoped_limits.get(position))
+        {
+            let account = shared_account(tracked.scope);
+            self.table
+                .assume(now, (tracked, limit.cap), account, now, lacking);
+        }
+    }
+
     /// Retires all limits, and drops all queues. The terms of tenants stay as long as the target is remembered.
     pub(crate) fn delete(&mut self, now: Time, dimensions: &Dimensions, traffic: &Traffic) {
         if let Some(secret) = self.setup.secret {

@@ -12,6 +12,7 @@ impl Target {
     /// the new caps, and a hold after a Retry-After ends.
     pub(crate) fn put(&mut self, now: Time, secret: u128, policy: Policy, by: &Principal) {
         let passages = self.leave_accounts(now);
+        let crossings = self.crossings(now, &policy);
         let freed = self.dimensions.assign(&policy);
         self.meters
             .put(now, &policy, &self.dimensions, &self.traffic, self.rules);
@@ -32,6 +33,7 @@ impl Target {
         if self.rules.remembers_dimensions() {
             self.policies.remember_dimensions();
         }
+        self.cross(now, &crossings);
         self.count_loans(now);
         self.resume(now);
         for key in self.all_waiting() {

@@ -3,7 +3,7 @@
 use super::dimensions::NO_INDEX;
 use super::meter::Meter;
 use super::set::Retired;
-use super::{Dimensions, MeterSet, Traffic};
+use super::{Dimensions, MeterSet, Pace, Traffic};
 use crate::limits::LIMITS_MAX;
 use crate::types::time::Time;
 use crate::{InitialUse, Limit, Policy, ProviderCounts, Rules};
@@ -80,6 +80,25 @@ impl MeterSet {
         let kept =
             known.filter(|(position, old)| !superseded.contains(position) && old.until > now);
         self.keep_counting(kept.map(|(_, old)| old), dimensions);
+    }
+
+    /// Counts as started now what the limit at this position of the policy lacks of this use.
+    pub(crate) fn top_up(
+        &mut self,
+        now: Time,
+        position: usize,
+        used: u64,
+        traffic: &Traffic,
+        rules: Rules,
+    ) {
+        if let Some(meter) = self.in_force.get_mut(position) {
+            let pace = Pace {
+                largest: traffic.largest(),
+                busy: None,
+                rules,
+            };
+            meter.charge_ungated(now, now, used.saturating_sub(meter.used(now)), pace);
+        }
     }
 
     /// Retires all limits.

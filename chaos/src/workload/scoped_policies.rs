@@ -86,18 +86,18 @@ impl Targets {
             v1::Priority {
                 name: LARGE.priority.into(),
                 weight: 1,
-                strict: true,
-                starvation_limit: Some(2),
             },
             v1::Priority {
                 name: BATCH.priority.into(),
                 weight: 1,
-                ..v1::Priority::default()
             },
         ];
         v1::Policy {
             scoped_limits,
             priorities,
+            strict_priorities: vec![v1::StrictPriority {
+                starvation_limit: Some(2),
+            }],
             queue_max: Some(2),
             when_full: v1::WhenFull::ShedLowest.into(),
             prices: prices(REQUESTS, &[(LabelValue::OTHERS, 300_001)]),

@@ -8,11 +8,13 @@
 //! - `places.rs` moves a ticket along its route: when its caller asks, when the policy changes, and when the sweep finds
 //!   that a blocked call fits or an eligible one no longer does.
 //! - `ends.rs` settles the accounts and books the price when a grant ends, however it does.
+//! - `crossing.rs` keeps the use of a limit that a new policy makes a scoped one, or a plain one.
 //! - `admin.rs` has what operators and leaders read and set.
 
 mod admin;
 mod ask;
 mod bounds;
+mod crossing;
 mod ends;
 mod places;
 

@@ -1,0 +1,96 @@
+//! Keeps the use of a limit of the whole target that becomes a scoped one, or stops being one.
+//!
+//! In a policy file that is one more key, such as `enforce = false` or `kind = "fixed"`. But the two sorts of limit keep
+//! their use in different parts of a target, and neither sees the other's.
+
+use crate::gate::Target;
+use crate::types::time::Time;
+use crate::{DimensionName, Micros, Policy};
+
+/// A limit that counts all calls, other than slots.
+#[derive(PartialEq, Eq)]
+struct Whole<'a> {
+    is_scoped: bool,
+    dimension: &'a DimensionName,
+    per: Micros,
+}
+
+/// What a limit of a new policy takes over.
+pub(in crate::gate) struct Crossing {
+    is_scoped: bool,
+    /// In its list of the policy.
+    position: usize,
+    used: u64,
+}
+
+/// Those of a policy, each with its position in its list.
+fn wholes(policy: &Policy) -> impl Iterator<Item = (usize, Whole<'_>)> {
+    let plain = policy.limits.iter().map(|limit| Whole {
+        is_scoped: false,
+        dimension: &limit.dimension,
+        per: limit.per,
+    });
+    let scoped = policy
+        .scoped_limits
+        .iter()
+        .enumerate()
+        .filter_map(|(position, limit)| {
+            let per = limit
+                .nominal_period()
+                .filter(|_| limit.each.is_none() && limit.only.is_empty())?;
+            Some((
+                position,
+                Whole {
+                    is_scoped: true,
+                    dimension: &limit.dimension,
+                    per,
+                },
+            ))
+        });
+    plain.enumerate().chain(scoped)
+}
+
+impl Target {
+    /// Before a change of the policy: for each new limit, the use of the one of the other sort that it replaces.
+    pub(in crate::gate) fn crossings(&self, now: Time, new: &Policy) -> Vec<Crossing> {
+        let old = self.policies.settings();
+        let lacks =
+            |policy: &Policy, limit: &Whole<'_>| wholes(policy).all(|(_, other)| other != *limit);
+        let added = wholes(new).filter(|(_, limit)| lacks(old, limit));
+        let crossings = added.filter_map(|(position, limit)| {
+            let replaced = wholes(old).filter(|(_, it)| {
+                it.is_scoped != limit.is_scoped && it.dimension == limit.dimension && lacks(new, it)
+            });
+            let (from, _) = replaced.min_by_key(|(_, it)| it.per.abs_diff(limit.per))?;
+            let used = if limit.is_scoped {
+                self.meters.used(now).nth(from)
+            } else {
+                self.accounts.shared_use(now, from)
+            }?;
+            Some(Crossing {
+                is_scoped: limit.is_scoped,
+                position,
+                used,
+            })
+        });
+        crossings.collect()
+    }
+
+    /// After it: counts that as started now, as far as the new limit does not count as much already.
+    pub(in crate::gate) fn cross(&mut self, now: Time, crossings: &[Crossing]) {
+        for &Crossing {
+            is_scoped,
+            position,
+            used,
+        } in crossings
+        {
+            if is_scoped {
+                self.accounts
+                    .top_up(now, self.policies.settings(), position, used);
+            } else {
+                self.meters
+                    .top_up(now, position, used, &self.traffic, self.rules);
+            }
+        }
+    }
+}
