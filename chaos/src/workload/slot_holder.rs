@@ -77,7 +77,7 @@ fn end_of(scene: &Scene, error: &Error) -> End {
     match rejection.cause() {
         Some(QueueFullCause::Shed) => scene.count("shed-call"),
         Some(QueueFullCause::QueueMax) => scene.count("queue-full"),
-        Some(_) | None => return End::Rejected,
+        _ => return End::Rejected,
     }
     End::GivenUp
 }

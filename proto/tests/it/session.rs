@@ -242,34 +242,8 @@ fn wakes_need_a_session() {
     assert_eq!(said(&refused), ["wake must be false with dry_run"]);
 }
 
-/// One outcome of each kind that an operation of a worker can have.
-fn outcomes() -> Vec<Outcome> {
-    let limit = LimitName::new("tokens").unwrap();
-    let dimension = DimensionName::new("tokens").unwrap();
-    let admitted = Admitted {
-        grant: Some(GrantId {
-            index: 7,
-            offset: 2,
-        }),
-        start_in: 1,
-        reply_window: 2,
-        confirm_after: 3,
-        charged: Amounts::new(vec![(dimension.clone(), 4)]).unwrap(),
-        policy_version: 5,
-        extend_every: 6,
-        would_hold: Some(limit.clone()),
-    };
-    let deferred = Deferred {
-        retry_in: 1,
-        earliest_in: 2,
-        place: 3,
-        limit: Some(limit.clone()),
-        place_until: 4,
-        ticket: None,
-        policy_version: 5,
-        own_limit: Some(Extent::default()),
-    };
-    let rejections = [
+fn rejections(limit: LimitName) -> Vec<Rejected> {
+    vec![
         Rejected::QueueMax {
             limit: Some(limit.clone()),
             own_limit: Some(Extent {
@@ -300,12 +274,42 @@ fn outcomes() -> Vec<Outcome> {
         },
         Rejected::IdConflict,
         Rejected::Stale,
-    ];
+    ]
+}
+
+/// One outcome of each kind that an operation of a worker can have.
+fn outcomes() -> Vec<Outcome> {
+    let limit = LimitName::new("tokens").unwrap();
+    let dimension = DimensionName::new("tokens").unwrap();
+    let admitted = Admitted {
+        grant: Some(GrantId {
+            index: 7,
+            offset: 2,
+        }),
+        start_in: 1,
+        reply_window: 2,
+        confirm_after: 3,
+        charged: Amounts::new(vec![(dimension.clone(), 4)]).unwrap(),
+        policy_version: 5,
+        extend_every: 6,
+        would_hold: Some(limit.clone()),
+    };
+    let deferred = Deferred {
+        retry_in: 1,
+        earliest_in: 2,
+        place: 3,
+        limit: Some(limit.clone()),
+        place_until: 4,
+        ticket: None,
+        policy_version: 5,
+        own_limit: Some(Extent::default()),
+    };
     let mut all = vec![
         AdmitOutcome::Admitted(admitted).into(),
         AdmitOutcome::Deferred(deferred).into(),
     ];
-    all.extend(rejections.map(AdmitOutcome::Rejected).map(Outcome::from));
+    let rejected = rejections(limit).into_iter().map(AdmitOutcome::Rejected);
+    all.extend(rejected.map(Outcome::from));
     use {CancelOutcome as C, ExtendOutcome as E, ReleaseOutcome as L, ReportOutcome as R};
     all.extend([L::Applied, L::Already, L::Expired, L::Unknown].map(Outcome::from));
     let priced = |price| Released {

@@ -58,8 +58,6 @@ pub(crate) fn policy() -> Policy {
     let priority = |(name, weight): (&str, u32)| Priority {
         name: name.into(),
         weight,
-        starvation_limit: None,
-        strict: false,
     };
     Policy {
         limits: ["requests", "tokens"].map(limit).into(),
