@@ -273,6 +273,10 @@ impl Accounts {
             let mut window = tracked.window;
             window.set_clock(now, (at, calendar), tracked.rhythm());
             tracked.window = window;
+            // Use that a restore has lost belongs to this window at the latest.
+            if let Some(end) = tracked.gauge(now, 0).end {
+                tracked.spent_until = tracked.spent_until.min(end);
+            }
             self.queues
                 .account_changed(now, shared_account(tracked.scope));
         }

@@ -26,6 +26,8 @@ pub(super) struct Gauge {
     pub(super) window: u64,
     /// When that ends, if it is known.
     pub(super) end: Option<Time>,
+    /// When it ends by the wall clock. What may arrive from then on counts in the next window too.
+    pub(super) due: Option<Time>,
 }
 
 /// What a call needs of a counter, in units.
@@ -169,7 +171,7 @@ impl Counter {
                 bucket.full_at.after(bucket.given_back).since(Time::ZERO)
             }
             Counter::Fixed(tally) => {
-                let is_carried = gauge.end.is_some_and(|end| latest >= end);
+                let is_carried = gauge.due.is_some_and(|due| latest >= due);
                 let mark = gauge
                     .window
                     .saturating_mul(2)

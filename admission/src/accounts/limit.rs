@@ -169,12 +169,14 @@ impl Tracked {
             depth: self.depth,
             window: 0,
             end: None,
+            due: None,
         };
         match self.shape.kind {
             ScopedKind::Sliding | ScopedKind::Bucket => {}
             ScopedKind::Fixed => {
                 let window = self.window.at(now, self.rhythm());
                 (gauge.window, gauge.end) = (window.number, window.end(self.rhythm()));
+                gauge.due = window.due(self.rhythm());
             }
             ScopedKind::Slots => gauge.per = self.holding.or(HOLDING_START),
         }

@@ -4,7 +4,8 @@
 //! coming days and months begin ([`Calendar`]). In between, the wall clock is taken to run like cluster time.
 //!
 //! A wall clock can be wrong, so it is trusted only so far. If it goes back, the end of the window moves and the use
-//! stays. If it jumps forward, two resets still lie half a period of cluster time apart.
+//! stays. If it jumps forward, two resets still lie half a period of cluster time apart. The clock may have been
+//! right, so what starts while a reset is overdue counts in the next window too.
 
 use crate::encoding::codec::canonical;
 use crate::limits::CALENDAR_ENDS;
@@ -69,13 +70,16 @@ impl Clock {
 }
 
 impl Window {
-    /// When it resets; `None` while that is unknown.
-    pub(super) fn end(&self, rhythm: Rhythm<'_>) -> Option<Time> {
+    /// When it ends by the wall clock; `None` while that is unknown.
+    pub(super) fn due(&self, rhythm: Rhythm<'_>) -> Option<Time> {
         let wall = self.boundary?.saturating_add(rhythm.delay);
-        let by_the_clock = self.clock.at.after(wall.saturating_sub(self.clock.wall));
-        Some(self.began.map_or(by_the_clock, |began| {
-            by_the_clock.max(began.after(rhythm.per / 2))
-        }))
+        Some(self.clock.at.after(wall.saturating_sub(self.clock.wall)))
+    }
+
+    /// When it resets, which is when it is due or later.
+    pub(super) fn end(&self, rhythm: Rhythm<'_>) -> Option<Time> {
+        let soonest = self.began.map(|began| began.after(rhythm.per / 2));
+        Some(self.due(rhythm)?.max(soonest.unwrap_or(Time::ZERO)))
     }
 
     /// True if a call that started then belongs to it.

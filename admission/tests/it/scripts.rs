@@ -264,6 +264,14 @@ fn describe_rejected(rejected: &Rejected) -> String {
                 span(*earliest_in)
             )
         }
+        Rejected::Deadline {
+            earliest_in,
+            own_limit,
+        } => {
+            let by = own_limit.as_ref().map(|(name, _)| format!(" by {name}"));
+            let (by, earliest_in) = (by.unwrap_or_default(), span(*earliest_in));
+            format!("rejected for its deadline{by}, earliest in {earliest_in}")
+        }
         _ => format!("rejected: {rejected:?}"),
     }
 }

@@ -28,7 +28,7 @@ pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findin
                 continue;
             };
             let log = run.shards.get(&run.targets.shard_of(target));
-            let catching_up = log.map(|it| catching_up(it, per)).unwrap_or_default();
+            let catching_up = log.map(catching_up).unwrap_or_default();
             // By the clock that counts and the number of the window.
             let mut windows = BTreeMap::<_, u64>::new();
             for (grant, sent) in &sends {
@@ -57,9 +57,9 @@ pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findin
     }
 }
 
-/// The simulated times in which resets may be late. Cluster time stands still while most nodes are down, the rules learn of
-/// that only from the next calendar, and even then two resets stay half a period apart.
-fn catching_up(log: &Log, per: u64) -> Vec<Range<u64>> {
+/// The simulated times in which the rules do not know the wall time. Cluster time stands still while most nodes are down,
+/// and they learn of that only from the next calendar.
+fn catching_up(log: &Log) -> Vec<Range<u64>> {
     let entries: Vec<&Entry> = log.batches().map(|(_, entry)| entry).collect();
     let is_calendar =
         |it: &Operation| matches!(it, Operation::System(SystemOperation::Calendar(_)));
@@ -69,7 +69,7 @@ fn catching_up(log: &Log, per: u64) -> Vec<Range<u64>> {
         if before.term != after.term && after.at_us > before.at_us + counted_us + STALL_MIN_US {
             let mut later = entries.iter().skip(next);
             let told = later.find(|it| it.operations.iter().any(is_calendar));
-            spans.push(after.at_us..told.map_or(u64::MAX, |it| it.at_us + per));
+            spans.push(after.at_us..told.map_or(u64::MAX, |it| it.at_us));
         }
     }
     spans

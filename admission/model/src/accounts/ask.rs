@@ -263,8 +263,7 @@ impl Auditor {
                 units,
                 peak: units,
                 cap: self.cap(&limit, caller),
-                windows: window
-                    ..=window + usize::from(resets.end(&limit).is_some_and(|end| at >= end)),
+                windows: window..=window + usize::from(resets.due().is_some_and(|due| at >= due)),
                 account,
             };
             self.starts

@@ -55,14 +55,18 @@ impl Resets {
         ends.iter().copied().find(|end| *end > wall)
     }
 
-    /// When the next is.
+    /// When the next should be, by the wall clock.
+    pub(super) fn due(&self) -> Option<u64> {
+        Some(self.told.0 + self.next?.saturating_sub(self.told.1.wall))
+    }
+
+    /// When it will be.
     pub(super) fn end(&self, limit: &ScopedLimit) -> Option<u64> {
-        let by_the_clock = self.told.0 + self.next?.saturating_sub(self.told.1.wall);
         let soonest = self
             .past
             .last()
             .map_or(0, |last| last + limit.nominal_period().unwrap() / 2);
-        Some(by_the_clock.max(soonest))
+        Some(self.due()?.max(soonest))
     }
 
     pub(super) fn advance(&mut self, now: u64, limit: &ScopedLimit) {

@@ -389,6 +389,12 @@ impl Auditor {
         {
             return TenantOutcome::NotResettable(name.clone());
         }
+        for name in &update.reset {
+            let label = named(name).unwrap().each.clone().unwrap();
+            if label.as_str() != "tenant" && update.labels.get(&label).is_none() {
+                return TenantOutcome::LabelMissing(name.clone(), label);
+            }
+        }
         let caller = Caller {
             tenant: update.tenant.clone(),
             priority: self.policy.priorities[0].name.clone(),
