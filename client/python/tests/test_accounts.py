@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from servers import Cluster, eventually, running
 
-from weir_client import Call, Client, Deferral, Invalid, Rejected, Terms, sync
+from weir_client import Call, Client, Deferral, Invalid, Rejected, Terms, priced_usage_of, sync
 
 ONE = {"requests": 1}
 TTL_S = 10
@@ -66,6 +66,17 @@ def test_a_budget_is_spent_told_and_raised(weir: Cluster) -> None:
 
     assert client.update_tenant(target, 7, tier=None, caps={"budget": None}, reset=["budget"]) == Terms(None, {})
     assert [client.quota(target, 7).limits[name].used for name in ("budget", "rpm")] == [0, 2]
+
+
+def test_cached_tokens_are_billed_at_their_own_price(weir: Cluster, caplog: pytest.LogCaptureFixture) -> None:
+    policy = PRICED.replace('output = "10"', 'output = "10", cache_read = "0.125"')
+    client, target = patient(weir), weir.target_with(policy)
+    usage = {"prompt_tokens": 1000, "completion_tokens": 3, "prompt_tokens_details": {"cached_tokens": 800}}
+    with client.admit(chat(target)) as grant:
+        grant.settle(**priced_usage_of({"usage": usage}))
+    assert grant.price() == Decimal("0.00038")
+    client.flush()
+    assert "cache_write" not in caplog.text
 
 
 async def test_the_same_with_asyncio_and_a_resumed_grant(weir: Cluster) -> None:

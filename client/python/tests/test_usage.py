@@ -11,7 +11,7 @@ import pytest
 from openai.types.chat import ChatCompletion, ChatCompletionChunk
 from openai.types.responses import Response, ResponseCompletedEvent
 
-from weir_client import usage_of
+from weir_client import priced_usage_of, usage_of
 
 Used = tuple[int | None, int | None, int | None]
 """Input, output and all tokens."""
@@ -109,6 +109,33 @@ def as_objects(value: Any) -> Any:
 @pytest.mark.parametrize(("answer", "used"), ANSWERS.values(), ids=ANSWERS)
 def test_each_shape_is_counted_as_its_provider_does(answer: Any, used: Used) -> None:
     assert read(answer) == read(as_objects(answer)) == used
+
+
+@pytest.mark.parametrize(
+    ("shape", "priced"),
+    [
+        ("OpenAI chat counts cache reads", (132, 50, 768, 0)),
+        ("OpenAI responses stream", (132, 50, 512, 256)),
+        ("OpenAI embeddings", (9, 0, 0, 0)),
+        ("Anthropic stream", (6, 70, 3_000, 20_000)),
+        ("broken off", (6, None, 3_000, 20_000)),
+        ("Anthropic behind a gateway", (50, 50, 700, 150)),
+        ("Bedrock", (6, 40, 3_000, 500)),
+        ("Gemini counts thoughts", (100, 50, 800, 0)),
+        ("Gemini's SDK", (100, 50, 800, 0)),
+        ("only a total", (None,) * 4),
+        ("several answers", (None,) * 4),
+    ],
+)
+def test_each_token_is_priced_once(shape: str, priced: tuple[int | None, ...]) -> None:
+    answer, _ = ANSWERS[shape]
+    for used in map(priced_usage_of, (answer, as_objects(answer))):
+        assert tuple(map(used.get, ("input", "output", "cache_read", "cache_write"))) == priced
+
+
+def test_cache_counts_are_cut_to_the_input_that_includes_them() -> None:
+    usage = {"input_tokens": 9, "input_token_details": {"cache_read": 7, "cache_creation": 7}}
+    assert priced_usage_of({"usage_metadata": usage}) == {"input": 0, "cache_read": 7, "cache_write": 2}
 
 
 def test_the_classes_of_the_sdks() -> None:

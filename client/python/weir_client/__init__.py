@@ -24,7 +24,7 @@ from ._call import Call
 from ._native import Ticket, __version__
 from ._outcome import Outcome, Throttled, outcome_of
 from ._quota import LimitLeft, Quota, Terms
-from ._tokens import usage_of
+from ._tokens import priced_usage_of, usage_of
 from .errors import (
     Conflict,
     DeadlinePassed,
@@ -72,5 +72,6 @@ __all__ = [
     "WrongType",
     "__version__",
     "outcome_of",
+    "priced_usage_of",
     "usage_of",
 ]

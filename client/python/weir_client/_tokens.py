@@ -3,6 +3,7 @@
 import numbers
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import reduce
 
 # What holds the counts in an answer: as most providers name it, in Gemini's JSON, and in its SDK and LangChain.
 _USAGE = ("usage", "usageMetadata", "usage_metadata")
@@ -20,6 +21,19 @@ _COUNTS = {
     "tool_input": ("toolUsePromptTokenCount", "tool_use_prompt_token_count"),
     "thoughts": ("thoughtsTokenCount", "thoughts_token_count"),
     "total": ("total_tokens", "totalTokens", "totalTokenCount", "total_token_count", "tokens"),
+    # The other providers give their cache counts as parts of the input. A dot leads into a nested object.
+    "read_part": (
+        "prompt_tokens_details.cached_tokens",
+        "input_tokens_details.cached_tokens",
+        "input_token_details.cache_read",
+        "cachedContentTokenCount",
+        "cached_content_token_count",
+    ),
+    "written_part": (
+        "prompt_tokens_details.cache_write_tokens",
+        "input_tokens_details.cache_write_tokens",
+        "input_token_details.cache_creation",
+    ),
 }
 
 
@@ -36,7 +50,36 @@ def usage_of(result: object) -> dict[str, int]:
     Returns:
         Only what was found, so that other dimensions keep their estimate. It never raises.
     """
-    counts = _counts_of_stream(result if isinstance(result, list | tuple) else [result])
+    return _limited(_counts_of_stream(result))
+
+
+def priced_usage_of(result: object) -> dict[str, int]:
+    """Reads `input`, `output`, `cache_read` and `cache_write` from a provider's answer, as its bill counts them.
+
+    These are the dimensions of `weir ctl prices import`. Each token is in exactly one of them, so the policy needs a
+    price for each kind that occurs. Reasoning counts as output.
+
+    Args:
+        result: As for `usage_of`.
+
+    Returns:
+        Only what was found, so that other dimensions keep their estimate. It never raises.
+    """
+    counts = _counts_of_stream(result)
+    limited = _limited(counts)
+    used = {"output": limited["output_tokens"]} if "output_tokens" in limited else {}
+    if (input := limited.get("input_tokens")) is None:
+        return used
+    written, read = counts.get("cache_write", 0), counts.get("cache_read", 0)
+    if not (written or read):
+        read = min(counts.get("read_part", 0), input)
+        input -= read
+        written = min(counts.get("written_part", 0), input)
+    return used | {"input": input - written, "cache_read": read, "cache_write": written}
+
+
+def _limited(counts: Mapping[str, int]) -> dict[str, int]:
+    """The tokens that rate limits count."""
     input, output, total = counts.get("prompt", counts.get("input")), counts.get("output"), counts.get("total")
     written, read = counts.get("cache_write", 0), counts.get("cache_read", 0)
     if "thoughts" in counts:
@@ -56,11 +99,11 @@ def usage_of(result: object) -> dict[str, int]:
     return {dimension: units for dimension, units in used.items() if units is not None}
 
 
-def _counts_of_stream(events: list[object] | tuple[object, ...]) -> dict[str, int]:
+def _counts_of_stream(result: object) -> dict[str, int]:
     """Counts are running totals, so later ones replace earlier ones."""
     counts: dict[str, int] = {}
     ids = set()
-    for event in events:
+    for event in result if isinstance(result, list | tuple) else [result]:
         answer = event
         for envelope in _ENVELOPES:
             if not _counts(answer) and (inner := _member(answer, envelope)) is not None:
@@ -82,7 +125,7 @@ def _counts(answer: object) -> dict[str, int]:
     for usage in usages:
         for count, names in _COUNTS.items():
             for name in names:
-                if (units := _units(_member(usage, name))) is not None:
+                if (units := _units(reduce(_member, name.split("."), usage))) is not None:
                     counts.setdefault(count, units)
     return counts
 

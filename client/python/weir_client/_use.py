@@ -50,7 +50,7 @@ def use_of(client: _native.Client, target: str, actual: object, charged: Collect
         if (units := _units(target, dimension, value)) is None:
             continue
         if dimension not in charged:
-            if dimension not in unchecked:
+            if units and dimension not in unchecked:
                 forms = [unicodedata.normalize("NFC", dimension), unicodedata.normalize("NFD", dimension)]
                 client.check_dimension(target, [dimension, *forms])
             if (room := room - 1) < 0:
