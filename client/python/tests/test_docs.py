@@ -23,9 +23,13 @@ RUN_ELSEWHERE = {
     "docs/guides/temporal.md": "temporal/test_manual.py",
     "docs/guides/engines.md": "test_engines.py",
 }
+# Pages whose snippets call a target of the page's policy, instead of the one that `weir dev` has.
+OWN_TARGETS = {"docs/guides/budgets.md": "openai"}
 # What the providers that examples name count against their token limits, as docs/guides/limits.md says.
 PROVIDER_COUNTS = {"openai": "reservation", "azure": "reservation", "anthropic": "use", "bedrock": "use"}
-MADE_UP_PROVIDERS = {"demo", "payments", "search"}
+# Named only with limits of requests.
+WITHOUT_TOKEN_LIMITS = {"gemini", "vllm"}
+MADE_UP_PROVIDERS = {"api", "chat", "demo", "payments", "search"}
 
 
 def files(suffix: str) -> Iterator[tuple[str, str]]:
@@ -71,12 +75,16 @@ def test_a_snippet_runs_as_written_but_for_its_addresses(
     if test := RUN_ELSEWHERE.get(page):
         assert page in (PACKAGE / "tests" / test).read_text(), f"{test} should run it"
         return
-    weir.apply((ROOT / "node/src/bin/weir/dev/sample.toml").read_text())
+    policy = (ROOT / "node/src/bin/weir/dev/sample.toml").read_text()
+    target = "demo/chat"
+    if page in OWN_TARGETS:
+        policy, target = dict(POLICIES)[page], OWN_TARGETS[page]
+    weir.apply(policy)
     program = tmp_path / "snippet.py"
     program.write_text(re.sub(r'"[\w.-]+:7400"', f'"{weir.seeds[0]}"', snippet))
 
     def decided() -> int:
-        return weir.count("demo/chat", "admitted") + weir.count("demo/chat", "deferred")
+        return weir.count(target, "admitted") + weir.count(target, "deferred")
 
     before = decided()
     done = subprocess.run([sys.executable, program], capture_output=True, text=True, timeout=100, check=False)
@@ -93,9 +101,9 @@ def test_a_policy_counts_as_its_provider_does(tmp_path: Path, file: str, policy:
         provider = target["name"].split("/")[0]
         if provider in MADE_UP_PROVIDERS:
             continue
-        assert provider in PROVIDER_COUNTS, f"{file} names a new provider: add what it counts"
+        assert provider in {*PROVIDER_COUNTS, *WITHOUT_TOKEN_LIMITS}, f"{file} names a new provider: add what it counts"
         for limit in target["limit"]:
-            is_theirs = "tokens" in limit["dimension"] and limit.get("enforced_by") != "us"
+            is_theirs = "tokens" in limit.get("dimension", "") and limit.get("enforced_by") != "us"
             assert limit.get("provider_counts", "use") == (PROVIDER_COUNTS[provider] if is_theirs else "use"), limit
 
 
