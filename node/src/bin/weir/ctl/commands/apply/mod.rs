@@ -157,6 +157,13 @@ pub(in crate::ctl) async fn apply(
             let policy = target.spelt_out().unwrap_or(target.policy);
             let old = in_force.unwrap_or_default();
             let plan = plan(target.name, old.version, old.policy.as_ref(), policy);
+            for (what, name) in no_longer_for_terms(&old, &plan.policy) {
+                eprintln!(
+                    "warning: {}: the {what} {name:?} is removed, so what `weir ctl tenant` has set under that name no \
+                     longer applies; keep the name, or set it again",
+                    plan.target
+                );
+            }
             // Only a policy that changes ends a hold.
             if old.held_for_us > 0 && plan.changes.is_empty() {
                 let hold = show::hold(&plan.target, old.held_for_us);
@@ -286,6 +293,28 @@ fn no_longer_limited<'a>(old: Option<&'a wire::Policy>, new: &wire::Policy) -> B
     }
     let (mut removed, kept) = (old.map(limited).unwrap_or_default(), limited(new));
     removed.retain(|dimension| !kept.contains(dimension));
+    removed
+}
+
+/// The tiers and the limits with `each` that are removed from a target at which tenants have terms.
+fn no_longer_for_terms<'a>(
+    old: &'a wire::Target,
+    new: &wire::Policy,
+) -> BTreeSet<(&'static str, &'a str)> {
+    fn names(policy: &wire::Policy) -> BTreeSet<(&'static str, &str)> {
+        let tiers = policy.tiers.keys().map(|it| ("tier", it.as_str()));
+        let limits = policy.scoped_limits.iter().filter(|it| it.each.is_some());
+        tiers
+            .chain(limits.map(|it| ("limit", it.name.as_str())))
+            .collect()
+    }
+    let has_terms = old
+        .accounts
+        .as_ref()
+        .is_some_and(|it| it.tenants_with_terms > 0);
+    let old = old.policy.as_ref().filter(|_| has_terms);
+    let (mut removed, kept) = (old.map(names).unwrap_or_default(), names(new));
+    removed.retain(|name| !kept.contains(name));
     removed
 }
 
@@ -484,6 +513,36 @@ mod tests {
             assert_eq!(shared_starting_full(Some(&plain), &new).count(), warnings);
             assert_eq!(shared_starting_full(Some(&new), &new).count(), 0);
             assert!(no_longer_limited(Some(&plain), &new).is_empty());
+        }
+    }
+
+    #[test]
+    fn names_that_terms_may_refer_to_are_missed() {
+        let named = |name: &str| {
+            let limit = format!(
+                "{{ name = '{name}', each = 'tenant', dimension = 'd', cap = 1, per = '1m' }}"
+            );
+            let text = format!(
+                "[[target]]\nname = 't'\npriority = [['p', 1]]\ntiers.{name} = []\nlimit = [{limit}]"
+            );
+            weir_policy::parse(&text).unwrap()[0].spelt_out().unwrap()
+        };
+        let both = vec![("limit", "old"), ("tier", "old")];
+        for (tenants_with_terms, new, missed) in
+            [(1, "new", both), (1, "old", vec![]), (0, "new", vec![])]
+        {
+            let old = wire::Target {
+                policy: Some(named("old")),
+                accounts: Some(wire::Accounts {
+                    tenants_with_terms,
+                    ..wire::Accounts::default()
+                }),
+                ..wire::Target::default()
+            };
+            assert_eq!(
+                Vec::from_iter(no_longer_for_terms(&old, &named(new))),
+                missed
+            );
         }
     }
 
