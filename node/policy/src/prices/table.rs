@@ -201,7 +201,7 @@ fn of_litellm(entries: Object<'_>) -> Vec<Model> {
             let is_per_thousand = key.contains("_per_1k_");
             let rate = exact(price, money::PICO - if is_per_thousand { 3 } else { 0 });
             // As in `input_cost_per_token_above_200k_tokens`.
-            let above = key.strip_suffix("k_tokens");
+            let above = key.strip_suffix("_tokens");
             let above = above.and_then(|it| it.rsplit_once("_above_"));
             let (key, rate) = match above {
                 Some((key, _)) if fields.contains_key(key) => {

@@ -8,7 +8,8 @@ const PROVIDERS: &str = include_str!("providers.json");
 const LITELLM: &str = r#"{
   "sample_spec": {"input_cost_per_token": 0.0, "litellm_provider": "one of the providers"},
   "large": {"litellm_provider": "acme", "max_tokens": 8192, "input_cost_per_token": 1.25e-06,
-            "input_cost_per_token_above_200k_tokens": 2.5e-06, "output_cost_per_token": 0.00001,
+            "input_cost_per_token_above_200k_tokens": 2e-06, "input_cost_per_token_above_272000_tokens": 2.5e-06,
+            "output_cost_per_token": 0.00001,
             "cache_creation_input_token_cost": 7.5e-08},
   "painter": {"litellm_provider": "acme", "output_cost_per_image": 0.04, "cost_per_1k_calls": 2.5}
 }"#;
