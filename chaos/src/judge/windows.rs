@@ -61,15 +61,24 @@ pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findin
 /// and they learn of that only from the next calendar.
 fn catching_up(log: &Log) -> Vec<Range<u64>> {
     let entries: Vec<&Entry> = log.batches().map(|(_, entry)| entry).collect();
-    let is_calendar =
-        |it: &Operation| matches!(it, Operation::System(SystemOperation::Calendar(_)));
-    let mut spans = Vec::new();
+    let lag = |entry: &Entry| i128::from(entry.at_us) - i128::from(entry.stamp_us);
+    // With one right clock silent and another wrong, a calendar keeps the time that was known.
+    let is_told = |entry: &&&Entry| {
+        entry.operations.iter().any(|it| {
+            matches!(it, Operation::System(SystemOperation::Calendar(calendar))
+                if calendar.wall + STALL_MIN_US >= EPOCH_US + entry.at_us)
+        })
+    };
+    let (mut spans, mut least_lag) = (Vec::new(), i128::MAX);
     for (next, [before, after]) in (1..).zip(entries.array_windows()) {
-        let counted_us = after.stamp_us.saturating_sub(before.stamp_us);
-        if before.term != after.term && after.at_us > before.at_us + counted_us + STALL_MIN_US {
-            let mut later = entries.iter().skip(next);
-            let told = later.find(|it| it.operations.iter().any(is_calendar));
-            spans.push(after.at_us..told.map_or(u64::MAX, |it| it.at_us));
+        // The last entries of a term may be applied only after the stall.
+        least_lag = least_lag.min(lag(before));
+        if before.term != after.term {
+            if lag(after) > least_lag + i128::from(STALL_MIN_US) {
+                let told = entries.iter().skip(next).find(is_told);
+                spans.push(after.at_us..told.map_or(u64::MAX, |it| it.at_us));
+            }
+            least_lag = i128::MAX;
         }
     }
     spans

@@ -296,9 +296,12 @@ fn charges_that_do_not_add_up() {
     });
     for error in [-1, 1] {
         finds(Check::UseAddsUp, |run| {
-            let mut used = run.entries_from(100).flat_map(|it| &mut it.used);
-            let tokens = used.find_map(|(_, limits)| limits.get_mut(1)).unwrap();
-            *tokens = tokens.strict_add_signed(error);
+            // In several entries: the judge cannot be exact in one in which a charge is about to expire.
+            let used = run.entries_from(100).flat_map(|it| &mut it.used);
+            let tokens = used.filter_map(|(_, limits)| limits.get_mut(1));
+            for tokens in tokens.take(10) {
+                *tokens = tokens.saturating_add_signed(error);
+            }
         });
     }
 }
