@@ -240,6 +240,9 @@ pub const TTL_MAX: Micros = 300 * SECOND;
 pub const HEARTBEATS_PER_TTL: u64 = 3;
 /// How long calls are taken to keep a slot until some have ended.
 pub const HOLDING_START: Micros = SECOND;
+/// The wait that is named to a call which fits a fixed window if running calls use less than they were charged. Nobody
+/// knows when those end, and the reset may be weeks away.
+pub const REFUND_WAIT: Micros = 2 * SECOND;
 /// Slots that one operation frees because their heartbeats have stopped. A whole fleet may have died at once.
 pub const SLOT_LAPSES_PER_OPERATION_MAX: usize = 1_024;
 /// While slots are held, a leader [ticks](crate::SystemOperation::Tick) if its log was silent this long.

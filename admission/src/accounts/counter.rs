@@ -4,7 +4,7 @@
 //! same for every account, and the account's cap, comes with each call in a [`Gauge`].
 
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
-use crate::limits::RETRY_IN_MIN;
+use crate::limits::{REFUND_WAIT, RETRY_IN_MIN};
 use crate::types::time::Time;
 use crate::{Micros, ScopedKind};
 
@@ -68,6 +68,8 @@ pub(super) struct Tally {
     used: u64,
     /// The part of it that may arrive after the reset, and so counts in the next window too.
     carried: u64,
+    /// The part of it by which running calls were charged above their least cost, and which their releases may refund.
+    refundable: u64,
 }
 
 /// Questions.
@@ -116,7 +118,8 @@ impl Counter {
         }
     }
 
-    /// The first time from now on at which a cost fits behind those ahead. For slots, a later time is a guess.
+    /// The first time from now on at which a cost fits behind those ahead. For slots, and where a refund would do,
+    /// a later time is a guess.
     pub(super) fn earliest(&self, gauge: &Gauge, need: Need) -> Time {
         let Gauge { now, cap, per, .. } = *gauge;
         let units = need.cost.saturating_add(need.ahead);
@@ -137,14 +140,20 @@ impl Counter {
             Counter::Bucket(bucket) => now.after(bucket.wait(gauge, need)),
             Counter::Fixed(_) | Counter::Slots(_) if missing() == 0 => now,
             Counter::Fixed(tally) => {
-                let later = periods(tally.within(gauge.window).carried.saturating_add(units));
+                let tally = tally.within(gauge.window);
+                let later = periods(tally.carried.saturating_add(units));
                 // Callers that all returned at the reset would only defer each other.
                 let stagger = need.calls_ahead.saturating_mul(RETRY_IN_MIN);
-                gauge
+                let reset = gauge
                     .end
                     .unwrap_or(now.after(per))
                     .after(later.saturating_mul(per))
-                    .after(stagger)
+                    .after(stagger);
+                if missing() <= tally.refundable {
+                    reset.min(now.after(REFUND_WAIT))
+                } else {
+                    reset
+                }
             }
             Counter::Slots(_) => {
                 // A slot becomes free every `per / cap`. Asking a little early loses less than leaving one idle.
@@ -183,6 +192,15 @@ impl Counter {
                 *held = held.saturating_add(units);
                 0
             }
+        }
+    }
+
+    /// Changes what may be refunded of the charge with this mark, if that was made in the present fixed window.
+    pub(super) fn change_refundable(&mut self, mark: u64, change: impl Fn(u64) -> u64) {
+        if let Counter::Fixed(tally) = self
+            && tally.window == mark / 2
+        {
+            tally.refundable = change(tally.refundable);
         }
     }
 
@@ -300,12 +318,11 @@ impl Tally {
             1 => Tally {
                 window,
                 used: self.carried,
-                carried: 0,
+                ..Tally::default()
             },
             2.. => Tally {
                 window,
-                used: 0,
-                carried: 0,
+                ..Tally::default()
             },
         }
     }
@@ -349,7 +366,8 @@ canonical!(Bucket {
 canonical!(Tally {
     window,
     used,
-    carried
+    carried,
+    refundable
 });
 
 impl Canonical for Counter {

@@ -43,6 +43,8 @@ pub(super) struct Debit {
     pub(super) limit: u64,
     pub(super) account: AccountKey,
     pub(super) units: u64,
+    /// Under a fixed window, and until the grant ends: the part of them above the call's least cost.
+    pub(super) refundable: u64,
     /// Since when its counter counts, and the mark of [`Counter::charge`](super::counter::Counter::charge).
     pub(super) mark: (Time, u64),
 }
@@ -60,16 +62,19 @@ canonical!(Debit {
     limit,
     account,
     units,
+    refundable,
     mark
 });
 
 /// A start that is granted.
 #[derive(Clone, Copy)]
-pub(crate) struct Granted {
+pub(crate) struct Granted<'a> {
     pub(crate) id: GrantId,
     pub(crate) start: Start,
     /// Its reply window.
     pub(crate) window: Micros,
+    /// What its call uses at least, if it names upper bounds.
+    pub(crate) least: Option<&'a Units>,
 }
 
 /// A grant that has ended.
@@ -98,7 +103,7 @@ impl Accounts {
         now: Time,
         waiter: &Waiter<'_>,
         route: &Route,
-        granted: Granted,
+        granted: Granted<'_>,
         mut seats: Vec<Seat>,
     ) -> Debits {
         self.serve(now, waiter, &mut seats);
@@ -128,10 +133,10 @@ impl Accounts {
         now: Time,
         waiter: &Waiter<'_>,
         (stop, position): (Stop, usize),
-        granted: Granted,
+        granted: Granted<'_>,
         debits: &mut Debits,
     ) -> Option<()> {
-        let (Waiter { caller, charge, .. }, Granted { id, start, window }) = (*waiter, granted);
+        let (Waiter { caller, charge, .. }, Granted { id, start, .. }) = (*waiter, granted);
         let limit = caller.policy.scoped_limits.get(position)?;
         let cap = self.cap(limit, caller);
         let would_hold = !limit.enforce && self.holds(now, caller, stop, position, charge);
@@ -156,7 +161,8 @@ impl Accounts {
             );
         } else {
             // A provider's clock may be ahead by as much as the reset is delayed for one that is behind.
-            let arrival = window
+            let arrival = granted
+                .window
                 .saturating_add(caller.policy.send_spread.unwrap_or(SPREAD_DEFAULT))
                 .saturating_add(2 * WALL_SKEW);
             let latest = start
@@ -166,12 +172,22 @@ impl Accounts {
                 self.table
                     .charge(now, (tracked, cap), stop.account, (start.at, latest), units)?;
         }
-        debits.list.push(Debit {
+        let mut debit = Debit {
             limit: tracked.id,
             account: stop.account,
             units,
+            refundable: 0,
             mark,
-        });
+        };
+        if let Some(least) = granted.least
+            && limit.kind == ScopedKind::Fixed
+            && limit.provider_counts == ProviderCounts::Use
+        {
+            debit.refundable = units.saturating_sub(at(least, tracked.index));
+            let add = |sum: u64| sum.saturating_add(debit.refundable);
+            self.table.change_refundable(&debit, add);
+        }
+        debits.list.push(debit);
         if let Some(ttl) = limit.ttl.filter(|_| units > 0) {
             debits.lease = Some(Lease::shortest(debits.lease, id, start.at, ttl));
         }
@@ -238,7 +254,17 @@ impl Accounts {
         }
     }
 
-    /// Frees the slots of a grant that has ended, and replaces its other charges by what its call has used.
+    /// Frees the slots of a grant that has ended, and expects no refund from it any more.
+    pub(crate) fn end(&mut self, now: Time, debits: &mut Debits) {
+        self.free_slots(now, debits);
+        for debit in debits.list.iter_mut().filter(|it| it.refundable > 0) {
+            let units = std::mem::take(&mut debit.refundable);
+            self.table
+                .change_refundable(debit, |sum| sum.saturating_sub(units));
+        }
+    }
+
+    /// [Ends](Self::end) a grant, and replaces its other charges by what its call has used.
     pub(crate) fn settle(
         &mut self,
         now: Time,
@@ -252,7 +278,7 @@ impl Accounts {
             used,
             sent_late,
         } = ended;
-        self.free_slots(now, debits);
+        self.end(now, debits);
         for debit in &debits.list {
             let position = self
                 .setup

@@ -67,7 +67,7 @@ pub(crate) use debit::{Debits, Ended, Granted};
 pub(crate) use queues::{Head, Listed, QueueId, Standing};
 pub(crate) use scope::{Caller, Route, Stop};
 pub(crate) use seat::{Passage, Seat, Waiter};
-pub(crate) use wait::AccountWait;
+pub(crate) use wait::{AccountWait, QueueMax};
 
 /// The scoped limits of one target, with their accounts.
 #[derive(Debug, Default)]

@@ -132,6 +132,7 @@ impl Scope {
     pub(super) fn extent(&self) -> Extent {
         Extent {
             room_in: None,
+            dimension: None,
             each: self.each.clone(),
             only: self.only.as_ref().map(|(label, _)| label.clone()),
         }

@@ -187,6 +187,7 @@ impl Accounts {
                         limit: tracked.id,
                         account: stop.account,
                         units,
+                        refundable: 0,
                         mark: Default::default(),
                     });
                     if debits.lease.is_none() {

@@ -174,6 +174,16 @@ impl Table {
         }
     }
 
+    /// Changes what may be refunded in the counter that still has a debit.
+    pub(super) fn change_refundable(&mut self, debit: &Debit, change: impl Fn(u64) -> u64) {
+        let (since, mark) = debit.mark;
+        let account = self.accounts.get_mut(debit.account);
+        let counters = account.into_iter().flat_map(|it| &mut it.counters);
+        for kept in counters.filter(|kept| kept.limit == debit.limit && kept.since == since) {
+            kept.counter.change_refundable(mark, &change);
+        }
+    }
+
     /// Forgets the use of one limit in one account.
     pub(super) fn reset(&mut self, key: AccountKey, limit: u64) {
         let counters = self

@@ -17,6 +17,7 @@ use crate::types::units::{Units, at};
 use crate::{
     EnforcedBy, Extent, Micros, Policy, ProviderCounts, Rejected, ScopedKind, ScopedLimit,
 };
+use std::cmp::Reverse;
 
 /// What a call waits for at one stop of its route.
 #[derive(Clone, Copy)]
@@ -39,10 +40,19 @@ pub(crate) struct Delay {
     pub(crate) until_grant: Micros,
     /// Position in the policy of the limit that keeps it from being granted longest, if any does.
     pub(crate) limit: Option<usize>,
-    /// The smallest `queue_max` among all such limits, with the position of its limit.
-    pub(crate) queue_max: Option<(u32, usize)>,
+    /// The tightest `queue_max` among all such limits.
+    pub(crate) queue_max: Option<QueueMax>,
     /// True if the first of these limits counts slots. The time is then a guess.
     pub(crate) is_for_slots: bool,
+}
+
+/// The `queue_max` of a limit that holds a call. The least is the smallest, and then that of the longest wait.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct QueueMax {
+    pub(crate) calls: u32,
+    wait: Reverse<Micros>,
+    /// Position of the limit in the policy.
+    pub(crate) limit: usize,
 }
 
 impl AccountWait {
@@ -250,7 +260,11 @@ impl Accounts {
             let bound = limit
                 .queue_max
                 .filter(|_| until_grant > 0)
-                .map(|max| (max, position));
+                .map(|calls| QueueMax {
+                    calls,
+                    wait: Reverse(until_grant),
+                    limit: position,
+                });
             delay.queue_max = delay.queue_max.into_iter().chain(bound).min();
         }
         delay
@@ -337,6 +351,7 @@ impl Accounts {
             each: limit.each.clone(),
             only,
             room_in: Some(room_in),
+            dimension: Some(limit.dimension.clone()),
         })
     }
 

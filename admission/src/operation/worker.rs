@@ -1,7 +1,8 @@
 //! What workers send about their calls, and what they are told.
 
 use crate::{
-    Amounts, LabelName, Labels, LimitName, Micros, Principal, PriorityName, TargetName, TenantName,
+    Amounts, DimensionName, LabelName, Labels, LimitName, Micros, Principal, PriorityName,
+    TargetName, TenantName,
 };
 
 /// An operation about one call.
@@ -166,6 +167,8 @@ pub struct Extent {
     pub only: Option<LabelName>,
     /// In an answer that names a scoped limit: the time until the account has room for the call with nobody ahead.
     pub room_in: Option<Micros>,
+    /// In such an answer too: what the limit counts.
+    pub dimension: Option<DimensionName>,
 }
 
 /// Why an ask is rejected.

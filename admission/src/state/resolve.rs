@@ -93,11 +93,19 @@ pub(super) fn scoped_of(
         return Ok(None);
     }
     let bill = Bill::of(policy, labels)?;
+    let least = (!admit.cost_max.is_empty()).then(|| {
+        let units = settled(target, &admit.cost).map(Option::unwrap_or_default);
+        bill.as_ref().map_or(units, |bill| {
+            let price = bill.price(|dimension| admit.cost.get(dimension).or(Some(0)));
+            target.with_money(&units, price.micro_usd())
+        })
+    });
     Ok(Some(Scoped {
         route: target
             .accounts()
             .route(&admit.tenant, &admit.priority, labels),
         bill,
+        least,
     }))
 }
 
@@ -109,6 +117,7 @@ pub(super) fn scoped_of_report(target: &Target, report: &Report) -> Option<Scope
             .accounts()
             .route(&report.tenant, &report.priority, &report.labels),
         bill: Bill::of_ungated(policy, &report.labels, &report.actual),
+        least: None,
     })
 }
 

@@ -8,8 +8,8 @@
 //! - **other tenants' calls** in the extent of a shared limit, but only until its account has room, or where the answer does not
 //!   say that, for one call's part of the wait. The queue is fair, so they would not wait for all that is ahead.
 //!
-//! The last two are forgotten when the cluster admits a call in the extent. None of this is consulted while the cluster
-//! answers.
+//! The last two are forgotten when the cluster admits a call in the extent that the limit counts. None of this is consulted
+//! while the cluster answers.
 
 use crate::limits::{HOLD_MAX, SPENT_ACCOUNTS_MAX, SPENT_CALLS_MAX, SPENT_SCOPES_MAX};
 use std::collections::BTreeMap;
@@ -70,6 +70,8 @@ struct Scopes {
 struct Account {
     target: Arc<str>,
     hold: Hold,
+    /// What its limit counts; empty if unknown.
+    dimension: String,
     learned_at: Instant,
 }
 
@@ -158,6 +160,7 @@ impl Spent {
             let account = Account {
                 target: target.clone(),
                 hold,
+                dimension: shown.extent.dimension.clone(),
                 learned_at: now,
             };
             if let Some(evicted) = self.accounts.insert(key, account) {
@@ -172,11 +175,18 @@ impl Spent {
     }
 
     /// Notes that an ask sent at `asked_at` was granted. What was learned since then stays: that grant may have taken the
-    /// last of it.
-    pub(crate) fn admitted(&mut self, call: Subject<'_>, asked_at: Instant) {
+    /// last of it. So does what the grant was not `charged` for, as the budget is by a call to a free model.
+    pub(crate) fn admitted(
+        &mut self,
+        call: Subject<'_>,
+        asked_at: Instant,
+        charged: impl Fn(&str) -> bool,
+    ) {
         self.answered(call);
         let older = self.accounts_of(call);
-        let older = older.filter(|(_, account)| account.learned_at < asked_at);
+        let older = older.filter(|(_, it)| {
+            it.learned_at < asked_at && (it.dimension.is_empty() || charged(&it.dimension))
+        });
         for key in Vec::from_iter(older.map(|(key, _)| key)) {
             self.forget(key);
         }

@@ -20,9 +20,10 @@ fn call(tenant: &str) -> Call {
 }
 
 fn each_tenant() -> Option<Extent> {
-    Some(Extent { room_in_us: Some(0),
+    Some(Extent {
+        room_in_us: Some(0),
         each: "tenant".into(),
-        only: String::new(),
+        ..Extent::default()
     })
 }
 

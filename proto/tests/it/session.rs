@@ -248,6 +248,7 @@ fn rejections(limit: LimitName) -> Vec<Rejected> {
             limit: Some(limit.clone()),
             own_limit: Some(Extent {
                 room_in: Some(5),
+                dimension: DimensionName::new("tokens").ok(),
                 each: LabelName::new("user").ok(),
                 only: LabelName::new("model").ok(),
             }),

@@ -162,8 +162,14 @@ impl Auditor {
         let is_foreseeable = match limit.kind {
             ScopedKind::Sliding | ScopedKind::Bucket => true,
             ScopedKind::Fixed => {
+                let may_refund = |id| {
+                    let grant: &Grant = &self.grants[&id];
+                    grant.is_bounded && grant.expires.is_some()
+                };
                 self.resets[account.0].end(limit).is_some()
-                    && starts.all(|it| it.windows.start() == it.windows.end())
+                    && starts.all(|it| {
+                        it.windows.start() == it.windows.end() && !it.grant.is_some_and(may_refund)
+                    })
             }
             ScopedKind::Slots => false,
         };
@@ -225,6 +231,7 @@ impl Auditor {
             is_superseded: false,
             caller: caller.clone(),
             charged: admitted.charged.clone(),
+            is_bounded: ask.cost_max.iter().next().is_some(),
             prices: self.prices_of(&ask.labels),
             price: None,
             expires: Some(self.now + periods.fold(600 * SECOND, u64::max)),

@@ -84,6 +84,8 @@ struct Grant {
     is_superseded: bool,
     caller: Caller,
     charged: Amounts,
+    /// True if it named upper bounds, so that a refund is to be expected.
+    is_bounded: bool,
     prices: Option<money::Prices>,
     /// What the ledger has for it, in pico-USD.
     price: Option<u64>,

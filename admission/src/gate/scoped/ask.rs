@@ -341,6 +341,7 @@ impl Target {
                 id,
                 start,
                 window: self.window_of(start),
+                least: scoped.least.as_ref(),
             },
             call.waiter(self.policies.settings()),
         );

@@ -30,10 +30,10 @@ impl Target {
             own_limit: answer.own_limit.clone(),
             earliest_in: answer.earliest_in,
         };
-        if let Some((max, limit)) = progress.full
-            && (max == 0 || !call.claim.waited)
+        if let Some(max) = progress.full
+            && (max.calls == 0 || !call.claim.waited)
         {
-            return Err(full(Some(limit)));
+            return Err(full(Some(max.limit)));
         }
         if call.claim.waited {
             return Ok(None);

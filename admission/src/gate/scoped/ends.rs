@@ -69,7 +69,7 @@ impl Target {
         let Some(debits) = &mut grant.debits else {
             return;
         };
-        self.accounts.free_slots(now, debits);
+        self.accounts.end(now, debits);
         if let Some(price) = debits.bill.as_ref().map(|bill| bill.price(|_| None)) {
             self.book(
                 id,

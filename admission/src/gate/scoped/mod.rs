@@ -29,12 +29,15 @@ use crate::ledger::Bill;
 use crate::queue::ticket::{Presence, Ticket};
 use crate::queue::{FairQueue, Member, QueueKey, TenantQueue};
 use crate::types::time::Time;
+use crate::types::units::Units;
 
 /// The accounts and the prices of a call.
 pub(crate) struct Scoped {
     pub(crate) route: Route,
     /// `None` under a policy without prices.
     pub(crate) bill: Option<Bill>,
+    /// What it uses at least, whatever is reserved for it; `None` if it names no upper bounds.
+    pub(crate) least: Option<Units>,
 }
 
 /// A call on its route.

@@ -1,7 +1,9 @@
 //! Moves tickets along their routes.
 
 use super::{Call, listed};
-use crate::accounts::{AccountWait, Caller, Head, Passage, QueueId, Seat, Standing, Waiter};
+use crate::accounts::{
+    AccountWait, Caller, Head, Passage, QueueId, QueueMax, Seat, Standing, Waiter,
+};
 use crate::calls::{AdmissionKey, AdmissionState};
 use crate::estimate::Charge;
 use crate::gate::Target;
@@ -24,8 +26,8 @@ pub(super) struct Progress {
     pub(super) longest: Option<AccountWait>,
     /// The time until that one has room with nobody ahead.
     pub(super) room_in: Micros,
-    /// The smallest `queue_max` that is reached in any of them, with the position of its limit in the policy.
-    pub(super) full: Option<(u32, usize)>,
+    /// The tightest `queue_max` that is reached in any of them.
+    pub(super) full: Option<QueueMax>,
     /// Its first possible start, if none blocks it.
     pub(super) start: Time,
 }
@@ -72,7 +74,7 @@ impl Target {
             let full = wait
                 .longest
                 .queue_max
-                .filter(|(max, _)| self.accounts.queues().blocked_at(*stop) >= u64::from(*max));
+                .filter(|max| self.accounts.queues().blocked_at(*stop) >= u64::from(max.calls));
             progress.full = progress.full.into_iter().chain(full).min();
         }
         progress

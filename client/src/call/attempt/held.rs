@@ -47,7 +47,10 @@ impl AttemptDriver {
         let (mut spent, call) = (lock(&shared.spent), self.call.subject());
         match (shown, decision) {
             (Some(shown), _) => spent.learn(call, &shown, Instant::now()),
-            (None, Decision::Admitted(_)) => spent.admitted(call, asked_at),
+            (None, Decision::Admitted(it)) => {
+                let charged = |name: &str| it.charged.get(name).is_some_and(|units| *units > 0);
+                spent.admitted(call, asked_at, charged);
+            }
             (None, Decision::Deferred(_) | Decision::Rejected(_)) => spent.answered(call),
         }
         shared

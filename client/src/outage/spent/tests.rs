@@ -30,7 +30,7 @@ impl Rig {
             extent: Extent {
                 each,
                 only,
-                room_in_us: None,
+                ..Extent::default()
             },
         }
     }
@@ -49,7 +49,8 @@ impl Rig {
 
     fn admit(&mut self, call: &str, id: &str) {
         let terms = &terms(call);
-        self.spent.admitted(Subject { terms, id }, self.now);
+        self.spent
+            .admitted(Subject { terms, id }, self.now, |name| name == "requests");
     }
 
     /// Seconds, and whether it is rejected.
@@ -103,6 +104,19 @@ fn a_full_queue_rejects_only_calls_without_a_place() {
     assert_eq!(rig.hold("a p", "waiting"), Some((50, false)));
     assert_eq!(rig.hold("a p", "refused"), Some((60, true)));
     assert_eq!(rig.hold("a p", "new"), Some((60, true)));
+}
+
+#[test]
+fn only_a_grant_that_the_limit_counts_reopens_it() {
+    for (dimension, hold) in [("micro_usd", Some((60, true))), ("requests", None)] {
+        let mut rig = Rig::new("tenant", "");
+        rig.extent.dimension = dimension.into();
+        rig.learn("a p", "paid", 60, None);
+        rig.now += Duration::from_nanos(1);
+        rig.admit("a p", "free");
+        rig.now -= Duration::from_nanos(1);
+        assert_eq!(rig.hold("a p", "new"), hold);
+    }
 }
 
 #[test]

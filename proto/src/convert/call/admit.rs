@@ -235,6 +235,7 @@ fn write_deferred(deferred: &Deferred) -> v1::Deferred {
 pub(in crate::convert) fn write_extent(extent: &Extent) -> v1::Extent {
     v1::Extent {
         room_in_us: extent.room_in,
+        dimension: text_of(extent.dimension.as_ref()),
         each: text_of(extent.each.as_ref()),
         only: text_of(extent.only.as_ref()),
     }

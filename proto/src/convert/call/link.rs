@@ -8,8 +8,8 @@ use crate::v1;
 use v1::admit_response::Decision;
 use v1::session_answer::Answer;
 use weir_admission::{
-    AdmitOutcome, Admitted, CancelOutcome, Deferred, ExtendOutcome, Extent, GrantId, LabelName,
-    LimitName, Rejected, ReleaseOutcome, Released, ReportOutcome, ShardId,
+    AdmitOutcome, Admitted, CancelOutcome, Deferred, DimensionName, ExtendOutcome, Extent, GrantId,
+    LabelName, LimitName, Rejected, ReleaseOutcome, Released, ReportOutcome, ShardId,
 };
 
 /// Reverses [`super::session::write_answer`] for an operation in `shard`, except for the number of a ticket, which is not
@@ -123,6 +123,7 @@ fn read_queue_full(rejected: &v1::Rejected) -> Rejected {
 fn read_extent(extent: &v1::Extent) -> Extent {
     Extent {
         room_in: extent.room_in_us,
+        dimension: DimensionName::new(&extent.dimension).ok(),
         each: LabelName::new(&extent.each).ok(),
         only: LabelName::new(&extent.only).ok(),
     }

@@ -78,9 +78,8 @@ fn a_quota_shows_money_in_dollars() {
         dimension: dimension.into(),
         kind: wire::ScopedKind::Fixed.into(),
         extent: Some(wire::Extent {
-            room_in_us: None,
             each: each.into(),
-            only: String::new(),
+            ..wire::Extent::default()
         }),
         value: String::new(),
         enforce: each != "user",
