@@ -5,10 +5,12 @@ use crate::{file, target};
 /// The keys of a target, those of its limit beside `per`, and a part of the one warning, if there is one.
 #[rustfmt::skip]
 const CASES: &[(&str, &str, Option<&str>)] = &[
-    ("PRICES", "cap = '$5'", Some("can overshoot this budget; set estimate = \"reserve\"")),
-    ("PRICES\nestimate = 'reserve'", "cap = '$5'", None),
-    ("PRICES\nestimate = 'learned'", "cap = '$5'", None),
+    ("PRICES", "cap = '$5', each = 'tenant'", Some("can overshoot this budget; set estimate = \"reserve\"")),
+    ("PRICES\nestimate = 'reserve'", "cap = '$5', each = 'tenant'", None),
+    ("PRICES\nestimate = 'learned'", "cap = '$5', each = 'tenant'", None),
     ("PRICES", "cap = '$5', enforce = false", None),
+    ("PRICES\nestimate = 'reserve'", "cap = '$5'", Some("this budget counts as the provider's")),
+    ("PRICES\nestimate = 'reserve'", "cap = '$5', enforced_by = 'us'", None),
     ("", "dimension = 'micro_usd', cap = 5", None),
     ("PRICES\nestimate = 'reserve'", "dimension = 'micro_usd', cap = 500", Some("only $0.0005; for dollars, write cap = \"$500\"")),
     ("PRICES", "dimension = 'USD', cap = 500", Some("prices are not charged in \"USD\"")),
