@@ -48,7 +48,8 @@ impl AttemptDriver {
         match (shown, decision) {
             (Some(shown), _) => spent.learn(call, &shown, Instant::now()),
             (None, Decision::Admitted(it)) => {
-                let charged = |name: &str| it.charged.get(name).is_some_and(|units| *units > 0);
+                let charged =
+                    |name: &str| it.charged.get().get(name).is_some_and(|units| *units > 0);
                 spent.admitted(call, asked_at, charged);
             }
             (None, Decision::Deferred(_) | Decision::Rejected(_)) => spent.answered(call),
