@@ -133,6 +133,11 @@ def test_each_token_is_priced_once(shape: str, priced: tuple[int | None, ...]) -
         assert tuple(map(used.get, ("input", "output", "cache_read", "cache_write"))) == priced
 
 
+def test_reasoning_that_only_the_total_shows_is_priced_as_output() -> None:
+    usage = {"prompt_tokens": 10, "completion_tokens": 5, "total_tokens": 115}
+    assert priced_usage_of({"usage": usage}) == {"input": 10, "output": 105, "cache_read": 0, "cache_write": 0}
+
+
 def test_cache_counts_are_cut_to_the_input_that_includes_them() -> None:
     usage = {"input_tokens": 9, "input_token_details": {"cache_read": 7, "cache_creation": 7}}
     assert priced_usage_of({"usage_metadata": usage}) == {"input": 0, "cache_read": 7, "cache_write": 2}

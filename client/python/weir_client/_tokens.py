@@ -72,6 +72,9 @@ def priced_usage_of(result: object) -> dict[str, int]:
         return used
     written, read = counts.get("cache_write", 0), counts.get("cache_read", 0)
     if not (written or read):
+        if "output" in used:
+            # Some APIs count reasoning only in the total.
+            used["output"] = max(used["output"], limited["tokens"] - input)
         read = min(counts.get("read_part", 0), input)
         input -= read
         written = min(counts.get("written_part", 0), input)

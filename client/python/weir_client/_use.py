@@ -43,7 +43,8 @@ def use_of(client: _native.Client, target: str, actual: object, charged: Collect
     items = _items(target, actual)
     names = {dimension for dimension, _ in items if isinstance(dimension, str)}
     unchecked = _TOKENS if "tokens" in names and len(names & _TOKENS) > 1 else frozenset()
-    for dimension, value in items:
+    # `usage_of` names these whatever the policy counts, so they must not take the room of priced ones.
+    for dimension, value in sorted(items, key=lambda it: isinstance(it[0], str) and it[0] in unchecked):
         if not _is_name(dimension):
             _warn(target, f"a dimension that is not a str of 1 to {NAME_BYTES_MAX} printable bytes is ignored")
             continue
@@ -54,7 +55,8 @@ def use_of(client: _native.Client, target: str, actual: object, charged: Collect
                 forms = [unicodedata.normalize("NFC", dimension), unicodedata.normalize("NFD", dimension)]
                 client.check_dimension(target, [dimension, *forms])
             if (room := room - 1) < 0:
-                _warn(target, f"more than {DIMENSIONS_MAX} dimensions are named, so {dimension!r} is ignored")
+                if dimension not in unchecked:
+                    _warn(target, f"more than {DIMENSIONS_MAX} dimensions are named, so {dimension!r} is ignored")
                 continue
         used[dimension] = units
     return used
