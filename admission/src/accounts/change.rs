@@ -273,8 +273,9 @@ impl Accounts {
             let mut window = tracked.window;
             window.set_clock(now, (at, calendar), tracked.rhythm());
             tracked.window = window;
-            // Use that a restore has lost belongs to this window at the latest.
-            if let Some(end) = tracked.gauge(now, 0).end {
+            // Use that a restore has lost belongs to this window at the latest, unless its reset is overdue.
+            let gauge = tracked.gauge(now, 0);
+            if let Some((end, _)) = gauge.end.zip(gauge.due).filter(|(_, due)| *due > now) {
                 tracked.spent_until = tracked.spent_until.min(end);
             }
             self.queues

@@ -331,6 +331,31 @@ impl Accounts {
         }
     }
 
+    /// The time until the account of a wait has room with nobody ahead, even if no running call is refunded.
+    pub(crate) fn room_in(
+        &self,
+        now: Time,
+        caller: Caller<'_>,
+        wait: &AccountWait,
+        charge: &Charge,
+    ) -> Micros {
+        let account = self.table.get(wait.stop.account);
+        let windows = self
+            .enforced(caller.policy, wait.stop)
+            .filter(|(.., limit)| limit.kind == ScopedKind::Fixed);
+        let resets = windows.filter_map(|(_, tracked, limit)| {
+            let gauge = tracked.gauge(now, self.cap(limit, caller));
+            let left = gauge
+                .cap
+                .saturating_sub(account?.counter(tracked.id)?.used(&gauge));
+            (at(&charge.units, tracked.index) > left)
+                .then(|| gauge.end.unwrap_or(now.after(gauge.per)))
+        });
+        resets
+            .fold(self.start(now, caller, wait, charge), Time::max)
+            .since(now)
+    }
+
     /// How long the account of a stop takes to free a call's cost at an even pace.
     pub(crate) fn time_to_free(&self, waiter: &Waiter<'_>, stop: Stop) -> Micros {
         let share = self.share(

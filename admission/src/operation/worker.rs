@@ -166,6 +166,7 @@ pub struct Extent {
     /// the same priority.
     pub only: Option<LabelName>,
     /// In an answer that names a scoped limit: the time until the account has room for the call with nobody ahead.
+    /// It counts on no refund, so it may be longer than the answer's own wait.
     pub room_in: Option<Micros>,
     /// In such an answer too: what the limit counts.
     pub dimension: Option<DimensionName>,

@@ -256,12 +256,19 @@ fn describe_rejected(rejected: &Rejected) -> String {
             limit, cap, cost, ..
         } => format!("rejected: never fits, {limit} holds {cap}, cost {cost}"),
         Rejected::QueueMax {
-            limit, earliest_in, ..
+            limit,
+            earliest_in,
+            own_limit,
         } => {
+            let room_in = own_limit.as_ref().and_then(|it| it.room_in);
+            let surely = room_in
+                .filter(|it| it > earliest_in)
+                .map(|it| format!(", without a refund in {}", span(it)));
             let limit = limit.as_ref().map_or("the target", LimitName::as_str);
             format!(
-                "rejected by queue_max of {limit}, earliest in {}",
-                span(*earliest_in)
+                "rejected by queue_max of {limit}, earliest in {}{}",
+                span(*earliest_in),
+                surely.unwrap_or_default()
             )
         }
         Rejected::Deadline {

@@ -38,6 +38,14 @@ pub(crate) struct Shown<'a> {
     pub(crate) is_full: bool,
 }
 
+impl Shown<'_> {
+    /// How long the call cannot start in an outage, in which no running call is refunded.
+    pub(crate) fn wait(&self) -> Duration {
+        let room_in = Duration::from_micros(self.extent.room_in_us.unwrap_or(0));
+        self.earliest_in.max(room_in)
+    }
+}
+
 /// Why a call cannot go out ungated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hold {
@@ -130,7 +138,7 @@ impl Spent {
 
     /// Notes an answer that names a limit of our own.
     pub(crate) fn learn(&mut self, call: Subject<'_>, shown: &Shown<'_>, now: Instant) {
-        let (wait, limit) = (shown.earliest_in.min(HOLD_MAX), Arc::from(shown.limit));
+        let (wait, limit) = (shown.wait().min(HOLD_MAX), Arc::from(shown.limit));
         let hold = |wait| Hold {
             until: now + wait,
             limit: Arc::clone(&limit),

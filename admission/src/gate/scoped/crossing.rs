@@ -59,7 +59,9 @@ impl Target {
         let added = wholes(new).filter(|(_, limit)| lacks(old, limit));
         let crossings = added.filter_map(|(position, limit)| {
             let replaced = wholes(old).filter(|(_, it)| {
-                it.is_scoped != limit.is_scoped && it.dimension == limit.dimension && lacks(new, it)
+                // A month's use says nothing about the last minute.
+                let is_comparable = it.dimension == limit.dimension && it.per / 2 <= limit.per;
+                it.is_scoped != limit.is_scoped && is_comparable && lacks(new, it)
             });
             let (from, _) = replaced.min_by_key(|(_, it)| it.per.abs_diff(limit.per))?;
             let used = if limit.is_scoped {

@@ -68,8 +68,7 @@ impl Target {
                 progress.longest = Some(wait);
                 progress.room_in = self
                     .accounts
-                    .start(now, waiter.caller, &wait, waiter.charge)
-                    .since(now);
+                    .room_in(now, waiter.caller, &wait, waiter.charge);
             }
             let full = wait
                 .longest

@@ -39,7 +39,7 @@ impl AttemptDriver {
         let deferred = shown
             .as_ref()
             .filter(|it| it.place.is_some() && it.extent.room_in_us.is_some());
-        self.ticket.held = deferred.map(|it| HeldUntil::after(it.earliest_in));
+        self.ticket.held = deferred.map(|it| HeldUntil::after(it.wait()));
         let shared = &self.owner.shared;
         if shown.is_none() && !shared.knows_spent.load(Ordering::Relaxed) {
             return;

@@ -107,6 +107,14 @@ fn a_full_queue_rejects_only_calls_without_a_place() {
 }
 
 #[test]
+fn a_wait_for_a_refund_holds_until_there_is_room_without_one() {
+    let mut rig = Rig::new("tenant", "");
+    rig.extent.room_in_us = Some(600_000_000);
+    rig.learn("a p", "refused", 2, None);
+    assert_eq!(rig.hold("a p", "new"), Some((600, true)));
+}
+
+#[test]
 fn only_a_grant_that_the_limit_counts_reopens_it() {
     for (dimension, hold) in [("micro_usd", Some((60, true))), ("requests", None)] {
         let mut rig = Rig::new("tenant", "");
