@@ -116,7 +116,9 @@ fn money_of(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Option<String> 
                 "the cap of {cap} micro_usd is only {dollars}; for dollars, write cap = \"${cap}\""
             )
         });
-        let is_provided = limit.each.is_none() && limit.enforced_by() != wire::EnforcedBy::Us;
+        let is_provided = limit.each.is_none()
+            && limit.enforce != Some(false)
+            && limit.enforced_by() != wire::EnforcedBy::Us;
         return is_tiny.or(is_provided.then(|| {
             "this budget counts as the provider's, so clients do not keep to it in an outage; if it is your own, set enforced_by = \"us\"".into()
         }));
