@@ -129,6 +129,9 @@ impl Mover<'_> {
                     .await;
             }
         };
+        // A leader whose removal is committed goes on leading for a moment, but must not change the membership again.
+        let membership = metrics.membership_config.membership();
+        membership.get_node(&self.consensus.node().0)?;
         self.change(change, leader).await
     }
 
