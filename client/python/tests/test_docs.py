@@ -23,7 +23,7 @@ RUN_ELSEWHERE = {
     "docs/guides/temporal.md": "temporal/test_manual.py",
     "docs/guides/engines.md": "test_engines.py",
 }
-# Pages whose snippets call a target of the page's policy, instead of the one that `weir dev` has.
+# Pages whose snippets call a target of the page's first policy, instead of the one that `weir dev` has.
 OWN_TARGETS = {"docs/guides/budgets.md": "openai"}
 # What the providers that examples name count against their token limits, as docs/guides/limits.md says.
 PROVIDER_COUNTS = {"openai": "reservation", "azure": "reservation", "anthropic": "use", "bedrock": "use"}
@@ -78,7 +78,7 @@ def test_a_snippet_runs_as_written_but_for_its_addresses(
     policy = (ROOT / "node/src/bin/weir/dev/sample.toml").read_text()
     target = "demo/chat"
     if page in OWN_TARGETS:
-        policy, target = dict(POLICIES)[page], OWN_TARGETS[page]
+        policy, target = next(text for name, text in POLICIES if name == page), OWN_TARGETS[page]
     weir.apply(policy)
     program = tmp_path / "snippet.py"
     program.write_text(re.sub(r'"[\w.-]+:7400"', f'"{weir.seeds[0]}"', snippet))
