@@ -92,7 +92,11 @@ impl Window {
     pub(super) fn at(mut self, now: Time, rhythm: Rhythm<'_>) -> Window {
         while let Some(end) = self.end(rhythm).filter(|end| *end <= now) {
             let wall_at = |at| self.clock.wall_at(at).saturating_sub(rhythm.delay);
-            let passed = self.boundary.unwrap_or(0).max(wall_at(end));
+            // Starts before a late reset count only in the window after it, but a provider may see them beyond its next
+            // boundary. One that is so near gets no reset of its own.
+            let is_late = self.due(rhythm) < Some(end);
+            let near = rhythm.delay.saturating_mul(if is_late { 3 } else { 0 });
+            let passed = self.boundary.unwrap_or(0).max(wall_at(end.after(near)));
             // Plain windows may be short and many. All but the last two that have passed are skipped.
             let skipped = match rhythm.calendar {
                 Some(_) => 0,
