@@ -87,16 +87,16 @@ mod view;
 pub use encoding::codec::DecodeError;
 pub use operation::{
     AdminOperation, AdminOutcome, Admit, AdmitOutcome, Admitted, AskName, BranchId, Calendar,
-    CalendarPeriod, CallOutcome, CancelOutcome, Deferred, DeletePolicy, Extend, ExtendOutcome,
-    Extent, GrantId, LedgerRow, Lent, Operation, Outcome, PolicyOutcome, PutPolicy, Refusal,
-    Rejected, Release, ReleaseOutcome, Released, Renew, RenewOutcome, Report, ReportOutcome,
-    SystemOperation, SystemOutcome, TakeLedger, TakeOutcome, TenantOutcome, Terms, UpdateTenant,
-    WallTime, WorkerOperation, WorkerOutcome,
+    CalendarPeriod, CallOutcome, CancelOutcome, Certainty, Deferred, DeletePolicy, Extend,
+    ExtendOutcome, Extent, GrantId, LedgerRow, Lent, Operation, Outcome, PolicyOutcome, PutPolicy,
+    Reading, Refusal, Rejected, Release, ReleaseOutcome, Released, Renew, RenewOutcome, Report,
+    ReportOutcome, Response, SystemOperation, SystemOutcome, TakeLedger, TakeOutcome,
+    TenantOutcome, Terms, UpdateTenant, Verdict, WallTime, WorkerOperation, WorkerOutcome,
 };
 pub use policy::{
     Blocks, CalendarUnit, EnforcedBy, Estimate, Headroom, InitialUse, Key, KeyDefault, KeyRange,
-    KeySink, KeySource, Kind, Limit, Policy, Prices, Priority, ProviderCounts, ScopedKind,
-    ScopedLimit, Violation, WhenFull,
+    KeySink, KeySource, Kind, Limit, Policy, Prices, Priority, ProviderCounts, ProviderLimit,
+    ProviderWindow, ScopedKind, ScopedLimit, Violation, WhenFull,
 };
 pub use rules::Rules;
 pub use state::{Checkpoint, CheckpointStep, State};
@@ -104,11 +104,12 @@ pub use types::amounts::{Amounts, AmountsError};
 pub use types::labels::Labels;
 pub use types::name::{
     DimensionName, LabelName, LabelValue, LimitName, NameError, Principal, PriorityName,
-    RegionName, TargetName, TenantName, TierName, ZoneName, first_control,
+    ProviderName, RegionName, TargetName, TenantName, TierName, ZoneName, first_control,
 };
 pub use types::shard::{ShardId, pool_of, shard_of};
 pub use types::time::{Micros, Stamp};
 pub use view::{
-    AccountsView, Explanation, Holds, KnownAdmission, LedgerPage, LimitAhead, LimitLeft, LimitUse,
-    LoanView, PolicyVersion, PriorityAhead, PriorityUse, Quota, ScopedUse, Settlement, TargetView,
+    AccountsView, Bound, Explanation, FollowedLimit, HoldCause, Holds, KnownAdmission, LedgerPage,
+    LimitAhead, LimitLeft, LimitUse, LoanView, PolicyVersion, PriorityAhead, PriorityUse,
+    ProviderAccount, Quota, ScopedUse, Settlement, TargetView,
 };

@@ -270,6 +270,18 @@ pub const BLOCKED_MAX: u64 = TICKETS_PER_TARGET_MAX / 2;
 pub const TENANT_TERMS_MAX: usize = 250_000;
 /// Tenants that a limit which is not enforced names as those that it would have held.
 pub const WOULD_HOLD_TENANTS_MAX: usize = 16;
+/// Pairs of a provider and a model that a target follows. Each can take 100 KB, which every snapshot copies at once.
+pub const PROVIDER_ACCOUNTS_MAX: usize = 128;
+/// Limits of each of them: the four usual dimensions by the minute, and what the policy and the responses add.
+pub const PROVIDER_ACCOUNT_LIMITS_MAX: usize = 16;
+/// Readings of one response. No provider reports more than six limits.
+pub const READINGS_MAX: usize = 8;
+/// A whole limit, as a `share` in percent.
+pub const SHARE_MAX: u32 = 100;
+/// Shortest `slow_after`.
+pub const SLOW_AFTER_MIN: Micros = 1_000;
+/// Longest `slow_after`: SDKs give up after ten minutes.
+pub const SLOW_AFTER_MAX: Micros = 600 * SECOND;
 /// Rows of a ledger. Further tenants and values are booked to one overflow row.
 pub const LEDGER_ROWS_MAX: usize = 100_000;
 /// Rows of a ledger that are read or taken at once: 330 KB with the longest names.

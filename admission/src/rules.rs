@@ -28,7 +28,7 @@ pub enum Rules {
     /// Branches get loans, and [`ANONYMOUS`](crate::Principal::ANONYMOUS) is exempt from ownership. All else is decided
     /// as under [`Rules::V2`].
     V3,
-    /// Scoped limits, fixed windows, slots, strict priorities, bounded queues and prices.
+    /// Scoped limits, fixed windows, slots, strict priorities, bounded queues, prices, and limits that follow the provider.
     V4,
 }
 
@@ -174,6 +174,14 @@ impl Rules {
     /// A target has accounts, terms of tenants and a ledger, and calls carry their labels. Before, the rules saw only
     /// a digest of the labels.
     pub(crate) const fn has_accounts(self) -> bool {
+        self.includes(Rules::V4)
+    }
+}
+
+/// Version 4, for real providers.
+impl Rules {
+    /// A release can carry the provider's response, and a target with a `provider` follows what it says.
+    pub(crate) const fn follows_providers(self) -> bool {
         self.includes(Rules::V4)
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::{
     AdmitOutcome, Amounts, BranchId, DimensionName, Extent, GrantId, LabelValue, LedgerRow,
-    LimitName, Micros, Policy, Principal, PriorityName, RegionName, ScopedKind, TargetName,
-    TenantName, Terms, TierName,
+    LimitName, Micros, Policy, Principal, PriorityName, ProviderWindow, RegionName, ScopedKind,
+    TargetName, TenantName, Terms, TierName,
 };
 
 /// A target's policy and use at one moment. The numbers of tenants, grants and tickets may include expired
@@ -38,6 +38,90 @@ pub struct TargetView {
     pub loans: Vec<LoanView>,
     /// Its scoped limits, accounts and ledger.
     pub accounts: AccountsView,
+    /// Under a policy with a provider, what is known of each model, in order of provider and model.
+    pub provider_accounts: Vec<ProviderAccount>,
+}
+
+/// What a target knows of the provider's limits for one model, or for models that share them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProviderAccount {
+    /// The policy's provider, or under `any` the calls' label; `None` if they have none.
+    pub provider: Option<LabelValue>,
+    /// The models; empty for calls without that label.
+    pub models: Vec<LabelValue>,
+    /// The limits that bound its calls. A dimension of which nothing is known has none.
+    pub limits: Vec<FollowedLimit>,
+    /// The limit that calls wait for; `None` if none waits, or all wait for a hold.
+    pub binding: Option<LimitName>,
+    /// Number of calls that wait for it.
+    pub waiting: u64,
+    /// The part of the pace that is left while the provider is overloaded, in percent: 6 to 100.
+    pub pace_percent: u32,
+    /// Why it is held, if it is.
+    pub hold: Option<HoldCause>,
+    /// Time left of the hold.
+    pub held_for: Micros,
+    /// Time until the next call may try whether the hold is still needed.
+    pub probe_in: Micros,
+    /// Number of workers whose newest responses count.
+    pub reporters: u32,
+    /// For how long one of them has been saying what the others do not confirm; 0 if none does.
+    pub outvoted_for: Micros,
+    /// Time since the last response; `None` before the first.
+    pub silent_for: Option<Micros>,
+}
+
+/// Why no calls for a model start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HoldCause {
+    /// The provider has asked to wait.
+    RetryAfter,
+    /// A quota for a day or longer is used up.
+    Exhausted,
+    /// Billing refuses calls.
+    Unpaid,
+}
+
+/// One of the provider's limits. All amounts are units per period.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FollowedLimit {
+    /// Its name in the policy, or else one like `provider:tokens` or `provider:requests/1d`.
+    pub name: LimitName,
+    /// The dimension that it counts.
+    pub dimension: DimensionName,
+    /// Its period.
+    pub per: Micros,
+    /// How the provider is taken to count.
+    pub window: ProviderWindow,
+    /// The limit that the provider reports.
+    pub reported: Option<u64>,
+    /// What others are inferred to use of it.
+    pub outside: u64,
+    /// How far the search for the cap has got.
+    pub found: u64,
+    /// The cap in force.
+    pub cap: u64,
+    /// The rate at which calls start, at most the cap.
+    pub pace: u64,
+    /// Units that count against the cap now.
+    pub used: u64,
+    /// What sets the pace.
+    pub bound: Bound,
+}
+
+/// What sets the pace of a [`FollowedLimit`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bound {
+    /// The policy's `cap` or `min_cap`.
+    Policy,
+    /// The reported limit, or the policy's `share` of it.
+    Reported,
+    /// What outside use leaves of that.
+    Outside,
+    /// The search, which begins at `start_cap` and falls back after a 429.
+    Search,
+    /// The backoff from overload.
+    Backoff,
 }
 
 /// What a target has beyond the limits that count all calls alike. Empty if its policy uses none of it.

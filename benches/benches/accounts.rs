@@ -242,6 +242,7 @@ impl Shard {
             actual: self.template.cost.clone(),
             outcome: CallOutcome::Ok,
             sent_late: None,
+            response: None,
         })
     }
 }

@@ -246,6 +246,7 @@ fn release(grant: GrantId) -> Operation {
         actual: amounts(&[("tokens", 650)]),
         outcome: CallOutcome::Ok,
         sent_late: None,
+        response: None,
     })
 }
 

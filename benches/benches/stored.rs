@@ -56,6 +56,7 @@ fn release(i: usize) -> Operation {
         actual: amounts(&[("tokens", 2_048)]),
         outcome: CallOutcome::Ok,
         sent_late: None,
+        response: None,
     })
 }
 

@@ -140,6 +140,7 @@ impl Run {
                     actual: units(1),
                     outcome: CallOutcome::Ok,
                     sent_late: None,
+                    response: None,
                 }));
                 "admitted"
             }

@@ -3,7 +3,7 @@
 use crate::name_cache::NameCache;
 use weir_admission::{
     DimensionName, LabelName, LabelValue, LimitName, NameError, Principal, PriorityName,
-    RegionName, TargetName, TenantName, TierName, ZoneName,
+    ProviderName, RegionName, TargetName, TenantName, TierName, ZoneName,
 };
 
 /// A kind of name.
@@ -46,5 +46,6 @@ name!(
     LabelValue: values,
     TierName: tiers,
     ZoneName: zones,
+    ProviderName: providers,
     Principal: principals
 );

@@ -7,7 +7,7 @@ use crate::name::Name;
 use weir_admission::limits::DIMENSIONS_MAX;
 use weir_admission::{
     DimensionName, LabelName, LabelValue, LimitName, NameError, Principal, PriorityName,
-    RegionName, TargetName, TenantName, TierName, ZoneName,
+    ProviderName, RegionName, TargetName, TenantName, TierName, ZoneName,
 };
 
 /// Recently used names by kind, for reading operations one after another.
@@ -24,6 +24,7 @@ pub struct NameCache {
     pub(crate) values: Recent<LabelValue, 4>,
     pub(crate) tiers: Recent<TierName, 1>,
     pub(crate) zones: Recent<ZoneName, 1>,
+    pub(crate) providers: Recent<ProviderName, 1>,
 }
 
 /// The last `SLOTS` distinct names of one kind.

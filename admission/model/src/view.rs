@@ -49,6 +49,7 @@ impl Target {
             reply_window_max: self.longest_window(),
             loans: self.view_loans(),
             accounts: Default::default(),
+            provider_accounts: Vec::new(),
         })
     }
 }

@@ -192,6 +192,7 @@ names!(
     PriorityName,
     DimensionName,
     LimitName,
+    crate::ProviderName,
     RegionName,
     LabelName,
     LabelValue,

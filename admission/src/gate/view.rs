@@ -19,6 +19,7 @@ impl Target {
             limits: self.meters.view(now, |of| self.loans.lent(now, of)),
             loans: self.loans.view(now, &limits),
             accounts: self.accounts_view(now),
+            provider_accounts: Vec::new(),
             tenants: self.fair_queue.tenant_count() as u64,
             grants: self.grants.live_count(),
             waiting: priorities.iter().map(|priority| priority.waiting).sum(),

@@ -47,7 +47,10 @@ impl WorkerOperation {
                 keep_if(windows, &mut admit.answer_within);
                 keep_if(labels, &mut admit.labels);
             }
-            WorkerOperation::Release(release) => keep_if(windows, &mut release.sent_late),
+            WorkerOperation::Release(release) => {
+                keep_if(windows, &mut release.sent_late);
+                keep_if(rules.follows_providers(), &mut release.response);
+            }
             WorkerOperation::Extend(extend) => keep_if(windows, &mut extend.sent_late),
             WorkerOperation::Report(report) => keep_if(labels, &mut report.labels),
             WorkerOperation::Cancel(_) | WorkerOperation::Unwake(_) => {}

@@ -2,7 +2,7 @@
 
 use crate::{
     Amounts, DimensionName, LabelName, Labels, LimitName, Micros, Principal, PriorityName,
-    TargetName, TenantName,
+    Response, TargetName, TenantName,
 };
 
 /// An operation about one call.
@@ -204,6 +204,9 @@ pub enum Rejected {
     Shed,
     /// The call needs a new account, and the target has [`ACCOUNTS_MAX`](crate::limits::ACCOUNTS_MAX).
     AccountsFull,
+    /// The call is for a new model, and the target follows
+    /// [`PROVIDER_ACCOUNTS_MAX`](crate::limits::PROVIDER_ACCOUNTS_MAX) already.
+    ModelsFull,
     /// The earliest start is after the deadline. The place in the queue is lost.
     Deadline {
         /// The scoped limit that delays the call and whom it counts together with it, if we enforce that ourselves.
@@ -233,6 +236,8 @@ pub struct Release {
     /// How long after its start the call was sent, at most. It then counts for that time instead of its whole reply
     /// window. `None`: unknown. Ignored by [`Rules::V1`](crate::Rules::V1).
     pub sent_late: Option<Micros>,
+    /// What the provider answered. Ignored before [`Rules::V4`](crate::Rules::V4).
+    pub response: Option<Box<Response>>,
 }
 
 /// How a call ended.

@@ -2,8 +2,8 @@
 
 use super::table::{Key, KeyRange, Table};
 use crate::{
-    DimensionName, LabelName, LabelValue, LimitName, Policy, PriorityName, RegionName, TenantName,
-    TierName, ZoneName,
+    DimensionName, LabelName, LabelValue, LimitName, Policy, PriorityName, ProviderName,
+    RegionName, TenantName, TierName, ZoneName,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -25,6 +25,7 @@ impl Policy {
         let mut report = Report::default();
         self.check(&mut report);
         super::scoped::check_together(self, &mut report);
+        super::provider::check_together(self, &mut report);
         report.violations
     }
 }
@@ -120,6 +121,7 @@ names!(
     LabelName,
     LimitName,
     PriorityName,
+    ProviderName,
     RegionName,
     ZoneName
 );

@@ -13,17 +13,17 @@ use super::table::KeyRange::{
     Choice, Flag, Map, Name, Number, Tables, Time, TimeUpTo, UniqueName, Units, Weights,
 };
 use super::table::{choices, keys};
-use super::{ScopedLimit, scoped};
+use super::{ProviderLimit, ScopedLimit, scoped};
 use crate::limits::{
     ALONE_FOR_MAX, ALONE_PERIOD_MAX, ALONE_PERIOD_MIN, CALLER_DURATION_MAX, DIMENSIONS_MAX,
     HORIZON_DEFAULT, HORIZON_MAX, HORIZON_MIN, LIMITS_MAX, PERIOD_MAX, PERIOD_MIN, PRIORITIES_MAX,
-    SCOPED_LIMITS_MAX, SIGMAS_MILLI_DEFAULT, SIGMAS_MILLI_MAX, STARVATION_LIMIT_MAX,
-    TENANT_WEIGHT_DEFAULT, TENANT_WEIGHTS_MAX, TICKETS_PER_TARGET_MAX, UNITS_MAX, WEIGHT_MAX,
-    WINDOW_KNOB_MAX,
+    SCOPED_LIMITS_MAX, SHARE_MAX, SIGMAS_MILLI_DEFAULT, SIGMAS_MILLI_MAX, SLOW_AFTER_MAX,
+    SLOW_AFTER_MIN, STARVATION_LIMIT_MAX, TENANT_WEIGHT_DEFAULT, TENANT_WEIGHTS_MAX,
+    TICKETS_PER_TARGET_MAX, UNITS_MAX, WEIGHT_MAX, WINDOW_KNOB_MAX,
 };
 use crate::{
-    DimensionName, LabelName, LabelValue, LimitName, Micros, PriorityName, RegionName, TenantName,
-    TierName,
+    DimensionName, LabelName, LabelValue, LimitName, Micros, PriorityName, ProviderName,
+    RegionName, TenantName, TierName,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -116,7 +116,7 @@ keys! {
         }
         /// Whether workers in other regions may start a few calls before their grants arrive. While they do and calls
         /// wait, 1.2 % of each cap stays unused. Dimensions with a bucket get no blocks, nor do targets with scoped
-        /// limits, strict priorities, `queue_max` or `prices`.
+        /// limits, strict priorities, `queue_max`, `prices` or a `provider`.
         blocks: Blocks {
             since: V3,
             range: Choice(Blocks::WORDS),
@@ -176,6 +176,33 @@ keys! {
             range: Map("one label with up to 4096 values"),
             default: BTreeMap::new() => "{}",
             also: scoped::check_prices,
+        }
+        /// Makes the target follow what the provider's responses say, for each value of the label `model`: its limits,
+        /// overload and billing errors. This is the name of a profile, such as `openai` or `http`. With `any`, the
+        /// label `provider` of each call names it. The target then needs no limits.
+        provider: Option<ProviderName> {
+            since: V4,
+            range: Name,
+            default: None => "only the policy's caps count",
+        }
+        /// The percentage of each limit that the provider reports which this target may use.
+        share: u32 {
+            since: V4,
+            range: Number(1..=SHARE_MAX),
+            default: SHARE_MAX,
+        }
+        /// A response whose headers take longer than this counts as overload. For servers that our own load slows down.
+        slow_after: Option<Micros> {
+            since: V4,
+            range: Time(SLOW_AFTER_MIN..=SLOW_AFTER_MAX),
+            default: None => "slow responses change nothing",
+        }
+        /// The limits that have no `cap`, or a `start_cap`, `min_cap` or `window`. A policy file lists them among the
+        /// other limits.
+        provider_limits: Vec<ProviderLimit> {
+            since: V4,
+            range: Tables { min: 0, max: SCOPED_LIMITS_MAX },
+            default: Vec::new() => "none",
         }
     }
 }
@@ -357,7 +384,7 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// The dimensions that it counts or prices, and `micro_usd` if it has prices.
+    /// The dimensions that it counts or prices, `micro_usd` if it has prices, and the usual four if it has a provider.
     pub fn dimensions(&self) -> BTreeSet<DimensionName> {
         let limited = self.limits.iter().map(|limit| &limit.dimension);
         let scoped = self.scoped_limits.iter().map(|limit| &limit.dimension);
@@ -367,6 +394,11 @@ impl Policy {
             .flat_map(BTreeMap::values)
             .flat_map(BTreeMap::keys);
         let mut dimensions: BTreeSet<_> = limited.chain(scoped).chain(priced).cloned().collect();
+        if self.provider.is_some() {
+            let usual = DimensionName::OF_PROVIDERS.into_iter();
+            dimensions.extend(usual.flat_map(DimensionName::new));
+            dimensions.extend(self.provider_limits.iter().map(|it| it.dimension.clone()));
+        }
         if !self.prices.is_empty() {
             dimensions.extend(DimensionName::new(DimensionName::MICRO_USD));
         }
@@ -383,7 +415,10 @@ impl Policy {
 
     /// True if its calls are told apart by more than their tenants and priorities, or its queue is bounded.
     pub(crate) fn has_accounts(&self) -> bool {
-        !self.scoped_limits.is_empty() || !self.prices.is_empty() || self.queue_max.is_some()
+        !self.scoped_limits.is_empty()
+            || !self.prices.is_empty()
+            || self.queue_max.is_some()
+            || self.provider.is_some()
     }
 }
 
@@ -412,7 +447,7 @@ fn has_a_bound(policy: &Policy) -> Option<String> {
 }
 
 fn limits_few_dimensions(policy: &Policy) -> Option<String> {
-    if policy.limits.is_empty() && policy.scoped_limits.is_empty() {
+    if policy.limits.is_empty() && policy.scoped_limits.is_empty() && policy.provider.is_none() {
         return Some(format!("must have 1 to {LIMITS_MAX} limits, has 0"));
     }
     let dimensions = policy.dimensions().len();
@@ -432,7 +467,7 @@ fn can_go_on_alone(policy: &Policy) -> Vec<String> {
     if policy.blocks != Blocks::On {
         broken.push("needs blocks".into());
     } else if !policy.lends_blocks() {
-        broken.push("excludes scoped limits, strict priorities, queue_max and prices, which only the leader can decide".into());
+        broken.push("excludes scoped limits, strict priorities, queue_max, prices and a provider, which only the leader can decide".into());
     }
     let periods = ALONE_PERIOD_MIN..=ALONE_PERIOD_MAX;
     let suits = |limit: &Limit| limit.kind.allows_going_alone() && periods.contains(&limit.per);

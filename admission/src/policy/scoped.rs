@@ -411,6 +411,8 @@ impl Policy {
                 .map(DimensionName::as_str)
                 .chain([value.as_str()])
         });
-        bytes_of(tiers.chain(limits).chain(prices))
+        let models = self.provider_limits.iter();
+        let models = models.flat_map(|limit| limit.only.values().flatten().map(LabelValue::as_str));
+        bytes_of(tiers.chain(limits).chain(prices).chain(models))
     }
 }

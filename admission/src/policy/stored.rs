@@ -207,6 +207,7 @@ names!(
     LabelValue,
     LimitName,
     PriorityName,
+    crate::ProviderName,
     RegionName,
     TenantName,
     TierName,

@@ -4,8 +4,9 @@ use super::State;
 use super::resolve::{Digester, ask_of, check_admit, scoped_of};
 use crate::types::time::Time;
 use crate::{
-    Admit, CalendarPeriod, Explanation, Labels, LedgerPage, Policy, PolicyVersion, PriorityName,
-    Quota, Refusal, Stamp, TargetName, TargetView, TenantName, WallTime,
+    Admit, CalendarPeriod, Explanation, GrantId, LabelValue, Labels, LedgerPage, Policy,
+    PolicyVersion, PriorityName, Quota, Refusal, Stamp, TargetName, TargetView, TenantName,
+    WallTime,
 };
 use std::collections::BTreeSet;
 
@@ -33,6 +34,11 @@ impl State {
     /// The policy in force for a target.
     pub fn policy(&self, target: &TargetName) -> Option<&Policy> {
         self.targets.get(target)?.policies().in_force()
+    }
+
+    /// The label `provider` of the call that has this live grant, under a policy with a provider.
+    pub fn provider_of(&self, target: &TargetName, grant: GrantId) -> Option<&LabelValue> {
+        self.targets.get(target)?.provider_of(grant)
     }
 
     /// True if a target has a policy, or had one whose use still counts.

@@ -148,6 +148,10 @@ name!(
     ZoneName
 );
 name!(
+    /// The profile of a provider, such as `openai`. The rules only compare it.
+    ProviderName
+);
+name!(
     /// The authenticated caller; `anonymous` without authentication.
     Principal
 );
@@ -157,6 +161,15 @@ impl LabelName {
     pub const TENANT: &str = "tenant";
     /// In a limit's `only`, this stands for the call's priority instead of a label.
     pub const PRIORITY: &str = "priority";
+    /// Under `provider = "any"`, the label that says whom a call goes to.
+    pub const PROVIDER: &str = "provider";
+    /// The label for each of whose values a provider has separate limits.
+    pub const MODEL: &str = "model";
+}
+
+impl ProviderName {
+    /// Stands for the value of each call's [`LabelName::PROVIDER`].
+    pub const ANY: &str = "any";
 }
 
 impl LabelValue {
@@ -174,6 +187,21 @@ impl Borrow<str> for LabelValue {
 impl DimensionName {
     /// Under a policy with prices, the price of a call in millionths of a US dollar. Callers cannot name it then.
     pub const MICRO_USD: &str = "micro_usd";
+    /// Calls. Under a policy with a provider, each call counts for at least one.
+    pub const REQUESTS: &str = "requests";
+    /// Input and output tokens together.
+    pub const TOKENS: &str = "tokens";
+    /// Tokens of the prompt.
+    pub const INPUT_TOKENS: &str = "input_tokens";
+    /// Tokens that the model produces, reasoning included.
+    pub const OUTPUT_TOKENS: &str = "output_tokens";
+    /// The dimensions that every policy with a provider has.
+    pub const OF_PROVIDERS: [&str; 4] = [
+        Self::REQUESTS,
+        Self::TOKENS,
+        Self::INPUT_TOKENS,
+        Self::OUTPUT_TOKENS,
+    ];
 }
 
 impl Principal {

@@ -371,6 +371,7 @@ fn alone_a_branch_replaces_its_own_starts_and_reports_what_was_used_once() {
             actual: amounts(&[("requests", 7)]),
             outcome,
             sent_late: None,
+            response: None,
         };
         branch
             .settle_alone(

@@ -59,6 +59,7 @@ fn release(index: u64, tokens: u64, outcome: CallOutcome) -> Operation {
         actual: amounts(&[("tokens", tokens)]),
         outcome,
         sent_late: None,
+        response: None,
     })
 }
 

@@ -159,6 +159,7 @@ impl World {
             actual: amounts(&[("units", actual)]),
             outcome: CallOutcome::Ok,
             sent_late: None,
+            response: None,
         });
         match self.apply(release) {
             Outcome::Worker(WorkerOutcome::Release(released)) => released.outcome,

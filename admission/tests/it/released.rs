@@ -147,6 +147,7 @@ impl Fleet {
                 _ => CallOutcome::Ok,
             },
             sent_late: Some(self.below(50 * MS)),
+            response: None,
         })
     }
 

@@ -496,6 +496,7 @@ fn release(args: &[Argument]) -> Result<Operation, Failure> {
         actual: amounts(args, "")?,
         outcome,
         sent_late: duration(args, "late")?,
+        response: None,
     }))
 }
 

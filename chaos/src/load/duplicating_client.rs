@@ -259,6 +259,7 @@ impl DuplicatingClient {
             retry_after_us: 0,
             throttled_dimension: String::new(),
             sent_late_us,
+            response: None,
         };
         let mut applied = 0_u32;
         let mut answers = 0_u32;

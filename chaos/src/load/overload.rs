@@ -424,5 +424,6 @@ fn release(grant: wire::Grant) -> wire::ReleaseRequest {
         retry_after_us: 0,
         throttled_dimension: String::new(),
         sent_late_us: 0,
+        response: None,
     }
 }

@@ -134,17 +134,25 @@ pub enum QueueFullCause {
     Shed,
     /// The call needs a new account, and the target has as many as it can have.
     AccountsFull,
+    /// The call is for a new pair of provider and model, and the target follows as many as it can.
+    ModelsFull,
 }
 
 impl QueueFullCause {
-    const ALL: [QueueFullCause; 3] = [Self::QueueMax, Self::Shed, Self::AccountsFull];
+    const ALL: [QueueFullCause; 4] = [
+        Self::QueueMax,
+        Self::Shed,
+        Self::AccountsFull,
+        Self::ModelsFull,
+    ];
 
-    /// Its name: `queue_max`, `shed` or `accounts_full`.
+    /// Its name: `queue_max`, `shed`, `accounts_full` or `models_full`.
     pub fn as_str(self) -> &'static str {
         match self {
             QueueFullCause::QueueMax => "queue_max",
             QueueFullCause::Shed => "shed",
             QueueFullCause::AccountsFull => "accounts_full",
+            QueueFullCause::ModelsFull => "models_full",
         }
     }
 
@@ -154,6 +162,7 @@ impl QueueFullCause {
             v1::QueueFullCause::QueueMax => Some(QueueFullCause::QueueMax),
             v1::QueueFullCause::Shed => Some(QueueFullCause::Shed),
             v1::QueueFullCause::AccountsFull => Some(QueueFullCause::AccountsFull),
+            v1::QueueFullCause::ModelsFull => Some(QueueFullCause::ModelsFull),
         }
     }
 }

@@ -485,7 +485,7 @@ home_within_us: 0,
                 ReleaseStatus::Applied
             };
             ReleaseResponse {
-                status: status.into(), price_pico_usd: world.price_pico_usd,}
+                status: status.into(), price_pico_usd: world.price_pico_usd, retry_in_us: 0, verdict: 0,}
         });
         tokio::time::sleep(takes).await;
         answer

@@ -164,6 +164,7 @@ impl Reader<'_> {
             Field::Priorities(_)
             | Field::Limits(_)
             | Field::ScopedLimits(_)
+            | Field::ProviderLimits(_)
             | Field::NameLists(_)
             | Field::Caps(_)
             | Field::Prices(_) => {}

@@ -128,6 +128,7 @@ fn setting(key: &Key, field: Field<'_>) -> Option<Setting> {
         Field::Weights(_)
         | Field::Limits(_)
         | Field::ScopedLimits(_)
+        | Field::ProviderLimits(_)
         | Field::Priorities(_)
         | Field::NameLists(_)
         | Field::Caps(_)

@@ -188,6 +188,7 @@ pub(crate) fn release(grant: wire::Grant) -> wire::ReleaseRequest {
         retry_after_us: 0,
         throttled_dimension: String::new(),
         sent_late_us: 0,
+        response: None,
     }
 }
 

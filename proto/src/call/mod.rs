@@ -15,6 +15,7 @@ mod request;
 pub use self::answer::{Answer, Decision};
 pub use self::names::{Form, NameField, Named, Names, Unchecked, UnitsField, Valid};
 pub use self::request::{
-    Ask, Cancel, Ending, Extend, Grant, Numbered, Release, Request, Requested, UngatedCall,
+    Ask, Cancel, Ending, Extend, Grant, Numbered, ProviderResponse, Release, Request, Requested,
+    UngatedCall,
 };
 pub use crate::name_cache::NameCache;

@@ -135,6 +135,26 @@ pub struct Release {
     pub throttled_dimension: String,
     /// How long after its start the call was sent, at most; 0 if unknown.
     pub sent_late_us: u64,
+    /// What the provider answered.
+    pub response: Option<Box<ProviderResponse>>,
+}
+
+/// The parts of a provider's HTTP response that concern limits, not yet parsed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProviderResponse {
+    /// The HTTP status; 0 if none came.
+    pub status: u32,
+    /// The time from sending the call to the headers; 0 if unknown.
+    pub headers_after_us: u64,
+    /// The date, and the headers about limits.
+    pub headers: BTreeMap<String, String>,
+    /// The beginning of the body of an error, or of an error event.
+    pub error: String,
+    /// The usage object, as JSON.
+    pub usage: String,
+    /// True if the body was not read to its end.
+    pub partial: bool,
 }
 
 /// Gives up the place in the queue or the unused grant of an attempt.

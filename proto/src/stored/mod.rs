@@ -49,6 +49,7 @@ mod fault;
 mod operations;
 mod policy;
 mod reader;
+mod response;
 mod values;
 mod writer;
 

@@ -71,7 +71,7 @@ fields! {
         V2: answer_within;
         V4: labels
     }
-    Release { target, principal, grant, actual, outcome; V2: sent_late }
+    Release { target, principal, grant, actual, outcome; V2: sent_late; V4: response }
     AskName { target, tenant, principal, admission_id, attempt, ask }
     Extend { target, principal, grant; V2: sent_late }
     Report { target, tenant, principal, priority, admission_id, attempt, actual, age; V4: labels }

@@ -385,6 +385,7 @@ fn a_target_is_converted() {
         reply_window_max: 0,
         loans: vec![loan],
         accounts: Default::default(),
+        provider_accounts: Vec::new(),
     };
     let expected = v1::Target {
         name: "openai/gpt-5".into(),
@@ -419,6 +420,7 @@ fn a_target_is_converted() {
         reply_window_max_us: 0,
         loans: vec![written],
         accounts: None,
+        provider_accounts: Vec::new(),
     };
     assert_eq!(convert::target::write(&view, SHARD), expected);
 }

@@ -263,6 +263,7 @@ fn release(outcome: CallOutcome) -> Release {
         actual: amounts(&[("tokens", 1 << 46)]),
         outcome,
         sent_late: None,
+        response: None,
     }
 }
 

@@ -170,6 +170,7 @@ pub(crate) fn release() -> impl Strategy<Value = Release> {
                 actual,
                 outcome,
                 sent_late,
+                response: None,
             },
         )
 }

@@ -376,6 +376,7 @@ fn a_release_is_converted() {
         actual: weir_admission::Amounts::default(),
         outcome: CallOutcome::NotSent,
         sent_late: None,
+        response: None,
     };
     let request = Some(Wire::Release(wire::release(&release, SHARDS)));
     let read = session::read_operation(&mut NameCache::default(), request, caller(&principal));

@@ -78,6 +78,7 @@ pub(crate) fn release(release: &Release, shards: u32) -> v1::ReleaseRequest {
         retry_after_us,
         throttled_dimension: String::new(),
         sent_late_us: release.sent_late.unwrap_or(0),
+        response: None,
     }
 }
 

@@ -80,6 +80,7 @@ async fn policies_use_places_and_grants_outlive_the_switch() {
             actual: Amounts::default(),
             outcome: CallOutcome::Ok,
             sent_late: None,
+            response: None,
         })
     });
     let first = eventually("a leader", async || {

@@ -51,6 +51,7 @@ fn with_hints(id: u64) -> Vec<Operation> {
         actual: Amounts::default(),
         outcome: CallOutcome::Ok,
         sent_late: Some(7),
+        response: None,
     };
     vec![
         Operation::Worker(WorkerOperation::Admit(ask)),

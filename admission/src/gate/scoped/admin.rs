@@ -5,8 +5,8 @@ use crate::calls::AdmissionKey;
 use crate::gate::Target;
 use crate::types::time::Time;
 use crate::{
-    AccountsView, Calendar, Labels, LedgerPage, Micros, PriorityName, Quota, TakeLedger,
-    TakeOutcome, TenantName, TenantOutcome, UpdateTenant,
+    AccountsView, Calendar, GrantId, LabelName, LabelValue, Labels, LedgerPage, Micros,
+    PriorityName, Quota, TakeLedger, TakeOutcome, TenantName, TenantOutcome, UpdateTenant,
 };
 
 /// How often a deleted target with a ledger is checked for whether that has been taken.
@@ -47,6 +47,12 @@ impl Target {
     /// The labels of a call that waits under a policy with accounts.
     pub(crate) fn labels_of(&self, key: AdmissionKey) -> Option<&Labels> {
         Some(&self.calls.ticket(key)?.passage.as_ref()?.labels)
+    }
+
+    /// See [`State::provider_of`](crate::State::provider_of).
+    pub(crate) fn provider_of(&self, id: GrantId) -> Option<&LabelValue> {
+        let debits = self.grants.live(id)?.debits.as_ref()?;
+        debits.labels.named(LabelName::PROVIDER)
     }
 
     /// Changes a tenant's terms. The target has a policy.

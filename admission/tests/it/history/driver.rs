@@ -363,6 +363,7 @@ impl<'a> Driver<'a> {
             actual,
             outcome,
             sent_late: end.late,
+            response: None,
         }))
     }
 

@@ -290,6 +290,7 @@ fn every_call_gets_an_end(history: &History) -> Result<(), TestCaseError> {
                     actual: admitted.charged,
                     outcome: CallOutcome::Ok,
                     sent_late: None,
+                    response: None,
                 };
                 due.insert((now + 4_000_000, number), release.into());
             }

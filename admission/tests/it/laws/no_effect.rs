@@ -156,6 +156,7 @@ fn exact_release(
         actual: admitted.charged.clone(),
         outcome: CallOutcome::Ok,
         sent_late: None,
+        response: None,
     };
     Some((Operation::from(release), |o| {
         matches!(o, Outcome::Worker(WorkerOutcome::Release(_)))

@@ -174,6 +174,7 @@ impl Run<'_> {
                 retry_after: HORIZON + 1_000,
             },
             sent_late: None,
+            response: None,
         });
         self.index = 2;
         let batch = [Operation::from(admit), throttled];

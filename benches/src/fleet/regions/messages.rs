@@ -98,5 +98,6 @@ pub(super) fn release(grant: GrantId, tokens: u64, late: Micros) -> Operation {
         actual: cost(tokens),
         outcome: CallOutcome::Ok,
         sent_late: Some(late),
+        response: None,
     })
 }

@@ -95,5 +95,6 @@ pub(super) fn release(
         actual: cost(load, tokens),
         outcome: CallOutcome::Ok,
         sent_late,
+        response: None,
     })
 }

@@ -309,9 +309,10 @@ impl<'a> Register<'a> {
             },
             // Their callers know whether to expect these.
             Rejected::NeverFits { .. } | Rejected::Stale | Rejected::IdConflict => true,
-            Rejected::QueueFull { .. } | Rejected::AccountsFull | Rejected::Deadline { .. } => {
-                false
-            }
+            Rejected::QueueFull { .. }
+            | Rejected::AccountsFull
+            | Rejected::ModelsFull
+            | Rejected::Deadline { .. } => false,
         };
         require(
             is_allowed,

@@ -213,6 +213,7 @@ fn release_request(
         retry_after_us: retry_after_us.min(CALLER_DURATION_MAX),
         throttled_dimension,
         sent_late_us: sent_late.map_or(0, given_us),
+        response: None,
     }
 }
 

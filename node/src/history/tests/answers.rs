@@ -341,6 +341,7 @@ impl World {
                         _ => CallOutcome::NotSent,
                     },
                     sent_late: None,
+                    response: None,
                 })
             }
             Act::Cancel { call } => {

@@ -91,7 +91,8 @@ fn ends_wait(waits: &AskName, ask: &AskName, outcome: &Outcome) -> bool {
             | Rejected::QueueFull { .. }
             | Rejected::QueueMax { .. }
             | Rejected::Shed
-            | Rejected::AccountsFull,
+            | Rejected::AccountsFull
+            | Rejected::ModelsFull,
         )))
         | Outcome::Worker(WorkerOutcome::Cancel(
             CancelOutcome::PlaceDropped | CancelOutcome::GrantRefunded,

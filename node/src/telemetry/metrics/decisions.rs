@@ -154,6 +154,7 @@ impl DecisionMetrics {
             Rejected::QueueMax { .. } => "queue_max",
             Rejected::Shed => "shed",
             Rejected::AccountsFull => "accounts_full",
+            Rejected::ModelsFull => "models_full",
             Rejected::IdConflict => "id_conflict",
             Rejected::Stale => "stale",
         };

@@ -8,8 +8,8 @@ use crate::name::Name;
 use crate::v1;
 use std::collections::BTreeMap;
 use weir_admission::{
-    DimensionName, Key, KeyDefault, KeyRange, LabelName, LimitName, PriorityName, RegionName,
-    Rules, TenantName, ZoneName,
+    DimensionName, Key, KeyDefault, KeyRange, LabelName, LimitName, PriorityName, ProviderName,
+    RegionName, Rules, TenantName, ZoneName,
 };
 
 /// The field of a key in a message, for code that treats all keys alike, as that of policy files does.
@@ -41,6 +41,8 @@ pub enum Field<'a> {
     Prices(&'a mut BTreeMap<String, v1::LabelPrices>),
     /// The scoped limits.
     ScopedLimits(&'a mut Vec<v1::ScopedLimit>),
+    /// The limits that follow the provider.
+    ProviderLimits(&'a mut Vec<v1::ProviderLimit>),
     /// Weights by tenant.
     Weights(&'a mut BTreeMap<String, u32>),
     /// The limits.
@@ -73,6 +75,7 @@ field_from!(
     Caps: BTreeMap<String, u64>,
     Prices: BTreeMap<String, v1::LabelPrices>,
     ScopedLimits: Vec<v1::ScopedLimit>,
+    ProviderLimits: Vec<v1::ProviderLimit>,
     Weights: BTreeMap<String, u32>,
     Limits: Vec<v1::Limit>,
     Priorities: Vec<v1::Priority>
@@ -276,6 +279,7 @@ names!(
     LabelName,
     LimitName,
     PriorityName,
+    ProviderName,
     RegionName,
     ZoneName
 );

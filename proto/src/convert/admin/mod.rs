@@ -16,4 +16,5 @@ mod maps;
 pub mod needs;
 pub mod page;
 pub mod policy;
+mod providers;
 pub mod target;

@@ -9,7 +9,7 @@ use crate::convert::fields::Fields;
 use crate::v1;
 use weir_admission::{
     Blocks, CalendarUnit, EnforcedBy, Estimate, Headroom, InitialUse, Key, Kind, Limit, Policy,
-    Priority, ProviderCounts, ScopedKind, ScopedLimit, WhenFull,
+    Priority, ProviderCounts, ProviderLimit, ProviderWindow, ScopedKind, ScopedLimit, WhenFull,
 };
 
 pub use super::keys::{Field, WireTable, wire_choices};
@@ -36,6 +36,10 @@ message! {
         queue_max => queue_max,
         when_full => when_full,
         prices => prices,
+        provider => provider,
+        share => share,
+        slow_after => slow_after_us,
+        provider_limits => provider_limits,
     }
     fields [strict_priorities]
 }
@@ -78,6 +82,20 @@ message! {
 }
 
 message! {
+    ProviderLimit {
+        name => name,
+        dimension => dimension,
+        per => per_us,
+        cap => cap,
+        start_cap => start_cap,
+        min_cap => min_cap,
+        window => window,
+        only => only,
+        provider_counts => provider_counts,
+    }
+}
+
+message! {
     Priority {
         name => name,
         weight => weight,
@@ -96,19 +114,31 @@ choices! {
     WhenFull: WhenFull;
     ScopedKind: ScopedKind;
     CalendarUnit: CalendarUnit;
+    ProviderWindow: ProviderWindow;
 }
 
-impl Wire<i32> for Option<CalendarUnit> {
-    fn read(&mut self, wire: &i32, at: &mut Place<'_, '_>) {
-        if *wire != 0 {
-            self.insert(CalendarUnit::Day).read(wire, at);
+/// Choices that may be unset, each with any one of its variants.
+macro_rules! optional_choices {
+    ($($choice:ident::$any:ident),+) => {$(
+        impl Wire<i32> for Option<$choice> {
+            fn read(&mut self, wire: &i32, at: &mut Place<'_, '_>) {
+                if *wire != 0 {
+                    self.insert($choice::$any).read(wire, at);
+                }
+            }
+
+            fn write(&self, key: &Key) -> i32 {
+                self.map_or(0, |choice| choice.write(key))
+            }
         }
-    }
-
-    fn write(&self, key: &Key) -> i32 {
-        self.map_or(0, |unit| unit.write(key))
-    }
+    )+};
 }
+
+optional_choices!(
+    CalendarUnit::Day,
+    ProviderWindow::Sliding,
+    ProviderCounts::Use
+);
 
 /// Reads a policy; unset fields get their defaults.
 ///
@@ -203,6 +233,20 @@ impl Wire<Vec<v1::ScopedLimit>> for Vec<ScopedLimit> {
 
     fn write(&self, _: &Key) -> Vec<v1::ScopedLimit> {
         self.iter().map(ScopedLimit::to_message).collect()
+    }
+}
+
+impl Wire<Vec<v1::ProviderLimit>> for Vec<ProviderLimit> {
+    fn read(&mut self, wire: &Vec<v1::ProviderLimit>, at: &mut Place<'_, '_>) {
+        *self = at.tables(wire, |path, _| {
+            let name = Fields::stand_in(&format!("{path}name"))?;
+            let dimension = Fields::stand_in(&format!("{path}dimension"))?;
+            Some(ProviderLimit::new(name, dimension, 0))
+        });
+    }
+
+    fn write(&self, _: &Key) -> Vec<v1::ProviderLimit> {
+        self.iter().map(ProviderLimit::to_message).collect()
     }
 }
 

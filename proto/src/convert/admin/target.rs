@@ -171,6 +171,11 @@ pub fn write(view: &TargetView, ShardId(shard): ShardId) -> v1::Target {
         reply_window_max_us: view.reply_window_max,
         loans: view.loans.iter().map(write_loan).collect(),
         accounts: has_accounts(view).then(|| accounts::write_view(&view.accounts)),
+        provider_accounts: view
+            .provider_accounts
+            .iter()
+            .map(super::providers::write)
+            .collect(),
     }
 }
 

@@ -248,6 +248,7 @@ fn version_of(rejected: &Rejected) -> u64 {
         | Rejected::QueueMax { .. }
         | Rejected::Shed
         | Rejected::AccountsFull
+        | Rejected::ModelsFull
         | Rejected::Deadline { .. }
         | Rejected::IdConflict
         | Rejected::Stale => 0,
@@ -323,6 +324,11 @@ fn write_rejected(rejected: &Rejected) -> v1::Rejected {
         Rejected::AccountsFull => queue_full(
             v1::QueueFullCause::AccountsFull,
             "the call needs a new account, and the target has as many in use as it can have",
+        ),
+        Rejected::ModelsFull => queue_full(
+            v1::QueueFullCause::ModelsFull,
+            "the call is for a new model, and the target follows as many as it can; check the labels provider and model, \
+             or use a second target",
         ),
         Rejected::Deadline {
             earliest_in,

@@ -117,6 +117,7 @@ fn read_queue_full(rejected: &v1::Rejected) -> Rejected {
         },
         v1::QueueFullCause::Shed => Rejected::Shed,
         v1::QueueFullCause::AccountsFull => Rejected::AccountsFull,
+        v1::QueueFullCause::ModelsFull => Rejected::ModelsFull,
     }
 }
 

@@ -23,6 +23,7 @@ impl From<v1::ReleaseRequest> for call::Release {
             retry_after_us,
             throttled_dimension,
             sent_late_us,
+            response,
         } = message;
         call::Release {
             target,
@@ -32,6 +33,28 @@ impl From<v1::ReleaseRequest> for call::Release {
             retry_after_us,
             throttled_dimension,
             sent_late_us,
+            response: response.map(|it| Box::new(it.into())),
+        }
+    }
+}
+
+impl From<v1::ProviderResponse> for call::ProviderResponse {
+    fn from(message: v1::ProviderResponse) -> call::ProviderResponse {
+        let v1::ProviderResponse {
+            status,
+            headers_after_us,
+            headers,
+            error,
+            usage,
+            partial,
+        } = message;
+        call::ProviderResponse {
+            status,
+            headers_after_us,
+            headers,
+            error,
+            usage,
+            partial,
         }
     }
 }
@@ -87,6 +110,7 @@ pub(crate) fn check(
             actual: actual?,
             outcome: outcome?,
             sent_late,
+            response: None,
         })
     };
     fields.finish(release())
@@ -139,5 +163,7 @@ pub fn write(settled: Released) -> v1::ReleaseResponse {
     v1::ReleaseResponse {
         status: status.into(),
         price_pico_usd: settled.price,
+        retry_in_us: 0,
+        verdict: 0,
     }
 }

@@ -157,6 +157,7 @@ pub(in crate::ctl) async fn release(
         retry_after_us: micros(args.retry_after),
         throttled_dimension: args.dimension,
         sent_late_us: 0,
+        response: None,
     };
     check_target(&request.target)?;
     let answer = client.send_release(request).await?;

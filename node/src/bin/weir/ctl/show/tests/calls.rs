@@ -86,6 +86,8 @@ fn releases_show_the_resulting_status() {
         let answer = wire::ReleaseResponse {
             status: status.into(),
             price_pico_usd: None,
+            retry_in_us: 0,
+            verdict: 0,
         };
         check_both(&name, |form| released(&answer, form));
     }

@@ -84,6 +84,7 @@ fn a_target() -> wire::Target {
         reply_window_max_us: 10_000_000,
         loans: vec![loan(4, "eu", 3, 400_000), loan(7, "ap", 139, 21_000_000)],
         accounts: None,
+        provider_accounts: Vec::new(),
     }
 }
 

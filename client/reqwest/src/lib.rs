@@ -1,0 +1,1 @@
+//! Middleware that gates the requests of a `reqwest` client.
