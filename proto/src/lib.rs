@@ -16,7 +16,8 @@
 //!    table of [`error`].
 //!
 //! [`address`] and [`region`] have what else nodes and clients must agree on: how an address is written, and which node
-//! of a region is a shard's branch. [`money`] reads and writes dollars. [`limits`] bounds every message and stored value.
+//! of a region is a shard's branch. [`response`] says what a release may carry of a provider's response. [`money`] reads
+//! and writes dollars. [`limits`] bounds every message and stored value.
 //!
 //! # Compatibility
 //!
@@ -37,6 +38,7 @@ pub mod money;
 mod name;
 mod name_cache;
 pub mod region;
+pub mod response;
 pub mod spelling;
 pub mod stored;
 #[cfg(feature = "zones")]

@@ -23,6 +23,22 @@ pub const VIOLATIONS_MAX: usize = 16;
 pub const VIOLATION_TEXT_BYTES_MAX: usize = 192;
 /// Bytes of a label's value: a model or region name.
 pub const LABEL_VALUE_BYTES_MAX: usize = NAME_BYTES_MAX;
+/// Headers of a provider's response in a release. No provider sends more than 20 about limits.
+pub const RESPONSE_HEADERS_MAX: usize = 32;
+/// Bytes of the name of such a header: twice the longest known.
+pub const RESPONSE_HEADER_NAME_BYTES_MAX: usize = 128;
+/// Bytes of its value: a list of several limits with their parameters.
+pub const RESPONSE_HEADER_VALUE_BYTES_MAX: usize = 512;
+/// Bytes of the beginning of a provider's error. Google's name the quota and the wait only after 1 KB.
+pub const RESPONSE_ERROR_BYTES_MAX: usize = 4096;
+/// Bytes of a usage object, with its details for each kind of token.
+pub const RESPONSE_USAGE_BYTES_MAX: usize = 2048;
+/// Bytes of a trimmed response in a message, with the keys and lengths of its fields.
+pub const RESPONSE_BYTES_MAX: usize = RESPONSE_HEADERS_MAX
+    * (RESPONSE_HEADER_NAME_BYTES_MAX + RESPONSE_HEADER_VALUE_BYTES_MAX + 9)
+    + RESPONSE_ERROR_BYTES_MAX
+    + RESPONSE_USAGE_BYTES_MAX
+    + 32;
 /// Targets in one page of a list. Their shard stands still while they are read.
 pub const PAGE_TARGETS_MAX: u32 = 1000;
 /// Bytes of the targets in one page: half of what gRPC clients accept by default, and more than the largest policy.
@@ -55,6 +71,9 @@ const NAMED_NUMBER_BYTES: usize = NAME_BYTES_MAX + 1 + 9;
 
 // The rules bound the entries of all maps together, but only if a policy has more than weights.
 const _: () = assert!(TENANT_WEIGHTS_MAX * (NAME_BYTES_MAX + 1 + 5) <= POLICY_ENTRIES_BYTES_MAX);
+// A release with the largest response fits into a call, and so into a frame.
+const _: () =
+    assert!(RESPONSE_BYTES_MAX + (3 + DIMENSIONS_MAX) * NAMED_NUMBER_BYTES < MESSAGE_BYTES_MAX / 2);
 // A report, a take and a calendar cannot be split over several batches.
 const _: () = assert!(
     REPORT_CALLS_MAX * (6 + DIMENSIONS_MAX + 2 * LABELS_MAX) * NAMED_NUMBER_BYTES

@@ -1,0 +1,52 @@
+//! What a release may carry of a provider's response. A client trims before it sends, so that the release fits into any
+//! message, and a node trims what it receives.
+
+use crate::limits::{
+    RESPONSE_ERROR_BYTES_MAX, RESPONSE_HEADER_NAME_BYTES_MAX, RESPONSE_HEADER_VALUE_BYTES_MAX,
+    RESPONSE_HEADERS_MAX, RESPONSE_USAGE_BYTES_MAX,
+};
+use crate::v1;
+use weir_admission::limits::CALLER_DURATION_MAX;
+
+/// A header concerns limits if its name contains one of these.
+const NAME_PARTS: [&str; 5] = [
+    "ratelimit",
+    "rate-limit",
+    "retry-after",
+    "call-limit",
+    "errortype",
+];
+
+/// True for the name, in any case, of a header that a release passes on: `date`, and those about limits.
+pub fn is_passed_on(header: &str) -> bool {
+    let contains = |part: &&str| {
+        let mut windows = header.as_bytes().windows(part.len());
+        windows.any(|window| window.eq_ignore_ascii_case(part.as_bytes()))
+    };
+    header.eq_ignore_ascii_case("date") || NAME_PARTS.iter().any(contains)
+}
+
+impl v1::ProviderResponse {
+    /// Leaves out the headers that are not [passed on](is_passed_on), and whatever is beyond its bound. Of too many headers
+    /// the first by name stay, and of a long error its beginning. Half a header or half a usage object would give wrong
+    /// numbers, so those go as a whole.
+    pub fn trim(&mut self) {
+        let mut kept = 0;
+        self.headers.retain(|name, value| {
+            let keeps = kept < RESPONSE_HEADERS_MAX
+                && name.len() <= RESPONSE_HEADER_NAME_BYTES_MAX
+                && value.len() <= RESPONSE_HEADER_VALUE_BYTES_MAX
+                && is_passed_on(name);
+            kept += usize::from(keeps);
+            keeps
+        });
+        let end = self.error.floor_char_boundary(RESPONSE_ERROR_BYTES_MAX);
+        self.error.truncate(end);
+        if self.usage.len() > RESPONSE_USAGE_BYTES_MAX {
+            self.usage = String::new();
+        }
+        if self.headers_after_us > CALLER_DURATION_MAX {
+            self.headers_after_us = 0;
+        }
+    }
+}
