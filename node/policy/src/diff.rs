@@ -157,6 +157,7 @@ fn defaults(policy: &wire::Policy) -> wire::Policy {
     let plain = wire::Policy {
         limits: limits.collect(),
         scoped_limits: scoped_limits.collect(),
+        provider: policy.provider.clone(),
         priorities: policy.priorities.clone(),
         strict_priorities: policy.strict_priorities.clone(),
         ..wire::Policy::default()

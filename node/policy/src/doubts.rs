@@ -3,11 +3,13 @@
 #[cfg(test)]
 mod tests;
 
+mod provider;
+
 use crate::limit::{TIER, limits_of};
 use crate::priority::FilePriority;
 use crate::setting::is_budget;
 use std::collections::BTreeSet;
-use weir_admission::{LabelName, LabelValue};
+use weir_admission::{DimensionName, LabelName, LabelValue};
 use weir_proto::money;
 use weir_proto::v1 as wire;
 
@@ -20,11 +22,26 @@ const WORDS_FOR_MONEY: [&str; 7] = ["usd", "dollar", "cost", "spend", "budget", 
 
 /// A sentence for each such key or name of a policy as it was written, in the terms of a file.
 pub(crate) fn of(target: &str, policy: &wire::Policy) -> Vec<String> {
-    let limits = limits_of(policy);
+    let mut limits = limits_of(policy);
     let mut doubts = without_effect(policy, &limits);
     doubts.extend(soft_budget(policy, &limits));
-    for limit in &limits {
-        let of_limit = keys_of(limit).into_iter().chain(money_of(limit, policy));
+    doubts.extend(provider::of(policy, &limits));
+    // The other doubts about limits that follow the provider concern only their names.
+    let capped = limits.len();
+    limits.extend(
+        policy
+            .provider_limits
+            .iter()
+            .map(|limit| wire::ScopedLimit {
+                name: limit.name.clone(),
+                dimension: limit.dimension.clone(),
+                only: limit.only.clone(),
+                ..wire::ScopedLimit::default()
+            }),
+    );
+    for (i, limit) in limits.iter().enumerate() {
+        let money = money_of(limit, policy).filter(|_| i < capped);
+        let of_limit = keys_of(limit).into_iter().chain(money);
         let of_limit = of_limit.chain(names_of(limit, policy));
         doubts.extend(of_limit.map(|doubt| format!("limit {:?}: {doubt}", limit.name)));
     }
@@ -52,7 +69,9 @@ fn without_effect(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<St
     );
     that_hold([
         (
-            policy.send_spread_us.is_some() && limits.iter().all(counts_starts),
+            policy.send_spread_us.is_some()
+                && policy.provider.is_none()
+                && limits.iter().all(counts_starts),
             "send_spread has no effect, since every limit has enforced_by = \"us\"",
         ),
         (
@@ -177,13 +196,23 @@ fn priced_dimensions(policy: &wire::Policy) -> impl Iterator<Item = &String> {
 
 fn dimensions<'a>(policy: &'a wire::Policy, limits: &'a [wire::ScopedLimit]) -> BTreeSet<&'a str> {
     let limited = limits.iter().map(|it| &it.dimension);
-    BTreeSet::from_iter(limited.chain(priced_dimensions(policy)).map(String::as_str))
+    let named = limited.chain(priced_dimensions(policy)).map(String::as_str);
+    let usual = policy
+        .provider
+        .iter()
+        .flat_map(|_| DimensionName::OF_PROVIDERS);
+    BTreeSet::from_iter(named.chain(usual))
 }
 
 fn labels(policy: &wire::Policy) -> BTreeSet<&str> {
     let limits = policy.scoped_limits.iter();
     let scopes = limits.flat_map(|it| it.each.iter().chain(it.only.keys()));
-    BTreeSet::from_iter(scopes.chain(policy.prices.keys()).map(String::as_str))
+    let named = scopes.chain(policy.prices.keys()).map(String::as_str);
+    let usual = policy
+        .provider
+        .iter()
+        .flat_map(|_| [LabelName::MODEL, LabelName::PROVIDER]);
+    BTreeSet::from_iter(named.chain(usual))
 }
 
 /// Names are compared exactly, and nobody sees a space at the end of one.
@@ -194,6 +223,7 @@ fn padded_names(target: &str, policy: &wire::Policy, limits: &[wire::ScopedLimit
             .iter()
             .map(|it| ("dimension", *it)),
     );
+    names.extend(policy.provider.iter().map(|it| ("provider", &**it)));
     names.extend(labels(policy).iter().map(|it| ("label", *it)));
     names.extend(policy.priorities.iter().map(|it| ("priority", &*it.name)));
     let in_tiers = policy.tiers.values().flat_map(|it| &it.names);

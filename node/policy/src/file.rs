@@ -61,7 +61,12 @@ impl FileTarget {
 
     /// The [violations](Self::violations) with the keys, units and lines of the file, in the order of those lines.
     pub fn mistakes(&self) -> Vec<Mistake> {
-        let violations = self.violations();
+        let mut violations = self.violations();
+        // A provider whose name is refused counts as none, and all that needs one would be refused too.
+        let is_provider = |it: &Violation| it.field == "policy.provider";
+        if violations.iter().any(is_provider) {
+            violations.retain(is_provider);
+        }
         let translated = |violation| in_file_terms(violation, &self.place, &self.origins);
         let mut mistakes = Vec::from_iter(violations.iter().map(translated));
         mistakes.sort_by_key(|mistake| mistake.line);

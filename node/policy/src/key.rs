@@ -49,6 +49,11 @@ pub(crate) trait Table: WireTable + Default + 'static {
         false
     }
 
+    /// What to do about a required key that is missing, if that is not evident.
+    fn hint_for_missing(&self, _key: &str) -> Option<String> {
+        None
+    }
+
     /// Checks what only a file can get wrong, and fills in what it may leave out. Most keys stay unset, which the cluster
     /// reads as their default.
     fn finish(&mut self, reader: &Reader<'_>, given: &Entries<'_, '_>) -> Result<(), String>;
@@ -86,7 +91,8 @@ impl Key {
             "limits" => (
                 "limit",
                 format!(
-                    "at least 1; up to {LIMITS_MAX}, and {SCOPED_LIMITS_MAX} scoped ones, over at most {DIMENSIONS_MAX} dimensions"
+                    "up to {LIMITS_MAX}, {SCOPED_LIMITS_MAX} scoped ones and {SCOPED_LIMITS_MAX} that follow the provider, over at most \
+                     {DIMENSIONS_MAX} dimensions"
                 ),
             ),
             "priorities" => ("priority", range + ", highest first"),

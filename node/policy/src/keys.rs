@@ -3,9 +3,10 @@
 #[cfg(test)]
 mod tests;
 
-use crate::entries::PRICES_EXAMPLE;
+use crate::entries::{PRICES_EXAMPLE, PROVIDER_PRICES_EXAMPLE};
 use crate::key::{Description, Key, Table};
 use crate::limit::FileLimit;
+use crate::limit::followed::Followed;
 use crate::priority::FilePriority;
 use crate::read::{Entries, Item, Reader};
 use std::sync::LazyLock;
@@ -27,13 +28,16 @@ pub(crate) struct Target {
     pub(crate) origins: Origins,
     /// The key and the line of its first cap in dollars.
     dollars: Option<(&'static str, usize)>,
+    /// The limits that wait for `provider` to be read.
+    followed: Vec<Followed>,
 }
 
-/// For each limit in a policy's two lists, its index among the limits of the file.
+/// For each limit in a policy's three lists, its index among the limits of the file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Origins {
     pub(crate) limits: Vec<usize>,
     pub(crate) scoped_limits: Vec<usize>,
+    pub(crate) provider_limits: Vec<usize>,
 }
 
 impl Target {
@@ -41,7 +45,10 @@ impl Target {
         let limits: Vec<FileLimit> = reader.tables("limit", item)?;
         for (i, limit) in limits.into_iter().enumerate() {
             self.dollars = self.dollars.or(limit.dollars);
-            if let Some(plain) = limit.plain() {
+            if let Some(followed) = limit.followed {
+                self.followed.push(followed);
+                self.origins.provider_limits.push(i);
+            } else if let Some(plain) = limit.plain() {
                 self.policy.limits.push(plain);
                 self.origins.limits.push(i);
             } else {
@@ -94,13 +101,19 @@ impl Table for Target {
             name.range = KeyRange::Name;
             name.doc = "The target's name. The part before the first `/` is its pool; targets of one pool belong to one \
                         shard.";
-            // Scoped limits are among the others.
+            // A file has all limits in one list.
             let rows = Policy::KEYS
                 .iter()
-                .filter(|row| row.name != "scoped_limits");
+                .filter(|row| !["scoped_limits", "provider_limits"].contains(&row.name));
             let mut keys = Vec::from_iter([&name].into_iter().chain(rows).map(Key::new));
             for key in &mut keys {
                 match key.name {
+                    "limit" => {
+                        key.default = Some("at least one, unless there is a provider".into())
+                    }
+                    "priority" => {
+                        key.default = Some("required; with a provider, one named default".into())
+                    }
                     "tiers" => key.kind = "table of tier = tenants",
                     "prices" => key.kind = "table of label.value.dimension = USD per million units",
                     // Writing that number out is not the same: the target then lends no blocks.
@@ -141,11 +154,24 @@ impl Table for Target {
         Ok(true)
     }
 
-    /// Without prices, `micro_usd` is a dimension like any other, which only a caller could charge.
     fn finish(&mut self, _: &Reader<'_>, _: &Entries<'_, '_>) -> Result<(), String> {
+        for followed in self.followed.drain(..) {
+            let limit = followed.in_policy(&self.policy)?;
+            self.policy.provider_limits.push(limit);
+        }
+        let has_provider = self.policy.provider.is_some();
+        if has_provider && self.policy.priorities.is_empty() {
+            self.policy.priorities.push(FilePriority::implied());
+        }
+        let example = if has_provider {
+            PROVIDER_PRICES_EXAMPLE
+        } else {
+            PRICES_EXAMPLE
+        };
+        // Without prices, `micro_usd` is a dimension like any other, which only a caller could charge.
         match self.dollars {
             Some((key, line)) if self.policy.prices.is_empty() => Err(format!(
-                "line {line}: {key} is in dollars, but the target has no prices; add a line such as {PRICES_EXAMPLE} \
+                "line {line}: {key} is in dollars, but the target has no prices; add a line such as {example} \
                  below [[target]], or get them from `weir ctl prices import`"
             )),
             _ => Ok(()),

@@ -6,7 +6,7 @@
 //! rules can thus be written in files, and is shown, compared and documented, without a change here.
 //!
 //! Only where a file is not shaped like a policy is there code for single keys. `limit.rs` reads the one list of limits
-//! that a policy has as two, `priority.rs` the strict priorities, and `entries.rs` reads dollars, tiers and prices.
+//! that a policy has as three, `priority.rs` the strict priorities, and `entries.rs` reads dollars, tiers and prices.
 //!
 //! A file takes these steps on its way to a cluster:
 //!
@@ -47,7 +47,9 @@ mod write;
 pub use self::file::{FileTarget, parse};
 pub use self::key::Description;
 pub use self::keys::reference;
-pub use self::setting::{Setting, limit_settings, scoped_limit_settings, settings};
+pub use self::setting::{
+    Setting, limit_settings, provider_limit_settings, scoped_limit_settings, settings,
+};
 pub use self::span::{parse_span, write_span};
 pub use self::violation::Mistake;
 pub use self::write::{write, write_prices};

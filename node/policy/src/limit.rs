@@ -1,11 +1,14 @@
-//! A `[[target.limit]]`. Files have one list of limits, where a policy has two; the keys decide which it joins.
+//! A `[[target.limit]]`. Files have one list of limits, where a policy has three; the keys decide which it joins.
 
+pub(crate) mod followed;
+
+use self::followed::Followed;
 use crate::key::{Key, Table};
 use crate::read::{Entries, Item, Reader, typed};
 use crate::span::parse_span;
 use std::sync::LazyLock;
 use weir_admission::limits::{CAP_EXCEPTIONS_MAX, UNITS_MAX};
-use weir_admission::{DimensionName, KeyDefault, Limit, Rules, ScopedLimit};
+use weir_admission::{DimensionName, KeyDefault, Limit, ProviderLimit, Rules, ScopedLimit};
 use weir_proto::convert::policy::{Field, WireTable};
 use weir_proto::money;
 use weir_proto::v1 as wire;
@@ -26,6 +29,10 @@ pub(crate) struct FileLimit {
     pub(crate) keys: wire::ScopedLimit,
     /// The key and the line of its first amount in dollars.
     pub(crate) dollars: Option<(&'static str, usize)>,
+    /// The fields of [`followed::KEYS`].
+    followed_keys: wire::ProviderLimit,
+    /// What it is instead of `keys`, if it follows the provider.
+    pub(crate) followed: Option<Followed>,
 }
 
 impl FileLimit {
@@ -150,7 +157,7 @@ impl FileLimit {
     }
 }
 
-/// All limits of a policy in one form, the plain ones first.
+/// All limits of a policy that do not follow the provider, in one form, the plain ones first.
 pub(crate) fn limits_of(policy: &wire::Policy) -> Vec<wire::ScopedLimit> {
     let plain = policy.limits.iter().map(|limit| wire::ScopedLimit {
         name: limit.name.clone(),
@@ -171,7 +178,8 @@ pub(crate) fn limits_of(policy: &wire::Policy) -> Vec<wire::ScopedLimit> {
 
 impl WireTable for FileLimit {
     fn field(&mut self, name: &str) -> Option<Field<'_>> {
-        self.keys.field(name)
+        let followed = self.followed_keys.field(name);
+        self.keys.field(name).or(followed)
     }
 }
 
@@ -185,7 +193,10 @@ impl Table for FileLimit {
             let is_new = |name| Limit::KEYS.iter().all(|row| row.name != name);
             let scoped = ScopedLimit::KEYS.iter();
             let scoped = scoped.filter(|row| is_own_key(row.name) && is_new(row.name));
-            let mut keys = Vec::from_iter(Limit::KEYS.iter().chain(scoped).map(in_files));
+            let followed = ProviderLimit::KEYS.iter();
+            let followed = followed.filter(|row| followed::KEYS.contains(&row.name));
+            let rows = Limit::KEYS.iter().chain(scoped).chain(followed);
+            let mut keys = Vec::from_iter(rows.map(in_files));
             let after_cap = keys.iter().position(|key| key.name == "per");
             keys.insert(after_cap.unwrap_or_default(), cap_usd());
             keys
@@ -218,19 +229,14 @@ impl Table for FileLimit {
     fn can_omit(&self, key: &str) -> bool {
         match key {
             "dimension" => self.dollars.is_some(),
-            "cap" => matches!(self.dollars, Some(("cap_usd" | "caps", _))),
             "per" => self.keys.kind() == wire::ScopedKind::Slots || self.keys.ttl_us.is_some(),
             _ => false,
         }
     }
 
     fn finish(&mut self, reader: &Reader<'_>, given: &Entries<'_, '_>) -> Result<(), String> {
-        match (given.get("cap"), given.get("cap_usd")) {
-            (Some(_), Some(item)) => {
-                return Err(reader.error(item, "cap_usd replaces cap; remove one of the two"));
-            }
-            (None, None) => return Err(reader.missing::<Self>("cap", given)),
-            _ => {}
+        if let (Some(_), Some(item)) = (given.get("cap"), given.get("cap_usd")) {
+            return Err(reader.error(item, "cap_usd replaces cap; remove one of the two"));
         }
         if let Some((key, line)) = self.dollars {
             let (dimension, money) = (&self.keys.dimension, DimensionName::MICRO_USD);
@@ -246,11 +252,19 @@ impl Table for FileLimit {
         if given.get("name").is_none() {
             self.keys.name.clone_from(&self.keys.dimension);
         }
+        self.followed = Followed::of(self, reader, given);
         Ok(())
+    }
+
+    fn hint_for_missing(&self, key: &str) -> Option<String> {
+        let cap = self.keys.cap;
+        (key == "dimension" && cap > 0).then(|| {
+            format!("name what the cap counts, such as \"tokens\"; for a budget in dollars, write cap = \"${cap}\"")
+        })
     }
 }
 
-/// A row of either sort of limit, described for both.
+/// A row of any sort of limit, described for all.
 fn in_files(row: &weir_admission::Key) -> Key {
     let mut key = Key::new(row);
     let mut describe = |more: &str| key.what = format!("{} {more}", key.what);
@@ -258,9 +272,19 @@ fn in_files(row: &weir_admission::Key) -> Key {
         "dimension" => {
             describe("`micro_usd` is a call's price under `prices`; a cap in dollars implies it.")
         }
-        "cap" => describe(
-            "For slots, units held at once. A budget may be given in dollars, as in `\"$49.99\"`.",
-        ),
+        "cap" => {
+            describe(
+                "For slots, units held at once. A budget may be given in dollars, as in `\"$49.99\"`. Under a `provider` \
+                 it is never exceeded, and a limit without it follows the provider.",
+            );
+            key.default = Some("required, unless the target has a provider".into());
+        }
+        "start_cap" | "min_cap" | "window" => {
+            describe("Makes the limit follow the target's `provider`, for each model.")
+        }
+        "provider_counts" => {
+            describe("A limit that follows the provider takes the default from its profile.")
+        }
         "per" => describe(
             "A fixed window may also have `\"day\"` or `\"month\"`, in `zone`; its other periods are counted from the \
              Unix epoch. Slots have `ttl` instead.",

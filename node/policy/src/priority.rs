@@ -16,6 +16,14 @@ pub(crate) struct FilePriority {
 }
 
 impl FilePriority {
+    /// The one priority of a target with a provider that names none.
+    pub(crate) fn implied() -> wire::Priority {
+        wire::Priority {
+            name: "default".into(),
+            weight: 1,
+        }
+    }
+
     /// Those of a policy, highest first.
     pub(crate) fn all_of(policy: &wire::Policy) -> impl Iterator<Item = FilePriority> {
         policy.priorities.iter().enumerate().map(|(rank, keys)| {

@@ -109,7 +109,9 @@ impl Reader<'_> {
             // How many tables there must be is a rule of the policy, and reported with the others.
             let is_list = matches!(key.row.range, KeyRange::Tables { .. });
             if key.default.is_none() && !is_list && !table.can_omit(key.name) {
-                return Err(self.missing::<T>(key.name, &given));
+                let hint = table.hint_for_missing(key.name);
+                let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
+                return Err(self.missing::<T>(key.name, &given) + &hint);
             }
         }
         table.finish(self, &given)?;

@@ -6,7 +6,8 @@ use crate::limit::{CALENDAR, FileLimit, TIER};
 use crate::priority::FilePriority;
 use crate::span::write_span;
 use serde_json::{Value, json};
-use weir_admission::{DimensionName, KeyRange, Policy};
+use std::sync::LazyLock;
+use weir_admission::{DimensionName, KeyRange, Policy, ProviderLimit};
 use weir_proto::convert::policy::{Field, WireTable};
 use weir_proto::money;
 use weir_proto::v1 as wire;
@@ -24,9 +25,13 @@ pub struct Setting {
     pub json: Value,
 }
 
-/// The settings of a policy besides its lists and tables: limits, priorities, tenants, tiers and prices.
+/// The settings of a policy besides its lists and tables: limits, priorities, tenants, tiers and prices. Those
+/// for following a provider are listed only if it has one.
 pub fn settings(policy: &wire::Policy) -> Vec<Setting> {
     let mut all = settings_of(Target::keys(), policy.clone());
+    if policy.provider.is_none() {
+        all.retain(|it| !["provider", "share", "slow_after"].contains(&it.key));
+    }
     // They are shown in the order of the wire, from which that of the reference departs.
     all.sort_by_key(|setting| Policy::KEYS.iter().position(|key| key.name == setting.key));
     all
@@ -44,6 +49,19 @@ pub fn scoped_limit_settings(limit: &wire::ScopedLimit) -> Vec<Setting> {
     let unit = CALENDAR.iter().find(|(_, unit)| *unit == limit.calendar());
     if let (Some(per), Some((word, _))) = (all.iter_mut().find(|it| it.key == "per"), unit) {
         (per.field, per.text, per.json) = ("calendar".into(), (*word).into(), json!(word));
+    }
+    all
+}
+
+/// The settings of a limit that follows the provider, besides its name and `only`. What is left to the provider is
+/// unset.
+pub fn provider_limit_settings(limit: &wire::ProviderLimit) -> Vec<Setting> {
+    static KEYS: LazyLock<Vec<Key>> =
+        LazyLock::new(|| Vec::from_iter(ProviderLimit::KEYS.iter().map(Key::new)));
+    let mut all = settings_of(&KEYS, limit.clone());
+    let choices = all.iter_mut().filter(|it| it.key != "dimension");
+    for choice in choices.filter(|it| it.text == "unspecified") {
+        (choice.text, choice.json) = ("default".into(), Value::Null);
     }
     all
 }

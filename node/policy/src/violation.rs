@@ -27,7 +27,7 @@ pub(crate) fn in_file_terms(violation: &Violation, target: &Place, origins: &Ori
     let (field, entries) = rest.split_at(rest.find(['[', '.']).unwrap_or(rest.len()));
     let (key, entries) = match field {
         "target" => ("name", String::new()),
-        "limits" | "scoped_limits" => ("limit", String::new()),
+        "limits" | "scoped_limits" | "provider_limits" => ("limit", String::new()),
         "priorities" => ("priority", String::new()),
         "calendar" => ("per", String::new()),
         "tier_caps" => ("caps", entries.replacen("[\"", &format!("[\"{TIER}"), 1)),
@@ -64,6 +64,7 @@ fn table_of<'a>(field: &'a str, origins: &Origins) -> Option<((&'static str, usi
     let table = match list {
         "limits" => ("limit", *origins.limits.get(index)?),
         "scoped_limits" => ("limit", *origins.scoped_limits.get(index)?),
+        "provider_limits" => ("limit", *origins.provider_limits.get(index)?),
         "priorities" => ("priority", index),
         _ => return None,
     };
@@ -100,15 +101,26 @@ fn rule_of(key: &str, field: &str, rule: &str) -> String {
     }
     let count = rule.split_once("limits, has ").map(|(_, count)| count);
     match (field, count) {
-        ("limits", Some("0")) => "must have at least one; add a [[target.limit]]".into(),
+        ("limits", Some("0")) => {
+            "must have at least one; add a [[target.limit]], or provider = \"any\" to learn the limits from responses".into()
+        }
         ("limits", Some(count)) => format!(
             "must have at most {LIMITS_MAX} sliding limits and buckets that count all calls, has {count}"
         ),
         ("scoped_limits", Some(count)) => {
             format!("must have at most {SCOPED_LIMITS_MAX} scoped limits, has {count}")
         }
+        ("provider_limits", Some(count)) => {
+            format!("must have at most {SCOPED_LIMITS_MAX} limits that follow the provider, has {count}")
+        }
+        ("cap", _) if rule.starts_with("must be 1 to") => {
+            format!("{rule} in a limit that follows the provider")
+        }
+        ("prices", _) if rule.ends_with("under a provider") => {
+            format!("{rule}; `weir ctl prices import --for-provider` writes them so")
+        }
         ("limits", None) if rule.contains("dimensions") => {
-            format!("{rule}; those with prices count too, and so does micro_usd")
+            format!("{rule}; those with prices count too, and so do micro_usd and the four of a provider")
         }
         ("name", _) if rule.ends_with("the dimension)") => {
             format!("{rule}; give the limits different names")

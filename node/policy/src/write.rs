@@ -5,7 +5,8 @@ use crate::keys::Target;
 use crate::limit::{FileLimit, limits_of};
 use crate::priority::FilePriority;
 use crate::setting::{
-    Setting, cap_text, exceptions, file_limit_settings, priority_settings, settings,
+    Setting, cap_text, exceptions, file_limit_settings, priority_settings, provider_limit_settings,
+    settings,
 };
 use std::collections::BTreeMap;
 use weir_proto::money;
@@ -16,7 +17,8 @@ const INLINE_BYTES_MAX: usize = 90;
 
 /// The text of a `[[target]]` that [`parse`](crate::parse) reads as this policy.
 ///
-/// A scoped limit that uses nothing of its own, which only a program can put, is read back as a plain one.
+/// A scoped limit that uses nothing of its own, which only a program can put, is read back as a plain one. A limit
+/// that follows the provider with nothing but a cap gets that as its `start_cap`, which means the same.
 pub fn write(name: &str, policy: &wire::Policy) -> String {
     let mut text = format!("{}\nname = {}\n", Target::HEADER, quoted(name));
     text += &scalars(Target::keys(), settings(policy));
@@ -29,7 +31,14 @@ pub fn write(name: &str, policy: &wire::Policy) -> String {
         text += &format!("\n{}\n", FileLimit::HEADER);
         text += &limit_keys(&limit, policy);
     }
-    for priority in FilePriority::all_of(policy) {
+    for limit in &policy.provider_limits {
+        text += &format!("\n{}\n", FileLimit::HEADER);
+        text += &provider_limit_keys(limit.clone());
+    }
+    let is_implied = policy.provider.is_some()
+        && policy.priorities == [FilePriority::implied()]
+        && policy.strict_priorities.is_empty();
+    for priority in FilePriority::all_of(policy).filter(|_| !is_implied) {
         let (header, name) = (FilePriority::HEADER, quoted(&priority.keys.name));
         text += &format!("\n{header}\nname = {name}\n");
         text += &scalars(FilePriority::keys(), priority_settings(&priority));
@@ -72,6 +81,26 @@ fn limit_keys(limit: &wire::ScopedLimit, policy: &wire::Policy) -> String {
     text += &table("only", lists(&limit.only));
     let caps = exceptions(limit).map(|(name, cap)| (name, amount(cap_text(cap, limit, policy))));
     text + &table("caps", caps)
+}
+
+fn provider_limit_keys(mut limit: wire::ProviderLimit) -> String {
+    let mut text = String::new();
+    if limit.name != limit.dimension {
+        text += &format!("name = {}\n", quoted(&limit.name));
+    }
+    if limit.min_cap.is_none() && limit.window() == wire::ProviderWindow::Unspecified {
+        limit.start_cap = limit.start_cap.or(limit.cap);
+    }
+    // None of these keys has a default that could be written out.
+    for setting in provider_limit_settings(&limit) {
+        let value = match setting.key {
+            _ if setting.json.is_null() => continue,
+            "cap" | "start_cap" | "min_cap" => setting.text,
+            _ => quoted(&setting.text),
+        };
+        text += &format!("{} = {value}\n", setting.key);
+    }
+    text + &table("only", lists(&limit.only))
 }
 
 /// A line for each setting that is set and does not have its default.

@@ -3,9 +3,11 @@
 use super::{Field, list_text};
 use crate::limit::{TIER, limits_of};
 use crate::priority::FilePriority;
-use crate::setting::{Setting, cap_text, file_limit_settings, priority_settings, settings};
+use crate::setting::{
+    Setting, cap_text, file_limit_settings, priority_settings, provider_limit_settings, settings,
+};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use weir_proto::money;
 use weir_proto::v1 as wire;
 
@@ -32,7 +34,8 @@ impl Line {
 
     /// A setting of the table whose paths begin with `key` and `field`.
     fn of(setting: Setting, key: &str, field: &str) -> Line {
-        const WRITTEN: [&str; 7] = [
+        const WRITTEN: [&str; 8] = [
+            "provider",
             "dimension",
             "cap",
             "per",
@@ -79,6 +82,7 @@ pub(super) fn lines(policy: &wire::Policy, scoped: &BTreeSet<&str>) -> Vec<Line>
         );
         lines.extend(entries(limit, policy, &key, &field));
     }
+    lines.extend(policy.provider_limits.iter().flat_map(provider_limit));
     lines.extend(priorities(policy));
     for (tenant, weight) in &policy.tenant_weights {
         let path = format!("tenant_weights[{tenant:?}]");
@@ -98,13 +102,29 @@ pub(super) fn lines(policy: &wire::Policy, scoped: &BTreeSet<&str>) -> Vec<Line>
     lines
 }
 
-/// A limit's `only` and its exceptions.
-fn entries(limit: &wire::ScopedLimit, policy: &wire::Policy, key: &str, field: &str) -> Vec<Line> {
-    let mut lines = Vec::from_iter(limit.only.iter().map(|(label, values)| {
+/// What a limit that follows the provider sets. All else is left to the provider, so nothing has a default.
+fn provider_limit(limit: &wire::ProviderLimit) -> Vec<Line> {
+    let key = format!("limit[{:?}].", limit.name);
+    let field = format!("provider_limits[{:?}].", limit.name);
+    let settings = provider_limit_settings(limit).into_iter();
+    let set = settings.filter(|it| !it.json.is_null()).map(|it| Line {
+        has_default: false,
+        ..Line::of(it, &key, &field)
+    });
+    Vec::from_iter(set.chain(only(&limit.only, &key, &field)))
+}
+
+fn only(only: &BTreeMap<String, wire::Names>, key: &str, field: &str) -> Vec<Line> {
+    Vec::from_iter(only.iter().map(|(label, values)| {
         let path = |table| format!("{table}only[{label:?}]");
         let names = &values.names;
         Line::new(path(key), path(field), list_text(names), json!(names))
-    }));
+    }))
+}
+
+/// A limit's `only` and its exceptions.
+fn entries(limit: &wire::ScopedLimit, policy: &wire::Policy, key: &str, field: &str) -> Vec<Line> {
+    let mut lines = only(&limit.only, key, field);
     let table = format!("{key}caps");
     let maps = [
         (TIER, "tier_caps", &limit.tier_caps),

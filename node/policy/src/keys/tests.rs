@@ -5,6 +5,8 @@ use crate::key::TIME;
 use crate::{FileTarget, parse};
 use weir_proto::v1 as wire;
 
+const FOR_PROVIDERS: [&str; 5] = ["share", "slow_after", "start_cap", "min_cap", "window"];
+
 /// A policy file in which one value replaces the usual one or is added.
 fn file_with(table: &str, name: &str, value: &str) -> String {
     let sections: [(&str, &[(&str, &str)]); 3] = [
@@ -41,6 +43,9 @@ fn file_with(table: &str, name: &str, value: &str) -> String {
         if (section, name) == ("[[target]]", "cap_usd") {
             text += "prices.model.large.input = 1\n";
         }
+        if section == "[[target]]" && FOR_PROVIDERS.contains(&name) {
+            text += "provider = 'http'\n";
+        }
         if section == table {
             text += &format!("{needs}{name} = {value}\n");
         }
@@ -64,7 +69,10 @@ fn choices_are_numbered_as_in_the_schema() {
     let schema = include_str!("../../../../proto/schema/weir/v1/targets.proto").to_lowercase();
     for key in reference().iter().filter(|key| key.kind == "choice") {
         let words = Vec::from_iter(key.range.split(", "));
-        let name = key.name.replace("kind", "scoped_kind");
+        let name = key
+            .name
+            .replace("kind", "scoped_kind")
+            .replace("window", "provider_window");
         for (word, number) in words.iter().zip(1..) {
             let value = format!("{name}_{word} = {number};");
             assert!(schema.contains(&value), "{value}");
@@ -102,6 +110,10 @@ const EDGES: &[(&str, &str, &[&str], &[&str])] = &[
     ("[[target.limit]]", "only", &["{ m = 'v' }"], &["{}", "{ m = 'v', n = 'v' }"]),
     ("[[target.limit]]", "caps", &["{}"], &["{ a = -1 }"]),
     ("[[target.limit]]", "cap_usd", &["0", "70368744.177664"], &["70368744.177665"]),
+    ("[[target]]", "share", &["1", "100"], &["0", "101"]),
+    ("[[target]]", "slow_after", &["\"1ms\"", "\"10m\""], &["\"999us\"", "\"601s\""]),
+    ("[[target.limit]]", "start_cap", &["1", "600"], &["0", "601"]),
+    ("[[target.limit]]", "min_cap", &["1", "600"], &["0", "601"]),
     ("[[target.priority]]", "strict", &["true", "false"], &["1"]),
     ("[[target.priority]]", "starvation_limit", &["1", "10000"], &["0", "10001"]),
     ("[[target.priority]]", "weight", &["1", "10000"], &["0", "10001"]),
@@ -196,10 +208,16 @@ fn writing_out_a_default_changes_nothing() {
             "choice" | TIME => format!("{default:?}"),
             _ => default.to_owned(),
         };
+        // Beside a cap, `min_cap` makes the limit follow the provider.
+        let left_out = match key.name {
+            "min_cap" => continue,
+            "share" => parse(&file_with("", "share", "")).unwrap()[0].spelt_out(),
+            _ => left_out.clone(),
+        };
         assert_eq!(accepts(key, &value).ok(), left_out, "{key:?}");
         written.push(key.name);
     }
-    assert_eq!(written.len(), 17, "{written:?}");
+    assert_eq!(written.len(), 18, "{written:?}");
 }
 
 #[test]

@@ -15,6 +15,11 @@ use weir_proto::v1 as wire;
 
 /// The kinds that are imported unless the options say otherwise, each as the dimension of its name.
 const USUAL_KINDS: [&str; 5] = ["input", "output", "cache_read", "cache_write", "requests"];
+/// The kinds that have other dimensions under a policy with a provider.
+const PROVIDER_KINDS: [(&str, &str); 2] = [
+    ("input", DimensionName::INPUT_TOKENS),
+    ("output", DimensionName::OUTPUT_TOKENS),
+];
 /// Tokens of these kinds cost as much as other input where a model has no price for them.
 const CACHE_KINDS: [&str; 2] = ["cache_read", "cache_write"];
 
@@ -28,6 +33,8 @@ pub struct Options {
     pub models: Vec<String>,
     /// Kinds of price, each with its dimension. An empty dimension leaves the kind out.
     pub dimensions: Vec<(String, String)>,
+    /// Name the dimensions as a target with a provider does: `input_tokens` and `output_tokens`.
+    pub for_provider: bool,
     /// Also price the other names that the table lists for a model.
     pub aliases: bool,
     /// Name each model `provider/model`.
@@ -153,8 +160,9 @@ impl<'a> Mapping<'a> {
                 return Err(format!("{flag}: {kind:?} is given twice"));
             }
         }
-        for kind in USUAL_KINDS {
-            dimensions.entry(kind).or_insert(kind);
+        let renamed = PROVIDER_KINDS.into_iter().filter(|_| options.for_provider);
+        for (kind, dimension) in renamed.chain(USUAL_KINDS.map(|kind| (kind, kind))) {
+            dimensions.entry(kind).or_insert(dimension);
         }
         dimensions.retain(|kind, _| offered.contains(kind));
         let highest = options.highest;

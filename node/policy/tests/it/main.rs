@@ -9,6 +9,7 @@ mod changes;
 mod examples;
 mod mistakes;
 mod prices;
+mod provider;
 mod round_trip;
 mod warnings;
 

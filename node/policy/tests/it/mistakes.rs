@@ -14,9 +14,16 @@ fn said(keys: &str) -> String {
     Vec::from_iter(lines.map(|it| format!("line {}: {}", it.line, it.message))).join("\n")
 }
 
-fn check(keys: &str, expected: &str) -> Option<String> {
+pub(crate) fn check(keys: &str, expected: &str) -> Option<String> {
     let said = said(keys);
-    let wire_words = ["scoped_limits", "tier_caps", ".calendar", "_us ", "_us:"];
+    let wire_words = [
+        "scoped_limits",
+        "provider_limits",
+        "tier_caps",
+        ".calendar",
+        "_us ",
+        "_us:",
+    ];
     let has_wire_words = wire_words.iter().any(|word| said.contains(word));
     let is_right = said.starts_with(expected) && !said.contains('\n') && !has_wire_words;
     (!is_right).then(|| format!("{keys}\n  expected {expected}\n  found    {said}\n"))
@@ -68,6 +75,7 @@ const LIMITS: &[(&str, &str)] = &[
     ("cap = '$0.0000001'; per = '1m'", "line 15: cap = \"$0.0000001\" must have at most 6 decimals"),
     ("cap_usd = 1e8; per = '1m'", "line 15: cap_usd must be at most $70,368,744.177664"),
     ("cap_usd = 5; per = '1m'; each = 'tenant'; caps.acme = 100", "line 18: caps[\"acme\"] has no $, but another cap of this limit is in dollars; write \"$100\""),
+    ("cap = 50; per = '1m'", "line 14: missing field `dimension` in [[target.limit]]; name what the cap counts, such as \"tokens\"; for a budget in dollars, write cap = \"$50\""),
     ("per = '1m'; each = 'tenant'; caps.acme = '$1'", "line 14: missing field `cap`"),
 ];
 

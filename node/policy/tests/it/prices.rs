@@ -27,6 +27,7 @@ fn with(table: &str, flags: &str) -> Result<Import, String> {
                 options.dimensions.push((kind.into(), name.into()))
             }
             ("on", _) => options.date = value.into(),
+            ("for-provider", _) => options.for_provider = true,
             ("aliases", _) => options.aliases = true,
             ("qualify", _) => options.qualify = true,
             ("highest", _) => options.highest = true,
@@ -50,6 +51,8 @@ const IMPORTS: &[(&str, &str, &[&str])] = &[
     (PROVIDERS, "model:small qualify", &["'acme/small' = { input = 0.075, output = 0.3 }", "'globex/small' = { input = 0.08, requests = 5000 }"]),
     (LITELLM, "model:painter dimension:cost_per_1k_calls=calls", &["painter.calls = 2500"]),
     (LITELLM, "", &["large = { input = 1.25, output = 10, cache_write = 0.075 }"]),
+    (LITELLM, "for-provider", &["large = { input_tokens = 1.25, output_tokens = 10, cache_write = 0.075 }"]),
+    (LITELLM, "for-provider dimension:output=", &["large = { input_tokens = 1.25, cache_write = 0.075 }"]),
     (LITELLM, "highest dimension:cache_write= dimension:output_cost_per_image=images", &["large = { input = 2.5, output = 10 }", "painter.images = 40000"]),
 ];
 
