@@ -186,6 +186,16 @@ impl Rules {
     }
 }
 
+/// Version 4, for costs that are known only when a call ends.
+impl Rules {
+    /// While a call runs, limits count what running calls turn out to use, and a sliding limit also counts the estimated
+    /// part of a cost from the call's end. Before, they counted the mean of all calls from the start, which is too little
+    /// if long calls cost more, and too early if the provider counts output as it is produced.
+    pub(crate) const fn allows_for_late_costs(self) -> bool {
+        self.includes(Rules::V4)
+    }
+}
+
 /// Version 4, for callers and regions that left the cap idle.
 impl Rules {
     /// Until the sleepers in a queue have shown themselves to be alive, a caller behind them returns soon after there is

@@ -132,7 +132,7 @@ impl Target {
         }
         self.settle(&grant, counts.then_some(units), late, true);
         if outcome == CallOutcome::Ok {
-            self.learn(&grant.queue, &grant.charge, known);
+            self.learn(&grant, known);
         }
     }
 
@@ -142,7 +142,7 @@ impl Target {
         for meter in self.all_meters() {
             let dimension = meter.dimension().clone();
             let charged = of(&grant.charge.units, &dimension);
-            let old = (charged, grant.charge.variance(&dimension));
+            let old = grant.charge.running(&dimension);
             let least = if meter.reserves() { charged } else { 0 };
             let new = used
                 .as_ref()
@@ -152,7 +152,7 @@ impl Target {
                 grant.start,
                 [grant.window, grant.sent(late)],
                 old,
-                (new, 0),
+                grant.charge.settled(&dimension, new),
             );
         }
         let units = used.map(|used| self.reserved(used, &grant.charge.units));
@@ -272,10 +272,7 @@ impl Target {
                 grant.window = windows[1];
                 let (start, charge) = (grant.start, grant.charge.clone());
                 for meter in self.all_meters() {
-                    let cost = (
-                        of(&charge.units, meter.dimension()),
-                        charge.variance(meter.dimension()),
-                    );
+                    let cost = charge.running(meter.dimension());
                     meter.correct(now, start, windows, cost, cost);
                 }
                 ExtendOutcome::Extended { expires_in }

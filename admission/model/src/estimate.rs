@@ -1,8 +1,10 @@
 //! Estimates costs: mean and variance of a tenant's recent calls above their lower bound, blended with a
 //! prior until 16 calls were seen. The prior is the same for all tenants together, whose own prior is half the span,
 //! with a quarter of it as deviation.
+//!
+//! Limits count a running cost instead: the same with each call weighted by its duration, and with margins.
 
-use super::{Charge, QueueName, Target, Units, of};
+use super::{Charge, Grant, QueueName, Record, SECOND, Target, Units, of};
 use std::collections::BTreeMap;
 use weir_admission::{Amounts, DimensionName, Estimate, Refusal};
 
@@ -11,10 +13,23 @@ pub(super) struct Learned {
     mean: i128,
     variance: i128,
     seen: i128,
+    /// By duration: the mean in 1/65536, and the variance in 1/256.
+    long_mean: i128,
+    long_variance: i128,
+    weights: i128,
+    ended: i128,
 }
 
 impl Learned {
-    fn learn(&mut self, sample: i128) {
+    fn learn(&mut self, sample: i128, weight: i128) {
+        let above = sample.clamp(0, 1 << 46);
+        self.ended += 1;
+        self.weights += weight - self.weights / 512;
+        let before = above - self.long_mean / 65_536;
+        self.long_mean += (above * 65_536 - self.long_mean) * weight / self.weights;
+        let square = before * (above - self.long_mean / 65_536) * 256;
+        self.long_variance += (square - self.long_variance) * weight / self.weights;
+
         self.seen = (self.seen + 1).min(32);
         let distance = sample - self.mean;
         self.mean += distance / self.seen;
@@ -38,6 +53,28 @@ impl Learned {
         let mean = self.mixed(prior.0.into(), self.mean).clamp(0, span);
         let variance = self.mixed(prior.1 as i128, self.variance).max(0);
         (mean as u64, variance as u128)
+    }
+
+    /// The same for one more of `calls` running calls.
+    fn running(
+        &self,
+        span: u64,
+        prior: (u64, u128),
+        calls: i128,
+        sigmas_milli: u32,
+    ) -> (u64, u128) {
+        let variance = self.variance.max(self.long_variance / 256).max(0);
+        let error = variance.isqrt() * i128::from(sigmas_milli) / 10_000;
+        let mean = self.mean.max(self.long_mean / 65_536) + error;
+        let needed = if i128::from(prior.0) > mean {
+            (2 * calls).max(16)
+        } else {
+            16
+        };
+        let known = self.ended.min(needed);
+        let mixed = |first, learned| (first * (needed - known) + learned * known) / needed;
+        let mean = mixed(i128::from(prior.0), mean).min(span.into());
+        (mean as u64, mixed(prior.1 as i128, 2 * variance) as u128)
     }
 }
 
@@ -90,7 +127,14 @@ impl Target {
             return Charge::exact(bounds.upper.clone());
         }
         let mut units = bounds.lower.clone();
-        let mut variances = BTreeMap::new();
+        let mut guessed = BTreeMap::new();
+        let is_live = |record: &&Record| matches!(record, Record::Live(_));
+        let of_target = self.grants.values().filter(is_live).count() as i128;
+        let of_queue = self
+            .queues
+            .get(queue)
+            .map_or(0, |queue| queue.grants as i128);
+        let sigmas_milli = self.policy().estimate_sigmas_milli;
         for (dimension, most) in &bounds.upper {
             let least = of(&bounds.lower, dimension);
             if *most == least {
@@ -110,39 +154,47 @@ impl Target {
                 Some(largest) => span.min(of_all.open(largest.saturating_sub(least))),
                 None => span,
             };
-            let prior = of_all.over(span, (open / 2, u128::from(open / 4).pow(2)));
-            let (mean, variance) = learned.copied().unwrap_or_default().over(span, prior);
-            units.insert(
-                dimension.clone(),
-                (least + mean).min(largest.unwrap_or(u64::MAX)),
+            let (first, learned) = (
+                (open / 2, u128::from(open / 4).pow(2)),
+                learned.copied().unwrap_or_default(),
             );
-            variances.insert(dimension.clone(), variance);
+            let fitting = |above: u64| (least + above).min(largest.unwrap_or(u64::MAX));
+            let (mean, _) = learned.over(span, of_all.over(span, first));
+            units.insert(dimension.clone(), fitting(mean));
+            let prior = of_all.running(span, first, of_target, sigmas_milli);
+            let (mean, variance) = learned.running(span, prior, of_queue, sigmas_milli);
+            guessed.insert(dimension.clone(), (fitting(mean), variance));
         }
         Charge {
             units: without_zeros(units),
-            guess: Some((bounds.lower.clone(), variances)),
+            guess: Some((bounds.lower.clone(), guessed)),
         }
     }
 
     pub(super) fn is_guess(&self, charge: &Charge) -> bool {
-        let mut estimated = charge
-            .guess
-            .iter()
-            .flat_map(|(_, variances)| variances.keys());
+        let mut estimated = charge.guess.iter().flat_map(|(_, guessed)| guessed.keys());
         estimated.any(|dimension| self.learned.get(dimension).is_none_or(|it| it.seen < 16))
     }
 
     /// Learns from the actual use of estimated dimensions.
-    pub(super) fn learn(&mut self, name: &QueueName, charge: &Charge, known: &Units) {
-        let (Some(queue), Some((lower, variances))) = (self.queues.get_mut(name), &charge.guess)
+    pub(super) fn learn(&mut self, grant: &Grant, known: &Units) {
+        let (Some(queue), Some((lower, guessed))) =
+            (self.queues.get_mut(&grant.queue), &grant.charge.guess)
         else {
             return;
         };
-        for dimension in variances.keys() {
+        for dimension in guessed.keys() {
             if let Some(actual) = known.get(dimension) {
                 let sample = i128::from(*actual) - i128::from(of(lower, dimension));
+                let limits = self.meters.iter().filter(|m| m.dimension() == dimension);
+                let period = limits.map(|meter| meter.limit.per).max();
+                let ran = self.now.saturating_sub(grant.start);
+                let weight = ran.min(period.unwrap_or(ran)).clamp(1_000, 60 * SECOND);
                 for learned in [&mut queue.learned, &mut self.learned] {
-                    learned.entry(dimension.clone()).or_default().learn(sample);
+                    learned
+                        .entry(dimension.clone())
+                        .or_default()
+                        .learn(sample, weight.into());
                 }
             }
         }

@@ -192,20 +192,41 @@ struct Grant {
 #[derive(Clone)]
 struct Charge {
     units: Units,
-    /// Lower bounds, and the variance of each estimated dimension.
-    guess: Option<(Units, BTreeMap<DimensionName, u128>)>,
+    /// Lower bounds, and the running cost of each estimated dimension with its variance.
+    guess: Option<(Units, BTreeMap<DimensionName, Guessed>)>,
 }
+
+/// Units and their variance.
+type Guessed = (u64, u128);
 
 impl Charge {
     fn exact(units: Units) -> Charge {
         Charge { units, guess: None }
     }
 
-    fn variance(&self, dimension: &DimensionName) -> u128 {
-        let guess = self.guess.as_ref();
-        guess
-            .and_then(|(_, variance)| variance.get(dimension).copied())
-            .unwrap_or(0)
+    /// What limits count until the call ends.
+    fn running(&self, dimension: &DimensionName) -> meter::Counted {
+        let mut counted = self.settled(dimension, of(&self.units, dimension));
+        if let Some(logged) = self.guess.as_ref().and_then(|it| it.1.get(dimension)) {
+            (counted.logged, counted.late) = (*logged, 0);
+        }
+        counted
+    }
+
+    /// What they count of a call that has `used` this much.
+    fn settled(&self, dimension: &DimensionName, used: u64) -> meter::Counted {
+        let late = match &self.guess {
+            Some((lower, guessed)) if guessed.contains_key(dimension) => {
+                used.saturating_sub(of(lower, dimension))
+            }
+            _ => 0,
+        };
+        meter::Counted {
+            paced: used,
+            logged: (used, 0),
+            early: used - late,
+            late,
+        }
     }
 }
 

@@ -230,12 +230,13 @@ impl Target {
         let mut earliest = Earliest { start, limit: None };
         for meter in &self.meters {
             let dimension = meter.dimension();
+            let (cost, variance) = charge.running(dimension).logged;
             let need = Need {
-                cost: of(&charge.units, dimension),
+                cost,
                 ahead: of(&ahead.units, dimension),
                 room: of(&room, dimension),
                 lent: self.lent(meter),
-                variance: charge.variance(dimension),
+                variance,
                 sigmas_milli: self.policy().estimate_sigmas_milli,
                 newcomer,
             };
@@ -259,12 +260,10 @@ impl Target {
         let largest = self.largest.clone();
         for meter in self.all_meters() {
             let dimension = meter.dimension().clone();
-            let (units, variance) = (of(&charge.units, &dimension), charge.variance(&dimension));
             meter.charge(
                 start,
                 window,
-                units,
-                variance,
+                charge.running(&dimension),
                 of(&largest, &dimension),
                 waiting,
             );

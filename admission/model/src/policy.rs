@@ -101,7 +101,10 @@ impl Target {
         for record in self.grants.values_mut() {
             if let Record::Live(grant) = record {
                 cut(&mut grant.charge.units);
-                grant.charge.guess = None;
+                if let Some((lower, guessed)) = &mut grant.charge.guess {
+                    cut(lower);
+                    guessed.retain(|dimension, _| named.contains(dimension));
+                }
             }
         }
         for name in self.waiting() {

@@ -2,6 +2,7 @@
 
 use super::{Journal, Scoped, Target};
 use crate::calls::{AdmissionState, AskId, Cancelled, Reported};
+use crate::estimate::Weights;
 use crate::grants::{Grant, NotOwned};
 use crate::invariant::Certain;
 use crate::limits::{HOLD_MAX_DEFAULT, UNRELEASED_MEMORY_MIN};
@@ -80,8 +81,13 @@ impl Target {
             let priced = price.map(|price| {
                 self.with_money(known, (!price.is_estimate).then(|| price.micro_usd()))
             });
-            self.fair_queue
-                .learn(grant.queue, uncertain, priced.as_ref().unwrap_or(known));
+            let weights = Weights::of(grant.start.at, now, |index| self.meters.period_of(index));
+            self.fair_queue.learn(
+                grant.queue,
+                uncertain,
+                priced.as_ref().unwrap_or(known),
+                &weights,
+            );
         }
         let mut used = self.used(&grant, known, outcome);
         if let (Some(used), Some(price)) = (&mut used, price) {

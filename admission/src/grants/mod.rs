@@ -294,12 +294,11 @@ impl Grants {
         }
     }
 
-    /// Clears the charges of all live grants in these dimensions. Nothing is learned from them afterwards.
+    /// Clears the charges of all live grants in these dimensions. Nothing is learned in them afterwards.
     pub(crate) fn clear_dimensions(&mut self, dimensions: DimensionSet) {
         self.table.change_each(|record| {
             if let GrantRecord::Live(grant) = record {
-                dimensions.clear(&mut grant.charge.units);
-                grant.charge.uncertain = None;
+                grant.charge.clear_dimensions(dimensions);
             }
         });
     }

@@ -22,6 +22,9 @@
 //! [`MeterSet::refund`] takes it back. A correction goes to the time of the start, never to the present, so it frees
 //! nothing once that start has stopped counting.
 //!
+//! An estimated cost counts at its [running cost](crate::estimate) until then. A provider may count it only as the
+//! answer is produced, so a sliding limit also keeps a second log, in which it counts from the call's end.
+//!
 //! # Why the provider never sees more than the cap
 //!
 //! The provider counts arrivals, while a meter can only count starts. A grant is valid for its reply window, the way to

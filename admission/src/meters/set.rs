@@ -4,7 +4,7 @@ use super::dimensions::NO_INDEX;
 use super::meter::{Meter, Need};
 use super::{Dimensions, Pace, Start, Traffic};
 use crate::encoding::codec::{canonical, stored_fields};
-use crate::estimate::{Bounds, Charge, Cost};
+use crate::estimate::{Bounds, Charge, Counted};
 use crate::invariant::{Checked, ensure};
 use crate::limits::{HORIZON_MAX, UNITS_MAX, WINDOW_KNOB_MAX};
 use crate::loans::Metered;
@@ -53,7 +53,7 @@ pub(crate) struct Demand<'a> {
 
 impl Demand<'_> {
     fn of(&self, meter: &Meter) -> Need {
-        let cost = self.charge.at(meter.dimension_index);
+        let cost = self.charge.at(meter.dimension_index).cost;
         Need {
             cost: cost.units,
             variance: cost.variance,
@@ -78,6 +78,13 @@ impl MeterSet {
     /// The longest period of the policy, margin included.
     pub(crate) fn longest_period(&self) -> Micros {
         self.in_force.iter().map(Meter::period).max().unwrap_or(0)
+    }
+
+    /// The longest period of a dimension's limits, without margin.
+    pub(crate) fn period_of(&self, index: usize) -> Option<Micros> {
+        let meters = self.in_force.iter();
+        let own = meters.filter(|meter| meter.dimension_index == index);
+        own.map(|meter| meter.limit().per).max()
     }
 
     /// The policy's reply window: the shortest of all limits that a provider enforces, because a grant must be valid
@@ -340,16 +347,17 @@ impl MeterSet {
         late: Option<Micros>,
     ) {
         self.correct(now, start, charged, late, |meter| {
-            Cost::exact(meter.spec.counted(
-                at(used, meter.dimension_index),
-                at(&charged.units, meter.dimension_index),
-            ))
+            let index = meter.dimension_index;
+            let used = meter
+                .spec
+                .counted(at(used, index), at(&charged.units, index));
+            charged.settled(index, used)
         });
     }
 
     /// Takes back the charge of a start that the provider has not counted.
     pub(crate) fn refund(&mut self, now: Time, start: Start, charged: &Charge) {
-        self.correct(now, start, charged, None, |_| Cost::NONE);
+        self.correct(now, start, charged, None, |_| Counted::NONE);
     }
 
     /// Counts a start only for as `late` as its call was sent, if that is known.
@@ -371,7 +379,7 @@ impl MeterSet {
         start: Start,
         charged: &Charge,
         late: Option<Micros>,
-        cost: impl Fn(&Meter) -> Cost,
+        cost: impl Fn(&Meter) -> Counted,
     ) {
         for meter in self.counting() {
             meter.correct(

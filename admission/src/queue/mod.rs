@@ -56,7 +56,7 @@ pub(crate) mod ticket;
 use crate::collections::digest_map::DigestMap;
 use crate::collections::paged_queue::PagedQueue;
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, stored_fields};
-use crate::estimate::Usage;
+use crate::estimate::{Experience, Usage};
 use crate::invariant::Certain;
 use crate::limits::{UNDERSERVED_MEMORY, UNDERSERVED_NS};
 use crate::queue::ticket::Place;
@@ -164,8 +164,11 @@ impl FairQueue {
     }
 
     /// What a tenant's calls have used, if it is known.
-    pub(crate) fn usage(&self, key: QueueKey) -> Option<&Usage> {
-        self.tenants.get(key).map(|queue| &queue.usage)
+    pub(crate) fn usage(&self, key: QueueKey) -> Option<Experience<'_>> {
+        self.tenants.get(key).map(|queue| Experience {
+            usage: &queue.usage,
+            running: u64::from(queue.grants),
+        })
     }
 
     /// What the calls of all tenants have used.

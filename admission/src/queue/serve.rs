@@ -4,7 +4,7 @@ use super::returns::Returns;
 use super::ticket::{Place, Presence, Ticket};
 use super::{Ending, Event, FairQueue, HAVE_A_QUEUE, Member, QueueKey, Rank, Tag, TenantQueue};
 use crate::Policy;
-use crate::estimate::{Holding, Uncertain};
+use crate::estimate::{Holding, Uncertain, Weights};
 use crate::invariant::Certain;
 use crate::types::time::Time;
 use crate::types::units::{Known, Share, Units};
@@ -200,12 +200,18 @@ impl FairQueue {
     }
 
     /// Learns what a call with an estimated cost has used.
-    pub(crate) fn learn(&mut self, key: QueueKey, uncertain: &Uncertain, known: &Known) {
+    pub(crate) fn learn(
+        &mut self,
+        key: QueueKey,
+        uncertain: &Uncertain,
+        known: &Known,
+        weights: &Weights,
+    ) {
         if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
-            queue.usage.learn(uncertain, known);
+            queue.usage.learn(uncertain, known, weights);
         }
         if self.rules.learns_from_all_tenants() {
-            self.usage.learn(uncertain, known);
+            self.usage.learn(uncertain, known, weights);
         }
     }
 

@@ -40,6 +40,10 @@ impl DimensionSet {
         self.0 |= bit(index);
     }
 
+    pub(crate) fn without(self, other: DimensionSet) -> DimensionSet {
+        DimensionSet(self.0 & !other.0)
+    }
+
     /// Resets the values in these dimensions.
     pub(crate) fn clear<T: Default>(self, by_index: &mut [T]) {
         for (index, value) in by_index.iter_mut().enumerate() {

@@ -1,6 +1,6 @@
 //! What a meter takes over from those of an earlier policy.
 
-use super::{Counter, Meter, ns};
+use super::{Counter, Ledger, Meter, ns};
 use weir_admission::{EnforcedBy, Kind, Limit, Policy};
 
 impl Meter {
@@ -41,6 +41,7 @@ impl Meter {
     /// Takes over all use of a limit with the same kind and period. The new part of a raised sliding cap is credit.
     pub(crate) fn continue_from(&mut self, latest: u64, other: &Meter) {
         self.counter.clone_from(&other.counter);
+        self.by_ends.clone_from(&other.by_ends);
         self.last_date = other.last_date;
         self.spent = other.spent;
         self.deficits.clone_from(&other.deficits);
@@ -68,6 +69,11 @@ impl Meter {
         match (&self.counter, &other.counter) {
             (Counter::Sliding(_), Counter::Sliding(theirs)) => {
                 self.counter = Counter::Sliding(theirs.with_period(self.period(), latest, delay));
+                let by_ends = other
+                    .by_ends
+                    .as_ref()
+                    .filter(|_| self.limit.enforced_by == EnforcedBy::Provider);
+                self.by_ends = by_ends.map(|it| it.with_period(self.period(), latest, delay));
                 self.filled_at = other.filled_at;
             }
             (Counter::Sliding(_), Counter::Bucket(_))
@@ -137,22 +143,27 @@ impl Meter {
     /// What was taken for used up stays so under any cap.
     pub(crate) fn refill(&mut self, now: u64) {
         if let Some(at) = self.filled_at {
-            self.assume(at, self.limit.cap.saturating_sub(self.used(now)));
+            let cap = self.limit.cap;
+            for ledger in self.ledgers() {
+                ledger.add(at, cap.saturating_sub(ledger.sum(now).0).into(), 0);
+            }
         }
     }
 
     /// Counts a whole cap of a shorter limit just before what that one knows.
     pub(crate) fn lengthen(&mut self, now: u64, old: &Meter) {
         if old.limit.per < self.limit.per && now >= old.limit.per {
-            self.assume(now - old.limit.per, old.limit.cap);
+            for ledger in self.ledgers() {
+                ledger.add(now - old.limit.per, old.limit.cap.into(), 0);
+            }
         }
     }
 
-    /// Counts units that may have started at an earlier time. To a bucket only its level matters.
-    fn assume(&mut self, at: u64, units: u64) {
+    /// Where units count that may have started at an earlier time. To a bucket only its level matters.
+    fn ledgers(&mut self) -> Vec<&mut Ledger> {
         match &mut self.counter {
-            Counter::Sliding(ledger) => ledger.add(at, i128::from(units), 0),
-            Counter::Bucket(_) => {}
+            Counter::Sliding(ledger) => self.by_ends.iter_mut().chain([ledger]).collect(),
+            Counter::Bucket(_) => Vec::new(),
         }
     }
 }

@@ -25,6 +25,8 @@ pub(super) struct Meter {
     /// All starts in ascending order, each with the credit that it lacked to a full burst.
     deficits: Vec<(u64, i128)>,
     counter: Counter,
+    /// The ledger of a provider that counts estimated costs when calls end, once there was one.
+    by_ends: Option<Ledger>,
     /// When it was taken for used up.
     filled_at: Option<u64>,
 }
@@ -34,6 +36,17 @@ pub(super) struct Meter {
 enum Counter {
     Sliding(Ledger),
     Bucket(OnTheirWay),
+}
+
+/// What a limit counts of a call.
+#[derive(Clone, Copy)]
+pub(super) struct Counted {
+    pub(super) paced: u64,
+    /// Units and variance.
+    pub(super) logged: (u64, u128),
+    /// For a provider that counts estimated costs when calls end: the units at the start, and those at the end.
+    pub(super) early: u64,
+    pub(super) late: u64,
 }
 
 /// What an ask needs of a limit.
@@ -87,6 +100,7 @@ impl Meter {
             spent: -ns(31 * 24 * 3_600 * super::SECOND),
             deficits: Vec::new(),
             counter,
+            by_ends: None,
         }
     }
 
@@ -158,24 +172,38 @@ impl Meter {
         &mut self,
         start: u64,
         window: Option<u64>,
-        units: u64,
-        variance: u128,
+        counted: Counted,
         largest_call: u64,
         waiting: Option<u64>,
     ) {
+        let (units, variance) = counted.logged;
         if units == 0 && variance == 0 {
             return;
         }
         let date = self.date(start, window);
         self.last_date = self.last_date.max(date);
-        let credit = self.credit(window, units, largest_call, waiting);
+        let credit = self.credit(window, counted.paced, largest_call, waiting);
+        if let Some(ledger) = self.by_ends_for(counted) {
+            ledger.add(date, counted.early.into(), 0);
+        }
         match &mut self.counter {
             Counter::Sliding(ledger) => {
                 ledger.add(date, i128::from(units), variance as i128);
-                self.spent = self.spent.max(ns(start) - credit) + self.cap_time(units);
+                self.spent = self.spent.max(ns(start) - credit) + self.cap_time(counted.paced);
             }
             Counter::Bucket(_) => self.charge_bucket(start, window, units),
         }
+    }
+
+    /// The ledger by ends. It begins with the first call that the two would count differently.
+    fn by_ends_for(&mut self, counted: Counted) -> Option<&mut Ledger> {
+        if let (Counter::Sliding(ledger), None) = (&self.counter, &self.by_ends)
+            && counted.early != counted.logged.0
+            && self.limit.enforced_by == EnforcedBy::Provider
+        {
+            self.by_ends = Some(ledger.clone());
+        }
+        self.by_ends.as_mut()
     }
 
     /// Corrects the cost of a start, and its reply window from the first of `windows` to the second.
@@ -184,19 +212,27 @@ impl Meter {
         now: u64,
         start: u64,
         windows: [Option<u64>; 2],
-        old: (u64, u128),
-        new: (u64, u128),
+        old: Counted,
+        new: Counted,
     ) {
         let dates = windows.map(|window| self.date(start, window));
         let before = self.spent;
-        match &mut self.counter {
-            Counter::Sliding(ledger) => {
-                ledger.correct(now, dates, old, new);
-                self.spent += self.cap_time(new.0) - self.cap_time(old.0);
-            }
-            Counter::Bucket(_) => self.correct_bucket(now, start, windows, old.0, new.0),
+        if let Some(ledger) = self.by_ends_for(new) {
+            ledger.correct(now, dates, (old.early, 0), (new.early, 0));
+            ledger.add(now.max(dates[1]), new.late.into(), 0);
         }
-        if new.0 > old.0 {
+        let grew = match &mut self.counter {
+            Counter::Sliding(ledger) => {
+                ledger.correct(now, dates, old.logged, new.logged);
+                self.spent += self.cap_time(new.paced) - self.cap_time(old.paced);
+                new.paced > old.paced
+            }
+            Counter::Bucket(_) => {
+                self.correct_bucket(now, start, windows, old.logged.0, new.logged.0);
+                new.logged.0 > old.logged.0
+            }
+        };
+        if grew {
             self.forgive(before.max(ns(now + self.period())));
         }
     }
@@ -211,6 +247,9 @@ impl Meter {
     }
 
     pub(super) fn sweep(&mut self, now: u64) {
+        if let Some(ledger) = &mut self.by_ends {
+            ledger.sweep(now);
+        }
         match &mut self.counter {
             Counter::Sliding(ledger) => ledger.sweep(now),
             Counter::Bucket(_) => self.arrive(now),
@@ -220,7 +259,10 @@ impl Meter {
     /// Units that count now.
     pub(super) fn used(&self, now: u64) -> u64 {
         match &self.counter {
-            Counter::Sliding(ledger) => ledger.sum(now).0,
+            Counter::Sliding(ledger) => {
+                let ledgers = self.by_ends.iter().chain([ledger]);
+                ledgers.map(|it| it.sum(now).0).max().unwrap_or(0)
+            }
             Counter::Bucket(_) => self.bucket_used(now),
         }
     }

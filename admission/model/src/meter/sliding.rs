@@ -120,7 +120,7 @@ impl Meter {
                 .max(now + 2 * SECOND);
         }
         let cap = cap - need.lent;
-        let (used, variance) = ledger.sum(now);
+        let (_, variance) = ledger.sum(now);
         let deviation = (variance + need.variance).isqrt();
         let allowance = (deviation * u128::from(need.sigmas_milli)).div_ceil(1_000);
         let allowance = allowance.min(u128::from(cap / 4)) as u64;
@@ -130,13 +130,18 @@ impl Meter {
         let total = cost + need.ahead + room;
         // Each full cap before the last part takes a period.
         let rounds = total.saturating_sub(1) / cap;
-        let part = (total - rounds * cap + allowance).min(cap);
-        let over = (used + part).saturating_sub(cap);
-        let fits = match over {
-            0 => now,
-            over => ledger.freed_at(over).unwrap_or(now),
+        let fits = |ledger: &Ledger, allowance: u64| {
+            let part = (total - rounds * cap + allowance).min(cap);
+            match (ledger.sum(now).0 + part).saturating_sub(cap) {
+                0 => now,
+                over => ledger.freed_at(over).unwrap_or(now),
+            }
         };
-        fits + rounds * self.period()
+        let by_ends = self
+            .by_ends
+            .as_ref()
+            .map_or(now, |it| fits(it, allowance / 2));
+        fits(ledger, allowance).max(by_ends) + rounds * self.period()
     }
 
     /// The largest credit at a start of these `units`, in nanoseconds. `waiting` is the horizon if other calls wait.

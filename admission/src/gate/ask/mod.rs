@@ -24,7 +24,7 @@ use super::waiting::Return;
 use super::{Journal, Scoped, Target};
 use crate::accounts::Debits;
 use crate::calls::{AdmissionState, AskId};
-use crate::estimate::{Bounds, Charge};
+use crate::estimate::{Bounds, Charge, Experience};
 use crate::grants::Grant;
 use crate::limits::{TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
 use crate::meters::{Pace, Start};
@@ -144,9 +144,12 @@ impl Target {
             let usage = self.fair_queue.usage(ask.member.queue);
             Charge::estimate(
                 &ask.bounds,
-                self.fair_queue.usage_of_all(),
+                Experience {
+                    usage: self.fair_queue.usage_of_all(),
+                    running: self.grants.live_count(),
+                },
                 usage,
-                self.rules,
+                (self.rules, self.policies.settings().estimate_sigmas_milli),
                 |index| self.largest_fitting(ask, index),
             )
         };

@@ -123,7 +123,10 @@ impl Meter {
         let latest = change.latest.max(old.last_late);
         match (&mut self.counter, &old.counter) {
             (Counter::Sliding(mine), Counter::Sliding(theirs)) => {
-                mine.window = theirs.window.with_period(self.spec.period, latest, delay);
+                let period = self.spec.period;
+                mine.window = theirs.window.with_period(period, latest, delay);
+                let by_ends = theirs.by_ends.as_deref().filter(|_| has_margin);
+                mine.by_ends = by_ends.map(|log| Box::new(log.with_period(period, latest, delay)));
                 self.unknown_until = old.unknown_until;
             }
             (Counter::Sliding(_), Counter::Bucket(_))

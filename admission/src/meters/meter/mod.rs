@@ -23,7 +23,7 @@ mod stored;
 mod window;
 
 use super::margin::{Margin, Start};
-use crate::estimate::Cost;
+use crate::estimate::Counted;
 use crate::loans::Metered;
 use crate::types::time::Time;
 use crate::types::units::Units;
@@ -156,8 +156,8 @@ impl Meter {
 impl Meter {
     /// Charges a granted start.
     #[inline(always)]
-    pub(super) fn charge(&mut self, start: Start, cost: Cost, pace: Pace<'_>) {
-        if cost == Cost::NONE {
+    pub(super) fn charge(&mut self, start: Start, counted: Counted, pace: Pace<'_>) {
+        if counted == Counted::NONE {
             return;
         }
         let date = self.spec.date(start);
@@ -167,9 +167,9 @@ impl Meter {
         match &mut self.counter {
             Counter::Sliding(sliding) => {
                 let credit = Sliding::credit(&self.spec, self.dimension_index, pace);
-                sliding.charge(&self.spec, (start, date), cost, credit);
+                sliding.charge(&self.spec, (start, date), counted, credit);
             }
-            Counter::Bucket(bucket) => bucket.charge(&self.spec, start, cost.units),
+            Counter::Bucket(bucket) => bucket.charge(&self.spec, start, counted.cost.units),
         }
     }
 
@@ -194,8 +194,8 @@ impl Meter {
     pub(super) fn correct(
         &mut self,
         now: Time,
-        (start, old): (Start, Cost),
-        (sent, new): (Start, Cost),
+        (start, old): (Start, Counted),
+        (sent, new): (Start, Counted),
     ) {
         let (date, new_date) = (self.spec.date(start), self.spec.date(sent));
         if (date, old) == (new_date, new) {
@@ -205,9 +205,12 @@ impl Meter {
             Counter::Sliding(sliding) => {
                 sliding.correct(&self.spec, now, (date, old), (new_date, new))
             }
-            Counter::Bucket(bucket) => {
-                bucket.correct(&self.spec, now, (start, old.units), (sent, new.units))
-            }
+            Counter::Bucket(bucket) => bucket.correct(
+                &self.spec,
+                now,
+                (start, old.cost.units),
+                (sent, new.cost.units),
+            ),
         }
     }
 
@@ -222,7 +225,7 @@ impl Meter {
     /// Drops what no longer counts.
     pub(super) fn expire(&mut self, now: Time) {
         match &mut self.counter {
-            Counter::Sliding(sliding) => sliding.window.expire(now),
+            Counter::Sliding(sliding) => sliding.expire(now),
             Counter::Bucket(bucket) => bucket.take_aside(&self.spec, now),
         }
     }

@@ -3,16 +3,21 @@
 //! The log alone keeps the cap: a call may start once enough old starts have left it. But a fleet that always has work
 //! would then spend the whole cap at once and stand still for the rest of each period, and a call of a higher priority
 //! would wait that long. So a call also waits for the pacer, which lets starts through evenly, after a small burst.
+//!
+//! One provider counts a call's output when the call arrives, and another when it ends. So from the first estimated cost
+//! on there is a log for each of them, and a call has to fit into both. That also serves a provider that counts output as
+//! it is produced, whose sum lies about between the two. One log that counted output from the start until a period after
+//! the end would be simpler, but would leave unused as much of the cap as calls last of the period.
 
 use super::pacer::Pacer;
 use super::window::Window;
 use super::{Need, Pace, Spec};
-use crate::Limit;
-use crate::estimate::Cost;
+use crate::estimate::{Cost, Counted};
 use crate::limits::{BUSY_BURST_HORIZONS, PACED_PERIOD_MAX, RECALL_TAKES};
 use crate::meters::margin::{Margin, Start};
 use crate::types::time::{Time, nanos};
 use crate::types::units::at;
+use crate::{EnforcedBy, Limit};
 
 /// The use of a sliding limit.
 #[derive(Clone, Debug)]
@@ -21,6 +26,9 @@ pub(super) struct Sliding {
     pub(super) pacer: Pacer,
     /// The log of the starts that still count.
     pub(super) window: Window,
+    /// The same calls with the certain part of each cost at its start, and the rest at its end. `None` while that makes
+    /// no difference.
+    pub(super) by_ends: Option<Box<Window>>,
 }
 
 /// The most that the pacer may have saved up at a start.
@@ -38,12 +46,14 @@ impl Sliding {
         Sliding {
             pacer: Pacer::new(),
             window: Window::new(limit.per.saturating_add(margin.total(limit.enforced_by))),
+            by_ends: None,
         }
     }
 
     /// Units that count at `now`.
     pub(super) fn used(&self, now: Time) -> u64 {
-        self.window.units_at(now)
+        let by_ends = self.by_ends.as_ref().map_or(0, |log| log.units_at(now));
+        self.window.units_at(now).max(by_ends)
     }
 
     /// The first time at which the pacer lets a call through, and the log has room for it beside the units that are
@@ -78,16 +88,14 @@ impl Sliding {
         // Each full cap ahead takes a period. If the last one is exactly full, it needs no further period, so
         // that a call of the whole cap fits an empty log.
         let cycles = full.saturating_sub(1).checked_div(cap).unwrap_or(0);
-        let rest = full
-            .saturating_sub(cycles.saturating_mul(cap))
-            .saturating_add(allowance)
-            .min(cap);
-        let over = self.window.units().saturating_add(rest).saturating_sub(cap);
-        let fits = if over == 0 {
-            now
-        } else {
-            self.window.freed_at(over).unwrap_or(now)
-        };
+        let rest = full.saturating_sub(cycles.saturating_mul(cap));
+        let mut fits = self
+            .window
+            .room_at(now, rest.saturating_add(allowance), cap);
+        if let Some(log) = &self.by_ends {
+            // It has no estimates, and needs room only for the calls that end while this one is on its way.
+            fits = fits.max(log.room_at(now, rest.saturating_add(allowance / 2), cap));
+        }
         let logged = fits.after(cycles.saturating_mul(spec.period));
         soonest.max(paced).max(logged)
     }
@@ -125,10 +133,10 @@ impl Sliding {
         &mut self,
         spec: &Spec,
         (start, date): (Start, Time),
-        cost: Cost,
+        counted: Counted,
         credit: Credit,
     ) {
-        let cap_time = spec.cap_time(cost.units);
+        let cap_time = spec.cap_time(counted.paced);
         let mut saved = credit.burst;
         if credit.for_slow_caller {
             // Slow callers come for their starts a round trip late, which is about two thirds of their window. The pace
@@ -139,7 +147,20 @@ impl Sliding {
         }
         self.pacer
             .spend(start.at.as_nanos().saturating_sub(saved), cap_time);
-        self.window.add(date, cost);
+        if let Some(log) = self.by_ends_for(spec, counted) {
+            log.add(date, Cost::exact(counted.at_start));
+        }
+        self.window.add(date, counted.cost);
+    }
+
+    /// The log by ends, which begins as a copy of the other when a provider might count a call late.
+    #[inline(always)]
+    fn by_ends_for(&mut self, spec: &Spec, counted: Counted) -> Option<&mut Window> {
+        if counted.is_late() && spec.limit.enforced_by == EnforcedBy::Provider {
+            self.by_ends
+                .get_or_insert_with(|| Box::new(self.window.clone()));
+        }
+        self.by_ends.as_deref_mut()
     }
 
     /// Charges a start that was not granted, and leaves no new debt in the pacer.
@@ -153,7 +174,7 @@ impl Sliding {
     ) {
         let debt_max = self.pacer.spent_until().max(now.as_nanos());
         let start = Start { at, within: None };
-        self.charge(spec, (start, at), Cost::exact(units), credit);
+        self.charge(spec, (start, at), Counted::exact(units), credit);
         self.pacer.cap_debt(debt_max);
     }
 
@@ -162,28 +183,49 @@ impl Sliding {
         &mut self,
         spec: &Spec,
         now: Time,
-        (date, old): (Time, Cost),
-        (new_date, new): (Time, Cost),
+        (date, old): (Time, Counted),
+        (new_date, new): (Time, Counted),
     ) {
         let spent = self.pacer.spent_until();
-        self.window.correct(now, (date, old), (new_date, new));
+        if let Some(log) = self.by_ends_for(spec, new) {
+            let (old_part, new_part) = (Cost::exact(old.at_start), Cost::exact(new.at_start));
+            log.correct(now, (date, old_part), (new_date, new_part));
+            log.add(now.max(new_date), Cost::exact(new.at_end));
+        }
+        self.window
+            .correct(now, (date, old.cost), (new_date, new.cost));
         self.pacer.correct(
-            spec.cap_time(new.units)
-                .saturating_sub(spec.cap_time(old.units)),
+            spec.cap_time(new.paced)
+                .saturating_sub(spec.cap_time(old.paced)),
         );
-        if new.units > old.units {
+        if new.paced > old.paced {
             self.pacer.cap_debt(spent.max(spec.debt_max(now)));
         }
     }
 
     /// Adds units that are only assumed to the log. They cost no credit.
     pub(super) fn log(&mut self, at: Time, units: u64) {
-        self.window.add(at, Cost::exact(units));
+        self.logs().for_each(|log| log.add(at, Cost::exact(units)));
     }
 
     /// Logs what is left of the cap as used `at` that time.
     pub(super) fn fill(&mut self, spec: &Spec, now: Time, at: Time) {
-        self.log(at, spec.limit.cap.saturating_sub(self.used(now)));
+        for log in self.logs() {
+            let left = spec.limit.cap.saturating_sub(log.units_at(now));
+            log.add(at, Cost::exact(left));
+        }
+    }
+
+    /// Drops what no longer counts.
+    pub(super) fn expire(&mut self, now: Time) {
+        self.window.expire(now);
+        if let Some(log) = &mut self.by_ends {
+            log.expire(now);
+        }
+    }
+
+    fn logs(&mut self) -> impl Iterator<Item = &mut Window> {
+        std::iter::once(&mut self.window).chain(self.by_ends.as_deref_mut())
     }
 
     /// Turns what a new cap adds to the `old` one into credit. Whoever raises it expects calls to start at once.

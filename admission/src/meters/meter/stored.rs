@@ -24,16 +24,21 @@ struct Stored {
     last_late: Time,
     unknown_until: Option<Time>,
     lent: u64,
+    by_ends: Option<Box<Window>>,
 }
 
-canonical!(Stored { limit, dimension_index, margin, pacer, window; V2: aside, last_late, unknown_until; V3: lent });
+canonical!(Stored { limit, dimension_index, margin, pacer, window; V2: aside, last_late, unknown_until; V3: lent; V4: by_ends });
 
 impl Canonical for Meter {
     fn put(&self, out: &mut Writer) {
         // A meter is small, and a copy keeps one list of fields for both directions.
-        let (pacer, window, aside) = match self.counter.clone() {
-            Counter::Sliding(Sliding { pacer, window }) => (pacer, Some(window), BTreeMap::new()),
-            Counter::Bucket(Bucket { pacer, aside }) => (pacer, None, aside),
+        let (pacer, window, by_ends, aside) = match self.counter.clone() {
+            Counter::Sliding(Sliding {
+                pacer,
+                window,
+                by_ends,
+            }) => (pacer, Some(window), by_ends, BTreeMap::new()),
+            Counter::Bucket(Bucket { pacer, aside }) => (pacer, None, None, aside),
         };
         let stored = Stored {
             limit: self.limit().clone(),
@@ -45,6 +50,7 @@ impl Canonical for Meter {
             last_late: self.last_late,
             unknown_until: self.unknown_until,
             lent: self.lent,
+            by_ends,
         };
         stored.put(out);
     }
@@ -60,13 +66,24 @@ impl Canonical for Meter {
             last_late,
             unknown_until,
             lent,
+            by_ends,
         } = Stored::take(from)?;
         let counter = match limit.kind {
             Kind::Sliding => window
                 .filter(|_| aside.is_empty())
-                .map(|window| Counter::Sliding(Sliding { pacer, window })),
-            Kind::Bucket => window
-                .is_none()
+                .filter(|window| {
+                    by_ends
+                        .as_ref()
+                        .is_none_or(|log| log.period() == window.period())
+                })
+                .map(|window| {
+                    Counter::Sliding(Sliding {
+                        pacer,
+                        window,
+                        by_ends,
+                    })
+                }),
+            Kind::Bucket => (window.is_none() && by_ends.is_none())
                 .then_some(Counter::Bucket(Bucket { pacer, aside })),
         };
         let counter = counter.ok_or_else(|| from.expected("the use of this kind of limit"))?;

@@ -179,8 +179,21 @@ impl Window {
         Cost { units, variance }
     }
 
+    /// The first time from `now` on at which `more` units fit under the `cap`.
+    pub(super) fn room_at(&self, now: Time, more: u64, cap: u64) -> Time {
+        let over = self
+            .units()
+            .saturating_add(more.min(cap))
+            .saturating_sub(cap);
+        if over == 0 {
+            now
+        } else {
+            self.freed_at(over).unwrap_or(now)
+        }
+    }
+
     /// When at least `units` units will have expired; `None` if there are fewer.
-    pub(super) fn freed_at(&self, units: u64) -> Option<Time> {
+    fn freed_at(&self, units: u64) -> Option<Time> {
         if u128::from(units) > self.units {
             return None;
         }
