@@ -1,6 +1,7 @@
 //! `weir dev`, and `weir ctl` against any node.
 
 mod guide;
+mod provider;
 
 use crate::command::{file, run, weir};
 use crate::support::*;

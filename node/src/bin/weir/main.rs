@@ -44,7 +44,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a whole cluster in this process, on loopback, to try Weir out.
+    /// Run a whole cluster and a mock LLM provider in this process, on loopback, to try Weir out.
     Dev(dev::DevArgs),
     /// Run a fleet of workers against a rate-limited mock API: first with retries only, then through a cluster
     /// whose leader is killed half way, as a fleet that is woken beside one that sleeps.

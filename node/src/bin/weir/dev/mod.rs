@@ -1,10 +1,14 @@
 //! `weir dev`: a cluster in this process, to try Weir out.
 //!
-//! It starts a [`Cluster`], gives it a sample policy, prints addresses and commands to paste, and serves until it is interrupted
-//! or a node fails. With `--regions` the nodes are far from each other (`regions`).
+//! It starts a [`Cluster`], gives it two sample targets, prints addresses and commands to paste, and serves until it is interrupted
+//! or a node fails. With `--regions` the nodes are far from each other (`regions`). Beside them it serves a mock LLM provider
+//! (`mock`), on the port that `provider` chooses.
 
+mod mock;
+mod provider;
 mod regions;
 
+use self::provider::{Listening, ProviderArgs};
 use self::regions::RegionArgs;
 use crate::output;
 use crate::shell::quoted;
@@ -25,6 +29,8 @@ use weir_proto::v1 as wire;
 
 /// A policy to try things out with.
 const SAMPLE: &str = include_str!("sample.toml");
+/// The target that follows whichever provider its calls go to.
+const LLM: &str = "[[target]]\nname = \"llm\"\nprovider = \"any\"\n";
 /// Client port of the first node, the default of `weir ctl`.
 const BASE_PORT: u16 = 7400;
 /// Highest base port: that of the last of five nodes is 42 higher.
@@ -46,6 +52,8 @@ pub(crate) struct DevArgs {
     port: u16,
     #[command(flatten)]
     regions: RegionArgs,
+    #[command(flatten)]
+    provider: ProviderArgs,
 }
 
 fn expand_home(path: PathBuf) -> Result<PathBuf, String> {
@@ -88,19 +96,34 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<Exit> {
 
 /// Serves until a node fails.
 async fn serve(cluster: &Cluster, args: &DevArgs) -> anyhow::Result<Exit> {
+    // Only now, so that the nodes have the first choice of ports.
+    let provider = args.provider.listen(args.port).await?;
     cluster.ready(READY_WITHIN).await?;
-    let target = sample_target(cluster).await?;
-    output::print(greeting(cluster, args, &target) + "\n")?;
-    let (node, failure) = cluster.failed().await;
-    tracing::error!(node = node.0, %failure, "a node failed");
-    Ok(Exit::NodeFailed)
+    let client = Client::new(Options::new(cluster.client_addresses()))?;
+    let target = sample_target(&client, SAMPLE).await?;
+    // The data of an earlier release may have rules that know no providers, and is still good for all else.
+    let llm = sample_target(&client, LLM).await;
+    let mock = provider.as_ref().map(Listening::describe);
+    output::print(greeting(cluster, args, &target, &llm, mock) + "\n")?;
+    let mock = async {
+        match provider {
+            Some(provider) => provider.serve().await,
+            None => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        (node, failure) = cluster.failed() => {
+            tracing::error!(node = node.0, %failure, "a node failed");
+            Ok(Exit::NodeFailed)
+        }
+        ended = mock => ended.map(|()| Exit::Failed),
+    }
 }
 
-/// The target of the sample policy. It is created unless an earlier run has left it in the data directory, perhaps with
+/// The target of a sample policy. It is created unless an earlier run has left it in the data directory, perhaps with
 /// another policy.
-async fn sample_target(cluster: &Cluster) -> anyhow::Result<wire::Target> {
-    let client = Client::new(Options::new(cluster.client_addresses()))?;
-    let samples = weir_policy::parse(SAMPLE).map_err(anyhow::Error::msg)?;
+async fn sample_target(client: &Client, file: &str) -> anyhow::Result<wire::Target> {
+    let samples = weir_policy::parse(file).map_err(anyhow::Error::msg)?;
     let sample = samples.into_iter().next().context("no sample policy")?;
     match client
         .put_target(&sample.name, sample.policy, Some(0))
@@ -134,7 +157,8 @@ fn explain(error: ClusterError, args: &DevArgs) -> anyhow::Error {
             BASE_PORT
         };
         error.context(format!(
-            "a port is already in use; choose others, for example with --port {other}"
+            "a port is already in use; choose others, for example with --port {other} (the mock provider of another \
+             `weir dev` takes the port 100 above its first, unless it has --provider-port or --no-provider)"
         ))
     } else {
         error
@@ -161,7 +185,13 @@ fn command_name() -> String {
 }
 
 /// The text printed once the cluster serves.
-fn greeting(cluster: &Cluster, args: &DevArgs, target: &wire::Target) -> String {
+fn greeting(
+    cluster: &Cluster,
+    args: &DevArgs,
+    target: &wire::Target,
+    llm: &anyhow::Result<wire::Target>,
+    mock: Option<String>,
+) -> String {
     let mut text = format!(
         "\nWeir is running: {} in this process, 3 shards.\n",
         counted(cluster.nodes().count(), "node")
@@ -188,13 +218,29 @@ fn greeting(cluster: &Cluster, args: &DevArgs, target: &wire::Target) -> String 
         format!("{weir} ctl --server 127.0.0.1:{}", args.port)
     };
     let farthest = args.regions.others().pop().map(|(region, _)| region);
-    text + &to_try(target, &ctl, farthest) + "\nStop with Ctrl-C."
+    text += &to_try(target, &ctl, farthest);
+    text += &mock.unwrap_or_default();
+    text + &about_llm(llm, &ctl) + "\nStop with Ctrl-C."
+}
+
+/// What the target `llm` is for, or why it is missing.
+fn about_llm(llm: &anyhow::Result<wire::Target>, ctl: &str) -> String {
+    let provider = |it: &wire::Target| it.policy.as_ref().and_then(|it| it.provider.clone());
+    match llm.as_ref().map(provider) {
+        Ok(Some(_)) => format!(
+            "\nTarget llm learns a provider's limits from its responses. `{ctl} target llm` shows them.\n"
+        ),
+        Ok(None) => {
+            "\nTarget llm has the policy of an earlier run, which follows no provider.\n".into()
+        }
+        Err(error) => format!("\nTarget llm is missing: {error:#}\n"),
+    }
 }
 
 /// What the target allows, and commands to paste.
 fn to_try(target: &wire::Target, ctl: &str, region: Option<&str>) -> String {
     let policy = target.policy.clone().unwrap_or_default();
-    if !policy.scoped_limits.is_empty() || !policy.prices.is_empty() {
+    if !policy.scoped_limits.is_empty() || !policy.prices.is_empty() || policy.provider.is_some() {
         // An earlier run has left this policy, and what a call needs depends on its labels.
         let name = &target.name;
         return format!(
