@@ -23,6 +23,9 @@
 //! place in the queue. Engines that can be resumed by a signal use [`Client::turn`], which resolves when a call's
 //! turn is near.
 //!
+//! For HTTP calls, [`provider`] estimates the cost from the request and passes the response on, so that the cluster follows the
+//! provider's limits.
+//!
 //! **If the cluster does not answer**, calls are deferred locally for [`Options::ungated_after`]; after that
 //! [`Options::mode`] decides. Calls that go out without a decision are counted ([`Stats`]), and reported once,
 //! when the cluster answers again. A limit that we enforce ourselves stays spent for as long as the cluster last said.
@@ -44,6 +47,7 @@ pub mod limits;
 mod lock;
 mod options;
 mod outage;
+pub mod provider;
 mod rng;
 mod routing;
 mod shared;
@@ -58,7 +62,7 @@ pub use admin::tenants::{LimitLeft, Quota, QuotaQuery, TenantUpdate, Terms};
 pub use call::Call;
 pub use call::answer::{Answer, Deferral, Origin, QueueFullCause, RejectReason, Rejection};
 pub use call::grant::{Grant, GrantError};
-pub use call::guard::{Extension, Guard, Outcome, Receipt, Settlement};
+pub use call::guard::{Extension, Guard, Outcome, Receipt, ResponseReceipt, Settlement};
 pub use call::ticket::{Ticket, TicketError};
 pub use call::turn::Turn;
 pub use client::{Cancellation, Client};

@@ -247,6 +247,33 @@ pub const HELD_RETRY_MIN: Duration = Duration::from_secs(2);
 /// Longest such pause. The call is back before its place in the queue expires.
 pub const HELD_RETRY_MAX: Duration = Duration::from_secs(5);
 
+/// Output tokens that are expected at most of a request that names no maximum. Few answers are longer.
+pub const OUTPUT_TOKENS_DEFAULT: u64 = 4_096;
+/// Input tokens that are expected at most of an image, a sound or a file. Providers scale images down to about that.
+pub const ATTACHMENT_TOKENS: u64 = 2_000;
+/// Shortest string that is taken for an attachment: longer than any id or word.
+pub const ATTACHMENT_BYTES_MIN: usize = 256;
+/// Most input or output tokens in an estimate, so that an absurd request gets the provider's answer and is not invalid here.
+pub const ESTIMATE_TOKENS_MAX: u64 = 1 << 32;
+/// Headers of a response that are passed on. This and the next four are the protocol's bounds.
+pub const HEADERS_MAX: usize = 32;
+/// Longest name of such a header.
+pub const HEADER_NAME_BYTES_MAX: usize = 128;
+/// Longest value.
+pub const HEADER_VALUE_BYTES_MAX: usize = 512;
+/// Most that is passed on of an error.
+pub const ERROR_BYTES_MAX: usize = 4_096;
+/// Most that is passed on of usage.
+pub const USAGE_BYTES_MAX: usize = 2_048;
+/// Fields of a usage object that are gathered from a stream. Providers have about ten.
+pub const USAGE_FIELDS_MAX: usize = 64;
+/// Levels of an error that are kept. Google's quotas are in the sixth.
+pub const ERROR_DEPTH_MAX: usize = 8;
+/// Most that is kept of one text in an error. Google names the wait after some 600 bytes.
+pub const JSON_TEXT_BYTES_MAX: usize = 1_024;
+/// Most that is kept of the name of a field in an error or in usage. Real ones have half as much.
+pub const FIELD_NAME_BYTES_MAX: usize = 64;
+
 /// Smallest `try_timeout` and `answer_within`.
 pub const TRY_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 /// Largest `try_timeout` and `answer_within`.

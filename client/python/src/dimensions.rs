@@ -68,7 +68,11 @@ fn counted_by(policy: Policy) -> BTreeSet<String> {
         .into_values()
         .flat_map(|it| it.values.into_values());
     let priced = prices.flat_map(|it| it.pico_usd.into_keys());
-    limited.chain(scoped).chain(priced).collect()
+    let followed = policy.provider_limits.into_iter().map(|it| it.dimension);
+    let usual = ["requests", "tokens", "input_tokens", "output_tokens"].map(str::to_owned);
+    let usual = usual.into_iter().filter(|_| policy.provider.is_some());
+    let limited = limited.chain(scoped).chain(followed).chain(usual);
+    limited.chain(priced).collect()
 }
 
 impl Known {

@@ -2,6 +2,7 @@
 
 use crate::client::Owner;
 use crate::operation::Operation;
+use crate::provider::Response;
 use crate::runtime::ProcessLocal;
 use crate::{error, request};
 use pyo3::exceptions::PyRuntimeError;
@@ -10,8 +11,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 use tokio::sync::RwLock;
-use weir_client::{Error, Extension};
+use weir_client::provider::Verdict;
+use weir_client::{Error, Extension, Receipt};
 
 /// The Rust client's guard, behind `weir_client.Grant`.
 #[pyclass(frozen, module = "weir_client._native")]
@@ -30,8 +33,11 @@ struct Held {
     owner: Owner,
     /// Extensions borrow it; the release waits for them, takes it, and keeps the lock until it is answered.
     guard: RwLock<Option<weir_client::Guard>>,
-    price_pico_usd: OnceLock<u64>,
+    answer: OnceLock<Released>,
 }
+
+/// The answer to a release, with the verdict and the wait if it had a response.
+type Released = (Receipt, Option<(Verdict, Duration)>);
 
 impl Guard {
     pub(crate) fn new(owner: Owner, guard: weir_client::Guard) -> Guard {
@@ -40,7 +46,7 @@ impl Guard {
         let held = Held {
             owner,
             guard: RwLock::new(Some(guard)),
-            price_pico_usd: OnceLock::new(),
+            answer: OnceLock::new(),
         };
         Guard {
             held: ProcessLocal::new(held.owner.runtime, Arc::new(held)),
@@ -49,6 +55,40 @@ impl Guard {
             ungated,
             would_hold,
         }
+    }
+
+    /// Starts the release, and leaves it to the runtime.
+    fn end<F: Future<Output = Result<Released, Error>> + Send>(
+        &self,
+        py: Python<'_>,
+        settle: impl FnOnce(weir_client::Guard) -> F + Send + 'static,
+    ) -> PyResult<()> {
+        let (runtime, held) = (self.held.runtime, self.held.get()?.clone());
+        self.released.store(true, Ordering::Relaxed);
+        let mut release = Box::pin(async move {
+            let _pending = held.owner.releases.token();
+            let mut locked = held.guard.write().await;
+            let Some(guard) = locked.take() else {
+                return Ok(());
+            };
+            let answer = settle(guard).await?;
+            held.answer.get_or_init(|| answer);
+            Ok(())
+        });
+        // The first poll checks the arguments and queues the release, ahead of the caller's next ask.
+        match runtime.enter(|| {
+            release
+                .as_mut()
+                .poll(&mut Context::from_waker(Waker::noop()))
+        }) {
+            Poll::Ready(result) => result.map_err(|it| error::of(py, it))?,
+            Poll::Pending => runtime.spawn(async {
+                if let Err(error) = release.await {
+                    tracing::warn!("a release was refused, so the estimate stays: {error}");
+                }
+            }),
+        }
+        Ok(())
     }
 }
 
@@ -73,34 +113,45 @@ impl Guard {
         actual: Bound<'_, PyAny>,
     ) -> PyResult<()> {
         let (outcome, actual) = (request::outcome(outcome)?, request::actual(actual)?);
-        let (runtime, held) = (self.held.runtime, self.held.get()?.clone());
-        self.released.store(true, Ordering::Relaxed);
-        let mut release = Box::pin(async move {
-            let _pending = held.owner.releases.token();
-            let mut locked = held.guard.write().await;
-            let Some(guard) = locked.take() else {
-                return Ok(());
-            };
-            let receipt = guard.settle_with_receipt(outcome, actual).await?;
-            if let Some(price) = receipt.price_pico_usd {
-                held.price_pico_usd.get_or_init(|| price);
-            }
-            Ok(())
-        });
-        // The first poll checks the arguments and queues the release, ahead of the caller's next ask.
-        match runtime.enter(|| {
-            release
-                .as_mut()
-                .poll(&mut Context::from_waker(Waker::noop()))
-        }) {
-            Poll::Ready(result) => result.map_err(|it| error::of(py, it))?,
-            Poll::Pending => runtime.spawn(async {
-                if let Err(error) = release.await {
-                    tracing::warn!("a release was refused, so the estimate stays: {error}");
-                }
-            }),
+        self.end(py, |guard| async move {
+            Ok((guard.settle_with_receipt(outcome, actual).await?, None))
+        })
+    }
+
+    /// Does not wait either.
+    #[pyo3(signature = (response, ended, actual = None))]
+    fn release_response(
+        &self,
+        py: Python<'_>,
+        response: &Response,
+        ended: bool,
+        actual: Option<Bound<'_, PyAny>>,
+    ) -> PyResult<()> {
+        let actual = actual.map(request::actual).transpose()?.unwrap_or_default();
+        if self.released() {
+            return Ok(());
         }
-        Ok(())
+        let response = response.take(ended)?;
+        self.end(py, |guard| async move {
+            let read = guard.settle_response(response, actual).await?;
+            Ok((read.receipt, Some((read.verdict, read.retry_in))))
+        })
+    }
+
+    /// Waits for the answer to the release. Without a response, or if the release was refused, the call has failed.
+    fn verdict(&self) -> PyResult<Operation> {
+        let held = self.held.get()?.clone();
+        if !self.released() {
+            return Err(PyRuntimeError::new_err(
+                "the call has no verdict yet: settle it first",
+            ));
+        }
+        Ok(Operation::new(self.held.runtime, async move {
+            let _answered = held.guard.read().await;
+            let read = held.answer.get().and_then(|(_, read)| *read);
+            let (verdict, retry_in) = read.unwrap_or((Verdict::Failed, Duration::ZERO));
+            Ok((verdict.as_str(), retry_in.as_secs_f64()))
+        }))
     }
 
     /// Waits for the answer to the release.
@@ -113,7 +164,7 @@ impl Guard {
         }
         Ok(Operation::new(self.held.runtime, async move {
             let _answered = held.guard.read().await;
-            Ok(held.price_pico_usd.get().copied())
+            Ok(held.answer.get().and_then(|(it, _)| it.price_pico_usd))
         }))
     }
 

@@ -14,6 +14,7 @@ mod guard;
 mod limits;
 mod log;
 mod operation;
+mod provider;
 mod request;
 mod runtime;
 mod tenant;
@@ -27,6 +28,7 @@ mod _native {
         client::{Client, Turn, check_options},
         guard::Guard,
         operation::Operation,
+        provider::{Response, estimate},
         runtime::Runtime,
         wakeups::Wakeups,
     };

@@ -1,19 +1,48 @@
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from types import GenericAlias
-from typing import Any, Generic, TypeVar, final
+from typing import Any, Generic, Literal, TypeVar, final
 
 from ._answers import Cancellation, Deferral, Settlement, Stats
 from ._call import Call
 from ._outcome import Outcome
 from ._quota import Quota, Terms
 
-__all__ = ["Client", "Guard", "Operation", "Runtime", "Ticket", "Turn", "Wakeups", "__version__", "check_options"]
+__all__ = [
+    "Client",
+    "Guard",
+    "Operation",
+    "Response",
+    "Runtime",
+    "Ticket",
+    "Turn",
+    "Wakeups",
+    "__version__",
+    "check_options",
+    "estimate",
+]
 __version__: str
 
 _T_co = TypeVar("_T_co", covariant=True)
 
 def check_options(seeds: Sequence[str], options: Mapping[str, object]) -> None: ...
+
+# Labels, cost and cost_max of a request. `host` has its port unless that is the scheme's default. `path` is as it is
+# sent, with or without the query. `body` is empty if it is a stream. A `provider` replaces the one of the host.
+def estimate(
+    host: str, path: bytes, body: bytes, provider: str | None
+) -> tuple[dict[str, str], dict[str, int], dict[str, int]]: ...
+
+# What Weir needs of a response, gathered as it passes. Takes all headers, and the seconds until they came. A call that
+# was sent and got no response has status 0.
+@final
+class Response:
+    # `method` is the request's: the body of a successful GET is not read, since its usage is that of another call.
+    def __new__(
+        cls, status: int, headers: Sequence[tuple[bytes, bytes]], headers_after: float, method: str = "POST"
+    ) -> Response: ...
+    # The next bytes of the body, without content encoding.
+    def feed(self, chunk: bytes) -> None: ...
 
 @final
 class Wakeups:
@@ -78,6 +107,12 @@ class Guard:
     def released(self) -> bool: ...
     def is_current(self) -> bool: ...
     def release(self, outcome: Outcome, actual: Mapping[str, int] | None) -> None: ...
+    # Does not wait. `ended`: the body was read to its end; a stream that has had its last event counts as ended anyway.
+    def release_response(self, response: Response, ended: bool, actual: Mapping[str, int] | None = None) -> None: ...
+    # After `release_response`: the verdict, and the seconds that the provider asks to wait. Also works in an outage.
+    def verdict(
+        self,
+    ) -> Operation[tuple[Literal["ok", "failed", "throttled", "overloaded", "exhausted", "too_large"], float]]: ...
     def price(self) -> Operation[int | None]: ...
     def renew(self) -> Operation[Guard]: ...
     def detach(self) -> str | None: ...

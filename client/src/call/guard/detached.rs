@@ -1,7 +1,8 @@
 //! Grants that were taken out of their guards, and are ended elsewhere.
 
 use super::heartbeat::{self, Schedule};
-use super::{End, Guard, Outcome, Receipt, Right, Settlement, collected, release_request};
+use super::release::{End, collected, release_request};
+use super::{Guard, Outcome, Receipt, Right, Settlement};
 use crate::call::{check_amounts, check_name};
 use crate::limits::RETRY_MAX;
 use crate::shared::Destination;

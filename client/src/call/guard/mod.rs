@@ -1,20 +1,22 @@
 //! Permission to send once.
 //!
 //! A [`Guard`] stands for a grant of the cluster ([`live_grant`]) or, during an outage, for an ungated call that has to be
-//! reported later. The caller treats both alike: it sends, and then settles the guard with what the call used. A guard that is
-//! dropped is released in the background, so that an early return or a panic leaks no grant. While it
+//! reported later. The caller treats both alike: it sends, and then settles the guard with the call's [`outcome`] or response. A
+//! guard that is dropped sends its [`release`] in the background, so that an early return or a panic leaks no grant. While it
 //! exists, it keeps its call's slots by [`heartbeat`]s. A grant can be [`detached`], and resumed or settled elsewhere.
 
 mod detached;
 pub(crate) mod heartbeat;
 mod live_grant;
+mod outcome;
+mod release;
 
 use self::heartbeat::Schedule;
 use self::live_grant::GuardTask;
 pub(crate) use self::live_grant::LiveGrant;
+pub use self::outcome::{Outcome, Receipt, ResponseReceipt, Settlement};
+use self::release::End;
 use crate::call::attempt::AttemptDriver;
-use crate::call::lateness::given_us;
-use crate::call::{check_amounts, check_dimension};
 use crate::client::Owner;
 use crate::limits::RETRY_MAX;
 use crate::lock::lock;
@@ -28,9 +30,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::TargetName;
-use weir_admission::limits::CALLER_DURATION_MAX;
 use weir_proto::frame::{Admitted, Charged};
-use weir_proto::v1::{self, CallOutcome, ExtendStatus, ReleaseRequest, ReleaseStatus};
+use weir_proto::v1::{self, ExtendStatus};
 
 /// Permission to send one call now, and the obligation to report how it ended.
 ///
@@ -71,102 +72,6 @@ enum Right {
     },
 }
 
-/// How the call ended.
-struct End {
-    outcome: Outcome,
-    actual: BTreeMap<String, u64>,
-}
-
-impl End {
-    /// Until the caller says more, assume that the call was sent: the estimate stays.
-    fn unknown() -> End {
-        End {
-            outcome: Outcome::Failed,
-            actual: BTreeMap::new(),
-        }
-    }
-}
-
-/// How a call ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// The provider served it.
-    Ok,
-    /// The provider answered 429 or equivalent.
-    Throttled {
-        /// Its Retry-After; zero if absent.
-        retry_after: Duration,
-        /// The dimension it named, for example `tokens`, if any. For statistics only.
-        dimension: Option<String>,
-    },
-    /// It was sent, or may have been, and failed for another reason.
-    Failed,
-    /// It was certainly not sent: its whole charge is refunded.
-    NotSent,
-}
-
-impl Outcome {
-    fn check(&self) -> Result<(), Error> {
-        match self {
-            Outcome::Throttled { dimension, .. } => {
-                check_dimension("dimension", dimension.as_deref())
-            }
-            Outcome::Ok | Outcome::Failed | Outcome::NotSent => Ok(()),
-        }
-    }
-
-    fn forget_dimension(&mut self) {
-        match self {
-            Outcome::Throttled { dimension, .. } => *dimension = None,
-            Outcome::Ok | Outcome::Failed | Outcome::NotSent => {}
-        }
-    }
-}
-
-/// The result of settling a guard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Settlement {
-    /// The actual use replaced the estimate.
-    Applied,
-    /// It had been settled before; nothing changed.
-    Already,
-    /// The grant had expired; its charge stayed.
-    Expired,
-    /// The cluster no longer remembers the grant.
-    Unknown,
-    /// No answer yet: the background task retries for up to ten seconds from the first try.
-    Pending,
-    /// The call went out ungated: its use is reported when the cluster answers again.
-    Recorded,
-}
-
-/// The result of settling a call, with its price.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Receipt {
-    /// What became of the grant.
-    pub settlement: Settlement,
-    /// What the ledger has booked for the call, in 10^-12 USD. `None` if the policy has no prices, or the settlement is
-    /// unknown, pending or that of an ungated call.
-    pub price_pico_usd: Option<u64>,
-}
-
-impl Receipt {
-    fn of(answer: &v1::ReleaseResponse) -> Receipt {
-        Receipt {
-            settlement: settlement_of(answer.status()),
-            price_pico_usd: answer.price_pico_usd,
-        }
-    }
-
-    fn without_price(settlement: Settlement) -> Receipt {
-        Receipt {
-            settlement,
-            price_pico_usd: None,
-        }
-    }
-}
-
 /// The answer to [`Guard::extend`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extension {
@@ -181,56 +86,6 @@ pub enum Extension {
     Unknown,
     /// The call went out ungated: there is no grant.
     Ungated,
-}
-
-/// The request that ends a grant.
-fn release_request(
-    target: &TargetName,
-    grant: v1::Grant,
-    outcome: Outcome,
-    actual: BTreeMap<String, u64>,
-    sent_late: Option<Duration>,
-) -> ReleaseRequest {
-    let mut throttled_dimension = String::new();
-    let (outcome, retry_after) = match outcome {
-        Outcome::Ok => (CallOutcome::Ok, Duration::ZERO),
-        Outcome::Throttled {
-            retry_after,
-            dimension,
-        } => {
-            throttled_dimension = dimension.unwrap_or_default();
-            (CallOutcome::Throttled, retry_after)
-        }
-        Outcome::Failed => (CallOutcome::Failed, Duration::ZERO),
-        Outcome::NotSent => (CallOutcome::NotSent, Duration::ZERO),
-    };
-    let retry_after_us = u64::try_from(retry_after.as_micros()).unwrap_or(u64::MAX);
-    ReleaseRequest {
-        target: target.as_str().to_owned(),
-        grant: Some(grant),
-        actual,
-        outcome: outcome.into(),
-        retry_after_us: retry_after_us.min(CALLER_DURATION_MAX),
-        throttled_dimension,
-        sent_late_us: sent_late.map_or(0, given_us),
-        response: None,
-    }
-}
-
-fn settlement_of(status: ReleaseStatus) -> Settlement {
-    match status {
-        ReleaseStatus::Applied => Settlement::Applied,
-        ReleaseStatus::Already => Settlement::Already,
-        ReleaseStatus::Expired => Settlement::Expired,
-        ReleaseStatus::Unknown | ReleaseStatus::Unspecified => Settlement::Unknown,
-    }
-}
-
-fn collected<N: Into<String>>(units: impl IntoIterator<Item = (N, u64)>) -> BTreeMap<String, u64> {
-    units
-        .into_iter()
-        .map(|(name, units)| (name.into(), units))
-        .collect()
 }
 
 impl Guard {
@@ -384,77 +239,6 @@ impl Guard {
         )))
     }
 
-    /// Settles the call with its actual use. Dimensions that are not given keep their estimate.
-    ///
-    /// Returns within [`crate::Options::answer_within`]: without an answer by then the result is
-    /// [`Settlement::Pending`] and the background task continues. Safe to repeat. Errors are invalid arguments
-    /// or [`Error::Internal`].
-    pub async fn settle<N: Into<String>>(
-        self,
-        outcome: Outcome,
-        actual: impl IntoIterator<Item = (N, u64)>,
-    ) -> Result<Settlement, Error> {
-        Ok(self.settle_with_receipt(outcome, actual).await?.settlement)
-    }
-
-    /// Like [`Guard::settle`], and also returns the call's price.
-    ///
-    /// # Errors
-    /// The same as [`Guard::settle`].
-    pub async fn settle_with_receipt<N: Into<String>>(
-        mut self,
-        outcome: Outcome,
-        actual: impl IntoIterator<Item = (N, u64)>,
-    ) -> Result<Receipt, Error> {
-        let actual = collected(actual);
-        let mut end = End {
-            outcome,
-            actual: BTreeMap::new(),
-        };
-        let mut checked = end.outcome.check();
-        if checked.is_err() {
-            end.outcome.forget_dimension();
-        }
-        match check_amounts("actual", &actual) {
-            Ok(_) => end.actual = actual,
-            Err(error) => checked = Err(error),
-        }
-        match &self.right {
-            Right::Ungated { key, .. } => {
-                let mut ungated = lock(&self.owner.shared.ungated);
-                let (recorded, settlement) = match &end.outcome {
-                    Outcome::NotSent => (ungated.forget(key), Settlement::Applied),
-                    Outcome::Ok | Outcome::Throttled { .. } | Outcome::Failed => {
-                        (ungated.settle(key, &end.actual), Settlement::Recorded)
-                    }
-                };
-                drop(ungated);
-                checked?;
-                let settlement = if recorded {
-                    settlement
-                } else {
-                    Settlement::Already
-                };
-                return Ok(Receipt::without_price(settlement));
-            }
-            Right::Granted { grant } if end.outcome == Outcome::NotSent => {
-                grant.count_last_check(&self.owner.shared);
-            }
-            Right::Granted { .. } | Right::Resumed { .. } => {}
-        }
-        self.confirmation = None;
-        self.heartbeats = None;
-        // If this future is dropped while it waits, the background task sends the same release.
-        self.end = Some(end);
-        checked?;
-        self.release().await
-    }
-
-    /// Refunds the whole charge. Only for calls that were certainly not sent.
-    pub async fn not_sent(self) -> Result<Settlement, Error> {
-        self.settle(Outcome::NotSent, [("", 0); 0]).await
-    }
-
     /// Takes the grant out of its guard, to be settled later with [`crate::Client::settle`], perhaps by another
     /// process. If that never happens, it expires and its estimate stays. `None` for an ungated call, whose
     /// estimate is reported.
@@ -489,67 +273,6 @@ impl Guard {
             ExtendStatus::Ended => Extension::Ended,
             ExtendStatus::Unknown | ExtendStatus::Unspecified => Extension::Unknown,
         })
-    }
-
-    /// Releases the grant now, or leaves it to the background task.
-    async fn release(mut self) -> Result<Receipt, Error> {
-        let Some(request) = self.release_request() else {
-            return Ok(Receipt::without_price(Settlement::Already));
-        };
-        let shared = self.owner.shared.clone();
-        let shard = shared.shard_of(&self.target);
-        if shared.shard_table.is_out(shard) {
-            return Ok(Receipt::without_price(Settlement::Pending));
-        }
-        let destination = Destination::Target(self.target.clone());
-        let until = Instant::now() + shared.answer_within(shard);
-        self.released = true;
-        match shared
-            .deliver_on(
-                &destination,
-                request,
-                shared.options.try_timeout,
-                until,
-                false,
-            )
-            .await
-        {
-            Ok(answer) => {
-                self.end = None;
-                Ok(Receipt::of(&answer))
-            }
-            // Dropping the guard queues the release.
-            Err(failure) if !failure.is_fault() => Ok(Receipt::without_price(Settlement::Pending)),
-            Err(failure) => {
-                self.end = None;
-                Err(failure.into_error())
-            }
-        }
-    }
-
-    fn release_request(&self) -> Option<ReleaseRequest> {
-        let end = self.end.as_ref()?;
-        let (id, sent_late) = match &self.right {
-            Right::Granted { grant } => (grant.id, Some(lock(&grant.lateness).late_by())),
-            Right::Resumed { id } => (*id, None),
-            Right::Ungated { .. } => return None,
-        };
-        Some(release_request(
-            &self.target,
-            id,
-            end.outcome.clone(),
-            end.actual.clone(),
-            sent_late,
-        ))
-    }
-}
-
-impl Drop for Guard {
-    fn drop(&mut self) {
-        if let Some(request) = self.release_request() {
-            let target = self.target.clone();
-            self.owner.release_later(target, request, self.released);
-        }
     }
 }
 

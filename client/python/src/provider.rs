@@ -1,0 +1,75 @@
+//! The estimate of a request and the reading of a response, for the transports.
+
+use crate::lock;
+use pyo3::exceptions::PyRuntimeError;
+use pyo3::prelude::*;
+use pyo3::pybacked::PyBackedBytes;
+use pyo3::types::PyDict;
+use std::sync::Mutex;
+use std::time::Duration;
+use weir_client::provider::{self, Estimate};
+
+type Dict<'py> = Bound<'py, PyDict>;
+
+/// The labels, cost and cost_max of a request.
+#[pyfunction]
+pub(crate) fn estimate<'py>(
+    py: Python<'py>,
+    host: &str,
+    path: &[u8],
+    body: &[u8],
+    provider: Option<&str>,
+) -> PyResult<(Dict<'py>, Dict<'py>, Dict<'py>)> {
+    let path = String::from_utf8_lossy(path);
+    let estimate = Estimate::new(provider.unwrap_or(host), &path, body);
+    let (labels, cost, cost_max) = (PyDict::new(py), PyDict::new(py), PyDict::new(py));
+    for (name, value) in estimate.labels() {
+        labels.set_item(name, value)?;
+    }
+    for (dimension, units, units_max) in estimate.costs() {
+        cost.set_item(dimension, units)?;
+        if units_max > units {
+            cost_max.set_item(dimension, units_max)?;
+        }
+    }
+    Ok((labels, cost, cost_max))
+}
+
+/// The Rust client's response; `None` once a release has taken it.
+#[pyclass(frozen, module = "weir_client._native")]
+pub(crate) struct Response(Mutex<Option<provider::Response>>);
+
+impl Response {
+    pub(crate) fn take(&self, has_ended: bool) -> PyResult<provider::Response> {
+        let mut response = lock(&self.0)
+            .take()
+            .ok_or_else(|| PyRuntimeError::new_err("the response has settled a call already"))?;
+        if has_ended {
+            response.end();
+        }
+        Ok(response)
+    }
+}
+
+#[pymethods]
+impl Response {
+    #[new]
+    #[pyo3(signature = (status, headers, headers_after, method = "POST"))]
+    fn new(
+        status: u16,
+        headers: Vec<(PyBackedBytes, PyBackedBytes)>,
+        headers_after: f64,
+        method: &str,
+    ) -> Response {
+        let after = Duration::try_from_secs_f64(headers_after).unwrap_or_default();
+        let response = provider::Response::new(method, status, headers, after);
+        Response(Mutex::new(Some(response)))
+    }
+
+    /// Another thread may have closed the stream and released its call meanwhile.
+    fn feed(&self, chunk: &[u8]) {
+        if let Some(response) = &mut *lock(&self.0) {
+            response.feed(chunk);
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! Ending a guard: with an outcome, with the provider's response, or by dropping it.
+
+use super::{Guard, Outcome, Receipt, ResponseReceipt, Right, Settlement};
+use crate::Error;
+use crate::call::check_amounts;
+use crate::call::lateness::given_us;
+use crate::lock::lock;
+use crate::provider::{Response, Verdict, local};
+use crate::shared::Destination;
+use crate::transport::failure::Cause;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_admission::TargetName;
+use weir_admission::limits::CALLER_DURATION_MAX;
+use weir_proto::v1::{self, CallOutcome, ReleaseRequest};
+
+/// How the call ended.
+pub(super) struct End {
+    outcome: Outcome,
+    actual: BTreeMap<String, u64>,
+    /// With it, `outcome` is only this client's guess.
+    response: Option<Box<v1::ProviderResponse>>,
+}
+
+impl End {
+    /// Until the caller says more, assume that the call was sent: the estimate stays.
+    pub(super) fn unknown() -> End {
+        End {
+            outcome: Outcome::Failed,
+            actual: BTreeMap::new(),
+            response: None,
+        }
+    }
+
+    /// Puts the response's usage in its place, if no node will read it. False if there is none.
+    fn read_locally(&mut self, charged: &BTreeMap<String, u64>) -> bool {
+        let Some(response) = self.response.take() else {
+            return false;
+        };
+        local::add_usage(&response, charged, &mut self.actual);
+        true
+    }
+}
+
+/// The request that ends a grant.
+pub(super) fn release_request(
+    target: &TargetName,
+    grant: v1::Grant,
+    outcome: Outcome,
+    actual: BTreeMap<String, u64>,
+    sent_late: Option<Duration>,
+) -> ReleaseRequest {
+    let mut throttled_dimension = String::new();
+    let (outcome, retry_after) = match outcome {
+        Outcome::Ok => (CallOutcome::Ok, Duration::ZERO),
+        Outcome::Throttled {
+            retry_after,
+            dimension,
+        } => {
+            throttled_dimension = dimension.unwrap_or_default();
+            (CallOutcome::Throttled, retry_after)
+        }
+        Outcome::Failed => (CallOutcome::Failed, Duration::ZERO),
+        Outcome::NotSent => (CallOutcome::NotSent, Duration::ZERO),
+    };
+    let retry_after_us = u64::try_from(retry_after.as_micros()).unwrap_or(u64::MAX);
+    ReleaseRequest {
+        target: target.as_str().to_owned(),
+        grant: Some(grant),
+        actual,
+        outcome: outcome.into(),
+        retry_after_us: retry_after_us.min(CALLER_DURATION_MAX),
+        throttled_dimension,
+        sent_late_us: sent_late.map_or(0, given_us),
+        response: None,
+    }
+}
+
+pub(super) fn collected<N: Into<String>>(
+    units: impl IntoIterator<Item = (N, u64)>,
+) -> BTreeMap<String, u64> {
+    units
+        .into_iter()
+        .map(|(name, units)| (name.into(), units))
+        .collect()
+}
+
+impl Guard {
+    /// Settles the call with its actual use. Dimensions that are not given keep their estimate.
+    ///
+    /// Returns within [`crate::Options::answer_within`]: without an answer by then the result is
+    /// [`Settlement::Pending`] and the background task continues. Safe to repeat. Errors are invalid arguments
+    /// or [`Error::Internal`].
+    pub async fn settle<N: Into<String>>(
+        self,
+        outcome: Outcome,
+        actual: impl IntoIterator<Item = (N, u64)>,
+    ) -> Result<Settlement, Error> {
+        Ok(self.settle_with_receipt(outcome, actual).await?.settlement)
+    }
+
+    /// Like [`Guard::settle`], and also returns the call's price.
+    ///
+    /// # Errors
+    /// The same as [`Guard::settle`].
+    pub async fn settle_with_receipt<N: Into<String>>(
+        mut self,
+        outcome: Outcome,
+        actual: impl IntoIterator<Item = (N, u64)>,
+    ) -> Result<Receipt, Error> {
+        if let Some(receipt) = self.end_with(outcome, collected(actual), None)? {
+            return Ok(receipt);
+        }
+        Ok(Receipt::of_release(self.release().await?.as_ref()))
+    }
+
+    /// Settles the call with the provider's response, from which the cluster takes outcome, use and the provider's limits.
+    /// What `actual` says wins over the response's usage.
+    ///
+    /// Returns within [`crate::Options::answer_within`], with a verdict also in an outage. An ungated call is reported with
+    /// the usage that OpenAI, Anthropic, Gemini or Bedrock would mean, and its headers are lost.
+    ///
+    /// # Errors
+    /// The same as [`Guard::settle`].
+    pub async fn settle_response<N: Into<String>>(
+        mut self,
+        response: Response,
+        actual: impl IntoIterator<Item = (N, u64)>,
+    ) -> Result<ResponseReceipt, Error> {
+        let response = v1::ProviderResponse::from(response);
+        let (verdict, retry_in) = local::verdict(&response);
+        let unread = |receipt| ResponseReceipt {
+            receipt,
+            verdict,
+            retry_in,
+            is_local: true,
+        };
+        let outcome = local::outcome(&response);
+        if let Some(receipt) = self.end_with(outcome, collected(actual), Some(response))? {
+            return Ok(unread(receipt));
+        }
+        let answer = self.release().await?;
+        let receipt = Receipt::of_release(answer.as_ref());
+        let read = answer.and_then(|it| {
+            Some(ResponseReceipt {
+                receipt,
+                verdict: Verdict::of(it.verdict())?,
+                retry_in: Duration::from_micros(it.retry_in_us.min(CALLER_DURATION_MAX)),
+                is_local: false,
+            })
+        });
+        Ok(read.unwrap_or_else(|| unread(receipt)))
+    }
+
+    /// Like [`Guard::settle_response`], but leaves the release to the background task. Works on any thread, also outside a
+    /// runtime and in a destructor.
+    pub fn settle_response_later(mut self, response: Response) {
+        let response = v1::ProviderResponse::from(response);
+        let outcome = local::outcome(&response);
+        // Only a caller's own amounts and dimensions can be invalid.
+        let _valid = self.end_with(outcome, BTreeMap::new(), Some(response));
+    }
+
+    /// Refunds the whole charge. Only for calls that were certainly not sent.
+    pub async fn not_sent(self) -> Result<Settlement, Error> {
+        self.settle(Outcome::NotSent, [("", 0); 0]).await
+    }
+
+    /// Notes how the call ended, without what is invalid, so that dropping the guard releases it so. An ungated call has no
+    /// release, and gets its receipt at once.
+    fn end_with(
+        &mut self,
+        outcome: Outcome,
+        actual: BTreeMap<String, u64>,
+        response: Option<v1::ProviderResponse>,
+    ) -> Result<Option<Receipt>, Error> {
+        let mut end = End {
+            outcome,
+            actual: BTreeMap::new(),
+            response: response.map(Box::new),
+        };
+        let mut checked = end.outcome.check();
+        if checked.is_err() {
+            end.outcome.forget_dimension();
+        }
+        match check_amounts("actual", &actual) {
+            Ok(_) => end.actual = actual,
+            Err(error) => checked = Err(error),
+        }
+        match &self.right {
+            Right::Ungated { key, .. } => {
+                end.read_locally(self.charged.get());
+                let mut ungated = lock(&self.owner.shared.ungated);
+                let (recorded, settlement) = match &end.outcome {
+                    Outcome::NotSent => (ungated.forget(key), Settlement::Applied),
+                    Outcome::Ok | Outcome::Throttled { .. } | Outcome::Failed => {
+                        (ungated.settle(key, &end.actual), Settlement::Recorded)
+                    }
+                };
+                let settlement = if recorded {
+                    settlement
+                } else {
+                    Settlement::Already
+                };
+                return checked.map(|()| Some(Receipt::without_price(settlement)));
+            }
+            Right::Granted { grant } if end.outcome == Outcome::NotSent => {
+                grant.count_last_check(&self.owner.shared);
+            }
+            Right::Granted { .. } | Right::Resumed { .. } => {}
+        }
+        self.confirmation = None;
+        self.heartbeats = None;
+        self.end = Some(end);
+        checked.map(|()| None)
+    }
+
+    /// Releases the grant now. `None` if that is left to the background task, as it is if this future is dropped.
+    async fn release(mut self) -> Result<Option<v1::ReleaseResponse>, Error> {
+        let shared = self.owner.shared.clone();
+        let shard = shared.shard_of(&self.target);
+        if shared.shard_table.is_out(shard) {
+            return Ok(None);
+        }
+        let destination = Destination::Target(self.target.clone());
+        let until = Instant::now() + shared.answer_within(shard);
+        while let Some(request) = self.release_request() {
+            self.released = true;
+            let timeout = shared.options.try_timeout;
+            let delivery = shared.deliver_on(&destination, request, timeout, until, false);
+            let failure = match delivery.await {
+                Ok(answer) => {
+                    self.end = None;
+                    return Ok(Some(answer));
+                }
+                Err(failure) if !failure.is_fault() => break,
+                Err(failure) => failure,
+            };
+            // A node from before responses insists on an outcome.
+            let is_invalid =
+                matches!(&failure.cause, Cause::Fault(it) if matches!(**it, Error::Invalid { .. }));
+            let end = self.end.as_mut().filter(|_| is_invalid);
+            if !end.is_some_and(|it| it.read_locally(self.charged.get())) {
+                self.end = None;
+                return Err(failure.into_error());
+            }
+        }
+        Ok(None)
+    }
+
+    fn release_request(&self) -> Option<ReleaseRequest> {
+        let end = self.end.as_ref()?;
+        let (id, sent_late) = match &self.right {
+            Right::Granted { grant } => (grant.id, Some(lock(&grant.lateness).late_by())),
+            Right::Resumed { id } => (*id, None),
+            Right::Ungated { .. } => return None,
+        };
+        let (outcome, actual) = (end.outcome.clone(), end.actual.clone());
+        let mut request = release_request(&self.target, id, outcome, actual, sent_late);
+        if let Some(response) = &end.response {
+            // An outcome would win over the node's verdict, so only a certain one is sent.
+            if end.outcome != Outcome::Ok && response.status != 0 {
+                request.set_outcome(CallOutcome::Unspecified);
+                request.retry_after_us = 0;
+            }
+            request.response = Some(v1::ProviderResponse::clone(response));
+        }
+        Some(request)
+    }
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        if let Some(request) = self.release_request() {
+            let target = self.target.clone();
+            self.owner.release_later(target, request, self.released);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! What the host and the path of a request say: the provider, perhaps the model, and the kind of work.
+
+/// Hosts and their profiles. A `*` stands for any text.
+const HOSTS: [(&str, &str); 14] = [
+    ("api.openai.com", "openai"),
+    ("*.api.openai.com", "openai"),
+    ("api.anthropic.com", "anthropic"),
+    ("*.openai.azure.com", "azure"),
+    ("*.cognitiveservices.azure.com", "azure"),
+    ("*.services.ai.azure.com", "azure"),
+    ("generativelanguage.googleapis.com", "gemini"),
+    ("*aiplatform.googleapis.com", "gemini"),
+    ("bedrock-runtime*.amazonaws.com", "bedrock"),
+    ("api.groq.com", "groq"),
+    ("api.mistral.ai", "mistral"),
+    ("codestral.mistral.ai", "mistral"),
+    ("openrouter.ai", "openrouter"),
+    ("api.github.com", "github"),
+];
+
+/// The profile of a well-known host, which is in lower case.
+pub(super) fn profile_of(host: &str) -> Option<&'static str> {
+    let matches = |pattern: &str| match pattern.split_once('*') {
+        Some((start, end)) => host.strip_prefix(start).is_some_and(|it| it.ends_with(end)),
+        None => host == pattern,
+    };
+    HOSTS.iter().find(|it| matches(it.0)).map(|it| it.1)
+}
+
+/// What a request asks a model to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Work {
+    /// To write an answer.
+    Generates,
+    /// Only to read, as for embeddings.
+    Reads,
+    /// Nothing: tokens are counted, under other limits than the model's.
+    Counts,
+    /// The path does not say.
+    Unknown,
+}
+
+/// The work that the end of a path names.
+pub(super) fn work_of(path: &str) -> Work {
+    let last = path.trim_end_matches('/').rsplit(['/', ':']).next();
+    match last.unwrap_or_default() {
+        "completions" | "responses" => Work::Generates,
+        "embeddings" | "embed" | "embedContent" | "batchEmbedContents" | "moderations"
+        | "rerank" | "speech" | "generations" => Work::Reads,
+        "count_tokens" | "count-tokens" | "countTokens" | "input_tokens" | "tokenize" => {
+            Work::Counts
+        }
+        _ => Work::Unknown,
+    }
+}
+
+/// The model in a path of Azure, Gemini or Bedrock.
+pub(super) fn model_of(path: &str) -> Option<String> {
+    let azure = || {
+        Some(
+            path.split_once("/openai/deployments/")?
+                .1
+                .split_once('/')?
+                .0,
+        )
+    };
+    let gemini = || {
+        let (_, rest) = (path.rsplit_once("/models/")).or(path.split_once("/tunedModels/"))?;
+        let (model, method) = rest.rsplit_once(':')?;
+        let is_call = method.ends_with("Content")
+            || method.ends_with("Contents")
+            || method.to_ascii_lowercase().contains("predict");
+        is_call.then_some(model)
+    };
+    let bedrock = || {
+        let (model, method) = path.split_once("/model/")?.1.rsplit_once('/')?;
+        (method.starts_with("converse") || method.starts_with("invoke")).then_some(model)
+    };
+    azure().or_else(gemini).or_else(bedrock).map(decoded)
+}
+
+/// Without percent-encoding, which the ids and ARNs of Bedrock have.
+fn decoded(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut bytes = Vec::from(parts.next().unwrap_or_default());
+    for part in parts {
+        let escape = part.split_at_checked(2);
+        match escape.and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest))) {
+            Some((byte, rest)) => bytes.extend([byte].into_iter().chain(rest.bytes())),
+            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
+        }
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}

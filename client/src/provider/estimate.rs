@@ -1,0 +1,127 @@
+//! The labels and costs of an HTTP request.
+
+use super::endpoint::{self, Work};
+use super::request_body::RequestBody;
+use crate::Call;
+use crate::limits::{ATTACHMENT_TOKENS, ESTIMATE_TOKENS_MAX, OUTPUT_TOKENS_DEFAULT};
+use weir_admission::limits::NAME_BYTES_MAX;
+
+/// Profiles whose limits count what a call may use. Without a maximum in the request, they reserve no output.
+const RESERVING: [&str; 2] = ["openai", "azure"];
+
+/// What a request is for, and between which bounds its cost lies.
+///
+/// Every request costs 1 in `requests`. One whose JSON body gives a model a prompt also costs `input_tokens`,
+/// `output_tokens`, and their sum in `tokens`:
+///
+/// - The input is an eighth to a quarter of the body's bytes, or to a half for Anthropic's models. An image, sound or file
+///   in base64 adds 2000 tokens to the upper bound, whatever its size.
+/// - The output is 0 to the request's maximum, or else 4096, for each answer that it asks for. Embeddings have none. At
+///   OpenAI and Azure, only a maximum in the request counts in `tokens`, as it does in their limits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Estimate {
+    provider: Option<String>,
+    model: Option<String>,
+    tokens: Option<Tokens>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Tokens {
+    input: u64,
+    input_max: u64,
+    output_max: u64,
+    sum_max: u64,
+}
+
+impl Estimate {
+    /// Estimates a request. `host` has its port unless that is the scheme's default; a profile's name may take its place.
+    /// `path` may have a query. `body` is empty if there is none, or if it is a stream.
+    pub fn new(host: &str, path: &str, body: &[u8]) -> Estimate {
+        let profile = endpoint::profile_of(&host.to_ascii_lowercase());
+        let provider = profile.unwrap_or(host);
+        let path = path.split('?').next().unwrap_or_default();
+        let (work, in_path) = (endpoint::work_of(path), endpoint::model_of(path));
+        let mut estimate = Estimate {
+            provider: label(provider),
+            model: None,
+            tokens: None,
+        };
+        if work == Work::Counts {
+            return estimate;
+        }
+        // Other APIs have fields named `model` too, and each value would get an account.
+        let body = RequestBody::read(body).filter(|it| {
+            in_path.is_some() || (it.has_prompt && (it.model.is_some() || work == Work::Generates))
+        });
+        let model = in_path.as_deref().or_else(|| {
+            let model = body.as_ref()?.model.as_deref()?;
+            let short = model.strip_prefix("models/");
+            short.filter(|_| provider == "gemini").or(Some(model))
+        });
+        estimate.model = model.and_then(label);
+        let model = model.unwrap_or_default();
+        estimate.tokens = body.as_ref().map(|it| tokens(it, work, provider, model));
+        estimate
+    }
+
+    /// The label `provider`, which is a profile's name or else the host, and the label `model` if the request names one.
+    pub fn labels(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        [("provider", &self.provider), ("model", &self.model)]
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value.as_deref()?)))
+    }
+
+    /// Each dimension with its lower and its upper bound.
+    pub fn costs(&self) -> impl Iterator<Item = (&'static str, u64, u64)> + use<> {
+        let tokens = self.tokens.map(|it| {
+            [
+                ("tokens", it.input, it.sum_max),
+                ("input_tokens", it.input, it.input_max),
+                ("output_tokens", 0, it.output_max),
+            ]
+        });
+        std::iter::once(("requests", 1, 1)).chain(tokens.into_iter().flatten())
+    }
+
+    /// Gives a call these labels and costs.
+    pub fn apply_to(&self, mut call: Call) -> Call {
+        for (name, value) in self.labels() {
+            call = call.label(name, value);
+        }
+        for (dimension, units, units_max) in self.costs() {
+            call = call.cost(dimension, units);
+            if units_max > units {
+                call = call.cost_max(dimension, units_max);
+            }
+        }
+        call
+    }
+}
+
+fn tokens(body: &RequestBody, work: Work, provider: &str, model: &str) -> Tokens {
+    // Recorded medians are 5.2 bytes a token at OpenAI and 2.0 at Anthropic, which adds prompts of its own for tools.
+    let is_dense = provider == "anthropic" || model.contains("claude");
+    let text_max = body.text_bytes.div_ceil(if is_dense { 2 } else { 4 });
+    let input_max = (text_max + body.attachments * ATTACHMENT_TOKENS).min(ESTIMATE_TOKENS_MAX);
+    let for_all_answers = |each: u64| {
+        if work == Work::Reads || model.contains("embed") {
+            return 0;
+        }
+        each.saturating_mul(body.answers.unwrap_or(1))
+            .min(ESTIMATE_TOKENS_MAX)
+    };
+    let output_max = for_all_answers(body.output_max.unwrap_or(OUTPUT_TOKENS_DEFAULT));
+    let is_unreserved = body.output_max.is_none() && RESERVING.contains(&provider);
+    Tokens {
+        input: body.text_bytes.div_ceil(8).min(input_max),
+        input_max,
+        output_max,
+        sum_max: input_max + if is_unreserved { 0 } else { output_max },
+    }
+}
+
+/// The text as a valid value of a label; `None` if it is empty.
+fn label(text: &str) -> Option<String> {
+    let start = text.get(..text.floor_char_boundary(NAME_BYTES_MAX))?;
+    (!start.is_empty()).then(|| start.replace(char::is_control, "_"))
+}

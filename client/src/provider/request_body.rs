@@ -1,0 +1,133 @@
+//! The few facts of a request's JSON that its cost depends on, found in one pass that jumps over strings.
+
+use crate::limits::ATTACHMENT_BYTES_MIN;
+use memchr::{memchr, memmem};
+
+/// What a body says.
+#[derive(Debug, Default)]
+pub(super) struct RequestBody {
+    pub(super) model: Option<String>,
+    /// True if it has a field in which models take their input.
+    pub(super) has_prompt: bool,
+    /// The most tokens of one answer.
+    pub(super) output_max: Option<u64>,
+    /// How many answers it asks for.
+    pub(super) answers: Option<u64>,
+    /// Its size without the attachments.
+    pub(super) text_bytes: u64,
+    /// Images, sounds and files in base64.
+    pub(super) attachments: u64,
+}
+
+impl RequestBody {
+    /// `None` unless the body is a JSON object. Malformed JSON is read as far as it goes.
+    pub(super) fn read(body: &[u8]) -> Option<RequestBody> {
+        let mut rest = body.trim_ascii_start().strip_prefix(b"{")?;
+        let mut found = RequestBody {
+            text_bytes: body.len() as u64,
+            ..RequestBody::default()
+        };
+        let (mut depth, mut top_key, mut key) = (1_usize, &b""[..], &b""[..]);
+        while let Some((byte, after)) = rest.split_first().filter(|_| depth > 0) {
+            rest = after;
+            match byte {
+                b'{' | b'[' => depth += 1,
+                b'}' | b']' => depth -= 1,
+                b'"' => {
+                    let text;
+                    (text, rest) = split_string(rest);
+                    let Some(value) = rest.trim_ascii_start().strip_prefix(b":") else {
+                        found.note_text(depth, key, text);
+                        continue;
+                    };
+                    (key, rest) = (text, value.trim_ascii_start());
+                    if depth == 1 {
+                        top_key = key;
+                        found.note_field(key, rest);
+                    } else if depth == 2 {
+                        found.note_setting(top_key, key, rest);
+                    }
+                }
+                _ => {}
+            }
+        }
+        Some(found)
+    }
+
+    fn note_field(&mut self, key: &[u8], value: &[u8]) {
+        match key {
+            b"messages" | b"input" | b"prompt" | b"contents" | b"inputs" | b"texts"
+            | b"documents" => self.has_prompt = true,
+            b"max_tokens" | b"max_completion_tokens" | b"max_output_tokens" => {
+                self.output_max = self.output_max.max(count(value));
+            }
+            b"n" => self.answers = count(value),
+            _ => {}
+        }
+    }
+
+    fn note_setting(&mut self, parent: &[u8], key: &[u8], value: &[u8]) {
+        match (parent, key) {
+            (
+                b"generationConfig" | b"generation_config",
+                b"maxOutputTokens" | b"max_output_tokens",
+            )
+            | (b"inferenceConfig", b"maxTokens") => {
+                self.output_max = self.output_max.max(count(value));
+            }
+            (
+                b"generationConfig" | b"generation_config",
+                b"candidateCount" | b"candidate_count",
+            ) => {
+                self.answers = count(value);
+            }
+            _ => {}
+        }
+    }
+
+    fn note_text(&mut self, depth: usize, key: &[u8], text: &[u8]) {
+        if depth == 1 && key == b"model" {
+            self.model = Some(super::lexer::unescaped(text));
+        } else if is_attachment(key, text) {
+            self.text_bytes -= text.len() as u64;
+            self.attachments += 1;
+        }
+    }
+}
+
+/// The string that `rest` is in, and what follows its closing quote.
+fn split_string(rest: &[u8]) -> (&[u8], &[u8]) {
+    let mut from = 0;
+    while let Some(found) = rest.get(from..).and_then(|it| memchr(b'"', it)) {
+        let (text, after) = rest.split_at(from + found);
+        if text.iter().rev().take_while(|it| **it == b'\\').count() % 2 == 0 {
+            return (text, after.get(1..).unwrap_or_default());
+        }
+        from += found + 1;
+    }
+    (rest, &[])
+}
+
+/// The positive number with which `value` begins. Some servers take -1 for "no limit".
+fn count(value: &[u8]) -> Option<u64> {
+    let is_of_number = |it: &&u8| it.is_ascii_digit() || b".eE+".contains(it);
+    let digits = value.get(..value.iter().take_while(is_of_number).count())?;
+    let number: f64 = str::from_utf8(digits).ok()?.parse().ok()?;
+    (number >= 1.0).then_some(number as u64)
+}
+
+fn is_attachment(key: &[u8], text: &[u8]) -> bool {
+    let Some(start) = text.get(..ATTACHMENT_BYTES_MIN) else {
+        return false;
+    };
+    if start.starts_with(b"data:") && memmem::find(start, b";base64,").is_some() {
+        return true;
+    }
+    // A prompt is text even if it looks like base64, as a gene does.
+    let is_prompt = matches!(
+        key,
+        b"content" | b"text" | b"prompt" | b"input" | b"inputs" | b"system" | b"instructions"
+    );
+    let is_base64 = |it: &u8| it.is_ascii_alphanumeric() || b"+/=-_\\".contains(it);
+    !is_prompt && start.iter().all(is_base64)
+}

@@ -1,0 +1,175 @@
+//! Finds the JSON in a body: all of it, or the data of its server-sent events.
+//!
+//! The first byte decides which, because servers and proxies often name the wrong content type.
+
+use super::finder::{Finder, Progress};
+use super::lexer::Lexer;
+use super::redact::{self, Quotes};
+use crate::limits::{ERROR_BYTES_MAX, JSON_TEXT_BYTES_MAX, USAGE_BYTES_MAX};
+use memchr::memchr2;
+use serde_json::{Map, Value};
+
+/// Enough of a line to tell `data:` and `event: error` from all others.
+const LINE_START_BYTES: usize = 16;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Format {
+    Unknown,
+    Json,
+    Lines,
+}
+
+#[derive(Debug)]
+pub(super) struct Stream {
+    format: Format,
+    /// True if the status says that the body is an error.
+    is_error: bool,
+    lexer: Lexer,
+    finder: Finder,
+    line_start: Vec<u8>,
+    is_in_data: bool,
+    /// True if the last byte was a carriage return, so that a line feed now ends no further line.
+    follows_return: bool,
+    has_events: bool,
+    /// The beginning of an error that is not JSON.
+    plain: Vec<u8>,
+}
+
+/// What a body had.
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    pub(super) usage: String,
+    pub(super) error: String,
+    pub(super) is_partial: bool,
+}
+
+impl Stream {
+    pub(super) fn new(status: u16) -> Stream {
+        let quotes = match status {
+            429 => Quotes::Keep,
+            _ => Quotes::Remove,
+        };
+        Stream {
+            format: Format::Unknown,
+            is_error: status >= 400,
+            lexer: Lexer::default(),
+            finder: Finder::new(status >= 400, quotes),
+            line_start: Vec::new(),
+            is_in_data: false,
+            follows_return: false,
+            has_events: false,
+            plain: Vec::new(),
+        }
+    }
+
+    pub(super) fn feed(&mut self, mut bytes: &[u8]) {
+        if self.format == Format::Unknown {
+            let is_padding =
+                |it: &&u8| it.is_ascii_whitespace() || "\u{feff}".as_bytes().contains(it);
+            (_, bytes) = bytes.split_at(bytes.iter().take_while(is_padding).count());
+            self.format = match bytes.first() {
+                None => Format::Unknown,
+                Some(b'{' | b'[') => Format::Json,
+                Some(_) => Format::Lines,
+            };
+        }
+        match self.format {
+            Format::Unknown => {}
+            Format::Json => self.lexer.feed(bytes, &mut self.finder),
+            Format::Lines => self.feed_lines(bytes),
+        }
+    }
+
+    fn feed_lines(&mut self, mut bytes: &[u8]) {
+        if self.is_error {
+            let room = JSON_TEXT_BYTES_MAX - self.plain.len();
+            self.plain.extend(bytes.iter().take(room));
+        }
+        while !bytes.is_empty() {
+            if std::mem::take(&mut self.follows_return) {
+                bytes = bytes.strip_prefix(b"\n").unwrap_or(bytes);
+            }
+            let end = memchr2(b'\n', b'\r', bytes).unwrap_or(bytes.len());
+            let (part, rest) = bytes.split_at(end);
+            self.continue_line(part);
+            let Some((ending, rest)) = rest.split_first() else {
+                return;
+            };
+            self.end_line();
+            (self.follows_return, bytes) = (*ending == b'\r', rest);
+        }
+    }
+
+    fn continue_line(&mut self, mut part: &[u8]) {
+        while !self.is_in_data
+            && self.line_start.len() < LINE_START_BYTES
+            && let Some((byte, rest)) = part.split_first()
+        {
+            self.line_start.push(*byte);
+            (self.is_in_data, part) = (self.line_start == b"data:", rest);
+        }
+        if self.is_in_data {
+            self.has_events = true;
+            self.lexer.feed(part, &mut self.finder);
+        }
+    }
+
+    fn end_line(&mut self) {
+        match self.line_start.as_slice() {
+            b"" => {
+                self.lexer.reset();
+                self.finder.break_off();
+                self.finder.expects_error = self.is_error;
+            }
+            b"data:" => self.lexer.feed(b"\n", &mut self.finder),
+            b"event: error" | b"event:error" => self.finder.expects_error = true,
+            _ => {}
+        }
+        self.line_start.clear();
+        self.is_in_data = false;
+    }
+
+    /// `has_ended`: the body was read to its end.
+    pub(super) fn finish(mut self, has_ended: bool) -> Found {
+        self.finder.break_off();
+        let is_complete = match (self.has_events, self.finder.progress) {
+            // SDKs close a stream at its last event.
+            (true, Progress::Finished) => true,
+            (true, Progress::Begun) => false,
+            (true, Progress::Unknown) => {
+                has_ended && (self.is_error || self.finder.error.is_none())
+            }
+            (false, _) => has_ended,
+        };
+        let mut error = match self.finder.error {
+            Some(error) => Value::Object(error).to_string(),
+            None if self.has_events => String::new(),
+            None => {
+                let is_cut = !has_ended || self.plain.len() == JSON_TEXT_BYTES_MAX;
+                let text = String::from_utf8_lossy(&self.plain);
+                redact::message(text.trim_end(), self.finder.quotes, is_cut)
+            }
+        };
+        error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
+        Found {
+            usage: usage_text(self.finder.usage),
+            error,
+            is_partial: !is_complete,
+        }
+    }
+}
+
+/// Usage as JSON that fits. The details go first, then the fields with the longest names.
+fn usage_text(mut usage: Map<String, Value>) -> String {
+    while !usage.is_empty() {
+        let text = serde_json::to_string(&usage).unwrap_or_default();
+        if text.len() <= USAGE_BYTES_MAX {
+            return text;
+        }
+        let fields = usage.iter();
+        let worst = fields.max_by_key(|(name, it)| (it.as_object().map(Map::len), name.len()));
+        let name = worst.map(|(name, _)| name.clone()).unwrap_or_default();
+        usage.remove(&name);
+    }
+    String::new()
+}
