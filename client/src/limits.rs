@@ -247,6 +247,12 @@ pub const HELD_RETRY_MIN: Duration = Duration::from_secs(2);
 /// Longest such pause. The call is back before its place in the queue expires.
 pub const HELD_RETRY_MAX: Duration = Duration::from_secs(5);
 
+/// Requests a second that all clients in [`Mode::Local`](crate::Mode::Local) share for models of which they know no limits: the
+/// rate at which the cluster starts a new one.
+pub const LOCAL_START_REQUESTS: u64 = 1;
+/// Tokens a second, likewise.
+pub const LOCAL_START_TOKENS: u64 = 1_000;
+
 /// Output tokens that are expected at most of a request that names no maximum. Few answers are longer.
 pub const OUTPUT_TOKENS_DEFAULT: u64 = 4_096;
 /// Input tokens that are expected at most of an image, a sound or a file. Providers scale images down to about that.
@@ -255,16 +261,6 @@ pub const ATTACHMENT_TOKENS: u64 = 2_000;
 pub const ATTACHMENT_BYTES_MIN: usize = 256;
 /// Most input or output tokens in an estimate, so that an absurd request gets the provider's answer and is not invalid here.
 pub const ESTIMATE_TOKENS_MAX: u64 = 1 << 32;
-/// Headers of a response that are passed on. This and the next four are the protocol's bounds.
-pub const HEADERS_MAX: usize = 32;
-/// Longest name of such a header.
-pub const HEADER_NAME_BYTES_MAX: usize = 128;
-/// Longest value.
-pub const HEADER_VALUE_BYTES_MAX: usize = 512;
-/// Most that is passed on of an error.
-pub const ERROR_BYTES_MAX: usize = 4_096;
-/// Most that is passed on of usage.
-pub const USAGE_BYTES_MAX: usize = 2_048;
 /// Fields of a usage object that are gathered from a stream. Providers have about ten.
 pub const USAGE_FIELDS_MAX: usize = 64;
 /// Levels of an error that are kept. Google's quotas are in the sixth.

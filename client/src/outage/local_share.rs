@@ -14,9 +14,14 @@
 //! **Scoped limits.** Shared and fixed ones are treated alike, for the calls that they count. Of slots, a client's ungated
 //! calls hold at most its share, or one. Limits with `each` are left to the reports, because a share of one tenant's small
 //! cap would be nothing; only a cap of 0 refuses. See [`scoped`].
+//!
+//! **Followed limits.** Under a `provider`, each limit of each provider account is shared too, at the pace that it had when
+//! the target was last read. See [`followed`].
 
+mod followed;
 mod scoped;
 
+use self::followed::Models;
 pub(crate) use self::scoped::LocalSlots;
 use self::scoped::{Occupied, spelt};
 use crate::limits::{LOCAL_TARGETS_MAX, POLICY_REFRESH, POLICY_TRY_MIN};
@@ -47,6 +52,8 @@ struct Shares {
     /// With the scoped limits that are enforced.
     policy: Policy,
     limits: Vec<Bucket>,
+    /// The provider accounts that have buckets.
+    accounts: Vec<Models>,
     /// By the name of a limit of slots.
     occupied: BTreeMap<String, Occupied>,
 }
@@ -59,11 +66,21 @@ struct Bucket {
     name: String,
     dimension: String,
     only: BTreeMap<String, Names>,
+    counts: Counts,
     cap: u64,
     per_us: u64,
     level: i128,
     /// When the level was computed; `None` before the first outage.
     at: Option<Instant>,
+}
+
+/// Whose calls a bucket counts, of those that its `only` selects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Counts {
+    All,
+    Account(Models),
+    /// Those of all provider accounts that were unknown when the target was read.
+    OtherAccounts,
 }
 
 /// Whether a call fits the share.
@@ -120,15 +137,7 @@ fn buckets_of(read: &Target, policy: &Policy) -> Vec<Bucket> {
     let bucket = |name: &String, dimension: &String, cap: u64, per_us: u64| {
         let used = read.limits.iter().find(|used| used.name == *name);
         let guard_us = used.map_or(0, |used| used.guard_us);
-        Bucket {
-            name: name.clone(),
-            dimension: dimension.clone(),
-            only: BTreeMap::new(),
-            cap: cap.min(UNITS_MAX),
-            per_us: per_us.saturating_add(guard_us).clamp(1, 1 << 42),
-            level: 0,
-            at: None,
-        }
+        Bucket::new(name, dimension, cap, per_us.saturating_add(guard_us))
     };
     let plain = policy.limits.iter();
     let plain = plain.map(|it| bucket(&it.name, &it.dimension, it.cap, it.per_us));
@@ -145,10 +154,24 @@ fn buckets_of(read: &Target, policy: &Policy) -> Vec<Bucket> {
             ..bucket(&it.name, &it.dimension, it.cap, per_us)
         }
     });
-    plain.chain(shared).collect()
+    let followed = followed::buckets_of(read, policy);
+    plain.chain(shared).chain(followed).collect()
 }
 
 impl Bucket {
+    fn new(name: &str, dimension: &str, cap: u64, per_us: u64) -> Bucket {
+        Bucket {
+            name: name.to_owned(),
+            dimension: dimension.to_owned(),
+            only: BTreeMap::new(),
+            counts: Counts::All,
+            cap: cap.min(UNITS_MAX),
+            per_us: per_us.clamp(1, 1 << 42),
+            level: 0,
+            at: None,
+        }
+    }
+
     fn parts(&self, units: u64) -> i128 {
         i128::from(units.min(UNITS_MAX)) * i128::from(self.per_us) * PARTS_PER_UNIT_AND_US
     }
@@ -230,6 +253,7 @@ impl LocalShares {
                 policy_version: None,
                 policy: Policy::default(),
                 limits: Vec::new(),
+                accounts: Vec::new(),
                 occupied: BTreeMap::new(),
             };
             self.targets.insert(target.clone(), shares);
@@ -268,6 +292,7 @@ impl LocalShares {
                 before.name == bucket.name
                     && before.dimension == bucket.dimension
                     && before.per_us == bucket.per_us
+                    && before.counts == bucket.counts
             });
             if let Some(before) = before {
                 (bucket.level, bucket.at) = (before.level, before.at);
@@ -278,6 +303,7 @@ impl LocalShares {
         shares.occupied = slots
             .map(|it| (it.name.clone(), occupied(&it.name)))
             .collect();
+        shares.accounts = followed::accounts_of(read);
         shares.policy = policy;
         shares.limits = limits;
         shares.policy_version = Some(read.version);
@@ -313,7 +339,9 @@ impl LocalShares {
             }
         }
         let mut longest = Duration::ZERO;
-        for bucket in &mut shares.limits {
+        let account = followed::account_of(&shares.accounts, call, &shares.policy);
+        let applies = |it: &&mut Bucket| it.counts == Counts::All || it.counts == account;
+        for bucket in shares.limits.iter_mut().filter(applies) {
             bucket.refill(share_ppm, since, now);
             let units = charge.counted(&bucket.dimension, &bucket.only);
             match bucket.wait(share_ppm, units) {
@@ -324,7 +352,7 @@ impl LocalShares {
         if lacks_slots || longest > Duration::ZERO {
             return Take::Wait(longest);
         }
-        for bucket in &mut shares.limits {
+        for bucket in shares.limits.iter_mut().filter(applies) {
             let units = charge.counted(&bucket.dimension, &bucket.only);
             bucket.level -= bucket.parts(units);
         }

@@ -2,10 +2,9 @@
 
 use super::lexer::{Container, Token, unescaped};
 use super::redact::{self, Quotes};
-use crate::limits::{
-    ERROR_BYTES_MAX, ERROR_DEPTH_MAX, FIELD_NAME_BYTES_MAX, JSON_TEXT_BYTES_MAX, USAGE_BYTES_MAX,
-};
+use crate::limits::{ERROR_DEPTH_MAX, FIELD_NAME_BYTES_MAX, JSON_TEXT_BYTES_MAX};
 use serde_json::{Map, Value};
+use weir_proto::limits::{RESPONSE_ERROR_BYTES_MAX, RESPONSE_USAGE_BYTES_MAX};
 
 /// What is being copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,9 +33,9 @@ impl Excerpt {
             open: vec![(String::new(), Value::Object(Map::new()))],
             key: String::new(),
             room: match subject {
-                Subject::Usage => USAGE_BYTES_MAX,
+                Subject::Usage => RESPONSE_USAGE_BYTES_MAX,
                 // The rest is for the object that is put around it.
-                Subject::Error(_) => ERROR_BYTES_MAX - 16,
+                Subject::Error(_) => RESPONSE_ERROR_BYTES_MAX - 16,
             },
         }
     }

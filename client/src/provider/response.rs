@@ -2,10 +2,12 @@
 
 use super::redact;
 use super::stream::{Found, Stream};
-use crate::limits::{HEADER_NAME_BYTES_MAX, HEADER_VALUE_BYTES_MAX, HEADERS_MAX};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use weir_admission::limits::CALLER_DURATION_MAX;
+use weir_proto::limits::{
+    RESPONSE_HEADER_NAME_BYTES_MAX, RESPONSE_HEADER_VALUE_BYTES_MAX, RESPONSE_HEADERS_MAX,
+};
 use weir_proto::v1;
 
 /// Gathers what Weir needs of a response while it passes, in constant memory.
@@ -37,7 +39,7 @@ impl Response {
         let (mut kept, mut lower) = (BTreeMap::new(), String::new());
         for (name, value) in headers {
             if let Ok(name) = str::from_utf8(name.as_ref())
-                && name.len() <= HEADER_NAME_BYTES_MAX
+                && name.len() <= RESPONSE_HEADER_NAME_BYTES_MAX
             {
                 name.clone_into(&mut lower);
                 lower.make_ascii_lowercase();
@@ -80,7 +82,7 @@ fn keep(headers: &mut BTreeMap<String, String>, name: &str, value: &[u8]) {
     let Ok(value) = str::from_utf8(value.trim_ascii()) else {
         return;
     };
-    if before + value.len() > HEADER_VALUE_BYTES_MAX {
+    if before + value.len() > RESPONSE_HEADER_VALUE_BYTES_MAX {
         return;
     }
     let value = redact::without_keys(value);
@@ -90,7 +92,7 @@ fn keep(headers: &mut BTreeMap<String, String>, name: &str, value: &[u8]) {
         headers.insert(name.to_owned(), value);
     }
     // The last by name goes, so that `date` and `retry-after` outlast those that begin with `x-`.
-    if headers.len() > HEADERS_MAX {
+    if headers.len() > RESPONSE_HEADERS_MAX {
         headers.pop_last();
     }
 }

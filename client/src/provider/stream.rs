@@ -5,9 +5,10 @@
 use super::finder::{Finder, Progress};
 use super::lexer::Lexer;
 use super::redact::{self, Quotes};
-use crate::limits::{ERROR_BYTES_MAX, JSON_TEXT_BYTES_MAX, USAGE_BYTES_MAX};
+use crate::limits::JSON_TEXT_BYTES_MAX;
 use memchr::memchr2;
 use serde_json::{Map, Value};
+use weir_proto::limits::{RESPONSE_ERROR_BYTES_MAX, RESPONSE_USAGE_BYTES_MAX};
 
 /// Enough of a line to tell `data:` and `event: error` from all others.
 const LINE_START_BYTES: usize = 16;
@@ -150,7 +151,7 @@ impl Stream {
                 redact::message(text.trim_end(), self.finder.quotes, is_cut)
             }
         };
-        error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
+        error.truncate(error.floor_char_boundary(RESPONSE_ERROR_BYTES_MAX));
         Found {
             usage: usage_text(self.finder.usage),
             error,
@@ -163,7 +164,7 @@ impl Stream {
 fn usage_text(mut usage: Map<String, Value>) -> String {
     while !usage.is_empty() {
         let text = serde_json::to_string(&usage).unwrap_or_default();
-        if text.len() <= USAGE_BYTES_MAX {
+        if text.len() <= RESPONSE_USAGE_BYTES_MAX {
             return text;
         }
         let fields = usage.iter();

@@ -20,7 +20,7 @@ fn lists(names: &Names, name: &str) -> bool {
     has(name) || Spellings::of(name).is_some_and(|all| all.iter().any(has))
 }
 
-fn label<'a>(call: &'a AdmitRequest, name: &str) -> &'a str {
+pub(super) fn label<'a>(call: &'a AdmitRequest, name: &str) -> &'a str {
     spelt(&call.labels, name).map_or("", String::as_str)
 }
 
