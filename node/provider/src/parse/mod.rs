@@ -1,0 +1,102 @@
+//! Applies a profile to a response.
+//!
+//! `headers` keeps those that are within bounds, `reports` finds the limits in them, with `ietf` for the structured
+//! fields, and `periods` makes readings of them. `failure` gives the verdict and wait of an error, with the limits that
+//! `quotas` finds in its text. `usage` reads and weighs the tokens. Errors and usage are both read through `json`.
+//!
+//! A success runs no regular expression. Nothing here reads a clock or fails: what is not understood is left out.
+
+mod failure;
+mod headers;
+mod ietf;
+mod json;
+mod periods;
+mod quotas;
+mod reports;
+mod usage;
+
+pub use usage::Usage;
+
+use crate::Profile;
+use headers::Headers;
+use std::collections::BTreeMap;
+use weir_admission::limits::{CALLER_DURATION_MAX, READINGS_MAX};
+use weir_admission::{Amounts, Reading, Response, Verdict};
+
+/// A provider's response, as a client passes it on. It may exceed the bounds in [`limits`](crate::limits).
+#[derive(Clone, Copy, Debug)]
+pub struct Raw<'a> {
+    /// The HTTP status; 0 if none came.
+    pub status: u32,
+    /// Microseconds from sending the call to the headers; 0 if unknown.
+    pub headers_after_us: u64,
+    /// The headers about limits, and `date`, with names in any case.
+    pub headers: &'a BTreeMap<String, String>,
+    /// The beginning of an error's body or event, in any format.
+    pub error: &'a str,
+    /// The usage object as JSON.
+    pub usage: &'a str,
+    /// True if the body was not read to its end.
+    pub partial: bool,
+}
+
+/// What a response means.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Parsed {
+    /// For the log. Its reporter is 0, and it has no [`Response::violation`].
+    pub response: Response,
+    /// The tokens that the call used, if the response says.
+    pub usage: Option<Usage>,
+}
+
+impl Parsed {
+    /// What a policy's own limits and prices count of the call: 1 of `requests`, all `tokens`, `output_tokens` and
+    /// `input_tokens`. The last includes cached tokens, except where `has_dimension` is true for `cache_read` or
+    /// `cache_write`, which then have them.
+    ///
+    /// Without usage, a call that was refused or failed has 0 tokens. One that may have been served names no tokens, so
+    /// that its estimate stays.
+    pub fn actual(&self, has_dimension: impl Fn(&str) -> bool) -> Amounts {
+        usage::actual(self.known_usage(), has_dimension)
+    }
+
+    fn known_usage(&self) -> Option<Usage> {
+        let is_unserved = self.response.verdict != Verdict::Ok && !self.response.is_partial;
+        self.usage.or(is_unserved.then(Usage::default))
+    }
+}
+
+impl Profile {
+    /// What a response of this provider means. What cannot be understood, or is beyond a bound, is left out.
+    pub fn parse(&self, raw: &Raw<'_>) -> Parsed {
+        let headers_after = Some(raw.headers_after_us).filter(|it| *it <= CALLER_DURATION_MAX);
+        let headers_after = headers_after.unwrap_or(0);
+        let headers = Headers::new(raw.headers, headers_after);
+        let has_error = !matches!(raw.error.trim(), "" | "null");
+        let is_served = (100..400).contains(&raw.status);
+        let reports = reports::find(self, &headers);
+        let mut response = Response {
+            headers_after,
+            // Without a status nobody knows what the provider did, and an error after a success ends a stream early.
+            is_partial: raw.partial || raw.status == 0 || (is_served && has_error),
+            readings: periods::readings(self, &reports, is_served),
+            ..Response::default()
+        };
+        if !is_served || has_error {
+            failure::explain(self, raw, &headers, &reports, &mut response);
+        }
+        tidy(&mut response.readings);
+        let usage = usage::read(self, raw.usage);
+        response.counted = usage::counted(self, &response, usage);
+        Parsed { response, usage }
+    }
+}
+
+/// Leaves one valid reading for each dimension and period: that with the least room.
+fn tidy(readings: &mut Vec<Reading>) {
+    readings.retain(Reading::is_valid);
+    let room = |it: &Reading| (it.remaining.unwrap_or(it.limit), it.limit);
+    readings.sort_by(|a, b| (a.per, &a.dimension, room(a)).cmp(&(b.per, &b.dimension, room(b))));
+    readings.dedup_by(|a, b| a.per == b.per && a.dimension == b.dimension);
+    readings.truncate(READINGS_MAX);
+}

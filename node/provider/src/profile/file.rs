@@ -1,0 +1,236 @@
+//! The keys of a profile's file, and what `extends` does with each. `docs/reference/providers.md` explains them.
+
+use super::values::{Field, Header, Host, List, Name, Pattern, Period, Status};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use toml::Spanned;
+use weir_admission::{ProviderCounts, ProviderWindow, Verdict};
+
+/// One file. Named tables are merged key by key with inherited ones; rules come before inherited ones.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct File {
+    pub(crate) extends: Option<Spanned<String>>,
+    pub(crate) hosts: Option<Spanned<List<Host>>>,
+    pub(crate) dimension: BTreeMap<Name, Dimension>,
+    pub(crate) limit: BTreeMap<Spanned<String>, Limit>,
+    pub(crate) wait: Wait,
+    pub(crate) body: Body,
+    pub(crate) error: Vec<Spanned<ErrorRule>>,
+    pub(crate) quota: Vec<Spanned<QuotaRule>>,
+    pub(crate) usage: Vec<Spanned<UsageFormat>>,
+}
+
+/// Declares a table whose keys are inherited one by one.
+macro_rules! inherited {
+    ($(#[$doc:meta])* $name:ident { $($(#[$key_doc:meta])* $key:ident: $type:ty,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Debug, Default, Deserialize)]
+        #[serde(default, deny_unknown_fields)]
+        pub(crate) struct $name {
+            $($(#[$key_doc])* pub(crate) $key: Option<$type>,)*
+        }
+
+        impl $name {
+            fn inherit(&mut self, parent: &$name) {
+                $(if self.$key.is_none() {
+                    self.$key.clone_from(&parent.$key);
+                })*
+            }
+        }
+    };
+}
+
+inherited! {
+    /// How the provider counts in one dimension.
+    Dimension {
+        /// What errors call it.
+        words: List<String>,
+        weights: Weights,
+        window: Window,
+        provider_counts: Counts,
+        counts_refused: bool,
+        counts_failed: bool,
+    }
+}
+
+inherited! {
+    /// The headers that report one limit. Of each list, the first that is present counts.
+    Limit {
+        enabled: bool,
+        dimension: Name,
+        limit: List<Header>,
+        remaining: List<Header>,
+        reset: List<Header>,
+        /// `3/40`.
+        used_of_limit: List<Header>,
+        /// As the IETF field `RateLimit`.
+        state: List<Header>,
+        /// As the IETF field `RateLimit-Policy`.
+        policy: List<Header>,
+        /// Holds the period in seconds, or a key of `per_values`.
+        per_header: List<Header>,
+        per_values: BTreeMap<String, Period>,
+        /// The usual period.
+        per: Period,
+        /// Periods that the same headers have for some accounts.
+        other_per: List<Period>,
+        reset_unit: ResetUnit,
+        reset_means: ResetMeans,
+        rounded_to: u32,
+        /// Limits of which this one may only be the sum or a copy.
+        repeats: List<String>,
+    }
+}
+
+inherited! {
+    /// Where a provider says how long to wait.
+    Wait {
+        headers_ms: List<Header>,
+        headers: List<Header>,
+        fields: List<String>,
+        message: Spanned<Pattern>,
+    }
+}
+
+inherited! {
+    /// Where an error has its codes and messages.
+    Body {
+        code_headers: List<Header>,
+        code_fields: List<String>,
+        message_fields: List<String>,
+    }
+}
+
+/// Units for each call, and for each token of a kind.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Weights {
+    pub(crate) call: u16,
+    pub(crate) input: u16,
+    pub(crate) cache_read: u16,
+    pub(crate) cache_write: u16,
+    pub(crate) output: u16,
+}
+
+/// Gives the verdict of an error that meets all its conditions.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ErrorRule {
+    #[serde(default)]
+    pub(crate) status: List<Status>,
+    #[serde(default)]
+    pub(crate) code: List<String>,
+    pub(crate) message: Option<Spanned<Pattern>>,
+    pub(crate) nothing_remains: Option<bool>,
+    pub(crate) has_wait: Option<bool>,
+    pub(crate) verdict: Meaning,
+}
+
+/// Finds in an error which limit refused the call.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct QuotaRule {
+    /// Its groups are among [`QuotaRule::GROUPS`].
+    pub(crate) pattern: Spanned<Pattern>,
+    /// Where to look instead of the messages.
+    #[serde(default)]
+    pub(crate) fields: List<String>,
+    /// Fields of the same object that hold the limit.
+    #[serde(default)]
+    pub(crate) limit_fields: List<String>,
+    pub(crate) dimension: Option<Name>,
+    pub(crate) per: Option<Period>,
+    /// True if the wait in the body says nothing about a quota of a day or longer.
+    #[serde(default)]
+    pub(crate) short_waits_only: bool,
+}
+
+impl QuotaRule {
+    pub(crate) const GROUPS: [&str; 5] = ["dimension", "per", "limit", "used", "requested"];
+}
+
+/// One form of usage objects. Of each list, the first that is present counts.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct UsageFormat {
+    /// The form applies if one of these is present; without them, one of `input`, `output` and `total`.
+    pub(crate) when: List<Field>,
+    pub(crate) input: List<Field>,
+    pub(crate) more_input: List<Field>,
+    pub(crate) cache_read: List<Field>,
+    pub(crate) cache_write: List<Field>,
+    pub(crate) output: List<Field>,
+    pub(crate) reasoning: List<Field>,
+    pub(crate) total: List<Field>,
+    pub(crate) cost_usd: List<Field>,
+    pub(crate) input_includes_cache: bool,
+    pub(crate) output_excludes_reasoning: bool,
+}
+
+/// What a reset without a unit counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ResetUnit {
+    #[default]
+    S,
+    Ms,
+    Unknown,
+}
+
+/// What happens at the reset.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ResetMeans {
+    /// Calls are admitted again, so it is worth waiting for.
+    #[default]
+    Retry,
+    /// A bucket is full again, which tells its period.
+    Full,
+}
+
+/// Declares the words of a file for an enum of the rules.
+macro_rules! words {
+    ($name:ident for $theirs:ident: $($variant:ident),*) => {
+        #[derive(Clone, Copy, Debug, Deserialize)]
+        #[serde(rename_all = "snake_case")]
+        pub(crate) enum $name {
+            $($variant,)*
+        }
+
+        impl From<$name> for $theirs {
+            fn from(word: $name) -> $theirs {
+                match word {
+                    $($name::$variant => $theirs::$variant,)*
+                }
+            }
+        }
+    };
+}
+
+words!(Window for ProviderWindow: Sliding, Bucket, Fixed);
+words!(Counts for ProviderCounts: Use, Reservation);
+words!(Meaning for Verdict: Failed, Throttled, Overloaded, Exhausted, Unpaid, TooLarge);
+
+impl File {
+    /// Adds all of `parent` that this file does not set, except its hosts.
+    pub(super) fn inherit(&mut self, parent: &File) {
+        for (name, theirs) in &parent.dimension {
+            let own = self.dimension.entry(name.clone()).or_default();
+            own.inherit(theirs);
+        }
+        for (name, theirs) in &parent.limit {
+            self.limit.entry(name.clone()).or_default().inherit(theirs);
+        }
+        self.wait.inherit(&parent.wait);
+        self.body.inherit(&parent.body);
+        self.error.extend_from_slice(&parent.error);
+        self.quota.extend_from_slice(&parent.quota);
+        self.usage.extend_from_slice(&parent.usage);
+    }
+}
+
+/// The items of a list that may be unset.
+pub(crate) fn items<T>(list: &Option<List<T>>) -> &[T] {
+    list.as_deref().unwrap_or_default()
+}

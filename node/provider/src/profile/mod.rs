@@ -1,0 +1,85 @@
+//! Profiles, from files to what the parser uses.
+//!
+//! `folder` finds the operator's files. `file` and `values` declare the keys, `check` has the rules that span several,
+//! and `error` says where one is broken. `set` resolves `extends` and finds the profile for a label. A [`Profile`] is a
+//! file with all that it inherits, and an index of its headers.
+
+mod check;
+mod error;
+pub(crate) mod file;
+mod folder;
+mod set;
+pub(crate) mod values;
+
+pub use error::ProfileError;
+pub use set::Profiles;
+
+use file::{Dimension, File, Limit, items};
+use std::collections::BTreeMap;
+use values::Header;
+use weir_admission::DimensionName;
+
+/// What is known of one provider's responses.
+#[derive(Debug, Default)]
+pub struct Profile {
+    name: String,
+    pub(crate) file: File,
+    /// The enabled limits, with their names.
+    pub(crate) limits: Vec<(String, Limit)>,
+    /// The indexes in `limits` of those that a header gives the limit or remainder of. A success costs one look-up for
+    /// each header, however many limits the profile knows.
+    pub(crate) by_header: BTreeMap<String, Vec<usize>>,
+    /// The same for headers that end in a period, by what comes before it.
+    pub(crate) by_stem: BTreeMap<String, Vec<usize>>,
+}
+
+impl Profile {
+    fn new(name: &str, file: File) -> Profile {
+        let mut profile = Profile {
+            name: name.to_owned(),
+            ..Profile::default()
+        };
+        let enabled = file.limit.iter().filter(|it| it.1.enabled != Some(false));
+        for (index, (name, limit)) in enabled.enumerate() {
+            let lists = [
+                &limit.limit,
+                &limit.remaining,
+                &limit.used_of_limit,
+                &limit.state,
+                &limit.policy,
+            ];
+            for Header(header) in lists.into_iter().flat_map(items) {
+                let entry = match header.strip_suffix(Header::PER) {
+                    Some(stem) => profile.by_stem.entry(stem.to_owned()),
+                    None => profile.by_header.entry(header.clone()),
+                };
+                entry.or_default().push(index);
+            }
+            profile.limits.push((name.get_ref().clone(), limit.clone()));
+        }
+        Profile { file, ..profile }
+    }
+
+    /// The name of its file, without `.toml`.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(crate) fn dimension(&self, name: &DimensionName) -> Option<&Dimension> {
+        let mut dimensions = self.file.dimension.iter();
+        dimensions.find(|it| it.0.0 == *name).map(|it| it.1)
+    }
+
+    /// The dimension that a provider means by a word. Only letters count, in any case.
+    pub(crate) fn dimension_called(&self, word: &str) -> Option<&DimensionName> {
+        fn letters(text: &str) -> impl Iterator<Item = char> {
+            let letters = text.chars().filter(|it| it.is_alphabetic());
+            letters.map(|it| it.to_ascii_lowercase())
+        }
+        let is_meant = |it: &str| letters(it).eq(letters(word));
+        self.file.dimension.iter().find_map(|(name, dimension)| {
+            let mut words = items(&dimension.words).iter();
+            (is_meant(name.0.as_str()) || words.any(|it| is_meant(it))).then_some(&name.0)
+        })
+    }
+}
