@@ -36,6 +36,7 @@
 //! | `queue/` | who is ahead of whom: weighted fair queueing among priorities, then among tenants |
 //! | `meters/` | when a cost fits under the limits, and why the cap holds at the provider |
 //! | `accounts/` | limits for each tenant, user or model, fixed windows and slots, and who waits for them |
+//! | `providers/` | limits that follow what the provider's responses say |
 //! | `ledger/` | what calls cost, and what each tenant has spent |
 //! | `calls/`, `grants/` | what is remembered of each call, so that retries are safe |
 //! | `loans/`, [`branch`] | how a region far from the leader starts calls on units that were lent to it |
@@ -78,6 +79,7 @@ mod operation;
 #[doc(hidden)]
 pub mod planted;
 mod policy;
+mod providers;
 mod queue;
 mod rules;
 mod state;

@@ -274,6 +274,32 @@ pub const WOULD_HOLD_TENANTS_MAX: usize = 16;
 pub const PROVIDER_ACCOUNTS_MAX: usize = 128;
 /// Limits of each of them: the four usual dimensions by the minute, and what the policy and the responses add.
 pub const PROVIDER_ACCOUNT_LIMITS_MAX: usize = 16;
+/// Limits of one account that the policy names, which leaves room for the usual ones and four from responses.
+pub const PROVIDER_KNOWN_LIMITS_MAX: usize = 8;
+/// The period of the limits that every provider account has.
+pub const PROVIDER_USUAL_PERIOD: Micros = 60 * SECOND;
+/// The pace at which a search begins, in requests: that of the lowest paid tiers.
+pub const START_REQUESTS_PER_SECOND: u64 = 1;
+/// The same in tokens or any other units.
+pub const START_UNITS_PER_SECOND: u64 = 1_000;
+/// How long an idle provider account is remembered.
+pub const PROVIDER_ACCOUNT_MEMORY: Micros = 86_400 * SECOND;
+/// The same if the provider has answered, but never served a call.
+pub const UNSERVED_ACCOUNT_MEMORY: Micros = 60 * SECOND;
+/// Provider accounts are checked this often for what time has changed, all in one operation.
+pub const PROVIDER_ADVANCE_EVERY: Micros = SECOND / 4;
+/// Reporters whose newest responses count. The medians of seven withstand three that are wrong.
+pub const REPORTERS_MAX: usize = 7;
+/// A response counts until this many others have come, so that a dead worker soon has no say.
+pub const REPORTER_RESPONSES: u64 = 32;
+/// And at most this long, which is more than a worker waits for its probe in a small fleet.
+pub const REPORTER_MEMORY: Micros = 600 * SECOND;
+/// Time between two probes of an account that is held.
+pub const PROBE_EVERY: Micros = 60 * SECOND;
+/// Shortest time that a caller is made to return after because a cap is rising fast: one doubling.
+pub const RISING_SLEEP: Micros = SECOND;
+/// Those far back in the queue return later, so that each doubling of its length adds only this many asks a second.
+pub const RISING_ASKS_PER_SECOND: u64 = 256;
 /// Readings of one response. No provider reports more than six limits.
 pub const READINGS_MAX: usize = 8;
 /// A whole limit, as a `share` in percent.

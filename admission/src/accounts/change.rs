@@ -8,10 +8,15 @@ use super::limit::{Shape, Tracked};
 use super::scope::{Scope, shared_account};
 use super::table::Account;
 use super::{Accounts, Setup};
-use crate::limits::{HORIZON_MAX, SCOPED_LIMITS_MAX, SWEEP_PER_OPERATION_MAX, WINDOW_KNOB_MAX};
+use crate::limits::{
+    HORIZON_MAX, PROVIDER_USUAL_PERIOD, SCOPED_LIMITS_MAX, SWEEP_PER_OPERATION_MAX, WINDOW_KNOB_MAX,
+};
 use crate::meters::{Dimensions, MeterSet, Traffic};
 use crate::types::time::Time;
-use crate::{Calendar, CalendarPeriod, Kind, Micros, Policy, Rules, ScopedKind, ScopedLimit};
+use crate::{
+    Calendar, CalendarPeriod, DimensionName, Kind, Limit, LimitName, Micros, Policy, Rules,
+    ScopedKind, ScopedLimit,
+};
 use std::cmp::Reverse;
 
 /// What the limits of the whole target and the scoped ones allow together; see the methods of [`MeterSet`].
@@ -24,14 +29,29 @@ pub(crate) struct ReplyWindows {
 }
 
 impl ReplyWindows {
-    /// `None` without scoped limits.
+    /// `None` without scoped limits and a provider.
     pub(super) fn of(policy: &Policy) -> Option<ReplyWindows> {
-        policy.scoped_limits.first()?;
+        if policy.scoped_limits.is_empty() && policy.provider.is_none() {
+            return None;
+        }
+        // Responses may add limits with other periods. Those adopt the window that is found here.
+        let usual = policy.provider.as_ref().map(|_| PROVIDER_USUAL_PERIOD);
+        let followed = policy.provider_limits.iter().map(|it| it.per).chain(usual);
+        let followed = followed.filter_map(|per| {
+            let name = DimensionName::REQUESTS;
+            Some(Limit::new(
+                LimitName::new(name).ok()?,
+                DimensionName::new(name).ok()?,
+                1,
+                per,
+            ))
+        });
         let limits = policy
             .limits
             .iter()
             .cloned()
-            .chain(policy.scoped_limits.iter().map(ScopedLimit::as_limit));
+            .chain(policy.scoped_limits.iter().map(ScopedLimit::as_limit))
+            .chain(followed);
         let meters = MeterSet::unused(&with_limits(policy, limits.collect()));
         Some(ReplyWindows {
             usual: meters.reply_window(),
@@ -42,7 +62,7 @@ impl ReplyWindows {
 }
 
 /// All that meters read of a policy, with other limits.
-fn with_limits(policy: &Policy, limits: Vec<crate::Limit>) -> Policy {
+fn with_limits(policy: &Policy, limits: Vec<Limit>) -> Policy {
     Policy {
         limits,
         reply_window: policy.reply_window,
@@ -119,7 +139,8 @@ impl Accounts {
             self.setup.limits.push(tracked);
         }
         self.setup.retire(now, old);
-        self.reply_windows = ReplyWindows::of(policy);
+        self.derive(policy, dimensions);
+        self.providers.follow_policy(now);
         self.queues.clear(policy, dimensions.width());
     }
 
@@ -224,6 +245,7 @@ impl Accounts {
     /// See [`State::assume_spent`](crate::State::assume_spent). The lost cluster may have used accounts that this copy
     /// does not know, so a limit with counters closes all of them.
     pub(crate) fn assume_spent(&mut self, now: Time, per_max: Micros) {
+        self.providers.assume_spent(now, per_max);
         let latest = now
             .after(HORIZON_MAX)
             .after(self.reply_windows.map_or(WINDOW_KNOB_MAX, |it| it.longest));

@@ -9,14 +9,13 @@ use crate::estimate::Charge;
 use crate::estimate::Holding;
 use crate::ledger::Bill;
 use crate::limits::{HEARTBEATS_PER_TTL, WALL_SKEW};
-use crate::meters::{Pace, Start};
+use crate::meters::Start;
+use crate::providers::{self, Sent};
 use crate::queue::order::Sums;
 use crate::queue::{Ending, QueueKey};
 use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
-use crate::{
-    Admitted, GrantId, Labels, LimitName, Micros, Policy, ProviderCounts, Rules, ScopedKind,
-};
+use crate::{Admitted, GrantId, Labels, LimitName, Micros, Policy, ProviderCounts, ScopedKind};
 
 /// What is assumed of `send_spread` at the boundary of a fixed window, unless the policy names it: the largest default.
 const SPREAD_DEFAULT: Micros = 100_000;
@@ -34,6 +33,8 @@ pub(crate) struct Debits {
     pub(super) lease: Option<Lease>,
     pub(crate) bill: Option<Bill>,
     would_hold: Option<LimitName>,
+    /// Until it is settled.
+    pub(super) provider: Option<providers::Debit>,
 }
 
 /// The charge of a grant in one limit.
@@ -56,7 +57,8 @@ canonical!(Debits {
     seats,
     lease,
     bill,
-    would_hold
+    would_hold,
+    provider
 });
 canonical!(Debit {
     limit,
@@ -114,6 +116,9 @@ impl Accounts {
             ..Debits::default()
         };
         for stop in &route.stops {
+            if stop.is_providers() {
+                debits.provider = self.charge_provider(now, waiter, *stop, granted.start);
+            }
             for nth in 0.. {
                 let scope = self.setup.scopes.get(stop.scope);
                 let Some(&position) = scope.and_then(|scope| scope.limits.get(nth)) else {
@@ -148,17 +153,7 @@ impl Accounts {
         let (units, mut mark) = (at(&charge.units, tracked.index), Default::default());
         if let Some(shared) = &mut tracked.meter {
             let busy = (self.queues.blocked_at(stop) > 0).then_some(caller.policy.horizon);
-            shared.meters.expire(now);
-            shared.traffic.record_grant(start.at, &charge.units);
-            shared.meters.charge(
-                start,
-                charge,
-                Pace {
-                    largest: shared.traffic.largest(),
-                    busy,
-                    rules: Rules::V4,
-                },
-            );
+            shared.charge(now, start, charge, busy);
         } else {
             // A provider's clock may be ahead by as much as the reset is delayed for one that is behind.
             let arrival = granted
@@ -232,6 +227,11 @@ impl Accounts {
         start: Time,
         units: &Units,
     ) {
+        if let Some(stop) = route.provider_stop()
+            && let Some(account) = self.providers.open(now, stop.account, caller.labels)
+        {
+            account.charge_ungated(now, start, units);
+        }
         for stop in &route.stops {
             let limits = self
                 .limits_at(caller.policy, *stop)
@@ -279,6 +279,7 @@ impl Accounts {
             sent_late,
         } = ended;
         self.end(now, debits);
+        self.refund_provider(now, debits, start, charge);
         for debit in &debits.list {
             let position = self
                 .setup
@@ -352,10 +353,23 @@ impl Accounts {
                 shared.meters.confirm(now, start, charge, late);
             }
         }
+        if let Some(debit) = debits.provider
+            && let Some(account) = self.providers.debited(debit)
+        {
+            account.confirm(
+                now,
+                Sent {
+                    debit,
+                    start,
+                    charge,
+                    late,
+                },
+            );
+        }
     }
 
     /// Holds the provider's limits that count only some calls, among them that of this grant. False if there is none,
-    /// so that the provider's 429 concerns the whole target.
+    /// so that the provider's 429 concerns the whole target. A provider account decides about its holds itself.
     pub(crate) fn hold(
         &mut self,
         now: Time,
@@ -363,6 +377,9 @@ impl Accounts {
         debits: &Debits,
         until: Time,
     ) -> bool {
+        if self.providers.is_following() {
+            return true;
+        }
         let mut held = false;
         for (tracked, limit) in self.setup.limits.iter_mut().zip(&policy.scoped_limits) {
             let is_partial = limit.enforce && tracked.is_provided && !limit.only.is_empty();
@@ -379,6 +396,10 @@ impl Accounts {
     /// Ends all holds, and returns what was left of the longest.
     pub(crate) fn resume(&mut self, now: Time) -> Micros {
         let mut longest = 0;
+        for (key, left) in self.providers.resume(now) {
+            longest = longest.max(left);
+            self.queues.account_changed(now, key);
+        }
         for tracked in self
             .setup
             .limits

@@ -3,11 +3,11 @@
 use super::counter::{Gauge, divided_up, product};
 use super::table::Account;
 use super::window::{Rhythm, Window};
-use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical, canonical_tags};
+use crate::encoding::codec::{canonical, canonical_tags};
 use crate::estimate::Holding;
 use crate::invariant::{Checked, ensure};
 use crate::limits::{HOLDING_START, WALL_SKEW, WOULD_HOLD_TENANTS_MAX};
-use crate::meters::{Dimensions, MeterSet, Traffic};
+use crate::meters::{Dimensions, SharedMeter};
 use crate::types::time::Time;
 use crate::{
     CalendarPeriod, CalendarUnit, DimensionName, EnforcedBy, Kind, Limit, Micros, ScopedKind,
@@ -50,13 +50,6 @@ pub(super) struct Shape {
     /// The period, the usual length of a day or a month, or the TTL of slots.
     pub(super) per: Micros,
     pub(super) calendar: Option<CalendarPeriod>,
-}
-
-/// One meter, with the margins and the pacing that a provider's limit needs, and the starts that it has counted.
-#[derive(Debug, Default)]
-pub(super) struct SharedMeter {
-    pub(super) meters: MeterSet,
-    pub(super) traffic: Traffic,
 }
 
 /// What is counted for operators.
@@ -196,7 +189,7 @@ impl Tracked {
     /// Units that count now in an account.
     pub(super) fn used(&self, now: Time, account: Option<&Account>) -> u64 {
         match &self.meter {
-            Some(shared) => shared.meters.used(now).sum(),
+            Some(shared) => shared.used(now),
             None => account
                 .and_then(|it| it.counter(self.id))
                 .map_or(0, |counter| counter.used(&self.gauge(now, 0))),
@@ -278,23 +271,3 @@ canonical!(Counts {
 canonical!(CalendarPeriod { unit, zone });
 canonical_tags!(ScopedKind, "a kind of limit" { Sliding = 0, Bucket = 1, Fixed = 2, Slots = 3 });
 canonical_tags!(CalendarUnit, "a unit of the calendar" { Day = 0, Month = 1 });
-
-impl Canonical for SharedMeter {
-    fn put(&self, out: &mut Writer) {
-        let (meters, traffic) = (self.meters.fields(), self.traffic.fields());
-        meters
-            .all()
-            .chain(traffic.all())
-            .for_each(|field| field.write(out));
-    }
-
-    fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let mut shared = SharedMeter::default();
-        let (meters, traffic) = (shared.meters.fields_mut(), shared.traffic.fields_mut());
-        meters
-            .all()
-            .chain(traffic.all())
-            .try_for_each(|field| field.read(from))?;
-        Ok(shared)
-    }
-}

@@ -2,7 +2,7 @@
 //!
 //! A limit's *scope* is its `each` and its `only`. Limits with the same scope count in the same *accounts*: one for
 //! each tenant or value, or a single *shared* one. A call's [`Route`] lists the accounts that count it, narrowest
-//! first: by label, by tenant, shared by some calls, shared by all.
+//! first: by label, by tenant, shared by some calls, the provider's, shared by all.
 //!
 //! # Waiting without delaying others
 //!
@@ -27,6 +27,7 @@
 //! | `wait.rs` | when a call fits |
 //! | `queues.rs`, `seat.rs` | who waits, and in which order |
 //! | `debit.rs`, `slots.rs` | what a grant has charged, and when its slots lapse |
+//! | `provider.rs` | the stop for the limits that [follow the provider](crate::providers) |
 //! | `change.rs`, `view.rs` | new policies, and what operators see |
 //!
 //! # Invariants
@@ -39,6 +40,7 @@ mod change;
 mod counter;
 mod debit;
 mod limit;
+mod provider;
 mod queues;
 mod scope;
 mod seat;
@@ -54,6 +56,7 @@ use crate::collections::digest_map::DigestMap;
 use crate::encoding::codec::{Field, canonical};
 use crate::invariant::{Checked, ensure};
 use crate::meters::Dimensions;
+use crate::providers::Providers;
 use crate::types::time::Time;
 use limit::Tracked;
 use queues::Queues;
@@ -77,7 +80,8 @@ pub(crate) struct Accounts {
     terms: DigestMap<TenantTerms>,
     queues: Queues,
     slots: Slots,
-    /// From the policy; `None` without scoped limits.
+    providers: Providers,
+    /// From the policy; `None` without scoped limits and a provider.
     reply_windows: Option<ReplyWindows>,
 }
 
@@ -141,10 +145,11 @@ impl Accounts {
             .len()
             .saturating_add(self.terms.len())
             .saturating_add(self.queues.len())
+            .saturating_add(self.providers.len())
     }
 
     /// The stored fields, in the order of their bytes.
-    pub(crate) fn fields(&self) -> [&dyn Field; 7] {
+    pub(crate) fn fields(&self) -> [&dyn Field; 8] {
         let (table, queues) = (self.table.fields(), self.queues.fields());
         [
             &self.setup,
@@ -154,10 +159,11 @@ impl Accounts {
             queues.by_id,
             queues.shed,
             &self.slots,
+            &self.providers,
         ]
     }
 
-    pub(crate) fn fields_mut(&mut self) -> [&mut dyn Field; 7] {
+    pub(crate) fn fields_mut(&mut self) -> [&mut dyn Field; 8] {
         let (table, queues) = (self.table.fields_mut(), self.queues.fields_mut());
         [
             &mut self.setup,
@@ -167,13 +173,21 @@ impl Accounts {
             queues.by_id,
             queues.shed,
             &mut self.slots,
+            &mut self.providers,
         ]
     }
 
     /// Rebuilds what the policy determines. Tickets and grants have to follow.
     pub(crate) fn restore(&mut self, policy: &Policy, dimensions: &Dimensions) {
-        self.reply_windows = ReplyWindows::of(policy);
+        self.derive(policy, dimensions);
         self.queues.restore(policy, dimensions.width());
+    }
+
+    fn derive(&mut self, policy: &Policy, dimensions: &Dimensions) {
+        self.reply_windows = ReplyWindows::of(policy);
+        let window = self.reply_windows.map_or(0, |all| all.usual);
+        self.providers
+            .restore(self.secret(), policy, dimensions, window);
     }
 
     /// Checks the limits against the policy in force, and the slots against what all live grants have charged.
@@ -205,6 +219,7 @@ impl Accounts {
             "scopes list only limits",
         )?;
         self.table.check(&self.setup)?;
+        self.providers.check(policy, dimensions)?;
         self.check_slots(debits)
     }
 }

@@ -180,9 +180,12 @@ impl Queues {
 
     /// Number of calls that wait for the account of a stop.
     pub(crate) fn blocked_at(&self, stop: Stop) -> u64 {
-        self.by_account
-            .get(&stop.account)
-            .map_or(0, |siblings| siblings.blocked)
+        self.blocked_on(stop.account)
+    }
+
+    pub(super) fn blocked_on(&self, account: AccountKey) -> u64 {
+        let siblings = self.by_account.get(&account);
+        siblings.map_or(0, |siblings| siblings.blocked)
     }
 
     /// The cost of the foremost head in the account's other queues, if that goes `before` a call.

@@ -1,5 +1,6 @@
 //! Which accounts count a call.
 
+use super::provider::PROVIDER_SCOPE;
 use super::{Accounts, QueueId};
 use crate::collections::hash::keyed;
 use crate::encoding::codec::canonical;
@@ -122,6 +123,11 @@ impl Scope {
         }
     }
 
+    /// False if it has one account for all calls.
+    fn is_narrow(&self) -> bool {
+        self.each.is_some() || self.only.is_some()
+    }
+
     /// The label for each of whose values it has an account.
     pub(super) fn label(&self) -> Option<&LabelName> {
         self.each
@@ -186,13 +192,10 @@ impl Accounts {
     /// True if calls of one account can go on to different ones. Even a lone queue then needs its head, or calls of
     /// another route that always fit would pass it for ever.
     pub(crate) fn routes_fork(&self) -> bool {
-        let mut later = self
-            .setup
-            .scopes
-            .iter()
-            .skip(1)
-            .filter(|scope| !scope.limits.is_empty());
-        later.any(|scope| scope.only.is_some() || scope.label().is_some())
+        let mut scopes = self.setup.scopes.iter().filter(|it| !it.limits.is_empty());
+        let has_first = scopes.next().is_some();
+        (has_first && self.providers.is_following())
+            || scopes.any(|scope| scope.only.is_some() || scope.label().is_some())
     }
 
     /// The route of a call.
@@ -219,6 +222,22 @@ impl Accounts {
                 queue: 0,
                 is_shared,
             });
+        }
+        if let Some(account) = self.providers.key_of(labels) {
+            let is_narrower = |stop: &Stop| {
+                self.setup
+                    .scopes
+                    .get(stop.scope)
+                    .is_some_and(Scope::is_narrow)
+            };
+            let stop = Stop {
+                scope: PROVIDER_SCOPE,
+                account,
+                queue: 0,
+                is_shared: true,
+            };
+            stops.insert(stops.partition_point(is_narrower), stop);
+            shared = chain(shared, account);
         }
         let mut later = 0;
         for stop in stops.iter_mut().rev() {

@@ -111,7 +111,8 @@ impl Accounts {
                     held,
                 ))
             });
-        shares.fold(least, Share::max)
+        let of_provider = self.provider_at(stop).map(|account| account.share(units));
+        shares.chain(of_provider).fold(least, Share::max)
     }
 
     /// Gives a call places at these stops. It keeps those of its `old` seats that are among them, and gives up the

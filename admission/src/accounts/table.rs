@@ -5,14 +5,13 @@ use super::counter::Counter;
 use super::debit::Debit;
 use super::limit::Tracked;
 use super::scope::AccountKey;
+use crate::Micros;
 use crate::collections::digest_map::{DigestMap, Epoch, Record};
 use crate::collections::paged_queue::PagedQueue;
 use crate::encoding::codec::{canonical, stored_fields};
 use crate::invariant::{Checked, ensure};
 use crate::limits::{ACCOUNTS_MAX, TENANT_MEMORY, TTL_MIN};
-use crate::meters::Pace;
 use crate::types::time::Time;
-use crate::{Micros, Rules};
 
 /// Accounts by their keys.
 #[derive(Debug, Default)]
@@ -141,13 +140,7 @@ impl Table {
     ) {
         let cost = std::array::from_fn(|index| if index == limit.index { units } else { 0 });
         if let Some(shared) = &mut limit.meter {
-            shared.traffic.record_cost(&cost);
-            let pace = Pace {
-                largest: shared.traffic.largest(),
-                busy: None,
-                rules: Rules::V4,
-            };
-            shared.meters.charge_ungated(now, start, &cost, pace);
+            shared.charge_ungated(now, start, &cost);
         } else if units > 0 {
             self.charge(now, (limit, cap), key, (start, start), units);
         }

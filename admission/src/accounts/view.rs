@@ -3,6 +3,7 @@
 use super::counter::Counter;
 use super::scope::shared_account;
 use super::{Accounts, Caller, Passage, Route, Waiter};
+use crate::providers::Account;
 use crate::queue::Among;
 use crate::types::time::Time;
 use crate::types::units::at;
@@ -122,6 +123,10 @@ impl Accounts {
                 self.ahead(waiter, *stop, passage, Among::All),
                 self.table.get(stop.account),
             );
+            if stop.is_providers() {
+                let explain = |it: &Account| it.explain(now, caller.policy, charge, &ahead);
+                limits.extend(self.ask_provider(route, explain).into_iter().flatten());
+            }
             limits.extend(
                 self.limits_at(caller.policy, *stop)
                     .map(|(_, tracked, limit)| LimitAhead {

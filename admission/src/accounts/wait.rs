@@ -7,13 +7,13 @@ use super::table::Account;
 use super::{Accounts, Caller, Passage, Route, Stop, Waiter};
 use crate::estimate::{Bounds, Charge};
 use crate::limits::{ACCOUNTS_MAX, UNITS_MAX};
-use crate::meters::Demand;
 use crate::planted::Bug;
+use crate::providers::Obstacle;
 use crate::queue::Among;
 use crate::queue::order::Sums;
 use crate::queue::ticket::Place;
 use crate::types::time::Time;
-use crate::types::units::{Units, at};
+use crate::types::units::at;
 use crate::{
     EnforcedBy, Extent, Micros, Policy, ProviderCounts, Rejected, ScopedKind, ScopedLimit,
 };
@@ -44,6 +44,8 @@ pub(crate) struct Delay {
     pub(crate) queue_max: Option<QueueMax>,
     /// True if the first of these limits counts slots. The time is then a guess.
     pub(crate) is_for_slots: bool,
+    /// In a provider account, what delays it most.
+    pub(crate) obstacle: Option<Obstacle>,
 }
 
 /// The `queue_max` of a limit that holds a call. The least is the smallest, and then that of the longest wait.
@@ -116,6 +118,7 @@ impl Accounts {
 
     /// Raises the lower bounds to the upper ones where a limit of the route counts reservations.
     pub(crate) fn reserve(&self, policy: &Policy, route: &Route, bounds: &mut Bounds) {
+        self.ask_provider(route, |account| account.reserve(bounds));
         for (tracked, limit) in self.enforced_on(policy, route) {
             if limit.provider_counts == ProviderCounts::Reservation
                 && let Some(lower) = bounds.lower.get_mut(tracked.index)
@@ -132,6 +135,7 @@ impl Accounts {
             .filter(|(tracked, _)| tracked.index == index);
         limits
             .map(|(tracked, limit)| tracked.largest_fitting(self.cap(limit, caller)))
+            .chain(self.ask_provider(route, |account| account.largest_fitting(index)))
             .fold(UNITS_MAX, u64::min)
     }
 
@@ -171,7 +175,15 @@ impl Accounts {
                 .filter(|stop| self.table.get(stop.account).is_none())
                 .count()
                 > free;
-        too_large.or(is_full.then_some(Rejected::AccountsFull))
+        let of_provider = || {
+            if !self.providers.has_room_for(route.provider_stop()?.account) {
+                return Some(Rejected::ModelsFull);
+            }
+            self.ask_provider(route, |it| it.never_fits(bounds, policy_version))?
+        };
+        too_large
+            .or(is_full.then_some(Rejected::AccountsFull))
+            .or_else(of_provider)
     }
 
     /// The wait of a call at the place that its `passage` has at a stop, or that it would get.
@@ -245,6 +257,9 @@ impl Accounts {
         charge: &Charge,
         ahead: &Sums,
     ) -> Delay {
+        if stop.is_providers() {
+            return self.provider_delay(now, caller, stop, charge, ahead);
+        }
         let mut delay = Delay::default();
         let account = self.table.get(stop.account);
         for (position, tracked, limit) in self.enforced(caller.policy, stop) {
@@ -282,15 +297,9 @@ impl Accounts {
     ) -> Time {
         let open = now.max(tracked.held_until);
         if let Some(shared) = &tracked.meter {
-            let sigmas_milli = caller.policy.estimate_sigmas_milli;
-            let demand = Demand {
-                charge,
-                ahead: &ahead.units,
-                room: Units::default(),
-                sigmas_milli,
-                unpaced: false,
-            };
-            return shared.meters.earliest(now, open, &demand).start;
+            return shared
+                .earliest(now, caller.policy, charge, &ahead.units)
+                .max(open);
         }
         let cap = self.cap(limit, caller);
         // A ticket that has outgrown a lowered cap has to get to the front, where its caller is woken and rejected.

@@ -14,7 +14,7 @@ use crate::types::time::Time;
 use crate::types::units::{Known, Units, is_zero};
 use crate::{
     Amounts, CallOutcome, CancelOutcome, EnforcedBy, ExtendOutcome, GrantId, Micros, Refusal,
-    ReleaseOutcome, Released, ReportOutcome, ScopedLimit,
+    ReleaseOutcome, Released, ReportOutcome, Response, ScopedLimit,
 };
 
 /// A call sent ungated, with its names resolved.
@@ -32,6 +32,7 @@ pub(crate) struct Ungated<'a> {
 }
 
 /// How a granted call ended, with its names resolved.
+#[derive(Clone, Copy)]
 pub(crate) struct CallEnd<'a> {
     pub(crate) known: &'a Known,
     /// The same by name, as prices need it.
@@ -39,6 +40,7 @@ pub(crate) struct CallEnd<'a> {
     pub(crate) outcome: CallOutcome,
     /// See [`crate::Release::sent_late`].
     pub(crate) sent_late: Option<Micros>,
+    pub(crate) response: Option<&'a Response>,
 }
 
 impl Target {
@@ -56,12 +58,6 @@ impl Target {
         end: CallEnd<'_>,
         journal: Journal<'_>,
     ) -> Result<Released, Refusal> {
-        let CallEnd {
-            known,
-            actual,
-            outcome,
-            sent_late,
-        } = end;
         let ended = |outcome, price| Ok(Released { outcome, price });
         let mut grant = match self.grants.release(now, id, owner) {
             Ok(grant) => grant,
@@ -72,11 +68,22 @@ impl Target {
             Err(NotOwned::Unknown) => return ended(ReleaseOutcome::Unknown, None),
             Err(NotOwned::Foreign) => return Err(Refusal::NotOwner),
         };
+        let is_partial = end.response.is_some_and(|it| it.is_partial);
+        let beyond = is_partial.then(|| self.beyond_charge(&grant, &end));
+        let (known, actual) = beyond
+            .as_ref()
+            .map_or((end.known, end.actual), |(known, actual)| (known, actual));
+        let CallEnd {
+            outcome, sent_late, ..
+        } = end;
+        self.follow_response(now, &mut grant, &end);
         if let CallOutcome::Throttled { retry_after } = outcome {
             self.throttled(now, &grant, retry_after);
         }
         let price = self.book_release(id, &grant, outcome, actual);
-        if let (CallOutcome::Ok, Some(uncertain)) = (outcome, &grant.charge.uncertain) {
+        if let (CallOutcome::Ok, Some(uncertain)) = (outcome, &grant.charge.uncertain)
+            && !is_partial
+        {
             // An estimate teaches nothing.
             let priced = price.map(|price| {
                 self.with_money(known, (!price.is_estimate).then(|| price.micro_usd()))
@@ -139,18 +146,18 @@ impl Target {
     /// What a call has used; `None` if the provider has not counted it.
     fn used(&self, grant: &Grant, known: &Known, outcome: CallOutcome) -> Option<Units> {
         let mut used = grant.charge.units;
+        let policy = self.policies.settings();
         match outcome {
-            CallOutcome::Ok | CallOutcome::Failed => {
-                for (used, known) in used.iter_mut().zip(known) {
-                    *used = known.unwrap_or(*used);
-                }
-                Some(used)
-            }
-            CallOutcome::Throttled { .. } => {
-                self.policies.settings().rejected_counts.then_some(used)
-            }
-            CallOutcome::NotSent => None,
+            CallOutcome::NotSent => return None,
+            CallOutcome::Throttled { .. } if !policy.rejected_counts => return None,
+            CallOutcome::Throttled { .. } if policy.provider.is_none() => return Some(used),
+            // What a refused call costs at its provider is in the provider account. Its tenant has used no tokens.
+            CallOutcome::Ok | CallOutcome::Failed | CallOutcome::Throttled { .. } => {}
         }
+        for (used, known) in used.iter_mut().zip(known) {
+            *used = known.unwrap_or(*used);
+        }
+        Some(used)
     }
 
     /// Replaces the charge of an ended grant by what was used, in the meters and in the tags.
@@ -297,6 +304,7 @@ impl Target {
                     actual: call.actual,
                     outcome: CallOutcome::Ok,
                     sent_late: None,
+                    response: None,
                 };
                 let released = self.release(now, id, call.id.owner, end, journal);
                 let settled = released.is_ok_and(|it| it.outcome == ReleaseOutcome::Applied);
@@ -328,6 +336,7 @@ impl Target {
     fn charge_ungated(&mut self, now: Time, call: &Ungated<'_>) {
         let mut units = call.known.map(Option::unwrap_or_default);
         if let Some(scoped) = call.scoped {
+            self.count_request(&mut units);
             units = self.charge_ungated_scoped(now, call, scoped, units);
         }
         self.count_ungated(now, now.before(call.age), &units, self.busy());

@@ -17,7 +17,7 @@ struct Parts<F> {
     calls: calls::Fields<F>,
     grants: grants::Fields<F>,
     loans: F,
-    accounts: [F; 7],
+    accounts: [F; 8],
     ledger: ledger::Fields<F>,
     shed: F,
     kept_until: F,

@@ -19,7 +19,7 @@ impl Target {
             limits: self.meters.view(now, |of| self.loans.lent(now, of)),
             loans: self.loans.view(now, &limits),
             accounts: self.accounts_view(now),
-            provider_accounts: Vec::new(),
+            provider_accounts: self.accounts.provider_view(now),
             tenants: self.fair_queue.tenant_count() as u64,
             grants: self.grants.live_count(),
             waiting: priorities.iter().map(|priority| priority.waiting).sum(),
@@ -42,6 +42,9 @@ impl Target {
         let ask = &Ask { bounds, ..*ask };
         let (rank, claim) = (ask.member.rank, self.claim(ask));
         let ahead = self.fair_queue.ahead(rank, claim.place, Among::All);
+        let of_provider = ask
+            .scoped
+            .map(|it| self.accounts.provider_held_for(now, &it.route));
         Explanation {
             outcome: self.ask_dry(now, ask),
             scoped_limits: ask.scoped.map_or_else(Vec::new, |scoped| {
@@ -52,7 +55,7 @@ impl Target {
                 .calls
                 .get(ask.id.key)
                 .map(|admission| self.known(admission)),
-            held_for: self.traffic.held_for(now),
+            held_for: self.traffic.held_for(now).max(of_provider.unwrap_or(0)),
             limits: self
                 .meters
                 .explain(now, &self.demand(now, rank, &claim.charge, &ahead)),

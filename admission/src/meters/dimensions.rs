@@ -10,7 +10,7 @@ pub(super) const NO_INDEX: usize = DIMENSIONS_MAX;
 
 /// The dimension at each index of [`Units`]. It keeps its index while the policy names it, so the costs of tickets and
 /// grants stay valid across changes.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Dimensions {
     by_index: [Option<DimensionName>; DIMENSIONS_MAX],
     /// The same in the order in which answers list them. Not stored.

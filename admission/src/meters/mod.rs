@@ -12,7 +12,7 @@
 //!   costs, and the hold after a 429.
 //!
 //! A target has one of each of the last three. A set borrows the other two and owns nothing that belongs to the whole
-//! target, so several sets could share them.
+//! target. A [`SharedMeter`] is a set of one limit that counts only some calls, with the traffic of those.
 //!
 //! # The life of a charge
 //!
@@ -44,10 +44,12 @@ mod dimensions;
 mod margin;
 mod meter;
 pub(crate) mod set;
+mod shared;
 pub(crate) mod traffic;
 
 pub(crate) use dimensions::Dimensions;
 pub(crate) use margin::Start;
 pub(crate) use meter::Pace;
 pub(crate) use set::{Demand, Earliest, MeterSet};
+pub(crate) use shared::SharedMeter;
 pub(crate) use traffic::Traffic;

@@ -348,7 +348,7 @@ macro_rules! in_state {
     )+};
 }
 
-in_state!(Policy, Limit, ScopedLimit);
+in_state!(Policy, Limit, ScopedLimit, crate::ProviderLimit);
 
 impl KeySink for Writer {
     fn u32(&mut self, value: u32) {

@@ -7,7 +7,7 @@ use crate::gate::{CallEnd, Journal, Target, Ungated};
 use crate::queue::Member;
 use crate::types::time::Time;
 use crate::{
-    Admit, AdmitOutcome, AskName, Extend, GrantId, Refusal, Release, Report, Rules,
+    Admit, AdmitOutcome, AskName, Extend, GrantId, Refusal, Release, Report, Response, Rules,
     WorkerOperation, WorkerOutcome,
 };
 
@@ -98,6 +98,13 @@ impl<'a> Dispatch<'a> {
         digests: Digests,
         journal: Journal<'_>,
     ) -> Result<WorkerOutcome, Refusal> {
+        let response = release
+            .response
+            .as_deref()
+            .filter(|_| self.rules.follows_providers());
+        if let Some((field, rule)) = response.and_then(Response::violation) {
+            return Err(Refusal::Malformed { field, rule });
+        }
         let now = self.now;
         let target = self.any_target()?;
         let end = CallEnd {
@@ -105,6 +112,7 @@ impl<'a> Dispatch<'a> {
             actual: &release.actual,
             outcome: release.outcome,
             sent_late: release.sent_late,
+            response,
         };
         target
             .release(now, release.grant, digests.owner, end, journal)

@@ -175,6 +175,10 @@ fn bounds(
             *most = units;
         }
     }
+    if scoped.is_some() {
+        target.count_request(&mut lower);
+        target.count_request(&mut upper);
+    }
     if let Some(bill) = scoped.and_then(|scoped| scoped.bill.as_ref()) {
         for (field, amounts) in [("cost", cost), ("cost_max", cost_max)] {
             let names_money = amounts

@@ -53,9 +53,14 @@ impl Target {
             (Some(ticket), _) => self.fair_queue.returns_mut().returned(now, ticket),
             (None, _) => self.calls.open(ask.id, ask.member.queue, ask.body),
         }
-        if progress.blocked.is_none() {
-            self.fair_queue
-                .note_ask(now, ask.member.rank, &claim.charge.units);
+        match progress.blocked {
+            Some((_, wait)) => {
+                self.accounts
+                    .note_blocked(now, &call.waiter(self.policies.settings()), wait.stop)
+            }
+            None => self
+                .fair_queue
+                .note_ask(now, ask.member.rank, &claim.charge.units),
         }
         match plan {
             Plan::Grant(start) => Ok(AdmitOutcome::Admitted(self.grant_scoped(
@@ -143,7 +148,7 @@ impl Target {
             Presence::Lapsed => RETRY_IN_MIN,
             Presence::Active | Presence::Sleeping => ticket.due.since(now).max(RETRY_IN_MIN),
         };
-        let answer = self.deferred_by(&self.progress(now, &call), &line, retry_in);
+        let answer = self.deferred_by(now, &self.progress(now, &call), &line, retry_in);
         Some(AdmitOutcome::Deferred(Deferred {
             ticket: Some(ticket.place.serial),
             ..answer
@@ -192,7 +197,7 @@ impl Target {
                     .map_or(0, |it| it.shortest.time)
                     .max(line.expected);
                 let (retry_in, is_early) = self.retry_blocked(&wait, later, ask);
-                (self.deferred_by(progress, &line, retry_in), is_early)
+                (self.deferred_by(now, progress, &line, retry_in), is_early)
             }
             None => match self.earliest_start(now, ask, call.claim) {
                 EarliestStart::WithinReach(start) => {
@@ -260,7 +265,13 @@ impl Target {
     }
 
     /// The answer to a call that waits for the longest of its accounts, or for the target's queue (`line`) after them.
-    fn deferred_by(&self, progress: &Progress, line: &Wait, retry_in: Micros) -> Deferred {
+    fn deferred_by(
+        &self,
+        now: Time,
+        progress: &Progress,
+        line: &Wait,
+        retry_in: Micros,
+    ) -> Deferred {
         let in_line = self.deferred(line, retry_in, None);
         let Some(wait) = progress
             .longest
@@ -276,7 +287,9 @@ impl Target {
         Deferred {
             earliest_in: wait.longest.time,
             place: wait.ahead,
-            limit: limit.map(|limit| limit.name.clone()),
+            limit: limit
+                .map(|limit| limit.name.clone())
+                .or_else(|| self.accounts.obstacle_name(now, &wait)),
             own_limit: wait
                 .longest
                 .limit
@@ -314,6 +327,7 @@ impl Target {
         };
         let sleep = sleep.max(least);
         let most = self.return_within(shortest.time, longest.time);
+        let most = most.min(self.accounts.sleep_while_rising(wait).unwrap_or(most));
         (sleep.min(most).max(RETRY_IN_MIN), sleep > most)
     }
 

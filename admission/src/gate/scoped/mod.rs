@@ -1,4 +1,4 @@
-//! The gate's steps under a policy with scoped limits, prices or a bounded queue.
+//! The gate's steps under a policy with scoped limits, prices, a bounded queue or a provider.
 //!
 //! A call then passes the [accounts](crate::accounts) of its route before it reaches the target's queue, and its grant
 //! is charged to all of them in the same operation. A target without these keys takes none of the steps here.
@@ -8,6 +8,7 @@
 //! - `places.rs` moves a ticket along its route: when its caller asks, when the policy changes, and when the sweep finds
 //!   that a blocked call fits or an eligible one no longer does.
 //! - `ends.rs` settles the accounts and books the price when a grant ends, however it does.
+//! - `response.rs` passes the provider's response on to the limits that follow it.
 //! - `crossing.rs` keeps the use of a limit that a new policy makes a scoped one, or a plain one.
 //! - `admin.rs` has what operators and leaders read and set.
 
@@ -17,6 +18,7 @@ mod bounds;
 mod crossing;
 mod ends;
 mod places;
+mod response;
 
 use super::Target;
 use super::ask::Claim;
@@ -103,6 +105,9 @@ impl Target {
 
     /// The part of the sweep that concerns accounts. True if nothing more is due.
     pub(super) fn sweep_accounts(&mut self, now: Time) -> bool {
+        if self.accounts.advance_providers(now) {
+            self.fair_queue.returns_mut().starts_changed();
+        }
         let done = [
             self.lapse_slots(now),
             self.accounts.sweep(now),

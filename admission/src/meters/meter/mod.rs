@@ -105,6 +105,11 @@ impl Meter {
         &self.spec.limit
     }
 
+    /// Its cap and its pace, in units per period.
+    pub(super) fn rates(&self) -> (u64, u64) {
+        (self.limit().cap, self.spec.pace)
+    }
+
     /// How long a start counts: the limit's period, extended by as much of the margin as its kind needs.
     pub(super) fn period(&self) -> Micros {
         self.spec.period
@@ -222,6 +227,28 @@ impl Meter {
         }
     }
 
+    /// Gives a sliding limit another cap and pace. Its use stays, and so do the units that its pacer is owed.
+    pub(super) fn adjust(&mut self, now: Time, cap: u64, pace: u64) {
+        match &mut self.counter {
+            Counter::Sliding(sliding) => {
+                sliding.pacer.rescale(now, self.spec.pace, pace);
+                sliding.pacer.cap_debt(self.spec.debt_max(now));
+                (self.spec.limit.cap, self.spec.pace) = (cap, pace);
+            }
+            // Its level would stand for other units.
+            Counter::Bucket(_) => {}
+        }
+    }
+
+    /// Spends the cap time of these units in the pacer of a sliding limit, and logs nothing.
+    pub(super) fn delay(&mut self, units: u64) {
+        match &mut self.counter {
+            Counter::Sliding(sliding) => sliding.pacer.correct(self.spec.cap_time(units)),
+            // Its pacer is its whole record.
+            Counter::Bucket(_) => {}
+        }
+    }
+
     /// Drops what no longer counts.
     pub(super) fn expire(&mut self, now: Time) {
         match &mut self.counter {
@@ -239,6 +266,7 @@ impl Counter {
             Counter::Bucket(_) => Bucket::period(&limit, margin),
         };
         Spec {
+            pace: limit.cap,
             limit,
             margin,
             period,

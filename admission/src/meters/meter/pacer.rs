@@ -59,6 +59,13 @@ impl Pacer {
         self.spent_until = self.spent_until.saturating_add(change);
     }
 
+    /// Turns what is owed at `now` from the time that it takes at an `old` pace into that at a `new` one.
+    pub(super) fn rescale(&mut self, now: Time, old: u64, new: u64) {
+        let owed = self.spent_until.saturating_sub(now.as_nanos()).max(0);
+        let rescaled = owed.saturating_mul(old.into()).checked_div(new.into());
+        self.correct(rescaled.unwrap_or(owed).saturating_sub(owed));
+    }
+
     /// Spends cap time. `floor` is the value of `spent_until` at which the credit is full.
     pub(super) fn spend(&mut self, floor: i128, cap_time: i128) {
         self.spent_until = self.spent_until.max(floor).saturating_add(cap_time);

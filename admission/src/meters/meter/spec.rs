@@ -12,15 +12,17 @@ pub(in crate::meters) struct Spec {
     pub(in crate::meters) margin: Margin,
     /// The time for which a start counts, and over which a pacer spreads the cap. Not stored.
     pub(super) period: Micros,
+    /// The units that a pacer spreads over that time: the cap, unless the limit follows a provider that needs less.
+    pub(super) pace: u64,
 }
 
 impl Spec {
-    /// Cap time of `units` in nanoseconds, rounded up: their part of the cap times the period.
+    /// Cap time of `units` in nanoseconds, rounded up: their part of the pace times the period.
     pub(in crate::meters) fn cap_time(&self, units: u64) -> i128 {
         if units == 0 {
             return 0;
         }
-        let (period, cap) = (self.period, self.limit.cap.max(1));
+        let (period, cap) = (self.period, self.pace.max(1));
         // Fast path: 64-bit division is one instruction.
         if let Some(time) = in_64_bits(units, period) {
             return i128::from(time.div_ceil(cap));

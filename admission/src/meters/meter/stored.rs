@@ -25,9 +25,11 @@ struct Stored {
     unknown_until: Option<Time>,
     lent: u64,
     by_ends: Option<Box<Window>>,
+    /// `None` if it is the cap.
+    pace: Option<u64>,
 }
 
-canonical!(Stored { limit, dimension_index, margin, pacer, window; V2: aside, last_late, unknown_until; V3: lent; V4: by_ends });
+canonical!(Stored { limit, dimension_index, margin, pacer, window; V2: aside, last_late, unknown_until; V3: lent; V4: by_ends, pace });
 
 impl Canonical for Meter {
     fn put(&self, out: &mut Writer) {
@@ -51,6 +53,7 @@ impl Canonical for Meter {
             unknown_until: self.unknown_until,
             lent: self.lent,
             by_ends,
+            pace: Some(self.spec.pace).filter(|pace| *pace != self.limit().cap),
         };
         stored.put(out);
     }
@@ -67,6 +70,7 @@ impl Canonical for Meter {
             unknown_until,
             lent,
             by_ends,
+            pace,
         } = Stored::take(from)?;
         let counter = match limit.kind {
             Kind::Sliding => window
@@ -87,8 +91,13 @@ impl Canonical for Meter {
                 .then_some(Counter::Bucket(Bucket { pacer, aside })),
         };
         let counter = counter.ok_or_else(|| from.expected("the use of this kind of limit"))?;
+        if pace.is_some_and(|pace| pace >= limit.cap) {
+            return Err(from.expected("a pace below the cap"));
+        }
+        let mut spec = counter.spec(limit, margin);
+        spec.pace = pace.unwrap_or(spec.pace);
         Ok(Meter {
-            spec: counter.spec(limit, margin),
+            spec,
             dimension_index,
             counter,
             last_late,

@@ -1,0 +1,78 @@
+//! What a release does with the provider's response.
+
+use crate::gate::{CallEnd, Target};
+use crate::grants::Grant;
+use crate::types::time::Time;
+use crate::types::units::{Known, Units, at};
+use crate::{Amounts, CallOutcome, DimensionName, Response, Verdict};
+
+impl Target {
+    /// Under a policy with a provider, lets a cost have at least one request. The provider counts it whether or not the
+    /// caller names it.
+    pub(crate) fn count_request(&self, units: &mut Units) {
+        if self.policies.settings().provider.is_none() {
+            return;
+        }
+        let mut dimensions = self.dimensions.iter();
+        let requests = dimensions.find(|(_, name)| name.as_str() == DimensionName::REQUESTS);
+        if let Some(requests) = requests.and_then(|(index, _)| units.get_mut(index)) {
+            *requests = (*requests).max(1);
+        }
+    }
+
+    /// What is known of the use of a call whose response broke off: only where that exceeds its charge.
+    pub(in crate::gate) fn beyond_charge(
+        &self,
+        grant: &Grant,
+        end: &CallEnd<'_>,
+    ) -> (Known, Amounts) {
+        let mut known = *end.known;
+        for (index, known) in known.iter_mut().enumerate() {
+            *known = known.filter(|units| *units >= at(&grant.charge.units, index));
+        }
+        let actual = end.actual.iter().filter(|(dimension, units)| {
+            *units >= self.dimensions.units_of(&grant.charge.units, dimension)
+        });
+        let actual = actual.map(|(dimension, units)| (dimension.clone(), units));
+        (known, Amounts::from_sorted(actual.collect()))
+    }
+
+    /// Settles a call in its provider account, which then follows the response. A call that was not sent has none, and
+    /// is refunded with its other charges.
+    #[inline]
+    pub(in crate::gate) fn follow_response(
+        &mut self,
+        now: Time,
+        grant: &mut Grant,
+        end: &CallEnd<'_>,
+    ) {
+        let Some(debits) = &mut grant.debits else {
+            return;
+        };
+        let (verdict, wait) = match end.outcome {
+            CallOutcome::Ok => (Verdict::Ok, 0),
+            CallOutcome::Failed => (Verdict::Failed, 0),
+            CallOutcome::Throttled { retry_after } => (Verdict::Throttled, retry_after),
+            CallOutcome::NotSent => return,
+        };
+        let Some(sent) = debits.take_sent(grant.start, &grant.charge, end.sent_late) else {
+            return;
+        };
+        let counts = verdict != Verdict::Throttled || self.policies.settings().rejected_counts;
+        let told;
+        let response = match end.response {
+            Some(response) => response,
+            None => {
+                told = Response {
+                    reporter: grant.owner,
+                    verdict,
+                    wait,
+                    counted: end.actual.clone(),
+                    ..Response::default()
+                };
+                &told
+            }
+        };
+        self.accounts.respond(now, sent, response, counts);
+    }
+}

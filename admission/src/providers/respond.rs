@@ -1,0 +1,288 @@
+//! What the end of a call, and the provider's response to it, change in an account.
+
+use super::account::{Account, unnamed};
+use super::limit::{Followed, Origin};
+use super::reported::outside_use;
+use super::reporters::{Report, Seen};
+use super::setup::Setup;
+use super::{AccountKey, Debit, Providers};
+use crate::estimate::Charge;
+use crate::limits::{PROVIDER_ACCOUNT_LIMITS_MAX, UNITS_MAX};
+use crate::meters::Start;
+use crate::types::time::Time;
+use crate::types::units::at;
+use crate::{Certainty, DimensionName, HoldCause, Micros, Reading, Response, Verdict};
+
+/// A 429 needs no other cause if a limit had less than the call's cost and this part of itself left. Our estimate of the
+/// cost is not the provider's.
+const NEARLY_SPENT_PART: u64 = 64;
+
+/// A call that was charged to an account.
+#[derive(Clone, Copy)]
+pub(crate) struct Sent<'a> {
+    pub(crate) debit: Debit,
+    pub(crate) start: Start,
+    pub(crate) charge: &'a Charge,
+    /// How late it was sent, if that is known.
+    pub(crate) late: Option<Micros>,
+}
+
+impl Providers {
+    /// Settles a call by its response, and follows what that says. Unless it `counts`, its charge is refunded. Returns
+    /// the accounts that have changed.
+    pub(crate) fn respond(
+        &mut self,
+        now: Time,
+        sent: Sent<'_>,
+        response: &Response,
+        counts: bool,
+    ) -> Vec<AccountKey> {
+        let position = self
+            .accounts
+            .iter()
+            .position(|it| it.id == sent.debit.account);
+        let account = position.and_then(|position| self.accounts.get_mut(position));
+        let Some((account, setup)) = account.zip(self.following.0.as_ref()) else {
+            return Vec::new();
+        };
+        let was_unpaid = account.hold.is_unpaid(now);
+        account.settle(now, sent, counts.then_some(response));
+        if response.verdict != Verdict::Ok {
+            account.keep_pace(sent, counts.then_some(response));
+        }
+        account.hear(now, sent, response, setup);
+        let (key, provider, hold) = (account.key, account.name.provider.clone(), account.hold);
+        let mut changed = vec![key];
+        // Billing is for all models of a provider.
+        if was_unpaid || hold.is_unpaid(now) {
+            let others = self.accounts.iter_mut();
+            for other in others.filter(|it| it.key != key && it.name.provider == provider) {
+                if hold.is_unpaid(now) {
+                    let until = now.after(hold.left(now));
+                    other.hold.extend(now, (until, HoldCause::Unpaid));
+                } else if other.hold.is_unpaid(now) {
+                    other.end_hold();
+                }
+                changed.push(other.key);
+            }
+        }
+        changed
+    }
+}
+
+/// The use.
+impl Account {
+    /// The limits that have counted a call.
+    fn debited(&mut self, debit: Debit) -> impl Iterator<Item = &mut Followed> {
+        let limits = self.limits.iter_mut();
+        limits.filter(move |limit| limit.id < debit.limits_end)
+    }
+
+    /// Counts a start only for as late as its call was sent.
+    pub(crate) fn confirm(&mut self, now: Time, sent: Sent<'_>) {
+        for limit in self.debited(sent.debit) {
+            let meters = &mut limit.meter.meters;
+            meters.confirm(now, sent.start, sent.charge, sent.late);
+        }
+    }
+
+    /// Takes back the charge of a call that was not sent, and returns the account's key.
+    pub(crate) fn refund(&mut self, now: Time, sent: Sent<'_>) -> AccountKey {
+        self.settle(now, sent, None);
+        self.key
+    }
+
+    /// Lets a call that has failed cost its time in the pace after all. Otherwise the next would start at once, and the
+    /// provider would get the more calls the more it refuses.
+    fn keep_pace(&mut self, sent: Sent<'_>, response: Option<&Response>) {
+        for limit in self.debited(sent.debit) {
+            let charged = at(&sent.charge.units, limit.index);
+            let counted = response.map_or(0, |response| limit.counted(response, charged));
+            limit.meter.delay(charged.saturating_sub(counted));
+        }
+    }
+
+    /// Replaces a charge by what the provider has counted; without a response, by nothing.
+    fn settle(&mut self, now: Time, sent: Sent<'_>, response: Option<&Response>) {
+        let Sent { start, charge, .. } = sent;
+        for limit in self.debited(sent.debit) {
+            let charged = at(&charge.units, limit.index);
+            let counted = response.map_or(0, |response| limit.counted(response, charged));
+            let meters = &mut limit.meter.meters;
+            match response {
+                Some(_) => meters.settle(now, start, charge, &[counted; _], sent.late),
+                None => meters.refund(now, start, charge),
+            }
+            let is_served = response.is_some_and(|it| !it.verdict.is_refusal());
+            let served = if is_served { counted } else { 0 };
+            let per = limit.known.per;
+            limit.history.replace(now, per, start.at, charged, served);
+        }
+    }
+}
+
+impl Followed {
+    /// What it counts of a call that was `charged` these units.
+    fn counted(&self, response: &Response, charged: u64) -> u64 {
+        let counted = response.counted.get(&self.known.dimension);
+        let counted = counted.unwrap_or(charged);
+        let is_reserved = self.counts_reservations() && response.verdict == Verdict::Ok;
+        if is_reserved || response.is_partial {
+            counted.max(charged)
+        } else {
+            counted
+        }
+    }
+
+    /// True if a reading shows that a call of this cost had no room.
+    fn is_spent(&self, reading: &Reading, start: Time, cost: u64) -> bool {
+        let per = self.known.per;
+        let ours = || self.history.between(per, start.before(per), start);
+        let remaining = reading.remaining;
+        let remaining = remaining.unwrap_or_else(|| reading.limit.saturating_sub(ours()));
+        let slack = reading
+            .rounding
+            .saturating_add(reading.limit / NEARLY_SPENT_PART);
+        remaining < cost.saturating_add(slack)
+    }
+}
+
+impl Verdict {
+    fn is_refusal(self) -> bool {
+        !matches!(self, Verdict::Ok | Verdict::Failed)
+    }
+}
+
+/// What is believed.
+impl Account {
+    fn hear(&mut self, now: Time, sent: Sent<'_>, response: &Response, setup: &Setup) {
+        let (start, is_ok) = (sent.start.at, response.verdict == Verdict::Ok);
+        (self.last_used, self.last_response) = (now, Some(now));
+        self.is_proven |= is_ok;
+        let is_slow = setup
+            .slow_after
+            .is_some_and(|it| response.headers_after > it);
+        if response.verdict == Verdict::Overloaded || is_slow {
+            self.backoff.count_bad(response.reporter, start);
+        }
+        let report = self.report(now, sent, response, setup);
+        self.reporters.add(now, report.clone());
+        if is_ok && self.hold.is_refuted_by(now, start) {
+            self.end_hold();
+        } else if let Some(hold) = report.hold.and(self.reporters.hold()) {
+            self.hold.extend(now, hold);
+        }
+        for limit in &mut self.limits {
+            let search = limit.search;
+            if self.reporters.doubt(limit.id, |it| search.has_tested(it)) {
+                let per = limit.known.per;
+                let served = limit.history.between(per, now.before(per), now);
+                limit.search.cut(now, served);
+            }
+        }
+        self.update(now, setup);
+        let agrees = self.agrees_with(now, &report);
+        self.reporters.note_agreement(now, report.reporter, agrees);
+    }
+
+    fn report(&mut self, now: Time, sent: Sent<'_>, response: &Response, setup: &Setup) -> Report {
+        let start = sent.start.at;
+        let (mut readings, mut is_explained) = (Vec::new(), false);
+        for reading in &response.readings {
+            let Some(limit) = self.limit_of(now, reading, setup) else {
+                continue;
+            };
+            limit.read_as = (reading.window, reading.counts);
+            let per = limit.known.per;
+            let outside = outside_use(reading, (per, limit.window()), &limit.history, start);
+            readings.push(Seen {
+                id: limit.id,
+                limit: reading.limit,
+                // The history has forgotten what came before an older start.
+                outside: if now.since(start) <= per { outside } else { 0 },
+            });
+            let named = response.dimension.as_ref();
+            is_explained |= response.verdict == Verdict::Throttled
+                && named.is_none_or(|it| *it == reading.dimension)
+                && limit.is_spent(reading, start, at(&sent.charge.units, limit.index));
+        }
+        let is_unexplained = response.verdict == Verdict::Throttled && !is_explained;
+        Report {
+            reporter: response.reporter,
+            start,
+            heard_at: now,
+            has_headers: response.headers_after > 0 || !response.readings.is_empty(),
+            readings,
+            hold: hold_for(now, response, setup.hold_max),
+            doubted: self.blamed(response).filter(|_| is_unexplained),
+        }
+    }
+
+    /// The id of the limit that a 429 is put down to: the shortest in the dimension that it names, or else in requests.
+    fn blamed(&self, response: &Response) -> Option<u64> {
+        let shortest = |dimension: &str| {
+            let limits = self.limits.iter();
+            let limits = limits.filter(|it| it.known.dimension.as_str() == dimension);
+            limits.min_by_key(|it| it.known.per).map(|it| it.id)
+        };
+        let named = response.dimension.as_ref().map(DimensionName::as_str);
+        named
+            .and_then(shortest)
+            .or_else(|| shortest(DimensionName::REQUESTS))
+    }
+
+    /// The limit that a reading is about. It is added if it is new, unless the policy lacks its dimension.
+    fn limit_of(&mut self, now: Time, reading: &Reading, setup: &Setup) -> Option<&mut Followed> {
+        let index = setup.dimensions.index_of(&reading.dimension)?;
+        let related = || self.limits.iter().filter(|limit| limit.index == index);
+        let exact = related().find(|limit| limit.known.per == reading.per);
+        let longest = |fits: &dyn Fn(&Followed) -> bool| {
+            related()
+                .filter(|it| fits(it))
+                .max_by_key(|it| it.known.per)
+        };
+        // Where the period is not stated, the policy knows better, and so does an earlier reset that was further away.
+        let found = match reading.per_is {
+            Certainty::Stated => exact,
+            Certainty::Usual => {
+                longest(&|it| it.origin == Origin::Policy && it.known.per <= reading.per).or(exact)
+            }
+            Certainty::AtLeast => {
+                let covers = |it: &Followed| it.known.per >= reading.per;
+                longest(&|it| it.origin == Origin::Policy && covers(it))
+                    .or_else(|| longest(&|it| it.is_guessed && covers(it)))
+                    .or(exact)
+            }
+        };
+        let id = found.map_or(self.limits_end, |limit| limit.id);
+        if found.is_none() && self.limits.len() < PROVIDER_ACCOUNT_LIMITS_MAX {
+            let known = unnamed(reading.dimension.clone(), reading.per)?;
+            self.add_limit(now, setup, (known, Origin::Reading), UNITS_MAX);
+        }
+        let limit = self.limits.iter_mut().find(|limit| limit.id == id)?;
+        limit.is_guessed = reading.per_is == Certainty::AtLeast;
+        Some(limit)
+    }
+
+    /// True unless a report asks for a hold or names a limit that is not believed.
+    fn agrees_with(&self, now: Time, report: &Report) -> bool {
+        let is_believed = |seen: &Seen| {
+            let mut limits = self.limits.iter();
+            limits.any(|it| it.id == seen.id && it.reported.limit == Some(seen.limit))
+        };
+        (report.hold.is_none() || self.hold.cause(now).is_some())
+            && report.readings.iter().all(is_believed)
+    }
+}
+
+/// The hold that a response asks for. A wait that comes with overload is only for its own caller.
+fn hold_for(now: Time, response: &Response, hold_max: Micros) -> Option<(Time, HoldCause)> {
+    let named = Some(response.wait).filter(|wait| *wait > 0);
+    let (wait, cause) = match response.verdict {
+        Verdict::Throttled => (named?, HoldCause::RetryAfter),
+        Verdict::Exhausted => (named.unwrap_or(hold_max), HoldCause::Exhausted),
+        Verdict::Unpaid => (named.unwrap_or(hold_max), HoldCause::Unpaid),
+        Verdict::Ok | Verdict::Failed | Verdict::Overloaded | Verdict::TooLarge => return None,
+    };
+    (hold_max > 0).then(|| (now.after(wait.min(hold_max)), cause))
+}

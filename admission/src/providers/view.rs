@@ -1,0 +1,112 @@
+//! What operators and callers see of provider accounts.
+
+use super::account::{Account, Obstacle};
+use super::limit::{Context, Followed};
+use super::setup::Setup;
+use super::{AccountKey, Providers};
+use crate::estimate::Charge;
+use crate::queue::order::Sums;
+use crate::types::time::Time;
+use crate::types::units::at;
+use crate::{FollowedLimit, HoldCause, LimitAhead, LimitName, Micros, Policy, ProviderAccount};
+
+impl Providers {
+    /// All accounts, in order of their names. `waiting` counts the calls that wait for one.
+    pub(crate) fn view(
+        &self,
+        now: Time,
+        waiting: impl Fn(AccountKey) -> u64,
+    ) -> Vec<ProviderAccount> {
+        let mut accounts: Vec<_> = self.accounts.iter().collect();
+        accounts.sort_by_key(|account| &account.name);
+        let view = |it: &Account| Some(it.view(now, waiting(it.key), self.following.0.as_ref()?));
+        accounts.into_iter().filter_map(view).collect()
+    }
+}
+
+impl Account {
+    fn view(&self, now: Time, waiting: u64, setup: &Setup) -> ProviderAccount {
+        let (hold, context) = (self.hold.cause(now), self.context(setup));
+        let binding = self.binding();
+        ProviderAccount {
+            provider: self.name.provider.clone(),
+            models: setup.models_of(&self.name),
+            limits: self.bounded().map(|it| it.view(now, context)).collect(),
+            binding: binding
+                .filter(|_| waiting > 0 && hold.is_none())
+                .map(|limit| limit.known.name.clone()),
+            waiting,
+            pace_percent: u32::try_from(self.backoff.apply(100)).unwrap_or(100),
+            hold,
+            held_for: self.held_for(now),
+            probe_in: self.hold.earliest(now, 0).since(now),
+            reporters: u32::try_from(self.reporters.len()).unwrap_or(u32::MAX),
+            outvoted_for: self.reporters.outvoted_for(now),
+            silent_for: self.last_response.map(|at| now.since(at)),
+        }
+    }
+
+    /// Time left of its hold.
+    pub(crate) fn held_for(&self, now: Time) -> Micros {
+        self.hold.left(now)
+    }
+
+    /// What a deferral calls an obstacle.
+    pub(crate) fn name_of(&self, now: Time, obstacle: Obstacle) -> Option<LimitName> {
+        let name = match obstacle {
+            Obstacle::Limit(id) => {
+                let limit = self.limits.iter().find(|limit| limit.id == id)?;
+                return Some(limit.known.name.clone());
+            }
+            Obstacle::Hold => match self.hold.cause(now)? {
+                HoldCause::RetryAfter => "provider:retry-after",
+                HoldCause::Exhausted => "provider:exhausted",
+                HoldCause::Unpaid => "provider:unpaid",
+            },
+        };
+        LimitName::new(name).ok()
+    }
+
+    /// The effect of each limit on its own.
+    pub(crate) fn explain(
+        &self,
+        now: Time,
+        policy: &Policy,
+        charge: &Charge,
+        ahead: &Sums,
+    ) -> Vec<LimitAhead> {
+        let explain = |limit: &Followed| {
+            let earliest = limit.meter.earliest(now, policy, charge, &ahead.units);
+            LimitAhead {
+                name: limit.known.name.clone(),
+                dimension: limit.known.dimension.clone(),
+                cap: limit.meter.rates().0,
+                used: limit.meter.used(now),
+                lent: 0,
+                ahead: at(&ahead.units, limit.index),
+                cost: at(&charge.units, limit.index),
+                earliest_in: earliest.since(now),
+            }
+        };
+        self.bounded().map(explain).collect()
+    }
+}
+
+impl Followed {
+    fn view(&self, now: Time, context: Context<'_>) -> FollowedLimit {
+        let (cap, pace, bound) = self.rates(context);
+        FollowedLimit {
+            name: self.known.name.clone(),
+            dimension: self.known.dimension.clone(),
+            per: self.known.per,
+            window: self.known.window.unwrap_or(self.read_as.0),
+            reported: self.reported.limit,
+            outside: self.reported.outside,
+            found: self.search.found,
+            cap,
+            pace,
+            used: self.meter.used(now),
+            bound,
+        }
+    }
+}
