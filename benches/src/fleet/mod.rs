@@ -24,6 +24,7 @@ mod events;
 mod figures;
 pub mod loads;
 mod names;
+pub mod providers;
 pub mod quotas;
 mod random;
 pub mod regions;
