@@ -183,7 +183,7 @@ impl Account {
             // happens to be largest, and no cap would be used.
             let busy = (is_wanted && binding == Some(limit.id)).then_some(policy.horizon);
             limit.meter.charge(now, start, charge, busy);
-            let (per, units) = (limit.known.per, at(&charge.units, limit.index));
+            let (per, units) = (limit.known.per, charge.at(limit.index).cost.units);
             limit.history.replace(now, per, start.at, 0, units);
         }
         self.hold.started(start.at);

@@ -115,8 +115,8 @@ impl Account {
             }
             let is_served = response.is_some_and(|it| !it.verdict.is_refusal());
             let served = if is_served { counted } else { 0 };
-            let per = limit.known.per;
-            limit.history.replace(now, per, start.at, charged, served);
+            let (per, running) = (limit.known.per, charge.at(limit.index).cost.units);
+            limit.history.replace(now, per, start.at, running, served);
         }
     }
 }
