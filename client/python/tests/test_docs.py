@@ -99,7 +99,8 @@ def test_a_policy_counts_as_its_provider_does(tmp_path: Path, file: str, policy:
     subprocess.run([WEIR, "ctl", "apply", "--check", "--file", tmp_path / "policy.toml"], check=True)
     for target in tomllib.loads(policy)["target"]:
         provider = target["name"].split("/")[0]
-        if provider in MADE_UP_PROVIDERS:
+        # A target that names its provider learns from its profile what is counted.
+        if provider in MADE_UP_PROVIDERS or "provider" in target:
             continue
         assert provider in {*PROVIDER_COUNTS, *WITHOUT_TOKEN_LIMITS}, f"{file} names a new provider: add what it counts"
         for limit in target["limit"]:

@@ -7,7 +7,7 @@ mod provider;
 
 use crate::limit::{TIER, limits_of};
 use crate::priority::FilePriority;
-use crate::setting::is_budget;
+use crate::setting::{exceptions, is_budget};
 use std::collections::BTreeSet;
 use weir_admission::{DimensionName, LabelName, LabelValue};
 use weir_proto::money;
@@ -129,11 +129,12 @@ fn keys_of(limit: &wire::ScopedLimit) -> Vec<String> {
 
 fn money_of(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Option<String> {
     if is_budget(limit, policy) {
-        let (cap, dollars) = (limit.cap, money::micro_usd(limit.cap));
-        let is_tiny = (1..BUDGET_MIN).contains(&cap).then(|| {
-            format!(
-                "the cap of {cap} micro_usd is only {dollars}; for dollars, write cap = \"${cap}\""
-            )
+        let others = exceptions(limit).map(|(name, cap)| (format!("caps.{name:?}"), cap));
+        let mut caps = std::iter::once(("cap".to_owned(), limit.cap)).chain(others);
+        let is_tiny = caps.find(|(_, cap)| (1..BUDGET_MIN).contains(cap));
+        let is_tiny = is_tiny.map(|(key, cap)| {
+            let dollars = money::micro_usd(cap);
+            format!("the cap of {cap} micro_usd is only {dollars}; for dollars, write {key} = \"${cap}\"")
         });
         let is_provided = limit.each.is_none()
             && limit.enforce != Some(false)

@@ -108,11 +108,9 @@ impl Table for Target {
             let mut keys = Vec::from_iter([&name].into_iter().chain(rows).map(Key::new));
             for key in &mut keys {
                 match key.name {
-                    "limit" => {
-                        key.default = Some("at least one, unless there is a provider".into())
-                    }
+                    "limit" => key.default = Some("none, which needs a provider".into()),
                     "priority" => {
-                        key.default = Some("required; with a provider, one named default".into())
+                        key.default = Some("one named default, which needs a provider".into())
                     }
                     "tiers" => key.kind = "table of tier = tenants",
                     "prices" => key.kind = "table of label.value.dimension = USD per million units",

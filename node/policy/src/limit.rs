@@ -277,7 +277,7 @@ fn in_files(row: &weir_admission::Key) -> Key {
                 "For slots, units held at once. A budget may be given in dollars, as in `\"$49.99\"`. Under a `provider` \
                  it is never exceeded, and a limit without it follows the provider.",
             );
-            key.default = Some("required, unless the target has a provider".into());
+            key.default = Some("what the provider allows, which needs a provider".into());
         }
         "start_cap" | "min_cap" | "window" => {
             describe("Makes the limit follow the target's `provider`, for each model.")

@@ -79,6 +79,27 @@ async fn imported_prices_change_only_the_prices_of_a_target() {
 }
 
 #[tokio::test]
+async fn imported_prices_fit_a_target_with_a_provider() {
+    let (cluster, dir) = (start(1).await, tempfile::tempdir().unwrap());
+    let policy = file(
+        dir.path(),
+        "llm.toml",
+        "[[target]]\nname = 'llm'\nprovider = 'any'",
+    );
+    ctl_json(&cluster, &["apply", "-f", &policy]).await;
+    let table = file(dir.path(), "data.json", TABLE);
+    let import = |flag| ["prices", "import", &table, "--model=nightly", flag];
+    ctl_json(&cluster, &import("--target=llm")).await;
+    let line = ctl(&cluster, &import("--for-provider")).await.1;
+    assert!(
+        line.contains("{ input_tokens = \"0.50\", output_tokens = \"5.00\" }"),
+        "{line}"
+    );
+    assert!(ctl(&cluster, &["export", "llm"]).await.1.ends_with(&line));
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
 async fn an_exported_policy_is_no_change() {
     let cluster = start(1).await;
     let dir = tempfile::tempdir().unwrap();

@@ -5,16 +5,18 @@ use crate::setting::is_budget;
 use weir_admission::{LabelName, ProviderName};
 use weir_proto::v1 as wire;
 
-/// How the names of the built-in profiles of hosted language models begin.
-const HOSTED_MODELS: [&str; 8] = [
+/// The built-in profiles of hosted language models. An operator's own often begin with such a name.
+const HOSTED_MODELS: [&str; 10] = [
     "anthropic",
     "azure",
     "bedrock",
+    "cerebras",
     "gemini",
     "groq",
     "mistral",
     "openai",
     "openrouter",
+    "together",
 ];
 
 /// A sentence for each doubt. `limits` are those with a cap of their own.

@@ -13,6 +13,7 @@ const CASES: &[(&str, &str, Option<&str>)] = &[
     ("PRICES\nestimate = 'reserve'", "cap = '$5', enforced_by = 'us'", None),
     ("", "dimension = 'micro_usd', cap = 5", None),
     ("PRICES\nestimate = 'reserve'", "dimension = 'micro_usd', cap = 500", Some("only $0.0005; for dollars, write cap = \"$500\"")),
+    ("PRICES\nestimate = 'reserve'", "dimension = 'micro_usd', cap = 50000, each = 'tenant', caps.a = 50", Some("for dollars, write caps.\"a\" = \"$50\"")),
     ("PRICES", "dimension = 'USD', cap = 500", Some("prices are not charged in \"USD\"")),
     ("PRICES", "UNITS, only.model = ['large', 'huge']", Some("model \"huge\" has no price")),
     ("PRICES\nprices.model.'*'.input = 1", "UNITS, only.model = 'huge'", None),

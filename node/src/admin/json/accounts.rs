@@ -36,9 +36,21 @@ pub fn quota(target: &str, tenant: &str, quota: &Quota) -> Value {
     })
 }
 
-/// A tenant's terms, and the limits whose use was just `reset`.
-pub fn terms(target: &str, tenant: &str, terms: &Terms, reset: &[String]) -> Value {
-    json!({ "target": target, "tenant": tenant, "terms": own_terms(terms), "reset": reset })
+/// A tenant's terms, whether the policy no longer has their tier, and the limits whose use was just `reset`.
+pub fn terms(
+    target: &str,
+    tenant: &str,
+    terms: &Terms,
+    is_tier_gone: bool,
+    reset: &[String],
+) -> Value {
+    json!({
+        "target": target,
+        "tenant": tenant,
+        "terms": own_terms(terms),
+        "tier_is_gone": is_tier_gone,
+        "reset": reset,
+    })
 }
 
 fn own_terms(terms: &Terms) -> Value {

@@ -1,8 +1,9 @@
 //! Answers about single calls.
 
 use super::accounts::usd;
+use super::providers::provider_account;
 use crate::admin::names::{grant_text, word};
-use crate::admin::targets::summary::{binding_limit, earliest_by};
+use crate::admin::targets::summary::{binding_limit, earliest_by, provider_account_of};
 use serde_json::{Value, json};
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
@@ -61,9 +62,12 @@ fn cause(rejected: &wire::Rejected) -> Option<String> {
 
 /// The answer to a release.
 pub fn released(answer: &wire::ReleaseResponse) -> Value {
+    let verdict = Some(answer.verdict()).filter(|it| *it != wire::Verdict::Unspecified);
     json!({
         "status": word(answer.status().as_str_name(), "RELEASE_STATUS_"),
         "price_usd": answer.price_pico_usd.map(|price| usd(price.into())),
+        "verdict": verdict.map(|it| word(it.as_str_name(), "VERDICT_")),
+        "retry_in_us": answer.retry_in_us,
     })
 }
 
@@ -72,8 +76,23 @@ pub fn cancelled(answer: &wire::CancelResponse) -> Value {
     json!({ "status": word(answer.status().as_str_name(), "CANCEL_STATUS_") })
 }
 
-/// How a call would be answered, with each limit and each priority.
-pub fn explained(request: &wire::ExplainRequest, answer: &wire::ExplainResponse) -> Value {
+fn known_call(known: &wire::KnownCall) -> Value {
+    json!({
+        // A string, since JSON parsers that use doubles would round it.
+        "attempt": known.attempt.to_string(),
+        "ask": known.ask,
+        "holds": word(known.holds().as_str_name(), "HOLDING_"),
+        "grant": known.grant.as_ref().map(grant_text),
+    })
+}
+
+/// How a call would be answered, with each limit and each priority, and with its provider account if the `target` has it.
+pub fn explained(
+    request: &wire::ExplainRequest,
+    answer: &wire::ExplainResponse,
+    target: Option<&wire::Target>,
+) -> Value {
+    let account = target.and_then(|target| provider_account_of(target, &request.labels));
     let decision = answer.answer.as_ref();
     let version = decision.map_or(0, |decision| decision.policy_version);
     let decision = decision.and_then(|decision| decision.decision.as_ref());
@@ -83,15 +102,6 @@ pub fn explained(request: &wire::ExplainRequest, answer: &wire::ExplainResponse)
         Some(Decision::Rejected(rejected)) => ("rejected", None, Some(&rejected.message)),
         None => ("unknown", None, None),
     };
-    let known = answer.known.as_ref().map(|known| {
-        json!({
-            // A string, since JSON parsers that use doubles would round it.
-            "attempt": known.attempt.to_string(),
-            "ask": known.ask,
-            "holds": word(known.holds().as_str_name(), "HOLDING_"),
-            "grant": known.grant.as_ref().map(grant_text),
-        })
-    });
     let limit = |limit: &wire::LimitAhead| {
         json!({
             "name": limit.name,
@@ -127,7 +137,7 @@ pub fn explained(request: &wire::ExplainRequest, answer: &wire::ExplainResponse)
         "message": message,
         "limit": binding_limit(decision),
         "waits": answer.waits,
-        "known": known,
+        "known": answer.known.as_ref().map(known_call),
         "held_for_us": answer.held_for_us,
         "returns_percent": answer.returns_percent,
         "policy_version": version,
@@ -135,6 +145,7 @@ pub fn explained(request: &wire::ExplainRequest, answer: &wire::ExplainResponse)
         "would_hold": admitted.and_then(would_hold),
         "limits": answer.limits.iter().map(limit).collect::<Vec<_>>(),
         "scoped_limits": answer.scoped_limits.iter().map(limit).collect::<Vec<_>>(),
+        "provider_account": account.map(provider_account),
         "priorities": priorities.collect::<Vec<_>>(),
     })
 }

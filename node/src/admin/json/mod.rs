@@ -13,6 +13,7 @@ mod calls;
 mod history;
 mod members;
 mod policy;
+mod providers;
 mod status;
 mod targets;
 

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use weir_policy::diff::{Change, Field};
 use weir_policy::prices::Note;
 use weir_policy::{
-    Description, Setting, limit_settings, reference, scoped_limit_settings, settings,
+    Description, Setting, limit_settings, provider_limit_settings, reference,
+    scoped_limit_settings, settings,
 };
 use weir_proto::v1 as wire;
 
-/// A policy, with every key.
+/// A policy, with every key. Those for following a provider are there only if it has one.
 pub fn policy(policy: &wire::Policy) -> Value {
     let priorities = policy.priorities.iter().enumerate().map(|(rank, p)| {
         let strict = policy.strict_priorities.get(rank);
@@ -27,7 +28,20 @@ pub fn policy(policy: &wire::Policy) -> Value {
         ("tiers", name_lists(&policy.tiers)),
         ("prices", prices(&policy.prices)),
     ];
-    object(lists, settings(policy))
+    let mut object = object(lists, settings(policy));
+    if let (Some(fields), Some(_)) = (object.as_object_mut(), &policy.provider) {
+        let limits = policy.provider_limits.iter().map(provider_limit);
+        fields.insert("provider_limits".into(), limits.collect());
+    }
+    object
+}
+
+fn provider_limit(limit: &wire::ProviderLimit) -> Value {
+    let others = [
+        ("name", json!(limit.name)),
+        ("only", name_lists(&limit.only)),
+    ];
+    object(others, provider_limit_settings(limit))
 }
 
 fn scoped_limit(limit: &wire::ScopedLimit) -> Value {

@@ -2,6 +2,7 @@
 
 use super::accounts::accounts;
 use super::policy::policy;
+use super::providers::provider_accounts;
 use crate::admin::targets::summary::Activity;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -33,6 +34,7 @@ pub fn target(target: &wire::Target) -> Value {
         "priorities": target.priorities.iter().map(priority_use).collect::<Vec<_>>(),
         "loans": target.loans.iter().map(loan).collect::<Vec<_>>(),
         "accounts": target.accounts.as_ref().map(accounts),
+        "provider_accounts": provider_accounts(target),
     })
 }
 
@@ -106,6 +108,7 @@ pub fn watched(elapsed: Duration, rows: &[Activity], missing_shards: &[u32]) -> 
             "held_for_us": target.held_for_us,
             "limits": limits.collect::<Vec<_>>(),
             "accounts": target.accounts.as_ref().map(accounts),
+            "provider_accounts": provider_accounts(target),
             "priorities": priorities.collect::<Vec<_>>(),
         })
     });

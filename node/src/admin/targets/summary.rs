@@ -1,9 +1,10 @@
 //! What tables and JSON conclude from targets, policies and explanations.
 
-use std::collections::BTreeSet;
-use weir_admission::DimensionName;
+use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::{DimensionName, LabelName, ProviderName};
 use weir_client::LedgerRow;
 use weir_policy::diff::{Change, changes};
+use weir_proto::spelling::Spellings;
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
 
@@ -119,15 +120,46 @@ pub fn earliest_by(decision: Option<&Decision>, limit: &wire::LimitAhead) -> Opt
     (!never).then_some(limit.earliest_in_us)
 }
 
-/// The dimensions that a policy counts or prices.
+/// The provider account that counts the calls with these labels; `None` if the target has none for them.
+pub fn provider_account_of<'a>(
+    target: &'a wire::Target,
+    labels: &BTreeMap<String, String>,
+) -> Option<&'a wire::ProviderAccount> {
+    let label = |name| {
+        let value = labels.get(name)?;
+        Some(Spellings::of(value).map_or_else(|| value.clone(), |all| all.composed))
+    };
+    let provider = match target.policy.as_ref()?.provider.as_deref()? {
+        ProviderName::ANY => label(LabelName::PROVIDER).unwrap_or_default(),
+        provider => provider.to_owned(),
+    };
+    let model = label(LabelName::MODEL);
+    let has_model = |account: &wire::ProviderAccount| match &model {
+        Some(model) => account.models.contains(model),
+        None => account.models.is_empty(),
+    };
+    let mut accounts = target.provider_accounts.iter();
+    accounts.find(|account| account.provider == provider && has_model(account))
+}
+
+/// The dimensions that a policy counts or prices, and the usual four if it has a provider.
 pub fn dimensions(policy: &wire::Policy) -> BTreeSet<&str> {
     let plain = policy.limits.iter().map(|limit| &limit.dimension);
     let scoped = policy.scoped_limits.iter().map(|limit| &limit.dimension);
     let values = policy.prices.values().flat_map(|it| it.values.values());
     let priced = values.flat_map(|prices| prices.pico_usd.keys());
     let money = (!policy.prices.is_empty()).then_some(DimensionName::MICRO_USD);
-    let named = plain.chain(scoped).chain(priced);
-    named.map(String::as_str).chain(money).collect()
+    let followed = policy.provider_limits.iter().map(|limit| &limit.dimension);
+    let usual = policy
+        .provider
+        .iter()
+        .flat_map(|_| DimensionName::OF_PROVIDERS);
+    let named = plain.chain(scoped).chain(followed).chain(priced);
+    named
+        .map(String::as_str)
+        .chain(money)
+        .chain(usual)
+        .collect()
 }
 
 /// Those of them that a call may name: under prices, its cost in money follows from the others.

@@ -8,7 +8,7 @@ use weir_node::dev::ClusterOptions;
 use weir_raft::FeatureLevel;
 
 /// Runs a command, and expects its exit code and some texts, with single spaces.
-async fn expect(cluster: &Cluster, line: &str, code: i32, texts: &[&str]) -> String {
+pub(super) async fn expect(cluster: &Cluster, line: &str, code: i32, texts: &[&str]) -> String {
     let (found, stdout, stderr) = ctl(cluster, &Vec::from_iter(line.split(' '))).await;
     let said = Vec::from_iter((stdout + &stderr).split_whitespace()).join(" ");
     let has_all = texts.iter().all(|text| said.contains(text));
@@ -94,12 +94,22 @@ async fn mistakes_name_their_flags_and_what_exists(cluster: &Cluster) {
         (
             "tenant api acme --label user=u",
             2,
-            &["--label must be empty without reset"],
+            &["--label must be empty without --reset:"],
         ),
         (
             "quota api --tenant acme --priority low",
             2,
             &["--priority must be", "\"high\""],
+        ),
+        (
+            "admit api --label model=large --cost input=2000000",
+            1,
+            &["the cost of $6.00 is above the cap of $5.00"],
+        ),
+        (
+            "explain api --label model=large --cost input=2000000",
+            0,
+            &["the cost of $6.00 is above the cap of $5.00"],
         ),
         ("quota apo --tenant acme", 1, &["\"api\""]),
         ("explain api", 2, &["--label \"model\" must be set"]),
@@ -111,6 +121,19 @@ async fn mistakes_name_their_flags_and_what_exists(cluster: &Cluster) {
     ] {
         expect(cluster, line, code, texts).await;
     }
+}
+
+#[tokio::test]
+async fn a_tier_that_the_policy_has_lost_is_flagged() {
+    let cluster = start(1).await;
+    let gate = Gate::with(&cluster, "api", PLANS).await;
+    let gone = "the policy has no such tier now";
+    for line in ["tenant api acme --tier premium", "tenant api acme"] {
+        assert!(!expect(&cluster, line, 0, &[]).await.contains(gone));
+    }
+    gate.put(&PLANS.replace("premium", "gold")).await;
+    expect(&cluster, "tenant api acme", 0, &["tier premium", gone]).await;
+    cluster.shutdown().await;
 }
 
 #[tokio::test]

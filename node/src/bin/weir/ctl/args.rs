@@ -1,6 +1,7 @@
 //! Flags shared by several commands, and their parsers.
 
 use super::CtlError;
+use super::commands::response::ResponseArgs;
 use super::unknown::Reference;
 use clap::{Args, ValueEnum};
 use std::collections::BTreeMap;
@@ -87,9 +88,9 @@ pub(super) struct ReleaseArgs {
     /// Units actually used per dimension. Dimensions left out keep their estimate.
     #[arg(long, value_parser = parse_units, default_value = "", hide_default_value = true)]
     pub(super) actual: Units,
-    /// How the call ended.
-    #[arg(long, value_enum, default_value_t = Outcome::Ok)]
-    pub(super) outcome: Outcome,
+    /// How the call ended. Default: what the response in --status says, or else ok.
+    #[arg(long, value_enum)]
+    pub(super) outcome: Option<Outcome>,
     /// The provider's Retry-After, for the outcome `throttled`, for example 2s.
     #[arg(long, value_parser = parse_duration, default_value = "0s")]
     pub(super) retry_after: Duration,
@@ -101,6 +102,8 @@ pub(super) struct ReleaseArgs {
         hide_default_value = true
     )]
     pub(super) dimension: String,
+    #[command(flatten)]
+    pub(super) response: ResponseArgs,
 }
 
 impl ReleaseArgs {

@@ -46,7 +46,8 @@ pub(super) const TARGETS: &str = "\
 Columns:
     VERSION         current version of the policy
     SHARD           shard that the target belongs to
-    USED            for each limit: units currently counted against its cap, and the cap; with `each`, only the cap
+    USED            for each limit: units currently counted against its cap, and the cap; with `each`, only the cap.
+                    With a provider, also the binding or fullest limit of three models, those that are held first
     WAITING         calls in the queue, and after a + those that are blocked: they wait for an account
     GRANTS          admitted calls that are not released yet";
 
@@ -67,6 +68,17 @@ Columns of scoped limits, if the policy has any:
     HELD            asks that it has deferred or rejected
     WOULD HOLD      with enforce = false: calls that it would have held. A line below names their latest tenants
     SCOPE           its `each` and `only`
+
+Columns of provider accounts, if the policy has a provider. Amounts are units per period:
+    PROVIDER, MODEL whose limits these are, by the labels of calls; - for calls without the label
+    PER, WINDOW     the period, and how the provider is taken to count: sliding, bucket or fixed
+    REPORTED        the limit that its responses name; - if they name none
+    OUTSIDE         what Weir infers that others use of it
+    FOUND           how far the search for the cap has got: it climbs while calls wait, and falls back after a 429
+    CAP, PACE, USED the cap in force, the rate at which calls start, and the units that count now
+    SET BY          what sets the pace: policy (cap or min_cap), reported (or the share of it), outside, search or backoff
+    BINDS           yes if calls wait for this limit
+A sentence on each account follows, with any hold, probe, backoff or outvoted reporter.
 
 Columns of loans, if branches in other regions have any:
     LENT TO, REGION the branch's node, and its region
@@ -96,6 +108,8 @@ Columns of limits, which for a scoped limit are about the call's account:
     USED, CAP       units currently counted against the cap, and the cap
     EARLIEST IN     earliest start after those calls if this were the only limit; never if the cost is above the cap
 
+With a provider, the account for the call's labels follows, as `weir ctl target --help` explains it.
+
 Columns of priorities:
     WAITING         calls in its queue
     AHEAD           those that go before this call
@@ -113,7 +127,8 @@ Columns:
                     answers per second, and released calls that the provider had refused, since the last refresh
     WAITING         calls in the queue of each priority, and those that are blocked: they wait for an account
     USED            for each limit without `each`: percentage of its cap in use; `closed` if the cap is 0; `held` after a
-                    Retry-After, which `weir ctl resume` ends";
+                    Retry-After, which `weir ctl resume` ends. With a provider, also the binding or fullest limit of
+                    three models, those that are held first";
 
 /// For `history`.
 pub(super) const HISTORY: &str = "\
@@ -195,6 +210,7 @@ mod tests {
             ("history.txt", HISTORY),
             ("history-spent.txt", HISTORY),
             ("target-scoped.txt", TARGET),
+            ("target-provider.txt", TARGET),
             ("quota.txt", QUOTA),
             ("ledger.txt", LEDGER),
         ] {

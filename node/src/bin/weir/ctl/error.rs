@@ -141,6 +141,7 @@ const FLAGS: &[(&str, &str)] = &[
     ("settings.replicas", "--replicas"),
     ("settings.moves", "--moves"),
     ("settings.move_mib_per_s", "--move-mib-per-s"),
+    ("policy.provider", "provider"),
     ("to", "the new leader"),
 ];
 
@@ -162,6 +163,7 @@ fn in_flag_terms(message: &str) -> String {
     let longest = format!("{CALLER_DURATION_MAX} microseconds");
     rules
         .join("; ")
+        .replace("without reset or reset_all", "without --reset")
         .replace(&longest, &write_span(CALLER_DURATION_MAX))
 }
 
@@ -202,6 +204,10 @@ mod tests {
             (
                 "to must be a voter of the shard, node 9 is not",
                 "the new leader must be a voter of the shard, node 9 is not",
+            ),
+            (
+                "labels must be empty without reset or reset_all: a tier and caps apply to all",
+                "--label must be empty without --reset: a tier and caps apply to all",
             ),
             ("target must not be empty", "target must not be empty"),
         ];

@@ -109,7 +109,7 @@ enum Command {
     /// List the targets of all shards.
     #[command(after_long_help = columns::TARGETS)]
     Targets,
-    /// Show one target: policy, use, queues.
+    /// Show one target: policy, use, queues, and what it knows of its provider's limits.
     #[command(after_long_help = columns::TARGET)]
     Target {
         /// The target.
@@ -129,7 +129,7 @@ enum Command {
     /// Show or export what each tenant has spent, and take it out of the ledger once it is billed.
     #[command(after_long_help = columns::LEDGER)]
     Ledger(LedgerArgs),
-    /// End a target's hold after a Retry-After, so that calls start again.
+    /// End a target's holds after a Retry-After, a used-up quota or a billing error, so that calls start again.
     Resume {
         /// The target.
         target: String,
@@ -168,7 +168,7 @@ enum Command {
     /// Show how a call would be answered, which limit binds and what is ahead. Changes nothing.
     #[command(after_long_help = columns::EXPLAIN)]
     Explain(ExplainArgs),
-    /// Release a grant and report actual use.
+    /// Release a grant, and report actual use or the provider's response.
     Release(ReleaseArgs),
     /// Cancel a waiting call, or return an unused grant.
     Cancel(CancelArgs),

@@ -5,7 +5,7 @@ use crate::ctl::args::{AdmitArgs, CallArgs, CancelArgs, ExplainArgs, Outcome, Re
 use crate::ctl::{CtlError, Form, show};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use weir_admission::TargetName;
+use weir_admission::{DimensionName, TargetName};
 use weir_client::{Client, Error};
 use weir_node::admin::targets::summary::{cost_dimensions, dimensions};
 use weir_node::exit::Exit;
@@ -44,13 +44,19 @@ pub(in crate::ctl) async fn admit(
     if let Some(region) = &args.region {
         check_region(client, region).await?;
     }
-    let answer = match client.send_admit(&mut request).await {
+    let mut answer = match client.send_admit(&mut request).await {
         Ok(answer) => answer,
         Err(error) => {
             let error = with_retry_hint(error, &request);
             return Err(with_known_names(client, &args.call, error).await);
         }
     };
+    if form == Form::Table
+        && let Some(Decision::Rejected(rejected)) = &mut answer.decision
+        && counts_money(client, &request.target, rejected).await
+    {
+        rejected.message = show::above_budget(rejected);
+    }
     let exit = match answer.decision {
         Some(Decision::Admitted(_)) => Exit::Success,
         Some(Decision::Deferred(_)) if !args.quiet => Exit::Success,
@@ -65,6 +71,19 @@ pub(in crate::ctl) async fn admit(
         show::decision(&request, &answer, form)
     };
     Ok((text, exit))
+}
+
+/// True if the call's cost is above the cap of a budget. A rejection does not say what its limit counts.
+async fn counts_money(client: &Client, target: &str, rejected: &wire::Rejected) -> bool {
+    if rejected.reason() != wire::RejectReason::NeverFits {
+        return false;
+    }
+    let policy = client.get_target(target).await.unwrap_or_default().policy;
+    let policy = policy.unwrap_or_default();
+    let plain = policy.limits.iter().map(|it| (&it.name, &it.dimension));
+    let scoped = policy.scoped_limits.iter();
+    let mut all = plain.chain(scoped.map(|it| (&it.name, &it.dimension)));
+    all.any(|(name, dimension)| *name == rejected.limit && dimension == DimensionName::MICRO_USD)
 }
 
 /// Refuses a region without a node. A worker would ask the leader, but here it is more likely a typing error.
@@ -145,22 +164,36 @@ pub(in crate::ctl) async fn release(
     form: Form,
 ) -> Result<(String, Exit), CtlError> {
     let for_throttled = !args.retry_after.is_zero() || !args.dimension.is_empty();
-    if for_throttled && args.outcome != Outcome::Throttled {
+    if for_throttled && args.outcome != Some(Outcome::Throttled) {
         let message = "--retry-after and --dimension need --outcome throttled";
         return Err(CtlError::usage(message));
     }
+    let response = args.response.read()?;
+    if response.is_some() && args.outcome == Some(Outcome::NotSent) {
+        let message =
+            "--status excludes --outcome not-sent: a call that was not sent has no response";
+        return Err(CtlError::usage(message));
+    }
+    let outcome = args.outcome.or(response.is_none().then_some(Outcome::Ok));
     let request = wire::ReleaseRequest {
         target: args.target,
         grant: Some(args.grant),
         actual: (*args.actual).clone(),
-        outcome: wire::CallOutcome::from(args.outcome).into(),
+        outcome: outcome
+            .map(wire::CallOutcome::from)
+            .unwrap_or_default()
+            .into(),
         retry_after_us: micros(args.retry_after),
         throttled_dimension: args.dimension,
         sent_late_us: 0,
-        response: None,
+        response,
     };
     check_target(&request.target)?;
+    let has_response = request.response.is_some();
     let answer = client.send_release(request).await?;
+    if has_response && answer.verdict() == wire::Verdict::Unspecified {
+        eprintln!("warning: the node gave no verdict, so it may be too old to read responses");
+    }
     let exit = match answer.status() {
         wire::ReleaseStatus::Applied | wire::ReleaseStatus::Already => Exit::Success,
         wire::ReleaseStatus::Expired
@@ -224,7 +257,9 @@ pub(in crate::ctl) async fn explain(
             "call {id:?} is waiting: add its --priority ({names}) to see its place"
         )));
     }
-    Ok(show::explained(&request, &answer, form))
+    // It has the call's provider account. Without it the answer is still whole.
+    let target = client.get_target(&request.target).await.ok();
+    Ok(show::explained(&request, &answer, target.as_ref(), form))
 }
 
 /// The latest attempt of a call and its last ask. Cancelling with them has no effect if the caller asks again first.

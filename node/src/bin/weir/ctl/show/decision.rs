@@ -1,6 +1,6 @@
 //! Answers to `admit`, `release` and `cancel`.
 
-use super::hold::how_to_end;
+use super::hold::{how_to_end, reason_of_limit};
 use super::{json, json_text, span, units};
 use crate::ctl::Form;
 use crate::shell::quoted;
@@ -63,6 +63,9 @@ fn text(request: &wire::AdmitRequest, answer: &wire::AdmitResponse) -> String {
             if deferred.limit.is_empty() {
                 let advice = how_to_end(&request.target);
                 lines.push(format!("held         after a Retry-After; {advice}"));
+            } else if let Some(reason) = reason_of_limit(&deferred.limit) {
+                let advice = how_to_end(&request.target);
+                lines.push(format!("held         {reason}; {advice}"));
             } else {
                 lines.push(format!("limit        {}", deferred.limit));
             }
@@ -83,6 +86,13 @@ fn text(request: &wire::AdmitRequest, answer: &wire::AdmitResponse) -> String {
         lines.push(format!("policy       version {}", answer.policy_version));
     }
     lines.iter().map(|line| format!("{line}\n")).collect()
+}
+
+/// The message of a call whose price is above the cap of a budget. The cluster's own has millionths of a dollar.
+pub(in crate::ctl) fn above_budget(rejected: &wire::Rejected) -> String {
+    let [cost, cap] = [rejected.cost, rejected.cap].map(money::micro_usd);
+    let limit = &rejected.limit;
+    format!("the cost of {cost} is above the cap of {cap} of limit {limit:?}")
 }
 
 /// What an admitted call was charged, and what follows from the limits that count it.
@@ -129,8 +139,30 @@ pub(in crate::ctl) fn released(answer: &wire::ReleaseResponse, form: Form) -> St
     let booked = |price: u64| format!("; booked {}", money::pico_usd(price.into()));
     let booked = answer.price_pico_usd.map(booked).unwrap_or_default();
     match form {
-        Form::Table => format!("{sentence}{booked}\n"),
+        Form::Table => format!("{sentence}{booked}\n{}", verdict(answer)),
         Form::Json => json_text(&json::released(answer)),
+    }
+}
+
+/// A line on what the provider's response meant; empty if the release had none.
+fn verdict(answer: &wire::ReleaseResponse) -> String {
+    let meaning = match answer.verdict() {
+        wire::Verdict::Unspecified => return String::new(),
+        wire::Verdict::Ok => "ok, the provider served the call",
+        wire::Verdict::Failed => "failed, for a reason that has nothing to do with limits",
+        wire::Verdict::Throttled => "throttled, a rate limit refused the call",
+        wire::Verdict::Overloaded => "overloaded, the provider has too much to do",
+        wire::Verdict::Exhausted => {
+            "exhausted, billing or a quota for a day or longer refused the call"
+        }
+        wire::Verdict::TooLarge => "too large, the call is above a limit and no wait helps",
+    };
+    match answer.retry_in_us {
+        0 => format!("verdict: {meaning}\n"),
+        wait => format!(
+            "verdict: {meaning}; the provider asks to wait {}\n",
+            span(wait)
+        ),
     }
 }
 

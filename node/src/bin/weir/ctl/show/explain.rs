@@ -1,33 +1,40 @@
 //! The answer to `explain`.
 
 use super::accounts::amount;
+use super::hold::reason_of_limit;
 use super::target::{by_limit, if_counted};
-use super::{hold, json, json_text, lines, span, table};
+use super::{above_budget, hold, json, json_text, lines, providers, span, table};
 use crate::ctl::Form;
+use weir_admission::DimensionName;
 use weir_node::admin::names::grant_text;
-use weir_node::admin::targets::summary::{binding_limit, earliest_by};
+use weir_node::admin::targets::summary::{binding_limit, earliest_by, provider_account_of};
 use weir_node::plural::counted;
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
 
-/// The expected answer, the limits and the calls ahead.
+/// The expected answer, the limits and the calls ahead. With the `target`, also the call's provider account.
 pub(in crate::ctl) fn explained(
     request: &wire::ExplainRequest,
     answer: &wire::ExplainResponse,
+    target: Option<&wire::Target>,
     form: Form,
 ) -> String {
     match form {
-        Form::Table => text(request, answer),
-        Form::Json => json_text(&json::explained(request, answer)),
+        Form::Table => text(request, answer, target),
+        Form::Json => json_text(&json::explained(request, answer, target)),
     }
 }
 
-fn text(request: &wire::ExplainRequest, answer: &wire::ExplainResponse) -> String {
+fn text(
+    request: &wire::ExplainRequest,
+    answer: &wire::ExplainResponse,
+    target: Option<&wire::Target>,
+) -> String {
     let decision = answer.answer.as_ref();
     let version = decision.map_or(0, |decision| decision.policy_version);
     let decision = decision.and_then(|decision| decision.decision.as_ref());
     let ahead: u64 = answer.priorities.iter().map(|one| one.ahead).sum();
-    let mut rows = vec![("answer", sentence(decision))];
+    let mut rows = vec![("answer", sentence(decision, answer))];
     rows.push(("binds", binds(decision, answer)));
     if answer.held_for_us > 0 {
         rows.push(("hold", hold(&request.target, answer.held_for_us)));
@@ -73,9 +80,21 @@ fn text(request: &wire::ExplainRequest, answer: &wire::ExplainResponse) -> Strin
         .collect();
     text.push('\n');
     text += &limits_table(decision, answer);
-    text.push('\n');
+    text.extend(target.map(|target| provider_account(request, target)));
     text += &priorities_table(answer);
     text
+}
+
+fn provider_account(request: &wire::ExplainRequest, target: &wire::Target) -> String {
+    match provider_account_of(target, &request.labels) {
+        Some(account) => providers::accounts(target, std::slice::from_ref(account)),
+        None if target.policy.iter().any(|it| it.provider.is_some()) => {
+            "no call with this provider and model was seen lately; --label provider=NAME and --label model=NAME select \
+             others\n\n"
+                .into()
+        }
+        None => String::new(),
+    }
 }
 
 fn known_text(known: &wire::KnownCall) -> String {
@@ -91,7 +110,13 @@ fn known_text(known: &wire::KnownCall) -> String {
     format!("--attempt {} --ask {}, {holds}", known.attempt, known.ask)
 }
 
-fn sentence(decision: Option<&Decision>) -> String {
+fn sentence(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> String {
+    let is_above_budget = |rejected: &wire::Rejected| {
+        let mut limits = answer.limits.iter().chain(&answer.scoped_limits);
+        rejected.reason() == wire::RejectReason::NeverFits
+            && limits
+                .any(|it| it.name == rejected.limit && it.dimension == DimensionName::MICRO_USD)
+    };
     match decision {
         Some(Decision::Admitted(admitted)) if !admitted.would_hold.is_empty() => format!(
             "admitted, start in {}; limit {} would hold it if it were enforced",
@@ -106,6 +131,9 @@ fn sentence(decision: Option<&Decision>) -> String {
             span(deferred.earliest_in_us),
             span(deferred.retry_in_us)
         ),
+        Some(Decision::Rejected(rejected)) if is_above_budget(rejected) => {
+            format!("rejected, {}", above_budget(rejected))
+        }
         Some(Decision::Rejected(rejected)) => format!("rejected, {}", rejected.message),
         None => "none: the cluster is newer than this program".into(),
     }
@@ -114,13 +142,20 @@ fn sentence(decision: Option<&Decision>) -> String {
 fn binds(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> String {
     let limit = binding_limit(decision);
     match limit {
-        Some(limit) => format!("limit {limit}"),
+        Some(limit) => match reason_of_limit(limit) {
+            Some(reason) => format!("a hold {reason}"),
+            None => format!("limit {limit}"),
+        },
         None if answer.held_for_us > 0 => "the hold".into(),
         None => "nothing".into(),
     }
 }
 
+/// With an empty line after it; empty if no limit of the policy counts the call.
 fn limits_table(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> String {
+    if answer.limits.is_empty() && answer.scoped_limits.is_empty() {
+        return String::new();
+    }
     let mut table = table(&[
         "LIMIT",
         "DIMENSION",
@@ -142,7 +177,7 @@ fn limits_table(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> 
             earliest_by(decision, limit).map_or("never".into(), span),
         ]);
     }
-    lines(&table)
+    lines(&table) + "\n"
 }
 
 fn priorities_table(answer: &wire::ExplainResponse) -> String {

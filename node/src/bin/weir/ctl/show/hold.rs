@@ -1,8 +1,49 @@
-//! Holds after a Retry-After, and how to end them.
+//! Holds of targets and of provider accounts, and how to end them.
 
+use super::providers::subject;
 use super::{json, json_text, span};
 use crate::ctl::Form;
 use crate::shell::quoted;
+use weir_proto::v1 as wire;
+
+/// What a deferral names in place of a limit while the call's provider account is held.
+const HOLD_NAMES: [(&str, wire::HoldCause); 3] = [
+    ("provider:retry-after", wire::HoldCause::RetryAfter),
+    ("provider:exhausted", wire::HoldCause::Exhausted),
+    ("provider:unpaid", wire::HoldCause::Unpaid),
+];
+
+/// Why a provider account is held, to follow the word "held"; `None` if it is not.
+pub(super) fn reason(cause: wire::HoldCause) -> Option<&'static str> {
+    match cause {
+        wire::HoldCause::Unspecified => None,
+        wire::HoldCause::RetryAfter => Some("after a Retry-After"),
+        wire::HoldCause::Exhausted => Some("since a quota for a day or longer is used up"),
+        wire::HoldCause::Unpaid => Some("since the provider's billing refuses calls"),
+    }
+}
+
+/// The [`reason`] of the hold that a deferral names as its limit; `None` if it names a real one.
+pub(super) fn reason_of_limit(limit: &str) -> Option<&'static str> {
+    let (_, cause) = HOLD_NAMES.iter().find(|(name, _)| *name == limit)?;
+    reason(*cause)
+}
+
+/// The longest hold of a target's provider accounts, and how to end them all.
+pub(in crate::ctl) fn provider_holds(target: &wire::Target) -> Option<String> {
+    let accounts = target.provider_accounts.iter();
+    let held = Vec::from_iter(accounts.filter_map(|it| Some((it, reason(it.hold())?))));
+    let (longest, reason) = held.iter().max_by_key(|(it, _)| it.held_for_us)?;
+    let others = match held.len() - 1 {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let (left, whose) = (span(longest.held_for_us), subject(longest));
+    let advice = how_to_end(&target.name);
+    Some(format!(
+        "held for {left} {reason}: {whose}{others}; {advice}"
+    ))
+}
 
 /// How long a target is held, and how to end that.
 pub(in crate::ctl) fn hold(target: &str, held_for_us: u64) -> String {

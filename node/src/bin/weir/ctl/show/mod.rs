@@ -13,6 +13,7 @@ mod hold;
 mod keys;
 mod members;
 mod policy;
+mod providers;
 mod status;
 mod target;
 #[cfg(test)]

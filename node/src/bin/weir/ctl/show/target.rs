@@ -1,12 +1,12 @@
 //! The output of `target` and `targets`.
 
 use super::accounts::{amount, scoped};
-use super::{hold, incomplete, json, json_text, lines, span, table, units, word};
+use super::{hold, incomplete, json, json_text, lines, providers, span, table, units, word};
 use crate::ctl::Form;
 use weir_client::TargetList;
 use weir_node::exit::Exit;
 use weir_node::plural::counted;
-use weir_policy::settings;
+use weir_policy::{provider_limit_settings, settings};
 use weir_proto::v1 as wire;
 
 /// A list that lacks a shard is not a success.
@@ -33,7 +33,8 @@ pub(in crate::ctl) fn targets(list: &TargetList, form: Form) -> String {
                     let [used, cap] = [seen.used, seen.cap].map(|it| amount(&limit.dimension, it));
                     format!("{}: {used}/{cap}", seen.name)
                 });
-                let used: Vec<String> = used.chain(scoped::used(target)).collect();
+                let followed = providers::briefly(target, |used, cap| format!("{used}/{cap}"));
+                let used = Vec::from_iter(used.chain(scoped::used(target)).chain(followed));
                 table.add_row([
                     target.name.clone(),
                     target.version.to_string(),
@@ -88,6 +89,7 @@ fn text(target: &wire::Target) -> String {
         text += &format!("{}\n", hold(&target.name, target.held_for_us));
     }
     text += &scoped::summary(target);
+    text += &providers::summary(target);
     text += &late_line(target);
     text.push('\n');
     if !policy.limits.is_empty() {
@@ -95,6 +97,7 @@ fn text(target: &wire::Target) -> String {
         text.push('\n');
     }
     text += &scoped::limits_table(target);
+    text += &providers::accounts(target, &target.provider_accounts);
     if !target.loans.is_empty() {
         text += &loans_table(target);
         text.push('\n');
@@ -218,8 +221,22 @@ fn knobs(policy: &wire::Policy) -> String {
     let rows = settings(policy).into_iter().map(|it| (it.key, it.text));
     rows.chain([weights])
         .chain(scoped::sizes(policy))
+        .chain(policy.provider_limits.iter().map(provider_limit))
         .map(|(key, value)| format!("{key:<22} {value}\n"))
         .collect()
+}
+
+/// What the policy says in advance of one of the provider's limits.
+fn provider_limit(limit: &wire::ProviderLimit) -> (&'static str, String) {
+    let settings = provider_limit_settings(limit).into_iter();
+    let set = settings.filter(|it| !it.json.is_null());
+    let models = limit
+        .only
+        .values()
+        .map(|it| counted(it.names.len(), "model"));
+    let parts = set.map(|it| format!("{} {}", it.key, it.text));
+    let parts = Vec::from_iter(parts.chain(models.map(|it| format!("only {it}"))));
+    ("limit", format!("{}: {}", limit.name, parts.join(", ")))
 }
 
 /// A count that the first rules do not keep. Answers under them have no `returns_percent`.

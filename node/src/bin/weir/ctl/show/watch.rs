@@ -1,6 +1,6 @@
 //! The output of `watch`.
 
-use super::{incomplete, json, lines, table};
+use super::{incomplete, json, lines, providers, table};
 use crate::ctl::Form;
 use std::time::Duration;
 use weir_node::admin::targets::summary::Activity;
@@ -79,16 +79,21 @@ fn waiting(row: &Activity) -> String {
     list.join(", ")
 }
 
+fn percent(used: u64, cap: u64) -> String {
+    match cap {
+        0 => "closed".into(),
+        cap => format!("{} %", u128::from(used) * 100 / u128::from(cap)),
+    }
+}
+
 fn used(row: &Activity) -> String {
     let plain = row.target.limits.iter();
     let plain = plain.map(|limit| (&limit.name, limit.used, limit.cap));
     let scoped = row.target.accounts.iter().flat_map(|all| &all.limits);
     let shared = scoped.filter_map(|limit| Some((&limit.name, limit.used?, limit.cap)));
     let list: Vec<String> = (plain.chain(shared))
-        .map(|(name, used, cap)| match cap {
-            0 => format!("{name}: closed"),
-            cap => format!("{name}: {} %", u128::from(used) * 100 / u128::from(cap)),
-        })
+        .map(|(name, used, cap)| format!("{name}: {}", percent(used, cap)))
+        .chain(providers::briefly(&row.target, percent))
         .collect();
     let held = if row.target.held_for_us > 0 {
         ", held"

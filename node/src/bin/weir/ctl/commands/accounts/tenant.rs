@@ -90,10 +90,13 @@ pub(in crate::ctl) async fn tenant(
     } else {
         client.update_tenant(update).await?
     };
+    // The quota has the tier that counted before the update, and a tier that was just set has been checked.
+    let is_tier_gone = args.tier.is_none() && terms.tier.is_some() && terms.tier != quota.tier;
     let shown = show::TenantTerms {
         target,
         tenant,
         terms: &terms,
+        is_tier_gone,
         limits: &quota.limits,
         reset: &args.reset,
     };

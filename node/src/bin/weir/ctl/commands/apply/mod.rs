@@ -1,8 +1,10 @@
 //! `apply` and `rollback`: show the changes of a policy, then replace only the version they were shown against.
 //!
 //! `prices.rs` changes only the prices of a policy, in the same way. `export` prints what `apply` reads.
+//! `warnings.rs` says what a change does beyond what its plan shows.
 
 pub(in crate::ctl) mod prices;
+mod warnings;
 
 use crate::ctl::progress::Progress;
 use crate::ctl::show;
@@ -10,7 +12,6 @@ use crate::ctl::unknown::{self, Reference};
 use crate::ctl::{CtlError, Form, confirm};
 use clap::Args;
 use futures::{StreamExt, stream};
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use weir_admission::Rules;
 use weir_client::{Client, Error};
@@ -21,7 +22,7 @@ use weir_node::limits::TOML_FILE_BYTES_MAX;
 use weir_node::plural::counted;
 use weir_node::toml_text;
 use weir_policy::diff::changes;
-use weir_policy::{FileTarget, Mistake, write_span};
+use weir_policy::{FileTarget, Mistake};
 use weir_proto::convert;
 use weir_proto::v1 as wire;
 
@@ -85,38 +86,8 @@ fn plan(
     old: Option<&wire::Policy>,
     policy: wire::Policy,
 ) -> Planned {
-    let plain = starting_full(old, &policy).map(|it| (&it.name, &it.dimension, it.per_us));
-    let shared =
-        shared_starting_full(old, &policy).map(|it| (&it.name, &it.dimension, it.per_us()));
-    for (name, dimension, per_us) in plain.chain(shared) {
-        eprintln!(
-            "warning: {target}: past use of {dimension:?} is unknown, so limit {name:?} starts as used up if the \
-             target is busy, for {}; initial_use = \"empty\" starts it unused",
-            write_span(per_us)
-        );
-    }
-    for (limit, known) in lengthened(old, &policy) {
-        eprintln!(
-            "warning: {target}: use of {:?} from more than {} ago is unknown, so limit {:?} counts {} more units \
-             if the target is busy, for {}; initial_use = \"empty\" counts only what is known",
-            limit.dimension,
-            write_span(known.per_us),
-            limit.name,
-            known.cap,
-            write_span(limit.per_us - known.per_us)
-        );
-    }
-    for dimension in no_longer_limited(old, &policy) {
-        eprintln!(
-            "warning: {target}: no limit counts {dimension:?} any more, so calls may use any amount of it; under \
-             version 1 of the rules (see `weir ctl status`) calls that name it are refused"
-        );
-    }
-    if old.is_some_and(|old| !old.prices.is_empty()) && policy.prices.is_empty() {
-        eprintln!(
-            "warning: {target}: its prices are removed, so calls are no longer booked in the ledger; `weir ctl export` \
-             prints the policy with them"
-        );
+    for warning in warnings::of_change(old, &policy) {
+        eprintln!("warning: {target}: {warning}");
     }
     Planned::new(target, in_force, old, policy)
 }
@@ -157,17 +128,8 @@ pub(in crate::ctl) async fn apply(
             let policy = target.spelt_out().unwrap_or(target.policy);
             let old = in_force.unwrap_or_default();
             let plan = plan(target.name, old.version, old.policy.as_ref(), policy);
-            for (what, name) in no_longer_for_terms(&old, &plan.policy) {
-                eprintln!(
-                    "warning: {}: the {what} {name:?} is removed, so what `weir ctl tenant` has set under that name no \
-                     longer applies; keep the name, or set it again",
-                    plan.target
-                );
-            }
-            // Only a policy that changes ends a hold.
-            if old.held_for_us > 0 && plan.changes.is_empty() {
-                let hold = show::hold(&plan.target, old.held_for_us);
-                eprintln!("warning: {}: still {hold}", plan.target);
+            for warning in warnings::of_state(&old, &plan) {
+                eprintln!("warning: {}: {warning}", plan.target);
             }
             planned.push(plan);
         }
@@ -218,104 +180,6 @@ fn find_version<'a>(
             known.join(", ")
         ))
     })
-}
-
-/// True if the limit remembers when its calls started, and needs that from an earlier limit to inherit its use.
-fn has_log(limit: &wire::Limit) -> bool {
-    match limit.kind() {
-        wire::LimitKind::Unspecified | wire::LimitKind::Sliding => true,
-        wire::LimitKind::Bucket => false,
-    }
-}
-
-/// Limits of an existing target whose past use the cluster does not know: their dimension was not counted, or not for
-/// long enough. The rules for this are in `admission/src/meters/change.rs`.
-fn starting_full<'a>(
-    old: Option<&'a wire::Policy>,
-    new: &'a wire::Policy,
-) -> impl Iterator<Item = &'a wire::Limit> {
-    let counted = |old: &wire::Policy, limit: &wire::Limit| {
-        let mut known = old.limits.iter();
-        known.any(|known| {
-            known.dimension == limit.dimension
-                && (has_log(known) || !has_log(limit))
-                && known.per_us.saturating_mul(2) >= limit.per_us
-        })
-    };
-    new.limits.iter().filter(move |limit| {
-        limit.initial_use() == wire::InitialUse::Full && old.is_some_and(|old| !counted(old, limit))
-    })
-}
-
-/// The same for scoped limits with one account, which inherit only from other scoped ones. The rules for this are in
-/// `admission/src/accounts/change.rs`.
-fn shared_starting_full<'a>(
-    old: Option<&'a wire::Policy>,
-    new: &'a wire::Policy,
-) -> impl Iterator<Item = &'a wire::ScopedLimit> {
-    new.scoped_limits.iter().filter(move |limit| {
-        let is_paced =
-            [wire::ScopedKind::Sliding, wire::ScopedKind::Bucket].contains(&limit.kind());
-        let is_other = |known: &wire::ScopedLimit| known.dimension != limit.dimension;
-        is_paced
-            && limit.each.is_none()
-            && limit.enforce != Some(false)
-            && limit.initial_use() == wire::InitialUse::Full
-            && old.is_some_and(|old| old.scoped_limits.iter().all(is_other))
-    })
-}
-
-/// Sliding limits whose period is up to twice the longest that counted their dimension, each with that old limit.
-fn lengthened<'a>(
-    old: Option<&'a wire::Policy>,
-    new: &'a wire::Policy,
-) -> impl Iterator<Item = (&'a wire::Limit, &'a wire::Limit)> {
-    new.limits
-        .iter()
-        .filter(|it| has_log(it))
-        .filter_map(move |limit| {
-            let logs = old?.limits.iter().filter(|it| has_log(it));
-            let known = logs
-                .filter(|it| it.dimension == limit.dimension)
-                .max_by_key(|it| it.per_us)?;
-            let longer =
-                known.per_us < limit.per_us && limit.per_us <= known.per_us.saturating_mul(2);
-            (longer && limit.initial_use() == wire::InitialUse::Full).then_some((limit, known))
-        })
-}
-
-/// Dimensions whose last limit is removed.
-fn no_longer_limited<'a>(old: Option<&'a wire::Policy>, new: &wire::Policy) -> BTreeSet<&'a str> {
-    fn limited(policy: &wire::Policy) -> BTreeSet<&str> {
-        let plain = policy.limits.iter().map(|it| it.dimension.as_str());
-        let scoped = policy.scoped_limits.iter().map(|it| it.dimension.as_str());
-        plain.chain(scoped).collect()
-    }
-    let (mut removed, kept) = (old.map(limited).unwrap_or_default(), limited(new));
-    removed.retain(|dimension| !kept.contains(dimension));
-    removed
-}
-
-/// The tiers and the limits with `each` that are removed from a target at which tenants have terms.
-fn no_longer_for_terms<'a>(
-    old: &'a wire::Target,
-    new: &wire::Policy,
-) -> BTreeSet<(&'static str, &'a str)> {
-    fn names(policy: &wire::Policy) -> BTreeSet<(&'static str, &str)> {
-        let tiers = policy.tiers.keys().map(|it| ("tier", it.as_str()));
-        let limits = policy.scoped_limits.iter().filter(|it| it.each.is_some());
-        tiers
-            .chain(limits.map(|it| ("limit", it.name.as_str())))
-            .collect()
-    }
-    let has_terms = old
-        .accounts
-        .as_ref()
-        .is_some_and(|it| it.tenants_with_terms > 0);
-    let old = old.policy.as_ref().filter(|_| has_terms);
-    let (mut removed, kept) = (old.map(names).unwrap_or_default(), names(new));
-    removed.retain(|name| !kept.contains(name));
-    removed
 }
 
 /// A node that is older than a key drops it in silence, and would put the rest: a budget would be missing. Without a
@@ -436,123 +300,5 @@ fn read(file: &Path) -> Result<Vec<FileTarget>, CtlError> {
         Ok(targets)
     } else {
         Err(CtlError::Usage(mistakes.join("\n")))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn limit(name: &str, per_s: u64, kind: wire::LimitKind) -> wire::Limit {
-        wire::Limit {
-            name: name.to_owned(),
-            dimension: "tokens".to_owned(),
-            cap: 100,
-            per_us: per_s * 1_000_000,
-            kind: kind.into(),
-            initial_use: wire::InitialUse::Full.into(),
-            ..wire::Limit::default()
-        }
-    }
-
-    fn policy(limits: &[&wire::Limit]) -> wire::Policy {
-        wire::Policy {
-            limits: limits.iter().copied().cloned().collect(),
-            ..wire::Policy::default()
-        }
-    }
-
-    #[test]
-    fn limits_that_count_one_more_cap_are_found() {
-        let sliding = |per_s| policy(&[&limit("limit", per_s, wire::LimitKind::Sliding)]);
-        let found =
-            [60, 61, 120, 121].map(|per_s| lengthened(Some(&sliding(60)), &sliding(per_s)).count());
-        assert_eq!(found, [0, 1, 1, 0]);
-    }
-
-    #[test]
-    fn limits_that_start_as_used_up_are_found() {
-        let sliding = |per_s| limit("limit", per_s, wire::LimitKind::Sliding);
-        let bucket = limit("limit", 60, wire::LimitKind::Bucket);
-        for (old, new, warns) in [
-            (&sliding(60), &sliding(120), false),
-            (&sliding(60), &sliding(121), true),
-            (&sliding(60), &bucket, false),
-            (&bucket, &bucket, false),
-            (&bucket, &sliding(60), true),
-        ] {
-            let (old, new) = (policy(&[old]), policy(&[new]));
-            assert_eq!(
-                starting_full(Some(&old), &new).count(),
-                usize::from(warns),
-                "{old:?} {new:?}"
-            );
-            assert_eq!(
-                starting_full(None, &new).count(),
-                0,
-                "a new target starts empty"
-            );
-        }
-    }
-
-    #[test]
-    fn scoped_limits_count_for_the_warnings() {
-        let with = |keys: &str| {
-            let limit = format!("limit = [{{ dimension = 'd', cap = 1, per = '1m', {keys} }}]");
-            let text = format!("[[target]]\nname = 't'\npriority = [['p', 1]]\n{limit}");
-            weir_policy::parse(&text).unwrap()[0].spelt_out().unwrap()
-        };
-        let plain = with("");
-        for (keys, warnings) in [
-            ("only.model = 'm'", 1),
-            ("only.model = 'm', initial_use = 'empty'", 0),
-            ("each = 'tenant'", 0),
-            ("kind = 'fixed'", 0),
-        ] {
-            let new = with(keys);
-            assert_eq!(shared_starting_full(Some(&plain), &new).count(), warnings);
-            assert_eq!(shared_starting_full(Some(&new), &new).count(), 0);
-            assert!(no_longer_limited(Some(&plain), &new).is_empty());
-        }
-    }
-
-    #[test]
-    fn names_that_terms_may_refer_to_are_missed() {
-        let named = |name: &str| {
-            let limit = format!(
-                "{{ name = '{name}', each = 'tenant', dimension = 'd', cap = 1, per = '1m' }}"
-            );
-            let text = format!(
-                "[[target]]\nname = 't'\npriority = [['p', 1]]\ntiers.{name} = []\nlimit = [{limit}]"
-            );
-            weir_policy::parse(&text).unwrap()[0].spelt_out().unwrap()
-        };
-        let both = vec![("limit", "old"), ("tier", "old")];
-        for (tenants_with_terms, new, missed) in
-            [(1, "new", both), (1, "old", vec![]), (0, "new", vec![])]
-        {
-            let old = wire::Target {
-                policy: Some(named("old")),
-                accounts: Some(wire::Accounts {
-                    tenants_with_terms,
-                    ..wire::Accounts::default()
-                }),
-                ..wire::Target::default()
-            };
-            assert_eq!(
-                Vec::from_iter(no_longer_for_terms(&old, &named(new))),
-                missed
-            );
-        }
-    }
-
-    #[test]
-    fn another_order_of_limits_is_no_change() {
-        let minute = limit("minute", 60, wire::LimitKind::Sliding);
-        let day = limit("day", 86_400, wire::LimitKind::Sliding);
-        let old = policy(&[&minute, &day]);
-        let planned = Planned::new("a/x".into(), 1, Some(&old), policy(&[&day, &minute]));
-        assert!(planned.changes.is_empty());
-        assert_eq!(planned.policy, old);
     }
 }

@@ -5,6 +5,7 @@ use crate::ctl::progress::Progress;
 use crate::ctl::{CtlError, Form, show, when};
 use clap::{ArgGroup, Args, Subcommand};
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use weir_admission::LabelName;
 use weir_client::Client;
@@ -45,6 +46,10 @@ pub(in crate::ctl) struct ImportArgs {
     /// cache_read, cache_write and requests keep their names.
     #[arg(long, value_name = "KIND=NAME", value_delimiter = ',', value_parser = parse_dimension)]
     dimension: Vec<(String, String)>,
+    /// Name the dimensions input_tokens and output_tokens, as a target with a provider does. With --target, its policy
+    /// decides.
+    #[arg(long, conflicts_with = "target")]
+    for_provider: bool,
     /// The label that has the model's name in calls. Default: that of the target's prices, else model.
     #[arg(long, value_name = "NAME", value_parser = parse_label)]
     label: Option<String>,
@@ -96,7 +101,18 @@ pub(in crate::ctl) async fn run(
     PricesCommand::Import(args): PricesCommand,
     form: Form,
 ) -> Result<(String, Exit), CtlError> {
-    let imported = read(&args)?;
+    let text = read(&args.file)?;
+    let mut imported = convert(&text, &args, args.for_provider)?;
+    let mut in_force = wire::Target::default();
+    if let Some(target) = &args.target {
+        let _progress = Progress::start("the current policy");
+        in_force = client.get_target(target).await?;
+    }
+    let old = in_force.policy.unwrap_or_default();
+    // A wrong table or flag is reported before the cluster is asked, so the table is converted twice.
+    if old.provider.is_some() {
+        imported = convert(&text, &args, true)?;
+    }
     // Only the JSON of the prices themselves has the notes in it.
     if form == Form::Table || args.target.is_some() {
         eprint!("{}", show::import_notes(&imported.notes));
@@ -105,11 +121,6 @@ pub(in crate::ctl) async fn run(
         let label = args.label.as_deref().unwrap_or(LABEL);
         return Ok((show::imported(label, imported, form), Exit::Success));
     };
-    let in_force = {
-        let _progress = Progress::start("the current policy");
-        client.get_target(target).await?
-    };
-    let old = in_force.policy.unwrap_or_default();
     let policy = wire::Policy {
         prices: merged(&old, imported.prices, &args)?,
         ..old.clone()
@@ -124,20 +135,25 @@ pub(in crate::ctl) async fn run(
     carry_out(client, vec![planned], &args.change, form).await
 }
 
-fn read(args: &ImportArgs) -> Result<Import, CtlError> {
-    let wrong = |error: String| CtlError::Usage(format!("{}: {error}", args.file.display()));
-    let bytes = file_arg::read(&args.file, PRICE_TABLE_BYTES_MAX);
-    let bytes = bytes.map_err(|error| wrong(error.to_string()))?;
-    let text = str::from_utf8(&bytes).map_err(|_| wrong("not UTF-8; save it as UTF-8".into()))?;
+fn wrong(file: &Path, error: impl Display) -> CtlError {
+    CtlError::Usage(format!("{}: {error}", file.display()))
+}
+
+fn read(file: &Path) -> Result<String, CtlError> {
+    let bytes = file_arg::read(file, PRICE_TABLE_BYTES_MAX).map_err(|error| wrong(file, error))?;
+    String::from_utf8(bytes).map_err(|_| wrong(file, "not UTF-8; save it as UTF-8"))
+}
+
+fn convert(text: &str, args: &ImportArgs, for_provider: bool) -> Result<Import, CtlError> {
     let trimmed = |list: &[String]| Vec::from_iter(list.iter().map(|it| it.trim().to_owned()));
     let mut options = Options::default();
     (options.providers, options.models) = (trimmed(&args.provider), trimmed(&args.model));
     options.dimensions.clone_from(&args.dimension);
     (options.aliases, options.qualify) = (args.aliases, args.qualify);
-    options.highest = args.highest;
+    (options.highest, options.for_provider) = (args.highest, for_provider);
     let now_s = when::now_s();
     options.date = when::date(args.on.map_or(now_s, |on| on.unix_s(now_s)));
-    import(text, &options).map_err(wrong)
+    import(text, &options).map_err(|error| wrong(&args.file, error))
 }
 
 /// The target's prices with the imported ones. A model that is imported gets only the table's dimensions.

@@ -39,6 +39,12 @@ pub(in crate::ctl) fn quota(target: &str, tenant: &str, quota: &Quota, form: For
     let tier = (quota.tier.as_ref()).map_or("no tier".into(), |tier| format!("tier {tier}"));
     let version = quota.policy_version;
     let title = format!("tenant {tenant} at {target}, {tier}, policy version {version}");
+    if quota.limits.is_empty() {
+        return format!(
+            "{title}\n\nno limit of the policy counts these calls; `weir ctl target` shows those of a provider, which all \
+             tenants share\n"
+        );
+    }
     format!("{title}\n\n{}", lines(&table))
 }
 
@@ -58,6 +64,8 @@ pub(in crate::ctl) struct TenantTerms<'a> {
     pub(in crate::ctl) target: &'a str,
     pub(in crate::ctl) tenant: &'a str,
     pub(in crate::ctl) terms: &'a Terms,
+    /// The policy no longer has the tier in its terms.
+    pub(in crate::ctl) is_tier_gone: bool,
     /// The limits that can count its calls.
     pub(in crate::ctl) limits: &'a [LimitLeft],
     /// The limits whose use the command has reset; `*` stands for all.
@@ -70,14 +78,19 @@ pub(in crate::ctl) fn terms(shown: &TenantTerms<'_>, form: Form) -> String {
         target,
         tenant,
         terms,
+        is_tier_gone,
         limits,
         reset,
     } = *shown;
     if form == Form::Json {
-        return json_text(&json::terms(target, tenant, terms, reset));
+        return json_text(&json::terms(target, tenant, terms, is_tier_gone, reset));
     }
     let tier = terms.tier.as_deref().unwrap_or("as in the policy");
-    let mut text = format!("tenant {tenant} at {target}\ntier   {tier}\n");
+    let gone = is_tier_gone.then_some(
+        ", but the policy has no such tier now, so it has no effect; choose another with --tier, or --no-tier",
+    );
+    let gone = gone.unwrap_or_default();
+    let mut text = format!("tenant {tenant} at {target}\ntier   {tier}{gone}\n");
     for (name, cap) in &terms.caps {
         let cap = match limits.iter().find(|limit| limit.name == *name) {
             Some(limit) => amount(&limit.dimension, *cap),

@@ -84,7 +84,7 @@ pub(in crate::ctl) fn plot(
         let columns = u128::from(count) * width as u128;
         usize::try_from(columns.div_ceil(u128::from(most))).unwrap_or(width)
     };
-    let mut text = legend(range, dimension, cap, paper);
+    let mut text = legend(range, policy, dimension, cap, paper);
     for (start, bar) in &bars {
         let first = columns(bar.first);
         let second = columns(bar.first.saturating_add(bar.second)).saturating_sub(first);
@@ -108,7 +108,13 @@ pub(in crate::ctl) fn plot(
     text + &notes(range, history)
 }
 
-fn legend(range: &Range, dimension: Option<&str>, cap: Option<u64>, paper: Paper) -> String {
+fn legend(
+    range: &Range,
+    policy: &wire::Policy,
+    dimension: Option<&str>,
+    cap: Option<u64>,
+    paper: Paper,
+) -> String {
     let step = span(range.step_s * 1_000_000);
     let counted = dimension.unwrap_or("calls");
     let bars = match dimension {
@@ -122,6 +128,7 @@ fn legend(range: &Range, dimension: Option<&str>, cap: Option<u64>, paper: Paper
     let of_cap = dimension.unwrap_or(REQUESTS);
     let cap = match cap {
         Some(cap) => format!("{} current cap of {cap} {of_cap}", paper.paint(RED, "|")),
+        None if policy.provider.is_some() => format!("no typed cap on {of_cap} of all models"),
         None => format!("no cap on {of_cap}"),
     };
     format!("{}: {counted} per {step}: {bars}, {cap}\n", range.subject())

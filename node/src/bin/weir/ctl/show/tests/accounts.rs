@@ -106,10 +106,16 @@ fn a_quota_shows_money_in_dollars() {
         target: "api",
         tenant: "acme",
         terms: &left.terms,
+        is_tier_gone: false,
         limits: &left.limits,
         reset: &["budget".into()],
     };
     check_both("tenant", |form| terms(&shown, form));
+    let shown = TenantTerms {
+        is_tier_gone: true,
+        ..shown
+    };
+    check("tenant-tier-gone.txt", &terms(&shown, Form::Table));
 }
 
 #[test]

@@ -156,7 +156,7 @@ fn explanations_show_the_binding_limit_and_calls_ahead() {
             returns_percent: waits.then_some(31),
             scoped_limits: Vec::new(),
         };
-        check_both(name, |form| explained(&request, &answer, form));
+        check_both(name, |form| explained(&request, &answer, None, form));
     };
     let deferred = |limit: &str| {
         Decision::Deferred(wire::Deferred {

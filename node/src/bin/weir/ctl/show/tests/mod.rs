@@ -3,6 +3,7 @@
 mod accounts;
 mod calls;
 mod cluster;
+mod providers;
 mod targets;
 
 use super::*;

@@ -1,0 +1,330 @@
+//! What a change of a policy does beyond what its plan shows. What is doubtful in a file by itself is found by
+//! [`FileTarget::warnings`](weir_policy::FileTarget::warnings).
+
+use crate::ctl::show;
+use std::collections::BTreeSet;
+use weir_admission::DimensionName;
+use weir_node::admin::targets::summary::Planned;
+use weir_policy::write_span;
+use weir_proto::v1 as wire;
+
+/// A sentence for each way in which replacing the `old` policy closes the target for a while or opens it wide.
+pub(super) fn of_change(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<String> {
+    let plain = starting_full(old, new).map(|it| (&it.name, &it.dimension, it.per_us));
+    let shared = shared_starting_full(old, new).map(|it| (&it.name, &it.dimension, it.per_us()));
+    let mut warnings = Vec::from_iter(plain.chain(shared).map(|(name, dimension, per_us)| {
+        format!(
+            "past use of {dimension:?} is unknown, so limit {name:?} starts as used up if the target is busy, for {}; \
+             initial_use = \"empty\" starts it unused",
+            write_span(per_us)
+        )
+    }));
+    warnings.extend(lengthened(old, new).map(|(limit, known)| {
+        format!(
+            "use of {:?} from more than {} ago is unknown, so limit {:?} counts {} more units if the target is busy, \
+             for {}; initial_use = \"empty\" counts only what is known",
+            limit.dimension,
+            write_span(known.per_us),
+            limit.name,
+            known.cap,
+            write_span(limit.per_us - known.per_us)
+        )
+    }));
+    warnings.extend(no_longer_limited(old, new).into_iter().map(|dimension| {
+        format!(
+            "no limit counts {dimension:?} any more, so calls may use any amount of it; under version 1 of the rules \
+             (see `weir ctl status`) calls that name it are refused"
+        )
+    }));
+    if old.is_some_and(|old| !old.prices.is_empty()) && new.prices.is_empty() {
+        warnings.push(
+            "its prices are removed, so calls are no longer booked in the ledger; `weir ctl export` prints the policy \
+             with them"
+                .into(),
+        );
+    }
+    warnings.extend(
+        old.and_then(|old| other_provider(old, new))
+            .map(str::to_owned),
+    );
+    warnings
+}
+
+/// A sentence for each thing that the target has beside its policy, and that the plan affects or leaves as it is against
+/// expectation.
+pub(super) fn of_state(old: &wire::Target, plan: &Planned) -> Vec<String> {
+    let removed = no_longer_for_terms(old, &plan.policy).into_iter();
+    let mut warnings = Vec::from_iter(removed.map(|(what, name)| {
+        format!(
+            "the {what} {name:?} is removed, so what `weir ctl tenant` has set under that name no longer applies; keep \
+             the name, or set it again"
+        )
+    }));
+    // Only a policy that changes ends a hold.
+    if plan.changes.is_empty() {
+        let held = (old.held_for_us > 0).then(|| show::hold(&plan.target, old.held_for_us));
+        let holds = held.into_iter().chain(show::provider_holds(old));
+        warnings.extend(holds.map(|hold| format!("still {hold}")));
+    }
+    warnings
+}
+
+fn other_provider(old: &wire::Policy, new: &wire::Policy) -> Option<&'static str> {
+    match (&old.provider, &new.provider) {
+        (None, Some(_)) => Some(
+            "it begins to follow the provider, so its callers should pass on responses; where the policy has no cap, \
+             each model starts at 1 request and 1000 tokens a second",
+        ),
+        (Some(_), None) => Some(
+            "it no longer follows the provider, so only the policy's caps count, and what responses have said is \
+             forgotten",
+        ),
+        (Some(old), Some(new)) if old != new => {
+            Some("its provider changes, so the limits of its models may have to be learned again")
+        }
+        (Some(_), Some(_)) | (None, None) => None,
+    }
+}
+
+/// True if the limit remembers when its calls started, and needs that from an earlier limit to inherit its use.
+fn has_log(limit: &wire::Limit) -> bool {
+    match limit.kind() {
+        wire::LimitKind::Unspecified | wire::LimitKind::Sliding => true,
+        wire::LimitKind::Bucket => false,
+    }
+}
+
+/// Limits of an existing target whose past use the cluster does not know: their dimension was not counted, or not for
+/// long enough. The rules for this are in `admission/src/meters/change.rs`.
+fn starting_full<'a>(
+    old: Option<&'a wire::Policy>,
+    new: &'a wire::Policy,
+) -> impl Iterator<Item = &'a wire::Limit> {
+    let counted = |old: &wire::Policy, limit: &wire::Limit| {
+        let mut known = old.limits.iter();
+        known.any(|known| {
+            known.dimension == limit.dimension
+                && (has_log(known) || !has_log(limit))
+                && known.per_us.saturating_mul(2) >= limit.per_us
+        })
+    };
+    new.limits.iter().filter(move |limit| {
+        limit.initial_use() == wire::InitialUse::Full && old.is_some_and(|old| !counted(old, limit))
+    })
+}
+
+/// The same for scoped limits with one account, which inherit only from other scoped ones. The rules for this are in
+/// `admission/src/accounts/change.rs`.
+fn shared_starting_full<'a>(
+    old: Option<&'a wire::Policy>,
+    new: &'a wire::Policy,
+) -> impl Iterator<Item = &'a wire::ScopedLimit> {
+    new.scoped_limits.iter().filter(move |limit| {
+        let is_paced =
+            [wire::ScopedKind::Sliding, wire::ScopedKind::Bucket].contains(&limit.kind());
+        let is_other = |known: &wire::ScopedLimit| known.dimension != limit.dimension;
+        is_paced
+            && limit.each.is_none()
+            && limit.enforce != Some(false)
+            && limit.initial_use() == wire::InitialUse::Full
+            && old.is_some_and(|old| old.scoped_limits.iter().all(is_other))
+    })
+}
+
+/// Sliding limits whose period is up to twice the longest that counted their dimension, each with that old limit.
+fn lengthened<'a>(
+    old: Option<&'a wire::Policy>,
+    new: &'a wire::Policy,
+) -> impl Iterator<Item = (&'a wire::Limit, &'a wire::Limit)> {
+    new.limits
+        .iter()
+        .filter(|it| has_log(it))
+        .filter_map(move |limit| {
+            let logs = old?.limits.iter().filter(|it| has_log(it));
+            let known = logs
+                .filter(|it| it.dimension == limit.dimension)
+                .max_by_key(|it| it.per_us)?;
+            let longer =
+                known.per_us < limit.per_us && limit.per_us <= known.per_us.saturating_mul(2);
+            (longer && limit.initial_use() == wire::InitialUse::Full).then_some((limit, known))
+        })
+}
+
+/// Dimensions whose last limit is removed, unless the provider's responses take its place.
+fn no_longer_limited<'a>(old: Option<&'a wire::Policy>, new: &wire::Policy) -> BTreeSet<&'a str> {
+    fn limited(policy: &wire::Policy) -> BTreeSet<&str> {
+        let plain = policy.limits.iter().map(|it| it.dimension.as_str());
+        let scoped = policy.scoped_limits.iter().map(|it| it.dimension.as_str());
+        let followed = policy
+            .provider_limits
+            .iter()
+            .map(|it| it.dimension.as_str());
+        plain.chain(scoped).chain(followed).collect()
+    }
+    let (mut removed, kept) = (old.map(limited).unwrap_or_default(), limited(new));
+    let is_followed = |it| new.provider.is_some() && DimensionName::OF_PROVIDERS.contains(&it);
+    removed.retain(|dimension| !kept.contains(dimension) && !is_followed(*dimension));
+    removed
+}
+
+/// The tiers and the limits with `each` that are removed from a target at which tenants have terms.
+fn no_longer_for_terms<'a>(
+    old: &'a wire::Target,
+    new: &wire::Policy,
+) -> BTreeSet<(&'static str, &'a str)> {
+    fn names(policy: &wire::Policy) -> BTreeSet<(&'static str, &str)> {
+        let tiers = policy.tiers.keys().map(|it| ("tier", it.as_str()));
+        let limits = policy.scoped_limits.iter().filter(|it| it.each.is_some());
+        tiers
+            .chain(limits.map(|it| ("limit", it.name.as_str())))
+            .collect()
+    }
+    let has_terms = old
+        .accounts
+        .as_ref()
+        .is_some_and(|it| it.tenants_with_terms > 0);
+    let old = old.policy.as_ref().filter(|_| has_terms);
+    let (mut removed, kept) = (old.map(names).unwrap_or_default(), names(new));
+    removed.retain(|name| !kept.contains(name));
+    removed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(name: &str, per_s: u64, kind: wire::LimitKind) -> wire::Limit {
+        wire::Limit {
+            name: name.to_owned(),
+            dimension: "tokens".to_owned(),
+            cap: 100,
+            per_us: per_s * 1_000_000,
+            kind: kind.into(),
+            initial_use: wire::InitialUse::Full.into(),
+            ..wire::Limit::default()
+        }
+    }
+
+    fn policy(limits: &[&wire::Limit]) -> wire::Policy {
+        wire::Policy {
+            limits: limits.iter().copied().cloned().collect(),
+            ..wire::Policy::default()
+        }
+    }
+
+    #[test]
+    fn limits_that_count_one_more_cap_are_found() {
+        let sliding = |per_s| policy(&[&limit("limit", per_s, wire::LimitKind::Sliding)]);
+        let found =
+            [60, 61, 120, 121].map(|per_s| lengthened(Some(&sliding(60)), &sliding(per_s)).count());
+        assert_eq!(found, [0, 1, 1, 0]);
+    }
+
+    #[test]
+    fn limits_that_start_as_used_up_are_found() {
+        let sliding = |per_s| limit("limit", per_s, wire::LimitKind::Sliding);
+        let bucket = limit("limit", 60, wire::LimitKind::Bucket);
+        for (old, new, warns) in [
+            (&sliding(60), &sliding(120), false),
+            (&sliding(60), &sliding(121), true),
+            (&sliding(60), &bucket, false),
+            (&bucket, &bucket, false),
+            (&bucket, &sliding(60), true),
+        ] {
+            let (old, new) = (policy(&[old]), policy(&[new]));
+            assert_eq!(
+                starting_full(Some(&old), &new).count(),
+                usize::from(warns),
+                "{old:?} {new:?}"
+            );
+            assert_eq!(
+                starting_full(None, &new).count(),
+                0,
+                "a new target starts empty"
+            );
+        }
+    }
+
+    #[test]
+    fn scoped_limits_count_for_the_warnings() {
+        let with = |keys: &str| {
+            let limit = format!("limit = [{{ dimension = 'd', cap = 1, per = '1m', {keys} }}]");
+            let text = format!("[[target]]\nname = 't'\npriority = [['p', 1]]\n{limit}");
+            weir_policy::parse(&text).unwrap()[0].spelt_out().unwrap()
+        };
+        let plain = with("");
+        for (keys, warnings) in [
+            ("only.model = 'm'", 1),
+            ("only.model = 'm', initial_use = 'empty'", 0),
+            ("each = 'tenant'", 0),
+            ("kind = 'fixed'", 0),
+        ] {
+            let new = with(keys);
+            assert_eq!(shared_starting_full(Some(&plain), &new).count(), warnings);
+            assert_eq!(shared_starting_full(Some(&new), &new).count(), 0);
+            assert!(no_longer_limited(Some(&plain), &new).is_empty());
+        }
+    }
+
+    #[test]
+    fn a_provider_takes_the_place_of_typed_limits() {
+        let with = |keys: &str| {
+            let text = format!("[[target]]\nname = 't'\npriority = [['p', 1]]\n{keys}");
+            weir_policy::parse(&text).unwrap()[0].spelt_out().unwrap()
+        };
+        let typed = "limit = [{ dimension = 'tokens', cap = 1, per = '1m' }]";
+        let images = "provider = 'any'\nlimit = [{ dimension = 'images', per = '1m' }]";
+        let any = "provider = 'any'";
+        for (old, new, part) in [
+            (typed, any, "it begins to follow"),
+            (any, "provider = 'groq'", "its provider changes"),
+            (images, any, "no limit counts \"images\""),
+        ] {
+            let [warning] = of_change(Some(&with(old)), &with(new)).try_into().unwrap();
+            assert!(warning.starts_with(part), "{warning}");
+        }
+        let back = of_change(Some(&with(any)), &with(typed));
+        assert!(back.last().unwrap().starts_with("it no longer follows"));
+        assert_eq!(of_change(None, &with(any)), [""; 0]);
+    }
+
+    #[test]
+    fn names_that_terms_may_refer_to_are_missed() {
+        let named = |name: &str| {
+            let limit = format!(
+                "{{ name = '{name}', each = 'tenant', dimension = 'd', cap = 1, per = '1m' }}"
+            );
+            let text = format!(
+                "[[target]]\nname = 't'\npriority = [['p', 1]]\ntiers.{name} = []\nlimit = [{limit}]"
+            );
+            weir_policy::parse(&text).unwrap()[0].spelt_out().unwrap()
+        };
+        let both = vec![("limit", "old"), ("tier", "old")];
+        for (tenants_with_terms, new, missed) in
+            [(1, "new", both), (1, "old", vec![]), (0, "new", vec![])]
+        {
+            let old = wire::Target {
+                policy: Some(named("old")),
+                accounts: Some(wire::Accounts {
+                    tenants_with_terms,
+                    ..wire::Accounts::default()
+                }),
+                ..wire::Target::default()
+            };
+            assert_eq!(
+                Vec::from_iter(no_longer_for_terms(&old, &named(new))),
+                missed
+            );
+        }
+    }
+
+    #[test]
+    fn another_order_of_limits_is_no_change() {
+        let minute = limit("minute", 60, wire::LimitKind::Sliding);
+        let day = limit("day", 86_400, wire::LimitKind::Sliding);
+        let old = policy(&[&minute, &day]);
+        let planned = Planned::new("a/x".into(), 1, Some(&old), policy(&[&day, &minute]));
+        assert!(planned.changes.is_empty());
+        assert_eq!(planned.policy, old);
+    }
+}
