@@ -105,7 +105,8 @@ impl Accounts {
         stop: Stop,
         start: Start,
     ) -> Option<Debit> {
-        let is_wanted = self.queues.blocked_at(stop) > 0;
+        // After a pause all who wait are eligible, and would use up the credit of an idle limit at once.
+        let is_wanted = self.queues.has_any_of(stop.account);
         let account = self.providers.open(now, stop.account, caller.labels)?;
         Some(account.charge(now, caller.policy, (start, charge), is_wanted))
     }

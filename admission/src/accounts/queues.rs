@@ -183,6 +183,11 @@ impl Queues {
         self.blocked_on(stop.account)
     }
 
+    /// True if calls have places in an account's queues, or had until this operation.
+    pub(super) fn has_any_of(&self, account: AccountKey) -> bool {
+        self.by_account.contains_key(&account)
+    }
+
     pub(super) fn blocked_on(&self, account: AccountKey) -> u64 {
         let siblings = self.by_account.get(&account);
         siblings.map_or(0, |siblings| siblings.blocked)
