@@ -6,6 +6,7 @@ mod checkpoint;
 mod lapse;
 mod loans;
 mod no_effect;
+mod providers;
 mod replay;
 mod restrict;
 mod served;
@@ -14,20 +15,4 @@ mod shares;
 mod strict;
 mod upgrade;
 
-use weir_admission::{Extend, GrantId, Operation, Principal, TargetName};
-
-/// An id that no grant has.
-const UNKNOWN_GRANT: GrantId = GrantId {
-    index: u64::MAX,
-    offset: 0,
-};
-
-/// An operation without effect, except that its target is swept.
-fn sweep(target: &TargetName) -> Operation {
-    Operation::from(Extend {
-        target: target.clone(),
-        principal: Principal::new("fleet").unwrap(),
-        grant: UNKNOWN_GRANT,
-        sent_late: None,
-    })
-}
+use crate::make::{UNKNOWN_GRANT, sweep};

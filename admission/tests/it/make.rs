@@ -1,8 +1,9 @@
 //! Short constructors for names, limits and policies.
 
 use weir_admission::{
-    Amounts, BranchId, DimensionName, InitialUse, Limit, LimitName, Operation, Policy, Principal,
-    Priority, PriorityName, PutPolicy, RegionName, Renew, TargetName, TenantName,
+    Amounts, BranchId, Certainty, DimensionName, Extend, GrantId, InitialUse, Limit, LimitName,
+    Operation, Policy, Principal, Priority, PriorityName, ProviderCounts, ProviderWindow,
+    PutPolicy, Reading, RegionName, Renew, TargetName, TenantName,
 };
 
 pub(crate) fn target(name: &str) -> TargetName {
@@ -68,5 +69,36 @@ pub(crate) fn renew(node: u64, number: u64) -> Renew {
         used: Vec::new(),
         used_by_age: Vec::new(),
         alone: false,
+    }
+}
+
+/// An id that no grant has.
+pub(crate) const UNKNOWN_GRANT: GrantId = GrantId {
+    index: u64::MAX,
+    offset: 0,
+};
+
+/// An operation without effect, except that its target is swept.
+pub(crate) fn sweep(target: &TargetName) -> Operation {
+    Operation::from(Extend {
+        target: target.clone(),
+        principal: Principal::new("fleet").unwrap(),
+        grant: UNKNOWN_GRANT,
+        sent_late: None,
+    })
+}
+
+/// A reading of a sliding limit per minute.
+pub(crate) fn reading(dimension: &str, limit: u64, remaining: u64) -> Reading {
+    Reading {
+        dimension: DimensionName::new(dimension).unwrap(),
+        per: 60_000_000,
+        per_is: Certainty::Stated,
+        window: ProviderWindow::Sliding,
+        counts: ProviderCounts::Use,
+        limit,
+        remaining: Some(remaining),
+        reset: None,
+        rounding: 0,
     }
 }

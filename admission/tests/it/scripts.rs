@@ -4,6 +4,7 @@
 //! answers: review the diff.
 
 mod accounts;
+mod providers;
 
 use goldenscript::{Argument, Command};
 use std::error::Error;
@@ -84,7 +85,7 @@ impl goldenscript::Runner for Script {
             "near" => self.near(),
             "told" => format!("told to return in {}", span(self.retry_in)),
             "versions" => self.versions(),
-            _ => self.run_for_accounts(command)?,
+            _ => self.run_for_providers(command)?,
         };
         self.state.check()?;
         let again = State::decode(&self.state.encode())?;
@@ -340,6 +341,7 @@ const WORDS: &[&str] = &[
     "hold_max", "within", "late", "window", "spread", "tenant", "priority", "attempt", "ask",
     "deadline", "by", "outcome", "after", "age", "burst", "expect", "blocks", "alone", "node",
     "start", "answered", "holds", "used", "aged", "horizon", "estimate", "model", "user",
+    "provider", "from", "named", "took", "read",
 ];
 
 /// All other named arguments are dimensions, with the prefix `max_` for upper bounds.

@@ -4,6 +4,7 @@
     reason = "a test that meets the unexpected should stop right there"
 )]
 
+mod providers;
 mod quotas;
 mod regions;
 
