@@ -23,9 +23,9 @@ use crate::net::tls::{Port, PresentLayer, Transport};
 use crate::process::full_disk::SpaceCollector;
 use crate::region::branch::Branches;
 use crate::region::home_region;
-use crate::request::Handler;
 use crate::request::shards::Shards;
 use crate::request::wakes::Wakes;
+use crate::request::{Handler, LoadedProfiles};
 use crate::telemetry::admin_port::{self, AdminConnections};
 use crate::telemetry::health::{Health, Readiness};
 use crate::telemetry::late_grants;
@@ -133,6 +133,9 @@ impl Server {
         parts: Parts<C, P>,
         transport: &Transport,
     ) -> Result<Server, StartError> {
+        let profiles = LoadedProfiles::load(parts.config.profiles_dir.clone(), &parts.host)
+            .await
+            .map_err(|error| StartError::Config(format!("node.profiles_dir: {error}")))?;
         let mut replication = parts.config.raft();
         replication.retention = parts.retention;
         let groups = Groups::start(replication, parts.host.clone()).await?;
@@ -144,7 +147,7 @@ impl Server {
             &parts.host,
             metrics.history(),
         );
-        let shards = Shards::start(groups.clone(), &metrics, &history.recorder());
+        let shards = Shards::start(groups.clone(), &metrics, &history.recorder(), profiles);
         metrics.collect(Box::new(ShardCollector(shards.clone())));
         metrics.collect(Box::new(SpaceCollector(groups.space().clone())));
         let (reporter, health_service) = tonic_health::server::health_reporter();

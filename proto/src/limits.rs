@@ -3,7 +3,7 @@
 use weir_admission::limits::{
     BATCH_OPERATIONS_MAX, CALENDAR_ENDS, CALENDAR_ZONES_MAX, DIMENSIONS_MAX, LABELS_MAX,
     LEDGER_PAGE_MAX, LIMITS_MAX, NAME_BYTES_MAX, POLICY_ENTRIES_BYTES_MAX, PRIORITIES_MAX,
-    SCOPED_LIMITS_MAX, TENANT_WEIGHTS_MAX, TIERS_MAX,
+    READINGS_MAX, SCOPED_LIMITS_MAX, TENANT_WEIGHTS_MAX, TIERS_MAX,
 };
 
 /// Calls of one report. A report becomes one batch and leaves room for other operations.
@@ -74,6 +74,14 @@ const _: () = assert!(TENANT_WEIGHTS_MAX * (NAME_BYTES_MAX + 1 + 5) <= POLICY_EN
 // A release with the largest response fits into a call, and so into a frame.
 const _: () =
     assert!(RESPONSE_BYTES_MAX + (3 + DIMENSIONS_MAX) * NAMED_NUMBER_BYTES < MESSAGE_BYTES_MAX / 2);
+// The releases of a frame share a batch. Each has its use twice, and a reading has eight numbers besides its name.
+const _: () = assert!(
+    FRAME_OPERATIONS_MAX
+        * ((8 + 2 * DIMENSIONS_MAX) * NAMED_NUMBER_BYTES
+            + READINGS_MAX * (NAMED_NUMBER_BYTES + 8 * 10))
+        + 256 * 1024
+        < STORED_BATCH_BYTES_MAX
+);
 // A report, a take and a calendar cannot be split over several batches.
 const _: () = assert!(
     REPORT_CALLS_MAX * (6 + DIMENSIONS_MAX + 2 * LABELS_MAX) * NAMED_NUMBER_BYTES

@@ -4,8 +4,8 @@ use super::State;
 use super::resolve::{Digester, ask_of, check_admit, scoped_of};
 use crate::types::time::Time;
 use crate::{
-    Admit, CalendarPeriod, Explanation, GrantId, LabelValue, Labels, LedgerPage, Policy,
-    PolicyVersion, PriorityName, Quota, Refusal, Stamp, TargetName, TargetView, TenantName,
+    Admit, CalendarPeriod, DimensionName, Explanation, GrantId, LabelValue, Labels, LedgerPage,
+    Policy, PolicyVersion, PriorityName, Quota, Refusal, Stamp, TargetName, TargetView, TenantName,
     WallTime,
 };
 use std::collections::BTreeSet;
@@ -34,6 +34,12 @@ impl State {
     /// The policy in force for a target.
     pub fn policy(&self, target: &TargetName) -> Option<&Policy> {
         self.targets.get(target)?.policies().in_force()
+    }
+
+    /// The [dimensions](Policy::dimensions) of a target's policy, without reading its prices.
+    pub fn dimensions(&self, target: &TargetName) -> impl Iterator<Item = &DimensionName> {
+        let target = self.targets.get(target).into_iter();
+        target.flat_map(|it| it.dimensions().iter().map(|(_, name)| name))
     }
 
     /// The label `provider` of the call that has this live grant, under a policy with a provider.

@@ -3,6 +3,7 @@
 use super::token::TokenHash;
 use crate::net::tls::Presented;
 
+use std::net::IpAddr;
 use weir_proto::error::{Reason, WireError};
 use weir_raft::NodeId;
 
@@ -14,6 +15,8 @@ pub struct Credential {
     pub(super) connection: Presented,
     /// The node that was called, where it matters: a node's certificate may drain that node and no other.
     pub(super) at: Option<NodeId>,
+    /// Where the call comes from. It gives no rights.
+    pub(super) address: Option<IpAddr>,
 }
 
 impl Credential {
@@ -29,17 +32,30 @@ impl Credential {
         Credential::new(bearer.map(|(_, token)| token.trim()), connection)
     }
 
+    /// Adds the address of the caller, by which the workers of one principal are told apart when they report responses.
+    /// Without it they are all one reporter.
+    #[must_use]
+    pub fn with_address(self, address: IpAddr) -> Credential {
+        let address = Some(address);
+        Credential { address, ..self }
+    }
+
     /// For a credential that another member forwards. A hash proves nothing if it comes from anyone else.
     pub(crate) fn hashed(token: Option<TokenHash>, connection: Presented) -> Credential {
         Credential {
             token,
             connection,
             at: None,
+            address: None,
         }
     }
 
     pub(crate) fn token(&self) -> Option<&TokenHash> {
         self.token.as_ref()
+    }
+
+    pub(crate) fn address(&self) -> Option<IpAddr> {
+        self.address
     }
 
     pub(crate) fn connection(&self) -> &Presented {

@@ -17,6 +17,7 @@ const FROZEN_V1: &[u8] = include_bytes!("../../tests/fixtures/access_v1.bin");
 
 fn credential(token: Option<&str>, connection: Presented) -> Credential {
     Credential {
+        address: None,
         token: token.map(TokenHash::of),
         connection,
         at: Some(NodeId(1)),

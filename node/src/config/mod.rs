@@ -79,6 +79,8 @@ pub struct Config {
     pub node: NodeId,
     /// Directory of log, snapshots, identity and usage history.
     pub data_dir: PathBuf,
+    /// Directory of further profiles of providers; `None` for the built-in ones alone.
+    pub profiles_dir: Option<PathBuf>,
     /// The cluster's name.
     pub cluster: String,
     /// Number of shards, fixed when the cluster is founded.

@@ -33,6 +33,7 @@ pub(super) struct Settings {
 struct NodeSection {
     id: u64,
     data_dir: PathBuf,
+    profiles_dir: PathBuf,
     client: String,
     peer: String,
     admin: String,
@@ -79,6 +80,8 @@ impl Settings {
         let node = NodeId(self.node.id);
         let data_dir = tilde::expand(&self.node.data_dir, &mut warn)
             .map_err(|rule| ("node.data_dir".to_owned(), rule))?;
+        let profiles_dir = tilde::expand(&self.node.profiles_dir, &mut warn)
+            .map_err(|rule| ("node.profiles_dir".to_owned(), rule))?;
         let contents = match purpose {
             Purpose::Serve => Contents::read(&RealDisk, &data_dir),
             Purpose::Restore => Contents::Empty,
@@ -93,6 +96,7 @@ impl Settings {
         let config = Config {
             node,
             data_dir,
+            profiles_dir: Some(profiles_dir).filter(|it| !it.as_os_str().is_empty()),
             cluster: self.cluster.name,
             shards: self.cluster.shards,
             members,

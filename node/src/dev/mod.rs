@@ -176,6 +176,7 @@ impl Cluster {
                 let mut config = Config {
                     node: *node,
                     data_dir: data.join(format!("node-{node}")),
+                    profiles_dir: None,
                     cluster: "weir-dev".into(),
                     shards: options.shards,
                     members: members.clone(),

@@ -1,10 +1,11 @@
-//! SIGHUP: a node reads its certificates and its configuration file again. Whatever it finds, it keeps running.
+//! SIGHUP: a node reads its certificates, its profiles and its configuration file again. Whatever it finds, it keeps running.
 
 use crate::config::{
     Config, ConfigError, Overlay, Provenance, RELOADABLE_KEYS, Values, file_overlay,
 };
 use crate::net::tls::Transport;
 use crate::process::{file_arg, signals};
+use crate::request::LoadedProfiles;
 use crate::telemetry::logging;
 use futures::{Stream, StreamExt as _};
 use std::io;
@@ -18,6 +19,25 @@ pub(crate) fn certificates(transport: Transport) -> impl Future<Output = ()> + S
     signals::hangups().for_each(move |()| {
         transport.reload_now();
         std::future::ready(())
+    })
+}
+
+/// Has the profiles of providers read at each SIGHUP from this call on.
+pub(crate) fn profiles(profiles: LoadedProfiles) -> impl Future<Output = ()> + Send {
+    signals::hangups().for_each(move |()| {
+        let profiles = profiles.clone();
+        async move {
+            let read = off_thread(move || profiles.reload().map_err(io::Error::other));
+            match read.await.flatten() {
+                Ok(true) => tracing::info!(target: LOG, "profiles reloaded"),
+                Ok(false) => {}
+                Err(error) => tracing::error!(
+                    target: LOG,
+                    %error,
+                    "profiles not reloaded; the earlier ones stay in force, but a restart would fail"
+                ),
+            }
+        }
     })
 }
 

@@ -16,15 +16,17 @@ impl Handler {
     /// can be woken; `branch` is its region if it is a branch.
     pub(super) fn conclude(
         &self,
-        pending: Pending,
+        mut pending: Pending,
         decided: Decided,
         branch: Option<&RegionName>,
         waiters: Option<&Waiters>,
     ) -> impl Iterator<Item = Answered> + use<'_> {
         let shard = pending.shard;
-        self.record(pending, &decided, branch, waiters);
-        let decided = decided.into_iter();
-        decided.map(move |(operation, outcome)| self.answer(&operation, outcome, shard))
+        self.record(&mut pending, &decided, branch, waiters);
+        let decided = decided.into_iter().zip(pending.metadata);
+        decided.map(move |((operation, outcome), metadata)| {
+            self.answer(&operation, outcome, &metadata, shard)
+        })
     }
 
     /// The answer that an outcome stands for, with the valid names if it refuses one.
@@ -32,25 +34,29 @@ impl Handler {
         &self,
         operation: &Operation,
         outcome: Outcome,
+        metadata: &Metadata,
         shard: ShardId,
     ) -> Answered {
-        Answer::of(operation, outcome, shard).map_err(|error| {
-            let Operation::Worker(WorkerOperation::Admit(ask)) = operation else {
-                return error;
-            };
-            list_in_policy(&self.shards, ask, error)
-        })
+        let answered = Answer::of(operation, outcome, shard);
+        answered
+            .map(|it| it.or_meaning(metadata.meaning()))
+            .map_err(|error| {
+                let Operation::Worker(WorkerOperation::Admit(ask)) = operation else {
+                    return error;
+                };
+                list_in_policy(&self.shards, ask, error)
+            })
     }
 
     /// Like [`Handler::conclude`], but leaves the answers to the caller.
     pub(super) fn record(
         &self,
-        pending: Pending,
+        pending: &mut Pending,
         decided: &Decided,
         branch: Option<&RegionName>,
         waiters: Option<&Waiters>,
     ) {
-        self.count(&pending, decided, branch);
+        self.count(pending, decided, branch);
         self.update_waiters(pending, decided, waiters);
     }
 
@@ -67,31 +73,37 @@ impl Handler {
         self.metrics.decided(decisions, pending.arrived.elapsed());
         for ((operation, outcome), metadata) in decided.iter().zip(&pending.metadata) {
             if let Operation::Worker(WorkerOperation::Release(release)) = operation
-                && let CallOutcome::Throttled { .. } = release.outcome
                 && let Outcome::Worker(WorkerOutcome::Release(released)) = outcome
                 && released.outcome == ReleaseOutcome::Applied
             {
-                let named = metadata.throttled();
-                let dimensions = || self.shards.dimensions(&release.target);
-                self.metrics.throttled(&release.target, named, dimensions);
+                if let Some(meaning) = metadata.meaning() {
+                    self.metrics.responded(&release.target, meaning.verdict);
+                }
+                if let CallOutcome::Throttled { .. } = release.outcome {
+                    let named = metadata.throttled();
+                    let dimensions = || self.shards.dimensions(&release.target);
+                    self.metrics.throttled(&release.target, named, dimensions);
+                }
             }
         }
     }
 
     /// Registers deferred calls to be woken, and removes those that no longer wait.
-    fn update_waiters(&self, pending: Pending, decided: &Decided, waiters: Option<&Waiters>) {
-        let Pending {
-            shard, metadata, ..
-        } = pending;
+    fn update_waiters(&self, pending: &mut Pending, decided: &Decided, waiters: Option<&Waiters>) {
+        let shard = pending.shard;
         let had_waiters = self.wakes.has_waiters();
         let mut registered = false;
-        for ((operation, outcome), metadata) in decided.iter().zip(metadata) {
+        for ((operation, outcome), metadata) in decided.iter().zip(&mut pending.metadata) {
             let end = |ask: &AskName| match waiters {
                 Some(waiters) => waiters.end(ask, outcome),
                 None => self.wakes.decided(ask, outcome),
             };
-            match (metadata, operation, waiters.zip(ticket_of(outcome))) {
-                (Metadata::Wake(ask), _, Some((waiters, ticket))) => {
+            match (
+                metadata.take_wake(),
+                operation,
+                waiters.zip(ticket_of(outcome)),
+            ) {
+                (Some(ask), _, Some((waiters, ticket))) => {
                     let target = ask.target.clone();
                     let queue = TargetQueue { shard, target };
                     waiters.wait(TicketRef { queue, ticket }, ask);
@@ -99,7 +111,7 @@ impl Handler {
                 }
                 // While nobody waits, no wait can end.
                 _ if !had_waiters && !registered => {}
-                (Metadata::Wake(ask), _, None) => end(&ask),
+                (Some(ask), _, None) => end(&ask),
                 (_, Operation::Worker(WorkerOperation::Admit(ask)), _) if !ask.dry_run => {
                     end(&ask_name(ask))
                 }

@@ -6,7 +6,7 @@
 
 use super::batch::SubmitError;
 use super::path::Route;
-use super::submission::{Metadata, Submission};
+use super::submission::{Remarks, Submission, meaning_of};
 use super::{Answered, Context, Handler};
 use crate::limits::{
     FORWARD_ANSWER_WAIT_MAX, FORWARD_LEADER_WAIT_MAX, FORWARD_PAUSE, FORWARD_TRIES_MAX,
@@ -125,15 +125,25 @@ impl Handler {
         send_by: Instant,
         room: &Room,
     ) -> Result<Vec<Answered>, WireError> {
+        let mut operations = submission.operations.clone();
+        // A release is the only operation of its request.
+        let first = operations.first_mut().zip(submission.metadata.first());
+        let remarks = first.map(|(operation, metadata)| {
+            Remarks::for_passing_on(&self.shards, operation, metadata, submission.address)
+        });
         let request = Forwarded {
             shard: submission.shard,
-            operations: &submission.operations,
-            throttled: submission.metadata.first().and_then(Metadata::throttled),
+            operations: &operations,
+            remarks: &remarks.unwrap_or_default(),
             credential: context.caller.credential(),
             send_by,
             answer_by: self.answer_by(context)?,
         };
-        self.forwarder.send(leader, request, room).await
+        let answers = self.forwarder.send(leader, request, room).await?;
+        // An older leader does not tell what a response means.
+        let meaning = operations.first().and_then(meaning_of);
+        let answers = answers.into_iter().map(|it| Ok(it?.or_meaning(meaning)));
+        Ok(answers.collect())
     }
 }
 

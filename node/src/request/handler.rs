@@ -18,11 +18,9 @@ use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Span;
-use weir_admission::{
-    CancelOutcome, ExtendOutcome, RegionName, ReleaseOutcome, Released, ReportOutcome,
-};
+use weir_admission::{CancelOutcome, ExtendOutcome, RegionName, ReleaseOutcome, ReportOutcome};
 use weir_proto::call::{
-    Answer, Ask, Cancel, Decision, Extend, NameCache, Release, Request, UngatedCall,
+    Answer, Ask, Cancel, Decision, Extend, NameCache, Receipt, Release, Request, UngatedCall,
 };
 use weir_proto::error::WireError;
 
@@ -158,12 +156,12 @@ impl Handler {
         Ok(self.release_with_price(context, release).await?.outcome)
     }
 
-    /// Like [`Handler::release`], and tells what the ledger has booked for the call.
+    /// Like [`Handler::release`], and tells what the ledger has booked for the call, and what its response means.
     pub async fn release_with_price(
         &self,
         context: &Context,
         release: Release,
-    ) -> Result<Released, WireError> {
+    ) -> Result<Receipt, WireError> {
         let answer = self.perform_one(context, Request::Release(release)).await?;
         let Answer::Release(outcome) = answer else {
             return Err(mismatch());
@@ -274,7 +272,9 @@ impl Handler {
         deadline: Option<Instant>,
     ) -> Vec<Answered> {
         let operations = submission.operations.into_iter().zip(&submission.metadata);
-        let checked = operations.map(|(operation, metadata)| Checked::new(operation, metadata));
+        let checked = operations.map(|(operation, metadata)| {
+            Checked::new(&self.shards, operation, metadata, submission.address)
+        });
         let answers = join_all(checked.map(|it| self.branches.serve(it, deadline, None)));
         answers.await
     }

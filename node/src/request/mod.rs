@@ -17,8 +17,8 @@
 //! 4. **Route.** The operation goes to this node's branch if the caller is in the region that the branch serves, or if the
 //!    branch gave the grant. Otherwise it goes to its shard. If another node leads that, the frontend's [`Routing`]
 //!    decides: the caller is redirected, or the request is forwarded (`forward.rs`).
-//! 5. **Submit.** The shard's [batcher](batch) puts the operation into a log entry, and returns it with its outcome once
-//!    the entry is committed and applied.
+//! 5. **Submit.** The provider's response in a release is parsed (`responses/`). The shard's [batcher](batch) then puts the
+//!    operation into a log entry, and returns it with its outcome once the entry is committed and applied.
 //! 6. **Conclude.** The outcome is counted, a deferred call is registered for a [wake](wakes), and the outcome becomes an
 //!    answer (`conclude.rs`).
 //!
@@ -51,15 +51,18 @@ mod path;
 mod peers;
 mod pipeline;
 pub(crate) mod priority;
+pub(crate) mod responses;
 pub mod shards;
 mod submission;
 pub mod wakes;
 
 pub use self::handler::{Context, Handler, Routing};
 
+pub use self::responses::LoadedProfiles;
+
 pub(crate) use self::peers::BranchReply;
 pub(crate) use self::pipeline::{AnswerSink, Pipeline};
-pub(crate) use self::submission::Checked;
+pub(crate) use self::submission::{Checked, Remarks, meaning_of};
 
 use weir_proto::call::Answer;
 use weir_proto::error::WireError;

@@ -3,12 +3,13 @@
 
 use super::error::internal;
 use super::normalize::{normalize, normalize_call};
-use super::submission::{Checked, Metadata, Prepared, Submission};
+use super::submission::{Checked, Metadata, Prepared, Remarks, Submission};
 use super::{Handler, priority};
 use crate::access::Caller;
 use crate::region::branch::Branches;
-use std::sync::{MutexGuard, PoisonError};
-use weir_admission::{DimensionName, Operation, Principal, RegionName, WorkerOperation};
+use std::net::IpAddr;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use weir_admission::{Operation, Principal, RegionName, WorkerOperation};
 use weir_proto::call::{Form, NameCache, Named, Request, Requested, UngatedCall};
 use weir_proto::convert::session::unknown_operation;
 use weir_proto::convert::{RequestContext, report};
@@ -76,17 +77,27 @@ impl<'a> Path<'a> {
     pub(super) fn request(&self, mut request: Request) -> Result<Prepared, WireError> {
         self.authorize_and_normalize(&mut request)?;
         priority::fill_in_request(&self.handler.shards, &mut request)?;
-        let throttled = request.throttled_dimension();
-        let operation = request.check(&mut self.handler.names(), self.context()?)?;
-        self.finish(operation, throttled)
+        let (throttled, context) = (request.throttled_dimension(), self.context()?);
+        let (operation, unparsed) = if let Request::Release(release) = request {
+            release.check(&mut self.handler.names(), context)?
+        } else {
+            (request.check(&mut self.handler.names(), context)?, None)
+        };
+        let remarks = Remarks {
+            throttled,
+            address: self.address(),
+            unparsed: unparsed.map(Arc::new),
+        };
+        self.finish(operation, remarks)
     }
 
     /// Prepares a request from a stream. Its decoder has already checked it if the first two steps would change nothing.
     pub(super) fn streamed(&self, requested: Requested) -> Result<Prepared, WireError> {
         match requested {
-            Requested::Checked(ask) => {
-                self.finish(Operation::Worker(WorkerOperation::Admit(ask)), None)
-            }
+            Requested::Checked(ask) => self.finish(
+                Operation::Worker(WorkerOperation::Admit(ask)),
+                Remarks::default(),
+            ),
             Requested::Unchecked(Some(request)) => self.request(*request),
             Requested::Unchecked(None) => Err(unknown_operation().into()),
         }
@@ -101,7 +112,8 @@ impl<'a> Path<'a> {
         }
         let calls = report::check(calls, self.context()?)?;
         let first = calls.first().ok_or_else(|| internal("no call"))?;
-        let mut submission = Submission::with_capacity(shards.shard_of(&first.target), calls.len());
+        let mut submission =
+            Submission::with_capacity(shards.shard_of(&first.target), self.address(), calls.len());
         for call in calls {
             let mut report = Operation::from(call);
             normalize_call(shards, &mut report)?;
@@ -114,7 +126,7 @@ impl<'a> Path<'a> {
     pub(super) fn checked(&self, checked: Checked) -> Result<Prepared, WireError> {
         let Checked {
             mut operation,
-            throttled,
+            remarks,
         } = checked;
         if let Operation::Worker(operation) = &mut operation {
             self.authorize_and_normalize(operation)?;
@@ -123,7 +135,7 @@ impl<'a> Path<'a> {
                 principal_of(operation).clone_from(caller.owner());
             }
         }
-        let prepared = self.finish(operation, throttled)?;
+        let prepared = self.finish(operation, remarks)?;
         let group = self.handler.shards.replica(prepared.shard);
         // It would take the other operations of its entry with it.
         if group.is_some_and(|it| it.rules() < prepared.operation.rules_needed()) {
@@ -157,11 +169,7 @@ impl<'a> Path<'a> {
     }
 
     /// Finds the shard and the metadata of a valid operation.
-    fn finish(
-        &self,
-        mut operation: Operation,
-        throttled: Option<DimensionName>,
-    ) -> Result<Prepared, WireError> {
+    fn finish(&self, mut operation: Operation, remarks: Remarks) -> Result<Prepared, WireError> {
         let shards = &self.handler.shards;
         // Another node may have left the priority open, and a caller may spell out the name that stands for that.
         priority::resolve(shards, &mut operation)?;
@@ -169,9 +177,18 @@ impl<'a> Path<'a> {
         let target = operation.target().ok_or_else(|| internal("no target"))?;
         Ok(Prepared {
             shard: shards.shard_of(target),
-            metadata: Metadata::of(&operation, throttled),
+            address: remarks.address,
+            metadata: Metadata::of(&operation, remarks),
             operation,
         })
+    }
+
+    /// The address of a worker that has sent its request itself.
+    pub(super) fn address(&self) -> Option<IpAddr> {
+        match self.origin {
+            Origin::Worker { caller, .. } => caller.credential().address(),
+            Origin::Forwarder(_) | Origin::Branch => None,
+        }
     }
 
     /// What the check of a worker's request needs to know besides the request.

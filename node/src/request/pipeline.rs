@@ -197,7 +197,7 @@ impl Pipeline {
             }
             else => return None,
         };
-        let submission = self.in_flight.remove(&first)?;
+        let mut submission = self.in_flight.remove(&first)?;
         self.operations -= submission.sequences.len();
         self.asks -= submission.asks;
         let _answer = spans::answer(&submission.receive).entered();
@@ -206,8 +206,9 @@ impl Pipeline {
             Ok(decided) => {
                 let shard = submission.pending.shard;
                 self.handler
-                    .record(submission.pending, &decided, None, Some(&self.waiters));
-                for (sequence, (operation, outcome)) in
+                    .record(&mut submission.pending, &decided, None, Some(&self.waiters));
+                let decided = decided.into_iter().zip(&submission.pending.metadata);
+                for (sequence, ((operation, outcome), metadata)) in
                     submission.sequences.into_iter().zip(decided)
                 {
                     if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) =
@@ -215,7 +216,7 @@ impl Pipeline {
                     {
                         answers.put_admitted(sequence, admitted, shard);
                     } else {
-                        let answer = self.handler.answer(&operation, outcome, shard);
+                        let answer = self.handler.answer(&operation, outcome, metadata, shard);
                         answers.put(sequence, self.finish(answer));
                     }
                 }
@@ -253,6 +254,7 @@ impl Pipeline {
                 shard,
                 operation,
                 metadata,
+                address,
             } = match path.streamed(request.operation) {
                 Ok(prepared) => prepared,
                 Err(error) => {
@@ -261,7 +263,7 @@ impl Pipeline {
                 }
             };
             if path.route(&operation) == Route::Branch {
-                let checked = Checked::new(operation, &metadata);
+                let checked = Checked::new(&self.handler.shards, operation, &metadata, address);
                 self.hand_to_branch(request.sequence, checked, request.timeout_us);
                 continue;
             }
@@ -274,7 +276,7 @@ impl Pipeline {
                     // Most frames have only one part.
                     let room = if parts.is_empty() { count } else { 0 };
                     parts.push_mut(Part {
-                        submission: Submission::with_capacity(shard, room),
+                        submission: Submission::with_capacity(shard, path.address(), room),
                         of_asks,
                         sequences: Vec::with_capacity(room),
                         timeout_us: Some(0),

@@ -4,6 +4,7 @@ use crate::access::Access;
 use crate::history::{Counted, Recorder};
 use crate::region::home_region::Demand;
 use crate::request::batch::{Accepted, Batcher, Completion, Refused, SubmitError};
+use crate::request::responses::LoadedProfiles;
 use crate::telemetry::metrics::Metrics;
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,11 +25,17 @@ pub struct Shards {
     groups: Groups,
     batchers: Arc<BTreeMap<ShardId, Batcher>>,
     demand: Demand,
+    profiles: LoadedProfiles,
 }
 
 impl Shards {
-    /// Starts a batcher for each group. Decisions are counted by `recorder`.
-    pub fn start(groups: Groups, metrics: &Metrics, recorder: &Recorder) -> Shards {
+    /// Starts a batcher for each group. Decisions are counted by `recorder`, and responses are parsed by `profiles`.
+    pub fn start(
+        groups: Groups,
+        metrics: &Metrics,
+        recorder: &Recorder,
+        profiles: LoadedProfiles,
+    ) -> Shards {
         let batchers = groups
             .all()
             .map(|group| {
@@ -45,6 +52,7 @@ impl Shards {
             groups,
             batchers: Arc::new(batchers),
             demand: Demand::default(),
+            profiles,
         }
     }
 
@@ -76,6 +84,11 @@ impl Shards {
     /// Where the calls come from that this node admits.
     pub(crate) fn demand(&self) -> &Demand {
         &self.demand
+    }
+
+    /// The profiles by which this node parses responses.
+    pub(crate) fn profiles(&self) -> &LoadedProfiles {
+        &self.profiles
     }
 
     /// The shard that serves a target.

@@ -3,35 +3,89 @@
 use super::Handler;
 use super::batch::{Accepted, SubmitError};
 use super::error::{internal, wire_error};
+use super::responses::{Setting, prepare_for_log, release_of};
+use super::shards::Shards;
 use super::wakes::ask_name;
+use std::net::IpAddr;
+use std::sync::Arc;
 use tokio::time::Instant;
 use weir_admission::{AskName, DimensionName, Operation, ShardId, TargetName, WorkerOperation};
+use weir_proto::call::{Meaning, Unparsed};
 use weir_proto::error::WireError;
 
 /// A valid operation as it passes between handler and branch, and between nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Checked {
     pub(crate) operation: Operation,
-    /// With a release after a 429: the dimension that the provider named, for the leader's metrics.
+    pub(crate) remarks: Remarks,
+}
+
+/// What the leader needs to know of a release besides the operation. Empty for all other operations.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Remarks {
+    /// After a 429: the dimension that the provider named.
     pub(crate) throttled: Option<DimensionName>,
+    /// Of its worker.
+    pub(crate) address: Option<IpAddr>,
+    /// Its response. The operation has what the sender makes of it.
+    pub(crate) unparsed: Option<Arc<Unparsed>>,
+}
+
+impl Remarks {
+    /// Those for an operation of the worker at `address` that leaves the handler. It is completed from its response.
+    pub(super) fn for_passing_on(
+        shards: &Shards,
+        operation: &mut Operation,
+        metadata: &Metadata,
+        address: Option<IpAddr>,
+    ) -> Remarks {
+        let Some(release) = release_of(operation) else {
+            return Remarks::default();
+        };
+        let mut remarks = Remarks {
+            throttled: metadata.throttled().cloned(),
+            address,
+            unparsed: None,
+        };
+        if let Metadata::Unparsed(unparsed) = metadata {
+            Setting::of_replica(shards, release).parse(shards, release, unparsed);
+            remarks.throttled = release
+                .response
+                .as_ref()
+                .and_then(|it| it.dimension.clone());
+            remarks.unparsed = Some(unparsed.clone());
+        }
+        remarks
+    }
+}
+
+/// What the response in an operation means, if it has one.
+pub(crate) fn meaning_of(operation: &Operation) -> Option<Meaning> {
+    let Operation::Worker(WorkerOperation::Release(release)) = operation else {
+        return None;
+    };
+    release.response.as_deref().map(Meaning::of)
 }
 
 impl From<Operation> for Checked {
     fn from(operation: Operation) -> Checked {
         Checked {
             operation,
-            throttled: None,
+            remarks: Remarks::default(),
         }
     }
 }
 
 impl Checked {
-    pub(super) fn new(operation: Operation, metadata: &Metadata) -> Checked {
-        let throttled = metadata.throttled().cloned();
-        Checked {
-            operation,
-            throttled,
-        }
+    /// See [`Remarks::for_passing_on`].
+    pub(super) fn new(
+        shards: &Shards,
+        mut operation: Operation,
+        metadata: &Metadata,
+        address: Option<IpAddr>,
+    ) -> Checked {
+        let remarks = Remarks::for_passing_on(shards, &mut operation, metadata, address);
+        Checked { operation, remarks }
     }
 
     pub(crate) fn target(&self) -> Result<&TargetName, WireError> {
@@ -45,25 +99,54 @@ pub(super) enum Metadata {
     Nothing,
     /// An ask whose caller wants to be woken. If that caller leaves early, the ask never returns.
     Wake(Box<AskName>),
-    /// A release after a 429 in which the provider named this dimension. Only metrics use it.
+    /// A release after a 429 in which the provider named this dimension.
     Throttled(DimensionName),
+    /// A release with a response, until it is submitted.
+    Unparsed(Arc<Unparsed>),
+    /// The same from then on, with the dimension in which the provider refused the call. The operation may lose its response
+    /// on the way to the log.
+    Parsed(Box<(Meaning, Option<DimensionName>)>),
 }
 
 impl Metadata {
-    pub(super) fn of(operation: &Operation, throttled: Option<DimensionName>) -> Metadata {
+    pub(super) fn of(operation: &Operation, remarks: Remarks) -> Metadata {
         if let Operation::Worker(WorkerOperation::Admit(ask)) = operation
             && ask.wake
         {
             return Metadata::Wake(Box::new(ask_name(ask)));
         }
-        throttled.map_or(Metadata::Nothing, Metadata::Throttled)
+        match (remarks.unparsed, remarks.throttled) {
+            (Some(unparsed), _) => Metadata::Unparsed(unparsed),
+            (None, Some(dimension)) => Metadata::Throttled(dimension),
+            (None, None) => Metadata::Nothing,
+        }
     }
 
     pub(super) fn throttled(&self) -> Option<&DimensionName> {
         match self {
             Metadata::Throttled(dimension) => Some(dimension),
-            Metadata::Nothing | Metadata::Wake(_) => None,
+            Metadata::Parsed(parsed) => parsed.1.as_ref(),
+            Metadata::Nothing | Metadata::Wake(_) | Metadata::Unparsed(_) => None,
         }
+    }
+
+    pub(super) fn meaning(&self) -> Option<Meaning> {
+        let Metadata::Parsed(parsed) = self else {
+            return None;
+        };
+        Some(parsed.0)
+    }
+
+    /// Takes the ask whose caller wants to be woken, if this is of one.
+    pub(super) fn take_wake(&mut self) -> Option<Box<AskName>> {
+        match std::mem::replace(self, Metadata::Nothing) {
+            Metadata::Wake(ask) => return Some(ask),
+            other @ (Metadata::Nothing
+            | Metadata::Throttled(_)
+            | Metadata::Unparsed(_)
+            | Metadata::Parsed(_)) => *self = other,
+        }
+        None
     }
 }
 
@@ -72,20 +155,29 @@ pub(super) struct Prepared {
     pub(super) shard: ShardId,
     pub(super) operation: Operation,
     pub(super) metadata: Metadata,
+    /// Of its worker, if that is known.
+    pub(super) address: Option<IpAddr>,
 }
 
-/// Prepared operations of one shard, for one log entry.
+/// Prepared operations of one worker and shard, for one log entry.
 #[derive(Clone)]
 pub(super) struct Submission {
     pub(super) shard: ShardId,
     pub(super) operations: Vec<Operation>,
     /// One for each operation.
     pub(super) metadata: Vec<Metadata>,
+    /// Of the worker, if that is known.
+    pub(super) address: Option<IpAddr>,
 }
 
 impl Submission {
-    pub(super) fn with_capacity(shard: ShardId, operations: usize) -> Submission {
+    pub(super) fn with_capacity(
+        shard: ShardId,
+        address: Option<IpAddr>,
+        operations: usize,
+    ) -> Submission {
         Submission {
+            address,
             shard,
             operations: Vec::with_capacity(operations),
             metadata: Vec::with_capacity(operations),
@@ -104,6 +196,7 @@ impl From<Prepared> for Submission {
             shard: prepared.shard,
             operations: vec![prepared.operation],
             metadata: vec![prepared.metadata],
+            address: prepared.address,
         }
     }
 }
@@ -121,14 +214,16 @@ impl Handler {
     /// capacity wait for room, even if their caller leaves meanwhile.
     pub(super) fn submit(
         &self,
-        submission: Submission,
+        mut submission: Submission,
         arrived: Instant,
         deadline: Option<Instant>,
     ) -> Result<(Pending, Accepted), WireError> {
+        prepare_for_log(&self.shards, &mut submission);
         let Submission {
             shard,
             operations,
             metadata,
+            address: _,
         } = submission;
         let accepted = self.shards.accept(shard, operations, deadline);
         let pending = Pending {

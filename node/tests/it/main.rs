@@ -31,6 +31,7 @@ mod policies;
 mod process;
 mod reference;
 mod regions;
+mod responses;
 mod session;
 mod settings;
 mod spans;

@@ -138,6 +138,7 @@ async fn make_calls(cluster: &Cluster) {
         let mut settled = release(admitted(&answer).grant.unwrap());
         settled.actual = units(&[("tokens", 7)]);
         settled.outcome = outcome.into();
+        settled.response = Some(crate::responses::served());
         raw.release(settled).await.unwrap();
     }
 

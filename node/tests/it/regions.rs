@@ -4,6 +4,7 @@ mod block;
 mod commands;
 mod faults;
 mod leaving;
+mod responses;
 
 use crate::support::*;
 use std::sync::Arc;

@@ -134,6 +134,7 @@ async fn node(dir: &std::path::Path) -> (Server, String) {
     let config = Config {
         node: NodeId(1),
         data_dir: dir.to_owned(),
+        profiles_dir: None,
         cluster: "weir-road".into(),
         shards: 1,
         members: [(NodeId(1), member.clone())].into(),

@@ -4,8 +4,8 @@ use super::Grant;
 use crate::convert::outcome;
 use crate::error::{Reason, WireError};
 use weir_admission::{
-    AdmitOutcome, CancelOutcome, ExtendOutcome, Micros, Operation, Outcome, Released,
-    ReportOutcome, ShardId, WorkerOperation, WorkerOutcome,
+    AdmitOutcome, CancelOutcome, ExtendOutcome, Micros, Operation, Outcome, ReleaseOutcome,
+    Released, ReportOutcome, Response, ShardId, Verdict, WorkerOperation, WorkerOutcome,
 };
 
 /// The answer to a [`Request`](super::Request) of the same name.
@@ -14,8 +14,8 @@ use weir_admission::{
 pub enum Answer {
     /// Whether the call may start.
     Admit(Decision),
-    /// Whether the grant was still open, and what its call cost.
-    Release(Released),
+    /// Whether the grant was still open, what its call cost, and what its response means.
+    Release(Receipt),
     /// What was given up.
     Cancel(CancelOutcome),
     /// Whether the grant lives on, and for how long.
@@ -55,7 +55,63 @@ impl Decision {
     }
 }
 
+/// The answer to a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Receipt {
+    /// What became of the grant.
+    pub outcome: ReleaseOutcome,
+    /// What the ledger has booked for the call, in pico-USD; `None` if it had no price or is unknown.
+    pub price: Option<u64>,
+    /// `None` unless the release had the response to a call that was sent.
+    pub meaning: Option<Meaning>,
+}
+
+impl From<Released> for Receipt {
+    fn from(Released { outcome, price }: Released) -> Receipt {
+        Receipt {
+            outcome,
+            price,
+            meaning: None,
+        }
+    }
+}
+
+impl From<ReleaseOutcome> for Receipt {
+    fn from(outcome: ReleaseOutcome) -> Receipt {
+        Released::from(outcome).into()
+    }
+}
+
+/// What a provider's response means to its caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Meaning {
+    /// What became of the call. The wire has [`Verdict::Exhausted`] for [`Verdict::Unpaid`].
+    pub verdict: Verdict,
+    /// How long the provider asks to wait; 0 if it does not say.
+    pub retry_in: Micros,
+}
+
+impl Meaning {
+    /// That of a parsed response.
+    pub fn of(response: &Response) -> Meaning {
+        Meaning {
+            verdict: response.verdict,
+            retry_in: response.wait,
+        }
+    }
+}
+
 impl Answer {
+    /// Adds a meaning to the answer to a release, unless it has one.
+    pub fn or_meaning(mut self, meaning: Option<Meaning>) -> Answer {
+        if let Answer::Release(receipt) = &mut self {
+            receipt.meaning = receipt.meaning.or(meaning);
+        }
+        self
+    }
+
     /// The answer that the outcome of an operation in this shard stands for.
     ///
     /// # Errors
@@ -74,7 +130,9 @@ impl Answer {
             (Asked::Admit(_), Outcome::Worker(Got::Admit(outcome))) => {
                 Ok(Answer::Admit(Decision::new(outcome, shard)))
             }
-            (Asked::Release(_), Outcome::Worker(Got::Release(it))) => Ok(Answer::Release(it)),
+            (Asked::Release(_), Outcome::Worker(Got::Release(it))) => {
+                Ok(Answer::Release(it.into()))
+            }
             (Asked::Cancel(_), Outcome::Worker(Got::Cancel(it))) => Ok(Answer::Cancel(it)),
             (Asked::Extend(_), Outcome::Worker(Got::Extend(it))) => Ok(Answer::Extend(it)),
             (Asked::Report(_), Outcome::Worker(Got::Report(it))) => Ok(Answer::Report(Some(it))),

@@ -11,11 +11,13 @@
 mod answer;
 mod names;
 mod request;
+mod response;
 
-pub use self::answer::{Answer, Decision};
+pub use self::answer::{Answer, Decision, Meaning, Receipt};
 pub use self::names::{Form, NameField, Named, Names, Unchecked, UnitsField, Valid};
 pub use self::request::{
     Ask, Cancel, Ending, Extend, Grant, Numbered, ProviderResponse, Release, Request, Requested,
     UngatedCall,
 };
+pub use self::response::{Unparsed, implied_response};
 pub use crate::name_cache::NameCache;

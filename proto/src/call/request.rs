@@ -1,6 +1,6 @@
 //! The requests of workers before they are checked. `admission.proto` has the full contract of each field.
 
-use super::NameCache;
+use super::{NameCache, Unparsed};
 use crate::convert::call::{admit, cancel, extend, release, report};
 use crate::convert::{RequestContext, Violations};
 use std::collections::BTreeMap;
@@ -24,6 +24,7 @@ pub enum Request {
 
 impl Request {
     /// The operation that this request stands for. `names` spares repeated names their check and their allocation.
+    /// It ignores the response in a release: see [`Release::check`].
     ///
     /// # Errors
     /// Every field that breaks a rule.
@@ -34,7 +35,7 @@ impl Request {
     ) -> Result<Operation, Violations> {
         Ok(match self {
             Request::Admit(ask) => admit::check(Some(names), &ask, context)?.into(),
-            Request::Release(it) => release::check(Some(names), &it, context)?.into(),
+            Request::Release(it) => release::check(Some(names), it, context)?.0.into(),
             Request::Cancel(it) => {
                 Operation::Worker(WorkerOperation::Cancel(cancel::check(it, context)?.into()))
             }
@@ -43,7 +44,7 @@ impl Request {
         })
     }
 
-    /// The dimension that the provider named in its 429, if this is such a release. Only metrics use it.
+    /// The dimension that the provider named in its 429, if this is such a release.
     pub fn throttled_dimension(&self) -> Option<DimensionName> {
         let Request::Release(release) = self else {
             return None;
@@ -127,7 +128,7 @@ pub struct Release {
     pub grant: Option<Grant>,
     /// Units used, by dimension. A missing dimension keeps its estimate.
     pub actual: BTreeMap<String, u64>,
-    /// Required.
+    /// Required without a response.
     pub outcome: Option<Ending>,
     /// With [`Ending::Throttled`], the provider's Retry-After.
     pub retry_after_us: u64,
@@ -135,8 +136,24 @@ pub struct Release {
     pub throttled_dimension: String,
     /// How long after its start the call was sent, at most; 0 if unknown.
     pub sent_late_us: u64,
-    /// What the provider answered.
+    /// What the provider answered. The other fields win over what it tells.
     pub response: Option<Box<ProviderResponse>>,
+}
+
+impl Release {
+    /// The operation that this release stands for, and its response if the call was sent. Until that is parsed and
+    /// [completes](Unparsed::complete) the operation, a call without an outcome counts as failed.
+    ///
+    /// # Errors
+    /// Every field that breaks a rule. The response breaks none: it is trimmed to its bounds.
+    pub fn check(
+        self,
+        names: &mut NameCache,
+        context: RequestContext<'_>,
+    ) -> Result<(Operation, Option<Unparsed>), Violations> {
+        let (release, unparsed) = release::check(Some(names), self, context)?;
+        Ok((release.into(), unparsed))
+    }
 }
 
 /// The parts of a provider's HTTP response that concern limits, not yet parsed.

@@ -1,10 +1,12 @@
 //! The values behind the stored fixtures of format 4. Existing values must never change; new ones may be added.
 
 use crate::fixtures::{Fixture, admit, amounts, batch, batches_v3};
+use crate::generate_providers::VERDICTS;
 use weir_admission::{
-    Admit, Calendar, CalendarPeriod, CalendarUnit, EnforcedBy, InitialUse, Labels, LedgerRow,
-    Operation, Policy, Priority, ProviderCounts, PutPolicy, Report, Rules, ScopedKind, ScopedLimit,
-    SystemOperation, TakeLedger, UpdateTenant, WhenFull,
+    Admit, Calendar, CalendarPeriod, CalendarUnit, Certainty, EnforcedBy, GrantId, InitialUse,
+    Labels, LedgerRow, Operation, Policy, Priority, ProviderCounts, ProviderLimit, ProviderWindow,
+    PutPolicy, Reading, Release, Report, Response, Rules, ScopedKind, ScopedLimit, SystemOperation,
+    TakeLedger, UpdateTenant, Verdict, WhenFull,
 };
 
 macro_rules! name {
@@ -29,7 +31,87 @@ pub(crate) fn batches_v4() -> Vec<Fixture> {
         batch("take_ledger", 4, vec![take().into()]),
         batch("calendar", 5, vec![calendar().into()]),
         batch("older", 6, older.chain([upgrade, tick]).collect()),
+        batch("put_provider", 7, vec![put_provider().into()]),
+        batch("release_response", 8, releases()),
     ]
+}
+
+fn put_provider() -> PutPolicy {
+    let tokens = ProviderLimit {
+        cap: Some(2_000_000),
+        start_cap: Some(30_000),
+        min_cap: Some(1_000),
+        window: Some(ProviderWindow::Fixed),
+        only: [(
+            name!(LabelName, "model"),
+            [name!(LabelValue, "large")].into(),
+        )]
+        .into(),
+        provider_counts: Some(ProviderCounts::Reservation),
+        ..ProviderLimit::new(
+            name!(LimitName, "tpm"),
+            name!(DimensionName, "tokens"),
+            60_000_000,
+        )
+    };
+    let policy = Policy {
+        provider: Some(name!(ProviderName, "openai")),
+        share: 75,
+        slow_after: Some(20_000_000),
+        provider_limits: vec![tokens],
+        ..Policy::new(Vec::new(), vec![Priority::new(name!(PriorityName, "p"), 1)])
+    };
+    PutPolicy { policy, ..put() }
+}
+
+/// One for each verdict, with each choice of a reading.
+fn releases() -> Vec<Operation> {
+    use {
+        Certainty::{AtLeast, Stated, Usual},
+        ProviderCounts::{Reservation, Use},
+        ProviderWindow::{Bucket, Fixed, Sliding},
+    };
+    let choices = [
+        (Stated, Sliding, Use),
+        (Usual, Bucket, Reservation),
+        (AtLeast, Fixed, Use),
+    ];
+    let reading = |(per_is, window, counts)| Reading {
+        dimension: name!(DimensionName, "tokens"),
+        per: 60_000_000,
+        per_is,
+        window,
+        counts,
+        limit: 30_000,
+        remaining: (counts == Use).then_some(29_000),
+        reset: (per_is == Stated).then_some(2_000_000),
+        rounding: 500,
+    };
+    let release = |&verdict| {
+        let response = Response {
+            reporter: 0xfeed_0000_0000_0001,
+            verdict,
+            wait: 1_500_000,
+            dimension: (verdict == Verdict::Throttled).then(|| name!(DimensionName, "tokens")),
+            headers_after: 300_000,
+            is_partial: verdict == Verdict::Failed,
+            counted: amounts(&[("tokens", 900)]),
+            readings: choices.map(reading).into(),
+        };
+        Operation::from(Release {
+            target: name!(TargetName, "api"),
+            principal: name!(Principal, "worker"),
+            grant: GrantId {
+                index: 9,
+                offset: 2,
+            },
+            actual: amounts(&[("tokens", 1_000)]),
+            outcome: response.outcome(),
+            sent_late: None,
+            response: Some(Box::new(response)),
+        })
+    };
+    VERDICTS.iter().map(release).collect()
 }
 
 fn labels() -> Labels {

@@ -79,6 +79,11 @@ fn lengths_may_need_another_byte_at_any_depth() {
 fn other_operations_keep_their_kind() {
     let release = v1::ReleaseRequest {
         sent_late_us: 1,
+        response: Some(v1::ProviderResponse {
+            headers: [("retry-after".into(), "1".into())].into(),
+            error: "x".repeat(4096),
+            ..Default::default()
+        }),
         ..Default::default()
     };
     let cancel = v1::CancelRequest {

@@ -1,6 +1,6 @@
 //! Generators of valid domain values.
 
-use crate::generate_accounts;
+use crate::{generate_accounts, generate_providers};
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
@@ -397,7 +397,11 @@ pub(crate) fn put_policy() -> impl Strategy<Value = PutPolicy> {
     (
         target(),
         principal(),
-        prop_oneof![policy(), generate_accounts::policy()],
+        prop_oneof![
+            policy(),
+            generate_accounts::policy(),
+            generate_providers::policy()
+        ],
         expected,
     )
         .prop_map(|(target, principal, policy, expected_version)| PutPolicy {
@@ -419,6 +423,7 @@ pub(crate) fn operation() -> impl Strategy<Value = Operation> {
     prop_oneof![
         admit().prop_map(Operation::from),
         release().prop_map(Operation::from),
+        generate_providers::release().prop_map(Operation::from),
         ask_name().prop_map(|ask| Operation::Worker(WorkerOperation::Cancel(Box::new(ask)))),
         extend().prop_map(|it| Operation::Worker(WorkerOperation::Extend(it))),
         ask_name().prop_map(|ask| Operation::Worker(WorkerOperation::Unwake(Box::new(ask)))),

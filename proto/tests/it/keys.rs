@@ -2,7 +2,7 @@
 //!
 //! The policies are drawn from the table of keys itself, so a new key is tested as soon as it has a row.
 
-use crate::{generate, generate_accounts};
+use crate::{generate, generate_accounts, generate_providers};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -56,8 +56,10 @@ impl Draws {
             KeyRange::Units(range) | KeyRange::Time(range) => self.within(range.clone()),
             KeyRange::TimeUpTo(_) => self.within(0..=1_000_000),
             KeyRange::Choice(words) => self.draw() % words.len() as u64,
-            // Few random scoped limits are valid, so those have a generator of their own.
-            KeyRange::Tables { .. } if key.name == "scoped_limits" => 0,
+            // Few random limits of these kinds are valid, so they have generators of their own.
+            KeyRange::Tables { .. } if ["scoped_limits", "provider_limits"].contains(&key.name) => {
+                0
+            }
             KeyRange::Tables { .. } => 1 + self.draw() % 2,
             KeyRange::Map(_) => self.draw() % 3,
             KeyRange::Flag | KeyRange::Name | KeyRange::UniqueName { .. } => self.draw() % 2,
@@ -112,7 +114,7 @@ fn policy() -> impl Strategy<Value = Policy> {
             Policy::read_keys(&mut Draws { numbers, names: 0 }, version).unwrap()
         })
         .prop_filter("must be valid", |policy| policy.violations().is_empty());
-    prop_oneof![3 => drawn, 1 => generate_accounts::policy()]
+    prop_oneof![3 => drawn, 1 => generate_accounts::policy(), 1 => generate_providers::policy()]
 }
 
 fn target() -> TargetName {

@@ -17,6 +17,7 @@ pub(super) fn credential_of<B>(request: &http::Request<B>, at: NodeId) -> Creden
     let connection = request.extensions().get().cloned();
     Credential {
         at: Some(at),
+        address: request.extensions().get().copied(),
         ..Credential::from_authorization(header, connection.unwrap_or(Presented::Anonymous))
     }
 }

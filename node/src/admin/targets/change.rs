@@ -27,7 +27,7 @@ impl Admin {
     /// Creates or replaces a policy, for a client that `knows` the keys of these rules.
     ///
     /// # Errors
-    /// `MALFORMED` with all that is wrong with the policy, or if the one in force has keys that the client cannot see;
+    /// `MALFORMED` with all that is wrong with the policy, if this node lacks its profile, or if the one in force has keys that the client cannot see;
     /// another version is in force than expected; the shard is full.
     pub(crate) async fn put_target(
         &self,
@@ -40,6 +40,9 @@ impl Admin {
         let principal = caller.name();
         self.resolve_names(&caller, &mut put)?;
         let put = read_put(&put, self.context(principal))?;
+        if let Some(provider) = &put.policy.provider {
+            self.shards.profiles().check(provider)?;
+        }
         let target = put.target.clone();
         let put = Put { put, knows };
         let answer = self.change_target(principal, put, deadline).await?;

@@ -1,6 +1,6 @@
 //! Applies a connection's verdict to each of its requests.
 
-use super::{Presented, Verdict};
+use super::{Accepted, Presented};
 use crate::net::listen::ConnectionHandle;
 use futures::future::{Either, Ready, ok};
 use http::{Extensions, Request, Response};
@@ -11,8 +11,9 @@ use tower::{Layer, Service};
 use weir_proto::error::{Reason, WireError};
 use weir_raft::Certified;
 
-/// Refuses a request without reading it, or gives it the extensions [`ConnectionHandle`], [`Presented`] and, from a
-/// node, [`Certified`]. It is the outermost layer, so a refused connection counts as unused, and is evicted first.
+/// Refuses a request without reading it, or gives it the extensions [`ConnectionHandle`], [`Presented`], the caller's
+/// IP address and, from a node, [`Certified`]. It is the outermost layer,
+/// so a refused connection counts as unused, and is evicted first.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PresentLayer;
 
@@ -49,9 +50,9 @@ impl<S: Service<Request<Body>, Response = Response<Body>>> Service<Request<Body>
 }
 
 fn present(extensions: &mut Extensions) -> Result<(), String> {
-    let (connection, verdict) = extensions
-        .remove::<(ConnectionHandle, Arc<OnceLock<Verdict>>)>()
-        .and_then(|(connection, verdict)| Some((connection, verdict.get()?.clone())))
+    let (connection, (verdict, address)) = extensions
+        .remove::<(ConnectionHandle, Arc<OnceLock<Accepted>>)>()
+        .and_then(|(connection, accepted)| Some((connection, accepted.get()?.clone())))
         .ok_or("the connection was not verified")?;
     let presented = verdict.map_err(|refused| {
         refused.calls.inc();
@@ -59,6 +60,9 @@ fn present(extensions: &mut Extensions) -> Result<(), String> {
     })?;
     if let Presented::Node(node) = presented {
         extensions.insert(Certified(node));
+    }
+    if let Some(address) = address {
+        extensions.insert(address);
     }
     extensions.insert(connection);
     extensions.insert(presented);

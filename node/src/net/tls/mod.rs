@@ -22,10 +22,10 @@ use crate::net::listen::LogThrottle;
 use crate::server::Connections;
 use crate::telemetry::metrics::Metrics;
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
+use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use std::any::Any;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -36,6 +36,9 @@ use weir_tls::{Established, Files, Stream, Tls};
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::tls";
+
+/// The verdict on a connection, and the address that it comes from.
+type Accepted = (Verdict, Option<IpAddr>);
 
 /// A node's TLS, or its absence. The files are reloaded while it or a port that it secures exists.
 #[derive(Clone)]
@@ -103,11 +106,15 @@ impl Transport {
         &self,
         port: Port,
         connections: impl Connections,
-    ) -> BoxStream<'static, io::Result<Stream<Verdict>>> {
+    ) -> BoxStream<'static, io::Result<Stream<Accepted>>> {
         let secured = self.0.clone();
-        let secure = move |io| match &secured {
-            Some(secured) => Stream::after(secured.clone().accept(port, io)),
-            None => Stream::new(Established::new(io), Ok(Presented::Plain)),
+        let secure = move |io| {
+            let from = address_of(&io).map(|it| it.ip());
+            let Some(secured) = &secured else {
+                return Stream::new(Established::new(io), (Ok(Presented::Plain), from));
+            };
+            let accepted = secured.clone().accept(port, io);
+            Stream::after(accepted.map_ok(move |(io, verdict)| (io, (verdict, from))))
         };
         connections.map_ok(secure).boxed()
     }

@@ -45,6 +45,9 @@ pub struct ServerArgs {
     /// Directory of log, snapshots, identity and usage history (node.data_dir).
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    /// Directory of further profiles of providers (node.profiles_dir).
+    #[arg(long, value_name = "DIR")]
+    profiles_dir: Option<PathBuf>,
     #[command(flatten)]
     membership: MembershipArgs,
     /// Log format (log.format).
@@ -224,6 +227,7 @@ async fn try_serve(
         // A node that joins may wait long for its cluster. Any other stops cleanly right after its start.
         () = stop.clone(), if joins => return Ok(Ended::Stopped),
     };
+    tokio::spawn(reload::profiles(server.shards().profiles().clone()));
     tokio::spawn(stated.warn_of_overruled(server.shards().groups().clone()));
     let stop = systemd::report_until(stop, server.readiness());
     let ended = server.run(stop).await;
@@ -301,13 +305,17 @@ fn flags(args: &ServerArgs) -> Result<Overlay, ConfigError> {
     if let Some(id) = args.node_id {
         flags.set("--node-id", "node.id", id)?;
     }
-    if let Some(dir) = &args.data_dir {
+    for (flag, key, dir) in [
+        ("--data-dir", "node.data_dir", &args.data_dir),
+        ("--profiles-dir", "node.profiles_dir", &args.profiles_dir),
+    ] {
+        let Some(dir) = dir else { continue };
         let dir = dir.to_str().ok_or_else(|| ConfigError::Rule {
-            key: "node.data_dir".into(),
+            key: key.into(),
             rule: format!("must be UTF-8, is {dir:?}"),
-            sources: "--data-dir".into(),
+            sources: flag.into(),
         })?;
-        flags.set("--data-dir", "node.data_dir", text(dir))?;
+        flags.set(flag, key, text(dir))?;
     }
     if let Some(format) = args.log_format.and_then(|it| it.to_possible_value()) {
         flags.set("--log-format", "log.format", text(format.get_name()))?;

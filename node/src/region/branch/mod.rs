@@ -26,10 +26,10 @@ use crate::request::batch::SubmitError;
 use crate::request::error::{not_leader, wire_error};
 use crate::request::shards::Shards;
 use crate::request::wakes::Waker;
-use crate::request::{Answered, Checked};
+use crate::request::{Answered, Checked, meaning_of};
 use crate::telemetry::metrics::{BranchMetrics, Metrics};
-use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
+use futures::{FutureExt, TryFutureExt};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -160,6 +160,22 @@ impl Branches {
     /// Answers a worker before its `deadline`, so that a silent leader is not taken for a dead branch. Operations on one
     /// target take effect in the order of the calls, and all but asks even if the future is dropped.
     pub(crate) fn serve(
+        self: &Arc<Self>,
+        checked: Checked,
+        deadline: Option<Instant>,
+        waker: Option<Weak<dyn Waker>>,
+    ) -> BoxFuture<'static, Answered> {
+        let meaning = meaning_of(&checked.operation);
+        let answer = self.pass_to_owner(checked, deadline, waker);
+        if meaning.is_none() {
+            return answer;
+        }
+        // An older node does not tell what a response means, and neither does one that is gone.
+        answer.map_ok(move |it| it.or_meaning(meaning)).boxed()
+    }
+
+    /// Passes a request to its branch task here, or to the node that numbered its grant.
+    fn pass_to_owner(
         self: &Arc<Self>,
         checked: Checked,
         deadline: Option<Instant>,

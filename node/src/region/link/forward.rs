@@ -10,8 +10,8 @@ use crate::limits::{
     FORWARD_ASKS_MAX, FORWARD_OPERATIONS_MAX, FORWARD_TOO_OLD_FOR, FORWARD_WAITING_MAX,
     LEADER_WAIT_MAX, RETRY_HINT_MIN,
 };
-use crate::request::Answered;
 use crate::request::batch::frees_capacity;
+use crate::request::{Answered, Remarks};
 use futures::{Stream, StreamExt};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
-use weir_admission::{DimensionName, Operation, ShardId};
+use weir_admission::{Operation, ShardId};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::peer::v1::forward_service_client::ForwardServiceClient;
 use weir_proto::peer::v1::{ForwardRequest, ForwardResponse};
@@ -91,8 +91,7 @@ pub(crate) struct Room {
 pub(crate) struct Forwarded<'a> {
     pub(crate) shard: ShardId,
     pub(crate) operations: &'a [Operation],
-    /// With a release after a 429: the dimension that the provider named.
-    pub(crate) throttled: Option<&'a DimensionName>,
+    pub(crate) remarks: &'a Remarks,
     pub(crate) credential: &'a Credential,
     /// When to stop waiting for the link to open.
     pub(crate) send_by: Instant,
@@ -153,7 +152,7 @@ impl Forwarder {
         let link = timeout_at(open_by, self.link(leader)).await;
         let link = link.unwrap_or_else(|_| Err(unsent(leader)))?;
         let request = ForwardRequest {
-            operations: Some(write_operations(forwarded.operations, forwarded.throttled)?),
+            operations: Some(write_operations(forwarded.operations, forwarded.remarks)?),
             credential: Some(write_credential(forwarded.credential)),
             ..ForwardRequest::default()
         };

@@ -4,9 +4,11 @@ use crate::access::{Credential, TokenHash};
 use crate::limits::SUBMISSION_OPERATIONS_MAX;
 use crate::net::tls::Presented;
 use crate::request::error::{internal, malformed};
-use crate::request::{Answered, Checked};
+use crate::request::{Answered, Checked, Remarks};
+use std::net::IpAddr;
+use std::sync::Arc;
 use weir_admission::{DimensionName, Operation, Rules, ShardId, Stamp, SystemOperation};
-use weir_proto::convert::{link, session};
+use weir_proto::convert::{link, release, session};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::peer::v1::forwarded_credential::Connection;
 use weir_proto::peer::v1::{CheckedOperation, ForwardedCredential};
@@ -16,10 +18,7 @@ use weir_raft::NodeId;
 
 impl Checked {
     pub(in crate::region) fn write(&self) -> Result<CheckedOperation, WireError> {
-        write_operations(
-            std::slice::from_ref(&self.operation),
-            self.throttled.as_ref(),
-        )
+        write_operations(std::slice::from_ref(&self.operation), &self.remarks)
     }
 
     /// Reads what a branch sends.
@@ -63,11 +62,19 @@ const COMMON_FORMAT: Rules = Rules::V3;
 /// newer format is sent in both.
 pub(super) fn write_operations(
     operations: &[Operation],
-    throttled: Option<&DimensionName>,
+    remarks: &Remarks,
 ) -> Result<CheckedOperation, WireError> {
+    let throttled = remarks.throttled.as_ref();
+    let address = match remarks.address {
+        Some(IpAddr::V4(address)) => address.octets().to_vec(),
+        Some(IpAddr::V6(address)) => address.octets().to_vec(),
+        None => Vec::new(),
+    };
     let mut message = CheckedOperation {
         batch: encode_batch(Stamp::ZERO, operations).map_err(bad_batch)?,
         throttled_dimension: throttled.map(ToString::to_string).unwrap_or_default(),
+        address: address.into(),
+        unparsed: remarks.unparsed.as_deref().map(release::write_unparsed),
         ..CheckedOperation::default()
     };
     if batch_format(operations) > COMMON_FORMAT {
@@ -89,11 +96,15 @@ fn read_operations(message: &CheckedOperation) -> Result<Vec<Operation>, WireErr
 }
 
 fn checked(operation: Operation, message: &CheckedOperation) -> Checked {
-    let throttled = DimensionName::new(&message.throttled_dimension).ok();
-    Checked {
-        operation,
-        throttled,
-    }
+    let v4 = <[u8; 4]>::try_from(&*message.address).map(IpAddr::from);
+    let v6 = <[u8; 16]>::try_from(&*message.address).map(IpAddr::from);
+    let unparsed = message.unparsed.clone().and_then(release::read_unparsed);
+    let remarks = Remarks {
+        throttled: DimensionName::new(&message.throttled_dimension).ok(),
+        address: v4.or(v6).ok(),
+        unparsed: unparsed.map(Arc::new),
+    };
+    Checked { operation, remarks }
 }
 
 fn bad_batch(why: impl std::fmt::Display) -> WireError {
@@ -147,9 +158,11 @@ pub(in crate::region) fn unreadable() -> WireError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use weir_admission::Principal;
+    use crate::request::responses::release_of;
+    use weir_admission::{Amounts, CallOutcome, Principal, Response, Verdict};
+    use weir_proto::call;
     use weir_proto::convert::{RequestContext, admit};
-    use weir_proto::v1::AdmitRequest;
+    use weir_proto::v1::{AdmitRequest, Grant, ProviderResponse, ReleaseRequest};
 
     #[test]
     fn labels_reach_a_new_leader_and_do_not_stop_an_old_one() {
@@ -170,12 +183,63 @@ mod tests {
             wakes: false,
         };
         let mut sent = [Operation::from(admit::read(request, context).unwrap())];
-        let message = write_operations(&sent, None).unwrap();
+        let message = write_operations(&sent, &Remarks::default()).unwrap();
         assert_eq!(read_operations(&message).unwrap(), sent);
 
         sent[0].restrict_to(Rules::V3).unwrap();
         assert_eq!(decode_batch(&message.batch).unwrap().1, sent);
-        assert!(write_operations(&sent, None).unwrap().full_batch.is_empty());
+        assert!(
+            write_operations(&sent, &Remarks::default())
+                .unwrap()
+                .full_batch
+                .is_empty()
+        );
+    }
+
+    #[test]
+    fn a_response_reaches_a_new_leader_and_its_outcome_an_old_one() {
+        let request = ReleaseRequest {
+            target: "api".into(),
+            grant: Some(Grant {
+                shard: 0,
+                index: 1,
+                offset: 0,
+            }),
+            response: Some(ProviderResponse {
+                status: 429,
+                ..Default::default()
+            }),
+            ..ReleaseRequest::default()
+        };
+        let context = RequestContext {
+            principal: &Principal::new("worker").unwrap(),
+            shards: 1,
+            wakes: false,
+        };
+        let checked = call::Release::from(request).check(&mut Default::default(), context);
+        let (mut operation, unparsed) = checked.unwrap();
+        let (release, unparsed) = (release_of(&mut operation).unwrap(), unparsed.unwrap());
+        let parsed = Response {
+            verdict: Verdict::Throttled,
+            wait: 5,
+            ..Response::default()
+        };
+        unparsed.complete(release, parsed, &Amounts::default());
+        for address in ["10.0.0.1", "::1", "none"] {
+            let remarks = Remarks {
+                throttled: DimensionName::new("tokens").ok(),
+                address: address.parse().ok(),
+                unparsed: Some(Arc::new(unparsed.clone())),
+            };
+            let message = write_operations(std::slice::from_ref(&operation), &remarks).unwrap();
+            let read = Checked::read(&message).unwrap();
+            assert_eq!((&read.operation, read.remarks), (&operation, remarks));
+
+            let mut old = decode_batch(&message.batch).unwrap().1;
+            assert!(batch_format(&old) <= COMMON_FORMAT);
+            let outcome = release_of(&mut old[0]).unwrap().outcome;
+            assert_eq!(outcome, CallOutcome::Throttled { retry_after: 5 });
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Metrics of answers: decisions, throttled calls, errors.
+//! Metrics of answers: decisions, responses of providers, errors.
 
 use super::dimensions::Dimensions;
 use super::series::{OTHER, Series, value_if};
@@ -11,7 +11,9 @@ use prometheus_client::registry::{Registry, Unit};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_admission::{AdmitOutcome, DimensionName, Micros, PriorityName, Rejected, TargetName};
+use weir_admission::{
+    AdmitOutcome, DimensionName, Micros, PriorityName, Rejected, TargetName, Verdict,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct DecisionLabels {
@@ -34,6 +36,12 @@ struct UpstreamLabels {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ResponseLabels {
+    target: String,
+    verdict: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct RefusalLabels {
     reason: &'static str,
 }
@@ -48,6 +56,8 @@ pub(super) struct DecisionMetrics {
     defer_delay: Histogram,
     upstream_429: Family<UpstreamLabels, Counter>,
     upstream_series: Series<String, Option<Counter>>,
+    responses: Family<ResponseLabels, Counter>,
+    response_series: Series<&'static str, Option<Counter>>,
     dimensions: Dimensions,
     refused: Family<RefusalLabels, Counter>,
 }
@@ -63,6 +73,8 @@ impl Default for DecisionMetrics {
             defer_delay: Histogram::new(exponential_buckets(0.001, 4.0, 9)),
             upstream_429: Family::default(),
             upstream_series: Series::new(METRIC_SERIES_MAX),
+            responses: Family::default(),
+            response_series: Series::new(METRIC_SERIES_MAX),
             dimensions: Dimensions::default(),
             refused: Family::default(),
         }
@@ -105,6 +117,11 @@ impl DecisionMetrics {
             "upstream_429",
             "Calls that the provider answered with 429, by target and the dimension that it named",
             self.upstream_429.clone(),
+        );
+        registry.register(
+            "upstream_responses",
+            "Responses of providers that releases have passed on, by target and verdict",
+            self.responses.clone(),
         );
         registry.register(
             "refused_calls",
@@ -190,6 +207,32 @@ impl DecisionMetrics {
                 })
             };
             counter.get_or_insert_with(create).inc();
+        });
+    }
+
+    pub(super) fn responded(&self, target: &TargetName, verdict: Verdict) {
+        let verdict = match verdict {
+            Verdict::Ok => "ok",
+            Verdict::Failed => "failed",
+            Verdict::Throttled => "throttled",
+            Verdict::Overloaded => "overloaded",
+            Verdict::Exhausted => "exhausted",
+            Verdict::Unpaid => "unpaid",
+            Verdict::TooLarge => "too_large",
+        };
+        let mut series = self.response_series.lock();
+        series.with(target, &verdict, |counter, own| {
+            let labels = || ResponseLabels {
+                target: value_if(own, target.as_str()),
+                verdict,
+            };
+            if own {
+                let create = || self.responses.get_or_create_owned(&labels());
+                counter.get_or_insert_with(create).inc();
+            } else {
+                // All verdicts share the entry for other targets.
+                self.responses.get_or_create(&labels()).inc();
+            }
         });
     }
 

@@ -37,7 +37,7 @@ use prometheus_client::registry::Registry;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use weir_admission::{AdmitOutcome, DimensionName, PriorityName, TargetName};
+use weir_admission::{AdmitOutcome, DimensionName, PriorityName, TargetName, Verdict};
 
 /// The metrics of one node. Cheap to clone; clones share their counts.
 #[derive(Clone, Debug)]
@@ -146,6 +146,11 @@ impl Metrics {
         dimensions: impl FnOnce() -> BTreeSet<DimensionName>,
     ) {
         self.decisions.throttled(target, dimension, dimensions);
+    }
+
+    /// Counts the provider's response to a granted call.
+    pub fn responded(&self, target: &TargetName, verdict: Verdict) {
+        self.decisions.responded(target, verdict);
     }
 
     /// Counts a call that was answered with an error.

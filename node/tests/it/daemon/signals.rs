@@ -78,6 +78,27 @@ async fn broken_files_and_stray_signals_leave_a_node_running() {
 }
 
 #[tokio::test]
+async fn a_hangup_reads_the_profiles_again_and_keeps_them_if_one_is_wrong() {
+    let mut node = Machine::new();
+    let dir = node.dir.path().join("profiles");
+    std::fs::create_dir(&dir).unwrap();
+    node.configure("");
+    node.spawn(node.server().args(["--profiles-dir", "profiles"]));
+    node.reports(200, "ready").await;
+    std::fs::write(dir.join("ours.toml"), "hosts = 'llm.example'").unwrap();
+    node.signal(Signal::HUP);
+    node.logs("profiles reloaded", 1).await;
+    std::fs::write(dir.join("ours.toml"), "host = 'llm.example'").unwrap();
+    node.signal(Signal::HUP);
+    node.logs("profiles not reloaded", 1).await;
+    let client = weir_client::Options::new([node.host.of(Port::Client)]);
+    let client = weir_client::Client::new(client).unwrap();
+    let policy = crate::responses::following("ours");
+    client.put_target("llm", policy, None).await.unwrap();
+    node.ends_at(Signal::TERM).await;
+}
+
+#[tokio::test]
 async fn signals_count_while_the_configuration_is_still_in_its_pipe() {
     for is_sent in [true, false] {
         let mut node = Machine::new();

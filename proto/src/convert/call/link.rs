@@ -1,5 +1,6 @@
 //! Reads what the leader answers a node that has asked it on a worker's behalf.
 
+use super::release::read_receipt;
 use crate::call;
 use crate::convert::amounts;
 use crate::convert::fields::Fields;
@@ -9,7 +10,7 @@ use v1::admit_response::Decision;
 use v1::session_answer::Answer;
 use weir_admission::{
     AdmitOutcome, Admitted, CancelOutcome, Deferred, DimensionName, ExtendOutcome, Extent, GrantId,
-    LabelName, LimitName, Rejected, ReleaseOutcome, Released, ReportOutcome, ShardId,
+    LabelName, LimitName, Rejected, ReportOutcome, ShardId,
 };
 
 /// Reverses [`super::session::write_answer`] for an operation in `shard`, except for the number of a ticket, which is not
@@ -24,16 +25,7 @@ pub fn read_answer(
             shard,
             leader_within_us: response.home_within_us,
         }),
-        Answer::Release(response) => call::Answer::Release(Released {
-            price: response.price_pico_usd,
-            outcome: match response.status() {
-                v1::ReleaseStatus::Unspecified => return None,
-                v1::ReleaseStatus::Applied => ReleaseOutcome::Applied,
-                v1::ReleaseStatus::Already => ReleaseOutcome::Already,
-                v1::ReleaseStatus::Expired => ReleaseOutcome::Expired,
-                v1::ReleaseStatus::Unknown => ReleaseOutcome::Unknown,
-            },
-        }),
+        Answer::Release(response) => call::Answer::Release(read_receipt(&response)?),
         Answer::Cancel(response) => call::Answer::Cancel(match response.status() {
             v1::CancelStatus::Unspecified => return None,
             v1::CancelStatus::PlaceDropped => CancelOutcome::PlaceDropped,

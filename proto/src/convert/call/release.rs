@@ -1,14 +1,14 @@
 //! Conversion of releases.
 
-use crate::call::{self, Ending};
+use crate::call::{self, Ending, Meaning, Receipt, Unparsed};
 use crate::convert::fields::Fields;
 use crate::convert::{RequestContext, Violations, amounts, grant, outcome};
 use crate::error::WireError;
 use crate::name_cache::NameCache;
 use crate::v1;
 use weir_admission::{
-    CallOutcome, DimensionName, Outcome, Release, ReleaseOutcome, Released, TargetName,
-    WorkerOutcome,
+    Amounts, CallOutcome, DimensionName, Micros, Outcome, Release, ReleaseOutcome, TargetName,
+    Verdict, WorkerOutcome,
 };
 
 impl From<v1::ReleaseRequest> for call::Release {
@@ -38,26 +38,19 @@ impl From<v1::ReleaseRequest> for call::Release {
     }
 }
 
-impl From<v1::ProviderResponse> for call::ProviderResponse {
-    fn from(message: v1::ProviderResponse) -> call::ProviderResponse {
-        let v1::ProviderResponse {
-            status,
-            headers_after_us,
-            headers,
-            error,
-            usage,
-            partial,
-        } = message;
-        call::ProviderResponse {
-            status,
-            headers_after_us,
-            headers,
-            error,
-            usage,
-            partial,
+/// Converts between the two forms of a response, which have the same fields.
+macro_rules! same_response {
+    ($($from:ident => $to:ident),+) => {$(
+        impl From<$from::ProviderResponse> for $to::ProviderResponse {
+            fn from(response: $from::ProviderResponse) -> $to::ProviderResponse {
+                let $from::ProviderResponse { status, headers_after_us, headers, error, usage, partial } = response;
+                $to::ProviderResponse { status, headers_after_us, headers, error, usage, partial }
+            }
         }
-    }
+    )+};
 }
+
+same_response!(v1 => call, call => v1);
 
 fn ending(outcome: i32) -> Option<Ending> {
     match v1::CallOutcome::try_from(outcome).ok()? {
@@ -69,7 +62,7 @@ fn ending(outcome: i32) -> Option<Ending> {
     }
 }
 
-/// Reads a release.
+/// Reads a release, without its response. If that alone tells the outcome, the call counts as failed.
 ///
 /// # Errors
 /// Every field that breaks a rule.
@@ -77,68 +70,119 @@ pub fn read(
     request: v1::ReleaseRequest,
     context: RequestContext<'_>,
 ) -> Result<Release, Violations> {
-    check(None, &request.into(), context)
+    Ok(check(None, request.into(), context)?.0)
 }
 
 pub(crate) fn check(
     names: Option<&mut NameCache>,
-    request: &call::Release,
+    request: call::Release,
     context: RequestContext<'_>,
-) -> Result<Release, Violations> {
+) -> Result<(Release, Option<Unparsed>), Violations> {
     let mut fields = Fields::among(names);
     let target = fields.name("target", &request.target);
     let grant = grant::read(&mut fields, request.grant, target.as_ref(), context.shards);
-    let actual = amounts::read(&mut fields, "actual", &request.actual);
-    let outcome = read_outcome(&mut fields, request.outcome, request.retry_after_us);
-    if !request.throttled_dimension.is_empty() {
-        let field = "throttled_dimension";
-        // Only the name is checked; no decision uses it.
-        let _name: Option<DimensionName> = fields.name(field, &request.throttled_dimension);
-        if !matches!(outcome, None | Some(CallOutcome::Throttled { .. })) {
-            fields.refuse(
-                field,
-                "must be empty unless outcome is CALL_OUTCOME_THROTTLED",
-            );
-        }
-    }
+    let end = read_end(&mut fields, &request);
     let sent_late = fields.optional_duration("sent_late_us", request.sent_late_us);
     let release = || {
-        Some(Release {
+        let end = end?;
+        let unparsed = request.response.and_then(|it| end.unparsed(*it));
+        let release = Release {
             target: target?,
             principal: context.principal.clone(),
             grant: grant?,
-            actual: actual?,
-            outcome: outcome?,
+            actual: end.actual,
+            outcome: end.outcome.unwrap_or(CallOutcome::Failed),
             sent_late,
             response: None,
-        })
+        };
+        Some((release, unparsed))
     };
     fields.finish(release())
 }
 
-fn read_outcome(
-    fields: &mut Fields<'_>,
-    ending: Option<Ending>,
-    retry_after_us: u64,
-) -> Option<CallOutcome> {
-    let retry_after = fields.duration("retry_after_us", retry_after_us);
-    let outcome = match ending {
-        Some(Ending::Ok) => CallOutcome::Ok,
-        Some(Ending::Throttled) => return Some(CallOutcome::Throttled { retry_after }),
-        Some(Ending::Failed) => CallOutcome::Failed,
-        Some(Ending::NotSent) => CallOutcome::NotSent,
-        None => {
-            fields.refuse("outcome", "must say how the call ended");
-            return None;
-        }
-    };
-    if retry_after > 0 {
-        fields.refuse(
-            "retry_after_us",
-            "must be 0 unless outcome is CALL_OUTCOME_THROTTLED",
-        );
+/// What a caller says of the end of its call.
+struct End {
+    actual: Amounts,
+    /// `None` if it leaves that to the response.
+    outcome: Option<CallOutcome>,
+    retry_after: Micros,
+    dimension: Option<DimensionName>,
+}
+
+impl End {
+    /// `None` if the call was not sent, which wins over any response.
+    fn unparsed(&self, response: call::ProviderResponse) -> Option<Unparsed> {
+        let mut response = v1::ProviderResponse::from(response);
+        response.trim();
+        (self.outcome != Some(CallOutcome::NotSent)).then(|| Unparsed {
+            response,
+            outcome: self.outcome,
+            retry_after: self.retry_after,
+            dimension: self.dimension.clone(),
+            actual: self.actual.clone(),
+        })
     }
-    Some(outcome)
+}
+
+fn read_end(fields: &mut Fields<'_>, request: &call::Release) -> Option<End> {
+    let actual = amounts::read(fields, "actual", &request.actual);
+    let retry_after = fields.duration("retry_after_us", request.retry_after_us);
+    let outcome = request.outcome.map(|ending| match ending {
+        Ending::Ok => CallOutcome::Ok,
+        Ending::Throttled => CallOutcome::Throttled { retry_after },
+        Ending::Failed => CallOutcome::Failed,
+        Ending::NotSent => CallOutcome::NotSent,
+    });
+    if outcome.is_none() && request.response.is_none() {
+        fields.refuse("outcome", "must say how the call ended");
+    }
+    let may_be_throttled = matches!(outcome, None | Some(CallOutcome::Throttled { .. }));
+    if retry_after > 0 && !may_be_throttled {
+        let rule = "must be 0 unless outcome is CALL_OUTCOME_THROTTLED";
+        fields.refuse("retry_after_us", rule);
+    }
+    let mut dimension = None;
+    if !request.throttled_dimension.is_empty() {
+        let field = "throttled_dimension";
+        dimension = fields.name(field, &request.throttled_dimension);
+        if !may_be_throttled {
+            let rule = "must be empty unless outcome is CALL_OUTCOME_THROTTLED";
+            fields.refuse(field, rule);
+        }
+    }
+    Some(End {
+        actual: actual?,
+        outcome,
+        retry_after,
+        dimension,
+    })
+}
+
+/// The form in which a node passes a response on to another: a release without its target, grant and time.
+pub fn write_unparsed(unparsed: &Unparsed) -> v1::ReleaseRequest {
+    let outcome = match unparsed.outcome {
+        None => v1::CallOutcome::Unspecified,
+        Some(CallOutcome::Ok) => v1::CallOutcome::Ok,
+        Some(CallOutcome::Throttled { .. }) => v1::CallOutcome::Throttled,
+        Some(CallOutcome::Failed) => v1::CallOutcome::Failed,
+        Some(CallOutcome::NotSent) => v1::CallOutcome::NotSent,
+    };
+    let dimension = unparsed.dimension.as_ref().map(ToString::to_string);
+    v1::ReleaseRequest {
+        actual: amounts::write(&unparsed.actual),
+        outcome: outcome.into(),
+        retry_after_us: unparsed.retry_after,
+        throttled_dimension: dimension.unwrap_or_default(),
+        response: Some(unparsed.response.clone()),
+        ..v1::ReleaseRequest::default()
+    }
+}
+
+/// Reverses [`write_unparsed`]. `None` if the message has no response or is invalid.
+pub fn read_unparsed(message: v1::ReleaseRequest) -> Option<Unparsed> {
+    let (request, mut fields) = (call::Release::from(message), Fields::new());
+    let end = read_end(&mut fields, &request);
+    fields.finish(end).ok()?.unparsed(*request.response?)
 }
 
 /// The response to a release at `target`.
@@ -149,21 +193,56 @@ pub fn answer(outcome: Outcome, target: &TargetName) -> Result<v1::ReleaseRespon
     let Outcome::Worker(WorkerOutcome::Release(settled)) = outcome else {
         return Err(outcome::error(outcome, target, "actual"));
     };
-    Ok(write(settled))
+    Ok(write(settled.into()))
 }
 
 /// The response that tells the outcome of a release.
-pub fn write(settled: Released) -> v1::ReleaseResponse {
-    let status = match settled.outcome {
+pub fn write(receipt: Receipt) -> v1::ReleaseResponse {
+    let status = match receipt.outcome {
         ReleaseOutcome::Applied => v1::ReleaseStatus::Applied,
         ReleaseOutcome::Already => v1::ReleaseStatus::Already,
         ReleaseOutcome::Expired => v1::ReleaseStatus::Expired,
         ReleaseOutcome::Unknown => v1::ReleaseStatus::Unknown,
     };
+    let verdict = match receipt.meaning.map(|it| it.verdict) {
+        None => v1::Verdict::Unspecified,
+        Some(Verdict::Ok) => v1::Verdict::Ok,
+        Some(Verdict::Failed) => v1::Verdict::Failed,
+        Some(Verdict::Throttled) => v1::Verdict::Throttled,
+        Some(Verdict::Overloaded) => v1::Verdict::Overloaded,
+        Some(Verdict::Exhausted | Verdict::Unpaid) => v1::Verdict::Exhausted,
+        Some(Verdict::TooLarge) => v1::Verdict::TooLarge,
+    };
     v1::ReleaseResponse {
         status: status.into(),
-        price_pico_usd: settled.price,
-        retry_in_us: 0,
-        verdict: 0,
+        price_pico_usd: receipt.price,
+        verdict: verdict.into(),
+        retry_in_us: receipt.meaning.map_or(0, |it| it.retry_in),
     }
+}
+
+/// Reverses [`write`]. `None` for a status that this version does not know.
+pub(super) fn read_receipt(response: &v1::ReleaseResponse) -> Option<Receipt> {
+    let outcome = match response.status() {
+        v1::ReleaseStatus::Unspecified => return None,
+        v1::ReleaseStatus::Applied => ReleaseOutcome::Applied,
+        v1::ReleaseStatus::Already => ReleaseOutcome::Already,
+        v1::ReleaseStatus::Expired => ReleaseOutcome::Expired,
+        v1::ReleaseStatus::Unknown => ReleaseOutcome::Unknown,
+    };
+    let verdict = match response.verdict() {
+        v1::Verdict::Unspecified => None,
+        v1::Verdict::Ok => Some(Verdict::Ok),
+        v1::Verdict::Failed => Some(Verdict::Failed),
+        v1::Verdict::Throttled => Some(Verdict::Throttled),
+        v1::Verdict::Overloaded => Some(Verdict::Overloaded),
+        v1::Verdict::Exhausted => Some(Verdict::Exhausted),
+        v1::Verdict::TooLarge => Some(Verdict::TooLarge),
+    };
+    let retry_in = response.retry_in_us;
+    Some(Receipt {
+        outcome,
+        price: response.price_pico_usd,
+        meaning: verdict.map(|verdict| Meaning { verdict, retry_in }),
+    })
 }

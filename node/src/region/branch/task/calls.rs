@@ -1,6 +1,7 @@
 //! The calls that a branch admitted itself, by the ids that it gave their grants.
 
 use crate::region::branch::grant;
+use crate::request::Remarks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use weir_admission::branch::Debt;
 use weir_admission::limits::RELEASED_MEMORY;
-use weir_admission::{Admit, Admitted, DimensionName, GrantId, Release, Stamp, TenantName};
+use weir_admission::{Admit, Admitted, GrantId, Release, Stamp, TenantName};
 use weir_raft::NodeId;
 
 pub(super) struct Call {
@@ -53,8 +54,8 @@ pub(super) struct Owed {
     pub(super) is_stale: bool,
     /// True while that ask is under way. A second one would undo its grant.
     pub(super) is_asking: bool,
-    /// The worker's release, which waits for the grant, and the dimension that it names.
-    pub(super) release: Option<(Release, Option<DimensionName>)>,
+    /// The worker's release, which waits for the grant.
+    pub(super) release: Option<(Release, Remarks)>,
 }
 
 pub(super) struct Calls {

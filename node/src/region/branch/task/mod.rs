@@ -34,7 +34,7 @@ use self::upstream::{Event, Purpose, Reply, RetriedRequest, Upstream};
 use super::{Branches, Phase};
 use crate::limits::{BRANCH_TASK_LINGER, BRANCH_TASK_TICK, WAKE_SPREAD};
 use crate::request::wakes::Waker;
-use crate::request::{Answered, Checked};
+use crate::request::{Answered, Checked, meaning_of};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
@@ -130,13 +130,14 @@ impl BranchTask {
         if let Some(policy) = self.rules.policy() {
             crate::request::priority::resolve_by(policy, &mut request.checked.operation);
         }
+        self.parse_for_own_call(&mut request.checked);
         let checked = &request.checked;
         let outcome = match &checked.operation {
             // Nobody could use its grant.
             Operation::Worker(WorkerOperation::Admit(_)) if request.reply.is_closed() => return,
             Operation::Worker(WorkerOperation::Admit(ask)) => self.ask(ask),
             Operation::Worker(WorkerOperation::Release(release)) => {
-                self.release(release, checked.throttled.as_ref())
+                self.release(release, &checked.remarks)
             }
             Operation::Worker(WorkerOperation::Cancel(ask)) => self.cancel(ask),
             Operation::Worker(WorkerOperation::Extend(extend)) => self.extend(extend),
@@ -152,7 +153,9 @@ impl BranchTask {
 
     /// Answers with an outcome of the branch's own.
     fn decide(&self, request: WorkerRequest, outcome: Outcome) {
-        let answered = Answer::of(&request.checked.operation, outcome, self.shard);
+        let operation = &request.checked.operation;
+        let answered = Answer::of(operation, outcome, self.shard);
+        let answered = answered.map(|it| it.or_meaning(meaning_of(operation)));
         self.answer(request, answered);
     }
 

@@ -20,7 +20,7 @@ use weir_admission::{
     Release, ReleaseOutcome, Stamp, WorkerOperation, WorkerOutcome,
 };
 
-use weir_proto::call::Answer;
+use weir_proto::call::{Answer, Receipt};
 
 /// What a branch task remembers of the leader's answers.
 #[derive(Default)]
@@ -82,7 +82,7 @@ impl BranchTask {
             }
             (
                 Operation::Worker(WorkerOperation::Release(release)),
-                Ok(Answer::Release(weir_admission::Released {
+                Ok(Answer::Release(Receipt {
                     outcome: ReleaseOutcome::Applied,
                     ..
                 })),

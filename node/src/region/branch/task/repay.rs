@@ -111,8 +111,8 @@ impl BranchTask {
         if let Some(Cover::Block(owed)) = self.calls.cover(id, Cover::Leader(grant)) {
             self.rules.repay(self.now(), owed.debt, &owed.ask, admitted);
             self.calls.keep(id, self.grant_lifetime());
-            if let Some((release, throttled)) = owed.release {
-                self.deliver_release(release, throttled);
+            if let Some((release, remarks)) = owed.release {
+                self.deliver_release(release, remarks);
             }
         }
     }

@@ -4,14 +4,15 @@
 use super::calls::{Call, Cover, Stage};
 use super::{BranchTask, micros};
 use crate::region::branch::grant;
-use crate::request::Checked;
+use crate::request::responses::{Setting, release_of};
 use crate::request::wakes::ask_name;
+use crate::request::{Checked, Remarks};
 use std::time::Duration;
 use weir_admission::branch::Branch;
 use weir_admission::limits::UNRELEASED_MEMORY_MIN;
 use weir_admission::{
-    Admitted, Amounts, AskName, CallOutcome, CancelOutcome, DimensionName, Extend, ExtendOutcome,
-    GrantId, Operation, Outcome, Principal, Refusal, Release, ReleaseOutcome, Stamp,
+    Admitted, Amounts, AskName, CallOutcome, CancelOutcome, Extend, ExtendOutcome, GrantId,
+    LabelName, Operation, Outcome, Principal, Refusal, Release, ReleaseOutcome, Stamp,
     WorkerOperation, WorkerOutcome,
 };
 
@@ -39,11 +40,20 @@ impl BranchTask {
         )
     }
 
-    pub(super) fn release(
-        &mut self,
-        release: &Release,
-        throttled: Option<&DimensionName>,
-    ) -> Option<Outcome> {
+    /// Parses the response to a call that the branch admitted itself, whose labels no replica knows. The text is then dropped,
+    /// since the release may have to wait long for its grant.
+    pub(super) fn parse_for_own_call(&mut self, checked: &mut Checked) {
+        if let Some(release) = release_of(&mut checked.operation)
+            && let Some(call) = self.calls.get(release.grant)
+            && let Some(unparsed) = checked.remarks.unparsed.take()
+            && let Some(policy) = self.rules.policy()
+        {
+            let setting = Setting::of_policy(policy, call.ask.labels.named(LabelName::PROVIDER));
+            setting.parse(&self.branches.shards, release, &unparsed);
+        }
+    }
+
+    pub(super) fn release(&mut self, release: &Release, remarks: &Remarks) -> Option<Outcome> {
         let id = release.grant;
         let Some(call) = self.calls.get(id) else {
             let is_own = grant::is_from(id, self.branches.node());
@@ -63,7 +73,7 @@ impl BranchTask {
         if let CallOutcome::Throttled { .. } = release.outcome {
             self.rules.suspend();
         }
-        self.deliver_release(release.clone(), throttled.cloned());
+        self.deliver_release(release.clone(), remarks.clone());
         self.calls.keep(id, Duration::ZERO);
         Some(Outcome::Worker(WorkerOutcome::Release(
             ReleaseOutcome::Applied.into(),
@@ -71,7 +81,7 @@ impl BranchTask {
     }
 
     /// Takes a release to whatever covers its call now.
-    pub(super) fn deliver_release(&mut self, release: Release, throttled: Option<DimensionName>) {
+    pub(super) fn deliver_release(&mut self, release: Release, remarks: Remarks) {
         let (id, now) = (release.grant, self.now());
         let Some(call) = self.calls.get(id) else {
             return;
@@ -86,7 +96,7 @@ impl BranchTask {
                 self.tell_leader(cancel);
             }
             Cover::Block(ref mut owed) => {
-                owed.release = Some((release, throttled));
+                owed.release = Some((release, remarks));
                 if owed.is_stuck() {
                     self.ask_leader_for(id);
                 }
@@ -94,10 +104,7 @@ impl BranchTask {
             Cover::Leader(grant) => {
                 complete(&mut self.rules, call.started, &call.admitted, &release);
                 let operation = Operation::from(Release { grant, ..release });
-                self.tell_leader(Checked {
-                    operation,
-                    throttled,
-                });
+                self.tell_leader(Checked { operation, remarks });
             }
             Cover::Alone(grant) => {
                 let operation = Operation::from(Release { grant, ..release });

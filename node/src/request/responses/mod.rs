@@ -1,0 +1,184 @@
+//! Turns the provider's response in a release into the numbers that the rules follow.
+//!
+//! Only the shard's leader is sure to know the policy and the call's label `provider`, and so the profile. It parses a
+//! response just before the release is queued for the log. Followers apply the numbers, so they stay equal even if their
+//! [`profiles`] differ. The texts go no further than that: not into the log, nor into spans, metrics or the node's own log.
+//!
+//! A node that passes a release on, as a branch or for a caller that cannot follow a hint, sends the response unparsed, with
+//! the caller's address. It also parses it by what it knows, so that the release is complete as it is. A branch needs that
+//! for the calls that it answers itself, and so does a leader whose program knows no responses.
+
+mod profiles;
+
+pub use self::profiles::LoadedProfiles;
+
+use super::shards::Shards;
+use super::submission::{Metadata, Submission};
+use ring::digest::{Context, SHA256};
+use std::net::IpAddr;
+use weir_admission::{
+    Amounts, DimensionName, LabelValue, Operation, Policy, Principal, ProviderName, Release,
+    WorkerOperation,
+};
+use weir_proto::call::{Meaning, Unparsed, implied_response};
+use weir_provider::Raw;
+
+/// What a node knows of a call's target, as far as its response is concerned.
+pub(crate) struct Setting {
+    /// The policy's, if it has one.
+    provider: Option<ProviderName>,
+    /// The call's label `provider`.
+    label: Option<LabelValue>,
+    dimensions: Vec<DimensionName>,
+}
+
+impl Setting {
+    /// For a call with this label `provider`. It reads all the policy's prices.
+    pub(crate) fn of_policy(policy: &Policy, label: Option<&LabelValue>) -> Setting {
+        Setting {
+            provider: policy.provider.clone(),
+            label: label.cloned(),
+            dimensions: policy.dimensions().into_iter().collect(),
+        }
+    }
+
+    /// From this node's replica. Without one, the target is taken to have no provider, and the usual dimensions.
+    pub(super) fn of_replica(shards: &Shards, release: &Release) -> Setting {
+        let target = &release.target;
+        let replica = shards.replica(shards.shard_of(target));
+        let known = replica.and_then(|replica| {
+            replica.peek(|state| {
+                Some(Setting {
+                    provider: state.policy(target)?.provider.clone(),
+                    label: state.provider_of(target, release.grant).cloned(),
+                    dimensions: state.dimensions(target).cloned().collect(),
+                })
+            })
+        });
+        known.unwrap_or_else(|| {
+            let usual = DimensionName::OF_PROVIDERS.into_iter();
+            Setting {
+                provider: None,
+                label: None,
+                dimensions: usual.flat_map(DimensionName::new).collect(),
+            }
+        })
+    }
+
+    /// Completes a release from its response.
+    pub(crate) fn parse(&self, shards: &Shards, release: &mut Release, unparsed: &Unparsed) {
+        let profiles = shards.profiles().get();
+        let profile = match self.provider.as_ref().map(ProviderName::as_str) {
+            None => profiles.for_label(None),
+            Some(ProviderName::ANY) => {
+                profiles.for_label(self.label.as_ref().map(LabelValue::as_str))
+            }
+            Some(name) => profiles.get(name).unwrap_or_else(|| {
+                tracing::warn!(
+                    target = %release.target,
+                    profile = name,
+                    "this node lacks a target's profile, and uses \"http\"; give all nodes the same node.profiles_dir"
+                );
+                profiles.for_label(None)
+            }),
+        };
+        let response = unparsed.response();
+        let parsed = profile.parse(&Raw {
+            status: response.status,
+            headers_after_us: response.headers_after_us,
+            headers: &response.headers,
+            error: &response.error,
+            usage: &response.usage,
+            partial: response.partial,
+        });
+        // Only the rules that follow a provider know that the use of a partial response is a lower bound.
+        let is_usable = !parsed.response.is_partial || self.provider.is_some();
+        let has = |name: &str| self.dimensions.iter().any(|it| it.as_str() == name);
+        let actual = parsed.actual(has);
+        let actual = actual
+            .iter()
+            .filter(|(it, _)| is_usable && has(it.as_str()));
+        let actual = actual.map(|(dimension, units)| (dimension.clone(), units));
+        let actual = Amounts::new(actual.collect()).unwrap_or_default();
+        unparsed.complete(release, parsed.response, &actual);
+    }
+}
+
+/// Gives the releases of a submission the form in which they enter the log, and notes what their responses mean.
+pub(super) fn prepare_for_log(shards: &Shards, submission: &mut Submission) {
+    let (shard, address) = (submission.shard, submission.address);
+    let operations = submission.operations.iter_mut();
+    for (operation, metadata) in operations.zip(&mut submission.metadata) {
+        let Some(release) = release_of(operation) else {
+            continue;
+        };
+        let has_provider = if let Metadata::Unparsed(unparsed) = metadata {
+            let setting = Setting::of_replica(shards, release);
+            setting.parse(shards, release, unparsed);
+            setting.provider.is_some()
+        } else {
+            shards.replica(shard).is_some_and(|replica| {
+                let target = &release.target;
+                replica.peek(|state| state.policy(target).is_some_and(|it| it.provider.is_some()))
+            })
+        };
+        if let Some(response) = &release.response {
+            let dimension = response.dimension.clone();
+            *metadata = Metadata::Parsed(Box::new((Meaning::of(response), dimension)));
+        } else if has_provider {
+            release.response = implied_response(release, metadata.throttled()).map(Box::new);
+        }
+        if !has_provider {
+            // No rule would read it.
+            release.response = None;
+        } else if let Some(response) = &mut release.response {
+            response.reporter = reporter(&release.principal, address);
+        }
+    }
+}
+
+/// The release that an operation is, if it is one.
+pub(crate) fn release_of(operation: &mut Operation) -> Option<&mut Release> {
+    let Operation::Worker(WorkerOperation::Release(release)) = operation else {
+        return None;
+    };
+    Some(release)
+}
+
+/// Stands for a worker. It is the same on every node and in every version, so a worker stays one reporter when the leader
+/// changes. The port is left out, since each connection has another.
+fn reporter(principal: &Principal, address: Option<IpAddr>) -> u64 {
+    let octets = match address {
+        Some(IpAddr::V4(address)) => address.to_ipv6_mapped().octets(),
+        Some(IpAddr::V6(address)) => address.octets(),
+        None => [0; 16],
+    };
+    let mut digest = Context::new(&SHA256);
+    digest.update(&octets);
+    digest.update(principal.as_str().as_bytes());
+    let digest = digest.finish();
+    let first = digest.as_ref().first_chunk();
+    first.map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reporter_is_a_principal_at_an_address() {
+        let of = |principal, address: &str| {
+            reporter(&Principal::new(principal).unwrap(), address.parse().ok())
+        };
+        let all = [
+            of("a", "10.0.0.1"),
+            of("b", "10.0.0.1"),
+            of("a", "10.0.0.2"),
+            of("a", "::1"),
+            of("a", ""),
+        ];
+        assert_eq!(std::collections::BTreeSet::from(all).len(), all.len());
+        // A listener for both families shows IPv4 addresses in this form.
+        assert_eq!(of("a", "::ffff:10.0.0.1"), all[0]);
+    }
+}

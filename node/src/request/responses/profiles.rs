@@ -1,0 +1,82 @@
+//! The profiles by which a node parses responses: the built-in ones, and those of `node.profiles_dir`.
+
+use crate::request::error::malformed;
+use crate::text::plural::quoted;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, PoisonError, RwLock};
+use weir_admission::ProviderName;
+use weir_proto::error::WireError;
+use weir_provider::{ProfileError, Profiles};
+use weir_raft::Host;
+
+/// A name is suggested if so many typing mistakes lead to it.
+const MISTAKES_MAX: usize = 2;
+
+/// The profiles in force on a node. Clones share them.
+#[derive(Clone)]
+pub struct LoadedProfiles {
+    dir: Option<PathBuf>,
+    current: Arc<RwLock<Profiles>>,
+}
+
+impl LoadedProfiles {
+    /// The built-in profiles, and those in `dir`. Like certificates, these are files of the real machine, so a simulated node
+    /// has no such directory.
+    ///
+    /// # Errors
+    /// The directory or one of its files cannot be read, or is no profile.
+    pub(crate) async fn load(dir: Option<PathBuf>, host: &Host) -> io::Result<LoadedProfiles> {
+        let profiles = match dir.clone() {
+            Some(dir) => {
+                let read = move || Profiles::with_dir(&dir).map_err(io::Error::other);
+                host.threads.offload(read).await?
+            }
+            None => Profiles::built_in(),
+        };
+        Ok(LoadedProfiles {
+            dir,
+            current: Arc::new(RwLock::new(profiles)),
+        })
+    }
+
+    /// Reads the directory again, and blocks meanwhile. False if there is none.
+    ///
+    /// # Errors
+    /// As [`LoadedProfiles::load`]. The earlier profiles then stay in force.
+    pub(crate) fn reload(&self) -> Result<bool, ProfileError> {
+        let Some(dir) = &self.dir else {
+            return Ok(false);
+        };
+        let profiles = Profiles::with_dir(dir)?;
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = profiles;
+        Ok(true)
+    }
+
+    pub(super) fn get(&self) -> Profiles {
+        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        current.clone()
+    }
+
+    /// Checks the `provider` of a policy that is put.
+    ///
+    /// # Errors
+    /// `MALFORMED` with the valid names, unless it is one of them.
+    pub(crate) fn check(&self, provider: &ProviderName) -> Result<(), WireError> {
+        let (profiles, given) = (self.get(), provider.as_str());
+        if given == ProviderName::ANY || profiles.get(given).is_some() {
+            return Ok(());
+        }
+        let names = Vec::from_iter([ProviderName::ANY].into_iter().chain(profiles.names()));
+        let lower = given.to_lowercase();
+        let distances = names
+            .iter()
+            .map(|name| (strsim::damerau_levenshtein(&lower, name), name));
+        let nearest = distances.min().filter(|(it, _)| *it <= MISTAKES_MAX);
+        // First, because a long rule is cut off.
+        let hint = nearest.map(|(_, name)| format!(" (did you mean {name:?}?)"));
+        let (hint, names) = (hint.unwrap_or_default(), quoted(names.iter().copied()));
+        let rule = format!("is unknown{hint}; must be one of {names}, or in node.profiles_dir");
+        Err(malformed("policy.provider", rule))
+    }
+}

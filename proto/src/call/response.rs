@@ -1,0 +1,96 @@
+//! A provider's response between the check of its release and the log, and what a caller's own words change in it.
+
+use crate::v1;
+use std::fmt;
+use weir_admission::limits::DIMENSIONS_MAX;
+use weir_admission::{Amounts, CallOutcome, DimensionName, Micros, Release, Response, Verdict};
+
+/// A provider's response that is yet to be parsed, with what its caller has said of the call itself.
+#[derive(Clone, PartialEq)]
+pub struct Unparsed {
+    /// Within the bounds of [`v1::ProviderResponse::trim`].
+    pub(crate) response: v1::ProviderResponse,
+    /// Never [`CallOutcome::NotSent`].
+    pub(crate) outcome: Option<CallOutcome>,
+    /// 0 if the caller names none.
+    pub(crate) retry_after: Micros,
+    pub(crate) dimension: Option<DimensionName>,
+    pub(crate) actual: Amounts,
+}
+
+impl Unparsed {
+    /// The response, within its bounds.
+    pub fn response(&self) -> &v1::ProviderResponse {
+        &self.response
+    }
+
+    /// Sets the outcome, the use and the response of a release from what was `parsed` and the `actual` use that it tells.
+    /// Whatever the caller has said wins. Nothing of an earlier call of this method remains.
+    pub fn complete(&self, release: &mut Release, mut parsed: Response, actual: &Amounts) {
+        // A refusal tells that nothing was used, which is wrong if the call was served after all.
+        let keeps_zeros = self.outcome != Some(CallOutcome::Ok) || parsed.verdict == Verdict::Ok;
+        if let Some(verdict) = self.outcome.and_then(verdict_of)
+            && verdict_of(parsed.outcome()) != Some(verdict)
+        {
+            parsed.verdict = verdict;
+            if verdict != Verdict::Throttled {
+                (parsed.wait, parsed.dimension) = (0, None);
+            }
+        }
+        if parsed.verdict != Verdict::Ok {
+            if self.retry_after > 0 {
+                parsed.wait = self.retry_after;
+            }
+            parsed.dimension = self.dimension.clone().or(parsed.dimension);
+        }
+        parsed.counted = filled_up(&self.actual, &parsed.counted, keeps_zeros);
+        release.actual = filled_up(&self.actual, actual, keeps_zeros);
+        release.outcome = parsed.outcome();
+        release.response = Some(Box::new(parsed));
+    }
+}
+
+/// Leaves out the texts, which must not reach a log.
+impl fmt::Debug for Unparsed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Unparsed")
+            .field("status", &self.response.status)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The response that stands for a release without one, in which the provider named this `dimension`. It has no reporter yet.
+/// `None` if the call was not sent.
+pub fn implied_response(release: &Release, dimension: Option<&DimensionName>) -> Option<Response> {
+    let wait = match release.outcome {
+        CallOutcome::Throttled { retry_after } => retry_after,
+        CallOutcome::Ok | CallOutcome::Failed | CallOutcome::NotSent => 0,
+    };
+    Some(Response {
+        verdict: verdict_of(release.outcome)?,
+        wait,
+        dimension: dimension.cloned(),
+        counted: release.actual.clone(),
+        ..Response::default()
+    })
+}
+
+/// The plainest verdict that leads to an outcome.
+fn verdict_of(outcome: CallOutcome) -> Option<Verdict> {
+    match outcome {
+        CallOutcome::Ok => Some(Verdict::Ok),
+        CallOutcome::Failed => Some(Verdict::Failed),
+        CallOutcome::Throttled { .. } => Some(Verdict::Throttled),
+        CallOutcome::NotSent => None,
+    }
+}
+
+/// All of `first`, and as many further dimensions of `second` as fit.
+fn filled_up(first: &Amounts, second: &Amounts, keeps_zeros: bool) -> Amounts {
+    let further = second
+        .iter()
+        .filter(|(it, units)| first.get(it).is_none() && (keeps_zeros || *units > 0));
+    let all = first.iter().chain(further).take(DIMENSIONS_MAX);
+    let all = all.map(|(dimension, units)| (dimension.clone(), units));
+    Amounts::new(all.collect()).unwrap_or_else(|_| first.clone())
+}
