@@ -4,7 +4,9 @@
 use std::error::Error;
 use weir_admission::State;
 use weir_fuzz::plan::Plan;
-use weir_fuzz::{apply, client_frame, peer_frame, policy_file, snapshot, stored};
+use weir_fuzz::{
+    apply, client_frame, peer_frame, policy_file, profile_file, response, snapshot, stored,
+};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args = std::env::args().skip(1);
@@ -14,6 +16,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         "client_frame" => client_frame::run,
         "peer_frame" => peer_frame::run,
         "policy_file" => policy_file::run,
+        "profile_file" => profile_file::run,
+        "response" => response::run,
         "snapshot" => snapshot::run,
         "stored" => stored::run,
         other => return Err(format!("no target {other}").into()),

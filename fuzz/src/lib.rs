@@ -10,6 +10,8 @@ mod memory;
 pub mod peer_frame;
 pub mod plan;
 pub mod policy_file;
+pub mod profile_file;
+pub mod response;
 pub mod snapshot;
 pub mod stored;
 pub mod wire;

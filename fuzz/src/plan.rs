@@ -8,6 +8,7 @@ mod accounts;
 mod clock;
 mod number;
 mod policy;
+mod providers;
 mod scoped;
 mod step;
 
@@ -39,6 +40,8 @@ pub const DIMENSIONS: [&str; 10] = [
 const MODEL: (&str, [&str; 3]) = ("model", ["m0", "m1", "m2"]);
 /// Another label.
 const USER: (&str, [&str; 2]) = ("user", ["ann", "dee"]);
+/// The label that tells providers apart, and the value that some calls have.
+const PROVIDER: (&str, &str) = ("provider", "other");
 const TIERS: [&str; 2] = ["gold", "free"];
 const ZONES: [Option<&str>; 2] = [None, Some("Asia/Kathmandu")];
 const PRINCIPALS: [&str; 2] = ["anonymous", "mallory"];
@@ -159,6 +162,9 @@ impl<'a> Plan<'a> {
             let scoped = ScopedPlan::arbitrary(&mut self.rest).ok()?;
             scoped.add_to(&mut policy);
         }
+        if step.has(Step::FOLLOWS) {
+            step.follow_provider(&mut policy);
+        }
         Some(policy)
     }
 
@@ -197,8 +203,9 @@ impl<'a> Plan<'a> {
                 principal: step.principal(),
                 grant: self.grant(step),
                 actual: step.amounts(step.cost),
-                outcome: step.outcome(),
+                outcome: step.response().map_or(step.outcome(), |it| it.outcome()),
                 sent_late: step.late(),
+                response: step.response().map(Box::new),
             }),
             Kind::Cancel => Operation::Worker(WorkerOperation::Cancel(Box::new(step.ask_name()))),
             Kind::Unwake => Operation::Worker(WorkerOperation::Unwake(Box::new(step.ask_name()))),

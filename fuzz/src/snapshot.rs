@@ -8,8 +8,8 @@ use crate::memory::{self, Memory};
 use bytes::Bytes;
 use weir_admission::{
     AdminOperation, Admit, Amounts, AskName, Calendar, CallOutcome, DeletePolicy, DimensionName,
-    Extend, GrantId, Labels, Operation, Policy, Principal, PutPolicy, Release, Report, Stamp,
-    State, SystemOperation, TakeLedger, TargetName, TargetView, TenantName, UpdateTenant,
+    Extend, GrantId, Labels, Operation, Policy, Principal, PutPolicy, Release, Report, Response,
+    Stamp, State, SystemOperation, TakeLedger, TargetName, TargetView, TenantName, UpdateTenant,
     WorkerOperation,
 };
 use weir_raft::seam;
@@ -238,6 +238,12 @@ fn operations(state: &State, name: &TargetName) -> Vec<Operation> {
             actual: most.clone(),
             outcome,
             sent_late: None,
+            response: (index % 3 == 0).then(|| {
+                Box::new(Response {
+                    counted: most.clone(),
+                    ..Response::default()
+                })
+            }),
         }));
     }
     batch.extend(on_accounts(state, &view));

@@ -14,6 +14,7 @@ pub const SHARDS: u32 = 3;
 
 /// The message for an operation.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "only one exists at a time")]
 pub enum Request {
     /// A worker's request, in a session or as a unary call.
     Session(Wire),
@@ -65,6 +66,8 @@ fn of_worker(operation: &WorkerOperation) -> Option<Wire> {
                 retry_after_us,
                 throttled_dimension: String::new(),
                 sent_late_us: release.sent_late.unwrap_or(0),
+                // An operation has it only as parsed.
+                response: None,
             })
         }
         WorkerOperation::Cancel(cancel) => Wire::Cancel(v1::CancelRequest {

@@ -45,7 +45,7 @@ pub(crate) fn plan() -> Vec<u8> {
     bytes
 }
 
-fn step(kind: Kind, flags: u8, number: u8) -> Step {
+pub(crate) fn step(kind: Kind, flags: u8, number: u8) -> Step {
     let place = Step::KINDS.iter().position(|listed| *listed == kind);
     Step {
         what: place.expect("every kind is listed") as u8,

@@ -2,6 +2,7 @@
 //! of the other crates: `cargo run --example seeds`.
 
 mod accounts;
+mod providers;
 mod script;
 
 use prost::Message;
@@ -11,7 +12,7 @@ use std::path::{Path, PathBuf};
 use weir_admission::{Operation, Stamp, State};
 use weir_fuzz::plan::Plan;
 use weir_fuzz::wire::{Request, request};
-use weir_fuzz::{client_frame, peer_frame, snapshot, stored};
+use weir_fuzz::{client_frame, peer_frame, response, snapshot, stored};
 use weir_proto::peer::v1::Envelope;
 use weir_proto::stored::{decode_batch, encode_batch};
 use weir_proto::v1;
@@ -54,6 +55,8 @@ fn main() -> Result<(), Failure> {
     }
     seeds.plan("accounts", &accounts::plan())?;
     seeds.account_reads()?;
+    seeds.plan("providers", &providers::plan())?;
+    seeds.profiles(&root.join("node/provider"))?;
     for file in [
         "deploy/config/policy.toml",
         "node/policy/tests/it/examples.toml",
@@ -123,6 +126,18 @@ impl Seeds {
     ) -> Result<(), Failure> {
         let (name, kind) = (format!("{name}-{of:?}"), kind(&client_frame::KINDS, of));
         self.put("client_frame", &name, Some(kind), &request.encode_to_vec())
+    }
+
+    /// The built-in profiles, and the cases of their tests.
+    fn profiles(&self, dir: &Path) -> Result<(), Failure> {
+        for (name, bytes) in files(&dir.join("profiles"))? {
+            self.put("profile_file", &name, None, &bytes)?;
+        }
+        let cases = std::fs::read_to_string(dir.join("tests/it/responses.txt"))?;
+        for (number, case) in response::cases(&cases).enumerate() {
+            self.put("response", &format!("case-{number}"), None, case.as_bytes())?;
+        }
+        Ok(())
     }
 
     /// They are no operations, so no plan has them.

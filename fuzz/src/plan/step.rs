@@ -1,6 +1,8 @@
 //! One record of a plan: the encoding of an operation.
 
-use super::{MODEL, Number, PRINCIPALS, PRIORITIES, TARGETS, TENANTS, USER, dimension, name};
+use super::{
+    MODEL, Number, PRINCIPALS, PRIORITIES, PROVIDER, TARGETS, TENANTS, USER, dimension, name,
+};
 use crate::wire;
 use arbitrary::Arbitrary;
 use weir_admission::limits::UNITS_MAX;
@@ -115,6 +117,10 @@ impl Step {
     pub const LABELLED: u8 = 0x80;
     /// For puts: a [`ScopedPlan`](super::ScopedPlan) follows the policy.
     pub const SCOPED: u8 = 0x08;
+    /// For puts: the policy has a provider.
+    pub const FOLLOWS: u8 = 0x10;
+    /// For releases: there is a response.
+    pub const RESPONDS: u8 = 0x04;
     /// For [`Kind::Account`] and [`Kind::Time`]: the second of their operations.
     pub const OTHER: u8 = 0x40;
 
@@ -155,12 +161,16 @@ impl Step {
     /// They follow from the id, so that the asks of a call agree.
     pub(super) fn labels(&self) -> Labels {
         let id = usize::from(self.who >> 4 & 7);
-        let labels = [(MODEL.0, MODEL.1.get(id & 3)), (USER.0, USER.1.get(id % 3))];
+        let labels = [
+            (MODEL.0, MODEL.1.get(id & 3)),
+            (USER.0, USER.1.get(id % 3)),
+            (PROVIDER.0, (id >= 6).then_some(&PROVIDER.1)),
+        ];
         let labels = labels.into_iter().filter(|_| self.has(Step::LABELLED));
         let labels = labels.filter_map(|(label, value)| {
             Some((name(LabelName::new, label), name(LabelValue::new, value?)))
         });
-        Labels::new(labels.collect()).expect("two labels")
+        Labels::new(labels.collect()).expect("three labels")
     }
 
     pub(super) fn principal(&self) -> Principal {

@@ -12,12 +12,14 @@ const HOUR: Micros = 60 * MINUTE;
 pub(crate) const DAY: Micros = 24 * HOUR;
 
 /// The periods that limits usually have, in rising order.
-pub(crate) const PERIODS: [Micros; 17] = [
+pub(crate) const PERIODS: [Micros; 19] = [
     SECOND,
     2 * SECOND,
+    3 * SECOND,
     5 * SECOND,
     10 * SECOND,
     15 * SECOND,
+    20 * SECOND,
     30 * SECOND,
     MINUTE,
     2 * MINUTE,

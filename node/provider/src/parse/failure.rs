@@ -1,6 +1,5 @@
 //! The verdict, wait and dimension of a call that did not succeed.
 
-use super::Raw;
 use super::headers::Headers;
 use super::json::{self, Leaf};
 use super::quotas;
@@ -22,51 +21,6 @@ pub(super) struct Failure<'a> {
     status: u32,
 }
 
-/// Sets the verdict, wait and dimension of `response`, and adds the readings of the error's text.
-pub(super) fn explain(
-    profile: &Profile,
-    raw: &Raw<'_>,
-    headers: &Headers<'_>,
-    reports: &[Report<'_>],
-    response: &mut Response,
-) {
-    let text = raw
-        .error
-        .get(..raw.error.floor_char_boundary(ERROR_BYTES_MAX));
-    let text = text.unwrap_or_default();
-    let json = json_of(text);
-    let (leaves, _) = json::leaves(&json);
-    let failure = Failure::new(profile, raw.status, text, &leaves, headers);
-    let header_wait = header_wait(profile, headers);
-    let mut body_wait = failure.wait(profile);
-    let empty = || reports.iter().filter(|it| it.remaining == Some(0));
-    let has_wait = header_wait.or(body_wait).is_some();
-    let mut rules = profile.file.error.iter().map(|it| it.get_ref());
-    let rule = rules.find(|rule| {
-        rule.nothing_remains
-            .is_none_or(|it| it == empty().next().is_some())
-            && rule.has_wait.is_none_or(|it| it == has_wait)
-            && failure.meets(rule)
-    });
-    response.verdict = rule.map_or(Verdict::Failed, |it| it.verdict.into());
-    let mut until_reset = None;
-    if let Verdict::Throttled | Verdict::Exhausted | Verdict::TooLarge = response.verdict {
-        let quota = quotas::apply(profile, &failure, response);
-        if quota.is_some_and(|it| it.has_wrong_wait()) {
-            body_wait = None;
-        }
-        if quota.is_none_or(|it| it.per.is_none()) && has_used_up_its_day(response) {
-            response.verdict = Verdict::Exhausted;
-        }
-        let last = empty().max_by_key(|it| it.reset.map(|it| it.time));
-        let dimension = quota.map(|it| it.dimension).or(last.map(|it| it.dimension));
-        response.dimension = dimension.cloned();
-        let windows = empty().filter(|it| it.table.reset_means != Some(ResetMeans::Full));
-        until_reset = windows.filter_map(|it| Some(it.reset?.wait())).max();
-    }
-    response.wait = header_wait.or(body_wait).or(until_reset).unwrap_or(0);
-}
-
 /// True if a call was throttled while nothing remains of a limit that is known to last a day or longer.
 fn has_used_up_its_day(response: &Response) -> bool {
     let mut empty = response
@@ -86,9 +40,29 @@ fn header_wait(profile: &Profile, headers: &Headers<'_>) -> Option<Micros> {
     first(&wait.headers_ms, ResetUnit::Ms).or_else(|| first(&wait.headers, ResetUnit::S))
 }
 
+/// As much of an error as is read.
+pub(super) fn trimmed(error: &str) -> &str {
+    let start = error.get(..error.floor_char_boundary(ERROR_BYTES_MAX));
+    start
+        .unwrap_or_default()
+        .trim_start_matches('\u{feff}')
+        .trim()
+}
+
+/// The headers that an error has in its body.
+pub(super) fn repeated_headers<'a>(
+    profile: &Profile,
+    leaves: &'a [Leaf<'a>],
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let objects = items(&profile.file.body.header_objects);
+    let within = leaves
+        .iter()
+        .filter(|leaf| objects.iter().any(|it| it == leaf.place.parent));
+    within.filter_map(|it| Some((it.place.key, it.text()?)))
+}
+
 /// The JSON of a body or event, with a quote to end a string that was cut off. Empty if there is none.
-fn json_of(text: &str) -> Cow<'_, str> {
-    let mut text = text.trim_start_matches('\u{feff}').trim();
+pub(super) fn json_of(mut text: &str) -> Cow<'_, str> {
     if text.starts_with("event:") || text.starts_with("data:") {
         text = text.split_once("data:").map_or("", |it| it.1.trim());
     }
@@ -106,10 +80,10 @@ fn json_of(text: &str) -> Cow<'_, str> {
 }
 
 impl<'a> Failure<'a> {
-    fn new(
+    pub(super) fn new(
         profile: &Profile,
         status: u32,
-        text: &'a str,
+        text: Option<&'a str>,
         leaves: &'a [Leaf<'a>],
         headers: &Headers<'a>,
     ) -> Failure<'a> {
@@ -122,7 +96,7 @@ impl<'a> Failure<'a> {
         let messages = within(&body.message_fields).filter_map(Leaf::text);
         let mut messages: Vec<&str> = messages.take(MESSAGES_MAX).collect();
         if leaves.is_empty() {
-            messages.push(text.trim());
+            messages.extend(text);
         }
         let named = headers.values(items(&body.code_headers), "");
         let named = named.filter_map(|it| it.split(':').next());
@@ -138,6 +112,44 @@ impl<'a> Failure<'a> {
             codes: named.chain(codes).collect(),
             status: own_status.filter(|_| status < 400).unwrap_or(status),
         }
+    }
+
+    /// Sets the verdict, wait and dimension of `response`, and adds the readings of the error's text.
+    pub(super) fn explain(
+        &self,
+        profile: &Profile,
+        headers: &Headers<'_>,
+        reports: &[Report<'_>],
+        response: &mut Response,
+    ) {
+        let header_wait = header_wait(profile, headers);
+        let mut body_wait = self.wait(profile);
+        let empty = || reports.iter().filter(|it| it.remaining == Some(0));
+        let has_wait = header_wait.or(body_wait).is_some();
+        let mut rules = profile.file.error.iter().map(|it| it.get_ref());
+        let rule = rules.find(|rule| {
+            rule.nothing_remains
+                .is_none_or(|it| it == empty().next().is_some())
+                && rule.has_wait.is_none_or(|it| it == has_wait)
+                && self.meets(rule)
+        });
+        response.verdict = rule.map_or(Verdict::Failed, |it| it.verdict.into());
+        let mut until_reset = None;
+        if let Verdict::Throttled | Verdict::Exhausted | Verdict::TooLarge = response.verdict {
+            let quota = quotas::apply(profile, self, response);
+            if quota.is_some_and(|it| it.has_wrong_wait()) {
+                body_wait = None;
+            }
+            if quota.is_none_or(|it| it.per.is_none()) && has_used_up_its_day(response) {
+                response.verdict = Verdict::Exhausted;
+            }
+            let last = empty().max_by_key(|it| it.reset.map(|it| it.time));
+            let dimension = quota.map(|it| it.dimension).or(last.map(|it| it.dimension));
+            response.dimension = dimension.cloned();
+            let windows = empty().filter(|it| it.table.reset_means != Some(ResetMeans::Full));
+            until_reset = windows.filter_map(|it| Some(it.reset?.wait())).max();
+        }
+        response.wait = header_wait.or(body_wait).or(until_reset).unwrap_or(0);
     }
 
     fn meets(&self, rule: &ErrorRule) -> bool {

@@ -27,6 +27,8 @@ pub(super) struct Reset {
     pub(super) slack: Micros,
     /// From the response, if the provider named an instant.
     pub(super) from_date: Option<Micros>,
+    /// True if the call may have arrived long before the date from which `time` counts.
+    pub(super) may_be_longer: bool,
 }
 
 impl<'a> Headers<'a> {
@@ -44,6 +46,13 @@ impl<'a> Headers<'a> {
         }
         let date = OnceCell::new();
         Headers { list, after, date }
+    }
+
+    /// Adds those that an error repeats in its body. The real ones are found first.
+    pub(super) fn extend(&mut self, more: impl Iterator<Item = (&'a str, &'a str)>) {
+        let more = more.filter(|it| it.1.len() <= HEADER_VALUE_BYTES_MAX);
+        let more = more.map(|(name, value)| (Cow::Owned(name.to_ascii_lowercase()), value));
+        self.list.extend(more.take(HEADERS_MAX));
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
@@ -83,6 +92,7 @@ impl<'a> Headers<'a> {
                 time,
                 slack,
                 from_date: None,
+                may_be_longer: false,
             };
             let duration = duration(text, unit).filter(|it| it.0 <= CALLER_DURATION_MAX);
             duration.map(relative).or_else(|| {
@@ -92,6 +102,7 @@ impl<'a> Headers<'a> {
                     // Both are cut to seconds, and servers renew their date only once a second.
                     slack: 2 * SECOND + self.after,
                     from_date: Some(instant.saturating_sub(date)),
+                    may_be_longer: self.after == 0,
                 })
             })
         });
@@ -110,6 +121,11 @@ impl<'a> Headers<'a> {
 }
 
 impl Reset {
+    /// True if a server has written the same time for both, apart from the moment between them.
+    pub(super) fn is_with(self, other: Reset) -> bool {
+        self.time.abs_diff(other.time) <= 2 * MILLISECOND
+    }
+
     /// The time from the response until the reset.
     pub(super) fn wait(self) -> Micros {
         self.from_date.unwrap_or(self.time)

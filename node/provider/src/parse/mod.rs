@@ -18,6 +18,7 @@ mod usage;
 pub use usage::Usage;
 
 use crate::Profile;
+use failure::Failure;
 use headers::Headers;
 use std::collections::BTreeMap;
 use weir_admission::limits::{CALLER_DURATION_MAX, READINGS_MAX};
@@ -71,22 +72,31 @@ impl Profile {
     pub fn parse(&self, raw: &Raw<'_>) -> Parsed {
         let headers_after = Some(raw.headers_after_us).filter(|it| *it <= CALLER_DURATION_MAX);
         let headers_after = headers_after.unwrap_or(0);
-        let headers = Headers::new(raw.headers, headers_after);
-        let has_error = !matches!(raw.error.trim(), "" | "null");
         let is_served = (100..400).contains(&raw.status);
+        let error = Some(failure::trimmed(raw.error)).filter(|it| !matches!(*it, "" | "null"));
+        let json = error.map(failure::json_of);
+        let leaves = json
+            .as_deref()
+            .map(|it| json::leaves(it).0)
+            .unwrap_or_default();
+        let mut headers = Headers::new(raw.headers, headers_after);
+        headers.extend(failure::repeated_headers(self, &leaves));
         let reports = reports::find(self, &headers);
         let mut response = Response {
             headers_after,
-            // Without a status nobody knows what the provider did, and an error after a success ends a stream early.
-            is_partial: raw.partial || raw.status == 0 || (is_served && has_error),
             readings: periods::readings(self, &reports, is_served),
             ..Response::default()
         };
-        if !is_served || has_error {
-            failure::explain(self, raw, &headers, &reports, &mut response);
+        if !is_served || error.is_some() {
+            let failure = Failure::new(self, raw.status, error, &leaves, &headers);
+            failure.explain(self, &headers, &reports, &mut response);
         }
         tidy(&mut response.readings);
         let usage = usage::read(self, raw.usage);
+        let has_failed = matches!(response.verdict, Verdict::Failed | Verdict::Overloaded);
+        let has_broken_off = is_served && error.is_some() && (has_failed || usage.is_some());
+        // Without a status, nobody knows what the provider did.
+        response.is_partial = raw.partial || raw.status == 0 || has_broken_off;
         response.counted = usage::counted(self, &response, usage);
         Parsed { response, usage }
     }

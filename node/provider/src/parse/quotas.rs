@@ -7,6 +7,7 @@ use crate::Profile;
 use crate::limits::MESSAGES_MAX;
 use crate::profile::file::QuotaRule;
 use crate::times::{self, DAY};
+use weir_admission::limits::{PERIOD_MAX, PERIOD_MIN};
 use weir_admission::{Certainty, DimensionName, Micros, Reading, Response, Verdict};
 
 /// A limit that refused a call.
@@ -72,7 +73,9 @@ fn read<'a>(profile: &'a Profile, rule: &'a QuotaRule, text: &str) -> Option<Quo
     Some(Quota {
         rule,
         dimension: called.or(rule.dimension.as_ref().map(|it| &it.0))?,
-        per: group("per").and_then(times::period),
+        per: group("per")
+            .and_then(times::period)
+            .filter(|it| (PERIOD_MIN..=PERIOD_MAX).contains(it)),
         limit: number("limit"),
         used: number("used"),
         requested: number("requested"),
@@ -92,18 +95,18 @@ impl Quota<'_> {
 
     /// Headers say more of a limit than a message does, except for its period.
     fn add_to(&self, readings: &mut Vec<Reading>, profile: &Profile) {
-        let Some(limit) = self.limit else { return };
         let is_same = |it: &&mut Reading| {
             let may_be_its = it.per_is != Certainty::Stated || self.per == Some(it.per);
-            it.dimension == *self.dimension
-                && (self.per.is_none() || (it.limit == limit && may_be_its))
+            let has_its_size = self
+                .limit
+                .map_or(it.remaining == Some(0), |limit| limit == it.limit);
+            it.dimension == *self.dimension && (self.per.is_none() || (has_its_size && may_be_its))
         };
         let stated = self.per.map(|it| (it, Certainty::Stated));
+        let period = stated.or(self.rule.per.map(|it| (it.0, Certainty::Usual)));
         if let Some(reading) = readings.iter_mut().find(is_same) {
             (reading.per, reading.per_is) = stated.unwrap_or((reading.per, reading.per_is));
-        } else if let Some((per, per_is)) =
-            stated.or(self.rule.per.map(|it| (it.0, Certainty::Usual)))
-        {
+        } else if let Some((limit, (per, per_is))) = self.limit.zip(period) {
             readings.push(Reading {
                 per,
                 per_is,

@@ -21,6 +21,15 @@ pub(super) struct Report<'a> {
     pub(super) per: Option<Micros>,
 }
 
+impl Report<'_> {
+    /// How far `remaining` may be off. A server that does not round as its profile says shows that in the number.
+    pub(super) fn rounding(&self) -> u64 {
+        let step = self.table.rounded_to.map_or(1, u64::from);
+        let is_rounded = self.remaining.is_some_and(|it| it.is_multiple_of(step));
+        if is_rounded { step / 2 } else { 0 }
+    }
+}
+
 pub(super) fn find<'a>(profile: &'a Profile, headers: &Headers<'_>) -> Vec<Report<'a>> {
     // The tables that have a header here, each with the period in which that header ends.
     let mut present: Vec<(usize, &str)> = Vec::new();

@@ -9,8 +9,7 @@ use std::sync::LazyLock;
 use weir_admission::limits::UNITS_MAX;
 use weir_admission::{Amounts, DimensionName, Response, Verdict};
 
-/// The tokens of one call, in the same terms for all providers. Each number is at most
-/// [`UNITS_MAX`](weir_admission::limits::UNITS_MAX).
+/// The tokens of one call, in the same terms for all providers. Each number is at most [`UNITS_MAX`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// Input that was neither read from a cache nor written to one.
@@ -46,7 +45,9 @@ pub(super) fn read(profile: &Profile, text: &str) -> Option<Usage> {
         return None;
     };
     let mut formats = profile.file.usage.iter();
-    formats.find_map(|format| read_as(format.get_ref(), &leaves))
+    let usage = formats.find_map(|format| read_as(format.get_ref(), &leaves));
+    // Gateways that do not know the usage send zeros.
+    usage.filter(|it| it.total() > 0)
 }
 
 fn read_as(format: &UsageFormat, leaves: &[Leaf<'_>]) -> Option<Usage> {
@@ -103,7 +104,7 @@ fn read_as(format: &UsageFormat, leaves: &[Leaf<'_>]) -> Option<Usage> {
 pub(super) fn counted(profile: &Profile, response: &Response, usage: Option<Usage>) -> Amounts {
     let units = |dimension: &Dimension| {
         let is_counted = match response.verdict {
-            _ if usage.is_some_and(|it| it.total() > 0) || response.is_partial => None,
+            _ if usage.is_some() || response.is_partial => None,
             Verdict::Ok => None,
             Verdict::Failed | Verdict::Overloaded => Some(dimension.counts_failed),
             Verdict::Throttled | Verdict::Exhausted | Verdict::Unpaid | Verdict::TooLarge => {

@@ -99,6 +99,7 @@ inherited! {
         code_headers: List<Header>,
         code_fields: List<String>,
         message_fields: List<String>,
+        header_objects: List<String>,
     }
 }
 
