@@ -14,7 +14,7 @@ const FULL: u64 = 1_024;
 /// The least part of it, 1/16: enough calls to notice the recovery.
 const LEAST: u64 = FULL / 16;
 /// The additive step under `slow_after`.
-const STEP: u64 = FULL / 64;
+const STEP: u64 = FULL / 128;
 /// A round has this many starts, so that chance does not decide it.
 const ROUND_STARTS: u64 = 16;
 /// After this time, two starts are enough.
