@@ -7,7 +7,7 @@
 //! # Waiting without delaying others
 //!
 //! A call that its account cannot take must stay out of the target's queue, where it would take the turns of others.
-//! So it waits in an *account queue* (`queues.rs`), which is a [`FairQueue`](crate::queue::FairQueue) of its own. The
+//! So it waits in an *account queue* (`queues/`), which is a [`FairQueue`](crate::queue::FairQueue) of its own. The
 //! calls at its front are *eligible* as far as they fit into the account together. Only they have a place at the next
 //! stop of their route, and in the end in the target's queue. The others are *blocked*. Eligibility reserves nothing
 //! for good: a call that enters ahead, or a correction, blocks the last eligible call again, and every grant checks
@@ -25,7 +25,7 @@
 //! | `limit.rs`, `window.rs` | what a limit keeps for all its accounts, such as the end of a fixed window |
 //! | `table.rs`, `counter.rs` | the use of each account |
 //! | `wait.rs` | when a call fits |
-//! | `queues.rs`, `seat.rs` | who waits, and in which order |
+//! | `queues/`, `seat.rs` | who waits, and in which order |
 //! | `debit.rs`, `slots.rs` | what a grant has charged, and when its slots lapse |
 //! | `provider.rs` | the stop for the limits that [follow the provider](crate::providers) |
 //! | `change.rs`, `view.rs` | new policies, and what operators see |

@@ -3,8 +3,12 @@
 //! Calls own their tickets, and everything here follows those. Only the tags, the first calls and the times of the next
 //! checks are stored; the rest is rebuilt from the tickets.
 
+mod checks;
+mod tickets;
+
 use super::scope::AccountKey;
 use super::{Passage, Stop};
+use crate::Policy;
 use crate::calls::AdmissionKey;
 use crate::collections::digest_map::{DigestMap, Epoch, Record};
 use crate::collections::paged_queue::PagedQueue;
@@ -12,17 +16,11 @@ use crate::encoding::codec::{canonical, stored_fields, transient};
 use crate::invariant::{Checked, ensure};
 use crate::limits::WAKE_GRACE;
 use crate::queue::order::Key;
-use crate::queue::ticket::{Place, Presence, Ticket};
+use crate::queue::ticket::{Presence, Ticket};
 use crate::queue::{FairQueue, QueueKey, Rank};
 use crate::types::time::Time;
 use crate::types::units::Units;
-use crate::{Policy, Rules};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Queues of one account that are checked when its use changes, oldest first. The callers in others return by timer.
-const SIBLINGS_CHECKED_MAX: usize = 8;
-/// Shed calls whose callers are woken at one time. The others learn it when they return.
-const SHED_WAKES_MAX: usize = 1_024;
 
 /// Stands for an account and all later ones of a route.
 pub(crate) type QueueId = u128;
@@ -295,244 +293,6 @@ impl Queues {
                 .check(&policy.priorities, tickets, std::iter::empty())?;
         }
         Ok(())
-    }
-}
-
-/// Following the tickets.
-impl Queues {
-    /// The order of a stop's queue, which is created if it is missing.
-    pub(super) fn open(&mut self, stop: Stop, policy: &Policy) -> &mut FairQueue {
-        let queue = self.by_id.get_or_insert_with(stop.queue, || {
-            let mut order = FairQueue::new(Rules::V4);
-            order.put(policy);
-            order.reset(Some(policy), self.width);
-            let (members, epoch) = Default::default();
-            let queue = AccountQueue {
-                account: stop.account,
-                order,
-                head: None,
-                check_at: None,
-                members,
-                epoch,
-            };
-            self.by_account
-                .entry(stop.account)
-                .or_default()
-                .queues
-                .insert(queue.listing(stop.queue));
-            queue
-        });
-        &mut queue.order
-    }
-
-    pub(super) fn order_mut(&mut self, id: QueueId) -> Option<&mut FairQueue> {
-        self.by_id.get_mut(id).map(|queue| &mut queue.order)
-    }
-
-    /// Adds a ticket.
-    pub(crate) fn enter(&mut self, now: Time, listed: Listed<'_>) {
-        for seat in &listed.passage.seats {
-            if let Some(order) = self.order_mut(seat.stop.queue) {
-                order.enter(listed.tenant, &seat.ticket(listed.ticket, Presence::Lapsed));
-            }
-        }
-        self.count(listed, 1);
-        self.update(now, listed, Presence::Lapsed, listed.ticket.presence);
-    }
-
-    /// Removes a ticket.
-    pub(crate) fn leave(&mut self, now: Time, listed: Listed<'_>) {
-        self.update(now, listed, listed.ticket.presence, Presence::Lapsed);
-        self.count(listed, -1);
-        for seat in &listed.passage.seats {
-            if let Some(order) = self.order_mut(seat.stop.queue) {
-                order.leave(listed.tenant, &seat.ticket(listed.ticket, Presence::Lapsed));
-            }
-        }
-    }
-
-    /// Follows a ticket whose presence changes, and has its queues checked.
-    pub(crate) fn update(&mut self, now: Time, listed: Listed<'_>, from: Presence, to: Presence) {
-        self.shift(listed, from, to);
-        for seat in &listed.passage.seats {
-            self.check_by(seat.stop.queue, now);
-        }
-    }
-
-    /// Adds a ticket whose stored queues count it already.
-    pub(crate) fn restore_ticket(&mut self, listed: Listed<'_>) {
-        self.count(listed, 1);
-        self.shift(listed, Presence::Lapsed, listed.ticket.presence);
-    }
-
-    fn count(&mut self, listed: Listed<'_>, change: i64) {
-        for seat in &listed.passage.seats {
-            if let Some(queue) = self.by_id.get_mut(seat.stop.queue) {
-                queue.members.count = queue.members.count.saturating_add_signed(change);
-            }
-        }
-        if listed
-            .passage
-            .blocked_at()
-            .is_some_and(|stop| !stop.is_shared)
-        {
-            self.blocked_by_own = self.blocked_by_own.saturating_add_signed(change);
-        }
-    }
-
-    fn shift(&mut self, listed: Listed<'_>, from: Presence, to: Presence) {
-        let Listed {
-            key,
-            tenant,
-            rank,
-            ticket,
-            passage,
-        } = listed;
-        let serial = ticket.place.serial;
-        for seat in &passage.seats {
-            let id = seat.stop.queue;
-            let Some(queue) = self.by_id.get_mut(id) else {
-                continue;
-            };
-            let ((stood, was), (stands, is)) = (listed.within(id, from), listed.within(id, to));
-            queue.order.update(tenant, &seat.ticket(ticket, is), was);
-            let place = Key::from(Place {
-                tag: seat.tag,
-                serial,
-            });
-            if let Some(stood) = stood {
-                queue.members.by_place.remove(&(stood, rank, place));
-            }
-            if let Some(stands) = stands {
-                queue.members.by_place.insert((stands, rank, place), key);
-            }
-        }
-        let counts = |presence| i64::from(presence != Presence::Lapsed);
-        let blocked_at = passage.blocked_at();
-        if let Some(siblings) = blocked_at.and_then(|stop| self.by_account.get_mut(&stop.account)) {
-            let change = counts(to).saturating_sub(counts(from));
-            siblings.blocked = siblings.blocked.saturating_add_signed(change);
-            self.blocked = self.blocked.saturating_add_signed(change);
-        }
-        if let Some(backlog) = self
-            .backlog
-            .as_mut()
-            .filter(|_| blocked_at.is_none_or(|stop| stop.is_shared))
-        {
-            match to {
-                Presence::Active | Presence::Sleeping => backlog.insert((rank, serial), key),
-                Presence::Lapsed => backlog.remove(&(rank, serial)),
-            };
-        }
-    }
-
-    /// Lets the caller of a call that was shed be woken.
-    pub(crate) fn note_shed(&mut self, now: Time, serial: u64) {
-        while self.shed.len() >= SHED_WAKES_MAX
-            || self
-                .shed
-                .front()
-                .is_some_and(|(at, _)| now.since(*at) >= WAKE_GRACE)
-        {
-            self.shed.pop_front();
-        }
-        self.shed.push_back((now, serial));
-    }
-}
-
-/// Checks of the boundary between eligible and blocked calls.
-impl Queues {
-    /// Has the queues of an account checked, because its use or its cap has changed.
-    pub(super) fn account_changed(&mut self, now: Time, account: AccountKey) {
-        let Some(siblings) = self.by_account.get(&account) else {
-            return;
-        };
-        let first = siblings.queues.iter().take(SIBLINGS_CHECKED_MAX);
-        for (_, id) in first.copied().collect::<Vec<_>>() {
-            self.check_by(id, now);
-        }
-    }
-
-    fn check_by(&mut self, id: QueueId, at: Time) {
-        if self
-            .by_id
-            .get(id)
-            .is_some_and(|queue| queue.check_at.is_none_or(|known| known > at))
-        {
-            self.schedule(id, Some(at));
-        }
-    }
-
-    fn schedule(&mut self, id: QueueId, at: Option<Time>) {
-        let Some(queue) = self.by_id.get_mut(id) else {
-            return;
-        };
-        if let Some(old) = std::mem::replace(&mut queue.check_at, at) {
-            self.due.remove(&(old, id));
-        }
-        self.due.extend(at.map(|at| (at, id)));
-    }
-
-    /// Ends the check of a queue in which no call has to move. The next is `at` that time. A queue without calls is dropped.
-    pub(crate) fn checked(&mut self, now: Time, id: QueueId, at: Option<Time>, head: Option<Head>) {
-        self.schedule(id, at);
-        let Some(queue) = self.by_id.get_mut(id) else {
-            return;
-        };
-        queue.order.sweep_idle(now);
-        let (account, is_empty, is_new_head) =
-            (queue.account, queue.members.count == 0, queue.head != head);
-        if !is_empty && !is_new_head {
-            return;
-        }
-        let siblings = self.by_account.entry(account).or_default();
-        siblings.queues.remove(&queue.listing(id));
-        queue.head = head;
-        if is_empty {
-            self.by_id.remove(id);
-        } else {
-            siblings.queues.insert(queue.listing(id));
-        }
-        if siblings.queues.is_empty() {
-            self.by_account.remove(&account);
-        }
-        if is_new_head {
-            self.account_changed(now, account);
-        }
-    }
-
-    /// Drops all queues, for a new policy.
-    pub(super) fn clear(&mut self, policy: &Policy, width: usize) {
-        // One by one, so that a checkpoint can copy them.
-        let ids: Vec<_> = self.by_id.sorted().map(|(id, _)| id).collect();
-        ids.into_iter().for_each(|id| self.by_id.remove(id));
-        self.restore(policy, width);
-    }
-
-    /// Rebuilds the indexes, as if there were no tickets.
-    pub(super) fn restore(&mut self, policy: &Policy, width: usize) {
-        let (by_id, shed) = (
-            std::mem::take(&mut self.by_id),
-            std::mem::take(&mut self.shed),
-        );
-        let backlog = policy.queue_max.map(|_| BTreeMap::new());
-        *self = Queues {
-            by_id,
-            shed,
-            backlog,
-            width,
-            ..Queues::default()
-        };
-        self.by_id
-            .change_each(|queue| queue.order.reset(Some(policy), width));
-        for (id, queue) in self.by_id.sorted() {
-            self.by_account
-                .entry(queue.account)
-                .or_default()
-                .queues
-                .insert(queue.listing(id));
-            self.due.extend(queue.check_at.map(|at| (at, id)));
-        }
     }
 }
 

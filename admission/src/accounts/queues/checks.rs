@@ -1,0 +1,105 @@
+//! Schedules the checks of the boundary between eligible and blocked calls, and drops queues that are empty.
+
+use super::{Head, QueueId, Queues};
+use crate::Policy;
+use crate::accounts::scope::AccountKey;
+use crate::types::time::Time;
+use std::collections::BTreeMap;
+
+/// Queues of one account that are checked when its use changes, oldest first. The callers in others return by timer.
+const SIBLINGS_CHECKED_MAX: usize = 8;
+
+impl Queues {
+    /// Has the queues of an account checked, because its use or its cap has changed.
+    pub(in crate::accounts) fn account_changed(&mut self, now: Time, account: AccountKey) {
+        let Some(siblings) = self.by_account.get(&account) else {
+            return;
+        };
+        let first = siblings.queues.iter().take(SIBLINGS_CHECKED_MAX);
+        for (_, id) in first.copied().collect::<Vec<_>>() {
+            self.check_by(id, now);
+        }
+    }
+
+    pub(super) fn check_by(&mut self, id: QueueId, at: Time) {
+        if self
+            .by_id
+            .get(id)
+            .is_some_and(|queue| queue.check_at.is_none_or(|known| known > at))
+        {
+            self.schedule(id, Some(at));
+        }
+    }
+
+    fn schedule(&mut self, id: QueueId, at: Option<Time>) {
+        let Some(queue) = self.by_id.get_mut(id) else {
+            return;
+        };
+        if let Some(old) = std::mem::replace(&mut queue.check_at, at) {
+            self.due.remove(&(old, id));
+        }
+        self.due.extend(at.map(|at| (at, id)));
+    }
+
+    /// Ends the check of a queue in which no call has to move. The next is `at` that time. A queue without calls is dropped.
+    pub(crate) fn checked(&mut self, now: Time, id: QueueId, at: Option<Time>, head: Option<Head>) {
+        self.schedule(id, at);
+        let Some(queue) = self.by_id.get_mut(id) else {
+            return;
+        };
+        queue.order.sweep_idle(now);
+        let (account, is_empty, is_new_head) =
+            (queue.account, queue.members.count == 0, queue.head != head);
+        if !is_empty && !is_new_head {
+            return;
+        }
+        let siblings = self.by_account.entry(account).or_default();
+        siblings.queues.remove(&queue.listing(id));
+        queue.head = head;
+        if is_empty {
+            self.by_id.remove(id);
+        } else {
+            siblings.queues.insert(queue.listing(id));
+        }
+        if siblings.queues.is_empty() {
+            self.by_account.remove(&account);
+        }
+        if is_new_head {
+            self.account_changed(now, account);
+        }
+    }
+
+    /// Drops all queues, for a new policy.
+    pub(in crate::accounts) fn clear(&mut self, policy: &Policy, width: usize) {
+        // One by one, so that a checkpoint can copy them.
+        let ids: Vec<_> = self.by_id.sorted().map(|(id, _)| id).collect();
+        ids.into_iter().for_each(|id| self.by_id.remove(id));
+        self.restore(policy, width);
+    }
+
+    /// Rebuilds the indexes, as if there were no tickets.
+    pub(in crate::accounts) fn restore(&mut self, policy: &Policy, width: usize) {
+        let (by_id, shed) = (
+            std::mem::take(&mut self.by_id),
+            std::mem::take(&mut self.shed),
+        );
+        let backlog = policy.queue_max.map(|_| BTreeMap::new());
+        *self = Queues {
+            by_id,
+            shed,
+            backlog,
+            width,
+            ..Queues::default()
+        };
+        self.by_id
+            .change_each(|queue| queue.order.reset(Some(policy), width));
+        for (id, queue) in self.by_id.sorted() {
+            self.by_account
+                .entry(queue.account)
+                .or_default()
+                .queues
+                .insert(queue.listing(id));
+            self.due.extend(queue.check_at.map(|at| (at, id)));
+        }
+    }
+}

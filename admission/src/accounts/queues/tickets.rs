@@ -1,0 +1,154 @@
+//! Lets the queues and their indexes follow the tickets of calls.
+
+use super::{AccountQueue, Listed, QueueId, Queues};
+use crate::accounts::Stop;
+use crate::limits::WAKE_GRACE;
+use crate::queue::FairQueue;
+use crate::queue::order::Key;
+use crate::queue::ticket::{Place, Presence};
+use crate::types::time::Time;
+use crate::{Policy, Rules};
+
+/// Shed calls whose callers are woken at one time. The others learn it when they return.
+const SHED_WAKES_MAX: usize = 1_024;
+
+impl Queues {
+    /// The order of a stop's queue, which is created if it is missing.
+    pub(in crate::accounts) fn open(&mut self, stop: Stop, policy: &Policy) -> &mut FairQueue {
+        let queue = self.by_id.get_or_insert_with(stop.queue, || {
+            let mut order = FairQueue::new(Rules::V4);
+            order.put(policy);
+            order.reset(Some(policy), self.width);
+            let (members, epoch) = Default::default();
+            let queue = AccountQueue {
+                account: stop.account,
+                order,
+                head: None,
+                check_at: None,
+                members,
+                epoch,
+            };
+            self.by_account
+                .entry(stop.account)
+                .or_default()
+                .queues
+                .insert(queue.listing(stop.queue));
+            queue
+        });
+        &mut queue.order
+    }
+
+    pub(in crate::accounts) fn order_mut(&mut self, id: QueueId) -> Option<&mut FairQueue> {
+        self.by_id.get_mut(id).map(|queue| &mut queue.order)
+    }
+
+    /// Adds a ticket.
+    pub(crate) fn enter(&mut self, now: Time, listed: Listed<'_>) {
+        for seat in &listed.passage.seats {
+            if let Some(order) = self.order_mut(seat.stop.queue) {
+                order.enter(listed.tenant, &seat.ticket(listed.ticket, Presence::Lapsed));
+            }
+        }
+        self.count(listed, 1);
+        self.update(now, listed, Presence::Lapsed, listed.ticket.presence);
+    }
+
+    /// Removes a ticket.
+    pub(crate) fn leave(&mut self, now: Time, listed: Listed<'_>) {
+        self.update(now, listed, listed.ticket.presence, Presence::Lapsed);
+        self.count(listed, -1);
+        for seat in &listed.passage.seats {
+            if let Some(order) = self.order_mut(seat.stop.queue) {
+                order.leave(listed.tenant, &seat.ticket(listed.ticket, Presence::Lapsed));
+            }
+        }
+    }
+
+    /// Follows a ticket whose presence changes, and has its queues checked.
+    pub(crate) fn update(&mut self, now: Time, listed: Listed<'_>, from: Presence, to: Presence) {
+        self.shift(listed, from, to);
+        for seat in &listed.passage.seats {
+            self.check_by(seat.stop.queue, now);
+        }
+    }
+
+    /// Adds a ticket whose stored queues count it already.
+    pub(crate) fn restore_ticket(&mut self, listed: Listed<'_>) {
+        self.count(listed, 1);
+        self.shift(listed, Presence::Lapsed, listed.ticket.presence);
+    }
+
+    fn count(&mut self, listed: Listed<'_>, change: i64) {
+        for seat in &listed.passage.seats {
+            if let Some(queue) = self.by_id.get_mut(seat.stop.queue) {
+                queue.members.count = queue.members.count.saturating_add_signed(change);
+            }
+        }
+        if listed
+            .passage
+            .blocked_at()
+            .is_some_and(|stop| !stop.is_shared)
+        {
+            self.blocked_by_own = self.blocked_by_own.saturating_add_signed(change);
+        }
+    }
+
+    fn shift(&mut self, listed: Listed<'_>, from: Presence, to: Presence) {
+        let Listed {
+            key,
+            tenant,
+            rank,
+            ticket,
+            passage,
+        } = listed;
+        let serial = ticket.place.serial;
+        for seat in &passage.seats {
+            let id = seat.stop.queue;
+            let Some(queue) = self.by_id.get_mut(id) else {
+                continue;
+            };
+            let ((stood, was), (stands, is)) = (listed.within(id, from), listed.within(id, to));
+            queue.order.update(tenant, &seat.ticket(ticket, is), was);
+            let place = Key::from(Place {
+                tag: seat.tag,
+                serial,
+            });
+            if let Some(stood) = stood {
+                queue.members.by_place.remove(&(stood, rank, place));
+            }
+            if let Some(stands) = stands {
+                queue.members.by_place.insert((stands, rank, place), key);
+            }
+        }
+        let counts = |presence| i64::from(presence != Presence::Lapsed);
+        let blocked_at = passage.blocked_at();
+        if let Some(siblings) = blocked_at.and_then(|stop| self.by_account.get_mut(&stop.account)) {
+            let change = counts(to).saturating_sub(counts(from));
+            siblings.blocked = siblings.blocked.saturating_add_signed(change);
+            self.blocked = self.blocked.saturating_add_signed(change);
+        }
+        if let Some(backlog) = self
+            .backlog
+            .as_mut()
+            .filter(|_| blocked_at.is_none_or(|stop| stop.is_shared))
+        {
+            match to {
+                Presence::Active | Presence::Sleeping => backlog.insert((rank, serial), key),
+                Presence::Lapsed => backlog.remove(&(rank, serial)),
+            };
+        }
+    }
+
+    /// Lets the caller of a call that was shed be woken.
+    pub(crate) fn note_shed(&mut self, now: Time, serial: u64) {
+        while self.shed.len() >= SHED_WAKES_MAX
+            || self
+                .shed
+                .front()
+                .is_some_and(|(at, _)| now.since(*at) >= WAKE_GRACE)
+        {
+            self.shed.pop_front();
+        }
+        self.shed.push_back((now, serial));
+    }
+}
