@@ -27,7 +27,7 @@ enum Step {
     Return,
     /// One of the running calls ends.
     Respond(usize, Response),
-    Put(Policy),
+    Put(Box<Policy>),
 }
 
 fn any_units() -> impl Strategy<Value = u64> {
@@ -132,7 +132,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         6 => (0..MODELS.len(), 0..3_000u64, 0..2u64).prop_map(|(model, least, open)| Step::Ask(model, least, least + open * 900)),
         4 => Just(Step::Return),
         6 => (any::<usize>(), any_response()).prop_map(|(call, response)| Step::Respond(call, response)),
-        1 => any_policy().prop_map(Step::Put),
+        1 => any_policy().prop_map(|it| Step::Put(Box::new(it))),
     ]
 }
 
@@ -240,7 +240,7 @@ impl Pair {
                 let grant = self.running.remove(call % self.running.len());
                 self.respond(grant, response);
             }
-            Step::Put(policy) => drop(self.apply(make::put(TARGET, policy))),
+            Step::Put(policy) => drop(self.apply(make::put(TARGET, *policy))),
         }
     }
 }
@@ -254,7 +254,7 @@ proptest! {
         steps in prop::collection::vec(any_step(), 1..150),
     ) {
         let mut pair = Pair::default();
-        pair.step(Step::Put(policy));
+        pair.step(Step::Put(Box::new(policy)));
         steps.into_iter().for_each(|step| pair.step(step));
         prop_assert!(pair.leader.encode() == pair.follower.encode());
         for (_, model, begin) in &pair.starts {
@@ -277,7 +277,7 @@ proptest! {
             ..Response::default()
         };
         let mut pair = Pair::default();
-        pair.step(Step::Put(following()));
+        pair.step(Step::Put(Box::new(following())));
         let lies = lies.into_iter().map(|lie| Response { reporter: 3, counted: Default::default(), ..lie });
         for response in lies.flat_map(|lie| [honest(1), honest(2), lie]) {
             pair.now += 3 * SECOND;
