@@ -136,7 +136,7 @@ impl Accounts {
     /// When the use of all retired limits has expired.
     pub(crate) fn retired_until(&self) -> Time {
         let untils = self.setup.retired.iter().map(|(until, _)| *until);
-        untils.max().unwrap_or(Time::ZERO)
+        untils.fold(self.providers.retired_until(), Time::max)
     }
 
     /// Number of accounts, terms and queues.
@@ -219,7 +219,7 @@ impl Accounts {
             "scopes list only limits",
         )?;
         self.table.check(&self.setup)?;
-        self.providers.check(policy, dimensions)?;
+        self.providers.check(dimensions)?;
         self.check_slots(debits)
     }
 }

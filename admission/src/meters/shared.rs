@@ -75,12 +75,17 @@ impl SharedMeter {
         meter.map(|meter| meter.adjust(now, cap, pace)).is_some()
     }
 
+    /// Forgives what the pacer is owed beyond one period. A call may be many times a cap that is still being searched.
+    pub(crate) fn bound_debt(&mut self, now: Time) {
+        self.delay(now, 0);
+    }
+
     /// Delays the next start by the time that these units take at its pace.
-    pub(crate) fn delay(&mut self, units: u64) {
+    pub(crate) fn delay(&mut self, now: Time, units: u64) {
         self.meters
             .in_force
             .iter_mut()
-            .for_each(|it| it.delay(units));
+            .for_each(|it| it.delay(now, units));
     }
 
     /// Takes the name and the margins of the one limit of a policy, which has its present cap.

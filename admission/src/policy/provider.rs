@@ -125,7 +125,11 @@ impl Policy {
             })
         });
         let own = self.provider_limits.iter().cloned();
-        own.chain(plain).chain(scoped).collect()
+        // Money follows from prices, of which responses say nothing.
+        let typed = plain
+            .chain(scoped)
+            .filter(|it| it.dimension.as_str() != DimensionName::MICRO_USD);
+        own.chain(typed).collect()
     }
 }
 
@@ -178,6 +182,9 @@ pub(super) fn check_together(policy: &Policy, report: &mut Report<'_>) {
                 "name",
                 format!("must be unique, {name:?} appears twice (the default is the dimension)"),
             );
+        }
+        if limit.dimension.as_str() == DimensionName::MICRO_USD {
+            refuse("dimension", "cannot follow the provider; give the limit a cap, and no start_cap, min_cap or window".into());
         }
         if let Some((key, rule)) = conflict(limit, policy.provider_limits.iter().take(i)) {
             refuse(key, rule);

@@ -10,8 +10,8 @@ use crate::encoding::codec::canonical;
 use crate::estimate::{Bounds, Charge};
 use crate::invariant::{Checked, ensure};
 use crate::limits::{
-    PROVIDER_ACCOUNT_LIMITS_MAX, PROVIDER_ACCOUNT_MEMORY, PROVIDER_USUAL_PERIOD, REPORTERS_MAX,
-    UNITS_MAX, UNRELEASED_MEMORY_MIN, UNSERVED_ACCOUNT_MEMORY,
+    PROBE_EVERY, PROVIDER_ACCOUNT_LIMITS_MAX, PROVIDER_ACCOUNT_MEMORY, PROVIDER_USUAL_PERIOD,
+    REPORTERS_MAX, UNITS_MAX, UNRELEASED_MEMORY_MIN, UNSERVED_ACCOUNT_MEMORY, WINDOW_KNOB_MAX,
 };
 use crate::meters::{Dimensions, Start};
 use crate::queue::order::Sums;
@@ -38,6 +38,10 @@ pub(crate) struct Account {
     pub(super) last_response: Option<Time>,
     /// True once the provider has served a call.
     pub(super) is_proven: bool,
+    /// When a probe last showed that billing does not refuse this model.
+    pub(super) paid_at: Option<Time>,
+    /// When a call last had to wait for it, or was rejected instead.
+    wanted_at: Time,
     advanced_at: Time,
 }
 
@@ -53,6 +57,8 @@ canonical!(Account {
     last_used,
     last_response,
     is_proven,
+    paid_at,
+    wanted_at,
     advanced_at
 });
 
@@ -136,12 +142,16 @@ impl Account {
             obstacle == Obstacle::Limit(limit.id)
                 && limit.search.is_in_slow_start()
                 && limit.is_below_ceiling
+                && (limit.reported.limit.is_some() || limit.known.per <= PROVIDER_USUAL_PERIOD)
         })
     }
 
-    /// True if a billing error of one concerns the other.
-    pub(super) fn is_billed_with(&self, other: &Account) -> bool {
-        self.name.provider == other.name.provider
+    /// A time by which its use has expired in all limits that have a typed cap.
+    pub(super) fn counts_until(&self) -> Time {
+        let typed = self.limits.iter().filter(|it| it.known.cap.is_some());
+        let periods = typed.map(|it| it.meter.meters.longest_period());
+        let longest = periods.fold(PROVIDER_USUAL_PERIOD, Micros::max);
+        self.last_used.after(longest).after(2 * WINDOW_KNOB_MAX)
     }
 
     /// True if it has no use and has been idle for long. One for a model that the provider has never served, such as
@@ -183,6 +193,7 @@ impl Account {
             // happens to be largest, and no cap would be used.
             let busy = (is_wanted && binding == Some(limit.id)).then_some(policy.horizon);
             limit.meter.charge(now, start, charge, busy);
+            limit.meter.bound_debt(now);
             let (per, units) = (limit.known.per, charge.at(limit.index).cost.units);
             limit.history.replace(now, per, start.at, 0, units);
         }
@@ -211,6 +222,7 @@ impl Account {
     /// Notes which limit would keep a call like this from starting next. The calls ahead are left out: they may be
     /// waiting for something else, and would make a cap rise that nothing tests.
     pub(crate) fn note_binding(&mut self, now: Time, policy: &Policy, charge: &Charge) {
+        self.wanted_at = now;
         let (until, obstacle) = self.earliest(now, policy, charge, &Sums::default());
         for limit in &mut self.limits {
             let binds = obstacle == Some(Obstacle::Limit(limit.id));
@@ -219,6 +231,29 @@ impl Account {
             } else {
                 limit.binds_until.min(now.before(1))
             };
+        }
+    }
+
+    /// Ends its hold, and forgets the limits from responses that are used up: an operator who has paid for more knows
+    /// better. True if there was any.
+    pub(super) fn resume(&mut self, now: Time) -> bool {
+        let before = self.limits.len();
+        self.end_hold();
+        self.limits
+            .retain(|it| !it.is_learned() || it.binds_until <= now.after(PROBE_EVERY));
+        self.limits.len() < before
+    }
+
+    /// Counts the use of an account whose models now share this one's limits.
+    pub(super) fn absorb(&mut self, now: Time, other: &Account) {
+        for limit in &mut self.limits {
+            if let Some(same) = other
+                .limits
+                .iter()
+                .find(|it| is_same(&it.known, &limit.known))
+            {
+                limit.inherit(now, same);
+            }
         }
     }
 
@@ -243,6 +278,8 @@ impl Account {
             last_used: now,
             last_response: None,
             is_proven: false,
+            paid_at: None,
+            wanted_at: Time::ZERO,
             advanced_at: now,
         };
         account.follow_policy(now, setup);
@@ -252,9 +289,13 @@ impl Account {
     /// Gives it the limits that a policy names and the usual ones. Each keeps its use and what was learned about it.
     pub(super) fn follow_policy(&mut self, now: Time, setup: &Setup) {
         let known = setup.known_of(&self.name);
-        // Whoever names a limit knows which one binds. Otherwise requests and tokens begin cautiously.
+        // Whoever names a rate knows which one binds. Otherwise requests and tokens begin cautiously.
+        let names_a_rate = known.iter().any(|it| {
+            it.per <= PROVIDER_USUAL_PERIOD
+                && DimensionName::OF_PROVIDERS.contains(&it.dimension.as_str())
+        });
         let is_cautious = |name: &str| {
-            known.is_empty() && [DimensionName::REQUESTS, DimensionName::TOKENS].contains(&name)
+            !names_a_rate && [DimensionName::REQUESTS, DimensionName::TOKENS].contains(&name)
         };
         let usual = DimensionName::OF_PROVIDERS.into_iter().filter_map(|name| {
             let limit = unnamed(DimensionName::new(name).ok()?, PROVIDER_USUAL_PERIOD)?;
@@ -308,7 +349,7 @@ impl Account {
         let interval = Interval {
             from: std::mem::replace(&mut self.advanced_at, now),
             to: now,
-            is_wanted,
+            wanted_at: if is_wanted { now } else { self.wanted_at },
             is_healthy: self.hold.cause(now).is_none() && self.backoff.is_off(),
             has_reports: self.limits.iter().any(|it| it.reported.limit.is_some()),
         };

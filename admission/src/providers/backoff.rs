@@ -20,6 +20,8 @@ const ROUND_STARTS: u64 = 16;
 /// After this time, two starts are enough.
 const ROUND_LONG: Micros = 7_500_000;
 const LONG_ROUND_STARTS: u64 = 2;
+/// Without those, the pace doubles in this time.
+const ROUND_QUIET: Micros = 60_000_000;
 /// Reporters whose bad responses are counted apart. With more, no single one matters.
 const TALLIES_MAX: usize = 16;
 
@@ -107,8 +109,11 @@ impl Backoff {
             LONG_ROUND_STARTS
         };
         // A slow response cannot come sooner than `slow_after`.
-        if round.starts < needed || age < slow_after.unwrap_or(0).saturating_mul(2) {
+        if age < slow_after.unwrap_or(0).saturating_mul(2) {
             return;
+        }
+        if round.starts < needed {
+            return self.recover_when_quiet(now);
         }
         let allowed = slow_after.map_or(round.starts / 2, |_| round.starts / 8);
         let factor = if round.bad(|it| it.fresh, several) > allowed {
@@ -122,6 +127,19 @@ impl Backoff {
             self.factor
         };
         (self.factor, self.round) = (factor.clamp(LEAST, FULL), Round::from(now));
+    }
+
+    /// Ends a round with hardly any calls. An overload does not last for ever, and the pace may be why there are so few.
+    fn recover_when_quiet(&mut self, now: Time) {
+        let quiet_rounds = now.since(self.round.began) / ROUND_QUIET;
+        if quiet_rounds == 0 {
+            return;
+        }
+        if self.round.tallies.is_empty() || quiet_rounds > 1 {
+            let doubled = self.factor.saturating_mul(1 << quiet_rounds.min(4));
+            self.factor = doubled.min(FULL);
+        }
+        self.round = Round::from(now);
     }
 }
 

@@ -46,8 +46,8 @@ impl Hold {
         turn.min(self.until).max(now)
     }
 
-    /// True if the success of a call with this start ends it.
-    pub(super) fn is_refuted_by(&self, now: Time, start: Time) -> bool {
+    /// True if a call with this start is a probe, whose success ends it.
+    pub(super) fn is_tested_by(&self, now: Time, start: Time) -> bool {
         now < self.until && start > self.since
     }
 

@@ -21,6 +21,8 @@ use crate::{
 };
 
 pub(super) const SECOND: Micros = 1_000_000;
+/// A single 429 is taken for an accident if less than this part of a reported limit is used.
+const FAR_BELOW_PART: u64 = 4;
 
 /// A limit that follows the provider.
 #[derive(Debug)]
@@ -34,7 +36,7 @@ pub(super) struct Followed {
     pub(super) index: usize,
     /// How the provider counts by the last reading.
     pub(super) read_as: (ProviderWindow, ProviderCounts),
-    /// True if that reading did not say its period.
+    /// True if a reading has given it its period only by a reset.
     pub(super) is_guessed: bool,
     pub(super) meter: SharedMeter,
     pub(super) history: History,
@@ -70,8 +72,8 @@ pub(super) struct Context<'a> {
 pub(super) struct Interval {
     pub(super) from: Time,
     pub(super) to: Time,
-    /// True if calls wait for the account.
-    pub(super) is_wanted: bool,
+    /// When a call last had to wait for the account.
+    pub(super) wanted_at: Time,
     /// True if it is neither held nor backing off.
     pub(super) is_healthy: bool,
     /// True if the provider reports any limit of the account.
@@ -106,12 +108,17 @@ impl Interval {
 
 /// The cap at which the search for a limit begins.
 pub(super) fn start_cap(known: &ProviderLimit) -> u64 {
+    let typed = known.start_cap.or(known.cap);
+    typed.unwrap_or_else(|| cautious_cap(known))
+}
+
+/// A cap that nearly every provider allows.
+fn cautious_cap(known: &ProviderLimit) -> u64 {
     let each_second = match known.dimension.as_str() {
         DimensionName::REQUESTS => START_REQUESTS_PER_SECOND,
         _ => START_UNITS_PER_SECOND,
     };
-    let cautious = scaled(each_second, known.per, SECOND);
-    known.start_cap.or(known.cap).unwrap_or(cautious)
+    scaled(each_second, known.per, SECOND)
 }
 
 /// Questions.
@@ -191,6 +198,7 @@ impl Followed {
         } = self.known.clone();
         let limit = Limit {
             initial_use: InitialUse::Empty,
+            burst: setup.burst_of(&name),
             ..Limit::new(name, dimension, cap, self.known.per)
         };
         Policy {
@@ -264,9 +272,22 @@ impl Followed {
         self.update(now, context);
     }
 
+    /// Lowers the cap after a 429 that no reading explains.
+    pub(super) fn cut(&mut self, now: Time) {
+        let per = self.known.per;
+        let served = self.history.between(per, now.before(per), now);
+        let is_far_below =
+            self.reported.limit.is_some() && served < self.search.found / FAR_BELOW_PART;
+        let lately = now.before(per.saturating_mul(2));
+        if !(is_far_below && self.search.stumble(now, lately)) {
+            self.search.cut(now, served, cautious_cap(&self.known));
+        }
+    }
+
     /// Lets time pass for the search.
     pub(super) fn advance(&mut self, interval: Interval) {
-        let has_bound = |within| interval.is_wanted && self.binds_until.after(within) > interval.to;
+        let has_bound =
+            |within| interval.wanted_at.min(self.binds_until).after(within) > interval.to;
         // A provider that reports limits would name this one too, if it were near.
         let is_unreported = interval.has_reports && interval.is_healthy && !self.search.was_cut();
         if self.search.is_in_slow_start()

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `setup.rs` | what the policy says, and which account a call belongs to |
 //! | `account.rs`, `respond.rs` | when a call fits an account, and what a response changes in it |
+//! | `reading.rs` | which limit a reading is about |
 //! | `reporters.rs` | what is believed: no single worker can stop or flood a fleet |
 //! | `limit.rs` | the cap and the pace of one limit, from the three sources below |
 //! | `reported.rs`, `history.rs` | the limit that the provider reports, and how much of it others use |
@@ -23,6 +24,7 @@ mod backoff;
 mod history;
 mod hold;
 mod limit;
+mod reading;
 mod reported;
 mod reporters;
 mod respond;
@@ -53,6 +55,8 @@ pub(crate) struct Providers {
     /// The id of the next account.
     next_id: u64,
     next_advance: Time,
+    /// Without a provider, the accounts of an earlier policy are kept until then, in case it returns.
+    retired_until: Time,
     following: Following,
 }
 
@@ -65,6 +69,7 @@ canonical!(Providers {
     accounts,
     next_id,
     next_advance,
+    retired_until,
     following
 });
 
@@ -86,6 +91,11 @@ canonical!(Debit {
 impl Providers {
     pub(crate) fn is_following(&self) -> bool {
         self.following.0.is_some()
+    }
+
+    /// When the use of an earlier policy's accounts has expired.
+    pub(crate) fn retired_until(&self) -> Time {
+        self.retired_until
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -122,12 +132,15 @@ impl Providers {
         Some(question(&new))
     }
 
-    pub(crate) fn check(&self, policy: &Policy, dimensions: &Dimensions) -> Checked {
-        let most = policy
-            .provider
-            .as_ref()
-            .map_or(0, |_| PROVIDER_ACCOUNTS_MAX);
-        ensure(self.len() <= most, "provider accounts are bounded")?;
+    pub(crate) fn check(&self, dimensions: &Dimensions) -> Checked {
+        ensure(
+            self.len() <= PROVIDER_ACCOUNTS_MAX,
+            "provider accounts are bounded",
+        )?;
+        if !self.is_following() {
+            // They are fitted to the policy that brings them back.
+            return Ok(());
+        }
         self.accounts.iter().try_for_each(|account| {
             let key = self.following.0.as_ref().map(|it| it.key(&account.name));
             let twins = self.accounts.iter();
@@ -157,10 +170,7 @@ impl Providers {
     ) -> Option<&mut Account> {
         let setup = self.following.0.as_ref()?;
         if self.get(key).is_none() && self.has_room_for(key) {
-            let mut account = Account::new(now, self.next_id, setup.name_of(labels), setup);
-            let mut others = self.accounts.iter();
-            let unpaid = others.find(|it| it.is_billed_with(&account) && it.hold.is_unpaid(now));
-            account.hold = unpaid.map(|it| it.hold).unwrap_or_default();
+            let account = Account::new(now, self.next_id, setup.name_of(labels), setup);
             self.next_id = self.next_id.saturating_add(1);
             self.accounts.push(account);
         }
@@ -169,6 +179,7 @@ impl Providers {
 
     /// The account that a grant was charged to, unless it has gone.
     pub(crate) fn debited(&mut self, debit: Debit) -> Option<&mut Account> {
+        self.following.0.as_ref()?;
         self.accounts.iter_mut().find(|it| it.id == debit.account)
     }
 
@@ -191,6 +202,8 @@ impl Providers {
                 }
                 is_wanted || !account.is_forgettable(now)
             });
+        } else if following.is_none() && now >= self.retired_until {
+            self.accounts.clear();
         }
         changed
     }
@@ -207,29 +220,31 @@ impl Providers {
     }
 
     /// After a [restore](Self::restore) for a new policy: lets each account go on under it, with its use and what it has
-    /// learned. Of those whose models now share their limits, the one that was used last stays.
+    /// learned. Of those whose models now share their limits, the one that was used last stays, with the use of all.
     pub(crate) fn follow_policy(&mut self, now: Time) {
-        let mut old = std::mem::take(&mut self.accounts);
         let Some(setup) = &self.following.0 else {
+            let counted = self.accounts.iter().map(Account::counts_until);
+            self.retired_until = counted.max().unwrap_or(Time::ZERO);
             return;
         };
+        let mut old = std::mem::take(&mut self.accounts);
         old.sort_by_key(|account| Reverse(account.last_used));
         for mut account in old {
             account.name = setup.rename(account.name);
             account.key = setup.key(&account.name);
-            if self.get(account.key).is_none() {
-                account.follow_policy(now, setup);
-                self.accounts.push(account);
+            account.follow_policy(now, setup);
+            match self.accounts.iter_mut().find(|it| it.key == account.key) {
+                Some(kept) => kept.absorb(now, &account),
+                None => self.accounts.push(account),
             }
         }
     }
 
-    /// Ends all holds. Returns the accounts that had one, each with what was left of it.
+    /// Ends all holds. Returns the accounts that have changed, each with what was left of its hold.
     pub(crate) fn resume(&mut self, now: Time) -> Vec<(AccountKey, Micros)> {
         let held = self.accounts.iter_mut().filter_map(|account| {
             let left = account.hold.left(now);
-            account.end_hold();
-            (left > 0).then_some((account.key, left))
+            (account.resume(now) || left > 0).then_some((account.key, left))
         });
         held.collect()
     }

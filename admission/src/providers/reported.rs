@@ -8,6 +8,8 @@ use crate::{Micros, ProviderWindow, Reading};
 
 /// A reported limit is kept for this many periods without a reading. Some providers name it only in their 429s.
 const KEPT_PERIODS: u64 = 10;
+/// But for no longer than this. A quota that is used up lets no call through that could show it to have been raised.
+const KEPT_MAX: Micros = 600_000_000;
 /// Outside use up to this part of the limit is noise: one bin of the history.
 const NOISE_PART: u64 = 256;
 /// A bucket may lack this part before anything is put down to others. Our own pace alone keeps it nearly full.
@@ -61,7 +63,7 @@ impl Reported {
     ) {
         if let Some(vote) = vote {
             (self.limit, self.is_alone) = (Some(vote.limit), vote.is_alone);
-            self.kept_until = now.after(per.saturating_mul(KEPT_PERIODS));
+            self.kept_until = now.after(per.saturating_mul(KEPT_PERIODS).min(KEPT_MAX));
         } else if now >= self.kept_until || (self.is_alone && several) {
             self.limit = None;
         }

@@ -79,7 +79,7 @@ impl Reporters {
         self.newest.len()
     }
 
-    fn reports(&self) -> impl Iterator<Item = &Report> {
+    pub(super) fn reports(&self) -> impl Iterator<Item = &Report> {
         self.newest.iter().map(|(_, report)| report)
     }
 

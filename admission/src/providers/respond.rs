@@ -1,21 +1,24 @@
 //! What the end of a call, and the provider's response to it, change in an account.
 
-use super::account::{Account, unnamed};
-use super::limit::{Followed, Origin};
+use super::account::Account;
+use super::limit::Followed;
 use super::reported::outside_use;
 use super::reporters::{Report, Seen};
 use super::setup::Setup;
 use super::{AccountKey, Debit, Providers};
 use crate::estimate::Charge;
-use crate::limits::{PROVIDER_ACCOUNT_LIMITS_MAX, UNITS_MAX};
 use crate::meters::Start;
 use crate::types::time::Time;
 use crate::types::units::at;
-use crate::{Certainty, DimensionName, HoldCause, Micros, Reading, Response, Verdict};
+use crate::{DimensionName, HoldCause, LabelValue, Micros, Reading, Response, Verdict};
+use std::collections::BTreeSet;
 
 /// A 429 needs no other cause if a limit had less than the call's cost and this part of itself left. Our estimate of the
 /// cost is not the provider's.
 const NEARLY_SPENT_PART: u64 = 64;
+
+/// For this long after a successful probe, a model is not held for the billing errors of others. It may be a free one.
+const PAID_MEMORY: Micros = 3_600_000_000;
 
 /// A call that was charged to an account.
 #[derive(Clone, Copy)]
@@ -48,25 +51,45 @@ impl Providers {
         let was_unpaid = account.hold.is_unpaid(now);
         account.settle(now, sent, counts.then_some(response));
         if response.verdict != Verdict::Ok {
-            account.keep_pace(sent, counts.then_some(response));
+            account.keep_pace(now, sent, counts.then_some(response));
         }
         account.hear(now, sent, response, setup);
-        let (key, provider, hold) = (account.key, account.name.provider.clone(), account.hold);
+        let (key, provider) = (account.key, account.name.provider.clone());
         let mut changed = vec![key];
-        // Billing is for all models of a provider.
-        if was_unpaid || hold.is_unpaid(now) {
-            let others = self.accounts.iter_mut();
-            for other in others.filter(|it| it.key != key && it.name.provider == provider) {
-                if hold.is_unpaid(now) {
-                    let until = now.after(hold.left(now));
-                    other.hold.extend(now, (until, HoldCause::Unpaid));
-                } else if other.hold.is_unpaid(now) {
-                    other.end_hold();
+        let is_paid = was_unpaid && account.paid_at == Some(now);
+        let unpaid_for = account.hold.is_unpaid(now).then(|| account.hold.left(now));
+        let unpaid_for =
+            unpaid_for.filter(|_| response.verdict == Verdict::Unpaid && self.is_unpaid(&provider));
+        // Billing is for all models of a provider, except those that have lately shown otherwise.
+        let others = self.accounts.iter_mut();
+        for other in others.filter(|it| it.key != key && it.name.provider == provider) {
+            let is_exempt = other.paid_at.is_some_and(|at| now.since(at) < PAID_MEMORY);
+            match unpaid_for {
+                None if is_paid && other.hold.is_unpaid(now) => other.end_hold(),
+                Some(left) if !is_exempt && !other.hold.is_unpaid(now) => {
+                    other.hold.extend(now, (now.after(left), HoldCause::Unpaid));
                 }
-                changed.push(other.key);
+                Some(_) | None => continue,
             }
+            changed.push(other.key);
         }
         changed
+    }
+
+    /// True if two of all who report on a provider's models name billing errors, or the only one does.
+    fn is_unpaid(&self, provider: &Option<LabelValue>) -> bool {
+        let accounts = self
+            .accounts
+            .iter()
+            .filter(|it| it.name.provider == *provider);
+        let (mut all, mut unpaid) = (BTreeSet::new(), BTreeSet::new());
+        for report in accounts.flat_map(|account| account.reporters.reports()) {
+            all.insert(report.reporter);
+            if matches!(report.hold, Some((_, HoldCause::Unpaid))) {
+                unpaid.insert(report.reporter);
+            }
+        }
+        unpaid.len() >= all.len().min(2)
     }
 }
 
@@ -94,11 +117,11 @@ impl Account {
 
     /// Lets a call that has failed cost its time in the pace after all. Otherwise the next would start at once, and the
     /// provider would get the more calls the more it refuses.
-    fn keep_pace(&mut self, sent: Sent<'_>, response: Option<&Response>) {
+    fn keep_pace(&mut self, now: Time, sent: Sent<'_>, response: Option<&Response>) {
         for limit in self.debited(sent.debit) {
             let charged = at(&sent.charge.units, limit.index);
             let counted = response.map_or(0, |response| limit.counted(response, charged));
-            limit.meter.delay(charged.saturating_sub(counted));
+            limit.meter.delay(now, charged.saturating_sub(counted));
         }
     }
 
@@ -167,7 +190,10 @@ impl Account {
         }
         let report = self.report(now, sent, response, setup);
         self.reporters.add(now, report.clone());
-        if is_ok && self.hold.is_refuted_by(now, start) {
+        if is_ok && self.hold.is_tested_by(now, start) {
+            if self.hold.is_unpaid(now) {
+                self.paid_at = Some(now);
+            }
             self.end_hold();
         } else if let Some(hold) = report.hold.and(self.reporters.hold()) {
             self.hold.extend(now, hold);
@@ -175,11 +201,10 @@ impl Account {
         for limit in &mut self.limits {
             let search = limit.search;
             if self.reporters.doubt(limit.id, |it| search.has_tested(it)) {
-                let per = limit.known.per;
-                let served = limit.history.between(per, now.before(per), now);
-                limit.search.cut(now, served);
+                limit.cut(now);
             }
         }
+        self.forget_misread(&report);
         self.update(now, setup);
         let agrees = self.agrees_with(now, &report);
         self.reporters.note_agreement(now, report.reporter, agrees);
@@ -189,7 +214,7 @@ impl Account {
         let start = sent.start.at;
         let (mut readings, mut is_explained) = (Vec::new(), false);
         for reading in &response.readings {
-            let Some(limit) = self.limit_of(now, reading, setup) else {
+            let Some(limit) = self.limit_of(now, reading, &readings, setup) else {
                 continue;
             };
             limit.read_as = (reading.window, reading.counts);
@@ -206,7 +231,9 @@ impl Account {
                 && named.is_none_or(|it| *it == reading.dimension)
                 && limit.is_spent(reading, start, at(&sent.charge.units, limit.index));
         }
-        let is_unexplained = response.verdict == Verdict::Throttled && !is_explained;
+        // A probe is expected to fail, and the hold has kept the use far below any limit.
+        let is_probe = self.hold.is_tested_by(now, start);
+        let is_unexplained = response.verdict == Verdict::Throttled && !is_explained && !is_probe;
         Report {
             reporter: response.reporter,
             start,
@@ -229,39 +256,6 @@ impl Account {
         named
             .and_then(shortest)
             .or_else(|| shortest(DimensionName::REQUESTS))
-    }
-
-    /// The limit that a reading is about. It is added if it is new, unless the policy lacks its dimension.
-    fn limit_of(&mut self, now: Time, reading: &Reading, setup: &Setup) -> Option<&mut Followed> {
-        let index = setup.dimensions.index_of(&reading.dimension)?;
-        let related = || self.limits.iter().filter(|limit| limit.index == index);
-        let exact = related().find(|limit| limit.known.per == reading.per);
-        let longest = |fits: &dyn Fn(&Followed) -> bool| {
-            related()
-                .filter(|it| fits(it))
-                .max_by_key(|it| it.known.per)
-        };
-        // Where the period is not stated, the policy knows better, and so does an earlier reset that was further away.
-        let found = match reading.per_is {
-            Certainty::Stated => exact,
-            Certainty::Usual => {
-                longest(&|it| it.origin == Origin::Policy && it.known.per <= reading.per).or(exact)
-            }
-            Certainty::AtLeast => {
-                let covers = |it: &Followed| it.known.per >= reading.per;
-                longest(&|it| it.origin == Origin::Policy && covers(it))
-                    .or_else(|| longest(&|it| it.is_guessed && covers(it)))
-                    .or(exact)
-            }
-        };
-        let id = found.map_or(self.limits_end, |limit| limit.id);
-        if found.is_none() && self.limits.len() < PROVIDER_ACCOUNT_LIMITS_MAX {
-            let known = unnamed(reading.dimension.clone(), reading.per)?;
-            self.add_limit(now, setup, (known, Origin::Reading), UNITS_MAX);
-        }
-        let limit = self.limits.iter_mut().find(|limit| limit.id == id)?;
-        limit.is_guessed = reading.per_is == Certainty::AtLeast;
-        Some(limit)
     }
 
     /// True unless a report asks for a hold or names a limit that is not believed.

@@ -58,21 +58,44 @@ impl Search {
         self.cut_at.is_none_or(|cut_at| start > cut_at)
     }
 
-    pub(super) fn cut(&mut self, now: Time, served: u64) {
+    /// Cuts the cap to a little below what the provider has `served` in the last period.
+    ///
+    /// That says little if there were hardly any calls. So a `cautious` cap, or a lower one, is only halved.
+    pub(super) fn cut(&mut self, now: Time, served: u64, cautious: u64) {
+        let least = (self.found / 2).min(cautious);
+        let below = scaled(served, CUT_PART - 1, CUT_PART);
         *self = Search {
-            found: self.found.min(scaled(served, CUT_PART - 1, CUT_PART)),
+            found: self.found.min(below.max(least)),
             step: 0,
             cut_at: Some(now),
         };
     }
 
+    /// Halves the cap but stays in slow start, for a 429 that is probably not about this limit. False if there has been
+    /// another `since` then, which makes it no accident.
+    pub(super) fn stumble(&mut self, now: Time, since: Time) -> bool {
+        let is_first = self.cut_at.is_none_or(|cut_at| cut_at < since);
+        if is_first {
+            (self.found, self.cut_at) = (self.found / 2, Some(now));
+        }
+        is_first
+    }
+
     /// Lets the time of some `steps` pass. The cap rises only if it `binds`, since nothing would test it otherwise.
     pub(super) fn step(&mut self, steps: u64, binds: bool) {
-        self.step = self.step.saturating_add(steps).min(STEP_MAX);
-        if binds {
+        // Callers return within a period, and the cap must not outrun them.
+        let rises = if binds {
+            steps.min(STEPS_PER_PERIOD)
+        } else {
+            0
+        };
+        self.step = self.step.saturating_add(steps.saturating_sub(rises));
+        for _ in 0..rises {
+            self.step = self.step.saturating_add(1).min(STEP_MAX);
             let rise = scaled(self.found, self.step, STEP_PARTS).max(1);
             self.found = self.found.saturating_add(rise).min(UNITS_MAX);
         }
+        self.step = self.step.min(STEP_MAX);
     }
 
     /// Doubles the cap some `times`.

@@ -5,7 +5,10 @@ use crate::collections::hash::keyed;
 use crate::encoding::codec::canonical;
 use crate::limits::{HOLD_MAX_DEFAULT, PROVIDER_KNOWN_LIMITS_MAX};
 use crate::meters::Dimensions;
-use crate::{LabelName, LabelValue, Labels, Micros, Policy, ProviderLimit, ProviderName};
+use crate::{
+    Kind, LabelName, LabelValue, Labels, LimitName, Micros, Policy, ProviderLimit, ProviderName,
+    ScopedKind,
+};
 use std::collections::BTreeMap;
 
 /// Whose limits an account follows.
@@ -28,6 +31,8 @@ pub(super) struct Setup {
     families: BTreeMap<LabelValue, LabelValue>,
     /// What is known in advance. Of two limits with the same dimension and period, the earlier one says more.
     known: Vec<ProviderLimit>,
+    /// The bursts of those with typed caps, where they are not the default of a sliding limit.
+    bursts: BTreeMap<LimitName, Micros>,
     /// In percent.
     pub(super) share: u64,
     pub(super) slow_after: Option<Micros>,
@@ -78,6 +83,7 @@ impl Setup {
                 ..Policy::default()
             },
             dimensions: dimensions.clone(),
+            bursts: bursts(policy),
             families,
             known,
         })
@@ -104,6 +110,11 @@ impl Setup {
         let parts = [&name.provider, &name.model];
         let parts = parts.map(|part| part.as_ref().map_or("", LabelValue::as_str).as_bytes());
         keyed(self.secret, b'p', parts)
+    }
+
+    /// The burst of the limit with this name.
+    pub(super) fn burst_of(&self, name: &LimitName) -> Option<Micros> {
+        self.bursts.get(name).copied()
     }
 
     /// All models of an account.
@@ -135,4 +146,19 @@ impl Setup {
         limits.truncate(PROVIDER_KNOWN_LIMITS_MAX);
         limits
     }
+}
+
+/// By the name of its limit, each burst that a policy names, and the depth of each bucket.
+fn bursts(policy: &Policy) -> BTreeMap<LimitName, Micros> {
+    let plain = policy.limits.iter().map(|it| {
+        let depth = (it.kind == Kind::Bucket).then_some(it.per);
+        (&it.name, it.burst.or(depth))
+    });
+    let scoped = policy.scoped_limits.iter().map(|it| {
+        let depth = it.per.filter(|_| it.kind == ScopedKind::Bucket);
+        (&it.name, it.burst.or(depth))
+    });
+    let all = plain.chain(scoped);
+    all.filter_map(|(name, burst)| Some((name.clone(), burst?)))
+        .collect()
 }

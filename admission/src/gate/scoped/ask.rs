@@ -285,7 +285,13 @@ impl Target {
             .limit
             .and_then(|position| policy.scoped_limits.get(position));
         Deferred {
-            earliest_in: wait.longest.time,
+            // A cap that doubles gets to the call far sooner than its present pace would.
+            earliest_in: self
+                .accounts
+                .sleep_while_rising(&wait)
+                .map_or(wait.longest.time, |soon| {
+                    soon.min(wait.longest.time).max(line.longest)
+                }),
             place: wait.ahead,
             limit: limit
                 .map(|limit| limit.name.clone())

@@ -240,10 +240,14 @@ impl Meter {
         }
     }
 
-    /// Spends the cap time of these units in the pacer of a sliding limit, and logs nothing.
-    pub(super) fn delay(&mut self, units: u64) {
+    /// Spends the cap time of these units in the pacer of a sliding limit, and logs nothing. It then owes one period at
+    /// most.
+    pub(super) fn delay(&mut self, now: Time, units: u64) {
         match &mut self.counter {
-            Counter::Sliding(sliding) => sliding.pacer.correct(self.spec.cap_time(units)),
+            Counter::Sliding(sliding) => {
+                sliding.pacer.correct(self.spec.cap_time(units));
+                sliding.pacer.cap_debt(self.spec.debt_max(now));
+            }
             // Its pacer is its whole record.
             Counter::Bucket(_) => {}
         }
