@@ -2,6 +2,7 @@
 
 mod commands;
 mod ledger;
+mod provider_commands;
 mod restore;
 mod scheduler;
 mod waiting;

@@ -152,7 +152,9 @@ Columns:
     CAP             the account's cap, after tiers and exceptions
     RESETS IN       time until the next reset of a fixed window, or else until all present use has expired
     KIND            sliding, bucket, fixed or slots
-    SCOPE           whose calls the account counts. Without `each`, other tenants use it too";
+    SCOPE           whose calls the account counts. Without `each`, other tenants use it too
+
+Limits that follow a provider are not listed: `weir ctl target` shows them.";
 
 /// For `ledger`.
 pub(super) const LEDGER: &str = "\

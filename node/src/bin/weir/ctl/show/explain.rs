@@ -1,7 +1,7 @@
 //! The answer to `explain`.
 
 use super::accounts::amount;
-use super::hold::reason_of_limit;
+use super::hold::{held, reason, reason_of_limit};
 use super::target::{by_limit, if_counted};
 use super::{above_budget, hold, json, json_text, lines, providers, span, table};
 use crate::ctl::Form;
@@ -37,7 +37,7 @@ fn text(
     let mut rows = vec![("answer", sentence(decision, answer))];
     rows.push(("binds", binds(decision, answer)));
     if answer.held_for_us > 0 {
-        rows.push(("hold", hold(&request.target, answer.held_for_us)));
+        rows.push(("hold", hold_text(request, answer, decision, target)));
     }
     let lent = by_limit(answer.limits.iter().map(|it| (&it.name, it.lent)));
     rows.extend(lent.map(|lent| {
@@ -83,6 +83,21 @@ fn text(
     text.extend(target.map(|target| provider_account(request, target)));
     text += &priorities_table(answer);
     text
+}
+
+/// The answer has only the length of a hold. Its cause is in the call's provider account, or else in the deferral.
+fn hold_text(
+    request: &wire::ExplainRequest,
+    answer: &wire::ExplainResponse,
+    decision: Option<&Decision>,
+    target: Option<&wire::Target>,
+) -> String {
+    let account = target.and_then(|target| provider_account_of(target, &request.labels));
+    let of_account = account.and_then(|account| reason(account.hold()));
+    match of_account.or_else(|| reason_of_limit(binding_limit(decision)?)) {
+        Some(reason) => held(&request.target, answer.held_for_us, reason),
+        None => hold(&request.target, answer.held_for_us),
+    }
 }
 
 fn provider_account(request: &wire::ExplainRequest, target: &wire::Target) -> String {

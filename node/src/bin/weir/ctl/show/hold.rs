@@ -6,6 +6,8 @@ use crate::ctl::Form;
 use crate::shell::quoted;
 use weir_proto::v1 as wire;
 
+const AFTER_A_WAIT: &str = "after a Retry-After";
+
 /// What a deferral names in place of a limit while the call's provider account is held.
 const HOLD_NAMES: [(&str, wire::HoldCause); 3] = [
     ("provider:retry-after", wire::HoldCause::RetryAfter),
@@ -17,7 +19,7 @@ const HOLD_NAMES: [(&str, wire::HoldCause); 3] = [
 pub(super) fn reason(cause: wire::HoldCause) -> Option<&'static str> {
     match cause {
         wire::HoldCause::Unspecified => None,
-        wire::HoldCause::RetryAfter => Some("after a Retry-After"),
+        wire::HoldCause::RetryAfter => Some(AFTER_A_WAIT),
         wire::HoldCause::Exhausted => Some("since a quota for a day or longer is used up"),
         wire::HoldCause::Unpaid => Some("since the provider's billing refuses calls"),
     }
@@ -32,23 +34,25 @@ pub(super) fn reason_of_limit(limit: &str) -> Option<&'static str> {
 /// The longest hold of a target's provider accounts, and how to end them all.
 pub(in crate::ctl) fn provider_holds(target: &wire::Target) -> Option<String> {
     let accounts = target.provider_accounts.iter();
-    let held = Vec::from_iter(accounts.filter_map(|it| Some((it, reason(it.hold())?))));
-    let (longest, reason) = held.iter().max_by_key(|(it, _)| it.held_for_us)?;
-    let others = match held.len() - 1 {
+    let holds = Vec::from_iter(accounts.filter_map(|it| Some((it, reason(it.hold())?))));
+    let (longest, reason) = holds.iter().max_by_key(|(it, _)| it.held_for_us)?;
+    let others = match holds.len() - 1 {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let (left, whose) = (span(longest.held_for_us), subject(longest));
-    let advice = how_to_end(&target.name);
-    Some(format!(
-        "held for {left} {reason}: {whose}{others}; {advice}"
-    ))
+    let reason = format!("{reason}: {}{others}", subject(longest));
+    Some(held(&target.name, longest.held_for_us, &reason))
 }
 
 /// How long a target is held, and how to end that.
 pub(in crate::ctl) fn hold(target: &str, held_for_us: u64) -> String {
+    held(target, held_for_us, AFTER_A_WAIT)
+}
+
+/// The same with any [`reason`].
+pub(super) fn held(target: &str, held_for_us: u64, reason: &str) -> String {
     let (left, advice) = (span(held_for_us), how_to_end(target));
-    format!("held for {left} after a Retry-After; {advice}")
+    format!("held for {left} {reason}; {advice}")
 }
 
 /// Ends with a command that can be pasted into a shell.
