@@ -26,6 +26,13 @@ limit = [
   { name = "running", dimension = "requests", kind = "slots", cap = 8, ttl = "5m" },
   { name = "trial", each = "tenant", dimension = "requests", cap = 1, per = "1h", enforce = false }]
 """
+# A target for the panels about providers, and what its provider answers.
+FOLLOWS = """
+[[target]]
+name = "follows"
+provider = "openai"
+"""
+RESPONSE = "--status 200 --header x-ratelimit-limit-requests:600 --header x-ratelimit-remaining-requests:599"
 
 
 def test_every_alert_passes_a_test():
@@ -93,6 +100,9 @@ def test_panels_fill_and_a_lost_quorum_is_noticed(compose):
     for _ in range(2):
         ctl("admit quotas")
     compose("exec", "-T", "node1", "sh", "-c", "! weir ctl admit quotas --cost requests=9")
+    ctl("apply -f /dev/stdin", input=FOLLOWS)
+    grant = json.loads(ctl("admit follows --label model=m --output json"))
+    ctl(f"release follows {grant['grant']} {RESPONSE}")
     for panel in json.loads(DASHBOARD.read_text())["panels"]:
         print(title := panel["title"])
         for target in panel.get("targets", []):

@@ -145,15 +145,69 @@ groups:
           summary: "{{ $labels.instance }} cannot store its usage history"
           runbook: docs/operate/runbook.md#the-usage-history-is-incomplete
 
+      # A target that follows its provider finds unknown limits by a few 429s, so it has the next alert instead.
       - alert: WeirProviderThrottles
         expr: |
           sum by (job, target) (rate(weir_upstream_429_total[5m]))
           > 0.01 * sum by (job, target) (rate(weir_admit_decisions_total{outcome="admitted"}[5m]))
+          unless on (job, target) weir_provider_accounts
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Over 1 % of the calls to {{ $labels.target }} get a 429"
           runbook: docs/operate/runbook.md#a-policy-is-wrong
+
+      # The count keeps it silent where a single 429, or one probe a minute, is a large part of the calls.
+      - alert: WeirProviderKeepsThrottling
+        expr: |
+          sum by (job, target) (increase(weir_upstream_429_total[10m])) > 20
+          > 0.05 * sum by (job, target) (increase(weir_admit_decisions_total{outcome="admitted"}[10m]))
+          and on (job, target) weir_provider_accounts
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Over 5 % of the calls to {{ $labels.target }} get a 429, although it follows its provider"
+          runbook: docs/operate/runbook.md#a-provider-keeps-answering-429
+
+      # Billing holds all models of a provider. The wait outlasts the first probe.
+      - alert: WeirProviderUnpaid
+        expr: max by (job, target, provider) (weir_provider_held{cause="unpaid"}) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The billing of {{ $labels.provider }} refuses the calls of {{ $labels.target }}"
+          runbook: docs/operate/runbook.md#a-providers-quota-or-credit-is-used-up
+
+      - alert: WeirProviderExhausted
+        expr: max by (job, target, provider, model) (weir_provider_held{cause="exhausted"}) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.target }} has used up a quota of {{ $labels.model }} at {{ $labels.provider }}"
+          runbook: docs/operate/runbook.md#a-providers-quota-or-credit-is-used-up
+
+      - alert: WeirProviderOverloaded
+        expr: min by (job, target, provider, model) (weir_provider_backoff_ratio) <= 0.5
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.target }} calls {{ $labels.model }} at {{ $labels.provider }} at half its pace or less"
+          runbook: docs/operate/runbook.md#a-provider-is-overloaded
+
+      - alert: WeirReporterOutvoted
+        expr: max by (job, target, provider, model) (weir_provider_outvoted_seconds) >= 600
+        labels: {severity: warning}
+        annotations:
+          summary: "A worker of {{ $labels.target }} disagrees with the others about {{ $labels.model }} at {{ $labels.provider }}"
+          runbook: docs/operate/runbook.md#a-reporter-is-outvoted
+
+      - alert: WeirProviderAccountsFilling
+        expr: max by (job, target) (weir_provider_accounts) > 0.8 * 128
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.target }} follows over 80 % of the models that it can"
+          runbook: docs/operate/runbook.md#a-target-follows-too-many-models
 
       - alert: WeirTargetStalled
         expr: |

@@ -21,7 +21,7 @@ use weir_node::metrics::{ClosedConnection, Metrics};
 use weir_proto::v1::CallOutcome;
 
 /// The parts of the page, each with the beginnings of its metrics' names after `weir_`.
-const PARTS: [(&str, &[&str]); 10] = [
+const PARTS: [(&str, &[&str]); 11] = [
     (
         "calls",
         &[
@@ -43,6 +43,7 @@ const PARTS: [(&str, &[&str]); 10] = [
             "accounts", "blocked_", "booked_", "ledger_", "limit_", "shed_", "tenants_",
         ],
     ),
+    ("providers", &["provider_"]),
     ("regions", &["branch_", "lent_", "silent_", "starts_"]),
     ("members", &["feature_", "members", "replicas", "shards_"]),
     ("replication", &["batch_", "log_", "raft_"]),
@@ -149,6 +150,17 @@ async fn make_calls(cluster: &Cluster) {
     near.admit_wait(&call).await.unwrap_err();
 }
 
+/// A call whose response reports a limit, to a target that follows its provider.
+async fn follow_a_provider(cluster: &Cluster) {
+    let client = Client::new(Options::new(cluster.client_addresses())).unwrap();
+    let put = client.put_target("llm", parsed("provider = 'openai'"), None);
+    put.await.unwrap();
+    let admitted = ctl_json(cluster, &["admit", "llm", "--label=model=m"]).await;
+    let grant = admitted["grant"].as_str().unwrap();
+    let limit = "--header=x-ratelimit-limit-requests:600";
+    ctl_json(cluster, &["release", "llm", grant, "--status=200", limit]).await;
+}
+
 /// Scrapes a process with certificates, first while it waits to be invited, and then as a member.
 async fn add_a_process(cluster: &Cluster, seen: &mut Seen) {
     let (dir, host) = (
@@ -204,6 +216,7 @@ async fn the_page_has_every_metric() {
     let cluster = cluster.await.unwrap();
     cluster.settled(PATIENCE).await.unwrap();
     make_calls(&cluster).await;
+    follow_a_provider(&cluster).await;
     let mut seen = Seen::default();
     for (node, _) in cluster.nodes() {
         seen.add(&http(&cluster, node, "/metrics").await.2);

@@ -1,11 +1,12 @@
 //! Metrics that are read at scrape time: log positions of the groups, and queues, shares and free capacity of targets.
 //!
 //! They describe state that the node has anyway, so nothing has to update them on the path of a request, and a target that is
-//! removed takes its series with it. Those of scoped limits and ledgers are in `accounts`. Those of `members` and placement
-//! come from this node's copy of the catalog.
+//! removed takes its series with it. Those of scoped limits and ledgers are in `accounts`, and those of provider accounts
+//! in `providers`. Those of `members` and placement come from this node's copy of the catalog.
 
 mod accounts;
 mod members;
+mod providers;
 
 use crate::limits::METRIC_SERIES_MAX;
 use crate::request::shards::Shards;
@@ -140,10 +141,11 @@ struct Targets {
     lent: Vec<(DimensionLabels, u64)>,
     silent_loans: Vec<(TargetLabels, u64)>,
     accounts: accounts::Accounts,
+    providers: providers::Providers,
 }
 
 impl Targets {
-    fn add(&mut self, view: TargetView) {
+    fn add(&mut self, mut view: TargetView) {
         let target = label_value(view.name.as_str());
         let all = view.priorities.iter();
         let all = all.fold(0u64, |all, one| all.saturating_add(one.served_ns));
@@ -183,6 +185,10 @@ impl Targets {
         let silent = view.loans.iter().filter(is_silent).count();
         self.silent_loans
             .push((TargetLabels { target }, silent as u64));
+        if view.policy.provider.is_some() {
+            let accounts = std::mem::take(&mut view.provider_accounts);
+            self.providers.add(&view.name, accounts);
+        }
         self.accounts.add(view);
     }
 
@@ -228,6 +234,7 @@ impl Targets {
         for (labels, late) in &self.late {
             ConstCounter::new(*late).encode(metric.encode_family(labels)?)?;
         }
+        self.providers.encode(encoder)?;
         self.accounts.encode(encoder)
     }
 }
