@@ -14,7 +14,8 @@ A worker asks before each call to a rate-limited target, and reports afterwards 
 
     asyncio.run(main())
 
-`weir_client.sync` has the same for threads, gevent and eventlet. All times are in seconds.
+`weir_client.sync` has the same for threads, gevent and eventlet, and `weir_client.http` does it all for the requests of
+an SDK. All times are in seconds.
 """
 
 from ._answers import Cancellation, Deferral, Origin, Settlement, Stats
@@ -24,6 +25,7 @@ from ._call import Call
 from ._native import Ticket, __version__
 from ._outcome import Outcome, Throttled, outcome_of
 from ._quota import LimitLeft, Quota, Terms
+from ._response import Verdict
 from ._tokens import priced_usage_of, usage_of
 from .errors import (
     Conflict,
@@ -68,6 +70,7 @@ __all__ = [
     "Transport",
     "Turn",
     "Unavailable",
+    "Verdict",
     "WeirError",
     "WrongType",
     "__version__",

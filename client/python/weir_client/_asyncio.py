@@ -17,6 +17,7 @@ from ._names import Name
 from ._native import Ticket
 from ._outcome import Outcome
 from ._quota import Quota, TenantChanges, Terms, query_of, update_of
+from ._response import Verdict
 from ._trace import AskSpan, current_span, traceparent
 from ._use import Use
 from ._wait import in_task
@@ -53,12 +54,14 @@ class Client(BaseClient):
 
     @asynccontextmanager
     async def _admit(self, call: Call) -> AsyncIterator[Grant]:
+        with await self._grant(call) as grant:
+            yield grant
+
+    async def _grant(self, call: Call) -> Grant:
         with AskSpan(call) as span:
             for pause in self._pauses_until_started(call):
                 await asyncio.sleep(pause)
-            grant = Grant(self, call.target, await in_task(self._rust.admit(call, span.traceparent)), span)
-        with grant:
-            yield grant
+            return Grant(self, call.target, await in_task(self._rust.admit(call, span.traceparent)), span)
 
     async def try_admit(
         self, call: Call, ticket: Ticket | str | None = None, *, wait: float | timedelta = 0
@@ -166,6 +169,13 @@ class Grant(BaseGrant):
         `answer_within`. Raises `RuntimeError` before the grant has ended.
         """
         return price_of(await in_task(self._guard.price()))
+
+    async def verdict(self) -> Verdict:
+        """What the response of `report` means. Waits for the answer to the release; in an outage, goes by the status.
+
+        Raises `RuntimeError` unless `report` has ended the grant.
+        """
+        return Verdict(*await in_task(self._guard.verdict()))
 
     async def extend(self) -> float | None:
         """Keeps the grant of a long call. Returns the seconds until it expires; `None` if ended or ungated."""

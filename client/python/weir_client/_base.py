@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from os import PathLike
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 from . import _native, _process
 from ._answers import Deferral, Settlement, Stats
 from ._call import Call
 from ._limits import SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
-from ._outcome import Outcome, outcome_of
+from ._outcome import THROTTLED_STATUSES, Outcome, outcome_of
+from ._response import response_of, status_of
 from ._trace import AskSpan
 from ._use import Use, sendable, use_of
 from .errors import WrongType
@@ -29,6 +30,7 @@ Transport = Literal["session", "unary"]
 
 OK = Outcome("ok")
 FAILED = Outcome("failed")
+THROTTLED = Outcome("throttled")
 
 
 class BaseClient:
@@ -123,7 +125,7 @@ class BaseClient:
 
 class BaseGrant:
     outcome: Outcome | None = None
-    """How the call ended, once the grant is released."""
+    """How the call ended, once the grant is released. After `report`, by the status alone."""
 
     def __init__(self, client: BaseClient, target: str, guard: _native.Guard, span: AskSpan | None) -> None:
         self._client = client
@@ -202,6 +204,43 @@ class BaseGrant:
             used = None if actual is None else use_of(self._client._rust, self._target, actual, self.charged)
             self._guard.release(outcome, used)
             self.outcome = outcome
+            self._ended()
+
+    def report(
+        self,
+        status: int,
+        headers: Mapping[str, Any] | Iterable[tuple[Any, Any]] | None = None,
+        body: bytes | str | dict[str, Any] | list[Any] | None = None,
+        *,
+        partial: bool = False,
+        headers_after: float | timedelta | None = None,
+        actual: Use | None = None,
+    ) -> None:
+        """Ends the grant with the provider's response, from which the cluster learns outcome, use and limits.
+
+        Only the headers about limits, the usage and the start of an error leave this process. Like `release`, it does
+        not wait, and like `settle` it logs the values that it cannot use. `verdict` then tells what the response means.
+
+        Args:
+            status: The HTTP status, or 0 if the call was sent and no response came.
+            headers: As any HTTP library has them.
+            body: Without compression: JSON or server-sent events, or the parsed JSON.
+            partial: True if the body broke off. The call then counts for at least its estimate.
+            headers_after: The time from sending to the headers, which a policy with `slow_after` needs.
+            actual: Units that win over those in the body.
+
+        Raises:
+            Invalid: `status` is not an HTTP status.
+        """
+        status = status_of(status)
+        if not self._guard.released:
+            used = None if actual is None else use_of(self._client._rust, self._target, actual, self.charged)
+            self._report(status, response_of(self._target, status, headers, body, headers_after), not partial, used)
+
+    def _report(self, status: int, response: _native.Response, ended: bool, used: dict[str, int] | None = None) -> None:
+        if not self._guard.released:
+            self._guard.release_response(response, ended, used)
+            self.outcome = OK if 0 < status < 400 else THROTTLED if status in THROTTLED_STATUSES else FAILED
             self._ended()
 
     def detach(self) -> str | None:

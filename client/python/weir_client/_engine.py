@@ -18,6 +18,11 @@ Describe = Call | Callable[..., Call]
 """A call, or a function that makes one from the gated function's arguments. Its id is replaced by the engine's."""
 
 
+def id_of(key: object) -> str:
+    """The same for equal keys, in any process. The ids of engines can be longer than those of calls."""
+    return hashlib.blake2b(ascii(key).encode(), digest_size=16).hexdigest()
+
+
 @dataclass(frozen=True)
 class Deferred:
     """The function did not run."""
@@ -71,8 +76,7 @@ class Gated:
         call = self.call(*args, **kwargs) if callable(self.call) else self.call
         if not isinstance(call, Call):
             raise WrongType(f"call must be a Call or return one, not {type(call).__name__}", field="call")
-        # The ids of engines can be longer than those of calls.
-        return replace(call, id=hashlib.blake2b(ascii(key).encode(), digest_size=16).hexdigest())
+        return replace(call, id=id_of(key))
 
     def _settle(self, grant: BaseGrant, result: object) -> object:
         if self.actual is not None:

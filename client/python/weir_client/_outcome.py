@@ -9,9 +9,12 @@ from email.utils import mktime_tz, parsedate_tz
 from typing import Any, Literal
 
 from ._limits import RETRY_AFTER_MAX_S
+from .errors import WeirError
 
+REFUSAL = "weir_refusal"
+"""The extension of a transport's own response that holds its error."""
 # 529 is how some providers say that they are overloaded.
-_THROTTLED = (429, 529)
+THROTTLED_STATUSES = (429, 529)
 # Of httpx, requests, urllib3 and aiohttp. By name, so that none of them has to be installed.
 _NOT_CONNECTED = {"ConnectError", "ConnectTimeout", "PoolTimeout", "NewConnectionError", "ClientConnectorError"}
 # Exceptions looked at in one chain, which may be circular. An SDK over an HTTP library makes about five.
@@ -48,12 +51,15 @@ def outcome_of(error: BaseException) -> Outcome:
     Understands `Throttled` and the errors of urllib, requests, httpx, aiohttp and the SDKs built on them: status 429
     or 529 is `throttled`, a connection that was never made is `not_sent`. Everything else is `failed`.
     """
+    if refusal_of(error) is not None:
+        # Its status says nothing about the provider.
+        return Outcome("failed")
     for cause in _causes(error):
         if isinstance(cause, Throttled):
             return Outcome("throttled", cause.retry_after, cause.dimension)
         for response in (getattr(cause, "response", None), cause):
             status = getattr(response, "status_code", None) or getattr(response, "status", None)
-            if status in _THROTTLED:
+            if status in THROTTLED_STATUSES:
                 return Outcome("throttled", _retry_after(getattr(response, "headers", None)))
             if isinstance(status, int):
                 return Outcome("failed")
@@ -62,6 +68,16 @@ def outcome_of(error: BaseException) -> Outcome:
         ):
             return Outcome("not_sent")
     return Outcome("failed")
+
+
+def refusal_of(failure: object) -> WeirError | None:
+    """Why Weir did not admit a request, from its response or an SDK's exception. `None` if the provider answered."""
+    causes = _causes(failure) if isinstance(failure, BaseException) else ()
+    for response in (failure, *(getattr(cause, "response", None) for cause in causes)):
+        extensions = getattr(response, "extensions", None)
+        if isinstance(extensions, dict) and isinstance(error := extensions.get(REFUSAL), WeirError):
+            return error
+    return None
 
 
 def _causes(error: BaseException) -> Iterator[BaseException]:

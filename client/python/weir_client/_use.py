@@ -46,7 +46,7 @@ def use_of(client: _native.Client, target: str, actual: object, charged: Collect
     # `usage_of` names these whatever the policy counts, so they must not take the room of priced ones.
     for dimension, value in sorted(items, key=lambda it: isinstance(it[0], str) and it[0] in unchecked):
         if not _is_name(dimension):
-            _warn(target, f"a dimension that is not a str of 1 to {NAME_BYTES_MAX} printable bytes is ignored")
+            warn(target, f"a dimension that is not a str of 1 to {NAME_BYTES_MAX} printable bytes is ignored")
             continue
         if (units := _units(target, dimension, value)) is None:
             continue
@@ -56,7 +56,7 @@ def use_of(client: _native.Client, target: str, actual: object, charged: Collect
                 client.check_dimension(target, [dimension, *forms])
             if (room := room - 1) < 0:
                 if dimension not in unchecked:
-                    _warn(target, f"more than {DIMENSIONS_MAX} dimensions are named, so {dimension!r} is ignored")
+                    warn(target, f"more than {DIMENSIONS_MAX} dimensions are named, so {dimension!r} is ignored")
                 continue
         used[dimension] = units
     return used
@@ -67,13 +67,13 @@ def sendable(target: str, outcome: Outcome) -> Outcome:
     if not isinstance(outcome, Outcome) or (outcome.dimension is None and _is_plain_zero(outcome.retry_after)):
         return outcome
     given: object = outcome.retry_after
-    seconds = given.total_seconds() if isinstance(given, timedelta) else 0 if given is None else _number(given)
+    seconds = given.total_seconds() if isinstance(given, timedelta) else 0 if given is None else number_of(given)
     if seconds is None or seconds < 0:
-        _warn(target, "retry_after is not a number of seconds from 0, so it counts as absent")
+        warn(target, "retry_after is not a number of seconds from 0, so it counts as absent")
         seconds = 0
     dimension = outcome.dimension
     if dimension is not None and not _is_name(dimension):
-        _warn(target, "the dimension of a refusal is not a name, so it counts as absent")
+        warn(target, "the dimension of a refusal is not a name, so it counts as absent")
         dimension = None
     return replace(outcome, retry_after=float(min(seconds, RETRY_AFTER_MAX_S)), dimension=dimension)
 
@@ -86,7 +86,7 @@ def _items(target: str, actual: Any) -> list[tuple[Any, object]]:
     try:
         return [] if actual is None else [(dimension, value) for dimension, value in actual.items()]
     except Exception:
-        _warn(target, f"{type(actual).__name__} is not a mapping of dimensions to units, so the estimate stays")
+        warn(target, f"{type(actual).__name__} is not a mapping of dimensions to units, so the estimate stays")
         return []
 
 
@@ -94,24 +94,24 @@ def _units(target: str, dimension: str, value: object) -> int | None:
     """`None` if the estimate stays."""
     if type(value) is int and 0 <= value <= UNITS_MAX:
         return value
-    number = _number(value)
+    number = number_of(value)
     if number is None:
         what = "None" if value is None else f"not a finite number ({type(value).__name__})"
-        _warn(target, f"{dimension!r} is {what}, so its estimate stays")
+        warn(target, f"{dimension!r} is {what}, so its estimate stays")
         return None
     if not 0 <= number <= UNITS_MAX:
         # Cut to the largest that can be charged, a wrong number would stop the target for a whole period.
-        _warn(target, f"{dimension!r} is {'negative' if number < 0 else f'above {UNITS_MAX}'}, so its estimate stays")
+        warn(target, f"{dimension!r} is {'negative' if number < 0 else f'above {UNITS_MAX}'}, so its estimate stays")
         return None
     units = math.ceil(number)
     if units != number:
-        _warn(target, f"{dimension!r} is not a whole number, so it is rounded up")
+        warn(target, f"{dimension!r} is not a whole number, so it is rounded up")
     elif isinstance(value, str):
-        _warn(target, f"{dimension!r} is a str, which is read as a number")
+        warn(target, f"{dimension!r} is a str, which is read as a number")
     return units
 
 
-def _number(value: Any) -> float | None:
+def number_of(value: Any) -> float | None:
     """The value as a finite number. A float is exact for all units that can be charged."""
     try:
         if is_bool(value) or isinstance(value, bytes | bytearray):
@@ -131,7 +131,8 @@ def _is_name(value: object) -> bool:
     return is_text and len(value.encode()) <= NAME_BYTES_MAX
 
 
-def _warn(target: str, mistake: str) -> None:
+def warn(target: str, mistake: str) -> None:
+    """Logs a mistake, unless it was logged for this target before."""
     first = object()
     # `setdefault` is atomic, and unlike a lock it is safe across forks, signal handlers and monkey-patching.
     if len(_warned) < WARNINGS_MAX and _warned.setdefault((target, mistake), first) is first:

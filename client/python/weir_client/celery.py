@@ -6,9 +6,10 @@ import math
 import time
 import uuid
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, ParamSpec, TypeVar, cast
 
+from celery import Task as BaseTask
 from celery import current_task
 from celery.exceptions import Retry, TaskPredicate
 from celery.signals import task_received, task_revoked, worker_process_shutdown
@@ -16,13 +17,15 @@ from celery.utils.functional import maybe_list
 from celery.utils.quorum_queues import detect_quorum_queues
 from celery.worker import state
 
-from . import Throttled, _process, sync
-from ._engine import Deferred, Describe, Gated
+from . import Call, Deferral, Throttled, _process, sync
+from ._base import BaseClient, BaseGrant
+from ._engine import Deferred, Describe, Gated, id_of
 from ._measure import Measure
-from ._place import Place
+from ._place import Place, held_ticket
 from ._sleepers import Sleepers
+from ._slot import Ask, Slot, as_async, as_sync, current_slot, transport_clients
 
-__all__ = ["gated"]
+__all__ = ["Task", "gated"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -31,10 +34,14 @@ T = TypeVar("T")
 _PLACE = "weir_place"
 # The one that holds `Deferred.ticket`, with the number of the retry that it belongs to. Likewise.
 _TICKET = "weir_ticket"
+# The one that counts the runs that a transport has ended after a 429, in the same form. Likewise.
+_THROTTLES = "weir_throttles"
 # The attribute of a gated function that holds its client.
 _CLIENT = "_weir_client"
 # The shortest countdown of Celery's delayed delivery on quorum queues, which counts in whole seconds.
 _QUORUM_COUNTDOWN_MIN_S = 1.0
+# The longest countdown after a 429, as after a deferral: brokers deliver a task twice if a worker holds it too long.
+_COUNTDOWN_MAX_S = 60.0
 # Seconds between two looks for revoked sleepers, which stay in the worker's memory.
 _LOOK_EVERY_S = 0.25
 
@@ -64,7 +71,7 @@ def gated(
             try:
                 if task is None or task.request.is_eager:
                     return cast(T, _run_in_place(gate, args, kwargs))
-                result = gate.try_run((task.request.id, task.request.retries), _ticket_of(task), *args, **kwargs)
+                result = gate.try_run((task.request.id, task.request.retries), _header_of(task, _TICKET), *args, **kwargs)
             except Exception as error:
                 if task is not None and (throttled := _as_throttled(task, client, error)):
                     raise throttled from error
@@ -79,6 +86,64 @@ def gated(
     return decorate
 
 
+class Task(BaseTask):  # type: ignore[type-arg]
+    """The base of tasks that call through `weir_client.http`, and free their worker while their first call waits.
+
+    Give it to the app as `task_cls`, or to a task as `base`. Such a task is run again from its start, so what it does
+    before that call must be safe to repeat. Deferrals do not count against `max_retries`.
+    """
+
+    weir_wait: float = 0.5
+    """Seconds that the first call may wait in the worker. Like any attribute, it is an option of `app.task`."""
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        """Called by Celery."""
+        request = self.request
+        if request.called_directly or request.is_eager or hasattr(self.run, _CLIENT) or current_slot() is not None:
+            return super().__call__(*args, **kwargs)
+        slot = _TaskSlot(self)
+        with slot.running():
+            result = super().__call__(*args, **kwargs)
+        if isinstance(slot.left, Deferred):
+            raise _send_again(self, slot.client, slot.left, slot.throttles)
+        return result
+
+
+class _TaskSlot(Slot):
+    def __init__(self, task: Task) -> None:
+        super().__init__()
+        self._key, self._wait = (task.request.id, task.request.retries), task.weir_wait
+        self._ticket, throttles = _header_of(task, _TICKET), _header_of(task, _THROTTLES) or ""
+        self._place = Place.read((task.request.headers or {}).get(_PLACE))
+        self.throttles = int(throttles) if throttles.isdecimal() else 0
+        self.client: sync.Client | None = None
+
+    def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant:
+        call, ticket = self._call(client, ask)
+        return self._granted(call, as_sync(client).try_admit(call, ticket, wait=self._wait))
+
+    async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant:
+        call, ticket = self._call(client, ask)
+        return self._granted(call, await as_async(client).try_admit(call, ticket, wait=self._wait))
+
+    def _leave_if_long(self, ask: Ask, pause: float) -> None:
+        if pause > self._wait:
+            self.throttles += 1
+            self._leave(Deferred(min(pause, _COUNTDOWN_MAX_S), None, None))
+
+    def _call(self, client: BaseClient, ask: Ask) -> tuple[Call, str | None]:
+        """The cluster refuses an id that comes back with another cost, so a request that has changed gets a new one."""
+        self.client, ticket, self._ticket = as_sync(client), self._ticket, None
+        parts = [sorted(it.items()) if isinstance(it, Mapping) else it for it in ask]
+        call = replace(ask.call(), id=id_of((self._key, parts)))
+        return call, ticket if self._place is None or self._place.id == call.id else None
+
+    def _granted(self, call: Call, answer: BaseGrant | Deferral) -> BaseGrant:
+        if isinstance(answer, Deferral):
+            self._leave(Deferred(answer.retry_in, Place.of(call, answer), held_ticket(answer)))
+        return answer
+
+
 def _task_of(function: Callable[..., object]) -> Any:
     """The task that Celery is running, if it is this function. Sending another again would repeat its work."""
     task: Any = current_task
@@ -87,10 +152,10 @@ def _task_of(function: Callable[..., object]) -> Any:
     return task if inspect.unwrap(task.run) is inspect.unwrap(function) else None
 
 
-def _ticket_of(task: Any) -> str | None:
+def _header_of(task: Any, name: str) -> str | None:
     """A retry inherits the headers, but is another call."""
-    retries, _, ticket = str((task.request.headers or {}).get(_TICKET, "")).partition(" ")
-    return ticket if ticket and retries == str(task.request.retries) else None
+    retries, _, value = str((task.request.headers or {}).get(name, "")).partition(" ")
+    return value if value and retries == str(task.request.retries) else None
 
 
 def _run_in_place(gate: Gated, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
@@ -106,7 +171,7 @@ def _run_in_place(gate: Gated, args: tuple[Any, ...], kwargs: dict[str, Any]) ->
     return result
 
 
-def _send_again(task: Any, client: sync.Client, deferred: Deferred) -> Retry:
+def _send_again(task: Any, client: sync.Client | None, deferred: Deferred, throttles: int = 0) -> Retry:
     """What `Task.retry` does, without counting a retry."""
     countdown = deferred.retry_in
     if detect_quorum_queues(task.app, task.app.producer_pool.connections.connection.transport.driver_type)[0]:
@@ -117,11 +182,13 @@ def _send_again(task: Any, client: sync.Client, deferred: Deferred) -> Retry:
         headers[_PLACE] = deferred.place.text()
     if deferred.ticket is not None:
         headers[_TICKET] = f"{task.request.retries} {deferred.ticket}"
+    if throttles:
+        headers[_THROTTLES] = f"{task.request.retries} {throttles}"
     again.set(headers=headers)
     try:
         again.apply_async()
     except Exception:
-        if deferred.place is not None:
+        if deferred.place is not None and client is not None:
             deferred.place.give_up(client)
         raise
     return Retry(f"deferred by Weir for {countdown:.3f} s", sig=again)
@@ -163,9 +230,10 @@ _sleepers: Sleepers[_Sleeper] = Sleepers(lambda sleepers: filter(_Sleeper.is_rev
 
 def _watch(task: Any, header: object, sleeper: _Sleeper) -> None:
     """Runs in the worker's event loop, which must not wait for the cluster."""
-    client, place = getattr(task.run, _CLIENT, None), Place.read(header)
-    if client is not None and place is not None:
-        _sleepers.add(sleeper, client, place)
+    if (place := Place.read(header)) is None:
+        return
+    if (client := getattr(task.run, _CLIENT, None) or transport_clients.get(place.target)) is not None:
+        _sleepers.add(sleeper, as_sync(client), place)
 
 
 @task_received.connect

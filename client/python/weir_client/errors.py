@@ -51,12 +51,13 @@ class Rejected(WeirError):
     - `other`: a reason that this client does not know.
     """
 
-    cause: Literal["queue_max", "shed", "accounts_full"] | None = None
+    cause: Literal["queue_max", "shed", "accounts_full", "models_full"] | None = None
     """With `queue_full`, the rule that refused the call, unless the queue has as many calls as any can have:
 
     - `queue_max`: as many wait as the target, or `limit`, allows. The call would fit after `retry_in`.
     - `shed`: the call waited, and has lost its place to a newer one.
     - `accounts_full`: it needs a new account, and the target has as many as it can have.
+    - `models_full`: it is for a new pair of provider and model, and the target follows as many as it can.
     """
     limit: str = ""
     cap: int = 0

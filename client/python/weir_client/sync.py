@@ -16,6 +16,7 @@ from ._names import Name
 from ._native import Ticket
 from ._outcome import Outcome
 from ._quota import Quota, TenantChanges, Terms, query_of, update_of
+from ._response import Verdict
 from ._trace import AskSpan, current_span, traceparent
 from ._use import Use
 from ._wait import in_thread, sleep
@@ -54,12 +55,14 @@ class Client(BaseClient):
 
     @contextmanager
     def _admit(self, call: Call) -> Iterator[Grant]:
+        with self._grant(call) as grant:
+            yield grant
+
+    def _grant(self, call: Call) -> Grant:
         with AskSpan(call) as span:
             for pause in self._pauses_until_started(call):
                 sleep(pause)
-            grant = Grant(self, call.target, in_thread(self._rust.admit(call, span.traceparent)), span)
-        with grant:
-            yield grant
+            return Grant(self, call.target, in_thread(self._rust.admit(call, span.traceparent)), span)
 
     def try_admit(
         self, call: Call, ticket: Ticket | str | None = None, *, wait: float | timedelta = 0
@@ -161,6 +164,13 @@ class Grant(BaseGrant):
         `answer_within`. Raises `RuntimeError` before the grant has ended.
         """
         return price_of(in_thread(self._guard.price()))
+
+    def verdict(self) -> Verdict:
+        """What the response of `report` means. Waits for the answer to the release; in an outage, goes by the status.
+
+        Raises `RuntimeError` unless `report` has ended the grant.
+        """
+        return Verdict(*in_thread(self._guard.verdict()))
 
     def extend(self) -> float | None:
         """Keeps the grant of a long call. Returns the seconds until it expires; `None` if ended or ungated."""

@@ -5,7 +5,7 @@ from typing import Any
 
 from temporalio import activity
 from temporalio.exceptions import ApplicationError
-from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput
+from temporalio.worker import ActivityInboundInterceptor, ActivityOutboundInterceptor, ExecuteActivityInput
 
 from .._measure import Measure
 from ..errors import Invalid, WeirError, WrongType
@@ -15,6 +15,7 @@ from ._gate import Gate
 from ._limits import PAUSE_S, THROTTLES_MAX
 from ._line import Line
 from ._messages import Header
+from ._slot import ActivitySlot
 from ._usage import holding, settle_by
 
 GateOf = Gate | Callable[..., Gate]
@@ -27,15 +28,20 @@ class ActivityInbound(ActivityInboundInterceptor):
     ) -> None:
         super().__init__(next)
         self._line, self._gates, self._usage = line, gates, usage
+        self._slot: ActivitySlot | None = None
+
+    def init(self, outbound: ActivityOutboundInterceptor) -> None:
+        super().init(_Outbound(outbound, self))
 
     async def execute_activity(self, input: ExecuteActivityInput) -> Any:
         try:
-            attempt = self._attempt(input)
+            header = Header.read(input.headers)
+            attempt = self._attempt(input, header)
             grant = await self._line.admit(attempt) if attempt else None
         except WeirError as error:
             raise failure_of(error) from None
         if attempt is None or grant is None:
-            return await self.next.execute_activity(input)
+            return await self._without_gate(input, header)
         try:
             with holding(grant):
                 result = await self.next.execute_activity(input)
@@ -48,9 +54,23 @@ class ActivityInbound(ActivityInboundInterceptor):
                     raise attempt.sleep(pause, "the provider refused the call", throttled=True) from error
             raise
 
-    def _attempt(self, input: ExecuteActivityInput) -> Attempt | None:
+    async def _without_gate(self, input: ExecuteActivityInput, header: Header) -> Any:
+        """Runs an activity whose calls, if it makes any, are gated by a transport."""
+        slot = self._slot = ActivitySlot(self._line, header)
+        try:
+            with slot.running():
+                result = await self.next.execute_activity(input)
+        except Exception as error:
+            if (final := slot.final_error(error)) is not None:
+                raise failure_of(final) from error
+            raise
+        if isinstance(slot.left, ApplicationError):
+            raise slot.left
+        return result
+
+    def _attempt(self, input: ExecuteActivityInput, header: Header) -> Attempt | None:
         """`None` if the activity is not gated."""
-        header, name = Header.read(input.headers), activity.info().activity_type
+        name = activity.info().activity_type
         gate = header.gate or self._gates.get(name)
         if gate is None:
             return None
@@ -64,6 +84,19 @@ class ActivityInbound(ActivityInboundInterceptor):
         if not isinstance(gate, Gate):
             raise WrongType(f"the gate of {name} must be Gate, not {type(gate).__name__}", field="activities")
         return Attempt(gate, header)
+
+
+class _Outbound(ActivityOutboundInterceptor):
+    """Notes the activity's heartbeats, so that those of a waiting call repeat their details."""
+
+    def __init__(self, next: ActivityOutboundInterceptor, inbound: ActivityInbound) -> None:
+        super().__init__(next)
+        self._inbound = inbound
+
+    def heartbeat(self, *details: Any) -> None:
+        if self._inbound._slot is not None:
+            self._inbound._slot.details = details
+        super().heartbeat(*details)
 
 
 def _may_ask_again(attempt: Attempt, refusal: Exception) -> bool:

@@ -4,7 +4,7 @@ import hashlib
 import json
 import math
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
 from datetime import timedelta
 from typing import cast
@@ -25,16 +25,33 @@ _PRIORITY_KEY_DEFAULT = 3
 
 
 class Attempt:
-    """Made in the activity's context, when it starts. Times are seconds."""
+    """Made in the activity's context, when its call is asked for. Times are seconds."""
 
-    def __init__(self, gate: Gate, header: Header) -> None:
+    def __init__(
+        self,
+        gate: Gate,
+        header: Header,
+        *,
+        info: activity.Info | None = None,
+        began: float | None = None,
+        details: Callable[[], Sequence[object]] | None = None,
+    ) -> None:
+        """For a call from inside a running activity: when that began, and the details of its last heartbeat."""
         self.gate, self.header = gate, header
-        self.info = activity.info()
+        self.info = info or activity.info()
         self.place: Place | None = None
         """Its place in line, once it has one."""
         self.ticket = header.ticket
         """From `held_ticket`, for the next attempt."""
-        self._began = time.monotonic()
+        self._asked_at = time.monotonic()
+        self._began = self._asked_at if began is None else began
+        self._details = details or (lambda: self.info.heartbeat_details)
+
+    @property
+    def tenant(self) -> str:
+        if self.gate.tenant is not None:
+            return name_of(self.gate.tenant, "tenant")
+        return self.info.priority.fairness_key or self.header.fairness_key or "default"
 
     @property
     def priority_key(self) -> int:
@@ -49,13 +66,12 @@ class Attempt:
     def call(self, priority: str) -> Call:
         """The same in all attempts and workers, which is what keeps the place in line."""
         gate, info = self.gate, self.info
-        fairness_key = info.priority.fairness_key or self.header.fairness_key or "default"
         ids = [info.workflow_run_id or info.activity_run_id or "", info.activity_id]
         # The digest tells long ids apart, and calls for which a workflow uses one activity id again.
         digest = hashlib.sha256(json.dumps([ids, asdict(gate), priority], sort_keys=True).encode()).hexdigest()
         return Call(
             gate.target,
-            tenant=fairness_key if gate.tenant is None else name_of(gate.tenant, "tenant"),
+            tenant=self.tenant,
             priority=priority,
             cost=cast(Mapping[str, int], gate.cost),
             cost_max=cast(Mapping[str, int] | None, gate.cost_max),
@@ -65,6 +81,10 @@ class Attempt:
 
     def in_slot(self) -> float:
         return time.monotonic() - self._began
+
+    def in_line(self) -> float:
+        """The part of that since the call was asked for."""
+        return time.monotonic() - self._asked_at
 
     def age(self) -> float:
         """Since the workflow asked for the call."""
@@ -79,9 +99,9 @@ class Attempt:
         return min(_seconds(self.info.start_to_close_timeout), self.time_left() + self.in_slot())
 
     def heartbeat(self) -> None:
-        """Repeats the details of the last attempt, so that the activity's progress is kept."""
+        """Repeats the last details, so that the activity's progress is kept."""
         if self.info.heartbeat_timeout:
-            activity.heartbeat(*self.info.heartbeat_details)
+            activity.heartbeat(*self._details())
 
     def sleep(self, seconds: float, why: str, *, throttled: bool = False) -> ApplicationError:
         """The failure that frees the slot, and brings the activity back after this time."""

@@ -55,6 +55,8 @@ SLEEPING_RUNS_MAX = 100_000
 
 TARGETS_MAX = 10_000
 """Targets that a worker remembers: those of a full shard."""
+CLIENTS_MAX = 64
+"""Clients of transports for which it does so. A program has one, unless it makes one for each call."""
 PRIORITIES_FRESH_S = 30.0
 """How long the order of a policy's priorities is used before it is read again."""
 PRIORITIES_WAIT_S = 1.0

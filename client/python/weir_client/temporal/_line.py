@@ -1,6 +1,7 @@
 """Gets an attempt its grant, or sends it to sleep."""
 
 import asyncio
+import copy
 import random
 import shlex
 from collections import Counter
@@ -13,9 +14,11 @@ from temporalio.exceptions import ApplicationError
 
 from .._answers import Deferral
 from .._asyncio import Client, Grant, Turn
+from .._base import BaseClient
 from .._call import Call
 from .._native import Ticket
 from .._place import Place, held_ticket, is_turned_away
+from .._slot import as_async
 from ..errors import DeadlinePassed, Invalid, Rejected, Unavailable, WeirError
 from . import _limits as limits
 from ._attempt import Attempt
@@ -47,6 +50,20 @@ class Line:
         self.room = Counter({False: slots // 2, True: local_slots // 2})
         self.sleepers = Sleepers(client)
         self._target = lru_cache(limits.TARGETS_MAX)(partial(Target, client))
+        self.through = lru_cache(limits.CLIENTS_MAX)(self._through)
+        """The same line for a transport, which asks through a client of its own."""
+
+    def _through(self, client: BaseClient) -> "Line":
+        if client is self.client:
+            return self
+        line = copy.copy(self)
+        line.client = as_async(client)
+        line._target = lru_cache(limits.TARGETS_MAX)(partial(Target, line.client))
+        return line
+
+    async def priority(self, attempt: Attempt) -> str:
+        """That of the gate, or else the one for the task's key."""
+        return attempt.gate.priority or await self._target(attempt.gate.target).priority(attempt.priority_key)
 
     async def admit(self, attempt: Attempt) -> Grant:
         """Returns when the call must be sent.
@@ -55,11 +72,9 @@ class Line:
             ApplicationError: From `Attempt.sleep`.
             WeirError: The call cannot be made.
         """
-        target, priority = self._target(attempt.gate.target), attempt.gate.priority
         try:
-            if priority is None:
-                priority = await target.priority(attempt.priority_key)
-            return await _Wait(self, target, attempt, attempt.call(priority)).run()
+            call = attempt.call(await self.priority(attempt))
+            return await _Wait(self, self._target(call.target), attempt, call).run()
         except asyncio.CancelledError:
             if _is_handed_over():
                 raise attempt.sleep(0, "the worker shuts down") from None
@@ -87,7 +102,7 @@ class _Wait:
             if attempt.place is not None:
                 # Temporal lists no local activity as pending, so its absence there says nothing.
                 is_retry = not (attempt.header.workflow_sleeps or attempt.info.is_local)
-                sleepers.add(attempt.info, attempt.place, self._watch_s, is_retry=is_retry)
+                sleepers.add(self._line.client, attempt.info, attempt.place, self._watch_s, is_retry=is_retry)
             raise
         attempt.place = attempt.ticket = None
         sleepers.admitted(attempt.info, self._call.id)
@@ -162,7 +177,7 @@ class _Wait:
     async def _is_woken(self, turn: Turn, total_max: float) -> bool:
         near = asyncio.create_task(turn.near())
         try:
-            while (left := total_max - self._attempt.in_slot()) > 0:
+            while (left := total_max - self._attempt.in_line()) > 0:
                 if activity.is_cancelled() or activity.is_worker_shutdown():
                     raise asyncio.CancelledError
                 self._attempt.heartbeat()

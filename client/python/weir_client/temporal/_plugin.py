@@ -2,7 +2,7 @@
 
 import logging
 import numbers
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any
@@ -46,6 +46,7 @@ class WeirPlugin(SimplePlugin):
         cluster: Sequence[str] | Client,
         *,
         activities: Mapping[Any, GateOf] | None = None,
+        deferrable: Iterable[Any] = (),
         usage: Measure = usage_of,
         wait_in_place: float | timedelta = WAIT_IN_PLACE_S,
         outage_max: float | timedelta = OUTAGE_MAX_S,
@@ -56,6 +57,8 @@ class WeirPlugin(SimplePlugin):
             cluster: Addresses of nodes, or a client with options of its own.
             activities: Those to gate without a change to their workflows, by function or name. Each has a `Gate`, or a
                 function that makes one from the activity's arguments.
+            deferrable: Activities, by function or name, that call through `weir_client.http` and are to free their slots
+                although they are local or have `maximum_attempts`. Others do so anyway.
             usage: Reads the units that a call used from the activity's result.
             wait_in_place: The longest expected wait, in seconds, for which an activity keeps its slot. 0 to 31 days.
             outage_max: Seconds without a decision after which calls fail, unless the client's mode lets them through.
@@ -72,6 +75,7 @@ class WeirPlugin(SimplePlugin):
             raise WrongType(message, field="cluster")
         self.client = cluster if isinstance(cluster, Client) else Client(cluster)
         self._gates = {} if activities is None else _by_name(activities)
+        self._named = frozenset({*self._gates, *_names(deferrable)})
         self._usage = usage
         self._patience = Patience(_seconds("wait_in_place", wait_in_place), _seconds("outage_max", outage_max))
 
@@ -100,7 +104,7 @@ class WeirPlugin(SimplePlugin):
         """It is no error, because one plugin may serve workers with different activities."""
         names = [_name_of(function) for function in worker.config(active_config=True)["activities"]]
         # A worker of workflows alone gates nothing, and a dynamic activity answers to every name.
-        if names and None not in names and (unknown := sorted(self._gates.keys() - names)):
+        if names and None not in names and (unknown := sorted(self._named.difference(names))):
             _log.warning(
                 "WeirPlugin names the activities %s, but the worker of %r has only %s. "
                 "If a name is misspelt, its activity runs ungated",
@@ -116,20 +120,22 @@ class WeirPlugin(SimplePlugin):
         slots = config.get("max_concurrent_activities") or SLOTS_DEFAULT
         local_slots = config.get("max_concurrent_local_activities") or SLOTS_DEFAULT
         # Last, so that nothing comes between the grant and the activity's code.
-        return [*others, _Interceptor(Line(self.client, self._patience, slots, local_slots), self._gates, self._usage)]
+        line = Line(self.client, self._patience, slots, local_slots)
+        return [*others, _Interceptor(line, self._gates, self._named, self._usage)]
 
 
 @dataclass(frozen=True, eq=False)
 class _Interceptor(Interceptor):
     line: Line
     gates: Mapping[str, GateOf]
+    named: frozenset[str]
     usage: Measure
 
     def intercept_activity(self, next: ActivityInboundInterceptor) -> ActivityInboundInterceptor:
         return ActivityInbound(next, self.line, self.gates, self.usage)
 
     def workflow_interceptor_class(self, input: WorkflowInterceptorClassInput) -> type[WorkflowInbound]:
-        input.unsafe_extern_functions[IS_NAMED] = self.gates.__contains__
+        input.unsafe_extern_functions[IS_NAMED] = self.named.__contains__
         input.unsafe_extern_functions[ENDED] = self.line.sleepers.ended
         return WorkflowInbound
 
@@ -154,6 +160,17 @@ def _by_name(activities: Mapping[Any, GateOf]) -> dict[str, GateOf]:
             raise WrongType(f"activities: {name} needs a Gate or a function, not {gate!r}", field="activities")
         gates[name] = gate
     return gates
+
+
+def _names(activities: Iterable[Any]) -> list[str]:
+    if isinstance(activities, str) or not isinstance(activities, Iterable):
+        raise WrongType("deferrable must be a list of activities or their names", field="deferrable")
+    names = []
+    for key in activities:
+        if not (name := key if isinstance(key, str) else _name_of(key)):
+            raise Invalid(f"deferrable: {key!r} is neither an activity nor its name", field="deferrable")
+        names.append(name)
+    return names
 
 
 def _name_of(function: Callable[..., Any]) -> str | None:

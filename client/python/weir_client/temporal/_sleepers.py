@@ -60,6 +60,8 @@ class Sleepers:
 
     def __init__(self, client: Client) -> None:
         self._client = client
+        # By target, the one that last put a call to sleep. That of a transport need not be the plugin's.
+        self._clients: dict[str, Client] = {}
         # By run id, in the order in which they are checked.
         self._runs: dict[str, _Run] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -67,9 +69,11 @@ class Sleepers:
         self._cancels: set[asyncio.Task[bool]] = set()
         self._warned = False
 
-    def add(self, info: activity.Info, place: Place, watch_s: float, *, is_retry: bool) -> None:
+    def add(self, client: Client, info: activity.Info, place: Place, watch_s: float, *, is_retry: bool) -> None:
         """Notes that an activity goes to sleep with this place, and watches it for `watch_s` seconds."""
         run_id = _run_id(info)
+        if place.target in self._clients or len(self._clients) < limits.TARGETS_MAX:
+            self._clients[place.target] = client
         if run_id not in self._runs and len(self._runs) >= limits.SLEEPING_RUNS_MAX:
             del self._runs[next(iter(self._runs))]
         sleepers = self._runs.setdefault(run_id, _Run(info.workflow_id)).sleepers
@@ -129,7 +133,7 @@ class Sleepers:
         return sleeper.place
 
     def _give_up(self, place: Place) -> asyncio.Task[bool]:
-        cancel = asyncio.create_task(place.give_up_async(self._client))
+        cancel = asyncio.create_task(place.give_up_async(self._clients.get(place.target, self._client)))
         self._cancels.add(cancel)
         cancel.add_done_callback(self._cancels.discard)
         return cancel

@@ -30,7 +30,7 @@ Input = TypeVar("Input", StartActivityInput, StartLocalActivityInput)
 Handle = workflow.ActivityHandle[Any]
 
 IS_NAMED = "weir.is_named"
-"""The extern function that tells whether the plugin has a gate for an activity type."""
+"""The extern function that tells whether the plugin names an activity type."""
 ENDED = "weir.ended"
 """The extern function `Sleepers.ended`."""
 

@@ -1,0 +1,192 @@
+"""How a transport, deep inside an SDK, frees the slot of the engine's task that called it.
+
+The engine's adapter puts a `Slot` into the context of each run. To free it, the transport raises `Leave`, and the
+adapter has the task run again later. That repeats all that the task has done, so only a run that has no call under way
+or served may leave. While one call finds out whether it does, the run's other calls wait for the result.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import weakref
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping
+from concurrent.futures import Future
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import NamedTuple, NoReturn
+
+from . import _native, sync
+from ._asyncio import Client
+from ._base import BaseClient, BaseGrant
+from ._call import Call
+
+
+class Ask(NamedTuple):
+    """A `Call` whose tenant may still be left to an engine."""
+
+    target: str
+    tenant: str | None
+    priority: str | None
+    labels: Mapping[str, str]
+    cost: Mapping[str, int]
+    cost_max: Mapping[str, int] | None
+
+    def call(self, deadline: float | None = None) -> Call:
+        target, tenant, priority, labels, cost, cost_max = self
+        tenant = "default" if tenant is None else tenant
+        return Call(
+            target, tenant=tenant, priority=priority, labels=labels, cost=cost, cost_max=cost_max, deadline=deadline
+        )
+
+
+class Leave(BaseException):
+    """Ends a run that is to free its slot. SDKs would wrap an `Exception`, and programs would catch and retry it."""
+
+
+class Slot(ABC):
+    """One run of an engine's task. Its calls may come from any thread and event loop."""
+
+    may_leave = True
+    throttles = 0
+    """How many earlier runs have left after a 429."""
+
+    def __init__(self) -> None:
+        self.left: object = None
+        """What the adapter needs to run the task again, once the run has left."""
+        self._lock = threading.Lock()
+        self._deciding: Future[None] | None = None
+        self._sent = 0
+        self._has_ended = False
+
+    @abstractmethod
+    def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant:
+        """Waits only briefly."""
+
+    @abstractmethod
+    async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant: ...
+
+    @abstractmethod
+    def _leave_if_long(self, ask: Ask, pause: float) -> None:
+        """After a 429, for which the call must wait this many seconds."""
+
+    def _stay(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
+        return as_sync(client)._grant(ask.call(deadline))
+
+    async def _stay_async(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
+        return await as_async(client)._grant(ask.call(deadline))
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Around the task's code. If the run has left, whatever that code raises is swallowed: look at `left`."""
+        token = _current.set(self)
+        try:
+            yield
+        except BaseException as error:
+            if self.left is None or isinstance(error, KeyboardInterrupt | SystemExit | asyncio.CancelledError):
+                raise
+        finally:
+            self._has_ended = True
+            _current.reset(token)
+
+    def admit(self, client: BaseClient, ask: Ask, deadline: float | None) -> tuple[BaseGrant, bool]:
+        """The grant, and whether the wait was subject to `deadline`. Raises `Leave`, or as `Client.admit`."""
+        while isinstance(turn := self._claim(), Future):
+            turn.result()
+        with self._counting(turn):
+            return (self._admit_or_leave(client, ask) if turn else self._stay(client, ask, deadline)), not turn
+
+    async def admit_async(self, client: BaseClient, ask: Ask, deadline: float | None) -> tuple[BaseGrant, bool]:
+        """As `admit`."""
+        while isinstance(turn := self._claim(), Future):
+            await asyncio.wrap_future(turn)
+        with self._counting(turn):
+            admitted = self._admit_or_leave_async(client, ask) if turn else self._stay_async(client, ask, deadline)
+            return await admitted, not turn
+
+    def not_served(self) -> None:
+        """An admitted call has not reached the provider, or was refused by it: to repeat it costs nothing."""
+        with self._lock:
+            self._sent -= 1
+
+    def throttled(self, ask: Ask, pause: float) -> None:
+        """Raises `Leave` if the run is to spend this many seconds without its slot."""
+        with self._lock:
+            if self.may_leave and self._sent == 0 and self._deciding is None and not self._has_ended:
+                self._leave_if_long(ask, pause)
+
+    def _leave(self, left: object) -> NoReturn:
+        self.left = left
+        raise Leave("the task frees its slot while its call waits for Weir, and will run again")
+
+    def _claim(self) -> bool | Future[None]:
+        """True if this call decides whether the run leaves. While another one does, what to wait for."""
+        with self._lock:
+            if self.left is not None:
+                self._leave(self.left)
+            if self._deciding is not None:
+                return self._deciding
+            self._sent += 1
+            if self._sent > 1 or not self.may_leave or self._has_ended:
+                return False
+            self._deciding = Future()
+            # So that no waiter cancels it for the others.
+            self._deciding.set_running_or_notify_cancel()
+            return True
+
+    @contextmanager
+    def _counting(self, decides: bool) -> Iterator[None]:
+        try:
+            yield
+        except BaseException:
+            self.not_served()
+            raise
+        finally:
+            if decides:
+                with self._lock:
+                    deciding, self._deciding = self._deciding, None
+                if deciding is not None:
+                    deciding.set_result(None)
+
+
+_current: ContextVar[Slot | None] = ContextVar("weir_slot", default=None)
+
+transport_clients: weakref.WeakValueDictionary[str, BaseClient] = weakref.WeakValueDictionary()
+"""By target, for a worker that gives up the place of a task which another process has run."""
+
+
+def current_slot() -> Slot | None:
+    """`None` outside a run, and in tasks and threads that have outlived theirs."""
+    slot = _current.get()
+    return None if slot is None or slot._has_ended else slot
+
+
+class _View(BaseClient):
+    """Another way to wait for the same Rust client."""
+
+    def __init__(self, client: BaseClient) -> None:
+        vars(self).update(vars(client))
+        self._client = client
+
+    @property
+    def _rust(self) -> _native.Client:
+        return self._client._rust
+
+
+class _SyncView(_View, sync.Client):
+    pass
+
+
+class _AsyncView(_View, Client):
+    pass
+
+
+def as_sync(client: BaseClient) -> sync.Client:
+    """A client of either kind as one for threads."""
+    return client if isinstance(client, sync.Client) else _SyncView(client)
+
+
+def as_async(client: BaseClient) -> Client:
+    """A client of either kind as one for asyncio."""
+    return client if isinstance(client, Client) else _AsyncView(client)

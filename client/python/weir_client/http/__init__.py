@@ -1,0 +1,124 @@
+"""Gates an SDK, or any other user of httpx or httpx2, in one line: `OpenAI(http_client=http.client(weir, "llm"))`.
+
+Each request is estimated, waits in line, and is released with what its response says. A call that the provider
+throttles goes through the line again. A call that Weir does not admit gets a response in the shape of a provider's
+error, with `x-should-retry: false`, or the library's `PoolTimeout` if its time ran out while it waited.
+"""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING, Any
+
+from .._outcome import refusal_of
+from ._build import client_of, gate_of, transport_of
+from ._context import Cost, Fields, Said, saying
+from ._library import Library, library_of
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from typing_extensions import Unpack
+
+    from .. import Client, sync
+    from .._names import Name
+
+__all__ = ["async_client", "async_transport", "client", "context", "refusal_of", "transport"]
+
+
+def client(
+    weir: Client | sync.Client,
+    target: str,
+    *,
+    tenant: Name | None = None,
+    priority: str | None = None,
+    labels: Mapping[str, str] | None = None,
+    cost: Cost | None = None,
+    cost_max: Cost | None = None,
+    provider: str | None = None,
+    library: Library | None = None,
+    **options: Any,
+) -> Any:
+    """A `Client` of httpx or httpx2 whose requests are all gated, also through proxies and after redirects.
+
+    Args:
+        weir: A client of either kind.
+        target: The name of a target, usually one with a `provider` in its policy.
+        tenant: As in a `Call`. A `context` replaces this and the next four.
+        priority: Likewise.
+        labels: Added to `provider` and `model`, which are read from the request, or in their place.
+        cost: Units by dimension, or a function that makes them from the request. Replaces the estimate.
+        cost_max: Their upper bounds, in the same forms.
+        provider: The name of a profile, for a host that does not tell it, such as a gateway's.
+        library: `"httpx"` or `"httpx2"`. By default the one that the program's SDKs need.
+        options: For the library's client. Connections and redirects have the defaults of OpenAI's and Anthropic's SDKs.
+
+    Raises:
+        Invalid: An argument has the wrong type, or the SDKs need different libraries and none is chosen.
+        ModuleNotFoundError: The library is not installed.
+    """
+    fields = {"tenant": tenant, "priority": priority, "labels": labels, "cost": cost, "cost_max": cost_max}
+    gate = gate_of(library_of(library, options.values()), weir, target, provider, fields)
+    return client_of(gate, options, asynchronous=False)
+
+
+def async_client(
+    weir: Client | sync.Client,
+    target: str,
+    *,
+    tenant: Name | None = None,
+    priority: str | None = None,
+    labels: Mapping[str, str] | None = None,
+    cost: Cost | None = None,
+    cost_max: Cost | None = None,
+    provider: str | None = None,
+    library: Library | None = None,
+    **options: Any,
+) -> Any:
+    """As `client`, but an `AsyncClient`, for asyncio."""
+    fields = {"tenant": tenant, "priority": priority, "labels": labels, "cost": cost, "cost_max": cost_max}
+    gate = gate_of(library_of(library, options.values()), weir, target, provider, fields)
+    return client_of(gate, options, asynchronous=True)
+
+
+def transport(
+    weir: Client | sync.Client,
+    target: str,
+    inner: Any = None,
+    *,
+    provider: str | None = None,
+    library: Library | None = None,
+    **fields: Unpack[Fields],
+) -> Any:
+    """A `BaseTransport` that gates the requests to `inner`, by default a new `HTTPTransport`. Else as `client`.
+
+    A client that is given a transport ignores the environment's proxies, and its `proxy` and `mounts` bypass it.
+    """
+    gate = gate_of(library_of(library, [inner]), weir, target, provider, fields)
+    return transport_of(gate, inner, asynchronous=False)
+
+
+def async_transport(
+    weir: Client | sync.Client,
+    target: str,
+    inner: Any = None,
+    *,
+    provider: str | None = None,
+    library: Library | None = None,
+    **fields: Unpack[Fields],
+) -> Any:
+    """As `transport`, but an `AsyncBaseTransport`, for asyncio."""
+    gate = gate_of(library_of(library, [inner]), weir, target, provider, fields)
+    return transport_of(gate, inner, asynchronous=True)
+
+
+def context(**fields: Unpack[Fields]) -> AbstractContextManager[None]:
+    """A block whose requests have this `tenant`, `priority`, `cost` or `cost_max`, and these further `labels`.
+
+    It holds for the thread or task that enters it, and for the tasks started inside. It wins over outer blocks and
+    over the arguments of clients.
+
+    Raises:
+        WrongType: An argument is unknown or has the wrong type.
+    """
+    return saying(Said.of(fields))

@@ -1,0 +1,169 @@
+"""Shows a response's body to the scanner as its reader gets it, and releases the grant when it ends."""
+
+import threading
+import time
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import suppress
+from typing import Any
+
+from .. import _native
+from .._base import BaseGrant
+from .._wait import in_thread
+from ..errors import WeirError
+from ._limits import DECODE_BYTES, ERROR_BYTES_MAX, EXTEND_EVERY_S
+
+
+class Decoder:
+    """Stands in for the decoder of a compressed response, so that one decoding serves the reader and the scanner.
+
+    The response stays as it was sent, for readers of its raw bytes. Neither library has a public way to do that.
+    """
+
+    def __init__(self, response: Any, scanner: _native.Response) -> None:
+        self._decoder, self._scanner = response._get_content_decoder(), scanner
+        self.is_used = False
+
+    def decode(self, data: bytes) -> Iterable[bytes] | bytes:
+        self.is_used = True
+        return self._scanned(self._decoder.decode(data))
+
+    def flush(self) -> Iterable[bytes] | bytes:
+        return self._scanned(self._decoder.flush())
+
+    def scan(self, data: bytes) -> None:
+        """For bytes that no reader has decoded. If they are damaged, that is for their reader to find."""
+        with suppress(Exception):
+            for at in range(0, len(data), DECODE_BYTES):
+                if not isinstance(decoded := self._scanned(self._decoder.decode(data[at : at + DECODE_BYTES])), bytes):
+                    for _ in decoded:
+                        pass
+
+    def _scanned(self, decoded: Iterable[bytes] | bytes) -> Iterable[bytes] | bytes:
+        # httpx returns bytes, and httpx2 yields them.
+        if isinstance(decoded, bytes):
+            self._scanner.feed(decoded)
+            return decoded
+        return self._each(decoded)
+
+    def _each(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
+        for chunk in chunks:
+            self._scanner.feed(chunk)
+            yield chunk
+
+
+class Body:
+    """The stream of a response, for both kinds of client. It must be mixed with the library's class of streams."""
+
+    def __init__(self, response: Any, grant: BaseGrant, scanner: _native.Response) -> None:
+        self._grant: BaseGrant | None = grant
+        self._stream, self._scanner, self._status = response.stream, scanner, response.status_code
+        self._extend_at = time.monotonic() + EXTEND_EVERY_S
+        self._ahead: list[bytes] = []
+        self._rest: Any = None
+        self._is_closed = False
+        self._decoder: Decoder | None = None
+        if "content-encoding" in response.headers:
+            # The library raises the same error again when the body is read.
+            with suppress(Exception):
+                self._decoder = response._decoder = Decoder(response, scanner)
+
+    def __del__(self) -> None:
+        self._release(ended=False)
+
+    def __iter__(self) -> Iterator[bytes]:
+        try:
+            yield from self._ahead
+            for chunk in self._stream if self._rest is None else self._rest:
+                self._arrived(chunk)
+                yield chunk
+                self._passed(chunk)
+            self._release(ended=True)
+        finally:
+            self._release(ended=False)
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        chunks = aiter(self._stream) if self._rest is None else self._rest
+        try:
+            for chunk in self._ahead:
+                yield chunk
+            async for chunk in chunks:
+                self._arrived(chunk)
+                yield chunk
+                self._passed(chunk)
+            self._release(ended=True)
+        finally:
+            self._release(ended=False)
+            # Or the event loop would have to, once the generator is collected.
+            if hasattr(chunks, "aclose"):
+                await chunks.aclose()
+
+    def close(self) -> None:
+        self._release(ended=False)
+        if not self._is_closed:
+            self._stream.close()
+            self._is_closed = True
+
+    async def aclose(self) -> None:
+        self._release(ended=False)
+        if not self._is_closed:
+            await self._stream.aclose()
+            self._is_closed = True
+
+    def read_error(self, response: Any) -> bool:
+        """Reads ahead and releases the grant. True if that was the whole body, and its connection is free."""
+        self._rest, room = iter(self._stream), ERROR_BYTES_MAX
+        for chunk in self._rest:
+            if (room := room - self._keep(chunk)) < 0:
+                break
+        self._error_read(response, ended=room >= 0)
+        if room >= 0:
+            self.close()
+        return room >= 0
+
+    async def read_error_async(self, response: Any) -> bool:
+        """As `read_error`."""
+        self._rest, room = aiter(self._stream), ERROR_BYTES_MAX
+        async for chunk in self._rest:
+            if (room := room - self._keep(chunk)) < 0:
+                break
+        self._error_read(response, ended=room >= 0)
+        if room >= 0:
+            await self.aclose()
+        return room >= 0
+
+    def _keep(self, chunk: bytes) -> int:
+        if chunk:
+            self._ahead.append(chunk)
+            self._arrived(chunk)
+            self._passed(chunk)
+        return len(chunk)
+
+    def _error_read(self, response: Any, *, ended: bool) -> None:
+        self._release(ended=ended)
+        if self._decoder is not None:
+            # The caller decodes from the start.
+            self._decoder = None
+            del response._decoder
+
+    def _arrived(self, chunk: bytes) -> None:
+        if self._decoder is None:
+            self._scanner.feed(chunk if type(chunk) is bytes else bytes(chunk))
+        if time.monotonic() > self._extend_at and self._grant is not None:
+            self._extend_at = time.monotonic() + EXTEND_EVERY_S
+            # In a thread of its own, so that no chunk waits for the cluster.
+            with suppress(RuntimeError):
+                threading.Thread(target=_extend, args=[self._grant], name="weir-extend", daemon=True).start()
+
+    def _passed(self, chunk: bytes) -> None:
+        if self._decoder is not None and not self._decoder.is_used:
+            self._decoder.scan(chunk)
+
+    def _release(self, *, ended: bool) -> None:
+        grant, self._grant = self._grant, None
+        if grant is not None:
+            grant._report(self._status, self._scanner, ended)
+
+
+def _extend(grant: BaseGrant) -> None:
+    with suppress(WeirError):
+        in_thread(grant._guard.extend())

@@ -1,0 +1,95 @@
+"""Makes clients and transports whose classes derive from those of the chosen library."""
+
+import socket
+from collections.abc import Mapping
+from functools import cache
+from typing import Any
+
+from .._base import BaseClient
+from .._slot import transport_clients
+from ..errors import WrongType
+from ._body import Body
+from ._context import Said
+from ._exchange import Gate
+from ._limits import CONNECTIONS_MAX, IDLE_CONNECTIONS_MAX, KEEPALIVE
+from ._transport import AsyncTransport, Transport
+
+_SOCKET_OPTIONS = [
+    (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
+    *((socket.IPPROTO_TCP, getattr(socket, name), value) for name, value in KEEPALIVE.items() if hasattr(socket, name)),
+]
+
+
+def gate_of(library: Any, weir: object, target: object, provider: object, fields: Mapping[str, Any]) -> Gate:
+    """Raises `WrongType`."""
+    if not isinstance(weir, BaseClient):
+        raise WrongType(f"weir must be a weir_client.Client or a sync.Client, not {type(weir).__name__}", field="weir")
+    if not isinstance(target, str):
+        raise WrongType(f"target must be a str, not {type(target).__name__}", field="target")
+    if not isinstance(provider, str | None):
+        raise WrongType(f"provider must be a str, not {type(provider).__name__}", field="provider")
+    transport_clients[target] = weir
+    body = _mixed(Body, library.SyncByteStream, library.AsyncByteStream)
+    return Gate(weir, target, provider, Said.of(fields), library, body)
+
+
+def transport_of(gate: Gate, inner: Any, *, asynchronous: bool) -> Any:
+    """Gates `inner`, or else a new transport of the library."""
+    library = gate.library
+    own, base = (AsyncTransport, library.AsyncBaseTransport) if asynchronous else (Transport, library.BaseTransport)
+    if inner is None:
+        inner = _connections(library, asynchronous, {"limits": _limits(library)})
+    if not hasattr(inner, "handle_async_request" if asynchronous else "handle_request"):
+        message = f"transport must be a {library.__name__}.{base.__name__}, not {type(inner).__name__}"
+        raise WrongType(message, field="transport")
+    return _mixed(own, base)(gate, inner)
+
+
+def client_of(gate: Gate, options: dict[str, Any], *, asynchronous: bool) -> Any:
+    """The timeout stays the library's default, for which SDKs put their own."""
+    library = gate.library
+    options = {"limits": _limits(library), "follow_redirects": True, **options}
+    if mounts := options.get("mounts"):
+        options["mounts"] = {
+            pattern: inner and transport_of(gate, inner, asynchronous=asynchronous) for pattern, inner in mounts.items()
+        }
+    return _mixed(_Client, library.AsyncClient if asynchronous else library.Client)(gate, asynchronous, options)
+
+
+class _Client:
+    """Gates the transports that a client makes for itself. Given one instead, it would ignore the environment's proxies.
+
+    A release of the library that no longer called these methods would send calls ungated, so that is checked.
+    """
+
+    def __init__(self, gate: Gate, asynchronous: bool, options: Mapping[str, Any]) -> None:
+        self._weir = gate, asynchronous
+        super().__init__(**options)
+        made = [getattr(self, "_transport", None), *filter(None, getattr(self, "_mounts", {}).values())]
+        if not all(isinstance(it, Transport | AsyncTransport) for it in made):
+            name = gate.library.__name__
+            raise RuntimeError(f"this version of {name} is unknown to Weir: give its client an http.transport instead")
+
+    def _init_transport(self, transport: Any = None, app: None = None, **options: Any) -> Any:
+        gate, asynchronous = self._weir
+        if app is not None:
+            raise WrongType("app cannot be gated: give an ASGI or WSGI transport instead", field="app")
+        inner = _connections(gate.library, asynchronous, options) if transport is None else transport
+        return transport_of(gate, inner, asynchronous=asynchronous)
+
+    def _init_proxy_transport(self, proxy: Any, **options: Any) -> Any:
+        return self._init_transport(proxy=proxy, **options)
+
+
+def _limits(library: Any) -> Any:
+    return library.Limits(max_connections=CONNECTIONS_MAX, max_keepalive_connections=IDLE_CONNECTIONS_MAX)
+
+
+def _connections(library: Any, asynchronous: bool, options: Mapping[str, Any]) -> Any:
+    kind = library.AsyncHTTPTransport if asynchronous else library.HTTPTransport
+    return kind(**options, socket_options=_SOCKET_OPTIONS)
+
+
+@cache
+def _mixed(own: type, *bases: type) -> Any:
+    return type(f"Gated{bases[0].__name__}", (own, *bases), {"__module__": __package__})

@@ -1,0 +1,78 @@
+"""What is said about calls: by the arguments of a client, and by the blocks around a request."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from typing import Any, NamedTuple, TypedDict
+
+from .._names import Name, name_of
+from ..errors import WrongType
+
+Cost = Mapping[str, int] | Callable[[Any], Mapping[str, int]]
+"""Units by dimension, or a function that makes them from the request."""
+
+
+class Fields(TypedDict, total=False):
+    """The keyword arguments of `context`."""
+
+    tenant: Name | None
+    priority: str | None
+    labels: Mapping[str, str] | None
+    cost: Cost | None
+    cost_max: Cost | None
+
+
+class Said(NamedTuple):
+    """`Fields` whose types are checked. Their values are checked when a call is asked for."""
+
+    tenant: str | None = None
+    priority: str | None = None
+    labels: Mapping[str, str] | None = None
+    cost: Cost | None = None
+    cost_max: Cost | None = None
+
+    @classmethod
+    def of(cls, fields: Mapping[str, Any]) -> Said:
+        if unknown := sorted(fields.keys() - cls._fields):
+            message = f"there is no argument {unknown[0]!r}; calls have {', '.join(cls._fields)}"
+            raise WrongType(message, field=unknown[0])
+        tenant, priority, labels, cost, cost_max = map(fields.get, cls._fields)
+        _expect("priority", priority, isinstance(priority, str), "a str")
+        is_text = isinstance(labels, Mapping) and all(isinstance(it, str) for pair in labels.items() for it in pair)
+        _expect("labels", labels, is_text, "a mapping of str to str")
+        for name, units in (("cost", cost), ("cost_max", cost_max)):
+            _expect(name, units, isinstance(units, Mapping) or callable(units), "a mapping or a function")
+        tenant = None if tenant is None else name_of(tenant, "tenant")
+        return cls(tenant, priority, dict(labels) if labels else None, cost, cost_max)
+
+    def over(self, outer: Said) -> Said:
+        """With what `outer` says and this does not. An upper bound belongs to the cost that it was given with."""
+        return Said(
+            outer.tenant if self.tenant is None else self.tenant,
+            outer.priority if self.priority is None else self.priority,
+            {**outer.labels, **self.labels} if outer.labels and self.labels else self.labels or outer.labels,
+            outer.cost if self.cost is None else self.cost,
+            outer.cost_max if self.cost is None and self.cost_max is None else self.cost_max,
+        )
+
+
+said: ContextVar[Said | None] = ContextVar("weir_said", default=None)
+
+
+@contextmanager
+def saying(inner: Said) -> Iterator[None]:
+    outer = said.get()
+    token = said.set(inner if outer is None else inner.over(outer))
+    try:
+        yield
+    finally:
+        # A generator that was abandoned inside the block is closed in another context, which has nothing to undo.
+        with suppress(ValueError):
+            said.reset(token)
+
+
+def _expect(field: str, value: object, is_right: bool, what: str) -> None:
+    if value is not None and not is_right:
+        raise WrongType(f"{field} must be {what}, not {value!r:.80}", field=field)

@@ -1,0 +1,137 @@
+"""One request and its tries: all that does not wait, and so is the same for threads and for asyncio."""
+
+import random
+import time
+from dataclasses import dataclass
+from typing import Any
+
+from .. import _native
+from .._base import BaseClient, BaseGrant
+from .._slot import Ask, current_slot
+from ..errors import DeadlinePassed, WeirError
+from ._body import Body
+from ._context import Said, said
+from ._limits import PAUSE_S, READ_MIN_S, RETRIES_MAX, WAIT_IGNORED_S
+from ._refusal import refusal
+
+# Of the libraries' errors, those that come before any byte of the request has left.
+_NOT_SENT = ("ConnectError", "ConnectTimeout", "PoolTimeout", "ProxyError", "UnsupportedProtocol")
+
+
+@dataclass(frozen=True, slots=True)
+class Gate:
+    """What the requests of one client share."""
+
+    client: BaseClient
+    target: str
+    provider: str | None
+    said: Said
+    library: Any
+    body: type[Body]
+
+
+class Exchange:
+    """Made in the caller's context. Times are seconds."""
+
+    def __init__(self, gate: Gate, request: Any) -> None:
+        self._gate, self._request = gate, request
+        self._began = self._sent_at = time.monotonic()
+        self._timeouts = request.extensions.get("timeout")
+        self._timeout: float | None = self._timeouts.get("read") if self._timeouts else None
+        self._is_repeatable = isinstance(request.stream, gate.library.ByteStream)
+        self._throttled: Any = None
+        self.slot = current_slot()
+        self._retries = 0 if self.slot is None else self.slot.throttles
+        self.ask = self._estimate()
+
+    def _estimate(self) -> Ask:
+        gate, request, inner = self._gate, self._request, said.get()
+        tenant, priority, own_labels, own_cost, own_max = gate.said if inner is None else inner.over(gate.said)
+        url, body = request.url, request.read() if self._is_repeatable else b""
+        labels, cost, cost_max = _native.estimate(url.netloc.decode("ascii"), url.raw_path, body, gate.provider)
+        if own_labels:
+            labels.update(own_labels)
+        self._is_estimated = own_cost is None
+        if own_cost is None and own_max is None:
+            return Ask(gate.target, tenant, priority, labels, cost, cost_max)
+        least, most = (it(request) if callable(it) else it for it in (cost if own_cost is None else own_cost, own_max))
+        return Ask(gate.target, tenant, priority, labels, least or {}, most)
+
+    def time_left(self) -> float | None:
+        """Of the request's timeout."""
+        if self._timeout is None:
+            return None
+        return max(self._timeout - (time.monotonic() - self._began), READ_MIN_S)
+
+    def restart_timeout(self) -> None:
+        """The wait so far was the engine's, which has timeouts of its own."""
+        self._began = time.monotonic()
+
+    def refused(self, error: WeirError) -> Any:
+        """The response to a call that was not admitted. Raises the library's timeout if its time ran out in line."""
+        if self._throttled is not None:
+            return _final(self._throttled)
+        gate = self._gate
+        if isinstance(error, DeadlinePassed) and error.field == "deadline":
+            message = f"Weir did not admit the call to {gate.target} within the request's timeout of {self._timeout} s"
+            raise gate.library.PoolTimeout(message, request=self._request) from error
+        return refusal(gate.library, gate.target, error, is_estimated=self._is_estimated)
+
+    def sending(self) -> None:
+        """The headers of the response get the time that the wait has left."""
+        self._sent_at = time.monotonic()
+        if self._sent_at - self._began > WAIT_IGNORED_S and self._timeout is not None:
+            self._request.extensions["timeout"] = {**self._timeouts, "read": self.time_left()}
+
+    def _sent(self) -> None:
+        if self._timeout is not None:
+            self._request.extensions["timeout"] = self._timeouts
+
+    def failed(self, grant: BaseGrant, error: BaseException) -> None:
+        """No response came."""
+        self._sent()
+        if isinstance(error, tuple(getattr(self._gate.library, name) for name in _NOT_SENT)):
+            grant.not_sent()
+            if self.slot is not None:
+                self.slot.not_served()
+        else:
+            grant._report(0, _native.Response(0, [], 0.0), False)
+
+    def answered(self, grant: BaseGrant, response: Any) -> Body | None:
+        """Hands the grant to the response's body. `None` if that was read before, and the grant is released."""
+        self._sent()
+        scanner = _native.Response(response.status_code, response.headers.raw, time.monotonic() - self._sent_at)
+        if response.is_stream_consumed:
+            scanner.feed(getattr(response, "_content", b""))
+            grant._report(response.status_code, scanner, True)
+            return None
+        body = response.stream = self._gate.body(response, grant, scanner)
+        return body
+
+    def pause_after(self, response: Any, verdict: str, retry_in: float, *, is_whole: bool) -> float | None:
+        """How long to wait before the call joins the line again. `None` if the caller gets this error."""
+        if verdict in ("exhausted", "too_large"):
+            _final(response)
+        if verdict != "throttled":
+            return None
+        if self.slot is not None:
+            self.slot.not_served()
+        if not (self._is_repeatable and is_whole):
+            # An SDK may know how to send its upload again.
+            return None
+        # The line alone would not do: in an outage, or on one worker's word, the cluster holds nothing.
+        pause = retry_in or PAUSE_S * 2**self._retries * random.uniform(0.5, 1)
+        self._retries += 1
+        if self._retries <= RETRIES_MAX and self.slot is not None:
+            self.slot.throttled(self.ask, pause)
+        if self._retries > RETRIES_MAX or ((left := self.time_left()) is not None and pause >= left):
+            _final(response)
+            return None
+        self._throttled = response
+        return pause
+
+
+def _final(response: Any) -> Any:
+    """Keeps an SDK from sleeping and trying again."""
+    response.headers["x-should-retry"] = "false"
+    return response

@@ -1,0 +1,22 @@
+"""The bounds of the transports, with their units and reasons."""
+
+RETRIES_MAX = 3
+"""How often a throttled call is sent again. A provider that still refuses it has a reason that Weir cannot see."""
+PAUSE_S = 0.25
+"""Before the first of these retries if the provider names no wait. It doubles, and up to half of it is left out."""
+ERROR_BYTES_MAX = 64 * 1024
+"""Of an error's body as it was sent, read before the verdict is asked for. The caller gets the rest as it comes."""
+DECODE_BYTES = 1024
+"""Compressed bytes that are decoded at a time for nobody but the scanner: gzip makes at most a megabyte of them."""
+EXTEND_EVERY_S = 180.0
+"""How often a stream extends its grant, which lasts ten minutes at least: two tries may fail."""
+WAIT_IGNORED_S = 0.05
+"""A wait up to this long is not taken from the request's timeout: it is the time of one ask."""
+READ_MIN_S = 0.001
+"""What is left of a timeout at least. To a socket, zero means something else."""
+
+CONNECTIONS_MAX = 1000
+IDLE_CONNECTIONS_MAX = 100
+"""The defaults of OpenAI's and Anthropic's SDKs. Those of httpx would keep admitted calls waiting for a connection."""
+KEEPALIVE = {"TCP_KEEPIDLE": 60, "TCP_KEEPINTVL": 60, "TCP_KEEPCNT": 5}
+"""Seconds, seconds and probes, as in Anthropic's SDK. Gateways drop a connection that is silent while a model works."""

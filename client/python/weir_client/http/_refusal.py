@@ -1,0 +1,36 @@
+"""Weir's own errors as responses. An SDK would call an exception a connection error, and try again."""
+
+import math
+from typing import Any
+
+from .._outcome import REFUSAL
+from ..errors import Denied, Invalid, Rejected, TargetUnknown, WeirError
+
+# The status, and the type as Anthropic names it. OpenAI's SDK goes by the status alone.
+_KINDS: list[tuple[type[WeirError], int, str]] = [
+    (Rejected, 429, "rate_limit_error"),
+    (Invalid, 400, "invalid_request_error"),
+    (TargetUnknown, 400, "invalid_request_error"),
+    (Denied, 403, "permission_error"),
+    (WeirError, 503, "api_error"),
+]
+
+
+def refusal(library: Any, target: str, error: WeirError, *, is_estimated: bool) -> Any:
+    """A response whose body has the fields of both OpenAI's and Anthropic's errors."""
+    status, kind = next((status, kind) for of, status, kind in _KINDS if isinstance(error, of))
+    headers = {"x-should-retry": "false", "x-weir-reason": error.reason}
+    if error.retry_in:
+        headers["retry-after"] = str(math.ceil(error.retry_in))
+    message = f"Weir did not admit the call to {target}: {error}{_remedy(error, is_estimated)}"
+    body = {"type": "error", "error": {"type": kind, "code": f"weir_{error.reason}", "message": message, "param": None}}
+    return library.Response(status, headers=headers, json=body, extensions={REFUSAL: error})
+
+
+def _remedy(error: WeirError, is_estimated: bool) -> str:
+    if isinstance(error, Rejected) and error.reason == "deadline":
+        limit = f"The limit {error.limit!r} has" if error.limit else "There is"
+        return f". {limit} no room for it within the request's timeout"
+    if isinstance(error, Invalid) and error.field in ("cost", "cost_max") and is_estimated:
+        return '. Add provider = "any" to the policy of the target, or give the client a cost in its dimensions'
+    return ""

@@ -1,0 +1,118 @@
+"""The transports: ask, send, and for an error read the verdict. `_exchange` decides, and these wait."""
+
+import asyncio
+from typing import Any
+
+from .._base import BaseGrant
+from .._slot import as_async, as_sync
+from .._wait import in_task, in_thread, sleep
+from ..errors import WeirError
+from ._exchange import Exchange, Gate
+
+
+class Transport:
+    """Must be mixed with the library's class of transports."""
+
+    def __init__(self, gate: Gate, inner: Any) -> None:
+        self._gate, self._inner, self._client = gate, inner, as_sync(gate.client)
+
+    def __enter__(self) -> Any:
+        self._inner.__enter__()
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self._inner.__exit__(*error)
+
+    def close(self) -> None:
+        self._inner.close()
+
+    def handle_request(self, request: Any) -> Any:
+        exchange = Exchange(self._gate, request)
+        while True:
+            try:
+                grant = self._admit(exchange)
+            except WeirError as error:
+                return exchange.refused(error)
+            try:
+                exchange.sending()
+                response = self._inner.handle_request(request)
+            except BaseException as error:
+                exchange.failed(grant, error)
+                raise
+            body = exchange.answered(grant, response)
+            if response.status_code < 400:
+                return response
+            try:
+                is_whole = body is None or body.read_error(response)
+                pause = exchange.pause_after(response, *in_thread(grant._guard.verdict()), is_whole=is_whole)
+            except BaseException:
+                response.close()
+                raise
+            if pause is None:
+                return response
+            sleep(pause)
+
+    def _admit(self, exchange: Exchange) -> BaseGrant:
+        if exchange.slot is None:
+            return self._client._grant(exchange.ask.call(exchange.time_left()))
+        grant, is_timed = exchange.slot.admit(self._gate.client, exchange.ask, exchange.time_left())
+        if not grant.is_current():
+            # It came from another thread.
+            grant._guard = in_thread(grant._guard.renew())
+        if not is_timed:
+            exchange.restart_timeout()
+        return grant
+
+
+class AsyncTransport:
+    """As `Transport`."""
+
+    def __init__(self, gate: Gate, inner: Any) -> None:
+        self._gate, self._inner, self._client = gate, inner, as_async(gate.client)
+
+    async def __aenter__(self) -> Any:
+        await self._inner.__aenter__()
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._inner.__aexit__(*error)
+
+    async def aclose(self) -> None:
+        await self._inner.aclose()
+
+    async def handle_async_request(self, request: Any) -> Any:
+        exchange = Exchange(self._gate, request)
+        while True:
+            try:
+                grant = await self._admit(exchange)
+            except WeirError as error:
+                return exchange.refused(error)
+            try:
+                exchange.sending()
+                response = await self._inner.handle_async_request(request)
+            except BaseException as error:
+                exchange.failed(grant, error)
+                raise
+            body = exchange.answered(grant, response)
+            if response.status_code < 400:
+                return response
+            try:
+                is_whole = body is None or await body.read_error_async(response)
+                pause = exchange.pause_after(response, *await in_task(grant._guard.verdict()), is_whole=is_whole)
+            except BaseException:
+                await response.aclose()
+                raise
+            if pause is None:
+                return response
+            await asyncio.sleep(pause)
+
+    async def _admit(self, exchange: Exchange) -> BaseGrant:
+        if exchange.slot is None:
+            return await self._client._grant(exchange.ask.call(exchange.time_left()))
+        grant, is_timed = await exchange.slot.admit_async(self._gate.client, exchange.ask, exchange.time_left())
+        if not grant.is_current():
+            # It came from another task.
+            grant._guard = await in_task(grant._guard.renew())
+        if not is_timed:
+            exchange.restart_timeout()
+        return grant

@@ -1,0 +1,123 @@
+"""The slot of an activity that has no gate, for the calls that it makes through `weir_client.http`."""
+
+import asyncio
+import contextvars
+import time
+from collections.abc import Coroutine, Sequence
+from concurrent.futures import CancelledError, Future
+from typing import Any
+
+from temporalio import activity
+from temporalio.exceptions import ApplicationError
+
+from .._base import BaseClient, BaseGrant
+from .._outcome import refusal_of
+from .._place import is_turned_away
+from .._slot import Ask, Slot
+from ..errors import Denied, Invalid, TargetUnknown, WeirError
+from ._attempt import Attempt
+from ._gate import Gate
+from ._limits import CHECK_EVERY_S
+from ._line import Line
+from ._messages import Header
+
+
+class ActivitySlot(Slot):
+    """Made in the worker's event loop, where all of its waits take place, in the context that it was made in."""
+
+    def __init__(self, line: Line, header: Header) -> None:
+        super().__init__()
+        self._line, self._header, self._began = line, header, time.monotonic()
+        self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
+        self._info = info = activity.info()
+        self._final: WeirError | None = None
+        self.details: Sequence[object] = info.heartbeat_details
+        """Of the activity's last heartbeat."""
+        self.throttles = header.throttles
+        # A sleep must not spend one of a limited number of attempts, nor keep a workflow task open.
+        is_limited = info.retry_policy is not None and info.retry_policy.maximum_attempts > 0
+        self.may_leave = header.workflow_sleeps or not (is_limited or info.is_local)
+
+    def final_error(self, raised: BaseException) -> WeirError | None:
+        """The refusal behind an SDK's exception, if it would have ended a gated activity without a retry."""
+        error = refusal_of(raised)
+        if error is None or error is self._final or isinstance(error, Invalid | TargetUnknown | Denied):
+            return error
+        return error if error.reason == "never_fits" or is_turned_away(error) else None
+
+    def _attempt(self, ask: Ask) -> Attempt:
+        target, tenant, priority, labels, cost, cost_max = ask
+        gate = Gate(target, cost=cost, cost_max=cost_max, tenant=tenant, priority=priority, labels=labels)
+        return Attempt(gate, self._header, info=self._info, began=self._began, details=lambda: self.details)
+
+    def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant:
+        return self._from_thread(self._first(client, ask))
+
+    async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant:
+        return await self._from_task(self._first(client, ask))
+
+    def _stay(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
+        return self._from_thread(self._later(client, ask, deadline))
+
+    async def _stay_async(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
+        return await self._from_task(self._later(client, ask, deadline))
+
+    def _leave_if_long(self, ask: Ask, pause: float) -> None:
+        attempt = self._attempt(ask)
+        if self._line.patience.wait_in_place < pause < attempt.time_left():
+            self._leave(attempt.sleep(pause, "the provider refused the call", throttled=True))
+
+    def admit(self, client: BaseClient, ask: Ask, deadline: float | None) -> tuple[BaseGrant, bool]:
+        if not self._is_in_loop():
+            return super().admit(client, ask, deadline)
+        # A blocking SDK in an `async def` activity. Nothing that needs the loop can be waited for.
+        self.may_leave = False
+        return super()._stay(client, ask._replace(tenant=self._attempt(ask).tenant), deadline), True
+
+    async def _first(self, client: BaseClient, ask: Ask) -> BaseGrant:
+        try:
+            return await self._line.through(client).admit(self._attempt(ask))
+        except ApplicationError as sleep:
+            self._leave(sleep)
+        except WeirError as error:
+            self._final = error
+            raise
+
+    async def _later(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
+        """Waits in place for as long as the request may, and heartbeats meanwhile."""
+        line, attempt = self._line.through(client), self._attempt(ask)
+        call = ask._replace(tenant=attempt.tenant, priority=await line.priority(attempt)).call(deadline)
+        admitted = asyncio.create_task(line.client._grant(call))
+        try:
+            while not (await asyncio.wait([admitted], timeout=CHECK_EVERY_S))[0]:
+                if activity.is_cancelled():
+                    raise asyncio.CancelledError
+                attempt.heartbeat()
+        except BaseException:
+            if not admitted.cancel() and not admitted.cancelled() and admitted.exception() is None:
+                admitted.result().not_sent()
+            raise
+        return admitted.result()
+
+    def _is_in_loop(self) -> bool:
+        try:
+            return asyncio.get_running_loop() is self._loop
+        except RuntimeError:
+            return False
+
+    def _start(self, wait: Coroutine[Any, Any, BaseGrant]) -> Future[BaseGrant]:
+        # The context of a threaded activity has a heartbeat that blocks until the loop has run it.
+        return self._context.copy().run(asyncio.run_coroutine_threadsafe, wait, self._loop)
+
+    async def _from_task(self, wait: Coroutine[Any, Any, BaseGrant]) -> BaseGrant:
+        return await (wait if self._is_in_loop() else asyncio.wrap_future(self._start(wait)))
+
+    def _from_thread(self, wait: Coroutine[Any, Any, BaseGrant]) -> BaseGrant:
+        waiting = self._start(wait)
+        try:
+            return waiting.result()
+        except CancelledError:
+            # Unlike that of `concurrent.futures`, it passes through an SDK.
+            raise asyncio.CancelledError from None
+        finally:
+            waiting.cancel()
