@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 
 import pytest
+from pasted import DevCluster, dev_cluster
+from scripted_provider import Provider, provider_server
 from servers import Cluster, cluster
 
 from weir_client import Call
@@ -12,6 +14,20 @@ from weir_client import Call
 def weir(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """One node for all tests, each of which makes its own target."""
     with cluster(tmp_path_factory.mktemp("weir")) as running:
+        yield running
+
+
+@pytest.fixture(scope="session")
+def dev(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
+    """`weir dev`, for the programs that call its mock provider."""
+    with dev_cluster(tmp_path_factory.mktemp("dev")) as running:
+        yield running
+
+
+@pytest.fixture
+def provider(monkeypatch: pytest.MonkeyPatch) -> Iterator[Provider]:
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    with provider_server() as running:
         yield running
 
 

@@ -10,8 +10,12 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from servers import WEIR, eventually, free_port, running
+
+PROVIDER = "127.0.0.1:7500"
+"""The mock provider of `weir dev`."""
 
 
 def blocks(page: Path) -> list[tuple[str, str]]:
@@ -24,21 +28,28 @@ class DevCluster:
     directory: Path
     address: str
 
+    def program(self, text: str) -> Path:
+        """A file with this program, but for its addresses."""
+        assert "127.0.0.1:7400" in text
+        provider = f"127.0.0.1:{int(self.address.split(':')[1]) + 100}"
+        program = self.directory / "pasted_program.py"
+        program.write_text(text.replace("127.0.0.1:7400", self.address).replace(PROVIDER, provider))
+        return program
+
     def python(self, text: str) -> str:
         """What a program prints."""
-        assert "127.0.0.1:7400" in text
-        program = self.directory / "pasted_program.py"
-        program.write_text(text.replace("127.0.0.1:7400", self.address))
-        return subprocess.check_output([sys.executable, program], text=True, timeout=100)
+        env = os.environ | {"no_proxy": "127.0.0.1"}
+        return subprocess.check_output([sys.executable, self.program(text)], text=True, timeout=100, env=env)
 
     def shell(self, text: str) -> str:
         env = os.environ | {"WEIR_SERVER": self.address, "PATH": f"{self.directory}:{os.environ['PATH']}"}
         return subprocess.check_output(["sh", "-ec", text], text=True, timeout=100, env=env)
 
-    def admitted(self) -> int:
-        """Calls to demo/chat."""
-        target = json.loads(self.shell("weir ctl --output=json target demo/chat"))
-        return sum(priority["admitted"] for priority in target["priorities"])
+    def target(self, name: str) -> Any:
+        return json.loads(self.shell(f"weir ctl --output=json target {name}"))
+
+    def admitted(self, target: str = "demo/chat") -> int:
+        return sum(priority["admitted"] for priority in self.target(target)["priorities"])
 
 
 @contextmanager

@@ -11,6 +11,7 @@ from textwrap import dedent
 
 import pytest
 import tomllib
+from pasted import PROVIDER
 from servers import PACKAGE, WEIR, Cluster
 
 from weir_client import sync
@@ -69,11 +70,17 @@ def test_the_known_examples_are_found() -> None:
 
 @pytest.mark.parametrize(("page", "snippet"), SNIPPETS, ids=[page for page, _ in SNIPPETS])
 def test_a_snippet_runs_as_written_but_for_its_addresses(
-    weir: Cluster, tmp_path: Path, page: str, snippet: str
+    weir: Cluster, tmp_path: Path, page: str, snippet: str, request: pytest.FixtureRequest
 ) -> None:
     compile(snippet, page, "exec")
     if test := RUN_ELSEWHERE.get(page):
         assert page in (PACKAGE / "tests" / test).read_text(), f"{test} should run it"
+        return
+    if PROVIDER in snippet:
+        dev = request.getfixturevalue("dev")
+        before = dev.admitted("llm")
+        assert dev.python(snippet)
+        assert dev.admitted("llm") > before
         return
     policy = (ROOT / "node/src/bin/weir/dev/sample.toml").read_text()
     target = "demo/chat"

@@ -19,8 +19,10 @@ import pytest
 from celery import Celery
 from celery.result import AsyncResult
 from dbos import DBOS
-from pasted import blocks, dev_cluster
+from llm import Llm
+from pasted import PROVIDER, blocks, dev_cluster
 from rabbitmq import rabbitmq
+from scripted_provider import TOKENS, Provider, throttle
 from servers import PACKAGE, Cluster, cluster, eventually, free_port, listens, running, valkey
 
 from weir_client import Call, Client, Deferral, Outcome, Throttled, WrongType, celery, dbos, sync
@@ -121,7 +123,7 @@ class Refusing(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def provider() -> Iterator[str]:
+def refusing_provider() -> Iterator[str]:
     with ThreadingHTTPServer(("127.0.0.1", 0), Refusing) as server:
         threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
         yield f"http://127.0.0.1:{server.server_port}"
@@ -133,7 +135,7 @@ def app(weir: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Itera
     monkeypatch.setenv("WEIR_SERVER", ",".join(weir.seeds))
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     with ExitStack() as stack:
-        monkeypatch.setenv("PROVIDER", stack.enter_context(provider()))
+        monkeypatch.setenv("PROVIDER", stack.enter_context(refusing_provider()))
         yield App(weir, tmp_path, stack)
 
 
@@ -171,6 +173,47 @@ def test_celery(app: App) -> None:
             send([f"{broke} broke"], retries=2).get()
         assert app.calls().count("broke") == 2
         app.check_plain_values(lambda prompt: send([prompt]).get)
+
+
+SEVERAL_CALLS = """
+
+@app.task(autoretry_for=(Exception,), max_retries=0)
+def several(prompts, tenant):
+    return [ask(prompt, tenant) for prompt in prompts]
+
+
+@app.task
+def refused(target):
+    client = openai.with_options(http_client=http.client(weir, target))
+    client.chat.completions.create(model="gpt-5", messages=[])
+"""
+
+
+def test_celery_with_a_transport(weir: Cluster, provider: Provider, tmp_path: Path) -> None:
+    llm, log = Llm.with_turns(weir, 3), tmp_path / "celery.log"
+    with valkey(tmp_path) as broker, Celery(broker=broker, backend=broker) as sender:
+        source = (PACKAGE / "examples/celery_sdk.py").read_text().replace("redis://127.0.0.1:6379", broker)
+        source = source.replace("127.0.0.1:7400", weir.seeds[0]).replace(f"http://{PROVIDER}", provider.url)
+        (tmp_path / "tasks.py").write_text(source.replace('"llm"', repr(llm.name)) + SEVERAL_CALLS)
+        flags = ["--concurrency=1", "--without-mingle", "--loglevel=info"]
+        with running([sys.executable, "-m", "celery", "--app", "tasks", "worker", *flags], log):
+            send: Any = sender.send_task
+            assert send("tasks.ask", ["first", "acme"]).get(60) == "Hi"
+            held, free = send("tasks.several", [["one", "two"], "acme"]), send("tasks.ask", ["free", "globex"])
+            assert (free.get(60), held.get(60)) == ("Hi", ["Hi", "Hi"])
+            assert provider.prompts() == ["first", "free", "one", "two"]
+
+            revoked = send("tasks.ask", ["revoked", "acme"])
+            eventually(lambda: llm.count("waiting"), "a deferral")
+            revoked.revoke()
+            eventually(lambda: not llm.count("waiting"), "the revoked task leaves the line")
+            assert llm.charged("acme") == 3 * TOKENS
+
+            # Its runs share the three retries.
+            provider.script = [throttle(600)] * 9
+            with pytest.raises(Exception, match="slow down"):
+                send("tasks.refused", [Llm(weir).name]).get(60)
+            assert len(provider.script) == 9 - 4
 
 
 QUORUM_TASKS = """

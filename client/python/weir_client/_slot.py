@@ -157,9 +157,9 @@ transport_clients: weakref.WeakValueDictionary[str, BaseClient] = weakref.WeakVa
 
 
 def current_slot() -> Slot | None:
-    """`None` outside a run, and in tasks and threads that have outlived theirs."""
+    """`None` outside a run, and after its end. But tasks that outlive a run that has left must make no calls."""
     slot = _current.get()
-    return None if slot is None or slot._has_ended else slot
+    return None if slot is None or (slot._has_ended and slot.left is None) else slot
 
 
 class _View(BaseClient):

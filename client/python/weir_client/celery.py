@@ -71,7 +71,9 @@ def gated(
             try:
                 if task is None or task.request.is_eager:
                     return cast(T, _run_in_place(gate, args, kwargs))
-                result = gate.try_run((task.request.id, task.request.retries), _header_of(task, _TICKET), *args, **kwargs)
+                result = gate.try_run(
+                    (task.request.id, task.request.retries), _header_of(task, _TICKET), *args, **kwargs
+                )
             except Exception as error:
                 if task is not None and (throttled := _as_throttled(task, client, error)):
                     raise throttled from error
@@ -119,11 +121,15 @@ class _TaskSlot(Slot):
         self.client: sync.Client | None = None
 
     def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant:
-        call, ticket = self._call(client, ask)
+        call, ticket, outdated = self._call(client, ask)
+        if outdated is not None:
+            outdated.give_up(as_sync(client))
         return self._granted(call, as_sync(client).try_admit(call, ticket, wait=self._wait))
 
     async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant:
-        call, ticket = self._call(client, ask)
+        call, ticket, outdated = self._call(client, ask)
+        if outdated is not None:
+            await outdated.give_up_async(as_async(client))
         return self._granted(call, await as_async(client).try_admit(call, ticket, wait=self._wait))
 
     def _leave_if_long(self, ask: Ask, pause: float) -> None:
@@ -131,12 +137,16 @@ class _TaskSlot(Slot):
             self.throttles += 1
             self._leave(Deferred(min(pause, _COUNTDOWN_MAX_S), None, None))
 
-    def _call(self, client: BaseClient, ask: Ask) -> tuple[Call, str | None]:
-        """The cluster refuses an id that comes back with another cost, so a request that has changed gets a new one."""
-        self.client, ticket, self._ticket = as_sync(client), self._ticket, None
+    def _call(self, client: BaseClient, ask: Ask) -> tuple[Call, str | None, Place | None]:
+        """The call with the last run's ticket, or else with the place that it no longer needs.
+
+        The cluster refuses an id that comes back with another cost, so a request that has changed gets a new one.
+        """
+        ticket, place = self._ticket, self._place
+        self.client, self._ticket, self._place = as_sync(client), None, None
         parts = [sorted(it.items()) if isinstance(it, Mapping) else it for it in ask]
         call = replace(ask.call(), id=id_of((self._key, parts)))
-        return call, ticket if self._place is None or self._place.id == call.id else None
+        return (call, ticket, None) if place is None or place.id == call.id else (call, None, place)
 
     def _granted(self, call: Call, answer: BaseGrant | Deferral) -> BaseGrant:
         if isinstance(answer, Deferral):

@@ -57,7 +57,7 @@ def client_of(gate: Gate, options: dict[str, Any], *, asynchronous: bool) -> Any
 
 
 class _Client:
-    """Gates the transports that a client makes for itself. Given one instead, it would ignore the environment's proxies.
+    """Gates the transports that a client makes for itself. Given one, it would ignore the environment's proxies.
 
     A release of the library that no longer called these methods would send calls ungated, so that is checked.
     """

@@ -57,8 +57,8 @@ class WeirPlugin(SimplePlugin):
             cluster: Addresses of nodes, or a client with options of its own.
             activities: Those to gate without a change to their workflows, by function or name. Each has a `Gate`, or a
                 function that makes one from the activity's arguments.
-            deferrable: Activities, by function or name, that call through `weir_client.http` and are to free their slots
-                although they are local or have `maximum_attempts`. Others do so anyway.
+            deferrable: Activities, by function or name, that call through `weir_client.http` and are to free their
+                slots although they are local or have `maximum_attempts`. Others do so anyway.
             usage: Reads the units that a call used from the activity's result.
             wait_in_place: The longest expected wait, in seconds, for which an activity keeps its slot. 0 to 31 days.
             outage_max: Seconds without a decision after which calls fail, unless the client's mode lets them through.

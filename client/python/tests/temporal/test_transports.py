@@ -1,0 +1,123 @@
+"""Activities that have no gate, and call a real SDK through a transport."""
+
+import asyncio
+from typing import Any
+
+import anthropic
+import openai
+import pytest
+from llm import Llm
+from scripted_provider import TOKENS, Provider, throttle
+from temporalio import activity
+from temporalio.common import Priority
+from temporalio.worker import Worker
+
+from weir_client import http
+
+from .flows import Job
+from .rig import ANSWER, Rig, failure, timers, until
+
+
+class Agent:
+    """Its activities call the provider with each word of their prompt."""
+
+    def __init__(self, rig: Rig, provider: Provider, llm: Llm) -> None:
+        self.rig, self.llm = rig, llm
+        options: dict[str, Any] = {"base_url": provider.url, "api_key": "none"}
+        self.blocking = anthropic.Anthropic(http_client=http.client(llm.client, llm.name), **options).messages
+        self.openai = openai.AsyncOpenAI(http_client=http.async_client(llm.client, llm.name), **options)
+
+    def request(self, word: str) -> Any:
+        return {"model": "any", "max_tokens": 500, "messages": [{"role": "user", "content": word}]}
+
+    async def ask(self, word: str) -> None:
+        await self.openai.chat.completions.create(**self.request(word))
+
+    @activity.defn
+    async def in_turn(self, prompt: str) -> Any:
+        for word in prompt.split():
+            activity.heartbeat(word)
+            await self.ask(word)
+        return ANSWER
+
+    @activity.defn
+    async def at_once(self, prompt: str) -> Any:
+        # Swallows whatever ends the calls.
+        await asyncio.gather(*map(self.ask, prompt.split()), return_exceptions=True)
+        return ANSWER
+
+    @activity.defn
+    def threaded(self, prompt: str) -> Any:
+        try:
+            for word in prompt.split():
+                self.blocking.create(**self.request(word))
+        except Exception:
+            return "a fallback"
+        return ANSWER
+
+    @activity.defn
+    async def blocks_the_loop(self, prompt: str) -> Any:
+        self.blocking.create(**self.request(prompt))
+        return ANSWER
+
+    def worker(self, **plugin: Any) -> Worker:
+        activities = [self.in_turn, self.at_once, self.threaded, self.blocks_the_loop]
+        return self.rig.worker({"activities": activities}, **plugin)
+
+
+@pytest.mark.parametrize("name", ["in_turn", "at_once", "threaded"])
+async def test_the_first_call_frees_the_slot_and_none_is_repeated(rig: Rig, provider: Provider, name: str) -> None:
+    agent = Agent(rig, provider, llm := Llm.with_turns(rig.weir, 2))
+    async with agent.worker():
+        llm.spend_turn("acme")
+        job = Job(None, name, ["one two"], timeouts={"heartbeat": 1.5})
+        handle = await rig.run(job, priority=Priority(fairness_key="acme"))
+    assert (provider.prompts(), await timers(handle)) == (["one", "two"], 0)
+    assert len(rig.attempts) == len(rig.sleeps) + 1 > 1
+    assert (llm.charged("acme"), llm.count("waiting")) == (2 * TOKENS, 0)
+
+
+@pytest.mark.parametrize("way", [{"attempts": 1}, {"local": True}], ids=["attempts", "local"])
+@pytest.mark.parametrize("is_named", [True, False], ids=["deferrable", "unnamed"])
+async def test_a_sleep_never_spends_an_attempt(rig: Rig, provider: Provider, way: Any, is_named: bool) -> None:
+    agent = Agent(rig, provider, llm := Llm.with_turns(rig.weir, 2))
+    async with agent.worker(deferrable=[agent.in_turn] * is_named):
+        llm.spend_turn()
+        handle = await rig.run(Job(None, "in_turn", **way))
+    assert (provider.prompts(), bool(rig.sleeps), bool(await timers(handle))) == (["hello"], is_named, is_named)
+    await rig.replay(handle)
+
+
+async def test_a_sleeper_keeps_one_place_and_gives_it_up_when_cancelled(rig: Rig, provider: Provider) -> None:
+    agent = Agent(rig, provider, llm := Llm.with_turns(rig.weir, 3600))
+    llm.spend_turn()
+    async with agent.worker():
+        handle = await rig.start(Job(None, "at_once", ["one two three"]))
+        await until(lambda: rig.sleeps)
+        assert (llm.count("waiting"), "at the limit 'turns'" in rig.sleeps[0]) == (1, True)
+        await handle.cancel()
+        await until(lambda: not llm.count("waiting"))
+    assert provider.requests == []
+
+
+async def test_a_long_retry_after_frees_the_slot(rig: Rig, provider: Provider) -> None:
+    provider.script = [throttle(10), throttle(600)]
+    async with Agent(rig, provider, Llm(rig.weir)).worker():
+        await rig.run(Job(None, "threaded"))
+    assert (len(provider.requests), "the provider refused" in rig.sleeps[0]) == (3, True)
+
+
+async def test_a_blocking_sdk_in_the_event_loop_waits_in_place(rig: Rig, provider: Provider) -> None:
+    agent = Agent(rig, provider, llm := Llm.with_turns(rig.weir, 1))
+    async with agent.worker():
+        llm.spend_turn()
+        await rig.run(Job(None, "blocks_the_loop"))
+    assert (provider.prompts(), rig.sleeps) == (["hello"], [])
+
+
+async def test_a_rejection_ends_the_activity_as_it_does_a_gated_one(rig: Rig, provider: Provider) -> None:
+    agent = Agent(rig, provider, llm := Llm.with_turns(rig.weir, 3600, ", queue_max = 0"))
+    llm.spend_turn()
+    async with agent.worker():
+        error = await failure(await rig.start(Job(None, "in_turn")))
+    assert (error.type, error.non_retryable, error.details[0]["cause"]) == ("WeirRejected", True, "queue_max")
