@@ -142,7 +142,9 @@ async def load(weir: Client, target: str, url: str, case: Case, seconds: float) 
 
 def judge(name: str, case: Case, answers: list[tuple[float, int | None]], seconds: int) -> bool:
     def use(start: float, end: float) -> float:
-        return sum(units or 0 for at, units in answers if start < at <= end) / (end - start) * 60 / case.caps[case.binding]
+        return (
+            sum(units or 0 for at, units in answers if start < at <= end) / (end - start) * 60 / case.caps[case.binding]
+        )
 
     reached = next((end for end in range(SPAN_S, seconds + 1) if use(end - SPAN_S, end) >= USE_MIN), None)
     later = [units for at, units in answers if at > WITHIN_S]

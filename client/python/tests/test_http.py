@@ -298,7 +298,7 @@ async def test_mistakes_are_explained(way: Way, provider: Provider) -> None:
 
 @one_way
 async def test_a_target_without_a_provider(way: Way, weir: Cluster) -> None:
-    options = {"target": weir.target({"requests": 10, "tokens": 10_000}), "priority": "batch"}
+    options: dict[str, Any] = {"target": weir.target({"requests": 10, "tokens": 10_000}), "priority": "batch"}
     refused = await way.post(**options)
     assert (refused.status_code, 'provider = "any"' in refused.json()["error"]["message"]) == (400, True)
     await way.post(**options, cost=lambda request: {"requests": 1, "tokens": len(request.content)})

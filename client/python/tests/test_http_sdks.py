@@ -62,11 +62,12 @@ def test_a_stream_that_the_sdk_closes_at_its_last_event_is_complete(weir: Cluste
 
 def test_anthropics_stream_has_its_usage_in_two_events(weir: Cluster, provider: Provider) -> None:
     def events() -> Iterator[bytes]:
-        for kind, fields in {
+        kinds: dict[str, dict[str, Any]] = {
             "message_start": {"message": {"content": [], "usage": {"input_tokens": 30, "output_tokens": 1}}},
             "message_delta": {"delta": {}, "usage": {"output_tokens": 12}},
             "message_stop": {},
-        }.items():
+        }
+        for kind, fields in kinds.items():
             yield f"event: {kind}\n".encode() + event({"type": kind, **fields})
 
     llm = Llm(weir)

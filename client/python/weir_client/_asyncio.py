@@ -171,9 +171,9 @@ class Grant(BaseGrant):
         return price_of(await in_task(self._guard.price()))
 
     async def verdict(self) -> Verdict:
-        """What the response of `report` means. Waits for the answer to the release; in an outage, goes by the status.
+        """What the response of `report` means. Waits for the answer to the release, and also works in an outage.
 
-        Raises `RuntimeError` unless `report` has ended the grant.
+        After any other release it is `failed`. Raises `RuntimeError` before the grant has ended.
         """
         return Verdict(*await in_task(self._guard.verdict()))
 

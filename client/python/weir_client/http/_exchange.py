@@ -100,7 +100,8 @@ class Exchange:
     def answered(self, grant: BaseGrant, response: Any) -> Body | None:
         """Hands the grant to the response's body. `None` if that was read before, and the grant is released."""
         self._sent()
-        scanner = _native.Response(response.status_code, response.headers.raw, time.monotonic() - self._sent_at)
+        after = time.monotonic() - self._sent_at
+        scanner = _native.Response(response.status_code, response.headers.raw, after, self._request.method)
         if response.is_stream_consumed:
             scanner.feed(getattr(response, "_content", b""))
             grant._report(response.status_code, scanner, True)
