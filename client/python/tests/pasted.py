@@ -7,8 +7,9 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -27,13 +28,13 @@ def blocks(page: Path) -> list[tuple[str, str]]:
 class DevCluster:
     directory: Path
     address: str
+    provider: str
 
     def program(self, text: str) -> Path:
         """A file with this program, but for its addresses."""
         assert "127.0.0.1:7400" in text
-        provider = f"127.0.0.1:{int(self.address.split(':')[1]) + 100}"
         program = self.directory / "pasted_program.py"
-        program.write_text(text.replace("127.0.0.1:7400", self.address).replace(PROVIDER, provider))
+        program.write_text(text.replace("127.0.0.1:7400", self.address).replace(PROVIDER, self.provider))
         return program
 
     def python(self, text: str) -> str:
@@ -48,6 +49,12 @@ class DevCluster:
     def target(self, name: str) -> Any:
         return json.loads(self.shell(f"weir ctl --output=json target {name}"))
 
+    def served(self) -> int:
+        """Calls that the mock provider has answered."""
+        with closing(HTTPConnection(self.provider)) as connection:
+            connection.request("GET", "/mock")
+            return int(json.load(connection.getresponse())["calls"]["served"])
+
     def admitted(self, target: str = "demo/chat") -> int:
         return sum(priority["admitted"] for priority in self.target(target)["priorities"])
 
@@ -55,10 +62,10 @@ class DevCluster:
 @contextmanager
 def dev_cluster(directory: Path) -> Iterator[DevCluster]:
     (directory / "weir").symlink_to(Path(WEIR).resolve())
-    port, log = dev_port(), directory / "weir.log"
-    with running([WEIR, "dev", "--port", port, "--data", "data"], log):
+    port, provider, log = dev_port(), free_port(), directory / "weir.log"
+    with running([WEIR, "dev", "--port", port, "--provider-port", provider, "--data", "data"], log):
         eventually(lambda: "admit" in log.read_text(), "weir dev prints its commands")
-        yield DevCluster(directory, f"127.0.0.1:{port}")
+        yield DevCluster(directory, f"127.0.0.1:{port}", f"127.0.0.1:{provider}")
 
 
 def dev_port() -> int:

@@ -23,7 +23,7 @@ reply_window = "10s"
 limit = [
     { dimension = "requests", per = "1s", start_cap = 100_000, min_cap = 100_000 },
     { dimension = "tokens", per = "1s", start_cap = 100_000_000, min_cap = 100_000_000 },
-    { name = "own", each = "tenant", dimension = "tokens", cap = 100_000, per = "1h", burst = "1h" },
+    { name = "own", each = "tenant", dimension = "tokens", cap = 100_000, per = "1h" },
     %s
 ]
 """

@@ -17,9 +17,11 @@ EXAMPLES = PACKAGE / "examples"
 
 @pytest.mark.parametrize(("example", "calls"), [("openai_chat", 1), ("anthropic_stream", 2), ("langchain_chat", 4)])
 def test_an_example_runs_on_weir_dev(dev: DevCluster, example: str, calls: int) -> None:
-    before = dev.admitted("llm")
+    admitted, served = dev.admitted("llm"), dev.served()
     assert dev.python((EXAMPLES / f"{example}.py").read_text()).strip()
-    assert (dev.admitted("llm") - before, dev.target("llm")["grants"]) == (calls, 0)
+    assert (dev.served() - served, dev.target("llm")["grants"]) == (calls, 0)
+    # A grant that comes while an SDK's first imports block the event loop is replaced by another.
+    assert dev.admitted("llm") - admitted >= calls
 
 
 def test_the_first_example_is_short() -> None:
