@@ -29,8 +29,14 @@ class Llm:
     def view(self) -> Any:
         return self.weir.ctl("target", self.name)
 
-    def count(self, what: str) -> int:
-        return self.weir.count(self.name, what)
+    def admitted(self) -> int:
+        """Without the grants that came too late to be used."""
+        return sum(it["admitted"] - it["late"] for it in self.view()["priorities"])
+
+    def waiting(self) -> int:
+        """In the queue, or for an account."""
+        view = self.view()
+        return int(view["waiting"] + view["accounts"]["blocked"])
 
     def charged(self, tenant: str = "default") -> int:
         """Tokens, once all grants are released."""

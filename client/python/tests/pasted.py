@@ -56,7 +56,7 @@ class DevCluster:
             return int(json.load(connection.getresponse())["calls"]["served"])
 
     def admitted(self, target: str = "demo/chat") -> int:
-        return sum(priority["admitted"] for priority in self.target(target)["priorities"])
+        return sum(it["admitted"] - it["late"] for it in self.target(target)["priorities"])
 
 
 @contextmanager

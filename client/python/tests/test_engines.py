@@ -204,9 +204,9 @@ def test_celery_with_a_transport(weir: Cluster, provider: Provider, tmp_path: Pa
             assert provider.prompts() == ["first", "free", "one", "two"]
 
             revoked = send("tasks.ask", ["revoked", "acme"])
-            eventually(lambda: llm.count("waiting"), "a deferral")
+            eventually(lambda: llm.waiting(), "a deferral")
             revoked.revoke()
-            eventually(lambda: not llm.count("waiting"), "the revoked task leaves the line")
+            eventually(lambda: not llm.waiting(), "the revoked task leaves the line")
             assert llm.charged("acme") == 3 * TOKENS
 
             # Its runs share the three retries.

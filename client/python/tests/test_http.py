@@ -170,11 +170,11 @@ async def test_a_cancelled_task_leaves_nothing_behind(way: Way, provider: Provid
         llm.spend_turn()
     provider.script = [Reply(before=provider.silence) if when == "headers" else Reply(body=body(), headers=EVENTS)]
     task = asyncio.create_task(way.post(cost={"requests": 1, "tokens": 700}))
-    await asyncio.to_thread(eventually, lambda: provider.requests or llm.count("waiting"), "the call is under way")
+    await asyncio.to_thread(eventually, lambda: provider.requests or llm.waiting(), "the call is under way")
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
-    assert (llm.charged(), llm.count("waiting")) == (0 if when == "line" else 700, 0)
+    assert (llm.charged(), llm.waiting()) == (0 if when == "line" else 700, 0)
 
 
 @two_ways
@@ -198,7 +198,7 @@ async def test_a_call_that_could_not_connect_is_refunded(way: Way) -> None:
     way.url = f"http://127.0.0.1:{free_port()}/v1/chat/completions"
     with pytest.raises(way.library.ConnectError):
         await way.post()
-    assert (way.llm.charged(), way.llm.count("admitted")) == (0, 1)
+    assert (way.llm.charged(), way.llm.admitted()) == (0, 1)
 
 
 @pytest.mark.parametrize(
@@ -225,7 +225,7 @@ async def test_only_throttled_calls_are_sent_again(
     assert response.content == (BODY if status == 200 else b"".join(replies[-1].body))
     assert provider.requests == provider.requests[:1] * tries
     way.llm.charged()
-    assert (way.llm.count("admitted"), http.refusal_of(response)) == (tries, None)
+    assert (way.llm.admitted(), http.refusal_of(response)) == (tries, None)
 
 
 @pytest.mark.parametrize("size", [0, 1_000_000])
@@ -311,16 +311,16 @@ async def test_redirects_and_proxies_are_gated(way: Way, provider: Provider, mon
     assert (await way.post()).json() == ANSWER
     assert provider.prompts() == ["hello", "hello"]
 
+    for name in ("no_proxy", "NO_PROXY"):
+        monkeypatch.delenv(name, raising=False)
     way.url = f"http://127.0.0.1:{free_port()}/behind"
     await way.post(proxy=provider.url)
     inner = way.library.AsyncHTTPTransport if way.asynchronous else way.library.HTTPTransport
     await way.post(mounts={"http://": inner(proxy=way.library.Proxy(provider.url))})
-    for name in ("no_proxy", "NO_PROXY"):
-        monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("http_proxy", provider.url)
     await way.post()
     assert [path for path, _ in provider.requests[2:]] == [way.url] * 3
-    assert way.llm.count("admitted") == 5
+    assert way.llm.admitted() == 5
 
 
 @two_ways

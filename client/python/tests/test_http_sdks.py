@@ -34,7 +34,7 @@ async def test_one_line_gates_an_sdk_and_keeps_its_timeout(weir: Cluster, provid
         async with awaiting:
             assert create(**CHAT).id == (await create_async(**CHAT)).id == "answer"
     assert blocking.timeout == awaiting.timeout == sys.modules[sdk].DEFAULT_TIMEOUT
-    assert (llm.count("admitted"), len(provider.requests)) == (3, 3)
+    assert (llm.admitted(), len(provider.requests)) == (3, 3)
 
 
 @each_sdk
@@ -44,7 +44,7 @@ def test_an_sdk_does_not_retry_what_is_final(weir: Cluster, provider: Provider, 
     _, create = sdk_client(sdk, llm, provider)
     with pytest.raises(sys.modules[sdk].RateLimitError, match=r"Weir did not admit.*turns") as raised:
         create(**CHAT)
-    assert (type(http.refusal_of(raised.value)), llm.count("rejected")) == (Rejected, 1)
+    assert (type(http.refusal_of(raised.value)), weir.count(llm.name, "rejected")) == (Rejected, 1)
 
     provider.script = [throttle()] * 12
     with pytest.raises(sys.modules[sdk].RateLimitError, match="slow down"):

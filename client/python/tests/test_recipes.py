@@ -19,9 +19,7 @@ EXAMPLES = PACKAGE / "examples"
 def test_an_example_runs_on_weir_dev(dev: DevCluster, example: str, calls: int) -> None:
     admitted, served = dev.admitted("llm"), dev.served()
     assert dev.python((EXAMPLES / f"{example}.py").read_text()).strip()
-    assert (dev.served() - served, dev.target("llm")["grants"]) == (calls, 0)
-    # A grant that comes while an SDK's first imports block the event loop is replaced by another.
-    assert dev.admitted("llm") - admitted >= calls
+    assert (dev.admitted("llm") - admitted, dev.served() - served, dev.target("llm")["grants"]) == (calls, calls, 0)
 
 
 def test_the_first_example_is_short() -> None:
@@ -56,7 +54,7 @@ def test_the_service_streams_for_each_tenant_and_notices_a_disconnect(
 
         with socket.create_connection(("127.0.0.1", port)) as browser:
             browser.sendall(b"GET /chat?prompt=Hello HTTP/1.1\r\nhost: service\r\nx-tenant: acme\r\n\r\n")
-            eventually(lambda: llm.count("waiting"), "the call waits")
+            eventually(lambda: llm.waiting(), "the call waits")
             assert "your limit" in httpx.get(url, headers={"x-tenant": "acme"}, timeout=30).text
-        eventually(lambda: not llm.count("waiting"), "the call leaves the line", within=10)
+        eventually(lambda: not llm.waiting(), "the call leaves the line", within=10)
     assert (len(provider.requests), "Traceback" in log.read_text()) == (2, False)

@@ -75,4 +75,4 @@ def test_a_model_too_many_is_rejected_with_its_cause(weir: Cluster) -> None:
 
     with pytest.raises(Rejected) as raised:
         ask_for_many()
-    assert (raised.value.cause, llm.count("admitted")) == ("models_full", 128)
+    assert (raised.value.cause, llm.admitted()) == ("models_full", 128)

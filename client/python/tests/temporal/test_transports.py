@@ -74,7 +74,7 @@ async def test_the_first_call_frees_the_slot_and_none_is_repeated(rig: Rig, prov
         handle = await rig.run(job, priority=Priority(fairness_key="acme"))
     assert (provider.prompts(), await timers(handle)) == (["one", "two"], 0)
     assert len(rig.attempts) == len(rig.sleeps) + 1 > 1
-    assert (llm.charged("acme"), llm.count("waiting")) == (2 * TOKENS, 0)
+    assert (llm.charged("acme"), llm.waiting()) == (2 * TOKENS, 0)
 
 
 @pytest.mark.parametrize("way", [{"attempts": 1}, {"local": True}], ids=["attempts", "local"])
@@ -94,9 +94,9 @@ async def test_a_sleeper_keeps_one_place_and_gives_it_up_when_cancelled(rig: Rig
     async with agent.worker():
         handle = await rig.start(Job(None, "at_once", ["one two three"]))
         await until(lambda: rig.sleeps)
-        assert (llm.count("waiting"), "at the limit 'turns'" in rig.sleeps[0]) == (1, True)
+        assert (llm.waiting(), "at the limit 'turns'" in rig.sleeps[0]) == (1, True)
         await handle.cancel()
-        await until(lambda: not llm.count("waiting"))
+        await until(lambda: not llm.waiting())
     assert provider.requests == []
 
 
