@@ -25,13 +25,15 @@ class Agent:
         self.rig, self.llm = rig, llm
         options: dict[str, Any] = {"base_url": provider.url, "api_key": "none"}
         self.blocking = anthropic.Anthropic(http_client=http.client(llm.client, llm.name), **options).messages
-        self.openai = openai.AsyncOpenAI(http_client=http.async_client(llm.client, llm.name), **options)
+        self.openai = openai.AsyncOpenAI(
+            http_client=http.async_client(llm.client, llm.name), **options
+        ).chat.completions
 
     def request(self, word: str) -> Any:
         return {"model": "any", "max_tokens": 500, "messages": [{"role": "user", "content": word}]}
 
     async def ask(self, word: str) -> None:
-        await self.openai.chat.completions.create(**self.request(word))
+        await self.openai.create(**self.request(word))
 
     @activity.defn
     async def in_turn(self, prompt: str) -> Any:
@@ -67,14 +69,16 @@ class Agent:
 
 @pytest.mark.parametrize("name", ["in_turn", "at_once", "threaded"])
 async def test_the_first_call_frees_the_slot_and_none_is_repeated(rig: Rig, provider: Provider, name: str) -> None:
-    agent = Agent(rig, provider, llm := Llm.with_turns(rig.weir, 2))
+    agent = Agent(rig, provider, llm := Llm.with_turns(rig.weir, 3))
     async with agent.worker():
-        llm.spend_turn("acme")
-        job = Job(None, name, ["one two"], timeouts={"heartbeat": 1.5})
+        # An SDK's first call imports much, during which nothing heartbeats.
+        await rig.run(Job(None, name, ["warm"]), priority=Priority(fairness_key="acme"))
+        rig.attempts.clear()
+        job = Job(None, name, ["one two"], timeouts={"heartbeat": 2})
         handle = await rig.run(job, priority=Priority(fairness_key="acme"))
-    assert (provider.prompts(), await timers(handle)) == (["one", "two"], 0)
+    assert (provider.prompts(), await timers(handle)) == (["warm", "one", "two"], 0)
     assert len(rig.attempts) == len(rig.sleeps) + 1 > 1
-    assert (llm.charged("acme"), llm.waiting()) == (2 * TOKENS, 0)
+    assert (llm.charged("acme"), llm.waiting()) == (3 * TOKENS, 0)
 
 
 @pytest.mark.parametrize("way", [{"attempts": 1}, {"local": True}], ids=["attempts", "local"])

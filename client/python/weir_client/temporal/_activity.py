@@ -1,6 +1,6 @@
 """The plugin around activities: ask, run, settle."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from temporalio import activity
@@ -28,10 +28,10 @@ class ActivityInbound(ActivityInboundInterceptor):
     ) -> None:
         super().__init__(next)
         self._line, self._gates, self._usage = line, gates, usage
-        self._slot: ActivitySlot | None = None
 
     def init(self, outbound: ActivityOutboundInterceptor) -> None:
-        super().init(_Outbound(outbound, self))
+        self._outbound = _Outbound(outbound)
+        super().init(self._outbound)
 
     async def execute_activity(self, input: ExecuteActivityInput) -> Any:
         try:
@@ -56,7 +56,7 @@ class ActivityInbound(ActivityInboundInterceptor):
 
     async def _without_gate(self, input: ExecuteActivityInput, header: Header) -> Any:
         """Runs an activity whose calls, if it makes any, are gated by a transport."""
-        slot = self._slot = ActivitySlot(self._line, header)
+        slot = ActivitySlot(self._line, header, self._outbound.repeat_heartbeat)
         try:
             with slot.running():
                 result = await self.next.execute_activity(input)
@@ -89,14 +89,17 @@ class ActivityInbound(ActivityInboundInterceptor):
 class _Outbound(ActivityOutboundInterceptor):
     """Notes the activity's heartbeats, so that those of a waiting call repeat their details."""
 
-    def __init__(self, next: ActivityOutboundInterceptor, inbound: ActivityInbound) -> None:
+    def __init__(self, next: ActivityOutboundInterceptor) -> None:
         super().__init__(next)
-        self._inbound = inbound
+        self._details: Sequence[object] | None = None
 
     def heartbeat(self, *details: Any) -> None:
-        if self._inbound._slot is not None:
-            self._inbound._slot.details = details
+        self._details = details
         super().heartbeat(*details)
+
+    def repeat_heartbeat(self) -> None:
+        """For the event loop. While an activity runs in a thread, `activity.heartbeat` would block the loop."""
+        super().heartbeat(*(self.info().heartbeat_details if self._details is None else self._details))
 
 
 def _may_ask_again(attempt: Attempt, refusal: Exception) -> bool:

@@ -4,7 +4,7 @@ import hashlib
 import json
 import math
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import asdict
 from datetime import timedelta
 from typing import cast
@@ -34,9 +34,9 @@ class Attempt:
         *,
         info: activity.Info | None = None,
         began: float | None = None,
-        details: Callable[[], Sequence[object]] | None = None,
+        beat: Callable[[], None] | None = None,
     ) -> None:
-        """For a call from inside a running activity: when that began, and the details of its last heartbeat."""
+        """For a call from inside a running activity: when that began, and what repeats its last heartbeat."""
         self.gate, self.header = gate, header
         self.info = info or activity.info()
         self.place: Place | None = None
@@ -45,7 +45,7 @@ class Attempt:
         """From `held_ticket`, for the next attempt."""
         self._asked_at = time.monotonic()
         self._began = self._asked_at if began is None else began
-        self._details = details or (lambda: self.info.heartbeat_details)
+        self._beat = beat or (lambda: activity.heartbeat(*self.info.heartbeat_details))
 
     @property
     def tenant(self) -> str:
@@ -101,7 +101,7 @@ class Attempt:
     def heartbeat(self) -> None:
         """Repeats the last details, so that the activity's progress is kept."""
         if self.info.heartbeat_timeout:
-            activity.heartbeat(*self._details())
+            self._beat()
 
     def sleep(self, seconds: float, why: str, *, throttled: bool = False) -> ApplicationError:
         """The failure that frees the slot, and brings the activity back after this time."""

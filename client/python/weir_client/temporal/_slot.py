@@ -3,7 +3,7 @@
 import asyncio
 import contextvars
 import time
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine
 from concurrent.futures import CancelledError, Future
 from typing import Any
 
@@ -25,14 +25,13 @@ from ._messages import Header
 class ActivitySlot(Slot):
     """Made in the worker's event loop, where all of its waits take place, in the context that it was made in."""
 
-    def __init__(self, line: Line, header: Header) -> None:
+    def __init__(self, line: Line, header: Header, beat: Callable[[], None]) -> None:
         super().__init__()
         self._line, self._header, self._began = line, header, time.monotonic()
         self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
+        self._beat = beat
         self._info = info = activity.info()
         self._final: WeirError | None = None
-        self.details: Sequence[object] = info.heartbeat_details
-        """Of the activity's last heartbeat."""
         self.throttles = header.throttles
         # A sleep must not spend one of a limited number of attempts, nor keep a workflow task open.
         is_limited = info.retry_policy is not None and info.retry_policy.maximum_attempts > 0
@@ -48,7 +47,7 @@ class ActivitySlot(Slot):
     def _attempt(self, ask: Ask) -> Attempt:
         target, tenant, priority, labels, cost, cost_max = ask
         gate = Gate(target, cost=cost, cost_max=cost_max, tenant=tenant, priority=priority, labels=labels)
-        return Attempt(gate, self._header, info=self._info, began=self._began, details=lambda: self.details)
+        return Attempt(gate, self._header, info=self._info, began=self._began, beat=self._beat)
 
     def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant:
         return self._from_thread(self._first(client, ask))
@@ -106,7 +105,6 @@ class ActivitySlot(Slot):
             return False
 
     def _start(self, wait: Coroutine[Any, Any, BaseGrant]) -> Future[BaseGrant]:
-        # The context of a threaded activity has a heartbeat that blocks until the loop has run it.
         return self._context.copy().run(asyncio.run_coroutine_threadsafe, wait, self._loop)
 
     async def _from_task(self, wait: Coroutine[Any, Any, BaseGrant]) -> BaseGrant:
