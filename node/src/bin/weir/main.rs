@@ -47,7 +47,8 @@ enum Command {
     /// Run a whole cluster and a mock LLM provider in this process, on loopback, to try Weir out.
     Dev(dev::DevArgs),
     /// Run a fleet of workers against a rate-limited mock API: first with retries only, then through a cluster
-    /// whose leader is killed half way, as a fleet that is woken beside one that sleeps.
+    /// whose leader is killed half way, as a fleet that is woken beside one that sleeps. Meanwhile another provider halves
+    /// its limit, under typed caps and under a target that follows its responses.
     Demo(demo::DemoArgs),
     /// Run one node.
     Server {

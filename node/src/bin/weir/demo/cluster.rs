@@ -1,13 +1,13 @@
 //! The cluster of the demo: in-process nodes, the policy, and the killing of the leader.
 
-use super::fleet::gated::Waiting;
+use super::fleet::gated::Gate;
 use super::limits::{CLUSTER_START_MAX, POLICY_RETRY};
 use super::plan::Plan;
 use super::policy::policy;
 use anyhow::Context as _;
 use tokio::time::{Instant, sleep};
 use weir_admission::TargetName;
-use weir_client::{Client, Options};
+use weir_client::{Client, Options, wire};
 use weir_node::dev::{self, ClusterOptions};
 use weir_raft::NodeId;
 
@@ -18,8 +18,18 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the nodes, waits for leaders and applies the policy.
+    /// Starts the nodes with the targets of the woken and the sleeping fleet.
     pub(crate) async fn start(nodes: usize, plan: &Plan) -> anyhow::Result<Cluster> {
+        let policy = policy(&plan.workload, &plan.provider);
+        let policies = [Gate::WOKEN, Gate::SLEEPING].map(|gate| (gate.target, policy.clone()));
+        Cluster::with_policies(nodes, policies).await
+    }
+
+    /// Starts the nodes, waits for leaders and applies the policies of two targets, which must be of one pool.
+    pub(crate) async fn with_policies(
+        nodes: usize,
+        policies: [(&str, wire::Policy); 2],
+    ) -> anyhow::Result<Cluster> {
         let options = ClusterOptions {
             nodes,
             ..ClusterOptions::default()
@@ -28,10 +38,10 @@ impl Cluster {
         nodes.ready(CLUSTER_START_MAX).await?;
         let cluster = Cluster {
             nodes,
-            target: TargetName::new(Waiting::Woken.target())?,
+            target: TargetName::new(policies[0].0)?,
         };
-        for waiting in [Waiting::Woken, Waiting::Sleeping] {
-            cluster.put_policy(waiting.target(), plan).await?;
+        for (target, policy) in policies {
+            cluster.put_policy(target, policy).await?;
         }
         Ok(cluster)
     }
@@ -49,14 +59,18 @@ impl Cluster {
         Ok(leader)
     }
 
+    /// Stops the nodes and removes their data.
+    pub(crate) async fn shutdown(self) {
+        self.nodes.shutdown().await;
+    }
+
     fn client(&self) -> anyhow::Result<Client> {
         Ok(Client::new(Options::new(self.nodes.client_addresses()))?)
     }
 
     /// Applies the policy. Retries, since the cluster may not answer right after its start.
-    async fn put_policy(&self, target: &str, plan: &Plan) -> anyhow::Result<()> {
+    async fn put_policy(&self, target: &str, policy: wire::Policy) -> anyhow::Result<()> {
         let client = self.client()?;
-        let policy = policy(&plan.workload, &plan.provider);
         let deadline = Instant::now() + CLUSTER_START_MAX;
         loop {
             match client.put_target(target, policy.clone(), None).await {

@@ -4,11 +4,12 @@
 //! ([`provider::ledger`]); [`fleet`] runs a [`fleet::workload`] on worker slots. First the fleet only retries ([`fleet::ungated`]); then the
 //! same fleet asks a three-node cluster before each call ([`fleet::gated`]), and the leader is killed half way. That run has
 //! two copies of fleet and provider: one fleet is woken, the other sleeps. The report is based on what the providers
-//! counted.
+//! counted. In [`halving`], two more fleets meet a provider that lowers its limit.
 
 mod cluster;
 mod fleet;
 mod gap;
+mod halving;
 mod limits;
 mod plan;
 mod policy;

@@ -92,7 +92,9 @@ impl Plan {
         format!(
             "A mock provider allows {} calls and {} tokens in {} of {window_s} s. {} workflows of six \
              tenants in three priorities (5:3:2) call it from {} slots: {} s with retries only, then {} s \
-             through a cluster, as two fleets with a provider each: one is woken, the other sleeps on timers.",
+             through a cluster, as two fleets with a provider each: one is woken, the other sleeps on timers. \
+             During the first run, the providers of two more fleets halve their limit: one fleet has typed caps, and for \
+             the other they are followed from the responses.",
             self.provider.cap_requests,
             self.provider.cap_tokens,
             match self.provider.kind {
@@ -121,12 +123,10 @@ impl Plan {
             rejected_counts: true,
             latency: (Duration::from_millis(50), Duration::from_millis(150)),
             completion_percent: (10, 70),
+            halves_after: None,
             seed: args.seed,
         };
-        let window_s = args.window.as_millis().div_ceil(1_000);
-        let warm_seconds = u64::try_from(window_s)
-            .unwrap_or(u64::MAX)
-            .min(args.seconds / 3);
+        let warm_seconds = provider.window_s().min(args.seconds / 3);
         let workload = Workload::cross_priority(args.seed);
         Plan {
             workload,
@@ -141,6 +141,12 @@ impl Plan {
     pub(crate) fn span(&self) -> Range<usize> {
         let second = |s: u64| usize::try_from(s).unwrap_or(usize::MAX);
         second(self.warm_seconds)..second(self.seconds)
+    }
+
+    /// The second at which a provider halves its limit: a quarter into the measured time, which leaves most of it for
+    /// what follows.
+    pub(crate) fn halving_second(&self) -> u64 {
+        self.warm_seconds + (self.seconds - self.warm_seconds).div_ceil(4)
     }
 
     /// The middle of the measured time.
@@ -175,6 +181,7 @@ mod tests {
             (600, 120_000)
         );
         assert_eq!(plan.span(), 10..50);
+        assert_eq!(plan.halving_second(), 20);
         assert!(plan.kill_leader);
     }
 

@@ -57,6 +57,15 @@ pub(crate) fn policy(workload: &Workload, provider: &ProviderConfig) -> wire::Po
     }
 }
 
+/// The same without any limit: the cluster learns them from the provider's responses.
+pub(crate) fn following(workload: &Workload, provider: &ProviderConfig) -> wire::Policy {
+    wire::Policy {
+        provider: Some("http".into()),
+        limits: Vec::new(),
+        ..policy(workload, provider)
+    }
+}
+
 fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

@@ -1,6 +1,6 @@
 //! The results: a JSON object, tables and a summary in words.
 
-use super::fleet::gated::Waiting;
+use super::fleet::gated::Gate;
 use super::fleet::tally::Figures;
 use super::fleet::workload::{Workload, largest_error};
 use super::provider::ledger::{Counts, Second};
@@ -167,8 +167,8 @@ impl Report {
     pub(crate) fn fleets(&self) -> [(&'static str, &Measured); 3] {
         [
             ("ungated", &self.ungated),
-            (Waiting::Woken.name(), &self.weir),
-            (Waiting::Sleeping.name(), &self.sleeping),
+            (Gate::WOKEN.name, &self.weir),
+            (Gate::SLEEPING.name, &self.sleeping),
         ]
     }
 
@@ -336,7 +336,7 @@ pub(crate) fn wrapped(paragraph: &str) -> String {
 }
 
 /// Aligns all columns but the first to the right.
-fn right(mut table: Table) -> Table {
+pub(crate) fn right(mut table: Table) -> Table {
     for column in table.column_iter_mut().skip(1) {
         column.set_cell_alignment(CellAlignment::Right);
     }
@@ -347,7 +347,7 @@ fn millis(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1_000.0
 }
 
-fn percent(part: f64) -> String {
+pub(crate) fn percent(part: f64) -> String {
     format!("{:.2} %", part * 100.0)
 }
 

@@ -1,29 +1,39 @@
-//! Runs the demo: once with retries only, once through the cluster, then the report.
+//! Runs the demo: once with retries only and beside it the halving of a limit, once through the cluster, then the report.
 
 use super::cluster::Cluster;
 use super::fleet::chat::Chat;
-use super::fleet::gated::{Gated, Waiting};
+use super::fleet::gated::{Gate, Gated};
 use super::fleet::ungated::Ungated;
 use super::fleet::{Activity, Fleet};
 use super::gap::GapWatch;
+use super::halving::{self, Halving};
 use super::limits::DRAIN_MAX;
 use super::plan::{DemoArgs, Plan};
 use super::progress::report_until_end;
 use super::provider::Provider;
-use super::report::{Failover, Measured, Report, wrapped};
+use super::report::{Failover, Measured, Report, Summary, wrapped};
 use crate::output;
 use anyhow::Context as _;
+use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_node::exit::Exit;
 use weir_node::signals;
 
+/// What `--json` prints.
+#[derive(Serialize)]
+struct Printed {
+    #[serde(flatten)]
+    summary: Summary,
+    halving: Halving,
+}
+
 /// Runs the fleets and prints the report on stdout; progress goes to stderr.
 pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<Exit> {
     let plan = Plan::new(&args);
     eprintln!("{}\n", wrapped(&plan.words()));
-    let report = tokio::select! {
+    let (report, halving) = tokio::select! {
         biased;
         () = signals::stop_or_hangup() => anyhow::bail!("interrupted"),
         report = run_both(&args, &plan) => report?,
@@ -34,18 +44,21 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<Exit> {
         "the provider's records overflowed, so the run is not valid"
     );
     if args.json {
-        output::print(serde_json::to_string_pretty(&report.summary())? + "\n")?;
+        let summary = report.summary();
+        output::print(serde_json::to_string_pretty(&Printed { summary, halving })? + "\n")?;
     } else {
         let (words, notes) = (wrapped(&report.words()), wrapped(&report.notes()));
         output::print(format!("\n{}\n\n{words}\n\n{notes}\n", report.tables()))?;
+        let (table, words) = (halving.table(), wrapped(&halving.words()));
+        output::print(format!("\n{table}\n\n{words}\n"))?;
     }
     Ok(Exit::Success)
 }
 
-async fn run_both(args: &DemoArgs, plan: &Plan) -> anyhow::Result<Report> {
-    let ungated = run_ungated(plan).await?;
+async fn run_both(args: &DemoArgs, plan: &Plan) -> anyhow::Result<(Report, Halving)> {
+    let (ungated, halving) = tokio::try_join!(run_ungated(plan), halving::run(args.nodes, plan))?;
     let cluster = Cluster::start(args.nodes, plan).await?;
-    run_gated(plan, cluster, ungated).await
+    Ok((run_gated(plan, cluster, ungated).await?, halving))
 }
 
 /// Runs the fleet with retries only.
@@ -85,8 +98,8 @@ pub(crate) async fn run_gated(
     mut cluster: Cluster,
     ungated: Measured,
 ) -> anyhow::Result<Report> {
-    let woken = GatedRun::start(plan, &cluster, Waiting::Woken)?;
-    let sleeping = GatedRun::start(plan, &cluster, Waiting::Sleeping)?;
+    let woken = GatedRun::start(plan, &cluster, Gate::WOKEN)?;
+    let sleeping = GatedRun::start(plan, &cluster, Gate::SLEEPING)?;
     let half_way = plan.half_way(woken.provider.epoch());
     let watches = [Arc::clone(&woken.gaps), Arc::clone(&sleeping.gaps)];
     let kill = async {
@@ -116,7 +129,7 @@ pub(crate) async fn run_gated(
 
 /// A running fleet behind the cluster, with a provider of its own.
 pub(super) struct GatedRun {
-    waiting: Waiting,
+    gate: Gate,
     provider: Provider,
     gaps: Arc<GapWatch>,
     activity: Arc<Gated>,
@@ -127,30 +140,20 @@ pub(super) struct GatedRun {
 pub(super) struct GatedResult {
     pub(super) measured: Measured,
     failover: Option<Failover>,
-    ungated_calls: u64,
+    pub(super) ungated_calls: u64,
 }
 
 impl GatedRun {
-    pub(super) fn start(
-        plan: &Plan,
-        cluster: &Cluster,
-        waiting: Waiting,
-    ) -> anyhow::Result<GatedRun> {
+    pub(super) fn start(plan: &Plan, cluster: &Cluster, gate: Gate) -> anyhow::Result<GatedRun> {
         let provider =
             Provider::start(plan.provider.clone()).context("cannot start the mock provider")?;
         let gaps = Arc::new(GapWatch::new(Instant::now()));
         let clients = cluster.clients(plan.workload.workers)?;
         let (chat, counts) = (Chat::new(provider.address())?, plan.provider.counts);
-        let activity = Arc::new(Gated::new(
-            waiting,
-            counts,
-            chat,
-            clients,
-            Arc::clone(&gaps),
-        ));
+        let activity = Arc::new(Gated::new(gate, counts, chat, clients, Arc::clone(&gaps)));
         let fleet = start(plan, &provider, &activity)?;
         Ok(GatedRun {
-            waiting,
+            gate,
             provider,
             gaps,
             activity,
@@ -160,7 +163,7 @@ impl GatedRun {
 
     /// Waits for the end of the run.
     pub(super) async fn finish(self, plan: &Plan) -> GatedResult {
-        report_until_end(self.waiting.name(), plan, &self.provider).await;
+        report_until_end(self.gate.name, plan, &self.provider).await;
         let gap = self.gaps.longest(Instant::now());
         let (counts, asks) = (self.provider.counts(), self.activity.asks());
         let figures = self.fleet.stop(DRAIN_MAX).await;

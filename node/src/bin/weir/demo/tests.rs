@@ -2,7 +2,7 @@
 
 use super::cluster::Cluster;
 use super::fleet::chat::{Chat, Reply};
-use super::fleet::gated::Waiting;
+use super::fleet::gated::Gate;
 use super::fleet::workload::Workload;
 use super::fleet::{Activity, Call, Fleet, Step};
 use super::limits::DRAIN_MAX;
@@ -28,6 +28,7 @@ fn provider_config(cap_requests: u64, cap_tokens: u64) -> ProviderConfig {
         rejected_counts: true,
         latency: (Duration::ZERO, Duration::from_millis(1)),
         completion_percent: (50, 50),
+        halves_after: None,
         seed: 3,
     }
 }
@@ -322,8 +323,8 @@ async fn against_reservations(told: ProviderCounts) -> [(u64, u64); 2] {
     };
     let cluster = Cluster::start(1, &plan).await.unwrap();
     plan.provider.counts = ProviderCounts::Reservation;
-    let run = async |waiting| {
-        let run = GatedRun::start(&plan, &cluster, waiting).unwrap();
+    let run = async |gate| {
+        let run = GatedRun::start(&plan, &cluster, gate).unwrap();
         let all = run
             .finish(&plan)
             .await
@@ -332,7 +333,7 @@ async fn against_reservations(told: ProviderCounts) -> [(u64, u64); 2] {
             .total(|_| true, 0..99);
         (all.accepted, all.throttled)
     };
-    tokio::join!(run(Waiting::Woken), run(Waiting::Sleeping)).into()
+    tokio::join!(run(Gate::WOKEN), run(Gate::SLEEPING)).into()
 }
 
 #[tokio::test]
@@ -346,4 +347,38 @@ async fn a_policy_that_counts_reservations_avoids_the_429s_of_the_default() {
         "{default:?}"
     );
     assert_eq!(told, [(20, 0); 2]);
+}
+
+#[tokio::test]
+async fn a_provider_that_has_halved_its_limit_says_so_and_keeps_to_it() {
+    let config = ProviderConfig {
+        halves_after: Some(Duration::ZERO),
+        ..provider_config(2, 1_000)
+    };
+    let provider = Provider::start(config).unwrap();
+    for status in [200, 429] {
+        let answer = post(&provider, request("a", 100).to_string()).await;
+        assert_eq!(answer.status(), status);
+        assert_eq!(
+            header(&answer, "ratelimit-policy"),
+            r#""requests";q=1;w=600"#
+        );
+        assert_eq!(header(&answer, "ratelimit"), r#""requests";r=0;t=600"#);
+    }
+}
+
+#[tokio::test]
+async fn a_followed_limit_is_found_and_then_gets_fewer_429s_than_a_typed_one() {
+    let mut plan = short_plan();
+    // So low that the search finds it before it is halved.
+    (plan.provider.cap_requests, plan.seconds, plan.warm_seconds) = (8, 8, 2);
+    let halving = super::halving::run(1, &plan).await.unwrap();
+    let (typed, followed) = (halving.typed, halving.followed);
+    assert!(followed.calls_429 < typed.calls_429, "{halving:?}");
+    assert!(followed.cap_used > 0.3, "{halving:?}");
+    let json = serde_json::to_value(&halving).unwrap();
+    let scene = ["at_s", "limit_before", "limit_after"].map(|key| json[key].clone());
+    assert_eq!(scene, [4, 8, 4]);
+    assert!(halving.words().contains("from 8 to 4 calls in 1 s"));
+    assert!(halving.table().contains("followed"));
 }

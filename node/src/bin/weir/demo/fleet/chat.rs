@@ -6,6 +6,8 @@ use serde::Deserialize;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::time::Duration;
+use tokio::time::Instant;
+use weir_client::provider::Response;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir::demo::chat";
@@ -59,16 +61,29 @@ impl Chat {
 
     /// Sends one call.
     pub(crate) async fn send<M>(&self, call: &Call<M>) -> Reply {
+        self.exchange(call).await.0
+    }
+
+    /// Sends one call, and also returns what the cluster needs of the response.
+    pub(crate) async fn exchange<M>(&self, call: &Call<M>) -> (Reply, Response) {
+        let began = Instant::now();
         let sent = self.http.post(&self.url).json(&body(call)).send().await;
         let answer = match sent {
             Ok(answer) => answer,
             Err(error) => {
                 tracing::warn!(target: LOG, %error, "the provider did not answer");
-                return Reply::Failed;
+                return (Reply::Failed, Response::missing());
             }
         };
-        match answer.status().as_u16() {
-            200 => match answer.json::<Completion>().await {
+        let (status, retry_after) = (answer.status().as_u16(), retry_after(answer.headers()));
+        let mut response = Response::new("POST", status, answer.headers(), began.elapsed());
+        let body = answer.bytes().await;
+        if let Ok(body) = &body {
+            response.feed(body);
+            response.end();
+        }
+        let reply = match status {
+            200 => match serde_json::from_slice::<Completion>(&body.unwrap_or_default()) {
                 Ok(completion) => Reply::Served {
                     total_tokens: completion.usage.total_tokens,
                 },
@@ -77,14 +92,13 @@ impl Chat {
                     Reply::Failed
                 }
             },
-            429 => Reply::Throttled {
-                retry_after: retry_after(answer.headers()),
-            },
+            429 => Reply::Throttled { retry_after },
             status => {
                 tracing::warn!(target: LOG, status, "the provider returned an error");
                 Reply::Failed
             }
-        }
+        };
+        (reply, response)
     }
 }
 

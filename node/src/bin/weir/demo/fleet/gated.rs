@@ -23,27 +23,45 @@ pub(crate) enum Waiting {
     Sleeping,
 }
 
-impl Waiting {
-    /// The name of such a fleet.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Waiting::Woken => "woken",
-            Waiting::Sleeping => "sleeping",
-        }
-    }
+/// How the cluster knows the provider's caps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Caps {
+    /// They are in the policy, and workers release with an outcome.
+    Typed,
+    /// Workers release with the provider's response.
+    Followed,
+}
 
-    /// The name of its provider in the cluster. Both are of one pool, so that they lose their leader together.
-    pub(crate) fn target(self) -> &'static str {
-        match self {
-            Waiting::Woken => "mock/woken",
-            Waiting::Sleeping => "mock/sleeping",
-        }
-    }
+/// How a fleet uses the cluster.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Gate {
+    /// The name of the fleet.
+    pub(crate) name: &'static str,
+    /// The name of its provider in the cluster. All are of one pool, so that they lose their leader together.
+    pub(crate) target: &'static str,
+    pub(crate) waiting: Waiting,
+    pub(crate) caps: Caps,
+}
+
+impl Gate {
+    pub(crate) const WOKEN: Gate = Gate {
+        name: "woken",
+        target: "mock/woken",
+        waiting: Waiting::Woken,
+        caps: Caps::Typed,
+    };
+
+    pub(crate) const SLEEPING: Gate = Gate {
+        name: "sleeping",
+        target: "mock/sleeping",
+        waiting: Waiting::Sleeping,
+        caps: Caps::Typed,
+    };
 }
 
 /// Asks for admission, waits without a slot, sends the call, releases the grant.
 pub(crate) struct Gated {
-    waiting: Waiting,
+    gate: Gate,
     counts: ProviderCounts,
     chat: Chat,
     /// One client per worker process.
@@ -61,14 +79,14 @@ pub(crate) struct Place {
 impl Gated {
     /// A fleet of `clients.len()` worker processes.
     pub(crate) fn new(
-        waiting: Waiting,
+        gate: Gate,
         counts: ProviderCounts,
         chat: Chat,
         clients: Vec<Client>,
         gaps: Arc<GapWatch>,
     ) -> Gated {
         Gated {
-            waiting,
+            gate,
             counts,
             chat,
             clients,
@@ -96,7 +114,8 @@ impl Gated {
 
     /// Sends the call covered by the guard and settles it.
     async fn send(&self, guard: Guard, call: &Call<Place>) -> Step {
-        let (step, outcome, tokens) = match self.chat.send(call).await {
+        let (reply, response) = self.chat.exchange(call).await;
+        let (step, outcome, tokens) = match reply {
             Reply::Served { total_tokens } => (Step::Done, Outcome::Ok, Some(total_tokens)),
             Reply::Throttled { retry_after } => (
                 Step::Again(retry_after),
@@ -109,7 +128,13 @@ impl Gated {
             Reply::Failed => (Step::Again(RETRY_AFTER_FAILURE), Outcome::Failed, None),
         };
         let actual = tokens.map(|tokens| ("tokens", tokens));
-        self.settled(guard.settle(outcome, actual).await);
+        self.settled(match self.gate.caps {
+            Caps::Typed => guard.settle(outcome, actual).await,
+            Caps::Followed => {
+                let receipt = guard.settle_response(response, [("", 0); 0]).await;
+                receipt.map(|it| it.receipt.settlement)
+            }
+        });
         step
     }
 
@@ -135,7 +160,7 @@ impl Activity for Gated {
             return Step::Again(RETRY_AFTER_FAILURE);
         };
         let (asked, ticket) = (self.weir_call(call), call.memory.ticket);
-        let (answer, turn) = match self.waiting {
+        let (answer, turn) = match self.gate.waiting {
             Waiting::Sleeping => (client.try_admit(&asked, ticket).await, None),
             Waiting::Woken => match client.turn(&asked, ticket) {
                 Ok(mut turn) => (turn.try_admit().await, Some(turn)),
@@ -193,7 +218,7 @@ impl Gated {
     fn weir_call(&self, call: &mut Call<Place>) -> weir_client::Call {
         let (prompt, max_tokens) = (call.prompt_tokens, call.max_tokens);
         call.memory.call.take().unwrap_or_else(|| {
-            weir_client::Call::new(self.waiting.target(), call.tenant, call.priority)
+            weir_client::Call::new(self.gate.target, call.tenant, call.priority)
                 .id(call.id.as_str())
                 .cost("requests", 1)
                 .cost("tokens", prompt)

@@ -78,7 +78,7 @@ impl Ledger {
         verdict
     }
 
-    /// The current limits, for response headers.
+    /// The current limits.
     pub(crate) fn limiter(&mut self) -> &mut Limiter {
         &mut self.limiter
     }

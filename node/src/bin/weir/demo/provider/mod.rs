@@ -67,8 +67,23 @@ pub(crate) struct ProviderConfig {
     pub(crate) latency: (Duration, Duration),
     /// Lowest and highest share of `max_tokens` that a completion uses, in percent.
     pub(crate) completion_percent: (u64, u64),
+    /// The time after which the cap on calls is [`halved`]. Such a provider reports that cap in the IETF's fields, because
+    /// OpenAI's cannot state a window other than a minute.
+    pub(crate) halves_after: Option<Duration>,
     /// Seed for service times, completions and the phase of fixed windows.
     pub(crate) seed: u64,
+}
+
+impl ProviderConfig {
+    /// The window in seconds, rounded up.
+    pub(crate) fn window_s(&self) -> u64 {
+        micros(self.window).div_ceil(1_000_000)
+    }
+}
+
+/// What is left of a cap.
+pub(crate) fn halved(cap: u64) -> u64 {
+    cap.div_ceil(2)
 }
 
 /// A running provider. Dropping it stops it.
@@ -213,8 +228,16 @@ impl Shared {
         let counts = self.config.counts;
         let tokens = counts.tokens(prompt_tokens, completion_tokens, request.max_tokens);
         let (tenant, priority) = (label(&request.user), label(&request.metadata.priority));
+        if self.config.halves_after.is_some_and(|at| now >= micros(at)) {
+            let requests = &mut inner.ledger.limiter().requests;
+            requests.set_cap(halved(self.config.cap_requests));
+        }
         let verdict = inner.ledger.arrive(now, tenant, priority, tokens);
-        let headers = limit_headers(inner.ledger.limiter(), now);
+        let limiter = inner.ledger.limiter();
+        let headers = match self.config.halves_after {
+            Some(_) => ietf_headers(&mut limiter.requests, self.config.window_s(), now),
+            None => limit_headers(limiter, now),
+        };
         Arrival {
             verdict,
             completion_tokens,
@@ -388,6 +411,25 @@ fn limit_headers(limiter: &mut Limiter, now: u64) -> HeaderMap {
         put("x-ratelimit-reset-tokens", value);
     }
     headers
+}
+
+fn ietf_headers(requests: &mut Window, window_s: u64, now: u64) -> HeaderMap {
+    let (cap, remaining) = (requests.cap(), requests.remaining(now));
+    let reset_s = requests.reset_in(now).div_ceil(1_000_000);
+    let fields = [
+        (
+            "ratelimit-policy",
+            format!(r#""requests";q={cap};w={window_s}"#),
+        ),
+        (
+            "ratelimit",
+            format!(r#""requests";r={remaining};t={reset_s}"#),
+        ),
+    ];
+    // These are always valid values.
+    let field =
+        |(name, value): (_, String)| Some((HeaderName::from_static(name), value.try_into().ok()?));
+    fields.into_iter().filter_map(field).collect()
 }
 
 /// Truncates a caller's label at a character boundary.

@@ -165,6 +165,11 @@ impl Window {
         self.cap
     }
 
+    /// Changes the cap. What was counted keeps counting.
+    pub(crate) fn set_cap(&mut self, cap: u64) {
+        self.cap = cap;
+    }
+
     /// The highest count in *any* window, relative to the cap; 1.0 is exactly the cap.
     pub(crate) fn worst_over_cap(&self) -> f64 {
         self.counted.worst() as f64 / self.cap.max(1) as f64
