@@ -247,12 +247,6 @@ pub const HELD_RETRY_MIN: Duration = Duration::from_secs(2);
 /// Longest such pause. The call is back before its place in the queue expires.
 pub const HELD_RETRY_MAX: Duration = Duration::from_secs(5);
 
-/// Requests a second that all clients in [`Mode::Local`](crate::Mode::Local) share for models of which they know no limits: the
-/// rate at which the cluster starts a new one.
-pub const LOCAL_START_REQUESTS: u64 = 1;
-/// Tokens a second, likewise.
-pub const LOCAL_START_TOKENS: u64 = 1_000;
-
 /// Output tokens that are expected at most of a request that names no maximum. Few answers are longer.
 pub const OUTPUT_TOKENS_DEFAULT: u64 = 4_096;
 /// Input tokens that are expected at most of an image, a sound or a file. Providers scale images down to about that.

@@ -1,1 +1,49 @@
-//! Middleware that gates the requests of a `reqwest` client.
+//! Gates the calls of a `reqwest` client with Weir.
+//!
+//! ```no_run
+//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+//! use weir_client::{Client, Options};
+//! use weir_reqwest::{CallOptions, WeirMiddleware};
+//!
+//! let weir = Client::new(Options::new(["127.0.0.1:7400"]))?;
+//! let http = reqwest_middleware::ClientBuilder::new(reqwest::Client::new())
+//!     .with(WeirMiddleware::new(weir, "llm").tenant("acme"))
+//!     .build();
+//! let response = http
+//!     .post("https://api.openai.com/v1/responses")
+//!     .with_extension(CallOptions::new().tenant("globex"))
+//!     .body(r#"{"model": "gpt-5", "input": "Hello"}"#)
+//!     .send()
+//!     .await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! For each try, the middleware estimates the cost from the request, waits in line, and sends the request unchanged. It reads
+//! usage and errors from the response's body as the caller does, and releases the call when that body ends, breaks off or is
+//! dropped. [`weir_client::provider`] says how it estimates and what reaches Weir.
+//!
+//! A throttled call goes through the line again, up to [`limits::RETRIES_MAX`] times. Every other answer of the provider is
+//! handed back as it is, and so is the last refusal if no further try is possible. If a call is not admitted in the first
+//! place, [`weir_error`] says why.
+
+mod body;
+pub mod limits;
+mod middleware;
+mod options;
+
+pub use middleware::WeirMiddleware;
+pub use options::CallOptions;
+
+/// Why Weir did not let a request go out; `None` for all other errors.
+///
+/// A request whose timeout ends while it waits has [`weir_client::Error::DeadlinePassed`]. If that is certain in advance, it is
+/// rejected at once with [`weir_client::RejectReason::Deadline`].
+pub fn weir_error(error: &reqwest_middleware::Error) -> Option<&weir_client::Error> {
+    match error {
+        reqwest_middleware::Error::Middleware(error) => {
+            error.chain().find_map(|it| it.downcast_ref())
+        }
+        reqwest_middleware::Error::Reqwest(_) => None,
+    }
+}

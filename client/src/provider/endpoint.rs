@@ -1,16 +1,14 @@
 //! What the host and the path of a request say: the provider, perhaps the model, and the kind of work.
 
-/// Hosts and their profiles. A `*` stands for any text.
-const HOSTS: [(&str, &str); 14] = [
+/// Well-known hosts and their profiles. A leading `*` stands for any text.
+///
+/// Those of Azure, Bedrock and Vertex AI are missing on purpose. Each resource or region has limits of its own, so the host is
+/// the better label, and the node knows its profile.
+const HOSTS: [(&str, &str); 9] = [
     ("api.openai.com", "openai"),
     ("*.api.openai.com", "openai"),
     ("api.anthropic.com", "anthropic"),
-    ("*.openai.azure.com", "azure"),
-    ("*.cognitiveservices.azure.com", "azure"),
-    ("*.services.ai.azure.com", "azure"),
     ("generativelanguage.googleapis.com", "gemini"),
-    ("*aiplatform.googleapis.com", "gemini"),
-    ("bedrock-runtime*.amazonaws.com", "bedrock"),
     ("api.groq.com", "groq"),
     ("api.mistral.ai", "mistral"),
     ("codestral.mistral.ai", "mistral"),
@@ -18,13 +16,19 @@ const HOSTS: [(&str, &str); 14] = [
     ("api.github.com", "github"),
 ];
 
-/// The profile of a well-known host, which is in lower case.
+/// The profile of a well-known host.
 pub(super) fn profile_of(host: &str) -> Option<&'static str> {
-    let matches = |pattern: &str| match pattern.split_once('*') {
-        Some((start, end)) => host.strip_prefix(start).is_some_and(|it| it.ends_with(end)),
+    let host = host.to_ascii_lowercase();
+    let matches = |pattern: &str| match pattern.strip_prefix('*') {
+        Some(end) => host.ends_with(end),
         None => host == pattern,
     };
     HOSTS.iter().find(|it| matches(it.0)).map(|it| it.1)
+}
+
+/// True if the provider's limits count what a call may use. Without a maximum in the request, they reserve no output.
+pub(super) fn counts_reservations(provider: &str) -> bool {
+    matches!(provider, "openai" | "azure") || provider.ends_with(".azure.com")
 }
 
 /// What a request asks a model to do.

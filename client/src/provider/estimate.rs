@@ -6,9 +6,6 @@ use crate::Call;
 use crate::limits::{ATTACHMENT_TOKENS, ESTIMATE_TOKENS_MAX, OUTPUT_TOKENS_DEFAULT};
 use weir_admission::limits::NAME_BYTES_MAX;
 
-/// Profiles whose limits count what a call may use. Without a maximum in the request, they reserve no output.
-const RESERVING: [&str; 2] = ["openai", "azure"];
-
 /// What a request is for, and between which bounds its cost lies.
 ///
 /// Every request costs 1 in `requests`. One whose JSON body gives a model a prompt also costs `input_tokens`,
@@ -37,8 +34,7 @@ impl Estimate {
     /// Estimates a request. `host` has its port unless that is the scheme's default; a profile's name may take its place.
     /// `path` may have a query. `body` is empty if there is none, or if it is a stream.
     pub fn new(host: &str, path: &str, body: &[u8]) -> Estimate {
-        let profile = endpoint::profile_of(&host.to_ascii_lowercase());
-        let provider = profile.unwrap_or(host);
+        let provider = endpoint::profile_of(host).unwrap_or(host);
         let path = path.split('?').next().unwrap_or_default();
         let (work, in_path) = (endpoint::work_of(path), endpoint::model_of(path));
         let mut estimate = Estimate {
@@ -65,6 +61,7 @@ impl Estimate {
     }
 
     /// The label `provider`, which is a profile's name or else the host, and the label `model` if the request names one.
+    /// Azure, Bedrock and Vertex AI go by their hosts, since each resource or region has limits of its own.
     pub fn labels(&self) -> impl Iterator<Item = (&'static str, &str)> {
         [("provider", &self.provider), ("model", &self.model)]
             .into_iter()
@@ -111,7 +108,7 @@ fn tokens(body: &RequestBody, work: Work, provider: &str, model: &str) -> Tokens
             .min(ESTIMATE_TOKENS_MAX)
     };
     let output_max = for_all_answers(body.output_max.unwrap_or(OUTPUT_TOKENS_DEFAULT));
-    let is_unreserved = body.output_max.is_none() && RESERVING.contains(&provider);
+    let is_unreserved = body.output_max.is_none() && endpoint::counts_reservations(provider);
     Tokens {
         input: body.text_bytes.div_ceil(8).min(input_max),
         input_max,

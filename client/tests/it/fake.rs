@@ -3,8 +3,8 @@
 //! It follows the real rules for ask numbers as far as a client can notice: a higher number is decided anew and
 //! undoes what the attempt held; the same or a lower one is stale.
 
-use super::net::{Link, Net};
 use super::fake_sessions::Opened;
+use super::net::{Link, Net};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -80,6 +80,10 @@ pub(crate) struct World {
     pub(crate) extend_every_us: u64,
     pub(crate) would_hold: String,
     pub(crate) price_pico_usd: Option<u64>,
+    /// The verdict on every response, with its `retry_in_us`.
+    pub(crate) verdict: (Verdict, u64),
+    /// Whether releases need an outcome, as with nodes from before responses.
+    pub(crate) needs_outcome: bool,
     /// Whether extensions find their grants ended.
     pub(crate) grants_ended: bool,
     pub(crate) script: Script,
@@ -174,6 +178,8 @@ impl Fake {
             extend_every_us: 0,
             would_hold: String::new(),
             price_pico_usd: None,
+            verdict: (Verdict::Unspecified, 0),
+            needs_outcome: false,
             grants_ended: false,
             script: Box::new(|_| admit()),
             asks: Vec::new(),
@@ -294,7 +300,9 @@ impl World {
                     earliest_in_us: 2 * retry_in_us,
                     place: 3,
                     limit: "rpm".into(),
-                    place_until_us: 10_000_000, own_limit: None,})
+                    place_until_us: 10_000_000,
+                    own_limit: None,
+                })
             }
             Act::DeferUntilWoken { wait_us } => {
                 self.decided(ask);
@@ -303,7 +311,9 @@ impl World {
                     earliest_in_us: *wait_us,
                     place: 3,
                     limit: "rpm".into(),
-                    place_until_us: 60_000_000, own_limit: None,})
+                    place_until_us: 60_000_000,
+                    own_limit: None,
+                })
             }
             Act::Reject(reason) => {
                 self.decided(ask);
@@ -324,7 +334,7 @@ impl World {
             Act::Raw(status) => return Err(status.clone()),
         };
         Ok(AdmitResponse {
-home_within_us: 0,
+            home_within_us: 0,
             decision: Some(decision),
             policy_version: 1,
         })
@@ -363,7 +373,10 @@ home_within_us: 0,
             reply_window_us,
             confirm_after_us: self.confirm_after_us,
             grant: Some(grant),
-            charged: ask.cost.clone(), extend_every_us: self.extend_every_us, would_hold: self.would_hold.clone(),})
+            charged: ask.cost.clone(),
+            extend_every_us: self.extend_every_us,
+            would_hold: self.would_hold.clone(),
+        })
     }
 }
 
@@ -422,7 +435,7 @@ impl AdmissionService for Node {
                 world.probes += 1;
                 let admitted = Decision::Admitted(Admitted::default());
                 let answer = AdmitResponse {
-home_within_us: 0,
+                    home_within_us: 0,
                     decision: Some(admitted),
                     policy_version: 1,
                 };
@@ -438,7 +451,7 @@ home_within_us: 0,
             let answer = if ask.ask <= highest {
                 let decision = Some(rejected(RejectReason::Stale));
                 Ok(AdmitResponse {
-home_within_us: 0,
+                    home_within_us: 0,
                     decision,
                     policy_version: 1,
                 })
@@ -471,6 +484,9 @@ home_within_us: 0,
         &self,
         request: Request<ReleaseRequest>,
     ) -> Result<Response<ReleaseResponse>, Status> {
+        if self.world().needs_outcome && request.get_ref().outcome() == CallOutcome::Unspecified {
+            return Err(WireError::new(Reason::Malformed, "outcome must be set").to_status());
+        }
         let takes = self.world().release_takes;
         let answer = self.deliver(|world| {
             let release = request.into_inner();
@@ -485,7 +501,11 @@ home_within_us: 0,
                 ReleaseStatus::Applied
             };
             ReleaseResponse {
-                status: status.into(), price_pico_usd: world.price_pico_usd, retry_in_us: 0, verdict: 0,}
+                status: status.into(),
+                price_pico_usd: world.price_pico_usd,
+                verdict: world.verdict.0.into(),
+                retry_in_us: world.verdict.1,
+            }
         });
         tokio::time::sleep(takes).await;
         answer
@@ -518,7 +538,12 @@ home_within_us: 0,
     ) -> Result<Response<ExtendResponse>, Status> {
         self.deliver(|world| {
             world.extends.push(request.into_inner());
-            let status = if world.grants_ended { ExtendStatus::Ended } else { ExtendStatus::Extended }.into();
+            let status = if world.grants_ended {
+                ExtendStatus::Ended
+            } else {
+                ExtendStatus::Extended
+            }
+            .into();
             ExtendResponse {
                 status,
                 expires_in_us: 60_000_000,
@@ -604,8 +629,8 @@ impl TargetsService for Node {
             } else {
                 Vec::new()
             },
-next_page_token: String::new(),
-}))
+            next_page_token: String::new(),
+        }))
     }
 
     async fn delete_target(
@@ -619,7 +644,10 @@ next_page_token: String::new(),
             .ok_or_else(|| WireError::target_unknown(&name).to_status())
     }
 
-    async fn resume_target(&self, _: Request<ResumeTargetRequest>) -> Result<Response<ResumeTargetResponse>, Status> {
+    async fn resume_target(
+        &self,
+        _: Request<ResumeTargetRequest>,
+    ) -> Result<Response<ResumeTargetResponse>, Status> {
         self.deliver(|_| ResumeTargetResponse::default())
     }
 
@@ -675,7 +703,7 @@ impl ClusterService for Node {
         let leader = world.believed().unwrap_or(0);
         let ids = 1..=world.addresses.len() as u64;
         let nodes = ids.map(|node_id| NodeAddress {
-region: String::new(),
+            region: String::new(),
             node_id,
             address: world.address(node_id),
         });
@@ -686,7 +714,8 @@ region: String::new(),
         });
         Ok(Response::new(RoutesResponse {
             cluster_id: world.cluster_id.clone(),
-drawn_id: String::new(), restored_at_ms: 0,
+            drawn_id: String::new(),
+            restored_at_ms: 0,
             shards: SHARDS,
             nodes: nodes.collect(),
             routes: routes.collect(),
@@ -698,8 +727,12 @@ drawn_id: String::new(), restored_at_ms: 0,
         Ok(Response::new(StatusResponse {
             cluster_id,
             shards: SHARDS,
-// As from a node that knows only the first rules.
-nodes: vec![NodeStatus { node_id: self.id, ..NodeStatus::default() }], }))
+            // As from a node that knows only the first rules.
+            nodes: vec![NodeStatus {
+                node_id: self.id,
+                ..NodeStatus::default()
+            }],
+        }))
     }
 
     async fn transfer(

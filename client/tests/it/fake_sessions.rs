@@ -110,7 +110,7 @@ impl Node {
                         idle_timeout_us: 0,
                     };
                     let hello = ServerHello {
-feature_level: 0,
+                        feature_level: 0,
                         node_id: self.id,
                         protocol_version: hello.protocol_version,
                         limits: Some(limits),

@@ -19,6 +19,9 @@ macro_rules! over {
     };
 }
 
+mod estimates;
+mod scanning;
+
 #[path = "."]
 mod session {
     over! { Session,
@@ -35,6 +38,7 @@ mod session {
         property;
         replay;
         replies;
+        responses;
         retries;
         routing;
         sessions;
@@ -62,6 +66,7 @@ mod unary {
         property;
         replay;
         replies;
+        responses;
         retries;
         routing;
         shortage;

@@ -5,8 +5,8 @@
 
 use super::scoped::label;
 use super::{Bucket, Counts};
-use crate::limits::{LOCAL_START_REQUESTS, LOCAL_START_TOKENS};
 use std::sync::Arc;
+use weir_admission::limits::{START_REQUESTS_PER_SECOND, START_UNITS_PER_SECOND};
 use weir_proto::v1::{AdmitRequest, Policy, ProviderAccount, Target};
 
 const SECOND_US: u64 = 1_000_000;
@@ -54,8 +54,8 @@ pub(super) fn buckets_of(read: &Target, policy: &Policy) -> Vec<Bucket> {
 fn starting(policy: &Policy) -> Vec<Bucket> {
     let usual = |dimension: &str, per_us: u64| {
         let per_second = match dimension {
-            "requests" => LOCAL_START_REQUESTS,
-            _ => LOCAL_START_TOKENS,
+            "requests" => START_REQUESTS_PER_SECOND,
+            _ => START_UNITS_PER_SECOND,
         };
         per_second.saturating_mul(per_us.div_ceil(SECOND_US))
     };

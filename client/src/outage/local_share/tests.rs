@@ -408,3 +408,49 @@ fn a_slot_is_held_until_its_call_ends() {
     drop(first);
     assert_eq!(take(&mut LocalSlots::default()), Take::Go);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_known_model_keeps_its_pace_and_all_others_share_a_start() {
+    use weir_proto::v1::{FollowedLimit, ProviderAccount};
+    let since = Instant::now();
+    let mut read = target(1, Vec::new());
+    read.policy.as_mut().unwrap().provider = Some("any".into());
+    read.provider_accounts = vec![ProviderAccount {
+        provider: "openai".into(),
+        models: vec!["a".into(), "b".into()],
+        limits: vec![FollowedLimit {
+            dimension: "requests".into(),
+            per_us: 1_000_000,
+            pace: 40,
+            ..FollowedLimit::default()
+        }],
+        ..ProviderAccount::default()
+    }];
+    let mut shares = shares(500_000, Vec::new(), since);
+    shares.learn(&name("t"), &read);
+    let pairs = [
+        ("openai", "a"),
+        ("openai", "b"),
+        ("openai", "c"),
+        ("groq", "a"),
+    ];
+    let mut started = [0_u32; 4];
+    for ms in (0..=60_000).step_by(10) {
+        for ((provider, model), started) in pairs.iter().zip(&mut started) {
+            let labels = [("provider", provider), ("model", model)];
+            let call = AdmitRequest {
+                cost: cost(&[("requests", 1)]),
+                labels: labels.map(|(name, it)| (name.into(), (*it).into())).into(),
+                ..AdmitRequest::default()
+            };
+            let now = since + Duration::from_millis(ms);
+            let take = shares.take(&name("t"), &call, &mut LocalSlots::default(), since, now);
+            *started += u32::from(take == Take::Go);
+        }
+    }
+    // Three quarters of half of 40 a second, and of 1 a second.
+    assert_eq!(
+        [started[0] + started[1], started[2] + started[3]],
+        [900, 23]
+    );
+}

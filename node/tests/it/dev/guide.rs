@@ -26,6 +26,28 @@ mod deferral {
     }
 }
 
+mod middleware {
+    include!("guide_middleware.rs");
+
+    #[tokio::test]
+    async fn a_gated_call_teaches_the_cluster_the_provider_s_limits() {
+        let port = super::base_port();
+        let arguments = ["--port", &port, "--nodes=1", "--provider-port=0"];
+        let (_child, greeting) = super::dev(&arguments).await;
+        let options = weir_client::Options::new([format!("127.0.0.1:{port}")]);
+        let weir = weir_client::Client::new(options).unwrap();
+        let http = reqwest::Client::builder().no_proxy().build().unwrap();
+        let base_url = crate::dev::provider::base_url(&greeting);
+        let answer = chat(weir.clone(), http, base_url).await.unwrap();
+        assert!(answer.contains("response.completed"), "{answer}");
+        weir.clone().shutdown().await;
+        let accounts = weir.get_target("llm").await.unwrap().provider_accounts;
+        assert_eq!(accounts[0].models, ["gpt-5"]);
+        let is_learned = accounts[0].limits.iter().any(|it| it.reported.is_some());
+        assert!(is_learned, "{accounts:?}");
+    }
+}
+
 #[test]
 fn the_guide_shows_exactly_the_programs_that_are_run() {
     let guide = include_str!("../../../../docs/guides/rust.md");
@@ -33,7 +55,11 @@ fn the_guide_shows_exactly_the_programs_that_are_run() {
     let shown = Vec::from_iter(blocks.map(|rest| rest.split_once("```").unwrap().0));
     let first_call =
         include_str!("guide_first_call.rs").replace("SEED.as_str()", "\"127.0.0.1:7400\"");
-    assert_eq!(shown, [&first_call, include_str!("guide_deferral.rs")]);
+    let middleware = include_str!("guide_middleware.rs");
+    assert_eq!(
+        shown,
+        [&first_call, middleware, include_str!("guide_deferral.rs")]
+    );
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::net::TcpListener;
 
 /// The URL that `weir dev` gives OpenAI's SDK.
-fn base_url(greeting: &str) -> &str {
+pub(super) fn base_url(greeting: &str) -> &str {
     let (_, rest) = greeting.split_once("OPENAI_BASE_URL=").expect(greeting);
     rest.split(' ').next().unwrap()
 }

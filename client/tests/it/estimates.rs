@@ -1,0 +1,93 @@
+//! Labels and costs of requests. The cases are in `tests/provider/requests.jsonl`.
+
+use proptest::prelude::*;
+use serde_json::{Value, json};
+use weir_admission::LabelValue;
+use weir_client::limits::ATTACHMENT_TOKENS;
+use weir_client::provider::Estimate;
+
+fn bounds(estimate: &Estimate, dimension: &str) -> Option<(u64, u64)> {
+    let mut costs = estimate.costs();
+    costs.find_map(|(name, low, high)| (name == dimension).then_some((low, high)))
+}
+
+fn label<'a>(estimate: &'a Estimate, name: &str) -> Option<&'a str> {
+    estimate.labels().find(|it| it.0 == name).map(|it| it.1)
+}
+
+fn chat(body: &Value) -> Estimate {
+    Estimate::new("host", "/v1/chat/completions", body.to_string().as_bytes())
+}
+
+/// `output` has the upper bound in `output_tokens`, and how much of it counts in `tokens`.
+#[test]
+fn requests_have_their_labels_and_costs() {
+    for line in include_str!("../provider/requests.jsonl").lines() {
+        let case: Value = serde_json::from_str(line).unwrap();
+        let text = |name: &str| case[name].as_str();
+        let body = text("body").map_or_else(|| format!("{:#}", case["body"]), str::to_owned);
+        let (host, path) = (text("host").unwrap(), text("path").unwrap());
+        let estimate = Estimate::new(host, path, body.as_bytes());
+        for name in ["provider", "model"] {
+            assert_eq!(label(&estimate, name), text(name), "{line}");
+        }
+        let mut expected = vec![("requests", 1, 1)];
+        if let Ok([output, counted]) = serde_json::from_value::<[u64; 2]>(case["output"].clone()) {
+            let bytes = body.len() as u64;
+            let is_anthropic = text("provider") == Some("anthropic");
+            let (low, high) = (
+                bytes.div_ceil(8),
+                bytes.div_ceil(if is_anthropic { 2 } else { 4 }),
+            );
+            expected.extend([
+                ("tokens", low, high + counted),
+                ("input_tokens", low, high),
+                ("output_tokens", 0, output),
+            ]);
+        }
+        assert_eq!(Vec::from_iter(estimate.costs()), expected, "{line}");
+    }
+}
+
+#[test]
+fn attachments_are_not_text_but_prompts_always_are() {
+    let base64 = "iVBORw0KGgo+/A".repeat(400_000);
+    let parts = [
+        json!({"image_url": {"url": format!("data:image/png;base64,{base64}")}}),
+        json!({"source": {"type": "base64", "data": base64}}),
+        json!({"images": [base64]}),
+    ];
+    for part in parts {
+        let estimate = chat(&json!({"messages": [part]}));
+        let (low, high) = bounds(&estimate, "input_tokens").unwrap();
+        assert!(low < 10 && (ATTACHMENT_TOKENS..ATTACHMENT_TOKENS + 20).contains(&high));
+    }
+    let gene = chat(&json!({"messages": [{"content": "ACGT".repeat(2_000)}]}));
+    assert!(bounds(&gene, "input_tokens").unwrap().0 > 1_000);
+}
+
+proptest! {
+    #[test]
+    fn fields_are_found_as_a_parser_finds_them(
+        model in "[a-z\"\\\\/:{é😀]{1,20}",
+        max_tokens in 1..100_000_u64,
+        before in super::scanning::json(),
+        after in super::scanning::json(),
+    ) {
+        let body = json!({"input": before, "max_tokens": max_tokens, "model": model, "tools": after});
+        let estimate = chat(&body);
+        prop_assert_eq!(label(&estimate, "model"), Some(model.as_str()));
+        prop_assert_eq!(bounds(&estimate, "output_tokens"), Some((0, max_tokens)));
+    }
+
+    #[test]
+    fn any_request_has_valid_labels_and_ordered_bounds(
+        host in "(?s).{0,200}",
+        path in "(/model/|/models/|/openai/deployments/|%|%0|é|:|/|converse|generateContent){0,8}",
+        body in "\\{(\"model\":|\"input\":|\"n\":|[\"\\\\{}\\[\\],:9eé\n]){0,30}",
+    ) {
+        let estimate = Estimate::new(&host, &path, body.as_bytes());
+        prop_assert!(estimate.labels().all(|(_, value)| LabelValue::new(value).is_ok()));
+        prop_assert!(estimate.costs().all(|(_, low, high)| low <= high));
+    }
+}

@@ -1,0 +1,123 @@
+//! Settling a guard with its provider's response, with and without a cluster.
+
+use super::fake::Fake;
+use super::net::Link;
+use std::time::Duration;
+use weir_client::provider::{Response, Verdict};
+use weir_client::{Call, Client, Guard, Settlement};
+use weir_proto::v1::{self, CallOutcome};
+
+const NOTHING: [(&str, u64); 0] = [];
+const USAGE: &str = r#"{"usage":{"prompt_tokens":30,"completion_tokens":5,"prompt_tokens_details":{"cached_tokens":20}}}"#;
+
+async fn admitted(client: &Client) -> Guard {
+    let call = Call::new("llm", "acme", "").cost("requests", 1);
+    let call = call.cost("tokens", 100).cost("input_tokens", 90);
+    client.admit_wait(&call).await.unwrap()
+}
+
+fn response(status: u16, headers: &[(&str, &str)], body: &str) -> Response {
+    let after = Duration::from_millis(3);
+    let mut response = Response::new("POST", status, headers.iter().copied(), after);
+    response.feed(body.as_bytes());
+    response.end();
+    response
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_node_s_verdict_is_returned_and_no_guess_overrides_it() {
+    let fake = Fake::start();
+    fake.world().verdict = (v1::Verdict::Exhausted, 7_000_000);
+    let refusal = || response(429, &[("retry-after", "2")], r#"{"message":"no"}"#);
+    let guard = admitted(&fake.client()).await;
+    let read = guard.settle_response(refusal(), [("images", 2)]).await;
+    let read = read.unwrap();
+    assert_eq!(read.receipt.settlement, Settlement::Applied);
+    assert_eq!((read.verdict, read.is_local), (Verdict::Exhausted, false));
+    assert_eq!(read.retry_in, Duration::from_secs(7));
+    let [release] = fake.world().releases.clone().try_into().unwrap();
+    assert_eq!(release.outcome(), CallOutcome::Unspecified);
+    assert_eq!((release.retry_after_us, release.actual["images"]), (0, 2));
+    assert_eq!(release.response, Some(refusal().into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_in_the_background_is_delivered_before_shutdown() {
+    let fake = Fake::start();
+    let client = fake.client();
+    let guard = admitted(&client).await;
+    guard.settle_response_later(response(200, &[], USAGE));
+    client.shutdown().await;
+    let [release] = fake.world().releases.clone().try_into().unwrap();
+    assert_eq!(release.response, Some(response(200, &[], USAGE).into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_node_gets_the_obvious_outcome() {
+    let fake = Fake::start();
+    fake.world().needs_outcome = true;
+    let refusal = response(429, &[("retry-after", "2")], "");
+    let guard = admitted(&fake.client()).await;
+    let read = guard.settle_response(refusal, NOTHING).await.unwrap();
+    assert_eq!((read.verdict, read.is_local), (Verdict::Throttled, true));
+    let [release] = fake.world().releases.clone().try_into().unwrap();
+    assert_eq!(release.outcome(), CallOutcome::Throttled);
+    assert_eq!(release.retry_after_us, 2_000_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_an_outage_status_and_retry_after_decide() {
+    let date = ("date", "Tue, 01 Sep 2026 10:00:00 GMT");
+    let until = ("retry-after", "Tue, 01 Sep 2026 10:00:09 GMT");
+    let (two, quota) = (("retry-after", "2"), r#"{"code":"insufficient_quota"}"#);
+    let cases = [
+        (response(200, &[two], ""), Verdict::Ok, 0),
+        (response(200, &[], r#"{"error":"x"}"#), Verdict::Failed, 0),
+        (response(429, &[two, ("retry-after-ms", "1500")], ""), Verdict::Throttled, 1_500),
+        (response(429, &[date, until], ""), Verdict::Throttled, 9_000),
+        (response(429, &[("retry-after", "-1")], ""), Verdict::Throttled, 0),
+        (response(429, &[], quota), Verdict::Exhausted, 0),
+        (response(403, &[two], ""), Verdict::Throttled, 2_000),
+        (response(403, &[], ""), Verdict::Failed, 0),
+        (response(413, &[], ""), Verdict::TooLarge, 0),
+        (response(529, &[two], ""), Verdict::Overloaded, 2_000),
+        (Response::missing(), Verdict::Failed, 0),
+    ];
+    let fake = Fake::start();
+    let client = fake.client();
+    let mut granted = Some(admitted(&client).await);
+    fake.net.set_all(Link::Hung);
+    for (response, verdict, retry_in_ms) in cases {
+        let guard = match granted.take() {
+            Some(guard) => guard,
+            None => admitted(&client).await,
+        };
+        let read = guard.settle_response(response, NOTHING).await.unwrap();
+        let found = (read.verdict, read.retry_in.as_millis(), read.is_local);
+        assert_eq!(found, (verdict, retry_in_ms, true));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ungated_call_is_reported_with_its_usage() {
+    let mut partial = Response::new("POST", 200, [("", ""); 0], Duration::ZERO);
+    partial.feed(USAGE.as_bytes());
+    let cases = [
+        (response(200, &[], USAGE), [35, 10, 5, 20]),
+        (partial, [100, 90, 5, 20]),
+        (response(200, &[], "{}"), [100, 90, 0, 0]),
+        (response(429, &[], ""), [0, 0, 0, 0]),
+    ];
+    for (response, expected) in cases {
+        let fake = Fake::start();
+        let client = fake.client();
+        fake.net.set_all(Link::Hung);
+        admitted(&client).await.settle_response_later(response);
+        fake.net.set_all(Link::Up);
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        let actual = fake.world().reports[0].calls[0].actual.clone();
+        let found = ["tokens", "input_tokens", "output_tokens", "cache_read"];
+        let found = found.map(|it| actual.get(it).copied().unwrap_or(0));
+        assert_eq!((found, actual["requests"]), (expected, 1));
+    }
+}
