@@ -27,9 +27,15 @@ const SAMPLES_PER_RUNNING_CALL: u64 = 2;
 /// The error of a learned mean is taken as this part of the deviation. It is the same for all running calls, so it does
 /// not average out, and each of them carries its own margin for it.
 const MEAN_ERROR_PART: u128 = 10;
-/// Costs have heavy tails, so their sum exceeds a margin more often than a normal one would. Measured on real traffic:
-/// this many times the variance makes up for it.
-const TAIL_FACTOR: u128 = 2;
+/// The longest calls are missing from the samples while these are few beside the running calls, and a new target first
+/// fills its cap just then. So the error grows by this many times the ratio of the two.
+const UNSEEN_FACTOR: u128 = 16;
+/// And by at most this many times itself.
+const UNSEEN_MAX: u128 = 3;
+/// Where long calls cost more, costs have a heavy tail, and their sum exceeds a margin more often than a normal one would.
+/// To make up for it, the variance grows by this many times the square of what running calls cost more than others.
+/// Measured on real traffic. Costs that do not follow durations keep their margin.
+const TAIL_FACTOR: u128 = 8;
 /// Fixed points of the weighted mean and variance, whose steps are far below one unit.
 const MEAN_SCALE: i128 = 1 << 16;
 const VARIANCE_SCALE: i128 = 1 << 8;
@@ -334,7 +340,13 @@ impl Learned {
         let weighted = &self.weighted;
         let variance = self.variance.max(weighted.variance / VARIANCE_SCALE);
         let variance = u128::try_from(variance).unwrap_or(0);
+        let samples = u64::from(self.samples.max(weighted.samples));
         let error = variance.isqrt().saturating_mul(u128::from(sigmas_milli));
+        let unseen = error
+            .saturating_mul(u128::from(running).saturating_mul(UNSEEN_FACTOR))
+            .checked_div(u128::from(samples))
+            .unwrap_or(0);
+        let error = error.saturating_add(unseen.min(error.saturating_mul(UNSEEN_MAX)));
         let signed = |wide: u128| i128::try_from(wide).unwrap_or(i128::MAX);
         let mean = i128::from(self.mean)
             .max(i128::from(weighted.mean) / MEAN_SCALE)
@@ -343,8 +355,11 @@ impl Learned {
         if i128::from(prior.units) > mean {
             needed = needed.max(running.saturating_mul(SAMPLES_PER_RUNNING_CALL));
         }
-        let samples = u64::from(self.samples.max(weighted.samples));
-        let learned = (mean, signed(variance.saturating_mul(TAIL_FACTOR)));
+        let tail = weighted
+            .excess()
+            .saturating_pow(2)
+            .saturating_mul(TAIL_FACTOR);
+        let learned = (mean, signed(variance.saturating_add(tail)));
         blend(span, prior, learned, (samples, needed))
     }
 
@@ -395,6 +410,8 @@ fn blend(
 struct Weighted {
     /// Times [`MEAN_SCALE`].
     mean: i64,
+    /// The same with equal weights.
+    even_mean: i64,
     /// Times [`VARIANCE_SCALE`].
     variance: i128,
     /// What is left of the weights of all samples.
@@ -404,12 +421,19 @@ struct Weighted {
 
 canonical!(Weighted {
     mean,
+    even_mean,
     variance,
     weight,
     samples
 });
 
 impl Weighted {
+    /// How much more a running call costs than any call.
+    fn excess(&self) -> u128 {
+        let excess = i128::from(self.mean.saturating_sub(self.even_mean));
+        u128::try_from(excess / MEAN_SCALE).unwrap_or(0)
+    }
+
     fn learn(&mut self, sample: u64, weight: Micros) {
         self.samples = self.samples.saturating_add(1);
         let kept = self.weight.saturating_sub(self.weight / RUNNING_SAMPLES);
@@ -425,6 +449,11 @@ impl Weighted {
         let squared = distance(old).saturating_mul(distance(new));
         self.variance = toward(self.variance, squared.saturating_mul(VARIANCE_SCALE));
         self.mean = i64::try_from(new).unwrap_or(i64::MAX);
+        let even = i128::from(self.even_mean);
+        let among = i128::from(u64::from(self.samples).min(RUNNING_SAMPLES));
+        let step = sample.saturating_mul(MEAN_SCALE).saturating_sub(even);
+        let even = even.saturating_add(step.checked_div(among).unwrap_or(0));
+        self.even_mean = i64::try_from(even).unwrap_or(i64::MAX);
     }
 }
 

@@ -17,6 +17,8 @@ pub(super) struct Learned {
     long_mean: i128,
     long_variance: i128,
     weights: i128,
+    /// The mean of as many calls, whatever their durations, in 1/65536.
+    even_mean: i128,
     ended: i128,
 }
 
@@ -24,6 +26,7 @@ impl Learned {
     fn learn(&mut self, sample: i128, weight: i128) {
         let above = sample.clamp(0, 1 << 46);
         self.ended += 1;
+        self.even_mean += (above * 65_536 - self.even_mean) / self.ended.min(512);
         self.weights += weight - self.weights / 512;
         let before = above - self.long_mean / 65_536;
         self.long_mean += (above * 65_536 - self.long_mean) * weight / self.weights;
@@ -64,7 +67,9 @@ impl Learned {
         sigmas_milli: u32,
     ) -> (u64, u128) {
         let variance = self.variance.max(self.long_variance / 256).max(0);
-        let error = variance.isqrt() * i128::from(sigmas_milli) / 10_000;
+        let error = variance.isqrt() * i128::from(sigmas_milli);
+        let unseen = (error * 16 * calls / self.ended.max(1)).min(3 * error);
+        let error = (error + unseen) / 10_000;
         let mean = self.mean.max(self.long_mean / 65_536) + error;
         let needed = if i128::from(prior.0) > mean {
             (2 * calls).max(16)
@@ -74,7 +79,11 @@ impl Learned {
         let known = self.ended.min(needed);
         let mixed = |first, learned| (first * (needed - known) + learned * known) / needed;
         let mean = mixed(i128::from(prior.0), mean).min(span.into());
-        (mean as u64, mixed(prior.1 as i128, 2 * variance) as u128)
+        let excess = ((self.long_mean - self.even_mean) / 65_536).max(0);
+        (
+            mean as u64,
+            mixed(prior.1 as i128, variance + 8 * excess * excess) as u128,
+        )
     }
 }
 

@@ -4,6 +4,7 @@ mod accounts;
 mod cap;
 mod checkpoint;
 mod lapse;
+mod late;
 mod loans;
 mod no_effect;
 mod providers;
