@@ -3,7 +3,7 @@
 //! Prints the tables of `docs/performance.md`, with means over four seeds. Time is simulated, so they are the same on
 //! every machine.
 
-use weir_admission::Rules;
+use weir_admission::{Kind, Rules};
 use weir_benches::fleet::loads::{self, Table};
 use weir_benches::fleet::{Figures, Load, SECOND};
 
@@ -14,6 +14,10 @@ const SEEDS: [u64; 4] = [2_001, 2_002, 2_003, 2_004];
 type Column = (&'static str, usize, fn(&Figures) -> f64);
 
 const USED: Column = ("cap used %", 1, |it| 100.0 * it.used);
+const BUSY: Column = ("cap used %", 1, |it| {
+    100.0 * it.used_while_waiting.unwrap_or(0.0)
+});
+const THROTTLED: Column = ("429s %", 2, |it| 100.0 * it.throttled);
 const LATE: Column = ("late grants %", 0, |it| 100.0 * it.late);
 const ASKS: Column = ("asks per call", 1, |it| it.asks);
 const SHARES: Column = ("shares off by %", 1, |it| {
@@ -54,6 +58,19 @@ fn main() {
         &[false, true],
         &[USED, LATE],
     );
+    for (title, kind, input) in [
+        ("long answers, output counted", Kind::Sliding, 1_400),
+        ("the same under a limit on output alone", Kind::Sliding, 0),
+        ("long answers, a bucket", Kind::Bucket, 1_400),
+        ("the same under a bucket for output alone", Kind::Bucket, 0),
+    ] {
+        print(
+            title,
+            loads::answers(kind, input, 30),
+            &[true],
+            &[BUSY, THROTTLED],
+        );
+    }
 }
 
 /// Each cell has one figure for each of the `setups`.

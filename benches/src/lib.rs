@@ -2,6 +2,8 @@
 //!
 //! - [`fleet`] simulates thousands of callers around the rules, to show what they get: use of the cap, fairness and waits.
 //! - The programs in `benches/` print those figures, and time the rules and their stored formats.
+//! - The program `replay` plays a [`trace`] of real calls through the same simulation.
 //! - The program `race` runs real nodes against a gate on Valkey.
 
 pub mod fleet;
+pub mod trace;

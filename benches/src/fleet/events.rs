@@ -31,6 +31,11 @@ impl<E> Events<E> {
         self.pending.insert((at, serial), event);
     }
 
+    /// The time of the next event.
+    pub(super) fn next_at(&self) -> Option<Micros> {
+        self.pending.first_key_value().map(|((at, _), _)| *at)
+    }
+
     /// The next event and its time; `None` when the run is over.
     pub(super) fn pop(&mut self) -> Option<(Micros, E)> {
         let ((at, _), event) = self.pending.pop_first()?;

@@ -9,6 +9,12 @@ use weir_kit::stats::{percentile, worst_window};
 pub struct Figures {
     /// The share of the cap that was used.
     pub used: f64,
+    /// The same over the whole periods in which some call always waited; `None` if there are none.
+    pub used_while_waiting: Option<f64>,
+    /// The share of the calls that were sent and got a 429.
+    pub throttled: f64,
+    /// Calls of a trace that the rules rejected, because they can never fit or the queue was full.
+    pub rejected: u64,
     /// The fullest window of any cap in the whole run.
     pub worst_window: f64,
     /// Asks for each call that was sent.
@@ -32,8 +38,12 @@ pub struct GroupFigures {
     pub tokens: u64,
     /// The time that they took at the provider.
     pub service: Micros,
-    /// 95th percentile of the time from the first ask to sending.
+    /// Median of the time from the first ask to sending.
+    pub wait_p50: Micros,
+    /// Its 95th percentile.
     pub wait_p95: Micros,
+    /// Its 99th percentile.
+    pub wait_p99: Micros,
     /// The longest such time.
     pub wait_max: Micros,
 }
@@ -44,7 +54,10 @@ pub(super) struct Arrival {
     pub(super) group: usize,
     pub(super) tenant: usize,
     pub(super) tokens: u64,
+    pub(super) sent: Micros,
     pub(super) waited: Micros,
+    /// True if it got a 429.
+    pub(super) refused: bool,
     pub(super) service: Micros,
 }
 
@@ -65,6 +78,7 @@ pub(super) struct Record {
     pub(super) unserved: Vec<(usize, Micros)>,
     pub(super) asks: u64,
     pub(super) late: u64,
+    pub(super) rejected: u64,
 }
 
 impl Record {
@@ -96,6 +110,9 @@ impl Record {
         let calls = self.arrivals.len() as f64;
         Figures {
             used: by_priority.iter().sum::<u64>() as f64 / caps[0].units as f64 / periods,
+            used_while_waiting: self.used_while_waiting(caps[0], load.judged.end),
+            throttled: self.arrivals.iter().filter(|it| it.refused).count() as f64 / calls,
+            rejected: self.rejected,
             worst_window,
             asks: self.asks as f64 / calls,
             late: self.late as f64 / (self.late as f64 + calls),
@@ -105,6 +122,38 @@ impl Record {
                 .map(|group| self.of_group(group, load.judged.end))
                 .collect(),
         }
+    }
+
+    /// The mean use in windows that lie within a time of waiting, six to a period. The first period of a run does not count,
+    /// because the cap is still filling up.
+    fn used_while_waiting(&self, cap: Cap, end: Micros) -> Option<f64> {
+        let waits = self
+            .arrivals
+            .iter()
+            .map(|it| (it.sent - it.waited, it.sent));
+        let unserved = self.unserved.iter().map(|(_, since)| (*since, end));
+        let mut sums: Vec<_> = self
+            .arrivals
+            .iter()
+            .map(|it| (it.at, it.units(cap)))
+            .collect();
+        sums.sort_unstable();
+        for index in 1..sums.len() {
+            sums[index].1 += sums[index - 1].1;
+        }
+        let before = |time| {
+            let earlier = &sums[..sums.partition_point(|(at, _)| *at < time)];
+            earlier.last().map_or(0, |(_, sum)| *sum)
+        };
+        let (mut units, mut windows) = (0, 0);
+        for (from, until) in joined(waits.chain(unserved).collect()) {
+            let starts = from.max(cap.per)..=until.saturating_sub(cap.per);
+            for start in starts.step_by(cap.per as usize / 6) {
+                units += before(start + cap.per) - before(start);
+                windows += 1;
+            }
+        }
+        (windows > 0).then(|| units as f64 / cap.units as f64 / f64::from(windows))
     }
 
     fn fullest(&self, cap: Cap) -> f64 {
@@ -125,10 +174,25 @@ impl Record {
             calls,
             tokens: served.clone().map(|arrival| arrival.tokens).sum(),
             service: served.map(|arrival| arrival.service).sum(),
+            wait_p50: percentile(waits.iter().copied(), 50),
             wait_p95: percentile(waits.iter().copied(), 95),
+            wait_p99: percentile(waits.iter().copied(), 99),
             wait_max: percentile(waits, 100),
         }
     }
+}
+
+/// The union of spans of time.
+fn joined(mut spans: Vec<(Micros, Micros)>) -> Vec<(Micros, Micros)> {
+    spans.sort_unstable();
+    spans.dedup_by(|next, last| {
+        let overlaps = next.0 <= last.1;
+        if overlaps {
+            last.1 = last.1.max(next.1);
+        }
+        overlaps
+    });
+    spans
 }
 
 /// The largest relative difference between a part of what all `got` and its weight's part.

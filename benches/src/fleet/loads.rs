@@ -1,7 +1,7 @@
 //! The loads of the benchmark `callers`, each with the name of its row.
 
-use super::{Back, Cap, Dimension, Group, Load, MS, SECOND};
-use weir_admission::Micros;
+use super::{Answers, Back, Cap, Counts, Dimension, Group, Load, MS, Output, Referee, SECOND};
+use weir_admission::{Kind, Micros};
 
 /// Loads with their names.
 pub type Table = Vec<(&'static str, Load)>;
@@ -37,7 +37,7 @@ pub fn three_priorities(cap: Cap, callers: [usize; 3], seconds: u64) -> Load {
     }
 }
 
-pub(super) fn one_priority(cap: Cap, groups: Vec<Group>, judged: std::ops::Range<Micros>) -> Load {
+pub(crate) fn one_priority(cap: Cap, groups: Vec<Group>, judged: std::ops::Range<Micros>) -> Load {
     Load {
         caps: vec![cap],
         scoped: Vec::new(),
@@ -45,6 +45,7 @@ pub(super) fn one_priority(cap: Cap, groups: Vec<Group>, judged: std::ops::Range
         reply_window: None,
         weights: vec![1],
         strict: Vec::new(),
+        referee: None,
         groups,
         judged,
     }
@@ -104,6 +105,39 @@ pub fn sleepers() -> Table {
             one_priority(tokens(100_000, 10), vec![loose], 0..90 * SECOND),
         ),
     ]
+}
+
+/// Woken callers of a language model who want more than its cap of tokens, by how the provider counts. Half of their
+/// answers have at most 130 tokens, one in a hundred has more than 1 000, and each token takes 30 ms. A 429
+/// asks for a pause of a second.
+pub fn answers(kind: Kind, input: u64, minutes: u64) -> Table {
+    let fleet = |counts| {
+        let group = Group {
+            callers: 100,
+            back: Back::Woken,
+            bounds: input..=input + 4_096,
+            answers: Some(Answers {
+                output: Output::Skewed {
+                    median: 130,
+                    tail: 8.0,
+                },
+                per_token: 30 * MS,
+            }),
+            ..Group::default()
+        };
+        let cap = tokens(400 * (input + 200), 60);
+        Load {
+            referee: Some(Referee {
+                kind,
+                counts,
+                retry_after: Some(SECOND),
+            }),
+            ..one_priority(cap, vec![group], 0..minutes * 60 * SECOND)
+        }
+    };
+    Counts::ALL
+        .map(|counts| (counts.name(), fleet(counts)))
+        .into()
 }
 
 /// Few workflows on an engine whose timers take a second, with clients that name no reply window.

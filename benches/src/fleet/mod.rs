@@ -12,7 +12,7 @@
 //! 2. The leader applies it at once to a real [`State`](weir_admission::State), as an entry of its own.
 //! 3. A deferred caller comes [`Back`] by a wake, a timer or polling. An admitted one follows the client rule: it sends
 //!    its call only if the grant came within the reply window, and otherwise asks for a longer window.
-//! 4. The call arrives at the provider, takes its time, and is released.
+//! 4. The call arrives at the provider, takes its time, and is released. A [`Referee`] may refuse it there.
 //!
 //! No message is lost, and nothing times out. The [`Figures`] are computed from what reached the provider, never from the
 //! state's own counters.
@@ -27,10 +27,12 @@ mod names;
 pub mod providers;
 pub mod quotas;
 mod random;
+mod referee;
 pub mod regions;
 mod run;
 
 pub use figures::{Figures, GroupFigures};
+pub use referee::{Counts, Referee};
 use std::ops::RangeInclusive;
 use weir_admission::{Micros, ScopedLimit};
 
@@ -57,6 +59,8 @@ pub struct Load {
     pub weights: Vec<u32>,
     /// The starvation limits of the first priorities, which are strict. Their weights are 1.
     pub strict: Vec<Option<u32>>,
+    /// How the provider enforces the first cap. Without one, it serves every call.
+    pub referee: Option<Referee>,
     /// The callers.
     pub groups: Vec<Group>,
     /// The time that is judged. The run ends with it.
@@ -115,6 +119,8 @@ pub struct Group {
     pub tokens: Between,
     /// How long the provider takes.
     pub service: Between,
+    /// Calls whose tokens and durations do not come from `tokens` and `service` alone.
+    pub answers: Option<Answers>,
     /// The time between a call and the next.
     pub pause: Between,
     /// When they first ask.
@@ -125,6 +131,40 @@ pub struct Group {
     pub lost_percent: u64,
     /// Percentage of calls that are never released.
     pub unreleased_percent: u64,
+}
+
+/// Calls of a language model. The lower bound of each is its input, and its time grows with its output.
+#[derive(Clone, Debug)]
+pub struct Answers {
+    /// How many tokens they produce.
+    pub output: Output,
+    /// What each of these adds to [`Group::service`].
+    pub per_token: Micros,
+}
+
+/// The output of a group's calls.
+#[derive(Clone, Debug)]
+pub enum Output {
+    /// Log-normal, up to what [`Group::bounds`] leave open.
+    Skewed {
+        /// In tokens.
+        median: u64,
+        /// The 99th percentile over the median.
+        tail: f64,
+    },
+    /// One call for each caller, whose input comes on top of [`Group::bounds`]. The run ends with the last of them.
+    Traced(Vec<TracedCall>),
+}
+
+/// A call that was recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TracedCall {
+    /// When it first asks.
+    pub at: Micros,
+    /// Tokens that are known before the call.
+    pub input: u64,
+    /// Tokens that are known after it.
+    pub output: u64,
 }
 
 /// How a deferred caller comes back.
@@ -159,6 +199,7 @@ impl Default for Group {
             bounds: 100..=100,
             tokens: 100..=100,
             service: 50 * MS..=150 * MS,
+            answers: None,
             pause: 5 * MS..=20 * MS,
             begin: 0..=200 * MS,
             end: Micros::MAX,

@@ -7,8 +7,9 @@
 mod providers;
 mod quotas;
 mod regions;
+mod replay;
 
-use weir_admission::Rules;
+use weir_admission::{Kind, Rules};
 use weir_benches::fleet::loads::{self, Table, requests, three_priorities, tokens};
 use weir_benches::fleet::{Back, Cap, Figures, Load, MS, SECOND};
 
@@ -55,6 +56,16 @@ fn a_token_cap_is_kept_with_learned_estimates() {
     let seen = run(&load.with(|it| (it.bounds, it.tokens) = (500..=2_500, 500..=2_500)));
     assert!(seen.used > 0.93 && seen.worst_window <= 1.01, "{seen:?}");
     assert!(seen.priority_error < 0.05 && seen.asks < 5.0, "{seen:?}");
+}
+
+#[test]
+fn long_answers_get_no_429s_whenever_the_provider_counts_them() {
+    for (name, load) in loads::answers(Kind::Sliding, 1_400, 10) {
+        let (seen, before) = (run(&load), load.run(Rules::V3, 1));
+        assert!(seen.throttled <= 0.001, "{name}: {seen:?}");
+        assert!(seen.used_while_waiting >= Some(0.96), "{name}: {seen:?}");
+        assert!(before.throttled > 0.001, "{name}: {before:?}");
+    }
 }
 
 #[test]

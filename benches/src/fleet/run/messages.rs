@@ -20,12 +20,17 @@ fn cost(load: &Load, tokens: u64) -> Amounts {
 pub(super) fn put(load: &Load, first_cap: u64) -> Operation {
     let limit = |(number, cap): (usize, &Cap)| {
         let units = if number == 0 { first_cap } else { cap.units };
-        sliding(number, Cap { units, ..*cap })
+        let mut limit = sliding(number, Cap { units, ..*cap });
+        if let Some(referee) = load.referee.filter(|_| number == 0) {
+            limit.kind = referee.kind;
+        }
+        limit
     };
     let mut policy = Policy {
         limits: load.caps.iter().enumerate().map(limit).collect(),
         scoped_limits: load.scoped.clone(),
         reply_window: load.reply_window,
+        rejected_counts: load.referee.is_none(),
         ..Policy::default()
     };
     for (number, &weight) in load.weights.iter().enumerate() {
@@ -54,6 +59,7 @@ pub(super) fn put(load: &Load, first_cap: u64) -> Operation {
 
 pub(super) fn ask(load: &Load, caller: &Caller) -> Operation {
     let group = &load.groups[caller.group];
+    let input = caller.traced.map_or(0, |call| call.input);
     Operation::from(Admit {
         target: target(),
         tenant: tenant(group.priority, group.first_tenant + caller.tenant),
@@ -62,8 +68,9 @@ pub(super) fn ask(load: &Load, caller: &Caller) -> Operation {
         admission_id: caller.call.to_le_bytes().into(),
         attempt: 1,
         ask: caller.ask,
-        cost: cost(load, *group.bounds.start()),
-        cost_max: cost(load, *group.bounds.end()),
+        // An ask without any cost is refused.
+        cost: cost(load, (input + group.bounds.start()).max(1)),
+        cost_max: cost(load, (input + group.bounds.end()).max(1)),
         labels_digest: 0,
         deadline: None,
         dry_run: false,
@@ -86,6 +93,7 @@ pub(super) fn release(
     load: &Load,
     grant: GrantId,
     tokens: u64,
+    outcome: CallOutcome,
     sent_late: Option<Micros>,
 ) -> Operation {
     Operation::from(Release {
@@ -93,7 +101,7 @@ pub(super) fn release(
         principal: principal(),
         grant,
         actual: cost(load, tokens),
-        outcome: CallOutcome::Ok,
+        outcome,
         sent_late,
         response: None,
     })

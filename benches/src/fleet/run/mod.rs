@@ -9,11 +9,12 @@ use super::events::Events;
 use super::figures::{Arrival, Record};
 use super::names::target;
 use super::random::Random;
-use super::{Back, Figures, Group, Load, MS, SECOND};
+use super::referee::{Tally, Work};
+use super::{Answers, Back, Figures, Group, Load, MS, Output, SECOND, TracedCall};
 use std::collections::{BTreeMap, VecDeque};
 use weir_admission::{
-    AdmitOutcome, Admitted, Calendar, Deferred, Micros, Operation, Outcome, Rules, Stamp, State,
-    WorkerOutcome,
+    AdmitOutcome, Admitted, Calendar, CallOutcome, Deferred, GrantId, Micros, Operation, Outcome,
+    Rules, Stamp, State, WorkerOutcome,
 };
 
 /// A leader looks this often for callers to wake.
@@ -38,6 +39,22 @@ struct Caller {
     late: u32,
     /// True in the step of a workflow that only waits for the turn.
     only_queues: bool,
+    /// Its ticket, while it waits for a wake.
+    ticket: Option<u64>,
+    /// The only call that it makes, if it comes from a trace.
+    traced: Option<TracedCall>,
+}
+
+/// A call on its way to the provider.
+struct Sent {
+    caller: usize,
+    grant: GrantId,
+    at: Micros,
+    late: Micros,
+    /// See [`Admitted::confirm_after`].
+    confirm_after: Micros,
+    waited: Micros,
+    work: Work,
 }
 
 /// An ask that has to be a caller's last for its timer or wake to count.
@@ -57,6 +74,8 @@ enum Event {
     Decide(usize),
     /// Any other message does.
     Apply(Operation),
+    /// A call reaches a provider that may refuse it.
+    Arrive(Sent),
     Wake,
 }
 
@@ -72,6 +91,8 @@ struct Run<'a> {
     round_trips: Vec<VecDeque<Micros>>,
     /// Who waits for a wake, by ticket.
     to_wake: BTreeMap<u64, After>,
+    /// What the provider has counted.
+    tally: Option<Tally>,
     record: Record,
 }
 
@@ -79,7 +100,7 @@ impl Load {
     /// Runs the load.
     ///
     /// # Panics
-    /// If an ask is rejected or refused, or the rules break an invariant.
+    /// If an ask is refused, one that is not from a trace is rejected, or the rules break an invariant.
     pub fn run(&self, rules: Rules, seed: u64) -> Figures {
         let mut run = Run {
             load: self,
@@ -90,6 +111,9 @@ impl Load {
             callers: Vec::new(),
             round_trips: vec![VecDeque::new(); self.groups.len()],
             to_wake: BTreeMap::new(),
+            tally: self
+                .referee
+                .map(|referee| Tally::new(referee, self.caps[0])),
             record: Record::default(),
         };
         for (at, units) in [(0, self.caps[0].units)].into_iter().chain(self.change) {
@@ -103,12 +127,17 @@ impl Load {
         }
         run.events.schedule(0, Event::Wake);
         for (group, of) in self.groups.iter().enumerate() {
-            for tenant in (0..of.tenants.len()).cycle().take(of.callers) {
-                let begin = run.random.draw(&of.begin);
+            for (number, tenant) in (0..of.callers).zip((0..of.tenants.len()).cycle()) {
+                let traced = match of.answers.as_ref().map(|it| &it.output) {
+                    Some(Output::Traced(calls)) => Some(calls[number]),
+                    Some(Output::Skewed { .. }) | None => None,
+                };
+                let begin = traced.map_or_else(|| run.random.draw(&of.begin), |call| call.at);
                 run.events.schedule(begin, Event::Begin(run.callers.len()));
                 run.callers.push(Caller {
                     group,
                     tenant,
+                    traced,
                     ..Caller::default()
                 });
             }
@@ -139,6 +168,7 @@ impl<'a> Run<'a> {
             Event::Return(_) => {}
             Event::Decide(number) => self.decide(number),
             Event::Apply(operation) => drop(self.apply(operation)),
+            Event::Arrive(sent) => self.arrive(self.now, sent),
             Event::Wake => self.wake(),
         }
     }
@@ -193,10 +223,20 @@ impl<'a> Run<'a> {
         let answered = self.running(number, arrives);
         let caller = &mut self.callers[number];
         caller.answered = answered;
+        if let Some(ticket) = caller.ticket.take() {
+            self.to_wake.remove(&ticket);
+        }
         self.round_trips[caller.group].push_front(answered - caller.asked);
         self.round_trips[caller.group].truncate(100);
         if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) = &outcome {
             return self.sleep(number, deferred);
+        }
+        if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(_))) = &outcome
+            && caller.traced.is_some()
+        {
+            caller.since = None;
+            self.record.rejected += 1;
+            return;
         }
         let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) = &outcome
         else {
@@ -232,6 +272,7 @@ impl<'a> Run<'a> {
         let sleep = match group.back {
             Back::WokenInEngine if !caller.only_queues => 0,
             Back::Woken | Back::WokenInEngine => {
+                caller.ticket = deferred.ticket;
                 self.to_wake
                     .extend(deferred.ticket.map(|ticket| (ticket, last_ask)));
                 deferred.retry_in
@@ -243,10 +284,15 @@ impl<'a> Run<'a> {
     }
 
     fn wake(&mut self) {
-        self.events.schedule(self.now + WAKE_INTERVAL, Event::Wake);
         if self.to_wake.is_empty() {
+            // A trace may have pauses of days, and nobody needs a wake before the next event.
+            if let Some(next) = self.events.next_at() {
+                let next = next.max(self.now + 1).next_multiple_of(WAKE_INTERVAL);
+                self.events.schedule(next, Event::Wake);
+            }
             return;
         }
+        self.events.schedule(self.now + WAKE_INTERVAL, Event::Wake);
         for ticket in self
             .state
             .near(&target(), Stamp::from_micros(self.now), 512)
@@ -270,35 +316,95 @@ impl<'a> Run<'a> {
         let Some(grant) = admitted.grant.filter(|_| late <= admitted.reply_window) else {
             return self.ask_for_longer(number, sent, late);
         };
+        let (input, output) = self.tokens(number);
+        let arrives = sent + self.random.draw(&(MS..=10 * MS));
         let group = self.group(number);
-        let tokens = self.random.draw(&group.tokens);
-        let at = sent + self.random.draw(&(MS..=10 * MS));
+        let per_token = group.answers.as_ref().map_or(0, |it| it.per_token);
+        let service = self.random.draw(&group.service) + output * per_token;
         let caller = &mut self.callers[number];
-        let waited = sent - caller.since.take().unwrap_or(sent);
         caller.late = 0;
-        let service = self.random.draw(&group.service);
+        let sent = Sent {
+            caller: number,
+            grant,
+            at: sent,
+            late,
+            confirm_after: admitted.confirm_after,
+            waited: sent - caller.since.take().unwrap_or(sent),
+            work: Work {
+                input,
+                output,
+                service,
+            },
+        };
+        match self.tally {
+            // Its answer depends on the calls that arrive before.
+            Some(_) => self.events.schedule(arrives, Event::Arrive(sent)),
+            None => self.arrive(arrives, sent),
+        }
+    }
+
+    /// The input and the output of a caller's next call.
+    fn tokens(&mut self, number: usize) -> (u64, u64) {
+        let group = self.group(number);
+        let (least, most) = (*group.bounds.start(), *group.bounds.end());
+        if let Some(call) = self.callers[number].traced {
+            return (least + call.input, call.output);
+        }
+        match group.answers {
+            Some(Answers {
+                output: Output::Skewed { median, tail },
+                ..
+            }) => (least, self.random.skewed(median, tail).min(most - least)),
+            _ => (self.random.draw(&group.tokens), 0),
+        }
+    }
+
+    /// The provider serves a call. One that it refuses is released with no use, and is not repeated.
+    fn arrive(&mut self, at: Micros, sent: Sent) {
+        let Sent {
+            caller: number,
+            grant,
+            ..
+        } = sent;
+        let (group, caller) = (self.group(number), &self.callers[number]);
+        let refused = self
+            .tally
+            .as_mut()
+            .is_some_and(|it| !it.accepts(at, sent.work));
+        let work = if refused { Work::default() } else { sent.work };
+        let (tokens, done) = (work.input + work.output, at + work.service);
         self.record.arrivals.push(Arrival {
-            service,
+            service: work.service,
             at,
             group: caller.group,
             tenant: caller.tenant,
             tokens,
-            waited,
+            sent: sent.at,
+            waited: sent.waited,
+            refused,
         });
-        let done = at + service;
-        let (way, sent_late) = (self.one_way(number), group.name_windows.then_some(late));
-        if (1..done - sent).contains(&admitted.confirm_after) {
+        let (way, sent_late) = (
+            self.one_way(number),
+            group.name_windows.then_some(sent.late),
+        );
+        if (1..done - sent.at).contains(&sent.confirm_after) {
+            let confirmed = self.now.max(sent.at + sent.confirm_after + way);
             let extend = messages::extend(grant, sent_late);
-            self.events
-                .schedule(sent + admitted.confirm_after + way, Event::Apply(extend));
+            self.events.schedule(confirmed, Event::Apply(extend));
         }
         if group.unreleased_percent == 0 || self.random.draw(&(0..=99)) >= group.unreleased_percent
         {
-            let release = messages::release(self.load, grant, tokens, sent_late);
+            let outcome = match self.load.referee.and_then(|it| it.retry_after) {
+                Some(retry_after) if refused => CallOutcome::Throttled { retry_after },
+                Some(_) | None => CallOutcome::Ok,
+            };
+            let release = messages::release(self.load, grant, tokens, outcome, sent_late);
             self.events.schedule(done + way, Event::Apply(release));
         }
-        let pause = self.random.draw(&group.pause);
-        self.events.schedule(done + pause, Event::Begin(number));
+        if self.callers[number].traced.is_none() {
+            let pause = self.random.draw(&group.pause);
+            self.events.schedule(done + pause, Event::Begin(number));
+        }
     }
 
     /// Asks again after a grant that was this `late`; after every third with a pause.
