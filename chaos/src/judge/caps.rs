@@ -8,7 +8,7 @@ use super::register::{Account, Charge, Register, Registers};
 use super::sends::grant_of;
 use super::{Check, Findings, Run};
 use std::collections::BTreeMap;
-use weir_admission::{EnforcedBy, Kind, Limit, ScopedKind, ScopedLimit};
+use weir_admission::{EnforcedBy, Kind, LabelName, Limit, ScopedKind, ScopedLimit, Verdict};
 use weir_kit::history::Arrival;
 
 /// A granted call under one limit.
@@ -40,6 +40,9 @@ pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findin
                 .collect();
             add(Check::CapByCharges, by_charges(&grants, limit));
             add(Check::CapByArrivals, by_arrivals(&grants, &sends, limit));
+        }
+        for what in of_followed_limits(register, &sends) {
+            add(Check::FollowedCaps, Some(what));
         }
         for (account, (scoped, mut grants)) in by_account(register) {
             let Some(period_us) = scoped.nominal_period() else {
@@ -77,6 +80,44 @@ pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findin
             }
         }
     }
+}
+
+/// What exceeds the caps of the policy's provider limits. Each holds for one provider and one model, or the models that it
+/// lists together. A call that the provider has refused does not count.
+fn of_followed_limits(register: &Register<'_>, sends: &[(Position, &Arrival)]) -> Vec<String> {
+    let mut accounts = BTreeMap::new();
+    for (at, charge) in &register.charges {
+        let model = charge.label(LabelName::MODEL);
+        let limits = &charge.policy.provider_limits;
+        let mut families = limits.iter().filter_map(|it| it.models());
+        let family = families.find(|it| model.is_some_and(|model| it.contains(model)));
+        let is_served = charge.response.is_none_or(|it| it.verdict == Verdict::Ok);
+        for known in limits
+            .iter()
+            .filter(|it| it.models().is_none() || it.models() == family)
+        {
+            let Some(cap) = known.cap.filter(|_| is_served) else {
+                continue;
+            };
+            let whose = (
+                charge.label(LabelName::PROVIDER),
+                family.map_or(model, |it| it.first()),
+            );
+            let limit = Limit::new(known.name.clone(), known.dimension.clone(), cap, known.per);
+            let (_, grants) = accounts
+                .entry((&known.name, whose))
+                .or_insert((limit, Sharing::new()));
+            grants.insert(*at, (charge, cap));
+        }
+    }
+    let excesses = accounts
+        .into_iter()
+        .filter_map(|(account, (limit, grants))| {
+            let what =
+                by_charges(&grants, &limit).or_else(|| by_arrivals(&grants, sends, &limit))?;
+            Some(format!("{account:?}: {what}"))
+        });
+    excesses.collect()
 }
 
 /// The charges of each account whose limit is enforced.

@@ -43,6 +43,10 @@ checks! {
     CapByCharges, "cap-by-charges", Safety;
     /// No account exceeds the cap that the policy, its tenant's tier and its terms give it.
     AccountCaps, "account-caps", Safety;
+    /// Whatever providers report, no model's served calls exceed a cap that the policy gives a followed limit.
+    FollowedCaps, "followed-caps", Safety;
+    /// The log has the verdict and the use that a provider's response meant, and its worker is told that verdict.
+    ResponsesTrue, "responses-true", Safety;
     /// No call gets a slot beyond the cap, and none loses its slot within a TTL of its last heartbeat.
     SlotsHeld, "slots-held", Safety;
     /// No fixed window exceeds its cap. Whatever the wall clocks say, half a period holds no more than two caps.

@@ -4,6 +4,7 @@ use super::register::{Register, Registers};
 use super::sends::{admission_of, grant_of};
 use super::{Check, Findings, Run};
 use crate::workload::record::{Exchange, Expect, micros};
+use crate::workload::reporter::PROVIDER_ACCOUNTS;
 use crate::workload::targets::TENANTS;
 use std::collections::BTreeSet;
 use weir_admission::limits::{RELEASED_MEMORY, TTL_MIN};
@@ -192,7 +193,13 @@ fn records_max(register: &Register<'_>, now_us: u64) -> usize {
                 grants > 0 || admission.was_left_waiting() || is_recent(admission.active_us),
             )
     });
-    1 + TENANTS.len() + account_records_max(register) + calls.sum::<usize>()
+    // Each with its queue.
+    let followed = register
+        .policy
+        .provider
+        .as_ref()
+        .map_or(0, |_| 2 * PROVIDER_ACCOUNTS);
+    1 + TENANTS.len() + account_records_max(register) + followed + calls.sum::<usize>()
 }
 
 /// Each account with its queue, the terms of each tenant, and the rows of the ledger.

@@ -19,7 +19,8 @@
 //! 5. `caps` checks every window, both as the calls arrived and as they could have arrived under their grants.
 //! 6. `windows` does the same for fixed windows, by the true wall time, and checks the calendars of the leaders.
 //! 7. `sends` checks that each call left under a grant and in time, or as the outage mode of its client allows.
-//! 8. `liveness` checks that, after the faults, calls are admitted again and tenants get their shares.
+//! 8. `responses` checks that the log has the verdicts and the use that the providers meant.
+//! 9. `liveness` checks that, after the faults, calls are admitted again and tenants get their shares.
 //!
 //! Each promise is a [`Check`], and a broken one a [`Finding`]. A judge that finds nothing may be blind, so
 //! `tests/it/judge_simulated.rs` falsifies the record of a good run in one way after another, and expects the finding.
@@ -32,6 +33,7 @@ pub mod logs;
 mod promises;
 mod register;
 mod replicas;
+mod responses;
 mod sends;
 mod time;
 mod windows;
@@ -68,6 +70,7 @@ pub fn simulated(setting: &Setting, record: &Record, logs: &Logs) -> Vec<Finding
     caps::check(&run, &registers, &mut found);
     windows::check(&run, &registers, &mut found);
     sends::check(&run, &registers, &mut found);
+    responses::check(&run, &registers, &mut found);
     liveness::check(&run, &registers, &mut found);
     found.into_vec()
 }

@@ -89,11 +89,15 @@ fn stand_in(operation: &Operation) -> Option<Operation> {
     let Operation::Admin(AdminOperation::PutPolicy(put)) = operation else {
         return None;
     };
-    let (limit, priority) = (
-        put.policy.scoped_limits.first()?,
-        put.policy.priorities.first()?,
-    );
-    let limit = Limit::new(limit.name.clone(), limit.dimension.clone(), 1, PERIOD_MIN);
+    let scoped = put
+        .policy
+        .scoped_limits
+        .iter()
+        .map(|it| (&it.name, &it.dimension));
+    let plain = put.policy.limits.iter().map(|it| (&it.name, &it.dimension));
+    let ((name, dimension), priority) =
+        (scoped.chain(plain).next()?, put.policy.priorities.first()?);
+    let limit = Limit::new(name.clone(), dimension.clone(), 1, PERIOD_MIN);
     let policy = Policy::new(vec![limit], vec![Priority::new(priority.name.clone(), 1)]);
     Some(Operation::from(PutPolicy {
         policy,

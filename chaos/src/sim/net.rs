@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::Uri;
-use tonic::transport::server::Connected;
+use tonic::transport::server::{Connected, TcpConnectInfo};
 use turmoil::net::{TcpListener, TcpStream};
 use weir_raft::Connector;
 use weir_raft::host::{SchedulerWait, Threads, Work};
@@ -98,9 +98,15 @@ impl Socket {
 }
 
 impl Connected for Socket {
-    type ConnectInfo = ();
+    type ConnectInfo = TcpConnectInfo;
 
-    fn connect_info(&self) {}
+    /// A node tells reporters apart by their addresses.
+    fn connect_info(&self) -> TcpConnectInfo {
+        TcpConnectInfo {
+            local_addr: None,
+            remote_addr: Some((self.peer, 0).into()),
+        }
+    }
 }
 
 impl AsyncRead for Socket {

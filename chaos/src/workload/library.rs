@@ -1,8 +1,8 @@
 //! Callers that use the client library as workers do.
 
 use super::scene::{CallId, Scene, until};
-use super::slot_holder;
 use super::targets::{BATCH, LARGE, LOCAL_SHARE_PPM, REQUESTS, SMALL, Tenant, UNGATED_AFTER};
+use super::{reporter, slot_holder};
 use crate::sim::connector;
 use std::rc::Rc;
 use std::time::Duration;
@@ -52,6 +52,9 @@ pub(super) async fn run(scene: &Rc<Scene>, mode: Mode) -> turmoil::Result {
     };
     let closed = start(scene, Mode::Closed, &scene.targets.fair, &FAIR_WORKERS)?;
     slot_holder::start(scene, &closed);
+    if scene.setting.follows_providers {
+        reporter::start(scene, &closed);
+    }
     let clients = [
         closed,
         start(scene, mode, &scene.targets.lenient, &[(LARGE, waits)])?,

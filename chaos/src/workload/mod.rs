@@ -8,6 +8,7 @@
 //! | raw callers | use gRPC directly, misbehave in every way that Weir tolerates, and record each request and reply |
 //! | library callers | use [`weir_client::Client`] on sessions, woken or sleeping, in each outage mode |
 //! | slot holders | use it too, for calls that run for seconds, and some die in the middle |
+//! | reporters | use it in some runs, for a target that follows providers whose limits change, and pass on their responses |
 //! | probes | ask each shard for admissions that must pass, and flood one during overloads |
 //! | the operator | puts and changes policies, and reads targets from every node |
 //! | the accountant | sets the terms of tenants, and reads and takes the ledger |
@@ -24,6 +25,7 @@
 //! where an error shows.
 
 mod accountant;
+mod changing_provider;
 mod library;
 mod nodes;
 mod operator;
@@ -31,6 +33,7 @@ mod probe;
 mod provider;
 mod raw;
 pub mod record;
+pub(crate) mod reporter;
 mod scene;
 mod scoped_policies;
 mod slot_holder;
@@ -77,6 +80,8 @@ pub struct Setting {
     pub overloads: Vec<Range<Duration>>,
     /// False if a majority's clocks may be wrong, so that fixed windows may reset at other times than they should.
     pub clocks_are_right: bool,
+    /// True for one more target, which follows its providers.
+    pub follows_providers: bool,
 }
 
 impl Setting {
@@ -117,6 +122,9 @@ async fn host(scene: Rc<Scene>, mode: Mode, is_first: bool) -> turmoil::Result {
     let nodes = Nodes::new(scene.clone())?;
     if is_first {
         operator::create_targets(&nodes).await;
+        if scene.setting.follows_providers {
+            reporter::plan_changes(&scene);
+        }
         scene.open();
         spawn_local(operator::change_policies(nodes.clone()));
         spawn_local(accountant::keep_setting_terms(nodes.clone()));

@@ -19,10 +19,7 @@ pub(super) async fn change_policies(nodes: Rc<Nodes>) {
     times.sort();
     for (version, at) in (2..).zip(times) {
         sleep(until(at)).await;
-        let policies = [
-            (&targets.raw, targets.raw_policy(version)),
-            (&targets.metered, targets.metered_policy(version)),
-        ];
+        let policies = targets.changed_policies(version).into_iter();
         join_all(policies.map(|(target, policy)| put(&nodes, target, policy, version))).await;
         scene.count("policy-change");
     }

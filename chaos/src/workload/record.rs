@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};
+use weir_client::provider::Verdict;
 use weir_kit::history::{Call, History};
 use weir_proto::error::Reason;
 use weir_proto::v1::{self, admit_response::Decision};
@@ -16,7 +17,22 @@ pub struct Record {
     pub history: History,
     /// Ungated calls that the library gave up reporting.
     pub reports_lost: u64,
+    /// The responses that workers have passed on.
+    pub responses: Vec<Responded>,
     pub(super) counts: BTreeMap<&'static str, u64>,
+}
+
+/// A provider's response to a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Responded {
+    /// The call.
+    pub admission: String,
+    /// What the provider did with it.
+    pub meant: Verdict,
+    /// The tokens that it has used.
+    pub tokens: u64,
+    /// The verdict that a node has told its worker, if one answered.
+    pub told: Option<Verdict>,
 }
 
 /// When a caller did or saw something.

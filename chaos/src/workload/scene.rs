@@ -1,7 +1,8 @@
 //! What all callers share: the setting, randomness, the provider and the record.
 
+use super::changing_provider::ChangingProvider;
 use super::provider::Provider;
-use super::record::{Exchange, Expect, Moment, Record, Reply, Request, micros, now_us};
+use super::record::{Exchange, Expect, Moment, Record, Reply, Request, Responded, micros, now_us};
 use super::targets::{REQUESTS, Targets, Tenant};
 use super::{SCOPED_DRAIN, Setting};
 use rand::rngs::StdRng;
@@ -20,6 +21,7 @@ pub(super) struct Scene {
     pub(super) setting: Setting,
     pub(super) targets: Targets,
     provider: Provider,
+    pub(super) changing_provider: RefCell<ChangingProvider>,
     rng: RefCell<StdRng>,
     record: RefCell<Record>,
     /// Numbers moments and admissions.
@@ -44,6 +46,7 @@ impl Scene {
             setting: setting.clone(),
             targets: Targets::new(setting),
             provider: Provider::new(&mut rng),
+            changing_provider: RefCell::default(),
             rng: RefCell::new(rng),
             record: RefCell::default(),
             serial: Cell::new(0),
@@ -135,6 +138,10 @@ impl Scene {
 
     pub(super) fn reports_lost(&self, count: u64) {
         self.record.borrow_mut().reports_lost += count;
+    }
+
+    pub(super) fn responded(&self, responded: Responded) {
+        self.record.borrow_mut().responses.push(responded);
     }
 
     fn moment(&self) -> Moment {

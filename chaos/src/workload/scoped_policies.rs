@@ -124,7 +124,7 @@ fn for_each(each: &str, name: &str, kind: ScopedKind, cap: u64) -> v1::ScopedLim
     }
 }
 
-fn names(names: &[&str]) -> v1::Names {
+pub(super) fn names(names: &[&str]) -> v1::Names {
     let names = names.iter().map(|it| (*it).to_owned()).collect();
     v1::Names { names }
 }

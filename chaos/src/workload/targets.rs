@@ -9,7 +9,7 @@ use weir_proto::v1::{self, LimitKind};
 /// The dimension of which each call uses one unit.
 pub(crate) const REQUESTS: &str = "requests";
 /// The dimension in which calls differ, and use less than they reserve.
-pub(super) const TOKENS: &str = "tokens";
+pub(crate) const TOKENS: &str = "tokens";
 /// The part of the lenient target's cap that the client in local mode may use in an outage.
 pub(crate) const LOCAL_SHARE_PPM: u32 = 500_000;
 /// How long a shard must be silent before a client's mode decides: the default.
@@ -53,8 +53,11 @@ pub(crate) struct Targets {
     pub(crate) metered: String,
     /// For slot holders: slots, a provider's fixed window, a strict priority and a short queue.
     pub(crate) hosted: String,
+    /// For reporters, if the run has any: limits that follow two providers and three models.
+    pub(crate) followed: String,
     /// For probes, one on each shard: a budget that is never used up.
     pub(crate) roomy: Vec<String>,
+    has_followed: bool,
     shards: u32,
     spread_us: u64,
 }
@@ -74,6 +77,8 @@ impl Targets {
             lenient: name("lenient", 2),
             metered: name("metered", 0),
             hosted: name("hosted", 1),
+            followed: name("followed", 2),
+            has_followed: setting.follows_providers,
             roomy: (0..shards).map(|shard| name("roomy", shard)).collect(),
             shards,
             spread_us: Provider::spread_us(setting.tick),
@@ -85,13 +90,13 @@ impl Targets {
     }
 
     /// The targets that only the library calls.
-    pub(crate) fn of_library(&self) -> [&str; 3] {
-        [&self.fair, &self.lenient, &self.hosted]
+    pub(crate) fn of_library(&self) -> [&str; 4] {
+        [&self.fair, &self.lenient, &self.hosted, &self.followed]
     }
 
-    /// The targets with scoped limits and prices.
-    pub(crate) fn scoped(&self) -> [&str; 2] {
-        [&self.metered, &self.hosted]
+    /// The targets with accounts.
+    pub(crate) fn scoped(&self) -> [&str; 3] {
+        [&self.metered, &self.hosted, &self.followed]
     }
 
     /// The roomy target on the shard of the raw one.
@@ -114,7 +119,22 @@ impl Targets {
                 .iter()
                 .map(|name| (name.as_str(), only(LimitKind::Sliding, 1_000_000, 86_400))),
         );
+        policies.extend(self.followed_with_policy(1));
         policies
+    }
+
+    /// The targets whose policies change, each with this version.
+    pub(super) fn changed_policies(&self, version: u64) -> Vec<(&str, v1::Policy)> {
+        let mut policies = vec![
+            (self.raw.as_str(), self.raw_policy(version)),
+            (&self.metered, self.metered_policy(version)),
+        ];
+        policies.extend(self.followed_with_policy(version));
+        policies
+    }
+
+    fn followed_with_policy(&self, version: u64) -> Option<(&str, v1::Policy)> {
+        (self.has_followed).then(|| (self.followed.as_str(), self.followed_policy(version)))
     }
 
     /// A version of the raw target's policy. Caps rise and fall, and either limit binds at times.

@@ -20,6 +20,9 @@ pub(super) const END: Duration = Duration::from_secs(60);
 /// Kinds of fault in one run. With few, each meets the others often; with all, a cluster would never get anywhere.
 const KINDS: RangeInclusive<usize> = 3..=8;
 
+/// One seed in so many has the target that follows providers, which makes a run longer.
+const PROVIDERS_EVERY: u64 = 5;
+
 /// The shape of a run.
 #[derive(Clone)]
 pub struct Plan {
@@ -39,6 +42,8 @@ pub struct Plan {
     pub faults: BTreeSet<Fault>,
     /// How many faults may be in force at once.
     pub overlap: usize,
+    /// True if a target follows providers whose limits change.
+    pub follows_providers: bool,
     /// Played beside the faults.
     pub scenario: Option<&'static Scenario>,
 }
@@ -66,6 +71,8 @@ impl Plan {
                 .copied()
                 .collect(),
             overlap: rng.random_range(2..=3),
+            // Not drawn, so that all other seeds mean the runs that they meant without it.
+            follows_providers: seed % PROVIDERS_EVERY == 1,
             scenario: None,
         };
         if plan.changes_members() {
@@ -129,6 +136,9 @@ impl fmt::Display for Plan {
             f,
             "log: a snapshot each {snapshot_entries} entries, files of {file_bytes} bytes, {cache_bytes} cached"
         )?;
+        if self.follows_providers {
+            writeln!(f, "a target follows providers whose limits change")?;
+        }
         if let Some(scenario) = self.scenario {
             return write!(f, "scenario {}: {}", scenario.name, scenario.about);
         }

@@ -128,6 +128,7 @@ fn setting(plan: &Plan, cluster: &Cluster, rng: &mut StdRng) -> Setting {
             .map(|at| at..at + OVERLOAD)
             .collect(),
         clocks_are_right: plan.keeps_most_clocks_right(),
+        follows_providers: plan.follows_providers,
     }
 }
 

@@ -15,6 +15,7 @@ use weir_chaos::sim::ClusterOptions;
 use weir_chaos::workload::record::{Exchange, Expect, Reply, Request};
 use weir_chaos::workload::{Record, Setting, Workload};
 use weir_client::Mode;
+use weir_client::provider::Verdict;
 use weir_kit::history::{Arrival, Basis, Call, End};
 use weir_proto::error::Reason;
 
@@ -57,6 +58,7 @@ static HEALTHY: LazyLock<Run> = LazyLock::new(|| {
         policy_changes: vec![20 * SECOND, 24 * SECOND],
         overloads: Vec::new(),
         clocks_are_right: true,
+        follows_providers: true,
     };
     let workload = Workload::in_turmoil(&mut sim, &setting);
     while sim.elapsed() < setting.end {
@@ -199,6 +201,8 @@ fn a_healthy_run_breaks_no_promise() {
         "spent-budget",
         "would-be-held",
         "queue-full",
+        "provider-halved",
+        "provider-unpaid",
     ] {
         assert!(counts.contains_key(event), "no {event} in {counts:?}");
     }
@@ -501,6 +505,35 @@ fn fixed_windows_that_reset_at_wrong_times() {
         for operation in run.operations() {
             if let Operation::System(SystemOperation::Calendar(calendar)) = operation {
                 calendar.wall += 2_000_000;
+            }
+        }
+    });
+}
+
+#[test]
+fn followed_limits_above_their_caps_and_responses_that_are_misread() {
+    finds(Check::FollowedCaps, |run| {
+        for operation in run.operations() {
+            if let Operation::Admin(AdminOperation::PutPolicy(put)) = operation {
+                let limits = put.policy.provider_limits.iter_mut();
+                limits.for_each(|it| it.cap = it.cap.map(|cap| cap / 3));
+            }
+        }
+    });
+    finds(Check::ResponsesTrue, |run| {
+        run.record
+            .responses
+            .iter_mut()
+            .for_each(|it| it.tokens += 1)
+    });
+    finds(Check::ResponsesTrue, |run| {
+        let told = run.record.responses.iter_mut().flat_map(|it| &mut it.told);
+        told.for_each(|it| *it = Verdict::TooLarge)
+    });
+    finds(Check::ResponsesTrue, |run| {
+        for operation in run.operations() {
+            if let Operation::Worker(WorkerOperation::Release(release)) = operation {
+                release.response = None;
             }
         }
     });

@@ -2,7 +2,7 @@
 
 use super::At;
 use super::accounts::{Account, Caller};
-use weir_admission::{Admitted, Amounts, DimensionName, Policy, Report};
+use weir_admission::{Admitted, Amounts, DimensionName, LabelValue, Policy, Report, Response};
 
 /// What has become of a charge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +39,8 @@ pub(crate) struct Charge<'a> {
     pub(super) charged: &'a Amounts,
     /// `None` unless the provider has served its call, and so bills it.
     pub(super) actual: Option<&'a Amounts>,
+    /// That of its release.
+    pub(crate) response: Option<&'a Response>,
 }
 
 impl<'a> Charge<'a> {
@@ -61,6 +63,7 @@ impl<'a> Charge<'a> {
             ended_us: None,
             charged: &admitted.charged,
             actual: None,
+            response: None,
         }
     }
 
@@ -82,6 +85,7 @@ impl<'a> Charge<'a> {
             ended_us: Some(at.now_us),
             charged: &report.actual,
             actual: Some(&report.actual),
+            response: None,
         }
     }
 
@@ -104,6 +108,11 @@ impl<'a> Charge<'a> {
     /// True for a grant whose call may have been sent.
     pub(crate) fn permits_a_call(&self) -> bool {
         matches!(self.status, Status::Open | Status::Settled)
+    }
+
+    /// The value of one of its call's labels.
+    pub(crate) fn label(&self, name: &str) -> Option<&'a LabelValue> {
+        self.caller.labels.named(name)
     }
 
     /// The latest time at which its call reaches the provider.

@@ -445,6 +445,7 @@ impl<'a> Register<'a> {
             "a grant has ended by itself",
         )?;
         charge.hear(at, release.sent_late);
+        charge.response = release.response.as_deref();
         match release.outcome {
             CallOutcome::Ok | CallOutcome::Failed => charge.settle(&release.actual, at.now_us),
             CallOutcome::Throttled { .. } => charge.end(Status::Settled, at.now_us),

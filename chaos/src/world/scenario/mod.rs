@@ -119,6 +119,7 @@ impl Scenario {
                 ..drawn.retention
             },
             faults: BTreeSet::new(),
+            follows_providers: false,
             scenario: Some(self),
             ..drawn
         }
