@@ -29,7 +29,7 @@ from weir_client import Client, http
 WITHIN_S, USE_MIN, REFUSED_MAX = 20, 0.9, 0.005
 # The time over which a rate is taken, to tell when it was reached.
 SPAN_S = 4
-CALLERS = 24
+CALLERS, MAX_TOKENS = 24, 500
 PROMPT: Any = [{"role": "user", "content": "word " * 200}]
 
 
@@ -42,6 +42,11 @@ class Case:
     caps: dict[str, int]
     """Units a minute, by such fields."""
     profile: str | None = None
+    """Without one, the mock's host gets the profile `http`."""
+
+    def resource(self, field: str) -> dict[str, Any]:
+        # OpenAI counts `max_tokens` whatever a call uses, and its profile relies on that.
+        return RESERVED if self.profile == "openai" and field == "total_tokens" else RESOURCES[field]
 
     @property
     def path(self) -> str:
@@ -51,7 +56,8 @@ class Case:
 OPENAI = {"requests": 6_000, "total_tokens": 300_000}
 ANTHROPIC = {"requests": 6_000, "input_tokens": 2_000_000, "output_tokens": 150_000}
 CASES = {
-    "openai-bucket": Case("openai", "token_bucket", "total_tokens", OPENAI, "openai"),
+    "openai-reserved": Case("openai", "token_bucket", "total_tokens", OPENAI, "openai"),
+    "openai-bucket": Case("openai", "token_bucket", "total_tokens", OPENAI),
     "openai-fixed": Case("openai", "fixed_window", "total_tokens", OPENAI),
     "openai-sliding": Case("openai", "sliding_window", "requests", {"requests": 600, "total_tokens": 2_000_000}),
     "anthropic-bucket": Case("anthropic", "token_bucket", "output_tokens", ANTHROPIC, "anthropic"),
@@ -59,7 +65,8 @@ CASES = {
     "anthropic-sliding": Case("anthropic", "sliding_window", "input_tokens", ANTHROPIC | {"input_tokens": 100_000}),
 }
 NOTHING, INPUT = {"strategy": "fixed", "value": 0}, {"strategy": "characters_div_4"}
-OUTPUT = {"strategy": "random", "range": [50, 500], "cap_field": "max_tokens"}
+OUTPUT = {"strategy": "random", "range": [50, MAX_TOKENS], "cap_field": "max_tokens"}
+RESERVED = {"input": INPUT, "output": {"strategy": "fixed", "value": MAX_TOKENS}}
 RESOURCES = {
     "requests": {"input": {"strategy": "fixed", "value": 1}, "output": NOTHING},
     "total_tokens": {"input": INPUT, "output": OUTPUT},
@@ -96,7 +103,7 @@ def mocklimit(directory: Path, cases: dict[str, Case]) -> Iterator[str]:
         f"/{name}{case.path}": {
             "methods": ["POST"],
             "policy": name,
-            "resources": {field: RESOURCES[field] for field in case.caps},
+            "resources": {field: case.resource(field) for field in case.caps},
             "timing": {"base_ms": [100, 500]},
         }
         for name, case in cases.items()
@@ -131,7 +138,7 @@ async def load(weir: Client, target: str, url: str, case: Case, seconds: float) 
     async def caller() -> None:
         while True:
             with suppress(openai.RateLimitError, anthropic.RateLimitError):
-                answer = await create(model="any", max_tokens=500, messages=PROMPT)
+                answer = await create(model="any", max_tokens=MAX_TOKENS, messages=PROMPT)
                 answers.append((time.monotonic() - began, getattr(answer.usage, case.binding)))
 
     async with sdk:

@@ -150,9 +150,8 @@ async def test_a_stream_that_ends_early_is_released_at_its_estimate(way: Way, pr
             await anext(chunks)
     elif end == "collected":
         del response, chunks
-        # The future of a thread's result is dropped in the loop's next turn.
-        await asyncio.sleep(0)
-        gc.collect()
+        # The loop and the thread that made the call let go of its result a little later.
+        await asyncio.to_thread(eventually, lambda: gc.collect() >= 0 and not way.llm.view()["grants"], "a release", 10)
     else:
         await way.close(response)
     assert (way.llm.charged(), way.llm.client.stats().releases_lost) == (700, 0)
