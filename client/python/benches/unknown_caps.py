@@ -67,7 +67,7 @@ CASES = {
 NOTHING, INPUT = {"strategy": "fixed", "value": 0}, {"strategy": "characters_div_4"}
 OUTPUT = {"strategy": "random", "range": [50, MAX_TOKENS], "cap_field": "max_tokens"}
 RESERVED = {"input": INPUT, "output": {"strategy": "fixed", "value": MAX_TOKENS}}
-RESOURCES = {
+RESOURCES: dict[str, dict[str, Any]] = {
     "requests": {"input": {"strategy": "fixed", "value": 1}, "output": NOTHING},
     "total_tokens": {"input": INPUT, "output": OUTPUT},
     "input_tokens": {"input": INPUT, "output": NOTHING},
