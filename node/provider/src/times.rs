@@ -7,7 +7,7 @@ use weir_admission::Micros;
 
 pub(crate) const MILLISECOND: Micros = 1000;
 pub(crate) const SECOND: Micros = 1000 * MILLISECOND;
-const MINUTE: Micros = 60 * SECOND;
+pub(crate) const MINUTE: Micros = 60 * SECOND;
 const HOUR: Micros = 60 * MINUTE;
 pub(crate) const DAY: Micros = 24 * HOUR;
 

@@ -137,9 +137,7 @@ impl<'a> Failure<'a> {
         let mut until_reset = None;
         if let Verdict::Throttled | Verdict::Exhausted | Verdict::TooLarge = response.verdict {
             let quota = quotas::apply(profile, self, response);
-            if quota.is_some_and(|it| it.has_wrong_wait()) {
-                body_wait = None;
-            }
+            body_wait = body_wait.filter(|wait| quota.is_none_or(|it| it.may_have(*wait)));
             if quota.is_none_or(|it| it.per.is_none()) && has_used_up_its_day(response) {
                 response.verdict = Verdict::Exhausted;
             }

@@ -6,7 +6,7 @@ use super::periods;
 use crate::Profile;
 use crate::limits::MESSAGES_MAX;
 use crate::profile::file::QuotaRule;
-use crate::times::{self, DAY};
+use crate::times::{self, DAY, MINUTE};
 use weir_admission::limits::{PERIOD_MAX, PERIOD_MIN};
 use weir_admission::{Certainty, DimensionName, Micros, Reading, Response, Verdict};
 
@@ -88,9 +88,9 @@ impl Quota<'_> {
         per.is_some_and(|it| it >= DAY)
     }
 
-    /// True if the wait in the body is not that of this quota.
-    pub(super) fn has_wrong_wait(&self) -> bool {
-        self.rule.short_waits_only && self.is_daily()
+    /// True unless a wait in the body is that of another quota.
+    pub(super) fn may_have(&self, wait: Micros) -> bool {
+        !(self.rule.ignores_short_waits && self.is_daily() && wait <= MINUTE)
     }
 
     /// Headers say more of a limit than a message does, except for its period.

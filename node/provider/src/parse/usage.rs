@@ -83,6 +83,11 @@ fn read_as(format: &UsageFormat, leaves: &[Leaf<'_>]) -> Option<Usage> {
     usage.input = input.unwrap_or(0) + tokens(&format.more_input).unwrap_or(0);
     usage.output = output.unwrap_or(0);
     if format.input_includes_cache {
+        // A call that fills a cache and then reads it may report the same tokens as both.
+        let is_within = (usage.cache_write..=usage.input).contains(&usage.cache_read);
+        if is_within && usage.cache_read + usage.cache_write > usage.input {
+            usage.cache_read -= usage.cache_write;
+        }
         let cached = usage.cache_read + usage.cache_write;
         usage.input = usage.input.saturating_sub(cached);
     }
@@ -96,7 +101,10 @@ fn read_as(format: &UsageFormat, leaves: &[Leaf<'_>]) -> Option<Usage> {
         None => usage.input += rest,
     }
     usage.input = usage.input.min(UNITS_MAX);
-    usage.output = usage.output.max(usage.reasoning).min(UNITS_MAX);
+    // Gateways estimate the reasoning, so a total overrules it.
+    let least = if total.is_some() { 0 } else { usage.reasoning };
+    usage.output = usage.output.max(least).min(UNITS_MAX);
+    usage.reasoning = usage.reasoning.min(usage.output);
     Some(usage)
 }
 

@@ -142,9 +142,9 @@ pub(crate) struct QuotaRule {
     pub(crate) limit_fields: List<String>,
     pub(crate) dimension: Option<Name>,
     pub(crate) per: Option<Period>,
-    /// True if the wait in the body says nothing about a quota of a day or longer.
+    /// True if a wait of up to a minute in the body says nothing about a quota of a day or longer.
     #[serde(default)]
-    pub(crate) short_waits_only: bool,
+    pub(crate) ignores_short_waits: bool,
 }
 
 impl QuotaRule {
