@@ -138,7 +138,7 @@ fn foremost(account: &wire::ProviderAccount) -> Option<&wire::FollowedLimit> {
 fn allows(limit: &wire::FollowedLimit, account: &wire::ProviderAccount, share: u32) -> String {
     let reports = match limit.reported {
         Some(reported) => format!("the provider reports {reported}"),
-        None => "the provider reports no limit".to_owned(),
+        None => "no limit has been reported".to_owned(),
     };
     let why = match limit.bound() {
         wire::Bound::Reported if share < SHARE_MAX => {
