@@ -25,14 +25,15 @@ pub(crate) struct Checked {
 pub(crate) struct Remarks {
     /// After a 429: the dimension that the provider named.
     pub(crate) throttled: Option<DimensionName>,
-    /// Of its worker.
+    /// The address of its worker, which tells reporters apart.
     pub(crate) address: Option<IpAddr>,
-    /// Its response. The operation has what the sender makes of it.
+    /// The text of its response. The operation already has what the sending node parsed from it.
     pub(crate) unparsed: Option<Arc<Unparsed>>,
 }
 
 impl Remarks {
-    /// Those for an operation of the worker at `address` that leaves the handler. It is completed from its response.
+    /// The remarks for an operation that goes to a branch or another node. A release also gets its outcome and use from
+    /// its response here, in case the receiver cannot parse it.
     pub(super) fn for_passing_on(
         shards: &Shards,
         operation: &mut Operation,

@@ -27,8 +27,8 @@ impl Admin {
     /// Creates or replaces a policy, for a client that `knows` the keys of these rules.
     ///
     /// # Errors
-    /// `MALFORMED` with all that is wrong with the policy, if this node lacks its profile, or if the one in force has keys that the client cannot see;
-    /// another version is in force than expected; the shard is full.
+    /// `MALFORMED` with all that is wrong with the policy, if this node lacks its profile, or if the one in force has
+    /// keys that the client cannot see; another version is in force than expected; the shard is full.
     pub(crate) async fn put_target(
         &self,
         caller: &Caller,

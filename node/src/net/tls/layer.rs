@@ -12,8 +12,8 @@ use weir_proto::error::{Reason, WireError};
 use weir_raft::Certified;
 
 /// Refuses a request without reading it, or gives it the extensions [`ConnectionHandle`], [`Presented`], the caller's
-/// IP address and, from a node, [`Certified`]. It is the outermost layer,
-/// so a refused connection counts as unused, and is evicted first.
+/// IP address and, from a node, [`Certified`]. It is the outermost layer, so a refused connection counts as unused,
+/// and is evicted first.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PresentLayer;
 

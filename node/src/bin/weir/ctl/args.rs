@@ -94,7 +94,7 @@ pub(super) struct ReleaseArgs {
     /// The provider's Retry-After, for the outcome `throttled`, for example 2s.
     #[arg(long, value_parser = parse_duration, default_value = "0s")]
     pub(super) retry_after: Duration,
-    /// The dimension that the provider named, for the outcome `throttled`. Used for metrics only.
+    /// The dimension that the provider named, for the outcome `throttled`. Metrics and a target with a provider use it.
     #[arg(
         long,
         value_name = "NAME",
