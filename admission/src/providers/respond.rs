@@ -149,12 +149,28 @@ impl Followed {
     fn counted(&self, response: &Response, charged: u64) -> u64 {
         let counted = response.counted.get(&self.known.dimension);
         let counted = counted.unwrap_or(charged);
-        let is_reserved = self.counts_reservations() && response.verdict == Verdict::Ok;
-        if is_reserved || response.is_partial {
+        if response.is_partial {
             counted.max(charged)
+        } else if self.counts_reservations() && response.verdict == Verdict::Ok {
+            counted.max(charged.min(self.shown_use(response)))
         } else {
             counted
         }
+    }
+
+    /// All use that a response shows in its dimension, the call's own included. The provider has reserved no more than
+    /// that, whatever we have.
+    fn shown_use(&self, response: &Response) -> u64 {
+        let readings = response.readings.iter();
+        let own = readings.filter(|reading| reading.dimension == self.known.dimension);
+        let used = own.filter_map(|it| {
+            Some(
+                it.limit
+                    .saturating_sub(it.remaining?)
+                    .saturating_add(it.rounding),
+            )
+        });
+        used.min().unwrap_or(u64::MAX)
     }
 
     /// True if a reading shows that a call of this cost had no room.
