@@ -133,9 +133,7 @@ impl Server {
         parts: Parts<C, P>,
         transport: &Transport,
     ) -> Result<Server, StartError> {
-        let profiles = LoadedProfiles::load(parts.config.profiles_dir.clone(), &parts.host)
-            .await
-            .map_err(|error| StartError::Config(format!("node.profiles_dir: {error}")))?;
+        let profiles = LoadedProfiles::load(&parts.config, &parts.host).await?;
         let mut replication = parts.config.raft();
         replication.retention = parts.retention;
         let groups = Groups::start(replication, parts.host.clone()).await?;

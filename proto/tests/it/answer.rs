@@ -350,6 +350,16 @@ fn a_loan() -> (LoanView, v1::Loan) {
     (loan, written)
 }
 
+fn a_limit_use() -> LimitUse {
+    LimitUse {
+        name: limit(),
+        used: 3,
+        cap: 500,
+        guard: 4,
+        lent: 11,
+    }
+}
+
 #[test]
 fn a_target_is_converted() {
     let (loan, written) = a_loan();
@@ -357,13 +367,7 @@ fn a_target_is_converted() {
         name: target(),
         version: 2,
         policy: crate::fixtures::put_policy().policy,
-        limits: vec![LimitUse {
-            name: limit(),
-            used: 3,
-            cap: 500,
-            guard: 4,
-            lent: 11,
-        }],
+        limits: vec![a_limit_use()],
         priorities: vec![PriorityUse {
             name: PriorityName::new("batch").unwrap(),
             waiting: 1,

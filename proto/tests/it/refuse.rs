@@ -241,8 +241,7 @@ fn releases_are_checked() {
         outcome: v1::CallOutcome::Throttled.into(),
         retry_after_us: CALLER_DURATION_MAX,
         throttled_dimension: "a name that no policy knows".into(),
-        sent_late_us: 0,
-        response: None,
+        ..Default::default()
     };
     let cases: &[Case<v1::ReleaseRequest>] = &[
         (|r| r.target.clear(), &["target must not be empty"]),

@@ -146,9 +146,10 @@ proptest! {
         unparsed.complete(&mut release, parsed.clone(), &actual);
         let response = release.response.as_deref().unwrap();
 
-        let outcome = match sent.outcome {
-            CallOutcome::Throttled { retry_after: 0 } => CallOutcome::Throttled { retry_after: parsed.wait },
-            outcome => outcome,
+        let outcome = if sent.outcome == (CallOutcome::Throttled { retry_after: 0 }) {
+            CallOutcome::Throttled { retry_after: parsed.wait }
+        } else {
+            sent.outcome
         };
         prop_assert_eq!((release.outcome, response.outcome()), (outcome, outcome));
         if std::mem::discriminant(&parsed.outcome()) == std::mem::discriminant(&outcome) {

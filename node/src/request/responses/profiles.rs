@@ -1,5 +1,6 @@
 //! The profiles by which a node parses responses: the built-in ones, and those of `node.profiles_dir`.
 
+use crate::config::Config;
 use crate::request::error::malformed;
 use crate::text::plural::quoted;
 use std::io;
@@ -8,7 +9,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use weir_admission::ProviderName;
 use weir_proto::error::WireError;
 use weir_provider::{ProfileError, Profiles};
-use weir_raft::Host;
+use weir_raft::{Host, StartError};
 
 /// A name is suggested if so many typing mistakes lead to it.
 const MISTAKES_MAX: usize = 2;
@@ -21,16 +22,18 @@ pub struct LoadedProfiles {
 }
 
 impl LoadedProfiles {
-    /// The built-in profiles, and those in `dir`. Like certificates, these are files of the real machine, so a simulated node
+    /// The built-in profiles, and those in `node.profiles_dir`. Like certificates, these are files of the real machine, so a simulated node
     /// has no such directory.
     ///
     /// # Errors
     /// The directory or one of its files cannot be read, or is no profile.
-    pub(crate) async fn load(dir: Option<PathBuf>, host: &Host) -> io::Result<LoadedProfiles> {
+    pub(crate) async fn load(config: &Config, host: &Host) -> Result<LoadedProfiles, StartError> {
+        let dir = config.profiles_dir.clone();
         let profiles = match dir.clone() {
             Some(dir) => {
                 let read = move || Profiles::with_dir(&dir).map_err(io::Error::other);
-                host.threads.offload(read).await?
+                let read = host.threads.offload(read).await;
+                read.map_err(|error| StartError::Config(format!("node.profiles_dir: {error}")))?
             }
             None => Profiles::built_in(),
         };
