@@ -183,6 +183,20 @@ def several(prompts, tenant):
 
 
 @app.task
+def mixed(target):
+    import asyncio
+
+    async def both():
+        request = {"model": "gpt-5", "messages": [{"role": "user", "content": "mixed"}]}
+        url = f"{openai.base_url}chat/completions"
+        first = asyncio.create_task(http.async_client(weir, target).post(url, json=request))
+        await asyncio.sleep(0)
+        return [http.client(weir, target).post(url, json=request).status_code, (await first).status_code]
+
+    return asyncio.run(both())
+
+
+@app.task
 def refused(target):
     client = openai.with_options(http_client=http.client(weir, target))
     client.chat.completions.create(model="gpt-5", messages=[])
@@ -208,6 +222,9 @@ def test_celery_with_a_transport(weir: Cluster, provider: Provider, tmp_path: Pa
             revoked.revoke()
             eventually(lambda: not llm.waiting(), "the revoked task leaves the line")
             assert llm.charged("acme") == 3 * TOKENS
+
+            # A blocking call cannot wait for a task of its own event loop.
+            assert send("tasks.mixed", [Llm(weir).name]).get(30) == [200, 200]
 
             # Its runs share the three retries.
             provider.script = [throttle(600)] * 9

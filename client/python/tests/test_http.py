@@ -304,6 +304,16 @@ async def test_a_target_without_a_provider(way: Way, weir: Cluster) -> None:
     eventually(lambda: weir.used(options["target"]) == {"requests": 1, "tokens": TOKENS}, "the usage is booked", 10)
 
 
+@one_way
+async def test_an_upper_bound_alone_leaves_the_rest_of_the_estimate(way: Way, provider: Provider) -> None:
+    charged = []
+    for cost_max in (None, {"output_tokens": 9000}, {"input_tokens": 5}, {"tokens": 5}):
+        way.llm, provider.script = Llm(way.llm.weir), [Reply(body=[b"{}"])]
+        assert (await way.post(cost_max=cost_max)).status_code == 200
+        charged.append(way.llm.charged())
+    assert charged == [charged[0]] * 3 + [5]
+
+
 @two_ways
 async def test_redirects_and_proxies_are_gated(way: Way, provider: Provider, monkeypatch: pytest.MonkeyPatch) -> None:
     provider.script = [Reply(307, [], {"location": "/elsewhere"})]

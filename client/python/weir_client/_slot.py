@@ -2,7 +2,8 @@
 
 The engine's adapter puts a `Slot` into the context of each run. To free it, the transport raises `Leave`, and the
 adapter has the task run again later. That repeats all that the task has done, so only a run that has no call under way
-or served may leave. While one call finds out whether it does, the run's other calls wait for the result.
+or served may leave. While one call finds out whether it does, the run's other calls wait for the result. One
+that would block that call's thread goes ahead instead, and the run stays.
 """
 
 from __future__ import annotations
@@ -15,12 +16,13 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import NamedTuple, NoReturn
+from typing import NamedTuple
 
 from . import _native, sync
 from ._asyncio import Client
 from ._base import BaseClient, BaseGrant
 from ._call import Call
+from ._wait import sleep
 
 
 class Ask(NamedTuple):
@@ -55,17 +57,18 @@ class Slot(ABC):
     def __init__(self) -> None:
         self.left: object = None
         """What the adapter needs to run the task again, once the run has left."""
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
         self._deciding: Future[None] | None = None
+        self._deciding_thread = 0
         self._sent = 0
         self._has_ended = False
 
     @abstractmethod
-    def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant:
-        """Waits only briefly."""
+    def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant | None:
+        """Waits only briefly. `None` if that was not enough, and the run may no longer leave."""
 
     @abstractmethod
-    async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant: ...
+    async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant | None: ...
 
     @abstractmethod
     def _leave_if_long(self, ask: Ask, pause: float) -> None:
@@ -76,6 +79,14 @@ class Slot(ABC):
 
     async def _stay_async(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
         return await as_async(client)._grant(ask.call(deadline))
+
+    def pause(self, ask: Ask, seconds: float) -> None:
+        """Waits in the slot, after a 429."""
+        sleep(seconds)
+
+    async def pause_async(self, ask: Ask, seconds: float) -> None:
+        """As `pause`."""
+        await asyncio.sleep(seconds)
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -92,18 +103,21 @@ class Slot(ABC):
 
     def admit(self, client: BaseClient, ask: Ask, deadline: float | None) -> tuple[BaseGrant, bool]:
         """The grant, and whether the wait was subject to `deadline`. Raises `Leave`, or as `Client.admit`."""
-        while isinstance(turn := self._claim(), Future):
+        while isinstance(turn := self._claim(can_wait=not self._blocks_decision()), Future):
             turn.result()
         with self._counting(turn):
-            return (self._admit_or_leave(client, ask) if turn else self._stay(client, ask, deadline)), not turn
+            if turn and (grant := self._admit_or_leave(client, ask)) is not None:
+                return grant, False
+            return self._stay(client, ask, deadline), True
 
     async def admit_async(self, client: BaseClient, ask: Ask, deadline: float | None) -> tuple[BaseGrant, bool]:
         """As `admit`."""
         while isinstance(turn := self._claim(), Future):
             await asyncio.wrap_future(turn)
         with self._counting(turn):
-            admitted = self._admit_or_leave_async(client, ask) if turn else self._stay_async(client, ask, deadline)
-            return await admitted, not turn
+            if turn and (grant := await self._admit_or_leave_async(client, ask)) is not None:
+                return grant, False
+            return await self._stay_async(client, ask, deadline), True
 
     def not_served(self) -> None:
         """An admitted call has not reached the provider, or was refused by it: to repeat it costs nothing."""
@@ -116,21 +130,30 @@ class Slot(ABC):
             if self.may_leave and self._sent == 0 and self._deciding is None and not self._has_ended:
                 self._leave_if_long(ask, pause)
 
-    def _leave(self, left: object) -> NoReturn:
-        self.left = left
-        raise Leave("the task frees its slot while its call waits for Weir, and will run again")
+    def _leave(self, left: object) -> None:
+        """Raises `Leave`, unless a call has gone ahead meanwhile."""
+        with self._lock:
+            if self.may_leave:
+                self.left = left
+                raise Leave("the task frees its slot while its call waits for Weir, and will run again")
 
-    def _claim(self) -> bool | Future[None]:
+    def _blocks_decision(self) -> bool:
+        """True if no call could decide while this thread waits."""
+        return self._deciding is not None and self._deciding_thread == threading.get_ident()
+
+    def _claim(self, *, can_wait: bool = True) -> bool | Future[None]:
         """True if this call decides whether the run leaves. While another one does, what to wait for."""
         with self._lock:
             if self.left is not None:
                 self._leave(self.left)
-            if self._deciding is not None:
+            if not can_wait:
+                self.may_leave = False
+            elif self._deciding is not None:
                 return self._deciding
             self._sent += 1
             if self._sent > 1 or not self.may_leave or self._has_ended:
                 return False
-            self._deciding = Future()
+            self._deciding, self._deciding_thread = Future(), threading.get_ident()
             # So that no waiter cancels it for the others.
             self._deciding.set_running_or_notify_cancel()
             return True

@@ -120,17 +120,27 @@ class _TaskSlot(Slot):
         self.throttles = int(throttles) if throttles.isdecimal() else 0
         self.client: sync.Client | None = None
 
-    def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant:
+    def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant | None:
         call, ticket, outdated = self._call(client, ask)
         if outdated is not None:
             outdated.give_up(as_sync(client))
-        return self._granted(call, as_sync(client).try_admit(call, ticket, wait=self._wait))
+        answer = as_sync(client).try_admit(call, ticket, wait=self._wait)
+        if not isinstance(answer, Deferral):
+            return answer
+        if (unused := self._leave_with(call, answer)) is not None:
+            unused.give_up(as_sync(client))
+        return None
 
-    async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant:
+    async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant | None:
         call, ticket, outdated = self._call(client, ask)
         if outdated is not None:
             await outdated.give_up_async(as_async(client))
-        return self._granted(call, await as_async(client).try_admit(call, ticket, wait=self._wait))
+        answer = await as_async(client).try_admit(call, ticket, wait=self._wait)
+        if not isinstance(answer, Deferral):
+            return answer
+        if (unused := self._leave_with(call, answer)) is not None:
+            await unused.give_up_async(as_async(client))
+        return None
 
     def _leave_if_long(self, ask: Ask, pause: float) -> None:
         if pause > self._wait:
@@ -148,10 +158,11 @@ class _TaskSlot(Slot):
         call = replace(ask.call(), id=id_of((self._key, parts)))
         return (call, ticket, None) if place is None or place.id == call.id else (call, None, place)
 
-    def _granted(self, call: Call, answer: BaseGrant | Deferral) -> BaseGrant:
-        if isinstance(answer, Deferral):
-            self._leave(Deferred(answer.retry_in, Place.of(call, answer), held_ticket(answer)))
-        return answer
+    def _leave_with(self, call: Call, deferral: Deferral) -> Place | None:
+        """If the run stays after all, the place that it does not need."""
+        place = Place.of(call, deferral)
+        self._leave(Deferred(deferral.retry_in, place, held_ticket(deferral)))
+        return place
 
 
 def _task_of(function: Callable[..., object]) -> Any:

@@ -7,12 +7,13 @@ import anthropic
 import openai
 import pytest
 from llm import Llm
-from scripted_provider import TOKENS, Provider, throttle
+from scripted_provider import TOKENS, Provider, Reply, throttle
 from temporalio import activity
 from temporalio.common import Priority
 from temporalio.worker import Worker
 
 from weir_client import http
+from weir_client._slot import current_slot
 
 from .flows import Job
 from .rig import ANSWER, Rig, failure, timers, until
@@ -62,8 +63,19 @@ class Agent:
         self.blocking.create(**self.request(prompt))
         return ANSWER
 
+    @activity.defn
+    async def mixed(self, prompt: str) -> Any:
+        """Makes a blocking call for another tenant, while its first call is being asked for."""
+        first = asyncio.create_task(self.ask("waits"))
+        while (slot := current_slot()) and not slot._sent:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        with http.context(tenant="other"):
+            self.blocking.create(**self.request(prompt))
+        await first
+        return ANSWER
+
     def worker(self, **plugin: Any) -> Worker:
-        activities = [self.in_turn, self.at_once, self.threaded, self.blocks_the_loop]
+        activities = [self.in_turn, self.at_once, self.threaded, self.blocks_the_loop, self.mixed]
         return self.rig.worker({"activities": activities}, **plugin)
 
 
@@ -117,6 +129,23 @@ async def test_a_blocking_sdk_in_the_event_loop_waits_in_place(rig: Rig, provide
         llm.spend_turn()
         await rig.run(Job(None, "blocks_the_loop"))
     assert (provider.prompts(), rig.sleeps) == (["hello"], [])
+
+
+async def test_a_blocking_call_is_not_repeated_for_one_that_waits(rig: Rig, provider: Provider) -> None:
+    agent = Agent(rig, provider, llm := Llm.with_turns(rig.weir, 3))
+    async with agent.worker():
+        await rig.run(Job(None, "in_turn", ["warm"]))
+        await rig.run(Job(None, "mixed", ["paid"]))
+    assert (provider.prompts(), llm.charged("other")) == (["warm", "paid", "waits"], TOKENS)
+
+
+@pytest.mark.parametrize("name", ["in_turn", "threaded"])
+async def test_a_later_call_heartbeats_while_it_heeds_a_429(rig: Rig, provider: Provider, name: str) -> None:
+    async with Agent(rig, provider, Llm(rig.weir)).worker():
+        await rig.run(Job(None, name, ["warm"]))
+        provider.script = [Reply(), throttle(3000)]
+        await rig.run(Job(None, name, ["one two"], timeouts={"heartbeat": 2}))
+    assert provider.prompts() == ["warm", "one", "two", "two"]
 
 
 async def test_a_rejection_ends_the_activity_as_it_does_a_gated_one(rig: Rig, provider: Provider) -> None:

@@ -48,7 +48,7 @@ def client(
         priority: Likewise.
         labels: Added to `provider` and `model`, which are read from the request, or in their place.
         cost: Units by dimension, or a function that makes them from the request. Replaces the estimate.
-        cost_max: Their upper bounds, in the same forms.
+        cost_max: Their upper bounds, in the same forms. Without `cost`, other dimensions keep their estimate.
         provider: The name of a profile, for a host that does not tell it, such as a gateway's.
         library: `"httpx"` or `"httpx2"`. By default the one that the program's SDKs need.
         options: For the library's client. Connections and redirects have the defaults of OpenAI's and Anthropic's SDKs.

@@ -2,11 +2,13 @@
 
 import random
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from .. import _native
 from .._base import BaseClient, BaseGrant
+from .._names import integer_of
 from .._slot import Ask, current_slot
 from ..errors import DeadlinePassed, WeirError
 from ._body import Body
@@ -54,8 +56,16 @@ class Exchange:
         self._is_estimated = own_cost is None
         if own_cost is None and own_max is None:
             return Ask(gate.target, tenant, priority, labels, cost, cost_max)
-        least, most = (it(request) if callable(it) else it for it in (cost if own_cost is None else own_cost, own_max))
-        return Ask(gate.target, tenant, priority, labels, least or {}, most)
+        least, most = (it(request) if callable(it) else it for it in (own_cost, own_max))
+        if own_cost is not None:
+            return Ask(gate.target, tenant, priority, labels, least or {}, most)
+        if not isinstance(most, Mapping):
+            # For the ask to refuse.
+            return Ask(gate.target, tenant, priority, labels, cost, most)
+        for dimension, units in most.items():
+            if (bound := integer_of(units)) is not None:
+                cost[dimension] = max(min(cost.get(dimension, 0), bound), 0)
+        return Ask(gate.target, tenant, priority, labels, cost, {**cost_max, **most})
 
     def time_left(self) -> float | None:
         """Of the request's timeout."""

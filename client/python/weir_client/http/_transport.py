@@ -50,7 +50,10 @@ class Transport:
                 raise
             if pause is None:
                 return response
-            sleep(pause)
+            if exchange.slot is None:
+                sleep(pause)
+            else:
+                exchange.slot.pause(exchange.ask, pause)
 
     def _admit(self, exchange: Exchange) -> BaseGrant:
         if exchange.slot is None:
@@ -104,7 +107,7 @@ class AsyncTransport:
                 raise
             if pause is None:
                 return response
-            await asyncio.sleep(pause)
+            await (asyncio.sleep(pause) if exchange.slot is None else exchange.slot.pause_async(exchange.ask, pause))
 
     async def _admit(self, exchange: Exchange) -> BaseGrant:
         if exchange.slot is None:

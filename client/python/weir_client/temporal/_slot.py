@@ -5,7 +5,7 @@ import contextvars
 import time
 from collections.abc import Callable, Coroutine
 from concurrent.futures import CancelledError, Future
-from typing import Any
+from typing import Any, TypeVar
 
 from temporalio import activity
 from temporalio.exceptions import ApplicationError
@@ -13,13 +13,15 @@ from temporalio.exceptions import ApplicationError
 from .._base import BaseClient, BaseGrant
 from .._outcome import refusal_of
 from .._place import is_turned_away
-from .._slot import Ask, Slot
+from .._slot import Ask, Slot, as_async
 from ..errors import Denied, Invalid, TargetUnknown, WeirError
 from ._attempt import Attempt
 from ._gate import Gate
 from ._limits import CHECK_EVERY_S
 from ._line import Line
 from ._messages import Header
+
+T = TypeVar("T")
 
 
 class ActivitySlot(Slot):
@@ -49,13 +51,15 @@ class ActivitySlot(Slot):
         gate = Gate(target, cost=cost, cost_max=cost_max, tenant=tenant, priority=priority, labels=labels)
         return Attempt(gate, self._header, info=self._info, began=self._began, beat=self._beat)
 
-    def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant:
+    def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant | None:
         return self._from_thread(self._first(client, ask))
 
-    async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant:
+    async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant | None:
         return await self._from_task(self._first(client, ask))
 
     def _stay(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
+        if self._is_in_loop():
+            return super()._stay(client, ask._replace(tenant=self._attempt(ask).tenant), deadline)
         return self._from_thread(self._later(client, ask, deadline))
 
     async def _stay_async(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
@@ -66,21 +70,37 @@ class ActivitySlot(Slot):
         if self._line.patience.wait_in_place < pause < attempt.time_left():
             self._leave(attempt.sleep(pause, "the provider refused the call", throttled=True))
 
-    def admit(self, client: BaseClient, ask: Ask, deadline: float | None) -> tuple[BaseGrant, bool]:
-        if not self._is_in_loop():
-            return super().admit(client, ask, deadline)
+    def _blocks_decision(self) -> bool:
         # A blocking SDK in an `async def` activity. Nothing that needs the loop can be waited for.
-        self.may_leave = False
-        return super()._stay(client, ask._replace(tenant=self._attempt(ask).tenant), deadline), True
+        return self._is_in_loop() or super()._blocks_decision()
 
-    async def _first(self, client: BaseClient, ask: Ask) -> BaseGrant:
+    def pause(self, ask: Ask, seconds: float) -> None:
+        if self._is_in_loop():
+            super().pause(ask, seconds)
+        else:
+            self._from_thread(self._pause(ask, seconds))
+
+    async def pause_async(self, ask: Ask, seconds: float) -> None:
+        await self._from_task(self._pause(ask, seconds))
+
+    async def _pause(self, ask: Ask, seconds: float) -> None:
+        attempt, until = self._attempt(ask), time.monotonic() + seconds
+        while (left := until - time.monotonic()) > 0:
+            _still_waiting(attempt)
+            await asyncio.sleep(min(left, CHECK_EVERY_S))
+
+    async def _first(self, client: BaseClient, ask: Ask) -> BaseGrant | None:
+        attempt = self._attempt(ask)
         try:
-            return await self._line.through(client).admit(self._attempt(ask))
+            return await self._line.through(client).admit(attempt)
         except ApplicationError as sleep:
             self._leave(sleep)
         except WeirError as error:
             self._final = error
             raise
+        if attempt.place is not None:
+            await attempt.place.give_up_async(as_async(client))
+        return None
 
     async def _later(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
         """Waits in place for as long as the request may, and heartbeats meanwhile."""
@@ -89,9 +109,7 @@ class ActivitySlot(Slot):
         admitted = asyncio.create_task(line.client._grant(call))
         try:
             while not (await asyncio.wait([admitted], timeout=CHECK_EVERY_S))[0]:
-                if activity.is_cancelled():
-                    raise asyncio.CancelledError
-                attempt.heartbeat()
+                _still_waiting(attempt)
         except BaseException:
             if not admitted.cancel() and not admitted.cancelled() and admitted.exception() is None:
                 admitted.result().not_sent()
@@ -104,13 +122,13 @@ class ActivitySlot(Slot):
         except RuntimeError:
             return False
 
-    def _start(self, wait: Coroutine[Any, Any, BaseGrant]) -> Future[BaseGrant]:
+    def _start(self, wait: Coroutine[Any, Any, T]) -> Future[T]:
         return self._context.copy().run(asyncio.run_coroutine_threadsafe, wait, self._loop)
 
-    async def _from_task(self, wait: Coroutine[Any, Any, BaseGrant]) -> BaseGrant:
+    async def _from_task(self, wait: Coroutine[Any, Any, T]) -> T:
         return await (wait if self._is_in_loop() else asyncio.wrap_future(self._start(wait)))
 
-    def _from_thread(self, wait: Coroutine[Any, Any, BaseGrant]) -> BaseGrant:
+    def _from_thread(self, wait: Coroutine[Any, Any, T]) -> T:
         waiting = self._start(wait)
         try:
             return waiting.result()
@@ -119,3 +137,9 @@ class ActivitySlot(Slot):
             raise asyncio.CancelledError from None
         finally:
             waiting.cancel()
+
+
+def _still_waiting(attempt: Attempt) -> None:
+    if activity.is_cancelled():
+        raise asyncio.CancelledError
+    attempt.heartbeat()
