@@ -1,5 +1,6 @@
 """The real SDKs on the transports, in whichever versions are installed."""
 
+import copy
 import importlib
 import sys
 from collections.abc import Iterator
@@ -50,6 +51,15 @@ def test_an_sdk_does_not_retry_what_is_final(weir: Cluster, provider: Provider, 
     with pytest.raises(sys.modules[sdk].RateLimitError, match="slow down"):
         sdk_client(sdk, Llm(weir), provider)[1](**CHAT)
     assert len(provider.requests) == 4
+
+
+@each_sdk
+def test_a_deep_copy_of_an_sdk_is_gated(weir: Cluster, provider: Provider, sdk: str) -> None:
+    llm = Llm(weir)
+    _, create = copy.deepcopy(sdk_client(sdk, llm, provider))
+    assert (create(**CHAT).id, llm.charged()) == ("answer", TOKENS)
+    settings = {"http_client": http.async_client(llm.client, llm.name)}
+    assert copy.deepcopy(settings) == settings
 
 
 def test_a_stream_that_the_sdk_closes_at_its_last_event_is_complete(weir: Cluster, provider: Provider) -> None:

@@ -70,6 +70,10 @@ class _Client:
             name = gate.library.__name__
             raise RuntimeError(f"this version of {name} is unknown to Weir: give its client an http.transport instead")
 
+    def __deepcopy__(self, memo: object) -> "_Client":
+        """Frameworks copy the settings that hold a client. Its connections cannot be copied, so they are shared."""
+        return self
+
     def _init_transport(self, transport: Any = None, app: None = None, **options: Any) -> Any:
         gate, asynchronous = self._weir
         if app is not None:
