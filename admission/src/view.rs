@@ -20,7 +20,7 @@ pub struct TargetView {
     pub limits: Vec<LimitUse>,
     /// Each priority, in the policy's order.
     pub priorities: Vec<PriorityUse>,
-    /// Number of tenants with state, counted per priority.
+    /// Number of tenants with state, counted per priority, and per model where models have limits of their own.
     pub tenants: u64,
     /// Number of grants neither released nor expired.
     pub grants: u64,

@@ -36,6 +36,8 @@ pub(crate) struct BackgroundJob {
 
 pub(crate) enum BackgroundJobKind {
     Release(ReleaseRequest),
+    /// A release that leaves its outcome to the node, and one that names it, for a node from before responses.
+    ReleaseOr(Box<(ReleaseRequest, ReleaseRequest)>),
     Cancel(CancelRequest),
     /// Sent only once: the next ask undoes the grant anyway.
     CancelOnce(CancelRequest),
@@ -259,6 +261,16 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, job: BackgroundJob) -> Su
             .deliver_on(&destination, request, try_timeout, job.until, job.again)
             .await
             .err(),
+        BackgroundJobKind::ReleaseOr(requests) => {
+            let deliver = |request| {
+                shared.deliver_on(&destination, request, try_timeout, job.until, job.again)
+            };
+            let (first, plain) = *requests;
+            match deliver(first).await {
+                Err(failure) if failure.is_invalid() => deliver(plain).await.err(),
+                delivered => delivered.err(),
+            }
+        }
         BackgroundJobKind::Cancel(request) => shared
             .deliver_on(&destination, request, try_timeout, job.until, job.again)
             .await

@@ -216,6 +216,18 @@ impl Owner {
         self.queue_job(target, BackgroundJobKind::Release(request), again);
     }
 
+    /// Queues a release, and the `plain` one to send if a node refuses it.
+    pub(crate) fn release_later_or(
+        &self,
+        target: TargetName,
+        request: ReleaseRequest,
+        plain: ReleaseRequest,
+        again: bool,
+    ) {
+        let kind = BackgroundJobKind::ReleaseOr(Box::new((request, plain)));
+        self.queue_job(target, kind, again);
+    }
+
     /// Queues the cancellation of an attempt.
     pub(crate) fn cancel_later(&self, target: TargetName, request: CancelRequest) {
         self.queue_job(target, BackgroundJobKind::Cancel(request), false);

@@ -46,6 +46,8 @@ onePerMachine: true
 
 # Further keys of `weir server --print-default-config`, by section, such as {raft: {heartbeat_ms: 50}}.
 config: {}
+# A ConfigMap with profiles of further providers, one NAME.toml each. Nodes read it when they start, and on SIGHUP.
+profilesConfigMap: ""
 # Further environment variables, as in a container's `env`.
 env: []
 

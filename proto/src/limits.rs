@@ -62,10 +62,11 @@ pub(crate) const DECODER_BYTES_MAX: usize = 8 * STORED_VALUE_BYTES_MAX;
 /// Maximum size of a stored policy: names with their lengths, and integers at their widest.
 const POLICY_BYTES_MAX: usize = LIMITS_MAX * (2 * (NAME_BYTES_MAX + 1) + 7 * 9)
     + SCOPED_LIMITS_MAX * (5 * (NAME_BYTES_MAX + 1) + 16 * 9)
+    + SCOPED_LIMITS_MAX * (3 * (NAME_BYTES_MAX + 1) + 8 * 9)
     + PRIORITIES_MAX * (NAME_BYTES_MAX + 1 + 12)
     + TIERS_MAX * NAMED_NUMBER_BYTES
     + POLICY_ENTRIES_BYTES_MAX
-    + 4 * NAMED_NUMBER_BYTES;
+    + 6 * NAMED_NUMBER_BYTES;
 /// A stored name and a number, both at their longest.
 const NAMED_NUMBER_BYTES: usize = NAME_BYTES_MAX + 1 + 9;
 

@@ -41,7 +41,10 @@ impl v1::ProviderResponse {
             keeps
         });
         let end = self.error.floor_char_boundary(RESPONSE_ERROR_BYTES_MAX);
-        self.error.truncate(end);
+        if end < self.error.len() {
+            // A release may wait long at a branch, and must not keep the whole text's memory.
+            self.error = self.error.get(..end).unwrap_or_default().to_owned();
+        }
         if self.usage.len() > RESPONSE_USAGE_BYTES_MAX {
             self.usage = String::new();
         }

@@ -130,7 +130,7 @@ impl Backoff {
     }
 
     /// Ends a round with hardly any calls. An overload does not last for ever, and the pace may be why there are so few.
-    fn recover_when_quiet(&mut self, now: Time) {
+    pub(super) fn recover_when_quiet(&mut self, now: Time) {
         let quiet_rounds = now.since(self.round.began) / ROUND_QUIET;
         if quiet_rounds == 0 {
             return;

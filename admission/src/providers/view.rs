@@ -26,7 +26,14 @@ impl Providers {
 
 impl Account {
     fn view(&self, now: Time, waiting: u64, setup: &Setup) -> ProviderAccount {
-        let (hold, context) = (self.hold.cause(now), self.context(setup));
+        // An idle target has no operation that would let it recover.
+        let mut backoff = self.backoff.clone();
+        backoff.recover_when_quiet(now);
+        let context = Context {
+            backoff: &backoff,
+            ..self.context(setup)
+        };
+        let hold = self.hold.cause(now);
         let binding = self.binding();
         ProviderAccount {
             provider: self.name.provider.clone(),
@@ -36,7 +43,7 @@ impl Account {
                 .filter(|_| waiting > 0 && hold.is_none())
                 .map(|limit| limit.known.name.clone()),
             waiting,
-            pace_percent: u32::try_from(self.backoff.apply(100)).unwrap_or(100),
+            pace_percent: u32::try_from(backoff.apply(100)).unwrap_or(100),
             hold,
             held_for: self.held_for(now),
             probe_in: self.hold.earliest(now, 0).since(now),

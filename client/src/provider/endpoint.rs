@@ -83,6 +83,19 @@ pub(super) fn model_of(path: &str) -> Option<String> {
     azure().or_else(gemini).or_else(bedrock).map(decoded)
 }
 
+/// The resource of GitHub that a path belongs to, unless that is the core one. Each has its own limit, as models do.
+pub(super) fn github_resource_of(path: &str) -> Option<&'static str> {
+    // GitHub Enterprise Server has its API under these prefixes.
+    let path = path
+        .trim_start_matches("/api/v3")
+        .trim_start_matches("/api");
+    match path.trim_end_matches('/') {
+        "/graphql" => Some("graphql"),
+        "/search/code" => Some("code_search"),
+        path => path.starts_with("/search/").then_some("search"),
+    }
+}
+
 /// Without percent-encoding, which the ids and ARNs of Bedrock have.
 fn decoded(text: &str) -> String {
     let mut parts = text.split('%');

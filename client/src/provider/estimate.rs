@@ -42,6 +42,10 @@ impl Estimate {
             model: None,
             tokens: None,
         };
+        if provider == "github" {
+            estimate.model = endpoint::github_resource_of(path).and_then(label);
+            return estimate;
+        }
         if work == Work::Counts {
             return estimate;
         }

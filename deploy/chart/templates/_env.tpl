@@ -39,6 +39,9 @@
     {{- $_ := set $own (print "WEIR_" $key) (print "/etc/weir/tls/" $file) }}
   {{- end }}
 {{- end }}
+{{- if .Values.profilesConfigMap }}
+  {{- $_ := set $own "WEIR__NODE__PROFILES_DIR" "/etc/weir/profiles" }}
+{{- end }}
 {{- if .Values.ipv6 }}
   {{- range $key, $port := dict "CLIENT" 7400 "PEER" 7401 "ADMIN" 7402 }}
     {{- $_ := set $own (print "WEIR__LISTEN__" $key) (printf "[::]:%d" $port) }}

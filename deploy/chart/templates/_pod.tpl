@@ -87,6 +87,9 @@ spec:
       volumeMounts:
         - {name: data, mountPath: /var/lib/weir}
         - {name: config, mountPath: /etc/weir/config, readOnly: true}
+        {{- if .Values.profilesConfigMap }}
+        - {name: profiles, mountPath: /etc/weir/profiles, readOnly: true}
+        {{- end }}
         {{- if include "weir.tls" . }}
         # The whole secret: with a subPath, renewed certificates would not arrive.
         - {name: tls, mountPath: /etc/weir/tls, readOnly: true}
@@ -94,6 +97,10 @@ spec:
   volumes:
     - name: config
       configMap: {name: {{ include "weir.name" . }}}
+    {{- with .Values.profilesConfigMap }}
+    - name: profiles
+      configMap: {name: {{ quote . }}}
+    {{- end }}
     {{- if include "weir.tls" . }}
     - name: tls
       {{- include "weir.tlsVolume" . | nindent 6 }}

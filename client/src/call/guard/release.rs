@@ -7,7 +7,6 @@ use crate::call::lateness::given_us;
 use crate::lock::lock;
 use crate::provider::{Response, Verdict, local};
 use crate::shared::Destination;
-use crate::transport::failure::Cause;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -238,9 +237,7 @@ impl Guard {
                 Err(failure) => failure,
             };
             // A node from before responses insists on an outcome.
-            let is_invalid =
-                matches!(&failure.cause, Cause::Fault(it) if matches!(**it, Error::Invalid { .. }));
-            let end = self.end.as_mut().filter(|_| is_invalid);
+            let end = self.end.as_mut().filter(|_| failure.is_invalid());
             if !end.is_some_and(|it| it.read_locally(self.charged.get())) {
                 self.end = None;
                 return Err(failure.into_error());
@@ -272,9 +269,18 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        if let Some(request) = self.release_request() {
-            let target = self.target.clone();
-            self.owner.release_later(target, request, self.released);
+        let Some(request) = self.release_request() else {
+            return;
+        };
+        let (target, again) = (self.target.clone(), self.released);
+        let end = self
+            .end
+            .as_mut()
+            .filter(|_| request.outcome() == CallOutcome::Unspecified);
+        let has_plain = end.is_some_and(|it| it.read_locally(self.charged.get()));
+        match has_plain.then(|| self.release_request()).flatten() {
+            Some(plain) => self.owner.release_later_or(target, request, plain, again),
+            None => self.owner.release_later(target, request, again),
         }
     }
 }

@@ -161,6 +161,11 @@ impl Failure {
         matches!(self.cause, Cause::Fault(_))
     }
 
+    /// True if a node has refused a field of the request.
+    pub(crate) fn is_invalid(&self) -> bool {
+        matches!(&self.cause, Cause::Fault(error) if matches!(**error, Error::Invalid { .. }))
+    }
+
     /// True if either side has refused the other's credentials.
     pub(crate) fn is_denial(&self) -> bool {
         matches!(self.cause, Cause::Untrusted | Cause::Unconfirmed(_))

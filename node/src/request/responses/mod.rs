@@ -17,8 +17,8 @@ use super::submission::{Metadata, Submission};
 use ring::digest::{Context, SHA256};
 use std::net::IpAddr;
 use weir_admission::{
-    Amounts, DimensionName, LabelValue, Operation, Policy, Principal, ProviderName, Release,
-    WorkerOperation,
+    Amounts, DimensionName, LabelValue, Operation, Policy, Principal, ProviderName, Release, Rules,
+    State, TargetName, WorkerOperation,
 };
 use weir_proto::call::{Meaning, Unparsed, implied_response};
 use weir_provider::Raw;
@@ -30,6 +30,8 @@ pub(crate) struct Setting {
     /// The call's label `provider`.
     label: Option<LabelValue>,
     dimensions: Vec<DimensionName>,
+    /// True if its rules know that the use in a partial response is only a lower bound.
+    knows_partial: bool,
 }
 
 impl Setting {
@@ -39,6 +41,7 @@ impl Setting {
             provider: policy.provider.clone(),
             label: label.cloned(),
             dimensions: policy.dimensions().into_iter().collect(),
+            knows_partial: policy.provider.is_some(),
         }
     }
 
@@ -52,6 +55,7 @@ impl Setting {
                     provider: state.policy(target)?.provider.clone(),
                     label: state.provider_of(target, release.grant).cloned(),
                     dimensions: state.dimensions(target).cloned().collect(),
+                    knows_partial: state.rules() >= Rules::V4,
                 })
             })
         });
@@ -61,8 +65,15 @@ impl Setting {
                 provider: None,
                 label: None,
                 dimensions: usual.flat_map(DimensionName::new).collect(),
+                knows_partial: false,
             }
         })
+    }
+
+    /// The policy's dimension for a kind of use. Without a provider, prices may name `input` and `output`.
+    fn dimension_for(&self, kind: &DimensionName) -> Option<&DimensionName> {
+        let named = |name: &str| self.dimensions.iter().find(|it| it.as_str() == name);
+        named(kind.as_str()).or_else(|| named(kind.as_str().strip_suffix("_tokens")?))
     }
 
     /// Completes a release from its response.
@@ -74,11 +85,7 @@ impl Setting {
                 profiles.for_label(self.label.as_ref().map(LabelValue::as_str))
             }
             Some(name) => profiles.get(name).unwrap_or_else(|| {
-                tracing::warn!(
-                    target = %release.target,
-                    profile = name,
-                    "this node lacks a target's profile, and uses \"http\"; give all nodes the same node.profiles_dir"
-                );
+                shards.profiles().warn_of_missing(&release.target, name);
                 profiles.for_label(None)
             }),
         };
@@ -91,14 +98,12 @@ impl Setting {
             usage: &response.usage,
             partial: response.partial,
         });
-        // Only the rules that follow a provider know that the use of a partial response is a lower bound.
-        let is_usable = !parsed.response.is_partial || self.provider.is_some();
+        let is_usable = !parsed.response.is_partial || self.knows_partial;
         let has = |name: &str| self.dimensions.iter().any(|it| it.as_str() == name);
         let actual = parsed.actual(has);
-        let actual = actual
-            .iter()
-            .filter(|(it, _)| is_usable && has(it.as_str()));
-        let actual = actual.map(|(dimension, units)| (dimension.clone(), units));
+        let actual = actual.iter().filter(|_| is_usable);
+        let actual =
+            actual.filter_map(|(it, units)| Some((self.dimension_for(it)?.clone(), units)));
         let actual = Amounts::new(actual.collect()).unwrap_or_default();
         unparsed.complete(release, parsed.response, &actual);
     }
@@ -107,28 +112,38 @@ impl Setting {
 /// Gives the releases of a submission the form in which they enter the log, and notes what their responses mean.
 pub(super) fn prepare_for_log(shards: &Shards, submission: &mut Submission) {
     let (shard, address) = (submission.shard, submission.address);
+    // The last target that was looked up, and whether it has a provider. Most releases of a frame share one.
+    let mut last: Option<(TargetName, bool)> = None;
     let operations = submission.operations.iter_mut();
     for (operation, metadata) in operations.zip(&mut submission.metadata) {
         let Some(release) = release_of(operation) else {
             continue;
         };
-        let has_provider = if let Metadata::Unparsed(unparsed) = metadata {
+        let is_read = if let Metadata::Unparsed(unparsed) = metadata {
             let setting = Setting::of_replica(shards, release);
             setting.parse(shards, release, unparsed);
-            setting.provider.is_some()
+            let is_partial = release.response.as_ref().is_some_and(|it| it.is_partial);
+            setting.provider.is_some() || (is_partial && setting.knows_partial)
         } else {
-            shards.replica(shard).is_some_and(|replica| {
+            let known = last.take().filter(|(target, _)| *target == release.target);
+            let (_, follows) = last.insert(known.unwrap_or_else(|| {
                 let target = &release.target;
-                replica.peek(|state| state.policy(target).is_some_and(|it| it.provider.is_some()))
-            })
+                let has =
+                    |state: &State| state.policy(target).is_some_and(|it| it.provider.is_some());
+                (
+                    target.clone(),
+                    shards.replica(shard).is_some_and(|it| it.peek(has)),
+                )
+            }));
+            *follows
         };
         if let Some(response) = &release.response {
             let dimension = response.dimension.clone();
             *metadata = Metadata::Parsed(Box::new((Meaning::of(response), dimension)));
-        } else if has_provider {
+        } else if is_read {
             release.response = implied_response(release, metadata.throttled()).map(Box::new);
         }
-        if !has_provider {
+        if !is_read {
             // No rule would read it.
             release.response = None;
         } else if let Some(response) = &mut release.response {

@@ -5,8 +5,9 @@ use crate::request::error::malformed;
 use crate::text::plural::quoted;
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
-use weir_admission::ProviderName;
+use weir_admission::{ProviderName, TargetName};
 use weir_proto::error::WireError;
 use weir_provider::{ProfileError, Profiles};
 use weir_raft::{Host, StartError};
@@ -19,6 +20,8 @@ const MISTAKES_MAX: usize = 2;
 pub struct LoadedProfiles {
     dir: Option<PathBuf>,
     current: Arc<RwLock<Profiles>>,
+    /// True if a missing one was logged since they were read.
+    has_warned: Arc<AtomicBool>,
 }
 
 impl LoadedProfiles {
@@ -40,6 +43,7 @@ impl LoadedProfiles {
         Ok(LoadedProfiles {
             dir,
             current: Arc::new(RwLock::new(profiles)),
+            has_warned: Arc::default(),
         })
     }
 
@@ -53,12 +57,24 @@ impl LoadedProfiles {
         };
         let profiles = Profiles::with_dir(dir)?;
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = profiles;
+        self.has_warned.store(false, Ordering::Relaxed);
         Ok(true)
     }
 
     pub(super) fn get(&self) -> Profiles {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         current.clone()
+    }
+
+    /// Logs once that a target's profile is missing. Every one of its releases finds that out.
+    pub(super) fn warn_of_missing(&self, target: &TargetName, profile: &str) {
+        if !self.has_warned.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                %target,
+                profile,
+                "this node lacks a target's profile, and uses \"http\"; give all nodes the same node.profiles_dir"
+            );
+        }
     }
 
     /// Checks the `provider` of a policy that is put.

@@ -16,9 +16,10 @@ async fn the_mock_provider_gives_way_to_whoever_has_its_port() {
     let port = base_port();
     let usual = port.parse::<u16>().unwrap() + 100;
     // If this fails, another test has the port.
-    let _taken = TcpListener::bind(("127.0.0.1", usual));
+    let taken = TcpListener::bind(("127.0.0.1", usual));
     let (_child, text) = dev(&["--port", &port, "--nodes", "1"]).await;
     let moved = format!("Port {usual} is not available");
+    assert!(taken.is_err() || text.contains(&moved), "{text}");
     assert_eq!(
         text.contains(&moved),
         !base_url(&text).contains(&format!(":{usual}/")),

@@ -258,7 +258,11 @@ pub(in crate::ctl) async fn explain(
         )));
     }
     // It has the call's provider account. Without it the answer is still whole.
-    let target = client.get_target(&request.target).await.ok();
+    let target = client.get_target(&request.target).await;
+    let warn = |error: &_| {
+        eprintln!("warning: what the target knows of its provider is left out: {error}")
+    };
+    let target = target.inspect_err(warn).ok();
     Ok(show::explained(&request, &answer, target.as_ref(), form))
 }
 
