@@ -228,6 +228,8 @@ pub const DRAIN_MAX: Duration = Duration::from_secs(2);
 pub const HEARTBEAT_EVERY_MIN: Duration = Duration::from_micros(TTL_MIN / HEARTBEATS_PER_TTL);
 /// Their interval under the longest TTL.
 pub const HEARTBEAT_EVERY_MAX: Duration = Duration::from_micros(TTL_MAX / HEARTBEATS_PER_TTL);
+/// How often [`Guard::keep_alive`](crate::Guard::keep_alive) extends a grant, which lasts ten minutes at least: two may fail.
+pub const EXTEND_EVERY: Duration = Duration::from_secs(180);
 /// Shortest timeout of a heartbeat. Nobody waits for it, and a slow shard must not get each one twice.
 pub const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// Heartbeats that are sent to one shard at the same time: enough for 10 000 calls under the shortest TTL, 150 ms away.

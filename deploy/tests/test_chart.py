@@ -80,6 +80,14 @@ def pod_of(values, *flags):
     return render(values, *flags)["StatefulSet", "weir"]["spec"]["template"]["spec"]
 
 
+def test_profiles_are_mounted_where_the_node_looks():
+    pod = pod_of({"profilesConfigMap": "ours"})
+    (container,) = pod["containers"]
+    (mount,) = (it for it in container["volumeMounts"] if it["name"] == "profiles")
+    assert {"name": "WEIR__NODE__PROFILES_DIR", "value": mount["mountPath"]} in container["env"]
+    assert {"name": "profiles", "configMap": {"name": "ours"}} in pod["volumes"]
+
+
 @pytest.mark.parametrize("name", ["7-weir", "eu.weir", "weir".ljust(53, "x")])
 def test_a_name_that_kubernetes_would_refuse_later_is_refused_now(name):
     with pytest.raises(CommandError, match="release name"):

@@ -16,7 +16,8 @@ type Item = reqwest::Result<Frame<Bytes>>;
 pub(crate) struct Running(Option<(Guard, Response)>);
 
 impl Running {
-    pub(crate) fn new(guard: Guard) -> Running {
+    pub(crate) fn new(mut guard: Guard) -> Running {
+        guard.keep_alive();
         Running(Some((guard, Response::missing())))
     }
 

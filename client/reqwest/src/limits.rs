@@ -7,8 +7,8 @@ pub const RETRIES_MAX: u32 = 3;
 /// Longest wait that a provider may ask for before a retry: the period of the usual limits, and a little more. After a
 /// longer one, the caller decides.
 pub const RETRY_IN_MAX: Duration = Duration::from_secs(65);
-/// First pause before a retry if neither the provider nor the cluster sets one, as in an outage. It doubles with each.
-pub const LOCAL_PAUSE_FIRST: Duration = Duration::from_millis(500);
+/// First pause before a retry if the provider names no wait. It doubles with each.
+pub const PAUSE_FIRST: Duration = Duration::from_millis(500);
 /// Most that is read of an error's body before it is handed back, to decide on a retry. Refusals have at most a few KB.
 pub const ERROR_AHEAD_BYTES_MAX: usize = 64 * 1024;
 /// Longest wait for that. The body of a refusal comes with its headers.

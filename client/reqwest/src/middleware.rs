@@ -2,7 +2,7 @@
 
 use crate::CallOptions;
 use crate::body::{Running, Watched};
-use crate::limits::{LOCAL_PAUSE_FIRST, RETRIES_MAX, RETRY_IN_MAX};
+use crate::limits::{PAUSE_FIRST, RETRIES_MAX, RETRY_IN_MAX};
 use http::Extensions;
 use http::header::CONTENT_ENCODING;
 use reqwest::{Request, Response, ResponseBuilderExt, Url};
@@ -95,7 +95,7 @@ impl Times {
         let read = response.extensions().get::<ResponseReceipt>()?;
         // The cluster holds others back only once several workers agree, but this one has heard the provider itself.
         let pause = match read.retry_in {
-            Duration::ZERO if read.is_local => LOCAL_PAUSE_FIRST * (1 << retries),
+            Duration::ZERO => PAUSE_FIRST * (1 << retries),
             asked => asked,
         };
         let has_time = self.sends_by.is_none_or(|it| pause < left_until(it));

@@ -18,6 +18,7 @@ pub struct CallOptions {
     labels: BTreeMap<String, String>,
     cost: BTreeMap<String, u64>,
     cost_max: BTreeMap<String, u64>,
+    omits_estimate: bool,
 }
 
 impl CallOptions {
@@ -69,6 +70,13 @@ impl CallOptions {
         self
     }
 
+    /// Leaves out the estimate, so that only `cost` and `cost_max` count. A target without a provider refuses the
+    /// dimensions that it does not limit.
+    pub fn without_estimate(mut self) -> CallOptions {
+        self.omits_estimate = true;
+        self
+    }
+
     /// The call for a request, by these defaults and the request's `own` options.
     pub(crate) fn call(
         &self,
@@ -89,6 +97,7 @@ impl CallOptions {
         }
         let bounds = estimate
             .costs()
+            .filter(|_| !self.omits_estimate && !own.omits_estimate)
             .map(|(name, low, high)| (name, (low, high)));
         let mut bounds = BTreeMap::from_iter(bounds);
         for options in [self, own] {

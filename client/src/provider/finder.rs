@@ -25,7 +25,11 @@ pub(super) enum Progress {
 enum Field {
     Usage,
     Error,
+    /// GraphQL's list of them.
+    Errors,
     Type,
+    /// What OpenAI calls the kind of a document.
+    Object,
     Other,
 }
 
@@ -39,6 +43,9 @@ pub(super) struct Finder {
     pub(super) expects_error: bool,
     pub(super) quotes: Quotes,
     is_in_array: bool,
+    is_in_errors: bool,
+    /// True if the body describes a batch, whose usage is that of other calls.
+    is_batch: bool,
     /// 1 in a document, 2 in an object in it. An excerpt counts its own.
     depth: u8,
     field: Field,
@@ -56,6 +63,8 @@ impl Finder {
             expects_error,
             quotes,
             is_in_array: false,
+            is_in_errors: false,
+            is_batch: false,
             depth: 0,
             field: Field::Other,
             is_last: false,
@@ -71,12 +80,14 @@ impl Finder {
             self.keep(excerpt);
         }
         (self.is_in_array, self.depth, self.is_last) = (false, 0, false);
-        self.field = Field::Other;
+        (self.field, self.is_in_errors) = (Field::Other, false);
     }
 
     fn keep(&mut self, excerpt: Excerpt) {
         let (subject, fields) = (excerpt.subject, excerpt.finish());
         match subject {
+            Subject::Usage if self.is_batch => {}
+            Subject::Error(_) if self.is_in_errors && !is_about_limits(&fields) => {}
             Subject::Usage => merge(&mut self.usage, fields),
             Subject::Error(_) if fields.is_empty() => {}
             Subject::Error(_) if self.depth == 0 => self.error = Some(fields),
@@ -90,7 +101,11 @@ impl Finder {
         let error = Subject::Error(self.quotes);
         match (container, self.depth, field) {
             (Container::Array, 0, _) if !self.is_in_array => self.is_in_array = true,
+            (Container::Array, 1, Field::Errors) => self.is_in_errors = true,
             (Container::Array, _, _) => return false,
+            (Container::Object, _, _) if self.is_in_errors => {
+                self.excerpt = Some(Excerpt::new(error))
+            }
             (Container::Object, 0, _) if self.expects_error => {
                 self.excerpt = Some(Excerpt::new(error));
             }
@@ -105,6 +120,9 @@ impl Finder {
     }
 
     fn close(&mut self) {
+        if std::mem::take(&mut self.is_in_errors) {
+            return;
+        }
         match self.depth.checked_sub(1) {
             Some(depth) => self.depth = depth,
             None => self.is_in_array = false,
@@ -125,6 +143,7 @@ impl Finder {
         };
         match (field, text) {
             (Field::Error, [_, ..]) => self.error = Some(error_with(b"error").finish()),
+            (Field::Object, b"batch") => (self.is_batch, self.usage) = (true, Map::new()),
             (Field::Type, b"error") => (self.depth, self.excerpt) = (0, Some(error_with(b"type"))),
             (Field::Type, b"message_start" | b"response.created") => {
                 self.progress = Progress::Begun;
@@ -156,6 +175,8 @@ impl Sink for Finder {
         match token {
             Token::Key(b"usage" | b"usageMetadata") => self.field = Field::Usage,
             Token::Key(b"error") => self.field = Field::Error,
+            Token::Key(b"errors") => self.field = Field::Errors,
+            Token::Key(b"object") => self.field = Field::Object,
             Token::Key(b"type") => self.field = Field::Type,
             Token::Open(container) => return self.open(container, field),
             Token::Close => self.close(),
@@ -167,6 +188,15 @@ impl Sink for Finder {
         }
         true
     }
+}
+
+/// True if an error of GraphQL says that the call was throttled. Others come with a partial answer, which was served.
+fn is_about_limits(error: &Map<String, Value>) -> bool {
+    let extended = error.get("extensions").and_then(|it| it.get("code"));
+    let codes = error.get("type").into_iter().chain(extended);
+    codes
+        .filter_map(Value::as_str)
+        .any(|code| code.starts_with("RATE_LIMIT") || code == "THROTTLED")
 }
 
 /// Later numbers replace earlier ones.

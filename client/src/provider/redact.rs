@@ -49,15 +49,6 @@ const TEXTS: [&str; 22] = [
     "type",
 ];
 
-/// Parts of the names of headers about limits.
-const LIMIT_HEADERS: [&str; 5] = [
-    "ratelimit",
-    "rate-limit",
-    "retry-after",
-    "call-limit",
-    "errortype",
-];
-
 /// How well-known keys and tokens begin.
 const KEY_PREFIXES: [&str; 13] = [
     "sk-",
@@ -94,12 +85,9 @@ pub(super) fn may_hold_text(field: &str) -> bool {
     let field = field.to_ascii_lowercase();
     let plain = field.replace(['_', '-', '@'], "");
     // OpenRouter puts the headers of the provider behind it into its errors.
-    TEXTS.contains(&plain.as_str()) || plain == "retryafter" || is_about_limits(&field)
-}
-
-/// True for the name, in lower case, of a header about limits.
-pub(super) fn is_about_limits(name: &str) -> bool {
-    LIMIT_HEADERS.iter().any(|it| name.contains(it))
+    TEXTS.contains(&plain.as_str())
+        || plain == "retryafter"
+        || weir_proto::response::is_passed_on(&field)
 }
 
 /// The text of an error without keys and quotations. `is_cut`: its end is missing, and perhaps that of a quotation.

@@ -8,12 +8,14 @@ use weir_admission::limits::CALLER_DURATION_MAX;
 use weir_proto::limits::{
     RESPONSE_HEADER_NAME_BYTES_MAX, RESPONSE_HEADER_VALUE_BYTES_MAX, RESPONSE_HEADERS_MAX,
 };
+use weir_proto::response::is_passed_on;
 use weir_proto::v1;
 
 /// Gathers what Weir needs of a response while it passes, in constant memory.
 ///
 /// The body may be JSON, a sequence or an array of JSON objects, or server-sent events. Of each object, the fields `usage`,
-/// `usageMetadata` and `error` count, at the top or one level down. Later numbers of usage replace earlier ones. Any other
+/// `usageMetadata` and `error` count, at the top or one level down, and GraphQL's `errors` if they are about
+/// limits. Later numbers of usage replace earlier ones. Any other
 /// body is no error: the call's estimate then stays.
 #[derive(Debug)]
 pub struct Response {
@@ -43,7 +45,7 @@ impl Response {
             {
                 name.clone_into(&mut lower);
                 lower.make_ascii_lowercase();
-                if lower == "date" || redact::is_about_limits(&lower) {
+                if is_passed_on(&lower) {
                     keep(&mut kept, &lower, value.as_ref());
                 }
             }

@@ -66,6 +66,19 @@ async fn an_older_node_gets_the_obvious_outcome() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_older_node_gets_it_from_the_background_too() {
+    let fake = Fake::start();
+    fake.world().needs_outcome = true;
+    let client = fake.client();
+    let refusal = response(429, &[("retry-after", "2")], "");
+    admitted(&client).await.settle_response_later(refusal);
+    client.shutdown().await;
+    let [release] = fake.world().releases.clone().try_into().unwrap();
+    assert_eq!(release.outcome(), CallOutcome::Throttled);
+    assert_eq!(release.retry_after_us, 2_000_000);
+}
+
+#[tokio::test(start_paused = true)]
 async fn in_an_outage_status_and_retry_after_decide() {
     let date = ("date", "Tue, 01 Sep 2026 10:00:00 GMT");
     let until = ("retry-after", "Tue, 01 Sep 2026 10:00:09 GMT");

@@ -57,6 +57,18 @@ async fn only_a_live_grant_with_slots_has_heartbeats() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_guard_that_is_kept_alive_extends_its_grant_without_slots() {
+    let (fake, client) = with_slots();
+    fake.world().extend_every_us = 0;
+    let mut guard = admit(&client).await;
+    guard.keep_alive();
+    let every = weir_client::limits::EXTEND_EVERY;
+    assert_eq!(heartbeats_in(every * 2 + MOMENT, &fake).await, 2);
+    drop(guard);
+    assert_eq!(heartbeats_in(every * 2, &fake).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn another_client_resumes_the_heartbeats_and_settles() {
     let (fake, client) = with_slots();
     let text = admit(&client).await.detach().unwrap().to_string();

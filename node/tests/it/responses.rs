@@ -206,6 +206,21 @@ async fn a_response_tells_outcome_use_and_verdict_at_every_level() {
 }
 
 #[tokio::test]
+async fn a_partial_response_counts_what_exceeds_the_estimate_without_a_provider() {
+    let cluster = start(1).await;
+    retry(async || put(&cluster, policy()).await).await;
+    let broken_off = wire::ProviderResponse {
+        usage: r#"{"prompt_tokens":30,"completion_tokens":4}"#.into(),
+        partial: true,
+        ..served()
+    };
+    let grant = grant(&cluster, "partial", "").await;
+    unary(&cluster, with(broken_off, grant)).await;
+    assert_eq!(used(&cluster).await, [1, 34]);
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_frame_full_of_responses_gets_each_verdict_and_no_error() {
     let cluster = start(1).await;
     retry(async || put(&cluster, following("openai")).await).await;

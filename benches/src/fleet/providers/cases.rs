@@ -31,7 +31,8 @@ pub fn cases() -> Vec<Case> {
         changing(),
         outside(),
         unreported(),
-        troubled(),
+        saturated(),
+        failing(),
         lying(),
         together(),
     ];
@@ -253,7 +254,7 @@ fn unreported() -> Vec<Row> {
     ]
 }
 
-fn troubled() -> Vec<Row> {
+fn saturated() -> Vec<Row> {
     let queues = Load {
         capacity: Some((
             |now| if now < CHANGE { 2 * LIMIT } else { LIMIT / 2 },
@@ -282,6 +283,22 @@ fn troubled() -> Vec<Row> {
         slow_after: Some(2 * SECOND),
         ..sheds()
     };
+    vec![
+        (
+            "a queueing server's capacity halves, `slow_after` 1 s",
+            queues,
+            vec![(12.0, 75.0)],
+        ),
+        (
+            "a server sheds all above 40 %",
+            sheds(),
+            vec![(55.0, 100.0)],
+        ),
+        ("the same with `slow_after`", watched, vec![(6.0, 95.0)]),
+    ]
+}
+
+fn failing() -> Vec<Row> {
     let fails = |failure| Load {
         failure,
         judged: CHANGE..RECOVERY,
@@ -296,17 +313,6 @@ fn troubled() -> Vec<Row> {
     let all = |now| is_troubled(now).then_some((Verdict::Overloaded, 100));
     let unpaid = |now| is_troubled(now).then_some((Verdict::Unpaid, 100));
     vec![
-        (
-            "a queueing server's capacity halves, `slow_after` 1 s",
-            queues,
-            vec![(12.0, 75.0)],
-        ),
-        (
-            "a server sheds all above 40 %",
-            sheds(),
-            vec![(55.0, 100.0)],
-        ),
-        ("the same with `slow_after`", watched, vec![(6.0, 95.0)]),
         (
             "30 % are overloaded whatever we do",
             fails(some),

@@ -23,26 +23,29 @@ const CALL_TOKENS: u64 = 1_000;
 /// The usual limit in tokens: ten calls a second.
 const LIMIT: u64 = 600 * CALL_TOKENS;
 
+/// A value at each time.
+type OverTime<T> = fn(Micros) -> T;
+
 /// A provider, a policy and the workers between them.
 #[derive(Clone, Debug)]
 pub struct Load {
     /// How the provider counts.
     pub window: ProviderWindow,
     /// Its limit in tokens at each time.
-    limit: fn(Micros) -> u64,
+    limit: OverTime<u64>,
     /// Its other limits.
     others: &'static [(&'static str, u64)],
     /// What others use at each time, as a part of the limit.
-    outside: fn(Micros) -> f64,
+    outside: OverTime<f64>,
     /// Which responses have readings.
     headers: Headers,
     retry_after: bool,
     /// Whether a 429 names its dimension.
     names_dimension: bool,
     /// The verdict of the percentage of calls that fail at a time, whatever the load.
-    failure: fn(Micros) -> Option<(Verdict, u64)>,
+    failure: OverTime<Option<(Verdict, u64)>>,
     /// What it does beyond the tokens that it can work off in a period.
-    capacity: Option<(fn(Micros) -> u64, Excess)>,
+    capacity: Option<(OverTime<u64>, Excess)>,
     /// The median time to a response.
     latency: Micros,
     /// The `start_cap` in tokens; `None` for a policy without limits.

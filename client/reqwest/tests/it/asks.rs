@@ -57,6 +57,17 @@ async fn a_request_s_options_win_over_the_defaults_and_those_over_the_estimate()
 }
 
 #[tokio::test]
+async fn without_the_estimate_a_call_names_only_its_own_cost() {
+    let rig = Rig::start().await;
+    rig.answer(200, &[], "{}");
+    let own = CallOptions::new().without_estimate().cost("requests", 1);
+    rig.chat().with_extension(own).send().await.unwrap();
+    let ask = rig.fake.world().asks[0].clone();
+    assert_eq!(pairs(&ask.cost), [("requests", 1)]);
+    assert!(ask.cost_max.is_empty());
+}
+
+#[tokio::test]
 async fn refusals_can_be_told_apart_and_send_nothing() {
     let rig = Rig::start().await;
     rig.fake.acts([Act::Reject(v1::RejectReason::NeverFits)]);

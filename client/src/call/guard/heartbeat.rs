@@ -6,7 +6,7 @@
 
 use super::live_grant::GuardTask;
 use crate::limits::{
-    BACKOFF_MAX, HEARTBEAT_EVERY_MAX, HEARTBEAT_EVERY_MIN, HEARTBEAT_TIMEOUT_MIN,
+    BACKOFF_MAX, EXTEND_EVERY, HEARTBEAT_EVERY_MAX, HEARTBEAT_EVERY_MIN, HEARTBEAT_TIMEOUT_MIN,
     HEARTBEATS_IN_FLIGHT_MAX,
 };
 use crate::lock::lock;
@@ -67,6 +67,12 @@ impl Schedule {
             every,
         })
     }
+
+    /// For a grant without slots that only must not expire.
+    pub(super) const KEEP_ALIVE: Schedule = Schedule {
+        first_in: EXTEND_EVERY,
+        every: EXTEND_EVERY,
+    };
 
     /// For a grant whose TTL and last heartbeat are unknown.
     pub(super) const RESUMED: Schedule = Schedule {

@@ -254,6 +254,16 @@ impl Guard {
         }
     }
 
+    /// Extends the grant in the background for as long as the guard lives, for a call that may outlast ten minutes.
+    pub fn keep_alive(&mut self) {
+        if let (Right::Granted { grant }, None) = (&self.right, &self.heartbeats) {
+            let (grant, target) = (grant.clone(), self.target.clone());
+            let request = move || grant.extend_request();
+            let task = heartbeat::start(&self.owner.shared, target, Schedule::KEEP_ALIVE, request);
+            self.heartbeats = Some(task);
+        }
+    }
+
     /// Extends the grant while a long call runs. Retried for up to ten seconds. A call with slots needs none: its
     /// heartbeats extend it.
     pub async fn extend(&self) -> Result<Extension, Error> {

@@ -82,7 +82,12 @@ impl Setting {
         let profile = match self.provider.as_ref().map(ProviderName::as_str) {
             None => profiles.for_label(None),
             Some(ProviderName::ANY) => {
-                profiles.for_label(self.label.as_ref().map(LabelValue::as_str))
+                let label = self.label.as_ref().map(LabelValue::as_str);
+                let is_host = |label: &str| label.contains(['.', ':']) || label == "localhost";
+                if let Some(name) = label.filter(|it| !is_host(it) && profiles.get(it).is_none()) {
+                    shards.profiles().warn_of_missing(&release.target, name);
+                }
+                profiles.for_label(label)
             }
             Some(name) => profiles.get(name).unwrap_or_else(|| {
                 shards.profiles().warn_of_missing(&release.target, name);

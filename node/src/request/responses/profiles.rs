@@ -66,13 +66,13 @@ impl LoadedProfiles {
         current.clone()
     }
 
-    /// Logs once that a target's profile is missing. Every one of its releases finds that out.
+    /// Logs once that a profile is missing. Every one of its releases finds that out.
     pub(super) fn warn_of_missing(&self, target: &TargetName, profile: &str) {
         if !self.has_warned.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 %target,
                 profile,
-                "this node lacks a target's profile, and uses \"http\"; give all nodes the same node.profiles_dir"
+                "this node has no profile of that name, and uses \"http\"; check the spelling, and give all nodes the same node.profiles_dir"
             );
         }
     }
