@@ -90,7 +90,7 @@ async fn in_an_outage_the_status_decides_and_retries_pause() {
     rig.answer(402, &[], "pay");
     let begun = Instant::now();
     let response = rig.chat().send().await.unwrap();
-    assert!(begun.elapsed() >= weir_reqwest::limits::LOCAL_PAUSE_FIRST);
+    assert!(begun.elapsed() >= weir_reqwest::limits::PAUSE_FIRST);
     let receipt = response.extensions().get::<ResponseReceipt>().unwrap();
     assert_eq!(
         (receipt.verdict, receipt.is_local),
