@@ -249,6 +249,7 @@ impl Target {
         let earliest_in = outlook.longest;
         let late = earliest_in > deadline;
         late.then_some(AdmitOutcome::Rejected(Rejected::Deadline {
+            of_provider: None,
             earliest_in,
             own_limit: None,
         }))

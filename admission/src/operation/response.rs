@@ -15,7 +15,7 @@ pub struct Response {
     pub wait: Micros,
     /// The dimension in which it refused the call, if it names one.
     pub dimension: Option<DimensionName>,
-    /// The time from sending the call to the response's headers; 0 if it is unknown.
+    /// The time from sending the call to the response's headers; 0 if none came, or its caller passed on only an outcome.
     pub headers_after: Micros,
     /// True if the body broke off. The call then counts for at least its charge.
     pub is_partial: bool,

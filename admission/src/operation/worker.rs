@@ -211,6 +211,8 @@ pub enum Rejected {
     Deadline {
         /// The scoped limit that delays the call and whom it counts together with it, if we enforce that ourselves.
         own_limit: Option<(LimitName, Extent)>,
+        /// The limit or the hold of a provider account, if that delays it.
+        of_provider: Option<LimitName>,
         /// First possible start.
         earliest_in: Micros,
     },

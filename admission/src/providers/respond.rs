@@ -1,12 +1,13 @@
 //! What the end of a call, and the provider's response to it, change in an account.
 
 use super::account::Account;
-use super::limit::Followed;
+use super::limit::{Followed, Origin};
 use super::reported::outside_use;
 use super::reporters::{Report, Seen};
 use super::setup::Setup;
 use super::{AccountKey, Debit, Providers};
 use crate::estimate::Charge;
+use crate::limits::UNITS_MAX;
 use crate::meters::Start;
 use crate::types::time::Time;
 use crate::types::units::at;
@@ -196,7 +197,7 @@ impl Verdict {
 impl Account {
     fn hear(&mut self, now: Time, sent: Sent<'_>, response: &Response, setup: &Setup) {
         let (start, is_ok) = (sent.start.at, response.verdict == Verdict::Ok);
-        (self.last_used, self.last_response) = (now, Some(now));
+        self.last_used = now;
         self.is_proven |= is_ok;
         let is_slow = setup
             .slow_after
@@ -205,6 +206,9 @@ impl Account {
             self.backoff.count_bad(response.reporter, start);
         }
         let report = self.report(now, sent, response, setup);
+        if report.has_headers {
+            self.last_response = Some(now);
+        }
         self.reporters.add(now, report.clone());
         if is_ok && self.hold.is_tested_by(now, start) {
             if self.hold.is_unpaid(now) {
@@ -222,6 +226,7 @@ impl Account {
         }
         self.forget_misread(&report);
         self.update(now, setup);
+        self.open_total(now, setup);
         let agrees = self.agrees_with(now, &report);
         self.reporters.note_agreement(now, report.reporter, agrees);
     }
@@ -272,6 +277,30 @@ impl Account {
         named
             .and_then(shortest)
             .or_else(|| shortest(DimensionName::REQUESTS))
+    }
+
+    /// Ends the search for a limit on all tokens once the provider has reported those on input and output instead.
+    fn open_total(&mut self, now: Time, setup: &Setup) {
+        let is_in = |limit: &Followed, name| limit.known.dimension.as_str() == name;
+        let is_reported = |name| {
+            self.limits
+                .iter()
+                .any(|it| is_in(it, name) && it.reported.limit.is_some())
+        };
+        if !is_reported(DimensionName::INPUT_TOKENS) || !is_reported(DimensionName::OUTPUT_TOKENS) {
+            return;
+        }
+        let is_searched = |it: &&mut Followed| {
+            let is_unknown = it.reported.limit.is_none() && !it.search.was_cut();
+            it.origin == Origin::Usual
+                && is_in(it, DimensionName::TOKENS)
+                && is_unknown
+                && !it.is_open()
+        };
+        if let Some(total) = self.limits.iter_mut().find(is_searched) {
+            total.search.found = UNITS_MAX;
+            self.update(now, setup);
+        }
     }
 
     /// True unless a report asks for a hold or names a limit that is not believed.

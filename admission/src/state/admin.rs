@@ -44,7 +44,10 @@ impl State {
             }
             AdminOperation::Resume(target) => {
                 let now = Time::from(self.now);
-                let held_for = self.with_policy(target)?.resume(now);
+                let target = self.with_policy(target)?;
+                let held_for = target.resume(now);
+                // Those who were blocked by a hold can be woken only once they are eligible.
+                target.balance(now);
                 Ok(AdminOutcome::Resumed { held_for })
             }
         }

@@ -275,8 +275,13 @@ fn describe_rejected(rejected: &Rejected) -> String {
         Rejected::Deadline {
             earliest_in,
             own_limit,
+            of_provider,
         } => {
-            let by = own_limit.as_ref().map(|(name, _)| format!(" by {name}"));
+            let name = own_limit
+                .as_ref()
+                .map(|(name, _)| name)
+                .or(of_provider.as_ref());
+            let by = name.map(|name| format!(" by {name}"));
             let (by, earliest_in) = (by.unwrap_or_default(), span(*earliest_in));
             format!("rejected for its deadline{by}, earliest in {earliest_in}")
         }

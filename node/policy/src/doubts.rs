@@ -124,6 +124,12 @@ fn keys_of(limit: &wire::ScopedLimit) -> Vec<String> {
             limit.enforce == Some(false) && limit.queue_max.is_some(),
             "queue_max has no effect while enforce = false",
         ),
+        (
+            limit.each.as_deref().is_some_and(|it| {
+                it != "tenant" && strsim::damerau_levenshtein(&it.to_lowercase(), "tenant") <= 1
+            }),
+            "each names a label, not the tenant; did you mean each = \"tenant\"?",
+        ),
     ])
 }
 

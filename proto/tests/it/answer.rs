@@ -138,6 +138,7 @@ fn rejections_are_converted() {
         }
     );
     let late = rejected(Rejected::Deadline {
+        of_provider: None,
         earliest_in: 77,
         own_limit: None,
     });

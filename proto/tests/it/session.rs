@@ -270,6 +270,7 @@ fn rejections(limit: LimitName) -> Vec<Rejected> {
         Rejected::QueueFull { tenant: false },
         Rejected::QueueFull { tenant: true },
         Rejected::Deadline {
+            of_provider: None,
             earliest_in: 1,
             own_limit: None,
         },

@@ -74,6 +74,7 @@ impl Target {
         // As if everybody ahead returned: a call that is accepted should make its deadline.
         if ask.deadline.is_some_and(|deadline| wait.longest > deadline) {
             return EarliestStart::AfterDeadline(Rejected::Deadline {
+                of_provider: None,
                 own_limit: None,
                 earliest_in: wait.longest,
             });

@@ -227,6 +227,9 @@ impl Target {
                     .is_some_and(|deadline| answer.earliest_in > deadline) =>
             {
                 Plan::Reject(Rejected::Deadline {
+                    of_provider: progress
+                        .longest
+                        .and_then(|it| self.accounts.obstacle_name(now, &it)),
                     own_limit: answer
                         .limit
                         .zip(answer.own_limit)

@@ -323,6 +323,7 @@ fn misspelt_models_keep_new_ones_out_only_for_a_minute() {
         };
         let response = Response {
             verdict,
+            headers_after: 1,
             ..Response::default()
         };
         let release = Release {

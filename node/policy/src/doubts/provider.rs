@@ -2,7 +2,8 @@
 
 use super::priced_dimensions;
 use crate::setting::is_budget;
-use weir_admission::{LabelName, ProviderName};
+use std::collections::BTreeSet;
+use weir_admission::{DimensionName, LabelName, ProviderName};
 use weir_proto::v1 as wire;
 
 /// The built-in profiles of hosted language models. An operator's own often begin with such a name.
@@ -40,6 +41,15 @@ pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<Str
             "prices name tokens, which includes input_tokens and output_tokens, so a model with both pays twice".into(),
         );
     }
+    let unfilled: BTreeSet<_> = priced_dimensions(policy)
+        .filter(|it| !is_filled(it))
+        .collect();
+    doubts.extend(unfilled.into_iter().map(|dimension| {
+        format!(
+            "prices name {dimension:?}, which responses do not, so it is free unless calls name it; the usual ones are \
+             input_tokens, output_tokens, cache_read, cache_write and requests"
+        )
+    }));
     let mut of_limit = |name: &str, doubt: Option<String>| {
         doubts.extend(doubt.map(|doubt| format!("limit {name:?}: {doubt}")));
     };
@@ -53,6 +63,12 @@ pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<Str
         of_limit(&limit.name, pinned(limit));
     }
     doubts
+}
+
+/// True for the dimensions whose use a node reads from responses.
+fn is_filled(dimension: &str) -> bool {
+    DimensionName::OF_PROVIDERS.contains(&dimension)
+        || ["cache_read", "cache_write"].contains(&dimension)
 }
 
 fn misnamed(dimension: &str) -> Option<String> {

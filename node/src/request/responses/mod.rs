@@ -97,7 +97,8 @@ impl Setting {
         let response = unparsed.response();
         let parsed = profile.parse(&Raw {
             status: response.status,
-            headers_after_us: response.headers_after_us,
+            // To the rules, 0 means that no headers came.
+            headers_after_us: response.headers_after_us.max((response.status > 0).into()),
             headers: &response.headers,
             error: &response.error,
             usage: &response.usage,

@@ -70,7 +70,7 @@ impl LoadedProfiles {
     pub(super) fn warn_of_missing(&self, target: &TargetName, profile: &str) {
         if !self.has_warned.swap(true, Ordering::Relaxed) {
             tracing::warn!(
-                %target,
+                target_name = %target,
                 profile,
                 "this node has no profile of that name, and uses \"http\"; check the spelling, and give all nodes the same node.profiles_dir"
             );

@@ -302,6 +302,7 @@ async fn a_place_taken_over_by_another_attempt_is_not_woken() {
         |rejected| Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(rejected)));
     let dropped = Outcome::Worker(WorkerOutcome::Cancel(CancelOutcome::PlaceDropped));
     let late = rejected(Rejected::Deadline {
+        of_provider: None,
         earliest_in: 1,
         own_limit: None,
     });

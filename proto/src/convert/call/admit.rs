@@ -272,9 +272,16 @@ fn queue_full(cause: v1::QueueFullCause, message: &str) -> v1::Rejected {
 
 fn queue_max(limit: Option<&LimitName>, own: Option<&Extent>, earliest_in: Micros) -> v1::Rejected {
     let message = match limit {
-        Some(limit) => format!(
-            "limit {limit:?} has no room for the call now, and its queue_max lets no more calls wait"
-        ),
+        Some(limit) => {
+            let whose = own.and_then(|extent| extent.each.as_ref());
+            let whose = whose
+                .map(|each| format!(" for this {each}"))
+                .unwrap_or_default();
+            let seconds = earliest_in.div_ceil(1_000_000);
+            format!(
+                "limit {limit:?} is used up{whose}; it has room in {seconds} s, and lets no more calls wait"
+            )
+        }
         None => {
             "the call cannot start now, and the target's queue_max lets no more calls wait".into()
         }
@@ -284,6 +291,24 @@ fn queue_max(limit: Option<&LimitName>, own: Option<&Extent>, earliest_in: Micro
         own_limit: own.map(write_extent),
         earliest_in_us: earliest_in,
         ..queue_full(v1::QueueFullCause::QueueMax, &message)
+    }
+}
+
+fn deadline(
+    own: Option<&(LimitName, Extent)>,
+    of_provider: Option<&LimitName>,
+    earliest_in: Micros,
+) -> v1::Rejected {
+    let cause = of_provider.map(|name| format!(", because of {name:?}"));
+    let message = format!(
+        "the earliest start is after the deadline{}",
+        cause.unwrap_or_default()
+    );
+    v1::Rejected {
+        limit: text_of(own.map(|(limit, _)| limit).or(of_provider)),
+        own_limit: own.map(|(_, extent)| write_extent(extent)),
+        earliest_in_us: earliest_in,
+        ..rejection(v1::RejectReason::Deadline, &message)
     }
 }
 
@@ -333,18 +358,8 @@ fn write_rejected(rejected: &Rejected) -> v1::Rejected {
         Rejected::Deadline {
             earliest_in,
             own_limit,
-        } => v1::Rejected {
-            limit: own_limit
-                .as_ref()
-                .map(|(limit, _)| limit.to_string())
-                .unwrap_or_default(),
-            own_limit: own_limit.as_ref().map(|(_, extent)| write_extent(extent)),
-            earliest_in_us: *earliest_in,
-            ..rejection(
-                v1::RejectReason::Deadline,
-                "the earliest start is after the deadline",
-            )
-        },
+            of_provider,
+        } => deadline(own_limit.as_ref(), of_provider.as_ref(), *earliest_in),
         Rejected::IdConflict => rejection(
             v1::RejectReason::IdConflict,
             "the admission id was used for another call: priority, costs or labels differ",

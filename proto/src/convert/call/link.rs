@@ -87,6 +87,9 @@ fn read_decision(response: &v1::AdmitResponse) -> Option<AdmitOutcome> {
             v1::RejectReason::QueueFull => read_queue_full(rejected),
             v1::RejectReason::TenantQueueFull => Rejected::QueueFull { tenant: true },
             v1::RejectReason::Deadline => Rejected::Deadline {
+                of_provider: LimitName::new(&rejected.limit)
+                    .ok()
+                    .filter(|_| rejected.own_limit.is_none()),
                 own_limit: LimitName::new(&rejected.limit)
                     .ok()
                     .zip(rejected.own_limit.as_ref().map(read_extent)),

@@ -50,6 +50,9 @@ pub(crate) struct DevArgs {
     /// Client port of the first node. Its peer and admin ports follow; the next node's are ten higher.
     #[arg(long, value_name = "BASE", default_value_t = BASE_PORT, value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
     port: u16,
+    /// Directory of further profiles of providers, as `node.profiles_dir` of a server.
+    #[arg(long, value_name = "DIR", conflicts_with = "regions", value_parser = PathBufValueParser::new().try_map(expand_home))]
+    profiles_dir: Option<PathBuf>,
     #[command(flatten)]
     regions: RegionArgs,
     #[command(flatten)]
@@ -82,7 +85,7 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<Exit> {
     };
     let cluster = args
         .regions
-        .start(options)
+        .start(options, args.profiles_dir.as_deref())
         .await
         .map_err(|error| explain(error, &args))?;
     let ended = tokio::select! {

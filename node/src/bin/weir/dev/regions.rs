@@ -1,5 +1,6 @@
 //! `weir dev --regions`.
 
+use std::path::Path;
 use std::time::Duration;
 use weir_node::dev::{Cluster, ClusterError, ClusterOptions, Network};
 
@@ -51,9 +52,14 @@ impl RegionArgs {
         Ok(())
     }
 
-    pub(super) async fn start(&self, options: ClusterOptions) -> Result<Cluster, ClusterError> {
+    pub(super) async fn start(
+        &self,
+        options: ClusterOptions,
+        profiles_dir: Option<&Path>,
+    ) -> Result<Cluster, ClusterError> {
         if self.regions.is_none() {
-            return Cluster::start(options).await;
+            let profiles_dir = || profiles_dir.map(Path::to_owned);
+            return Cluster::start_with(options, |it| it.profiles_dir = profiles_dir()).await;
         }
         let edges = self.others().into_iter().map(|(region, _)| region);
         Cluster::start_in_regions(options, Network::new(self.others()), NAMES[0], edges).await
