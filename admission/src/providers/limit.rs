@@ -278,6 +278,14 @@ impl Followed {
         let served = self.history.between(per, now.before(per), now);
         let is_far_below =
             self.reported.limit.is_some() && served < self.search.found / FAR_BELOW_PART;
+        // The retries of one call must not count as so many proofs.
+        if served < self.search.found / FAR_BELOW_PART
+            && self
+                .search
+                .was_cut_since(now.before(per / STEPS_PER_PERIOD))
+        {
+            return;
+        }
         let lately = now.before(per.saturating_mul(2));
         if !(is_far_below && self.search.stumble(now, lately)) {
             self.search.cut(now, served, cautious_cap(&self.known));

@@ -149,13 +149,14 @@ impl Followed {
     /// What it counts of a call that was `charged` these units.
     fn counted(&self, response: &Response, charged: u64) -> u64 {
         let counted = response.counted.get(&self.known.dimension);
-        let counted = counted.unwrap_or(charged);
         if response.is_partial {
-            counted.max(charged)
+            counted.unwrap_or(0).max(charged)
         } else if self.counts_reservations() && response.verdict == Verdict::Ok {
-            counted.max(charged.min(self.shown_use(response)))
-        } else {
             counted
+                .unwrap_or(0)
+                .max(charged.min(self.shown_use(response)))
+        } else {
+            counted.unwrap_or(charged)
         }
     }
 

@@ -53,6 +53,10 @@ impl Search {
         self.cut_at.is_some()
     }
 
+    pub(super) fn was_cut_since(&self, time: Time) -> bool {
+        self.cut_at.is_some_and(|cut_at| cut_at >= time)
+    }
+
     /// True if a call started after the last cut. The 429s of earlier ones say nothing about the present cap.
     pub(super) fn has_tested(&self, start: Time) -> bool {
         self.cut_at.is_none_or(|cut_at| start > cut_at)
@@ -74,7 +78,7 @@ impl Search {
     /// Halves the cap but stays in slow start, for a 429 that is probably not about this limit. False if there has been
     /// another `since` then, which makes it no accident.
     pub(super) fn stumble(&mut self, now: Time, since: Time) -> bool {
-        let is_first = self.cut_at.is_none_or(|cut_at| cut_at < since);
+        let is_first = !self.was_cut_since(since);
         if is_first {
             (self.found, self.cut_at) = (self.found / 2, Some(now));
         }

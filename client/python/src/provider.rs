@@ -54,15 +54,16 @@ impl Response {
 #[pymethods]
 impl Response {
     #[new]
-    #[pyo3(signature = (status, headers, headers_after, method = "POST"))]
+    #[pyo3(signature = (status, headers, headers_after, method = "POST", path = ""))]
     fn new(
         status: u16,
         headers: Vec<(PyBackedBytes, PyBackedBytes)>,
         headers_after: f64,
         method: &str,
+        path: &str,
     ) -> Response {
         let after = Duration::try_from_secs_f64(headers_after).unwrap_or_default();
-        let response = provider::Response::new(method, status, headers, after);
+        let response = provider::Response::new(method, status, headers, after).at_path(path);
         Response(Mutex::new(Some(response)))
     }
 

@@ -37,9 +37,14 @@ def estimate(
 # was sent and got no response has status 0.
 @final
 class Response:
-    # `method` is the request's: the body of a successful GET is not read, since its usage is that of another call.
+    # `method` and `path` are the request's. They tell whether the usage in a success is that of another call.
     def __new__(
-        cls, status: int, headers: Sequence[tuple[bytes, bytes]], headers_after: float, method: str = "POST"
+        cls,
+        status: int,
+        headers: Sequence[tuple[bytes, bytes]],
+        headers_after: float,
+        method: str = "POST",
+        path: str = "",
     ) -> Response: ...
     # The next bytes of the body, without content encoding.
     def feed(self, chunk: bytes) -> None: ...

@@ -58,6 +58,14 @@ pub(super) fn work_of(path: &str) -> Work {
     }
 }
 
+/// True if a path cancels or changes an earlier call, whose usage its response repeats.
+pub(super) fn is_about_stored_answer(path: &str) -> bool {
+    let Some((parent, last)) = path.trim_end_matches('/').rsplit_once('/') else {
+        return false;
+    };
+    last == "cancel" || parent.ends_with("/chat/completions")
+}
+
 /// The model in a path of Azure, Gemini or Bedrock.
 pub(super) fn model_of(path: &str) -> Option<String> {
     let azure = || {

@@ -12,9 +12,11 @@ use weir_admission::limits::NAME_BYTES_MAX;
 /// `output_tokens`, and their sum in `tokens`:
 ///
 /// - The input is an eighth to a quarter of the body's bytes, or to a half for Anthropic's models. An image, sound or file
-///   in base64 adds 2000 tokens to the upper bound, whatever its size.
+///   in base64 adds 2000 tokens to the upper bound, whatever its size. Tokens that are given by their numbers are counted. A
+///   prompt that is marked for caching may cost nearly nothing.
 /// - The output is 0 to the request's maximum, or else 4096, for each answer that it asks for. Embeddings have none. At
-///   OpenAI and Azure, only a maximum in the request counts in `tokens`, as it does in their limits.
+///   OpenAI and Azure, only a maximum in the request counts in `tokens`, as it does in their limits, unless the
+///   answer is a stream without usage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Estimate {
     provider: Option<String>,
@@ -60,7 +62,9 @@ impl Estimate {
         });
         estimate.model = model.and_then(label);
         let model = model.unwrap_or_default();
-        estimate.tokens = body.as_ref().map(|it| tokens(it, work, provider, model));
+        estimate.tokens = body
+            .as_ref()
+            .map(|it| tokens(it, (work, path), provider, model));
         estimate
     }
 
@@ -99,11 +103,12 @@ impl Estimate {
     }
 }
 
-fn tokens(body: &RequestBody, work: Work, provider: &str, model: &str) -> Tokens {
+fn tokens(body: &RequestBody, (work, path): (Work, &str), provider: &str, model: &str) -> Tokens {
     // Recorded medians are 5.2 bytes a token at OpenAI and 2.0 at Anthropic, which adds prompts of its own for tools.
     let is_dense = provider == "anthropic" || model.contains("claude");
     let text_max = body.text_bytes.div_ceil(if is_dense { 2 } else { 4 });
-    let input_max = (text_max + body.attachments * ATTACHMENT_TOKENS).min(ESTIMATE_TOKENS_MAX);
+    let input_max =
+        (text_max + body.token_ids + body.attachments * ATTACHMENT_TOKENS).min(ESTIMATE_TOKENS_MAX);
     let for_all_answers = |each: u64| {
         if work == Work::Reads || model.contains("embed") {
             return 0;
@@ -112,9 +117,18 @@ fn tokens(body: &RequestBody, work: Work, provider: &str, model: &str) -> Tokens
             .min(ESTIMATE_TOKENS_MAX)
     };
     let output_max = for_all_answers(body.output_max.unwrap_or(OUTPUT_TOKENS_DEFAULT));
-    let is_unreserved = body.output_max.is_none() && endpoint::counts_reservations(provider);
+    // No usage will correct such a stream, so without its output it would be nearly free under a tenant's quota.
+    let keeps_estimate = body.is_stream && !body.includes_usage && path.ends_with("/completions");
+    let is_unreserved =
+        body.output_max.is_none() && endpoint::counts_reservations(provider) && !keeps_estimate;
+    // Cached tokens may count for nothing, so that a prompt can be larger than the limit.
+    let input = if body.is_cached {
+        1
+    } else {
+        body.text_bytes.div_ceil(8) + body.token_ids
+    };
     Tokens {
-        input: body.text_bytes.div_ceil(8).min(input_max),
+        input: input.min(input_max),
         input_max,
         output_max,
         sum_max: input_max + if is_unreserved { 0 } else { output_max },

@@ -199,12 +199,14 @@ fn is_about_limits(error: &Map<String, Value>) -> bool {
         .any(|code| code.starts_with("RATE_LIMIT") || code == "THROTTLED")
 }
 
-/// Later numbers replace earlier ones.
+/// Later numbers replace earlier ones, unless they are 0.
 fn merge(known: &mut Map<String, Value>, later: Map<String, Value>) {
     for (name, value) in later {
         let has_room = known.len() < USAGE_FIELDS_MAX;
         match (known.get_mut(&name), value) {
             (Some(Value::Object(known)), Value::Object(later)) => merge(known, later),
+            // Counts only grow in a stream. Some gateways send zeros for those that an event does not tell.
+            (Some(_), value) if value == 0 => {}
             (Some(known), value) => *known = value,
             (None, value) if has_room => drop(known.insert(name, value)),
             (None, _) => {}

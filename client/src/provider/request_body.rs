@@ -13,10 +13,17 @@ pub(super) struct RequestBody {
     pub(super) output_max: Option<u64>,
     /// How many answers it asks for.
     pub(super) answers: Option<u64>,
-    /// Its size without the attachments.
+    /// Its size without attachments and numbers of tokens.
     pub(super) text_bytes: u64,
     /// Images, sounds and files in base64.
     pub(super) attachments: u64,
+    /// Tokens that it gives by their numbers, which are not among its text.
+    pub(super) token_ids: u64,
+    /// True if it asks the provider to cache its prompt.
+    pub(super) is_cached: bool,
+    pub(super) is_stream: bool,
+    /// True if it asks for the usage at the end of a stream.
+    pub(super) includes_usage: bool,
 }
 
 impl RequestBody {
@@ -31,6 +38,15 @@ impl RequestBody {
         while let Some((byte, after)) = rest.split_first().filter(|_| depth > 0) {
             rest = after;
             match byte {
+                b'0'..=b'9'
+                    if depth > 1 && key == top_key && matches!(key, b"input" | b"prompt") =>
+                {
+                    let is_of_id = |it: &&u8| it.is_ascii_digit() || b", ".contains(it);
+                    let (ids, after) = rest.split_at(rest.iter().take_while(is_of_id).count());
+                    found.token_ids += 1 + ids.iter().filter(|it| **it == b',').count() as u64;
+                    found.text_bytes -= 1 + ids.len() as u64;
+                    rest = after;
+                }
                 b'{' | b'[' => depth += 1,
                 b'}' | b']' => depth -= 1,
                 b'"' => {
@@ -41,6 +57,8 @@ impl RequestBody {
                         continue;
                     };
                     (key, rest) = (text, value.trim_ascii_start());
+                    let is_marker = matches!(key, b"cache_control" | b"cachePoint");
+                    found.is_cached |= is_marker && rest.starts_with(b"{");
                     if depth == 1 {
                         top_key = key;
                         found.note_field(key, rest);
@@ -61,6 +79,7 @@ impl RequestBody {
             b"max_tokens" | b"max_completion_tokens" | b"max_output_tokens" => {
                 self.output_max = self.output_max.max(count(value));
             }
+            b"stream" => self.is_stream = value.starts_with(b"true"),
             b"n" => self.answers = count(value),
             _ => {}
         }
@@ -80,6 +99,9 @@ impl RequestBody {
                 b"candidateCount" | b"candidate_count",
             ) => {
                 self.answers = count(value);
+            }
+            (b"stream_options", b"include_usage") => {
+                self.includes_usage = value.starts_with(b"true")
             }
             _ => {}
         }

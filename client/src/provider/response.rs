@@ -1,7 +1,7 @@
 //! A provider's response, reduced to what concerns limits.
 
-use super::redact;
 use super::stream::{Found, Stream};
+use super::{endpoint, redact};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use weir_admission::limits::CALLER_DURATION_MAX;
@@ -57,6 +57,15 @@ impl Response {
             body: is_read.then(|| Box::new(Stream::new(status))),
             has_ended: false,
         }
+    }
+
+    /// Tells it the request's path. A success is not read either if that changes or cancels a stored answer.
+    #[must_use]
+    pub fn at_path(mut self, path: &str) -> Response {
+        if self.status < 400 && endpoint::is_about_stored_answer(path) {
+            self.body = None;
+        }
+        self
     }
 
     /// For a call that was sent, or may have been, and got no response. It counts for at least its estimate.

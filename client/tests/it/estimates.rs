@@ -66,6 +66,25 @@ fn attachments_are_not_text_but_prompts_always_are() {
     assert!(bounds(&gene, "input_tokens").unwrap().0 > 1_000);
 }
 
+#[test]
+fn tokens_that_are_given_by_number_are_counted() {
+    let ids = vec![vec![100_257; 11_000]; 2];
+    let body = json!({"model": "m", "input": ids}).to_string();
+    let estimate = Estimate::new("api.openai.com", "/v1/embeddings", body.as_bytes());
+    let (low, high) = bounds(&estimate, "tokens").unwrap();
+    assert!(22_000 <= low && high < 22_020, "{low} to {high}");
+}
+
+#[test]
+fn a_cached_prompt_may_cost_nearly_nothing() {
+    let part =
+        |marker| json!({"messages": [{"text": "word ".repeat(60_000), "cache_control": marker}]});
+    let input = |marker| bounds(&chat(&part(marker)), "input_tokens").unwrap();
+    let (low, high) = input(json!({"type": "ephemeral"}));
+    assert!(low == 1 && high > 75_000);
+    assert!(input(Value::Null).0 > 37_500);
+}
+
 proptest! {
     #[test]
     fn fields_are_found_as_a_parser_finds_them(

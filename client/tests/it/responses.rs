@@ -24,6 +24,20 @@ fn response(status: u16, headers: &[(&str, &str)], body: &str) -> Response {
     response
 }
 
+#[test]
+fn the_usage_of_a_stored_answer_is_not_charged_again() {
+    for (path, is_read) in [
+        ("/v1/chat/completions", true),
+        ("/v1/chat/completions/chatcmpl-1", false),
+        ("/v1/responses/resp_1/cancel", false),
+    ] {
+        let mut response = Response::new("POST", 200, [("", ""); 0], Duration::ZERO).at_path(path);
+        response.feed(USAGE.as_bytes());
+        response.end();
+        assert_eq!(v1::ProviderResponse::from(response).usage.is_empty(), !is_read, "{path}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_node_s_verdict_is_returned_and_no_guess_overrides_it() {
     let fake = Fake::start();

@@ -163,7 +163,7 @@ impl Twin {
 
     fn add(&mut self, usage: &Map<String, Value>) {
         for (name, value) in usage {
-            if value.is_number() {
+            if value.is_number() && (value != 0 || !self.usage.contains_key(name)) {
                 self.usage.insert(name.clone(), value.clone());
             }
             let details = value.as_object().into_iter().flatten();
@@ -172,7 +172,9 @@ impl Twin {
                 if !known.is_object() {
                     *known = json!({});
                 }
-                known[detail] = number.clone();
+                if number != 0 || known.get(detail).is_none() {
+                    known[detail] = number.clone();
+                }
             }
         }
     }

@@ -111,7 +111,8 @@ class Exchange:
         """Hands the grant to the response's body. `None` if that was read before, and the grant is released."""
         self._sent()
         after = time.monotonic() - self._sent_at
-        scanner = _native.Response(response.status_code, response.headers.raw, after, self._request.method)
+        method, path = self._request.method, self._request.url.path
+        scanner = _native.Response(response.status_code, response.headers.raw, after, method, path)
         if response.is_stream_consumed:
             scanner.feed(getattr(response, "_content", b""))
             grant._report(response.status_code, scanner, True)

@@ -147,7 +147,9 @@ impl<'a> Failure<'a> {
             let windows = empty().filter(|it| it.table.reset_means != Some(ResetMeans::Full));
             until_reset = windows.filter_map(|it| Some(it.reset?.wait())).max();
         }
-        response.wait = header_wait.or(body_wait).or(until_reset).unwrap_or(0);
+        let documented = rule.and_then(|it| Some(it.wait?.0));
+        let named = header_wait.or(body_wait).or(until_reset);
+        response.wait = named.or(documented).unwrap_or(0);
     }
 
     fn meets(&self, rule: &ErrorRule) -> bool {

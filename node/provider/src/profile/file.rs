@@ -126,6 +126,8 @@ pub(crate) struct ErrorRule {
     pub(crate) nothing_remains: Option<bool>,
     pub(crate) has_wait: Option<bool>,
     pub(crate) verdict: Meaning,
+    /// What the provider asks for in its documentation, for errors that name no wait.
+    pub(crate) wait: Option<Period>,
 }
 
 /// Finds in an error which limit refused the call.
