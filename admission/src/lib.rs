@@ -38,12 +38,13 @@
 //! | `accounts/` | limits for each tenant, user or model, fixed windows and slots, and who waits for them |
 //! | `providers/` | limits that follow what the provider's responses say |
 //! | `ledger/` | what calls cost, and what each tenant has spent |
+//! | `estimate/` | what to assume of costs that are known only when a call ends |
 //! | `calls/`, `grants/` | what is remembered of each call, so that retries are safe |
 //! | `loans/`, [`branch`] | how a region far from the leader starts calls on units that were lent to it |
 //! | `encoding/` | how a state becomes bytes, also while it changes |
 //! | `collections/`, `types/` | the containers and values from which the rest is built |
 //!
-//! `estimate.rs` guesses costs that are known only when a call ends. [`limits`] has every bound with its reason.
+//! [`limits`] has every bound with its reason.
 //! `rules.rs` is the history of the [`Rules`]: logs of older versions have to replay exactly, so the code keeps their
 //! behaviour, each difference behind a named predicate.
 //!
