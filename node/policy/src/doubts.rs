@@ -124,12 +124,6 @@ fn keys_of(limit: &wire::ScopedLimit) -> Vec<String> {
             limit.enforce == Some(false) && limit.queue_max.is_some(),
             "queue_max has no effect while enforce = false",
         ),
-        (
-            limit.each.as_deref().is_some_and(|it| {
-                it != "tenant" && strsim::damerau_levenshtein(&it.to_lowercase(), "tenant") <= 1
-            }),
-            "each names a label, not the tenant; did you mean each = \"tenant\"?",
-        ),
     ])
 }
 
@@ -164,7 +158,8 @@ fn money_of(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Option<String> 
 fn names_of(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Vec<String> {
     let mut doubts = Vec::new();
     let each = limit.each.as_deref().unwrap_or_default();
-    if each != LabelName::TENANT && stem(each) == LabelName::TENANT {
+    let is_near = strsim::damerau_levenshtein(&stem(each), LabelName::TENANT) <= 1;
+    if each != LabelName::TENANT && is_near {
         doubts.push(format!(
             "each = {each:?} names a label; for tenants, write each = \"tenant\""
         ));

@@ -103,6 +103,8 @@ const DOUBTS: &[(&str, &str, Option<&str>)] = &[
     ("any", "limit = [{ dimension = 'token', per = '1m' }]", Some("\"token\" and \"tokens\" are different dimensions")),
     ("any", "limit = [{ TOKENS, only.model = 'x' }]\nprices.model.m.input_tokens = 1", Some("model \"x\" has no price")),
     ("any", "prices.model.m = { tokens = 1, output_tokens = 1 }", Some("pays twice")),
+    ("any", "prices.model.m = { input_tokens = 1, cached = 1 }", Some("prices name \"cached\", which responses do not")),
+    ("any", "prices.model.m = { input_tokens = 1, cache_read = 1 }", None),
     ("any ", "", Some("provider \"any \" begins or ends with a space")),
 ];
 

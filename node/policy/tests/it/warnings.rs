@@ -24,6 +24,7 @@ const CASES: &[(&str, &str, Option<&str>)] = &[
     ("", "UNITS, only.model = 'm', initial_use = 'empty'", None),
     ("", "UNITS, enforce = false, queue_max = 0", Some("queue_max has no effect")),
     ("", "UNITS, each = 'Tenants'", Some("for tenants, write each = \"tenant\"")),
+    ("", "UNITS, each = 'tennant'", Some("for tenants, write each = \"tenant\"")),
     ("", "UNITS, only.model = 'm '", Some("value \"m \" begins or ends with a space")),
     ("tiers.gold = []", "UNITS, each = 'tenant'", Some("tier \"gold\" has no effect")),
     ("tiers.gold = []", "UNITS, each = 'tenant', caps.'tier:gold' = 2", None),
