@@ -84,17 +84,14 @@ impl Target {
         if let (CallOutcome::Ok, Some(uncertain)) = (outcome, &grant.charge.uncertain)
             && !is_partial
         {
+            let known = self.use_to_learn(known, end.response);
             // An estimate teaches nothing.
-            let priced = price.map(|price| {
-                self.with_money(known, (!price.is_estimate).then(|| price.micro_usd()))
+            let known = price.map_or(known, |price| {
+                self.with_money(&known, (!price.is_estimate).then(|| price.micro_usd()))
             });
             let weights = Weights::of(grant.start.at, now, |index| self.meters.period_of(index));
-            self.fair_queue.learn(
-                grant.queue,
-                uncertain,
-                priced.as_ref().unwrap_or(known),
-                &weights,
-            );
+            self.fair_queue
+                .learn(grant.queue, uncertain, &known, &weights);
         }
         let mut used = self.used(&grant, known, outcome);
         if let (Some(used), Some(price)) = (&mut used, price) {

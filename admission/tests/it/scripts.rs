@@ -346,7 +346,7 @@ const WORDS: &[&str] = &[
     "hold_max", "within", "late", "window", "spread", "tenant", "priority", "attempt", "ask",
     "deadline", "by", "outcome", "after", "age", "burst", "expect", "blocks", "alone", "node",
     "start", "answered", "holds", "used", "aged", "horizon", "estimate", "model", "user",
-    "provider", "from", "named", "took", "read",
+    "provider", "from", "named", "took", "read", "cached",
 ];
 
 /// All other named arguments are dimensions, with the prefix `max_` for upper bounds.

@@ -37,6 +37,29 @@ impl Target {
         (known, Amounts::from_sorted(actual.collect()))
     }
 
+    /// The use that estimates learn from a call. If the provider has counted less, as some do of cached prompts, the full
+    /// use would let running calls take room that they do not need. It stays only where a limit of the policy counts it.
+    pub(in crate::gate) fn use_to_learn(
+        &self,
+        known: &Known,
+        response: Option<&Response>,
+    ) -> Known {
+        let mut known = *known;
+        let policy = self.policies.settings();
+        for (dimension, counted) in response.iter().flat_map(|it| it.counted.iter()) {
+            let plain = policy.limits.iter().map(|it| &it.dimension);
+            let scoped = policy.scoped_limits.iter().map(|it| &it.dimension);
+            if plain.chain(scoped).any(|it| it == dimension) {
+                continue;
+            }
+            let index = self.dimensions.index_of(dimension);
+            if let Some(Some(used)) = index.and_then(|index| known.get_mut(index)) {
+                *used = counted.min(*used);
+            }
+        }
+        known
+    }
+
     /// Settles a call in its provider account, which then follows the response. A call that was not sent has none, and
     /// is refunded with its other charges.
     #[inline]

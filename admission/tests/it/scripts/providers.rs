@@ -6,7 +6,7 @@ use super::{Failure, Script, amounts, duration, find, grant, number, seconds, sp
 use crate::make;
 use goldenscript::{Argument, Command};
 use weir_admission::{
-    Certainty, DimensionName, LabelName, LabelValue, LimitName, Operation, Principal,
+    Amounts, Certainty, DimensionName, LabelName, LabelValue, LimitName, Operation, Principal,
     ProviderAccount, ProviderCounts, ProviderLimit, ProviderName, ProviderWindow, Reading, Release,
     Response, Verdict,
 };
@@ -63,8 +63,8 @@ fn known(args: &[Argument]) -> Result<ProviderLimit, Failure> {
     Ok(limit)
 }
 
-/// `respond GRANT VERDICT tokens=… from=REPORTER after=… named=DIMENSION took=… read=…`, with an optional last word
-/// `partial`.
+/// `respond GRANT VERDICT tokens=… from=REPORTER after=… named=DIMENSION took=… read=… cached=…`, with an optional
+/// last word `partial`. What is `cached` adds to the use, but not to what the provider counts.
 fn respond(args: &[Argument]) -> Result<Operation, Failure> {
     let plain: Vec<_> = args.iter().filter(|arg| arg.key.is_none()).collect();
     let readings = args.iter().filter(|it| it.key.as_deref() == Some("read"));
@@ -89,11 +89,14 @@ fn respond(args: &[Argument]) -> Result<Operation, Failure> {
             .map(|it| reading(&it.value))
             .collect::<Result<_, _>>()?,
     };
+    let cached: u64 = number(args, "cached", 0)?;
+    let used = response.counted.iter();
+    let used = used.map(|(dimension, units)| (dimension.clone(), units + cached));
     Ok(Operation::from(Release {
         target: target(),
         principal: Principal::new(Principal::ANONYMOUS)?,
         grant: grant(&plain[0].value)?,
-        actual: response.counted.clone(),
+        actual: Amounts::new(used.collect())?,
         outcome: response.outcome(),
         sent_late: None,
         response: Some(Box::new(response)),
