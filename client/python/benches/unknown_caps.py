@@ -4,6 +4,7 @@
 
 All cases run at once, on loopback, each with a target of its own and more callers than its limit can serve. Fails
 unless each reaches 90 % of its cap within 20 s, and from then on uses 90 % with at most 0.5 % of 429s.
+`openai-unreserved` shows what the wrong profile costs. It misses that bar, and runs only if it is named.
 """
 
 import argparse
@@ -43,10 +44,11 @@ class Case:
     """Units a minute, by such fields."""
     profile: str | None = None
     """Without one, the mock's host gets the profile `http`."""
+    reserves: bool = False
+    """Whether the mock counts `max_tokens` whatever a call uses, as OpenAI does."""
 
     def resource(self, field: str) -> dict[str, Any]:
-        # OpenAI counts `max_tokens` whatever a call uses, and its profile relies on that.
-        return RESERVED if self.profile == "openai" and field == "total_tokens" else RESOURCES[field]
+        return RESERVED if self.reserves and field == "total_tokens" else RESOURCES[field]
 
     @property
     def path(self) -> str:
@@ -56,7 +58,8 @@ class Case:
 OPENAI = {"requests": 6_000, "total_tokens": 300_000}
 ANTHROPIC = {"requests": 6_000, "input_tokens": 2_000_000, "output_tokens": 150_000}
 CASES = {
-    "openai-reserved": Case("openai", "token_bucket", "total_tokens", OPENAI, "openai"),
+    "openai-reserved": Case("openai", "token_bucket", "total_tokens", OPENAI, "openai", reserves=True),
+    "openai-unreserved": Case("openai", "token_bucket", "total_tokens", OPENAI, "openai"),
     "openai-bucket": Case("openai", "token_bucket", "total_tokens", OPENAI),
     "openai-fixed": Case("openai", "fixed_window", "total_tokens", OPENAI),
     "openai-sliding": Case("openai", "sliding_window", "requests", {"requests": 600, "total_tokens": 2_000_000}),
@@ -64,6 +67,7 @@ CASES = {
     "anthropic-fixed": Case("anthropic", "fixed_window", "requests", ANTHROPIC | {"requests": 400}),
     "anthropic-sliding": Case("anthropic", "sliding_window", "input_tokens", ANTHROPIC | {"input_tokens": 100_000}),
 }
+DEFAULT_CASES = [name for name in CASES if name != "openai-unreserved"]
 NOTHING, INPUT = {"strategy": "fixed", "value": 0}, {"strategy": "characters_div_4"}
 OUTPUT = {"strategy": "random", "range": [50, MAX_TOKENS], "cap_field": "max_tokens"}
 RESERVED = {"input": INPUT, "output": {"strategy": "fixed", "value": MAX_TOKENS}}
@@ -175,11 +179,11 @@ async def measure(seeds: list[str], names: list[str], url: str, seconds: int) ->
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=int, default=140, help="by default two periods after the first 20 s")
-    parser.add_argument("cases", nargs="*", metavar="CASE", help=f"of {', '.join(CASES)}; by default all")
+    parser.add_argument("cases", nargs="*", metavar="CASE", help=f"of {', '.join(CASES)}")
     options = parser.parse_args()
     if options.seconds <= WITHIN_S or set(options.cases) - CASES.keys():
         parser.error(f"--seconds must be above {WITHIN_S}, and each case one of {', '.join(CASES)}")
-    cases = {name: CASES[name] for name in options.cases or CASES}
+    cases = {name: CASES[name] for name in options.cases or DEFAULT_CASES}
     with ExitStack() as servers:
         directory = Path(servers.enter_context(tempfile.TemporaryDirectory()))
         weir, url = servers.enter_context(cluster(directory)), servers.enter_context(mocklimit(directory, cases))
