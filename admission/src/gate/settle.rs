@@ -84,7 +84,7 @@ impl Target {
         if let (CallOutcome::Ok, Some(uncertain)) = (outcome, &grant.charge.uncertain)
             && !is_partial
         {
-            let known = self.use_to_learn(known, end.response);
+            let known = self.use_to_learn(&grant, known, end.response);
             // An estimate teaches nothing.
             let known = price.map_or(known, |price| {
                 self.with_money(&known, (!price.is_estimate).then(|| price.micro_usd()))

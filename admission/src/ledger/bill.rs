@@ -114,6 +114,13 @@ impl Bill {
         self.lines.iter().all(|line| line.price == 0)
     }
 
+    /// True if this dimension is not free.
+    pub(crate) fn has_price(&self, dimension: &DimensionName) -> bool {
+        self.lines
+            .iter()
+            .any(|line| line.price > 0 && line.dimension == *dimension)
+    }
+
     /// Notes what the call is charged in each dimension.
     pub(crate) fn charge(&mut self, units: impl Fn(&DimensionName) -> u64) {
         for line in &mut self.lines {

@@ -157,10 +157,10 @@ impl Account {
     /// True if it has no use and has been idle for long. One for a model that the provider has never served, such as
     /// a misspelt one, must not keep its place for a day.
     pub(super) fn is_forgettable(&self, now: Time) -> bool {
-        let memory = match (self.is_proven, self.last_response) {
+        let memory = match (self.is_proven, self.reporters.has_heard()) {
             (true, _) => PROVIDER_ACCOUNT_MEMORY,
-            (false, None) => UNRELEASED_MEMORY_MIN,
-            (false, Some(_)) => UNSERVED_ACCOUNT_MEMORY,
+            (false, false) => UNRELEASED_MEMORY_MIN,
+            (false, true) => UNSERVED_ACCOUNT_MEMORY,
         };
         now.since(self.last_used) >= memory
             && self.hold.cause(now).is_none()

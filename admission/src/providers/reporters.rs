@@ -79,6 +79,11 @@ impl Reporters {
         self.newest.len()
     }
 
+    /// True if the end of any call was ever reported, with or without headers.
+    pub(super) fn has_heard(&self) -> bool {
+        self.responses > 0
+    }
+
     pub(super) fn reports(&self) -> impl Iterator<Item = &Report> {
         self.newest.iter().map(|(_, report)| report)
     }

@@ -111,7 +111,8 @@ pub enum Origin {
 pub struct Rejection {
     /// The reason, for programs.
     pub reason: RejectReason,
-    /// The limit whose cap is below the cost, or whose `queue_max` was reached; otherwise empty.
+    /// The limit whose cap is below the cost, or whose `queue_max` was reached. After a missed deadline, the provider's
+    /// limit or hold that delays the call, if there is one. Otherwise empty.
     pub limit: String,
     /// If the call never fits: cap of that limit and cost in its dimension, in units; otherwise zero.
     pub cap: u64,

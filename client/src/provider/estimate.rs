@@ -12,8 +12,8 @@ use weir_admission::limits::NAME_BYTES_MAX;
 /// `output_tokens`, and their sum in `tokens`:
 ///
 /// - The input is an eighth to a quarter of the body's bytes, or to a half for Anthropic's models. An image, sound or file
-///   in base64 adds 2000 tokens to the upper bound, whatever its size. Tokens that are given by their numbers are counted. A
-///   prompt that is marked for caching may cost nearly nothing.
+///   in base64 adds 2000 tokens to the upper bound, whatever its size. Tokens that are given by their numbers are counted. What
+///   is marked for caching may cost nothing.
 /// - The output is 0 to the request's maximum, or else 4096, for each answer that it asks for. Embeddings have none. At
 ///   OpenAI and Azure, only a maximum in the request counts in `tokens`, as it does in their limits, unless the
 ///   answer is a stream without usage.
@@ -123,7 +123,7 @@ fn tokens(body: &RequestBody, (work, path): (Work, &str), provider: &str, model:
         body.output_max.is_none() && endpoint::counts_reservations(provider) && !keeps_estimate;
     // Cached tokens may count for nothing, so that a prompt can be larger than the limit.
     let input = if body.is_cached {
-        1
+        (body.uncached_bytes / 8).max(1)
     } else {
         body.text_bytes.div_ceil(8) + body.token_ids
     };

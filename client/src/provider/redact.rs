@@ -87,7 +87,7 @@ pub(super) fn may_hold_text(field: &str) -> bool {
     // OpenRouter puts the headers of the provider behind it into its errors.
     TEXTS.contains(&plain.as_str())
         || plain == "retryafter"
-        || weir_proto::response::is_passed_on(&field)
+        || (weir_proto::response::is_passed_on(&field) && field != "date")
 }
 
 /// The text of an error without keys and quotations. `is_cut`: its end is missing, and perhaps that of a quotation.

@@ -21,6 +21,8 @@ pub(super) struct RequestBody {
     pub(super) token_ids: u64,
     /// True if it asks the provider to cache its prompt.
     pub(super) is_cached: bool,
+    /// The text of its messages after their last marker for caching, which no cache has.
+    pub(super) uncached_bytes: u64,
     pub(super) is_stream: bool,
     /// True if it asks for the usage at the end of a stream.
     pub(super) includes_usage: bool,
@@ -35,20 +37,33 @@ impl RequestBody {
             ..RequestBody::default()
         };
         let (mut depth, mut top_key, mut key) = (1_usize, &b""[..], &b""[..]);
+        // Where in the text the messages that no marker covers begin, while they are being read.
+        let (mut uncached_from, mut caches_all) = (None, false);
+        // A marker covers the whole block that it is in, also the fields that follow it.
+        let mut marked_depth = None;
         while let Some((byte, after)) = rest.split_first().filter(|_| depth > 0) {
             rest = after;
             match byte {
                 b'0'..=b'9'
                     if depth > 1 && key == top_key && matches!(key, b"input" | b"prompt") =>
                 {
-                    let is_of_id = |it: &&u8| it.is_ascii_digit() || b", ".contains(it);
+                    let is_of_id =
+                        |it: &&u8| it.is_ascii_digit() || it.is_ascii_whitespace() || **it == b',';
                     let (ids, after) = rest.split_at(rest.iter().take_while(is_of_id).count());
                     found.token_ids += 1 + ids.iter().filter(|it| **it == b',').count() as u64;
                     found.text_bytes -= 1 + ids.len() as u64;
                     rest = after;
                 }
                 b'{' | b'[' => depth += 1,
-                b'}' | b']' => depth -= 1,
+                b'}' | b']' => {
+                    if marked_depth.take_if(|it| *it == depth).is_some() {
+                        uncached_from = Some(found.text_before(rest));
+                    }
+                    depth -= 1;
+                    if let Some(from) = uncached_from.take_if(|_| depth == 1) {
+                        found.uncached_bytes = found.text_before(rest).saturating_sub(from);
+                    }
+                }
                 b'"' => {
                     let text;
                     (text, rest) = split_string(rest);
@@ -57,9 +72,15 @@ impl RequestBody {
                         continue;
                     };
                     (key, rest) = (text, value.trim_ascii_start());
-                    let is_marker = matches!(key, b"cache_control" | b"cachePoint");
-                    found.is_cached |= is_marker && rest.starts_with(b"{");
+                    let is_marker =
+                        matches!(key, b"cache_control" | b"cachePoint") && rest.starts_with(b"{");
+                    found.is_cached |= is_marker;
+                    if is_marker && uncached_from.is_some() {
+                        marked_depth.get_or_insert(depth);
+                    }
                     if depth == 1 {
+                        caches_all |= is_marker;
+                        uncached_from = (key == b"messages").then(|| found.text_before(rest));
                         top_key = key;
                         found.note_field(key, rest);
                     } else if depth == 2 {
@@ -69,7 +90,15 @@ impl RequestBody {
                 _ => {}
             }
         }
+        if caches_all {
+            found.uncached_bytes = 0;
+        }
         Some(found)
+    }
+
+    /// The bytes of text that have been read when `rest` is left.
+    fn text_before(&self, rest: &[u8]) -> u64 {
+        self.text_bytes.saturating_sub(rest.len() as u64)
     }
 
     fn note_field(&mut self, key: &[u8], value: &[u8]) {

@@ -85,6 +85,39 @@ fn a_cached_prompt_may_cost_nearly_nothing() {
     assert!(input(Value::Null).0 > 37_500);
 }
 
+#[test]
+fn messages_after_the_last_marker_are_not_cached() {
+    let (text, marker) = ("a b ".repeat(20_000), json!({"type": "ephemeral"}));
+    let (plain, marked) = (json!({"text": text}), json!({"cache_control": marker}));
+    for (body, expected) in [
+        (
+            json!({"messages": [plain], "system": [plain, marked]}),
+            10_000,
+        ),
+        (
+            json!({"messages": [plain, marked, plain], "tools": [plain]}),
+            10_000,
+        ),
+        (
+            json!({"messages": [plain, plain, marked], "tools": [plain]}),
+            0,
+        ),
+        (json!({"cache_control": marker, "messages": [plain]}), 0),
+    ] {
+        let (low, _) = bounds(&chat(&body), "input_tokens").unwrap();
+        assert!((expected..expected + 10).contains(&low), "{low}");
+    }
+}
+
+#[test]
+fn indentation_adds_no_token_ids() {
+    let body = json!({"model": "embed", "input": vec![12_345; 1_000]});
+    let body = serde_json::to_vec_pretty(&body).unwrap();
+    let estimate = Estimate::new("api.openai.com", "/v1/embeddings", &body);
+    let (low, _) = bounds(&estimate, "input_tokens").unwrap();
+    assert!((1_000..1_010).contains(&low), "{low}");
+}
+
 proptest! {
     #[test]
     fn fields_are_found_as_a_parser_finds_them(

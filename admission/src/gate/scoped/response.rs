@@ -38,18 +38,22 @@ impl Target {
     }
 
     /// The use that estimates learn from a call. If the provider has counted less, as some do of cached prompts, the full
-    /// use would let running calls take room that they do not need. It stays only where a limit of the policy counts it.
+    /// use would let running calls take room that they do not need. It stays where a limit of the policy counts it,
+    /// and where it has a price, since a call without usage is billed for its estimate.
     pub(in crate::gate) fn use_to_learn(
         &self,
+        grant: &Grant,
         known: &Known,
         response: Option<&Response>,
     ) -> Known {
         let mut known = *known;
         let policy = self.policies.settings();
+        let bill = grant.debits.as_ref().and_then(|it| it.bill.as_ref());
         for (dimension, counted) in response.iter().flat_map(|it| it.counted.iter()) {
             let plain = policy.limits.iter().map(|it| &it.dimension);
             let scoped = policy.scoped_limits.iter().map(|it| &it.dimension);
-            if plain.chain(scoped).any(|it| it == dimension) {
+            let is_limited = plain.chain(scoped).any(|it| it == dimension);
+            if is_limited || bill.is_some_and(|it| it.has_price(dimension)) {
                 continue;
             }
             let index = self.dimensions.index_of(dimension);

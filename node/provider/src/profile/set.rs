@@ -99,13 +99,15 @@ impl Profiles {
     /// The profile for a value of the label `provider`: the one with this name, else one that lists this host, else
     /// `http`.
     pub fn for_label(&self, label: Option<&str>) -> &Profile {
-        let found = label.and_then(|label| {
-            self.get(label).or_else(|| {
-                let label = label.to_ascii_lowercase();
-                self.get(&label).or_else(|| self.for_host(&label))
-            })
-        });
-        found.unwrap_or(&self.0.http)
+        label.and_then(|it| self.find(it)).unwrap_or(&self.0.http)
+    }
+
+    /// The profile that has this name or lists this host, in any case.
+    pub fn find(&self, label: &str) -> Option<&Profile> {
+        self.get(label).or_else(|| {
+            let label = label.to_ascii_lowercase();
+            self.get(&label).or_else(|| self.for_host(&label))
+        })
     }
 
     /// A listed host without a port stands for all ports.

@@ -84,7 +84,7 @@ impl Setting {
             Some(ProviderName::ANY) => {
                 let label = self.label.as_ref().map(LabelValue::as_str);
                 let is_host = |label: &str| label.contains(['.', ':']) || label == "localhost";
-                if let Some(name) = label.filter(|it| !is_host(it) && profiles.get(it).is_none()) {
+                if let Some(name) = label.filter(|it| !is_host(it) && profiles.find(it).is_none()) {
                     shards.profiles().warn_of_missing(&release.target, name);
                 }
                 profiles.for_label(label)
