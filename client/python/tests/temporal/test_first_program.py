@@ -26,3 +26,33 @@ def test_the_first_program_is_charged_what_its_result_says(temporal: str, tmp_pa
         eventually(lambda: "admit" in log.read_text(), "weir dev prints its commands")
         assert "Hello" in subprocess.check_output([sys.executable, program], text=True, timeout=100)
         assert used() == [1, 640]
+
+
+SLOW_DELIVERY = """
+import asyncio, atexit, sys, threading, time
+
+delivering = set()
+atexit.register(lambda: print(len(delivering), "threads are delivering"))
+
+import weir_client.temporal
+from temporalio.client import Client
+
+class Loop(asyncio.SelectorEventLoop):
+    def _write_to_self(self):
+        # As if the thread lost its processor to the one that it wakes, until that has ended the program.
+        delivering.add(threading.get_ident())
+        super()._write_to_self()
+        while threading.main_thread().is_alive():
+            time.sleep(0.001)
+        time.sleep(0.2)
+        delivering.remove(threading.get_ident())
+
+Loop().run_until_complete(Client.connect(sys.argv[1]))
+assert delivering
+"""
+
+
+def test_the_exit_waits_for_the_thread_that_delivers_temporals_last_result(temporal: str) -> None:
+    """Python would kill that thread, which crashes the process now and then."""
+    output = subprocess.check_output([sys.executable, "-c", SLOW_DELIVERY, temporal], text=True, timeout=100)
+    assert output == "0 threads are delivering\n"

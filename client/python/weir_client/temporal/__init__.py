@@ -4,6 +4,7 @@ Add `WeirPlugin` to the worker. Then call activities with `gated`, or name them 
 """
 
 from .._tokens import usage_of
+from . import _exit as _exit
 from ._gate import Gate
 from ._gated import gated
 from ._plugin import WeirPlugin

@@ -65,3 +65,7 @@ FAIRNESS_KEY_BYTES_MAX = 64
 """Temporal's bound, in UTF-8. Its server answers a longer key by failing the workflow task, for ever."""
 ID_PART_CHARS = 48
 """Of the run's and the activity's id in an admission id, which has at most 128 bytes."""
+EXIT_WAIT_S = 5.0
+"""How long an exit waits for the threads of Temporal's SDK. They need one turn on a processor, however busy it is."""
+EXIT_POLL_S = 0.001
+"""How often it looks meanwhile. Each pause leaves the interpreter lock to them."""
