@@ -1,0 +1,142 @@
+"""The Python client's driver. The README beside this folder describes the protocol."""
+
+import asyncio
+import json
+import sys
+from collections import Counter
+from contextlib import suppress
+from typing import Any
+from urllib.parse import urlsplit
+
+from weir_client import Call, Client, Deferral, Grant
+from weir_client.errors import WeirError
+
+Json = dict[str, Any]
+
+ERRORS = {"deadline_passed": "deadline", "tenant_queue_full": "queue_full"} | {
+    name: name
+    for name in (
+        *("never_fits", "deadline", "queue_full", "id_conflict", "target_unknown"),
+        *("invalid", "denied", "unavailable", "overloaded"),
+    )
+}
+
+
+class OwnError(Exception):
+    """The error by which `throw` leaves the scope."""
+
+
+def call_of(command: Json) -> Call:
+    fields = dict(command["call"])
+    if "deadline_ms" in fields:
+        fields["deadline"] = fields.pop("deadline_ms") / 1000
+    return Call(fields.pop("target"), **fields)
+
+
+async def get(url: str) -> None:
+    parts = urlsplit(url)
+    reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
+    try:
+        writer.write(f"GET {parts.path} HTTP/1.1\r\nhost: {parts.netloc}\r\nconnection: close\r\n\r\n".encode())
+        await reader.read()
+    finally:
+        writer.close()
+
+
+async def run(grant: Grant, command: Json) -> None:
+    """The body of a scope."""
+    if command.get("end") == "not_sent":
+        grant.not_sent()
+        return
+    await get(command["url"])
+    if command.get("end") == "throw":
+        raise OwnError
+    grant.settle(**command.get("actual", {}))
+
+
+def ran(grant: Grant, command: Json) -> Json:
+    return {"result": "not_sent" if command.get("end") == "not_sent" else "sent", "ungated": grant.ungated}
+
+
+class Driver:
+    client: Client
+
+    def __init__(self) -> None:
+        self.tasks: dict[int, asyncio.Task[None]] = {}
+
+    async def op_open(self, command: Json) -> Json:
+        options: Json = {name: command[name] for name in ("token", "mode", "local_share") if name in command}
+        if "ungated_after_ms" in command:
+            options["ungated_after"] = command["ungated_after_ms"] / 1000
+        self.client = Client(command["servers"], **options)
+        return {}
+
+    async def op_admit(self, command: Json) -> Json:
+        with suppress(OwnError):
+            async with self.client.admit(call_of(command)) as grant:
+                await run(grant, command)
+        return ran(grant, command)
+
+    async def op_try(self, command: Json) -> Json:
+        answer = await self.client.try_admit(call_of(command), command.get("ticket"))
+        if isinstance(answer, Deferral):
+            return {"result": "deferred", "ticket": str(answer.ticket), "retry_in_ms": round(answer.retry_in * 1000)}
+        with suppress(OwnError), answer:
+            await run(answer, command)
+        return ran(answer, command)
+
+    async def op_cancel(self, command: Json) -> Json:
+        await self.client.cancel(call_of(command), command["ticket"])
+        return {}
+
+    async def op_abort(self, command: Json) -> Json:
+        if task := self.tasks.get(command["of"]):
+            task.cancel()
+        return {}
+
+    async def op_fleet(self, command: Json) -> Json:
+        loop = asyncio.get_running_loop()
+        until = loop.time() + command["for_ms"] / 1000
+        counts = Counter(sent=0, errors=0)
+
+        async def work() -> None:
+            while loop.time() < until:
+                try:
+                    async with asyncio.timeout_at(until) as waiting, self.client.admit(call_of(command)) as grant:
+                        waiting.reschedule(None)
+                        await run(grant, command)
+                    counts["sent"] += 1
+                except (WeirError, OSError):
+                    if not waiting.expired():
+                        counts["errors"] += 1
+                        await asyncio.sleep(0.1)
+
+        await asyncio.gather(*[work() for _ in range(command["workers"])])
+        return dict(counts)
+
+    async def op_close(self, _: Json) -> Json:
+        await self.client.flush()
+        return {}
+
+    async def answer(self, command: Json) -> None:
+        try:
+            answer = await getattr(self, f"op_{command['op']}")(command)
+        except asyncio.CancelledError:
+            answer = {"result": "error", "error": "aborted"}
+        except Exception as error:
+            name = ERRORS.get(error.reason, "other") if isinstance(error, WeirError) else "other"
+            answer = {"result": "error", "error": name, "detail": repr(error)}
+        print(json.dumps({"seq": command["seq"], "result": "ok"} | answer), flush=True)
+        del self.tasks[command["seq"]]
+
+
+async def main() -> None:
+    driver, lines = Driver(), asyncio.StreamReader()
+    await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
+    async for line in lines:
+        command = json.loads(line)
+        driver.tasks[command["seq"]] = asyncio.create_task(driver.answer(command))
+
+
+if __name__ == "__main__":
+    asyncio.run(main())

@@ -1,0 +1,143 @@
+"""Real nodes on loopback, with one shard, and the faults that they can suffer."""
+
+import asyncio
+import json
+import os
+import signal
+import time
+from asyncio.subprocess import Process
+from pathlib import Path
+
+from . import Failure, Json
+from .processes import ENVIRONMENT, free_port, kill, send_signal, spawn
+from .proxy import Proxy
+
+WEIR = os.environ.get("WEIR_BIN", str(Path(__file__).resolve().parents[3] / "target/debug/weir"))
+TARGET = "conformance"
+
+# How long the runner waits for what should happen. Only a failure takes this long, so it suits a slow machine.
+PATIENCE_S = 40.0
+POLL_S = 0.1
+
+
+class Cluster:
+    """Nodes are numbered from 1. If `proxied`, each advertises its proxy, so that no client can go around it."""
+
+    def __init__(self, directory: Path, nodes: int, *, proxied: bool = False) -> None:
+        self.nodes = range(1, nodes + 1)
+        self.running: dict[int, Process] = {}
+        self.frozen: set[int] = set()
+        self.proxies: list[Proxy] = []
+        self.ports = {node: free_port() for node in self.nodes}
+        self._directory = directory
+        self._admin = {node: free_port() for node in self.nodes}
+        self._environment = dict(ENVIRONMENT)
+        members = "".join(
+            f'[[cluster.member]]\nid = {node}\nclient = "{self.address(node)}"\n'
+            f'peer = "127.0.0.1:{free_port()}"\nadmin = "127.0.0.1:{self._admin[node]}"\n'
+            for node in self.nodes
+        )
+        for node in self.nodes:
+            listen = free_port() if proxied else self.ports[node]
+            if proxied:
+                self.proxies.append(Proxy(self.ports[node], listen))
+            (directory / f"node{node}.toml").write_text(
+                f"[node]\nid = {node}\ndata_dir = {json.dumps(str(directory / f'node{node}'), ensure_ascii=False)}\n"
+                f'[listen]\nclient = "127.0.0.1:{listen}"\n[history]\nretention_hours = 0\n'
+                f"[cluster]\nshards = 1\n{members}"
+            )
+
+    def address(self, node: int) -> str:
+        return f"127.0.0.1:{self.ports[node]}"
+
+    @property
+    def servers(self) -> list[str]:
+        return [self.address(node) for node in self.nodes]
+
+    async def start(self) -> None:
+        """Starts the nodes that do not run and wakes those that are frozen. Returns when all are ready."""
+        for node in self.frozen & self.running.keys():
+            send_signal(self.running[node], signal.SIGCONT)
+        self.frozen.clear()
+        for node in self.nodes:
+            if node not in self.running:
+                command = [WEIR, "server", "--config", str(self._directory / f"node{node}.toml")]
+                self.running[node] = await spawn(command, self._directory / f"node{node}.log")
+        until = time.monotonic() + PATIENCE_S
+        for node, process in self.running.items():
+            while " 200 " not in (await self._get(node, "/readyz"))[:16]:
+                if process.returncode is not None or time.monotonic() > until:
+                    raise Failure(f"node {node} did not become ready")
+                await asyncio.sleep(POLL_S)
+
+    async def close(self) -> None:
+        for proxy in self.proxies:
+            proxy.close()
+        await self.kill(*self.running)
+
+    async def kill(self, *nodes: int) -> None:
+        await asyncio.gather(*[kill(self.running.pop(node)) for node in nodes if node in self.running])
+
+    def freeze(self, node: int) -> None:
+        if node in self.running:
+            send_signal(self.running[node], signal.SIGSTOP)
+            self.frozen.add(node)
+
+    async def ctl(self, *arguments: str) -> Json:
+        """The answer of `weir ctl`, which is repeated while the cluster is unavailable."""
+        servers = ",".join(self.address(node) for node in self.running if node not in self.frozen)
+        command = [WEIR, "ctl", "--server", servers, "--output", "json", *arguments]
+        until = time.monotonic() + PATIENCE_S
+        while True:
+            pipe = asyncio.subprocess.PIPE
+            process = await asyncio.create_subprocess_exec(*command, stdout=pipe, stderr=pipe, env=self._environment)
+            output, errors = await process.communicate()
+            answer: Json = json.loads(output) if output else {"error": errors.decode()}
+            if "error" not in answer:
+                return answer
+            if process.returncode != 3 or time.monotonic() > until:
+                raise Failure(f"weir ctl {arguments[0]} failed: {answer['error']}")
+            await asyncio.sleep(POLL_S)
+
+    async def leader(self) -> int:
+        until = time.monotonic() + PATIENCE_S
+        while time.monotonic() < until:
+            for node in self.running.keys() - self.frozen:
+                if 'weir_raft_is_leader{shard="0"} 1' in await self._get(node, "/metrics"):
+                    return node
+            await asyncio.sleep(POLL_S)
+        raise Failure("the cluster has no leader")
+
+    async def apply(self, policy: str) -> None:
+        file = self._directory / "policy.toml"
+        file.write_text(policy)
+        await self.ctl("apply", "--yes", "--file", str(file))
+
+    async def enable_access(self) -> str:
+        """Turns access control on, and returns the token of a principal with the role `client`."""
+        tokens = []
+        for principal, role in (("runner", "cluster-admin"), ("fleet", "client")):
+            await self.ctl("access", "set", principal, "--roles", role)
+            tokens.append(str((await self.ctl("access", "token", principal))["token"]))
+        self._environment["WEIR_TOKEN"] = tokens[0]
+        await self.ctl("access", "enable")
+        return tokens[1]
+
+    async def grants_made(self) -> int:
+        """How many asks the running nodes have admitted. It is read past the proxies, so their faults do not matter."""
+        pages = [await self._get(node, "/metrics") for node in self.running.keys() - self.frozen]
+        lines = [line for page in pages for line in page.splitlines() if line.startswith("weir_admit_decisions_total")]
+        return sum(int(line.split()[-1]) for line in lines if 'outcome="admitted"' in line)
+
+    async def _get(self, node: int, path: str) -> str:
+        """The whole response of a node's admin port, or nothing if it does not answer."""
+        try:
+            async with asyncio.timeout(PATIENCE_S):
+                reader, writer = await asyncio.open_connection("127.0.0.1", self._admin[node])
+                try:
+                    writer.write(f"GET {path} HTTP/1.0\r\nhost: 127.0.0.1\r\n\r\n".encode())
+                    return (await reader.read()).decode()
+                finally:
+                    writer.close()
+        except OSError:
+            return ""

@@ -1,0 +1,90 @@
+"""Compares a step `see` with what the provider and the cluster have seen. It never asks a driver."""
+
+import time
+from collections.abc import AsyncIterator, Iterator
+
+from . import Json
+from .cluster import TARGET, Cluster
+from .provider import Provider, fullest_window
+from .scenario import See
+
+TENANT = "acme"
+PRIORITY = "batch"
+
+
+class Judge:
+    def __init__(self, cluster: Cluster, provider: Provider) -> None:
+        self._cluster, self._provider = cluster, provider
+        self._fault_at = time.monotonic()
+        self._grants_at_fault = self._connections_at_fault = 0
+
+    async def note_fault(self) -> None:
+        """To be called just before a fault begins."""
+        self._grants_at_fault = await self._cluster.grants_made()
+        self._connections_at_fault = self._connections()
+        self._fault_at = time.monotonic()
+
+    async def objections(self, see: See) -> list[str]:
+        """A sentence for each expectation that is not met now."""
+        found = [
+            f"{what}: {seen}, but expected {expected}"
+            async for what, seen, expected in self._at_cluster(see)
+            if seen != expected
+        ]
+        return found + list(self._at_provider(see))
+
+    async def ahead_of(self, call_id: str) -> int | None:
+        """How many requests wait ahead of a call, or None if it has no place."""
+        explained = await self._cluster.ctl(
+            "explain", TARGET, "--tenant", TENANT, "--priority", PRIORITY, "--id", call_id
+        )
+        if (explained["known"] or {}).get("holds") != "place":
+            return None
+        return next(int(it["ahead"]) for it in explained["limits"] if it["name"] == "requests")
+
+    def _connections(self) -> int:
+        return sum(proxy.connections for proxy in self._cluster.proxies)
+
+    def _at_provider(self, see: See) -> Iterator[str]:
+        names = [it.name for it in self._provider.arrivals]
+        times = [it.at for it in self._provider.arrivals]
+        since = [at - self._fault_at for at in times if at >= self._fault_at]
+        if see.sent is not None and names != see.sent:
+            yield f"the provider saw {names[:20]}, but expected {see.sent}"
+        if (bounds := see.sent_since_fault) and not bounds[0] <= len(since) <= bounds[-1]:
+            yield f"the provider saw {len(since)} calls since the fault, but expected {bounds[0]} to {bounds[-1]}"
+        if see.quiet_ms and since and since[0] * 1000 < see.quiet_ms:
+            yield f"the provider saw a call {since[0] * 1000:.0f} ms after the fault, before {see.quiet_ms} ms"
+        if see.window and (most := fullest_window(times, see.window["ms"] / 1000)) > see.window["cap"]:
+            yield f"the provider saw {most} calls within {see.window['ms']} ms, above the cap of {see.window['cap']}"
+        opened = self._connections() - self._connections_at_fault
+        if see.connections_max is not None and opened > see.connections_max:
+            yield f"clients opened {opened} connections since the fault, more than {see.connections_max}"
+
+    async def _at_cluster(self, see: See) -> AsyncIterator[tuple[str, object, object]]:
+        if see.used or see.used_per_call or see.grants is not None or see.waiting is not None:
+            target = await self._cluster.ctl("target", TARGET)
+            accounts = target.get("accounts") or {"limits": [], "blocked": 0}
+            used = _used(target["limits"] + accounts["limits"])
+            calls = len(self._provider.arrivals)
+            for limit, units in (see.used or {}).items():
+                yield f"use of {limit}", used.get(limit), units
+            for limit, units in (see.used_per_call or {}).items():
+                yield f"use of {limit} after {calls} calls", used.get(limit), units * calls
+            if see.grants is not None:
+                yield "grants that are not released", target["grants"], see.grants
+            if see.waiting is not None:
+                yield "places in the queue", target["waiting"] + accounts["blocked"], see.waiting
+        for tenant, limits in (see.used_by or {}).items():
+            used = _used((await self._cluster.ctl("quota", TARGET, "--tenant", tenant))["limits"])
+            for limit, units in limits.items():
+                yield f"use of {limit} by {tenant}", used.get(limit), units
+        for name, ahead in (see.ahead or {}).items():
+            yield f"requests ahead of {name}", await self.ahead_of(name), ahead
+        if see.granted_since_fault is not None:
+            granted = await self._cluster.grants_made() > self._grants_at_fault
+            yield "a grant since the fault", granted, see.granted_since_fault
+
+
+def _used(limits: list[Json]) -> dict[str, int | None]:
+    return {it["name"]: it["used"] for it in limits}

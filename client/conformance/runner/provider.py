@@ -1,0 +1,60 @@
+"""A mock provider that notes when each call arrives. It refuses nothing, so that every excess is seen."""
+
+import asyncio
+import time
+from bisect import bisect_left
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+
+class Arrival(NamedTuple):
+    name: str
+    """The first segment of the request's path."""
+    at: float
+    """Seconds of the monotonic clock."""
+
+
+def fullest_window(times: Sequence[float], seconds: float) -> int:
+    """The most of these ascending times that any window of this length holds."""
+    return max((bisect_left(times, at + seconds) - index for index, at in enumerate(times)), default=0)
+
+
+class Provider:
+    def __init__(self) -> None:
+        self.arrivals: list[Arrival] = []
+        self.port = 0
+        self._held: dict[str, asyncio.Event] = {}
+        self._server: asyncio.Server | None = None
+
+    async def start(self) -> None:
+        self._server = await asyncio.start_server(self._serve, "127.0.0.1", 0, backlog=1024)
+        self.port = self._server.sockets[0].getsockname()[1]
+
+    def close(self) -> None:
+        if self._server:
+            self._server.close()
+
+    def url(self, name: str) -> str:
+        return f"http://127.0.0.1:{self.port}/{name}"
+
+    def hold(self, name: str) -> None:
+        """Calls of this name get no response until `finish`."""
+        self._held[name] = asyncio.Event()
+
+    def finish(self, name: str) -> None:
+        self._held.pop(name).set()
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with suppress(OSError, EOFError, IndexError, asyncio.LimitOverrunError, asyncio.CancelledError):
+            while True:
+                head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
+                name = head.split(" ")[1].split("/")[1]
+                self.arrivals.append(Arrival(name, time.monotonic()))
+                if held := self._held.get(name):
+                    await held.wait()
+                writer.write(b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 2\r\n\r\n{}")
+                await writer.drain()
+                if "connection: close" in head.lower():
+                    break
+        writer.close()

@@ -1,0 +1,109 @@
+"""A TCP proxy in front of a node. It knows no protocol, so it treats gRPC and HTTP alike."""
+
+import asyncio
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Literal
+
+State = Literal["sound", "delay_answers", "hold_answers", "lose_answers", "lose_all"]
+
+# Several times the reply window that clients ask for at first.
+DELAY_S = 0.3
+# Chunks that one direction of a connection buffers before it stops reading.
+CHUNKS_MAX = 1024
+
+
+@dataclass(eq=False)
+class _Link:
+    client: asyncio.StreamWriter
+    node: asyncio.StreamWriter
+    # A stream with a hole is useless, so a link that has lost bytes never carries an answer again.
+    broken: bool = False
+    deaf: bool = False
+
+    def close(self) -> None:
+        self.client.close()
+        self.node.close()
+
+
+class Proxy:
+    """Forwards connections from `port` to `node_port`, as its state allows."""
+
+    def __init__(self, port: int, node_port: int) -> None:
+        self.connections = 0
+        self._port, self._node_port = port, node_port
+        self._state: State = "sound"
+        self._flowing = asyncio.Event()
+        self._flowing.set()
+        self._links: set[_Link] = set()
+        self._server: asyncio.Server | None = None
+
+    async def start(self) -> None:
+        self._server = await asyncio.start_server(self._serve, "127.0.0.1", self._port)
+
+    def close(self) -> None:
+        if self._server:
+            self._server.close()
+        self._flowing.set()
+        for link in self._links:
+            link.close()
+
+    def change(self, state: State, reset: bool) -> None:
+        """With `reset`, connections that have lost bytes are closed. Otherwise they stay open and silent."""
+        self._state = state
+        if state == "hold_answers":
+            self._flowing.clear()
+        else:
+            self._flowing.set()
+        for link in self._links:
+            if link.broken and reset:
+                link.close()
+
+    async def _serve(self, from_client: asyncio.StreamReader, to_client: asyncio.StreamWriter) -> None:
+        self.connections += 1
+        try:
+            from_node, to_node = await asyncio.open_connection("127.0.0.1", self._node_port)
+        except OSError:
+            to_client.close()
+            return
+        link = _Link(to_client, to_node)
+        self._links.add(link)
+        answers: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(CHUNKS_MAX)
+        reading = asyncio.create_task(self._read_answers(link, from_node, answers))
+        writing = asyncio.create_task(self._write_answers(link, answers))
+        try:
+            with suppress(OSError, asyncio.CancelledError):
+                await self._pass_requests(link, from_client)
+        finally:
+            reading.cancel()
+            writing.cancel()
+            link.close()
+            self._links.discard(link)
+
+    async def _pass_requests(self, link: _Link, client: asyncio.StreamReader) -> None:
+        while chunk := await client.read(65_536):
+            if self._state == "lose_all":
+                link.broken = link.deaf = True
+            if not link.deaf:
+                link.node.write(chunk)
+                await link.node.drain()
+
+    async def _read_answers(
+        self, link: _Link, node: asyncio.StreamReader, answers: asyncio.Queue[tuple[float, bytes]]
+    ) -> None:
+        with suppress(OSError):
+            while chunk := await node.read(65_536):
+                link.broken |= self._state in ("lose_answers", "lose_all")
+                if not link.broken:
+                    await answers.put((time.monotonic() + DELAY_S * (self._state == "delay_answers"), chunk))
+        await answers.put((0, b""))
+
+    async def _write_answers(self, link: _Link, answers: asyncio.Queue[tuple[float, bytes]]) -> None:
+        with suppress(OSError):
+            while (answer := await answers.get())[1]:
+                await asyncio.sleep(answer[0] - time.monotonic())
+                await self._flowing.wait()
+                link.client.write(answer[1])
+                await link.client.drain()
+        link.close()
