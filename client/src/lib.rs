@@ -68,6 +68,9 @@ pub use call::turn::Turn;
 pub use client::{Cancellation, Client};
 pub use error::Error;
 pub use options::{Connector, Mode, Options, OptionsError, Transport};
+/// Shared with the node, which does a client's work for the callers of its HTTP API. No part of the stable interface.
+#[doc(hidden)]
+pub use outage::spent;
 pub use stats::Stats;
 pub use transport::credentials::Channel;
 /// The generated wire types, for administrative requests.

@@ -21,6 +21,7 @@
 //! | module | job |
 //! |---|---|
 //! | [`server`] | Assembles a node from injected parts, and stops it in the right order. |
+//! | `delegate` | Does a client's work for the callers of the HTTP API, and for proxies. |
 //! | `admin` | Does what operators ask for: policies, members, backups, the audit trail. |
 //! | [`config`] | Reads the configuration from files, the environment and flags. |
 //! | [`limits`] | Has the bound of every queue, map and wait, with its reason. |
@@ -45,6 +46,7 @@ pub mod access;
 pub mod admin;
 pub mod build_info;
 pub mod config;
+mod delegate;
 pub mod dev;
 mod frontend;
 pub mod history;

@@ -6,7 +6,9 @@ use crate::access::AccessLayer;
 use crate::admin::Admin;
 use crate::admin::members::departure;
 use crate::config::Config;
+use crate::delegate::Delegate;
 use crate::frontend::forward::Forwards;
+use crate::frontend::http::Api;
 use crate::frontend::peer::Links;
 use crate::frontend::session::Sessions;
 use crate::frontend::unary::Unary;
@@ -101,6 +103,7 @@ where
 pub struct Server {
     shards: Shards,
     handler: Arc<Handler>,
+    delegate: Arc<Delegate>,
     operators: Admin,
     health: Health,
     history: History,
@@ -155,6 +158,14 @@ impl Server {
         let branches = Branches::new(&shards, &parts.host, &metrics, &history, &cut);
         let handler = Arc::new(Handler::new(&shards, &metrics, &wakes, &branches, &cut));
         let operators = Admin::new(&shards, &history, &branches);
+        let delegate = Delegate::start(&handler, &shards, &parts.config.http, &metrics, &cut);
+        let api = Arc::new(Api {
+            delegate: delegate.clone(),
+            handler: handler.clone(),
+            shards: shards.clone(),
+            config: parts.config.http.clone(),
+            metrics: metrics.clone(),
+        });
         let routes = client_routes(
             health_service,
             &shards,
@@ -168,7 +179,11 @@ impl Server {
         let client = spawn(serve(
             client_server(),
             routes,
-            (CLIENT_SERVICES, Some(AccessLayer::new(&shards, &metrics))),
+            (
+                CLIENT_SERVICES,
+                Some(AccessLayer::new(&shards, &metrics)),
+                Some(api),
+            ),
             client.for_clients(),
             closing.clone(),
         ));
@@ -179,7 +194,7 @@ impl Server {
         let peer = spawn(serve(
             peer_server(),
             peer_routes(&shards, handler.clone(), &history),
-            (PEER_SERVICES, None),
+            (PEER_SERVICES, None, None),
             peer,
             closing_peer.clone(),
         ));
@@ -191,6 +206,7 @@ impl Server {
             _duties: spawn(departure::keep(&groups, &branches, &history)),
             shards,
             handler,
+            delegate,
             operators,
             health,
             history,
@@ -245,6 +261,7 @@ impl Server {
         tracing::info!("stopping: handing over leaderships and answering accepted operations");
         let steps = async {
             self.health.stopping().await;
+            self.delegate.stop();
             let groups = self.shards.groups();
             // The leader goes on counting what the branch does not hand in.
             let handed_in = timeout(HAND_OVER_WITHIN, self.branches.close());
@@ -329,12 +346,18 @@ fn client_server() -> tonic::transport::Server {
 async fn serve<C: Connections>(
     server: tonic::transport::Server,
     routes: Routes,
-    (own, access): (&'static [&'static str], Option<AccessLayer>),
+    (own, access, api): (
+        &'static [&'static str],
+        Option<AccessLayer>,
+        Option<Arc<Api>>,
+    ),
     connections: Incoming<C, C::Io>,
     closing: CancellationToken,
 ) {
     let served = server
+        .accept_http1(api.is_some())
         .layer(PresentLayer)
+        .layer(axum_split(api))
         // Before calls are tracked, so that the connections of strangers are evicted first.
         .layer(tower::util::option_layer(access))
         .layer(TrackCallsLayer { own })
@@ -407,4 +430,54 @@ fn client_routes(
         .add_service(admission)
         .add_service(sessions);
     crate::frontend::admin::add_to(routes, admin)
+}
+
+/// Sends what is not gRPC to the HTTP API.
+fn axum_split(api: Option<Arc<Api>>) -> SplitLayer {
+    SplitLayer(api)
+}
+
+#[derive(Clone)]
+struct SplitLayer(Option<Arc<Api>>);
+
+#[derive(Clone)]
+struct Split<S>(S, Option<Arc<Api>>);
+
+impl<S> tower::Layer<S> for SplitLayer {
+    type Service = Split<S>;
+
+    fn layer(&self, inner: S) -> Split<S> {
+        Split(inner, self.0.clone())
+    }
+}
+
+type Body = tonic::body::Body;
+
+impl<S: tower::Service<http::Request<Body>, Response = http::Response<Body>>>
+    tower::Service<http::Request<Body>> for Split<S>
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = futures::future::Either<
+        S::Future,
+        futures::future::BoxFuture<'static, Result<S::Response, S::Error>>,
+    >;
+
+    fn poll_ready(
+        &mut self,
+        context: &mut std::task::Context<'_>,
+    ) -> std::task::Poll<Result<(), S::Error>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let kind = request.headers().get(http::header::CONTENT_TYPE);
+        let is_grpc = kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
+        match self.1.clone().filter(|_| !is_grpc) {
+            Some(api) => futures::future::Either::Right(Box::pin(async move {
+                Ok(api.serve(Box::new(request)).await.map(Body::new))
+            })),
+            None => futures::future::Either::Left(self.0.call(request)),
+        }
+    }
 }

@@ -11,5 +11,5 @@
 
 pub(crate) mod breaker;
 pub(crate) mod local_share;
-pub(crate) mod spent;
+pub mod spent;
 pub(crate) mod ungated;

@@ -18,29 +18,56 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::LabelName;
-use weir_proto::v1::{AdmitRequest, Extent};
+use weir_proto::v1::{AdmitRequest, Deferred, Extent, RejectReason, Rejected};
 
 /// A call, as far as limits tell calls apart.
 #[derive(Clone, Copy)]
-pub(crate) struct Subject<'a> {
-    pub(crate) terms: &'a AdmitRequest,
-    pub(crate) id: &'a str,
+pub struct Subject<'a> {
+    /// Its target, tenant, priority and labels.
+    pub terms: &'a AdmitRequest,
+    /// Its id.
+    pub id: &'a str,
 }
 
 /// An answer that names a limit of our own.
-pub(crate) struct Shown<'a> {
-    pub(crate) limit: &'a str,
-    pub(crate) extent: &'a Extent,
-    pub(crate) earliest_in: Duration,
+pub struct Shown<'a> {
+    /// The limit's name.
+    pub limit: &'a str,
+    /// Whom it counts together with the call.
+    pub extent: &'a Extent,
+    /// The call's first possible start.
+    pub earliest_in: Duration,
     /// The calls ahead; `None` if the call was rejected.
-    pub(crate) place: Option<u64>,
+    pub place: Option<u64>,
     /// True if it was rejected because too many wait, which holds for calls with any deadline.
-    pub(crate) is_full: bool,
+    pub is_full: bool,
 }
 
-impl Shown<'_> {
+impl<'a> Shown<'a> {
+    /// `None` unless a limit of our own has deferred the call.
+    pub fn of_deferral(deferred: &'a Deferred) -> Option<Shown<'a>> {
+        Some(Shown {
+            limit: &deferred.limit,
+            extent: deferred.own_limit.as_ref()?,
+            earliest_in: Duration::from_micros(deferred.earliest_in_us),
+            place: Some(deferred.place),
+            is_full: false,
+        })
+    }
+
+    /// `None` unless a limit of our own has rejected the call.
+    pub fn of_rejection(rejected: &'a Rejected) -> Option<Shown<'a>> {
+        Some(Shown {
+            limit: &rejected.limit,
+            extent: rejected.own_limit.as_ref()?,
+            earliest_in: Duration::from_micros(rejected.earliest_in_us),
+            place: None,
+            is_full: rejected.reason() == RejectReason::QueueFull,
+        })
+    }
+
     /// How long the call cannot start in an outage, in which no running call is refunded.
-    pub(crate) fn wait(&self) -> Duration {
+    pub fn wait(&self) -> Duration {
         let room_in = Duration::from_micros(self.extent.room_in_us.unwrap_or(0));
         self.earliest_in.max(room_in)
     }
@@ -48,20 +75,21 @@ impl Shown<'_> {
 
 /// Why a call cannot go out ungated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Hold {
-    pub(crate) until: Instant,
+pub struct Hold {
+    /// When it can.
+    pub until: Instant,
     /// Empty if unknown.
-    pub(crate) limit: Arc<str>,
+    pub limit: Arc<str>,
     /// True if the cluster would reject the call, because too many wait.
-    pub(crate) rejects: bool,
+    pub rejects: bool,
     /// True if a ticket may carry it. Only a scoped limit's is: released clients cannot read such a ticket, and may share
     /// tickets with this one as long as the policy has no key that they do not know.
-    pub(crate) travels: bool,
+    pub travels: bool,
 }
 
 /// The holds of one client.
 #[derive(Default)]
-pub(crate) struct Spent {
+pub struct Spent {
     /// The last answer of each call. It stays after its time, to show that the call is no new one.
     calls: Recent<Hold, SPENT_CALLS_MAX>,
     accounts: Recent<Account, SPENT_ACCOUNTS_MAX>,
@@ -132,12 +160,12 @@ fn digest(parts: impl Hash) -> u64 {
 
 impl Spent {
     /// True if nothing was ever learned, or all of it is forgotten.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.targets.is_empty() && self.calls.by_key.is_empty()
     }
 
     /// Notes an answer that names a limit of our own.
-    pub(crate) fn learn(&mut self, call: Subject<'_>, shown: &Shown<'_>, now: Instant) {
+    pub fn learn(&mut self, call: Subject<'_>, shown: &Shown<'_>, now: Instant) {
         let (wait, limit) = (shown.wait().min(HOLD_MAX), Arc::from(shown.limit));
         let hold = |wait| Hold {
             until: now + wait,
@@ -177,14 +205,22 @@ impl Spent {
         }
     }
 
+    /// Notes a deferral or a rejection that has just come, with the limit of our own that it names, if any.
+    pub fn note(&mut self, call: Subject<'_>, shown: Option<Shown<'_>>) {
+        match shown {
+            Some(shown) => self.learn(call, &shown, Instant::now()),
+            None => self.answered(call),
+        }
+    }
+
     /// Notes any other answer about a call.
-    pub(crate) fn answered(&mut self, call: Subject<'_>) {
+    pub fn answered(&mut self, call: Subject<'_>) {
         self.calls.remove(call.key());
     }
 
     /// Notes that an ask sent at `asked_at` was granted. What was learned since then stays: that grant may have taken the
     /// last of it. So does what the grant was not `charged` for, as the budget is by a call to a free model.
-    pub(crate) fn admitted(
+    pub fn admitted(
         &mut self,
         call: Subject<'_>,
         asked_at: Instant,
@@ -201,7 +237,7 @@ impl Spent {
     }
 
     /// What holds a call in an outage. `ticket_until` is the time in its ticket.
-    pub(crate) fn hold(
+    pub fn hold(
         &self,
         call: Subject<'_>,
         ticket_until: Option<Instant>,

@@ -117,6 +117,17 @@ impl Access {
         decoded.verifier.clone()
     }
 
+    /// True if access control is on.
+    pub(crate) fn is_on(&self) -> bool {
+        self.verifier().policy.enabled
+    }
+
+    /// What only the nodes know, which is empty until there is a principal, and whether access control is on.
+    pub(crate) fn secret(&self) -> (String, bool) {
+        let policy = &self.verifier().policy;
+        (policy.node_token.clone(), policy.enabled)
+    }
+
     /// True if this node has seen the token revoked. No newer catalog brings it back.
     fn has_revoked(&self, token: &TokenHash) -> bool {
         let decoded = self.decoded.lock().unwrap_or_else(PoisonError::into_inner);

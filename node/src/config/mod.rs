@@ -24,6 +24,7 @@
 
 mod address;
 mod founding;
+mod http;
 mod membership;
 mod otel;
 mod overlay;
@@ -36,6 +37,7 @@ pub mod tilde;
 mod tls;
 mod values;
 
+pub use self::http::{HttpConfig, OutageMode};
 pub use self::membership::MembershipConfig;
 pub use self::overlay::{ConfigError, Overlay, env_overlay, file_overlay};
 pub use self::provenance::Provenance;
@@ -99,6 +101,8 @@ pub struct Config {
     pub election_max_ms: u64,
     /// Retention of the usage history.
     pub history: HistoryConfig,
+    /// How the callers of the HTTP API and proxies are served.
+    pub http: HttpConfig,
     /// Log settings.
     pub log: LogConfig,
     /// Where spans are exported.
@@ -227,6 +231,7 @@ impl Config {
         self.check_membership()?;
         self.check_raft()?;
         self.check_history()?;
+        self.http.check()?;
         self.check_trace()?;
         filter::parse(&self.log.filter)
             .map(|_| ())

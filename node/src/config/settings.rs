@@ -7,7 +7,8 @@ use super::address::Addresses;
 use super::founding::{self, Purpose};
 use super::membership::MembershipConfig;
 use super::{
-    Config, DEFAULT_CONFIG, HistoryConfig, LogConfig, Member, TlsConfig, TraceConfig, rule, tilde,
+    Config, DEFAULT_CONFIG, HistoryConfig, HttpConfig, LogConfig, Member, TlsConfig, TraceConfig,
+    rule, tilde,
 };
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ pub(super) struct Settings {
     listen: Member,
     raft: RaftSection,
     history: HistoryConfig,
+    http: HttpConfig,
     log: LogConfig,
     tls: TlsConfig,
     pub(super) trace: TraceConfig,
@@ -113,6 +115,7 @@ impl Settings {
             election_min_ms: self.raft.election_min_ms,
             election_max_ms: self.raft.election_max_ms,
             history: self.history,
+            http: self.http,
             log: self.log,
             tls: self.tls.checked()?,
             trace: TraceConfig {

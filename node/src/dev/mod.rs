@@ -186,6 +186,7 @@ impl Cluster {
                     election_min_ms: options.timing.election_min_ms,
                     election_max_ms: options.timing.election_max_ms,
                     history: HistoryConfig::default(),
+                    http: crate::config::HttpConfig::default(),
                     log: LogConfig {
                         format: LogFormat::Auto,
                         filter: "info".into(),

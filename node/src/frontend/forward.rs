@@ -3,6 +3,7 @@
 use super::peer::spawn_while_member;
 use crate::limits::FORWARD_OPERATIONS_MAX;
 use crate::region::link::message::{read_credential, write_answer};
+use crate::request::wakes::{Waiters, Waker};
 use crate::request::{Answered, Checked, Handler};
 use futures::StreamExt;
 use futures::stream::{BoxStream, FuturesUnordered};
@@ -15,6 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 use weir_proto::error::WireError;
 use weir_proto::peer::v1::forward_service_server::ForwardService;
 use weir_proto::peer::v1::{ForwardRequest, ForwardResponse};
+use weir_proto::v1::Wake;
 use weir_raft::Groups;
 
 /// Serves `ForwardService`.
@@ -48,12 +50,14 @@ impl ForwardService for Forwards {
     }
 }
 
-/// Serves one link until it ends. Its asks that are still queued then are dropped.
+/// Serves one link until it ends. Its asks that are still queued then are dropped, and the rules learn that nobody
+/// wakes its waiting calls.
 async fn serve(
     handler: Arc<Handler>,
     mut requests: Streaming<ForwardRequest>,
     outbox: mpsc::Sender<ForwardResponse>,
 ) {
+    let waiters = handler.shared_waiters(Arc::new(outbox.clone()));
     let mut in_flight = FuturesUnordered::new();
     loop {
         tokio::select! {
@@ -65,15 +69,15 @@ async fn serve(
             }
             request = requests.message(), if in_flight.len() < FORWARD_OPERATIONS_MAX => {
                 let Ok(Some(request)) = request else { return };
-                in_flight.push(respond(&handler, request));
+                in_flight.push(respond(&handler, request, &waiters));
             }
         }
     }
 }
 
-async fn respond(handler: &Handler, request: ForwardRequest) -> ForwardResponse {
+async fn respond(handler: &Handler, request: ForwardRequest, waiters: &Waiters) -> ForwardResponse {
     let sequence = request.sequence;
-    let (answers, error) = match decide(handler, request).await {
+    let (answers, error) = match decide(handler, request, waiters).await {
         Ok(answers) => (answers.into_iter().map(write_answer).collect(), None),
         Err(error) => (Vec::new(), Some(error.to_session())),
     };
@@ -81,14 +85,30 @@ async fn respond(handler: &Handler, request: ForwardRequest) -> ForwardResponse 
         sequence,
         error,
         answers,
+        wake: None,
     }
 }
 
-async fn decide(handler: &Handler, request: ForwardRequest) -> Result<Vec<Answered>, WireError> {
+async fn decide(
+    handler: &Handler,
+    request: ForwardRequest,
+    waiters: &Waiters,
+) -> Result<Vec<Answered>, WireError> {
     let deadline = Instant::now().checked_add(Duration::from_micros(request.timeout_us));
     let credential = read_credential(request.credential.unwrap_or_default())?;
     let operations = Checked::read_forwarded(&request.operations.unwrap_or_default())?;
     handler
-        .decide_forwarded(credential, operations, deadline)
+        .decide_forwarded(credential, operations, deadline, waiters)
         .await
+}
+
+impl Waker for mpsc::Sender<ForwardResponse> {
+    fn wake(&self, attempt: u64, spread: Duration) {
+        let spread_us = u64::try_from(spread.as_micros()).unwrap_or(u64::MAX);
+        // A wake is only a hint, so one that does not fit is dropped.
+        let _sent = self.try_send(ForwardResponse {
+            wake: Some(Wake { attempt, spread_us }),
+            ..ForwardResponse::default()
+        });
+    }
 }

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | [`unary`] | client | workers, with one gRPC call for each request |
 //! | [`session`] | client | workers, with many requests and their wakes on one gRPC stream |
+//! | [`http`] | client | workers, proxies and operators, with JSON |
 //! | [`admin`] | client | operators |
 //! | [`peer`] | peer | the branches of other nodes |
 //! | [`forward`] | peer | nodes that forward for their callers |
@@ -29,6 +30,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod forward;
+pub(crate) mod http;
 pub(crate) mod metadata;
 pub(crate) mod peer;
 pub(crate) mod session;

@@ -6,9 +6,11 @@
 //! `branch.rs`.
 
 mod branch;
+mod delegate;
 mod forward;
 
 pub use self::branch::*;
+pub use self::delegate::*;
 pub use self::forward::*;
 
 use std::time::Duration;

@@ -111,7 +111,12 @@ impl Handler {
         arrived: Instant,
     ) -> Result<Vec<Answered>, WireError> {
         let answer_by = self.answer_by(context)?;
-        let decided = self.decide(submission.clone(), arrived, context.deadline);
+        let decided = self.decide(
+            submission.clone(),
+            arrived,
+            context.deadline,
+            &self.own_waiters,
+        );
         let decided = timeout_at(answer_by, decided).await;
         decided.unwrap_or_else(|_| Err(self.failure(SubmitError::Unknown)))
     }

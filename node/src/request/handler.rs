@@ -4,17 +4,18 @@ use super::choices::list_targets;
 use super::error::internal;
 use super::path::{Path, Route};
 use super::shards::Shards;
+use super::sleepers::Sleepers;
 use super::submission::{Checked, Submission};
-use super::wakes::Wakes;
+use super::wakes::{Waiters, Waker, Wakes};
 use super::{Answered, forward};
 use crate::access::{Caller, Credential};
 use crate::region::branch::Branches;
 use crate::region::link::Forwarder;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::spans;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Span;
@@ -91,6 +92,9 @@ pub struct Handler {
     pub(super) shards: Shards,
     pub(super) metrics: Metrics,
     pub(super) wakes: Wakes,
+    /// The calls that wait on this node itself, and their registration for the shards that it leads.
+    sleepers: Arc<Sleepers>,
+    pub(super) own_waiters: Waiters,
     pub(super) branches: Arc<Branches>,
     pub(super) forwarder: Forwarder,
     /// Shared by all callers, since many send one operation at a time.
@@ -107,12 +111,15 @@ impl Handler {
         branches: &Arc<Branches>,
         cut: &CancellationToken,
     ) -> Handler {
+        let sleepers = Arc::<Sleepers>::default();
         Handler {
+            own_waiters: wakes.shared_session(sleepers.clone()),
             shards: shards.clone(),
             metrics: metrics.clone(),
             wakes: wakes.clone(),
             branches: branches.clone(),
-            forwarder: Forwarder::new(branches.peers().clone(), cut.clone()),
+            forwarder: Forwarder::new(branches.peers().clone(), sleepers.clone(), cut.clone()),
+            sleepers,
             names: Mutex::default(),
         }
     }
@@ -140,7 +147,28 @@ impl Handler {
 
     /// Decides whether a call may start. See [`Handler`] for the errors of this and the following methods.
     pub async fn admit(&self, context: &Context, ask: Ask) -> Result<Decision, WireError> {
-        let answer = self.perform_one(context, Request::Admit(ask)).await?;
+        self.ask(context, ask, false).await
+    }
+
+    /// Like [`Handler::admit`], for a caller that waits on this node. It may ask for a wake, which goes to its [`Sleepers`].
+    pub(crate) fn admit_here<'a>(
+        &'a self,
+        context: &'a Context,
+        ask: Ask,
+    ) -> BoxFuture<'a, Result<Decision, WireError>> {
+        // Boxed, because such a caller spends little of its time asking.
+        Box::pin(self.ask(context, ask, true))
+    }
+
+    async fn ask(
+        &self,
+        context: &Context,
+        ask: Ask,
+        can_wake: bool,
+    ) -> Result<Decision, WireError> {
+        let answer = self
+            .perform_one(context, Request::Admit(ask), can_wake)
+            .await?;
         let Answer::Admit(decision) = answer else {
             return Err(mismatch());
         };
@@ -162,7 +190,9 @@ impl Handler {
         context: &Context,
         release: Release,
     ) -> Result<Receipt, WireError> {
-        let answer = self.perform_one(context, Request::Release(release)).await?;
+        let answer = self
+            .perform_one(context, Request::Release(release), false)
+            .await?;
         let Answer::Release(outcome) = answer else {
             return Err(mismatch());
         };
@@ -175,7 +205,9 @@ impl Handler {
         context: &Context,
         cancel: Cancel,
     ) -> Result<CancelOutcome, WireError> {
-        let answer = self.perform_one(context, Request::Cancel(cancel)).await?;
+        let answer = self
+            .perform_one(context, Request::Cancel(cancel), false)
+            .await?;
         let Answer::Cancel(outcome) = answer else {
             return Err(mismatch());
         };
@@ -188,7 +220,9 @@ impl Handler {
         context: &Context,
         extend: Extend,
     ) -> Result<ExtendOutcome, WireError> {
-        let answer = self.perform_one(context, Request::Extend(extend)).await?;
+        let answer = self
+            .perform_one(context, Request::Extend(extend), false)
+            .await?;
         let Answer::Extend(outcome) = answer else {
             return Err(mismatch());
         };
@@ -202,7 +236,7 @@ impl Handler {
         context: &Context,
         calls: Vec<UngatedCall>,
     ) -> Result<Vec<Option<ReportOutcome>>, WireError> {
-        let performed = self.perform::<Vec<Answered>>(context, |path| path.report(calls));
+        let performed = self.perform::<Vec<Answered>>(context, false, |path| path.report(calls));
         let outcome = |answered: Answered| {
             let Answer::Report(outcome) = answered? else {
                 return Err(mismatch());
@@ -214,8 +248,8 @@ impl Handler {
         outcomes.map_err(|error| self.refuse(context, error))
     }
 
-    async fn perform_one(&self, context: &Context, request: Request) -> Answered {
-        let performed = self.perform(context, |path| Ok(path.request(request)?.into()));
+    async fn perform_one(&self, context: &Context, request: Request, can_wake: bool) -> Answered {
+        let performed = self.perform(context, can_wake, |path| Ok(path.request(request)?.into()));
         let answered = performed.await.and_then(|First(answered)| answered);
         answered.map_err(|error| self.refuse(context, error))
     }
@@ -224,10 +258,11 @@ impl Handler {
     async fn perform<T: FromIterator<Answered>>(
         &self,
         context: &Context,
+        can_wake: bool,
         prepare: impl FnOnce(&Path<'_>) -> Result<Submission, WireError>,
     ) -> Result<T, WireError> {
         let arrived = Instant::now();
-        let path = Path::of_worker(self, &context.caller, context.region.as_ref(), false);
+        let path = Path::of_worker(self, &context.caller, context.region.as_ref(), can_wake);
         let submission = prepare(&path)?;
         // Only a report has several operations, and they all take the same route.
         let first = submission
@@ -239,7 +274,9 @@ impl Handler {
         }
         let answers = match (path.route(first), context.routing) {
             (Route::Shard, Routing::Redirect) => {
-                return self.decide(submission, arrived, context.deadline).await;
+                return self
+                    .decide(submission, arrived, context.deadline, &self.own_waiters)
+                    .await;
             }
             (Route::Branch, Routing::Redirect) => {
                 self.hand_to_branch(submission, context.deadline).await
@@ -252,17 +289,20 @@ impl Handler {
         Ok(answers.into_iter().collect())
     }
 
-    /// Submits to this node's replica, and collects the answers.
+    /// Submits to this node's replica, and collects the answers. A deferred call that wants a wake joins `waiters`.
     pub(super) async fn decide<T: FromIterator<Answered>>(
         &self,
         submission: Submission,
         arrived: Instant,
         deadline: Option<Instant>,
+        waiters: &Waiters,
     ) -> Result<T, WireError> {
         let (pending, accepted) = self.submit(submission, arrived, deadline)?;
         let decided = accepted.await.map_err(|error| self.failure(error))?;
         let _answer = spans::answer(&Span::current()).entered();
-        Ok(self.conclude(pending, decided, None, None).collect())
+        Ok(self
+            .conclude(pending, decided, None, Some(waiters))
+            .collect())
     }
 
     /// The branch's answers to a submission.
@@ -275,7 +315,9 @@ impl Handler {
         let checked = operations.map(|(operation, metadata)| {
             Checked::new(&self.shards, operation, metadata, submission.address)
         });
-        let answers = join_all(checked.map(|it| self.branches.serve(it, deadline, None)));
+        let waker: Weak<dyn Waker> = Arc::downgrade(&self.sleepers) as Weak<Sleepers>;
+        let answers =
+            join_all(checked.map(|it| self.branches.serve(it, deadline, Some(waker.clone()))));
         answers.await
     }
 
@@ -291,6 +333,10 @@ impl Handler {
 
     pub(super) fn count_refusal(&self, error: &WireError) {
         self.metrics.refused(error.reason.as_str());
+    }
+
+    pub(crate) fn sleepers(&self) -> &Arc<Sleepers> {
+        &self.sleepers
     }
 
     pub(crate) fn branches(&self) -> &Arc<Branches> {

@@ -53,7 +53,9 @@ mod pipeline;
 pub(crate) mod priority;
 pub(crate) mod responses;
 pub mod shards;
+mod sleepers;
 mod submission;
+mod vet;
 pub mod wakes;
 
 pub use self::handler::{Context, Handler, Routing};
@@ -62,6 +64,7 @@ pub use self::responses::LoadedProfiles;
 
 pub(crate) use self::peers::BranchReply;
 pub(crate) use self::pipeline::{AnswerSink, Pipeline};
+pub(crate) use self::sleepers::{Sleeper, Sleepers};
 pub(crate) use self::submission::{Checked, Remarks, meaning_of};
 
 use weir_proto::call::Answer;

@@ -31,6 +31,11 @@ impl Handler {
         self.wakes.session(waker)
     }
 
+    /// Likewise for a link on which a node forwards the requests of many callers.
+    pub(crate) fn shared_waiters(&self, waker: Arc<dyn Waker>) -> Waiters {
+        self.wakes.shared_session(waker)
+    }
+
     /// Submits an operation of the branch of `region` at once, which keeps the order of its link, and resolves to the reply.
     pub(crate) fn decide_for_branch<'a>(
         &'a self,
@@ -72,6 +77,7 @@ impl Handler {
         credential: Credential,
         operations: Vec<Checked>,
         deadline: Option<Instant>,
+        waiters: &Waiters,
     ) -> Result<Vec<Answered>, WireError> {
         let arrived = Instant::now();
         let caller = self
@@ -90,7 +96,7 @@ impl Handler {
             }
             submission.push(next.operation, next.metadata);
         }
-        self.decide(submission, arrived, deadline).await
+        self.decide(submission, arrived, deadline, waiters).await
     }
 
     /// The index after the last applied entry of a shard that this node leads. Linearizable.

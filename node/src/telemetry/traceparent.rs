@@ -28,6 +28,11 @@ impl TraceParent {
         TraceParent::parse(metadata.get(TRACEPARENT)?.to_str().ok()?)
     }
 
+    /// Like [`TraceParent::of`], for a request of plain HTTP.
+    pub(crate) fn in_headers(headers: &http::HeaderMap) -> Option<TraceParent> {
+        TraceParent::parse(headers.get(TRACEPARENT)?.to_str().ok()?)
+    }
+
     /// The parent context for exported spans.
     pub(crate) fn context(self) -> Context {
         let flags = TraceFlags::default().with_sampled(self.sampled);

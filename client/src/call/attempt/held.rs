@@ -9,7 +9,6 @@ use crate::lock::lock;
 use crate::outage::spent::Shown;
 use crate::routing::shard_table::ShardKey;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 use tokio::time::Instant;
 use weir_proto::frame::Decision;
 use weir_proto::v1::RejectReason;
@@ -19,22 +18,10 @@ impl AttemptDriver {
     pub(super) fn note_decision(&mut self, decision: &Decision, asked_at: Instant) {
         let shown = match decision {
             Decision::Admitted(_) => None,
-            Decision::Deferred(it) => it.own_limit.as_ref().map(|extent| Shown {
-                limit: &it.limit,
-                extent,
-                earliest_in: Duration::from_micros(it.earliest_in_us),
-                place: Some(it.place),
-                is_full: false,
-            }),
+            Decision::Deferred(it) => Shown::of_deferral(it),
             // It is about the ask, and not about the call.
             Decision::Rejected(it) if it.reason() == RejectReason::Stale => return,
-            Decision::Rejected(it) => it.own_limit.as_ref().map(|extent| Shown {
-                limit: &it.limit,
-                extent,
-                earliest_in: Duration::from_micros(it.earliest_in_us),
-                place: None,
-                is_full: it.reason() == RejectReason::QueueFull,
-            }),
+            Decision::Rejected(it) => Shown::of_rejection(it),
         };
         let deferred = shown
             .as_ref()

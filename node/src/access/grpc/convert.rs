@@ -11,7 +11,7 @@ use weir_proto::v1 as wire;
 use weir_raft::NodeId;
 
 /// What a call to the node `at` presents.
-pub(super) fn credential_of<B>(request: &http::Request<B>, at: NodeId) -> Credential {
+pub(crate) fn credential_of<B>(request: &http::Request<B>, at: NodeId) -> Credential {
     let header = request.headers().get(AUTHORIZATION);
     let header = header.and_then(|header| header.to_str().ok());
     let connection = request.extensions().get().cloned();

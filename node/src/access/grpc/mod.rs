@@ -5,3 +5,5 @@
 mod convert;
 pub(super) mod layer;
 pub(super) mod methods;
+
+pub(crate) use self::convert::credential_of;

@@ -125,7 +125,7 @@ impl Branches {
     }
 
     /// This node's region, unless the whole cluster is in it.
-    fn region(&self) -> Option<RegionName> {
+    pub(crate) fn region(&self) -> Option<RegionName> {
         let catalog = self.shards.groups().catalog().get()?;
         let own = &catalog.members.get(&self.node())?.profile.region;
         let spans_regions = catalog.joined().any(|(_, it)| it.profile.region != *own);

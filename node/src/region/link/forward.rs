@@ -11,10 +11,12 @@ use crate::limits::{
     LEADER_WAIT_MAX, RETRY_HINT_MIN,
 };
 use crate::request::batch::frees_capacity;
-use crate::request::{Answered, Remarks};
+use crate::request::wakes::Waker;
+use crate::request::{Answered, Remarks, Sleepers};
 use futures::{Stream, StreamExt};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
@@ -32,6 +34,8 @@ pub(crate) struct Forwarder {
     /// The lock of a link is taken while it opens, so that requests that arrive meanwhile wait for the same one.
     links: Mutex<BTreeMap<NodeId, Arc<tokio::sync::Mutex<Link>>>>,
     pub(crate) rooms: Rooms,
+    /// Where the wakes go that come back.
+    sleepers: Arc<Sleepers>,
     /// Cancelled when the node has ended.
     cut: CancellationToken,
 }
@@ -128,11 +132,12 @@ struct InFlight {
 
 impl Forwarder {
     /// Opens no link until one is needed. All of them end when `cut` is cancelled.
-    pub(crate) fn new(peers: Peers, cut: CancellationToken) -> Forwarder {
+    pub(crate) fn new(peers: Peers, sleepers: Arc<Sleepers>, cut: CancellationToken) -> Forwarder {
         Forwarder {
             peers,
             links: Mutex::default(),
             rooms: Rooms::new(),
+            sleepers,
             cut,
         }
     }
@@ -217,7 +222,12 @@ impl Forwarder {
             refused(node, &status)
         })?;
         let (inbox, incoming) = mpsc::channel(FORWARD_OPERATIONS_MAX);
-        let task = serve_link(incoming, requests, responses.into_inner());
+        let task = serve_link(
+            incoming,
+            requests,
+            responses.into_inner(),
+            self.sleepers.clone(),
+        );
         tokio::spawn(self.cut.clone().run_until_cancelled_owned(task));
         Ok(inbox)
     }
@@ -228,6 +238,7 @@ async fn serve_link(
     mut inbox: mpsc::Receiver<InFlight>,
     requests: mpsc::Sender<Outgoing>,
     mut responses: impl Stream<Item = Result<ForwardResponse, Status>> + Unpin,
+    sleepers: Arc<Sleepers>,
 ) {
     let mut unanswered: BTreeMap<u64, (oneshot::Sender<_>, Room)> = BTreeMap::new();
     let mut sequence = 0;
@@ -237,7 +248,9 @@ async fn serve_link(
             biased;
             response = responses.next() => {
                 let Some(Ok(response)) = response else { break };
-                if let Some((reply, _room)) = unanswered.remove(&response.sequence) {
+                if let Some(wake) = response.wake {
+                    sleepers.wake(wake.attempt, Duration::from_micros(wake.spread_us));
+                } else if let Some((reply, _room)) = unanswered.remove(&response.sequence) {
                     let _sent = reply.send(Some(response));
                 }
             }
@@ -254,6 +267,8 @@ async fn serve_link(
         }
     }
     inbox.close();
+    // The leader has forgotten whom to wake.
+    sleepers.wake_all(|_| true);
     while let Some(unsent) = inbox.recv().await {
         let _sent = unsent.reply.send(None);
     }
@@ -297,7 +312,6 @@ fn lost(node: NodeId) -> WireError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
     use weir_admission::{Extend, GrantId, Principal, SystemOperation, TargetName};
 
     fn outgoing(within: Duration) -> Outgoing {
@@ -366,6 +380,7 @@ mod tests {
             incoming,
             requests,
             ReceiverStream::new(responses),
+            Arc::default(),
         ));
         let send = || {
             let (reply, response) = oneshot::channel();

@@ -388,7 +388,15 @@ impl Wakes {
         Waiters {
             wakes: self.clone(),
             session: id,
+            is_shared: false,
         }
+    }
+
+    /// Like [`Wakes::session`], for many callers, whose asks for one attempt may come in any order.
+    pub(crate) fn shared_session(&self, waker: Arc<dyn Waker>) -> Waiters {
+        let mut waiters = self.session(waker);
+        waiters.is_shared = true;
+        waiters
     }
 
     /// Number of waiters in all sessions that were not woken yet.

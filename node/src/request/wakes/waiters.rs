@@ -11,6 +11,8 @@ use weir_admission::{AdmitOutcome, AskName, Outcome, ShardId, WorkerOutcome};
 pub struct Waiters {
     pub(super) wakes: Wakes,
     pub(super) session: u64,
+    /// True if it has many callers. A stale ask of one must then not end the wait of another.
+    pub(super) is_shared: bool,
 }
 
 impl Waiters {
@@ -58,10 +60,12 @@ impl Waiters {
     /// nor does any other caller whose wait it ended.
     pub fn end(&self, ask: &AskName, outcome: &Outcome) {
         self.wakes.decided(ask, outcome);
-        if !matches!(
-            outcome,
-            Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(_)))
-        ) {
+        if !self.is_shared
+            && !matches!(
+                outcome,
+                Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(_)))
+            )
+        {
             self.done(ask.attempt);
         }
     }

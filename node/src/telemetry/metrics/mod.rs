@@ -10,6 +10,7 @@ mod branch;
 mod classic;
 mod connections;
 mod decisions;
+mod delegate;
 mod dimensions;
 mod estimates;
 mod history;
@@ -20,6 +21,7 @@ mod spans;
 pub use self::batch::BatchMetrics;
 pub(crate) use self::branch::BranchMetrics;
 pub use self::connections::{ClosedConnection, PortMetrics};
+pub(crate) use self::delegate::DelegateMetrics;
 pub use self::estimates::EstimateMetrics;
 pub(crate) use self::estimates::Measured;
 pub use self::history::HistoryMetrics;
@@ -49,6 +51,7 @@ pub struct Metrics {
     branch: BranchMetrics,
     connections: ConnectionMetrics,
     sessions: SessionMetrics,
+    delegate: DelegateMetrics,
     history: HistoryMetrics,
     spans: SpanMetrics,
 }
@@ -70,6 +73,7 @@ impl Metrics {
             branch: BranchMetrics::default(),
             connections: ConnectionMetrics::default(),
             sessions: SessionMetrics::default(),
+            delegate: DelegateMetrics::default(),
             history: HistoryMetrics::default(),
             spans,
         };
@@ -90,6 +94,7 @@ impl Metrics {
         self.branch.register(&mut registry);
         self.connections.register(&mut registry);
         self.sessions.register(&mut registry);
+        self.delegate.register(&mut registry);
         self.history.register(&mut registry);
         self.spans.register(&mut registry);
     }
@@ -126,6 +131,11 @@ impl Metrics {
     /// Metrics of the branch.
     pub(crate) fn branch(&self) -> BranchMetrics {
         self.branch.clone()
+    }
+
+    /// Metrics of long polls and ungated calls.
+    pub(crate) fn delegate(&self) -> DelegateMetrics {
+        self.delegate.clone()
     }
 
     /// Counts decisions, made this long after their asks arrived.

@@ -1,0 +1,435 @@
+//! One request for one call: asks until the call may be sent, must wait longer than its caller, or cannot be.
+//!
+//! ```text
+//!      +--------- a wake, the deferral's time, or the end of the long poll ---------+
+//!      v                                                                            |
+//! --> ask --+-- deferred, and the caller waits ---------------------------------> sleep
+//!      ^    +-- granted --> sleep until its start --+--> Permit
+//!      |    |                                       +-- too late --+
+//!      |    +-- no decision --+------------------------------------+--> pause
+//!      |                      +--> an outage: the mode decides            |
+//!      +------------------------------------------------------------------+
+//! ```
+
+use super::identity::{Identity, Naming};
+use super::outage::{Watch, is_silence};
+use super::seal::{Grant, Ticket};
+use super::{Delegate, micros};
+use crate::access::Caller;
+use crate::limits::{
+    ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, LATE_GRANTS_MAX, LONG_POLL_MAX, RETRY_HINT_MAX,
+    SEND_WITHIN_MAX, SEND_WITHIN_MIN,
+};
+use crate::request::Sleeper;
+use crate::request::error::{internal, malformed};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::SemaphorePermit;
+use tokio::time::{Instant, sleep, sleep_until};
+use weir_admission::TargetName;
+use weir_proto::call::Cancel;
+use weir_proto::convert::admit;
+use weir_proto::error::{Reason, WireError};
+use weir_proto::v1::{self, admit_response::Decision};
+
+/// A call, and how its caller waits for it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Call {
+    pub(crate) target: String,
+    pub(crate) tenant: String,
+    /// Empty if the policy has only one.
+    pub(crate) priority: String,
+    pub(crate) cost: BTreeMap<String, u64>,
+    pub(crate) cost_max: BTreeMap<String, u64>,
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) naming: Naming,
+    /// How long the caller waits for the call's turn.
+    pub(crate) wait: Duration,
+    /// The call is rejected if it cannot start within this time. With zero it never gets a place in the queue.
+    pub(crate) deadline: Option<Duration>,
+    /// How much time the caller needs from the answer until the call is sent.
+    pub(crate) send_within: Duration,
+    /// True if the caller would rather try another node than wait out an election, and has an outage mode of its own.
+    pub(crate) fails_over: bool,
+}
+
+/// What becomes of a call.
+#[derive(Debug)]
+pub(crate) enum Admission {
+    /// It is to be sent now.
+    Granted(Permit),
+    /// It has a place in the queue, which the ticket keeps.
+    Deferred(v1::Deferred, String),
+    /// It has no place.
+    Rejected(v1::Rejected),
+}
+
+/// Permission to send a call now.
+#[derive(Debug)]
+pub(crate) struct Permit {
+    /// Signed text, of characters that are safe in headers and URLs.
+    pub(crate) grant: String,
+    /// When it was given.
+    pub(crate) at: Instant,
+    /// The time from then within which the call must be sent.
+    pub(crate) send_within: Duration,
+    /// What the rules have said; only the charge for an ungated call.
+    pub(crate) admitted: v1::Admitted,
+    pub(crate) is_ungated: bool,
+}
+
+/// A request in progress. Dropping it midway is what happens when its caller hangs up.
+pub(super) struct Admitting<'a> {
+    pub(super) delegate: &'a Arc<Delegate>,
+    pub(super) caller: &'a Caller,
+    pub(super) watch: &'a Watch,
+    /// What all asks of the call have in common.
+    pub(super) terms: v1::AdmitRequest,
+    pub(super) identity: Identity,
+    pub(super) wait_until: Instant,
+    pub(super) deadline_at: Option<Instant>,
+    pub(super) send_within: Duration,
+    pub(super) fails_over: bool,
+    poll: Option<LongPoll<'a>>,
+    /// The time that the node needs for itself in the reply window, if a grant has shown that the usual one is too short.
+    own_delay: Duration,
+    late_grants: u32,
+    pause: Duration,
+    /// When the ask that has no answer yet was sent.
+    asked_at: Option<Instant>,
+    /// True while the call may have a place or a grant that nobody would come back for.
+    cancels_on_drop: bool,
+}
+
+/// What only a request that waits needs.
+struct LongPoll<'a> {
+    sleeper: Sleeper,
+    _room: SemaphorePermit<'a>,
+}
+
+impl Delegate {
+    /// Decides a call, and resolves when it is time to tell its caller.
+    ///
+    /// Dropping the future gives up the call's place, unless the call is named and does not wait: its caller may then have
+    /// only timed out, and ask again.
+    pub(crate) async fn admit(
+        self: &Arc<Self>,
+        caller: &Caller,
+        call: Call,
+    ) -> Result<Admission, WireError> {
+        let mut admitting = Admitting::begin(self, caller, call)?;
+        let admission = admitting.run().await;
+        // A caller that has named its call can ask again. After any other error, nobody will.
+        admitting.cancels_on_drop &= admission.is_err() && !admitting.identity.is_named();
+        admission
+    }
+}
+
+impl<'a> Admitting<'a> {
+    fn begin(
+        delegate: &'a Arc<Delegate>,
+        caller: &'a Caller,
+        call: Call,
+    ) -> Result<Admitting<'a>, WireError> {
+        check_times(&call)?;
+        let target = TargetName::new(&call.target);
+        let target = target.map_err(|rule| malformed("target", rule.to_string()))?;
+        let watch = delegate.outages.of(delegate.shards.shard_of(&target))?;
+        let ticket = call.naming.ticket.as_deref();
+        let ticket = ticket.map(|it| delegate.seal.read(it)).transpose()?;
+        let names = (&*call.target, &*call.tenant);
+        let identity = Identity::named(names, call.naming, ticket, delegate.wall())?;
+        let identity =
+            identity.unwrap_or_else(|| Identity::fresh([delegate.draw(), delegate.draw()]));
+        let poll = (!call.wait.is_zero()).then(|| {
+            let room = delegate.polls.try_acquire().map_err(|_| too_many_polls())?;
+            delegate.metrics.long_polls.inc();
+            Ok::<_, WireError>(LongPoll {
+                sleeper: (delegate.handler.sleepers()).listen(watch.shard, identity.attempt),
+                _room: room,
+            })
+        });
+        let now = Instant::now();
+        Ok(Admitting {
+            poll: poll.transpose()?,
+            terms: v1::AdmitRequest {
+                target: call.target,
+                tenant: call.tenant,
+                priority: call.priority,
+                admission_id: identity.id.clone(),
+                attempt: identity.attempt,
+                cost: call.cost,
+                cost_max: call.cost_max,
+                labels: call.labels,
+                ..v1::AdmitRequest::default()
+            },
+            delegate,
+            caller,
+            watch,
+            identity,
+            wait_until: now + call.wait,
+            deadline_at: call.deadline.map(|it| now + it),
+            send_within: call.send_within,
+            fails_over: call.fails_over,
+            own_delay: Duration::ZERO,
+            late_grants: 0,
+            pause: ASK_PAUSE_MIN,
+            asked_at: None,
+            cancels_on_drop: false,
+        })
+    }
+
+    async fn run(&mut self) -> Result<Admission, WireError> {
+        // Since when this request has had no decision.
+        let mut silent_since = None;
+        let mut is_first_ask = true;
+        loop {
+            if self.delegate.stopping.is_cancelled() {
+                return Err(WireError::new(Reason::Stopping, "the node is stopping"));
+            }
+            let asked_at = Instant::now();
+            if self.watch.is_out(self.delegate.config.ungated_after()) {
+                if let Some(admission) = self.decide_by_mode()? {
+                    self.cancels_on_drop = false;
+                    return Ok(admission);
+                }
+                self.pause(None).await;
+                continue;
+            }
+            let is_only_ask = std::mem::take(&mut is_first_ask);
+            let waits = self.poll.is_some() && asked_at < self.wait_until;
+            let window = self.send_within + self.watch.own_delay().max(self.own_delay);
+            let error = match self.ask(asked_at, waits, window).await {
+                Ok(decision) => match self.follow(decision, asked_at, waits, window).await? {
+                    Some(admission) => return Ok(admission),
+                    None => {
+                        silent_since = None;
+                        continue;
+                    }
+                },
+                Err(error) => error,
+            };
+            if is_silence(&error) {
+                self.suspect(asked_at);
+                let silent_for = silent_since.get_or_insert(asked_at).elapsed();
+                if self.fails_over && silent_for >= FAILOVER_AFTER {
+                    return Err(no_decision());
+                }
+            } else if error.reason != Reason::Overloaded || !waits {
+                // A refusal of the only ask has left nothing behind.
+                self.cancels_on_drop &= !is_only_ask;
+                return Err(error);
+            }
+            self.pause(error.retry_after.filter(|_| !is_silence(&error)))
+                .await;
+        }
+    }
+
+    async fn ask(
+        &mut self,
+        now: Instant,
+        waits: bool,
+        window: Duration,
+    ) -> Result<Decision, WireError> {
+        // The rules take 0 for no deadline. A start within the horizon is never too late for them.
+        let left = |at: Instant| micros(at.saturating_duration_since(now)).max(1);
+        let ask = v1::AdmitRequest {
+            ask: self.identity.next_ask(),
+            deadline_us: self.deadline_at.map_or(0, left),
+            wake: waits,
+            answer_within_us: micros(window),
+            ..self.terms.clone()
+        };
+        if let Some(poll) = &mut self.poll {
+            poll.sleeper.reset();
+        }
+        self.cancels_on_drop |= self.poll.is_some() || !self.identity.is_named();
+        let context = self
+            .delegate
+            .context(self.caller, self.watch.patience(self.fails_over));
+        self.asked_at = Some(now);
+        let decided = self.delegate.handler.admit_here(&context, ask.into()).await;
+        self.asked_at = None;
+        let response = admit::write(decided?);
+        self.watch.answered(
+            now.elapsed(),
+            Duration::from_micros(response.home_within_us),
+        );
+        let decision = response.decision.ok_or_else(|| internal("no decision"))?;
+        self.delegate.outages.learn(&self.terms, &decision, now);
+        Ok(decision)
+    }
+
+    /// Acts on a decision. `None` when it is time to ask again.
+    async fn follow(
+        &mut self,
+        decision: Decision,
+        asked_at: Instant,
+        waits: bool,
+        window: Duration,
+    ) -> Result<Option<Admission>, WireError> {
+        self.pause = ASK_PAUSE_MIN;
+        let admission = match decision {
+            Decision::Admitted(admitted) => {
+                self.identity.confirm();
+                let permit = self.start(admitted, asked_at, window).await?;
+                permit.map(Admission::Granted)
+            }
+            Decision::Deferred(deferred) if waits => {
+                self.identity.confirm();
+                self.late_grants = 0;
+                let retry_in = Duration::from_micros(deferred.retry_in_us);
+                drop(deferred);
+                self.sleep(retry_in).await;
+                None
+            }
+            Decision::Deferred(deferred) => Some(Admission::Deferred(deferred, self.ticket())),
+            Decision::Rejected(rejected) => {
+                let is_stale = rejected.reason() == v1::RejectReason::Stale;
+                let leaps = is_stale && self.identity.leap(self.delegate.wall());
+                (!leaps).then_some(Admission::Rejected(rejected))
+            }
+        };
+        Ok(admission)
+    }
+
+    /// Sleeps until a grant's start. `None` if too little of its reply window is left then; the next ask undoes it.
+    async fn start(
+        &mut self,
+        admitted: v1::Admitted,
+        asked_at: Instant,
+        wanted: Duration,
+    ) -> Result<Option<Permit>, WireError> {
+        self.cancels_on_drop = true;
+        let start_in = Duration::from_micros(admitted.start_in_us);
+        if !start_in.is_zero() {
+            sleep(start_in).await;
+        }
+        let at = Instant::now();
+        let late = (at - asked_at).saturating_sub(start_in);
+        let window = Duration::from_micros(admitted.reply_window_us);
+        let left = window.saturating_sub(late).min(self.send_within);
+        // A window that is shorter than wanted cannot grow, so what is left of it has to do.
+        let is_bounded = micros(window) < micros(wanted);
+        if left == self.send_within || (is_bounded && left >= SEND_WITHIN_MIN) {
+            let grant = Grant {
+                target: self.terms.target.clone(),
+                id: admitted.grant,
+                late_us: micros(late),
+                send_within_us: micros(left),
+                ungated: None,
+            };
+            return Ok(Some(Permit {
+                grant: self.delegate.seal.write(&grant),
+                at,
+                send_within: left,
+                admitted,
+                is_ungated: false,
+            }));
+        }
+        self.late_grants += 1;
+        if self.late_grants > LATE_GRANTS_MAX {
+            self.give_up();
+            let message = "the cluster's answers come too late for the call to be sent in time";
+            return Err(WireError::new(Reason::Overloaded, message).retry_after(RETRY_HINT_MAX));
+        }
+        self.own_delay = late * 2;
+        if is_bounded {
+            // Asking at once would make the answers later still.
+            sleep(self.delegate.part_of(ASK_PAUSE_MAX)).await;
+        }
+        Ok(None)
+    }
+
+    /// Sleeps after a deferral, until a wake or until it is time to answer the long poll.
+    async fn sleep(&mut self, retry_in: Duration) {
+        let Some(LongPoll { sleeper, .. }) = &mut self.poll else {
+            return;
+        };
+        let mut until = self.wait_until.min(Instant::now() + retry_in);
+        until = self.deadline_at.map_or(until, |at| at.min(until));
+        loop {
+            let spread = tokio::select! {
+                biased;
+                spread = sleeper.woken() => spread,
+                () = sleep_until(until) => return,
+                () = self.delegate.stopping.cancelled() => return,
+            };
+            if spread.is_zero() {
+                return;
+            }
+            until = until.min(Instant::now() + self.delegate.part_of(spread));
+        }
+    }
+
+    /// Pauses after an ask without a decision, for as long as the error says or with backoff.
+    async fn pause(&mut self, told: Option<Duration>) {
+        let half = self.pause / 2;
+        self.pause = ASK_PAUSE_MAX.min(self.pause * 2);
+        sleep(told.unwrap_or(half) + self.delegate.part_of(half)).await;
+    }
+
+    pub(super) fn ticket(&self) -> String {
+        self.delegate.seal.write(&Ticket {
+            target: self.terms.target.clone(),
+            tenant: self.terms.tenant.clone(),
+            id: self.identity.id.clone(),
+            attempt: self.identity.attempt,
+            ask: self.identity.last_ask(),
+        })
+    }
+
+    /// Cancels whatever the asks so far have got.
+    fn give_up(&mut self) {
+        self.cancels_on_drop = false;
+        let mut cancel = Cancel::default();
+        cancel.target.clone_from(&self.terms.target);
+        cancel.tenant.clone_from(&self.terms.tenant);
+        cancel.admission_id.clone_from(&self.identity.id);
+        (cancel.attempt, cancel.ask) = (self.identity.attempt, self.identity.last_ask());
+        self.delegate.cancel_later(self.caller, cancel);
+    }
+}
+
+impl Drop for Admitting<'_> {
+    fn drop(&mut self) {
+        if self.poll.is_some() {
+            self.delegate.metrics.long_polls.dec();
+        }
+        // A proxy that waits for 20 ms never sees an ask fail, and still has to learn of an outage.
+        if let Some(asked_at) = self.asked_at {
+            self.suspect(asked_at);
+        }
+        if self.cancels_on_drop {
+            self.give_up();
+        }
+    }
+}
+
+fn check_times(call: &Call) -> Result<(), WireError> {
+    if call.wait > LONG_POLL_MAX {
+        let most = LONG_POLL_MAX.as_millis();
+        let rule = format!("must be at most {most}; to wait longer, ask again with the ticket");
+        return Err(malformed("wait_ms", rule));
+    }
+    if !(SEND_WITHIN_MIN..=SEND_WITHIN_MAX).contains(&call.send_within) {
+        let (least, most) = (SEND_WITHIN_MIN.as_millis(), SEND_WITHIN_MAX.as_millis());
+        return Err(malformed(
+            "send_within_ms",
+            format!("must be {least} to {most}"),
+        ));
+    }
+    Ok(())
+}
+
+fn too_many_polls() -> WireError {
+    let message = "this node holds as many long polls as it can; ask another, or without wait_ms";
+    WireError::new(Reason::Overloaded, message).retry_after(RETRY_HINT_MAX)
+}
+
+/// The error for a call whose shard does not answer.
+pub(super) fn no_decision() -> WireError {
+    let message = "this node gets no decision from the leader of the target's shard";
+    WireError::new(Reason::NoQuorum, message).retry_after(FAILOVER_AFTER)
+}

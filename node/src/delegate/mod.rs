@@ -1,0 +1,160 @@
+//! Does a client's work for callers that are no clients: those of the HTTP API, and proxies.
+//!
+//! The gRPC protocol leaves much to its callers (`docs/reference/protocol.md`). They number their asks, sleep until a wake, sleep
+//! out the start delay, replace late grants, and decide what to do in an outage. The [`Delegate`] does all that on the node, above
+//! the [`Handler`], so that a frontend has one question and one answer.
+//!
+//! | file | job |
+//! |---|---|
+//! | `admit.rs` | Asks for one call until it may be sent, must wait longer than its caller, or cannot be. |
+//! | `identity.rs` | Derives attempts and ask numbers from what the caller names. |
+//! | `seal.rs` | Writes grants and tickets as signed text. |
+//! | `settle.rs` | Releases, extends, cancels and reports. |
+//! | `outage/` | Notices a silent shard, and lets calls through and reports them. |
+//!
+//! # No state between requests
+//!
+//! A caller may send each request to another node, and any node may die. So all that a later request needs is either in the
+//! replicated state or in the text of a grant or ticket. The exception is what a node learns for an outage, which it loses when it
+//! stops, as a client does.
+
+mod admit;
+mod identity;
+mod outage;
+mod seal;
+mod settle;
+
+pub(crate) use self::admit::{Admission, Call, Permit};
+pub(crate) use self::identity::Naming;
+
+use self::outage::Outages;
+use self::seal::Seal;
+use crate::access::Caller;
+use crate::config::HttpConfig;
+use crate::limits::{LONG_POLLS_MAX, SETTLE_LATER_MAX};
+use crate::request::shards::Shards;
+use crate::request::{Context, Handler, Routing};
+use crate::telemetry::metrics::{DelegateMetrics, Metrics};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use weir_admission::TargetName;
+
+/// The tenant of a call that names none.
+pub(crate) const DEFAULT_TENANT: &str = "default";
+
+/// Admits and settles calls on behalf of their callers. One for each node.
+///
+/// # Errors
+/// Its methods fail as those of the [`Handler`] do, but never with `NOT_LEADER`. A grant or ticket that this cluster has not
+/// signed is `MALFORMED`.
+pub(crate) struct Delegate {
+    handler: Arc<Handler>,
+    shards: Shards,
+    config: HttpConfig,
+    seal: Seal,
+    outages: Outages,
+    metrics: DelegateMetrics,
+    /// Room for long polls, and for what is settled in the background.
+    polls: Semaphore,
+    later: Arc<Semaphore>,
+    /// Cancelled when the node begins to stop, and when it has ended.
+    stopping: CancellationToken,
+    cut: CancellationToken,
+}
+
+impl Delegate {
+    /// Its tasks end when `cut` is cancelled.
+    pub(crate) fn start(
+        handler: &Arc<Handler>,
+        shards: &Shards,
+        config: &HttpConfig,
+        metrics: &Metrics,
+        cut: &CancellationToken,
+    ) -> Arc<Delegate> {
+        let delegate = Arc::new(Delegate {
+            handler: handler.clone(),
+            shards: shards.clone(),
+            config: config.clone(),
+            seal: Seal::new(shards.clone()),
+            outages: Outages::new(shards.identity().shards),
+            metrics: metrics.delegate(),
+            polls: Semaphore::new(LONG_POLLS_MAX),
+            later: Arc::new(Semaphore::new(SETTLE_LATER_MAX)),
+            stopping: CancellationToken::new(),
+            cut: cut.clone(),
+        });
+        for group in shards.groups().all() {
+            let (sleepers, shard) = (handler.sleepers().clone(), group.shard());
+            let mut leadership = group.leadership();
+            // A new leader knows the places, but not that this node is to be told of them.
+            delegate.spawn(async move {
+                while leadership.changed().await.is_ok() {
+                    sleepers.wake_all(|it| it == shard);
+                }
+            });
+        }
+        delegate
+    }
+
+    /// Answers all long polls with `STOPPING`, which leaves their calls in the queue.
+    pub(crate) fn stop(&self) {
+        self.stopping.cancel();
+        let calls = self.outages.unreported();
+        if calls > 0 {
+            tracing::warn!(calls, "stopping before all ungated calls were reported");
+        }
+    }
+
+    /// The cap and the period of a limit, if this node's replica has it and they are the same for all calls.
+    pub(crate) fn terms_of(&self, target: &str, limit: &str) -> Option<(u64, Duration)> {
+        let target = TargetName::new(target).ok()?;
+        let group = self.shards.replica(self.shards.shard_of(&target))?;
+        let (cap, per) = group.peek(|state| {
+            let policy = state.policy(&target)?;
+            let plain = policy.limits.iter().find(|it| it.name.as_str() == limit);
+            plain.map(|it| (it.cap, it.per)).or_else(|| {
+                let mut scoped = policy.scoped_limits.iter();
+                let it = scoped.find(|it| it.name.as_str() == limit)?;
+                let is_uniform =
+                    it.each.is_none() || (it.caps.is_empty() && policy.tiers.is_empty());
+                Some((it.cap, it.per.filter(|_| is_uniform)?))
+            })
+        })?;
+        Some((cap, Duration::from_micros(per)))
+    }
+
+    /// For a request that this node has decided within `within`, as the branch if the cluster spans regions.
+    fn context(&self, caller: &Caller, within: Duration) -> Context {
+        Context {
+            caller: caller.clone(),
+            routing: Routing::Forward,
+            region: self.handler.branches().region(),
+            deadline: Some(Instant::now() + within),
+        }
+    }
+
+    /// The time since 1970.
+    fn wall(&self) -> Duration {
+        (self.shards.groups().host().wall)()
+    }
+
+    fn draw(&self) -> u64 {
+        self.shards.groups().host().random.draw()
+    }
+
+    /// A random part of a time.
+    fn part_of(&self, time: Duration) -> Duration {
+        time.mul_f64(self.shards.groups().host().random.draw())
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        tokio::spawn(self.cut.clone().run_until_cancelled_owned(task));
+    }
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,106 @@
+//! The answer to a call during an outage.
+
+use super::{lock, subject};
+use crate::config::OutageMode;
+use crate::delegate::admit::{Admission, Admitting, Permit, no_decision};
+use crate::delegate::micros;
+use crate::delegate::seal::{Grant, Ungated};
+use crate::limits::HELD_RETRY;
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+use weir_client::spent::Hold;
+use weir_proto::error::WireError;
+use weir_proto::v1;
+
+impl Admitting<'_> {
+    /// Decides without the shard. `None` if the call is to wait for it.
+    pub(in crate::delegate) fn decide_by_mode(&mut self) -> Result<Option<Admission>, WireError> {
+        let ask = v1::AdmitRequest {
+            ask: 1,
+            ..self.terms.clone()
+        };
+        self.delegate.handler.vet_ask(self.caller, ask.into())?;
+        if self.fails_over {
+            return Err(no_decision());
+        }
+        let now = Instant::now();
+        let waits = now
+            < self
+                .deadline_at
+                .map_or(self.wait_until, |it| it.min(self.wait_until));
+        let hold = lock(&self.delegate.outages.spent).hold(subject(&self.terms), None, now);
+        match (hold, self.delegate.config.outage) {
+            (Some(hold), _) => Ok(self.held(&hold, now, waits)),
+            (None, OutageMode::Open) => Ok(Some(Admission::Granted(self.let_through()))),
+            (None, OutageMode::Closed) if waits => Ok(None),
+            (None, OutageMode::Closed) => Err(no_decision()),
+        }
+    }
+
+    /// The answer that the cluster would give to a call that is known not to fit yet.
+    fn held(&self, hold: &Hold, now: Instant, waits: bool) -> Option<Admission> {
+        let (limit, wait) = (hold.limit.to_string(), hold.until - now);
+        let message = format!("the cluster does not answer, but limit {limit:?} was used up");
+        let mut rejected = v1::Rejected {
+            limit,
+            message,
+            earliest_in_us: micros(wait),
+            ..v1::Rejected::default()
+        };
+        if hold.rejects {
+            rejected.set_reason(v1::RejectReason::QueueFull);
+            rejected.set_cause(v1::QueueFullCause::QueueMax);
+            return Some(Admission::Rejected(rejected));
+        }
+        if self.deadline_at.is_some_and(|at| at < hold.until) {
+            rejected.set_reason(v1::RejectReason::Deadline);
+            return Some(Admission::Rejected(rejected));
+        }
+        let deferred = v1::Deferred {
+            retry_in_us: micros(wait.min(HELD_RETRY)),
+            earliest_in_us: rejected.earliest_in_us,
+            limit: rejected.limit,
+            ..v1::Deferred::default()
+        };
+        (!waits).then(|| Admission::Deferred(deferred, self.ticket()))
+    }
+
+    fn let_through(&self) -> Permit {
+        let terms = self.terms.clone();
+        // Nothing has been learned here, so a call that is never released counts for its upper bound.
+        let charged = BTreeMap::from_iter(terms.cost.into_iter().chain(terms.cost_max));
+        let call = v1::UngatedCall {
+            target: terms.target.clone(),
+            tenant: terms.tenant,
+            priority: terms.priority,
+            admission_id: terms.admission_id,
+            attempt: terms.attempt,
+            actual: charged.clone(),
+            age_us: 0,
+            labels: terms.labels,
+        };
+        let ungated = Ungated {
+            call,
+            owner: self.caller.owner().to_string(),
+            at_us: micros(self.delegate.wall()),
+        };
+        self.delegate.metrics.ungated.inc();
+        self.delegate
+            .report_later(self.watch, self.caller, ungated.clone());
+        let grant = Grant {
+            target: terms.target,
+            ungated: Some(Box::new(ungated)),
+            ..Grant::default()
+        };
+        Permit {
+            grant: self.delegate.seal.write(&grant),
+            at: Instant::now(),
+            send_within: self.send_within,
+            admitted: v1::Admitted {
+                charged,
+                ..v1::Admitted::default()
+            },
+            is_ungated: true,
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! What follows an admission: releases, extensions, cancels and reports.
+
+use super::identity::{Identity, Naming, attempt_of};
+use super::outage::is_silence;
+use super::seal::{Grant, Ticket};
+use super::{Delegate, micros};
+use crate::access::Caller;
+use crate::limits::{ASK_PAUSE_MAX, SETTLE_LATER_FOR, SETTLE_WITHIN};
+use crate::request::Context;
+use crate::request::error::malformed;
+use futures::future::try_join_all;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use weir_admission::{CancelOutcome, ExtendOutcome, ReportOutcome};
+use weir_proto::call::{Cancel, Ending, Extend, Receipt, Release, UngatedCall};
+use weir_proto::error::{Reason, Retry, WireError};
+use weir_proto::limits::REPORT_CALLS_MAX;
+
+impl Grant {
+    /// How late the call was sent, given the caller's part of that. One that does not say has used all that it was given.
+    fn sent_late_us(&self, of_caller: Option<Duration>) -> u64 {
+        let of_caller = of_caller.map_or(self.send_within_us, micros);
+        // Both parts were rounded down.
+        self.late_us.saturating_add(of_caller).saturating_add(2)
+    }
+}
+
+impl Delegate {
+    /// Ends a grant. The target, the grant and the lateness of `release` are filled in here. Without an outcome or a response,
+    /// the call counts as served.
+    pub(crate) async fn release(
+        self: &Arc<Self>,
+        caller: &Caller,
+        grant: &str,
+        mut release: Release,
+        sent_late: Option<Duration>,
+    ) -> Result<Receipt, WireError> {
+        let grant: Grant = self.seal.read(grant)?;
+        if release.response.is_none() {
+            release.outcome.get_or_insert(Ending::Ok);
+        }
+        release.sent_late_us = grant.sent_late_us(sent_late);
+        (release.target, release.grant) = (grant.target, grant.id.map(Into::into));
+        if let Some(ungated) = grant.ungated {
+            return self.release_ungated(caller, *ungated, release);
+        }
+        let context = self.context(caller, SETTLE_WITHIN);
+        self.handler.release_with_price(&context, release).await
+    }
+
+    /// Keeps a grant alive.
+    pub(crate) async fn extend(
+        &self,
+        caller: &Caller,
+        grant: &str,
+        sent_late: Option<Duration>,
+    ) -> Result<ExtendOutcome, WireError> {
+        let grant: Grant = self.seal.read(grant)?;
+        if let Some(ungated) = grant.ungated {
+            ungated.check_owner(caller)?;
+            // It holds nothing that could expire.
+            return Ok(ExtendOutcome::Unknown);
+        }
+        let mut extend = Extend::default();
+        extend.sent_late_us = grant.sent_late_us(sent_late);
+        (extend.target, extend.grant) = (grant.target, grant.id.map(Into::into));
+        let context = self.context(caller, SETTLE_WITHIN);
+        self.handler.extend(&context, extend).await
+    }
+
+    /// Gives up the place or the unused grant of the call that `naming` names. With a ticket, `names` may be `None`; they are its
+    /// target and tenant.
+    pub(crate) async fn cancel(
+        &self,
+        caller: &Caller,
+        names: Option<(String, String)>,
+        naming: Naming,
+    ) -> Result<CancelOutcome, WireError> {
+        let ticket = naming.ticket.as_deref();
+        let ticket: Option<Ticket> = ticket.map(|it| self.seal.read(it)).transpose()?;
+        let unnamed = || malformed("ticket", "is required, or else target and id".into());
+        let of_ticket = ticket
+            .as_ref()
+            .map(|it| (it.target.clone(), it.tenant.clone()));
+        let (target, tenant) = names.or(of_ticket).ok_or_else(unnamed)?;
+        let identity = Identity::named((&target, &tenant), naming, ticket, self.wall())?;
+        let mut identity = identity.ok_or_else(unnamed)?;
+        let mut cancel = Cancel::default();
+        (cancel.target, cancel.tenant) = (target, tenant);
+        (cancel.admission_id, cancel.attempt) = (identity.id.clone(), identity.attempt);
+        let context = self.context(caller, SETTLE_WITHIN);
+        loop {
+            cancel.ask = identity.next_ask();
+            let outcome = self.handler.cancel(&context, cancel.clone()).await?;
+            if outcome != CancelOutcome::Stale || !identity.leap(self.wall()) {
+                return Ok(outcome);
+            }
+        }
+    }
+
+    /// Charges calls that were sent without a grant, each with the name of its run. Their attempts are filled in here. Returns
+    /// an outcome for each, or `None` for one that can no longer be charged. After an error, some may have been charged.
+    pub(crate) async fn report(
+        &self,
+        caller: &Caller,
+        calls: Vec<(UngatedCall, Option<String>)>,
+    ) -> Result<Vec<Option<ReportOutcome>>, WireError> {
+        let count = calls.len();
+        if !(1..=REPORT_CALLS_MAX).contains(&count) {
+            let rule = format!("must have 1 to {REPORT_CALLS_MAX} calls, has {count}");
+            return Err(malformed("calls", rule));
+        }
+        let mut by_target = BTreeMap::<String, (Vec<usize>, Vec<UngatedCall>)>::new();
+        for (position, (mut call, run)) in calls.into_iter().enumerate() {
+            let names = [&*call.target, &*call.tenant, &*call.admission_id];
+            call.attempt = attempt_of(names, run.as_deref(), self.wall());
+            self.handler
+                .vet_report(caller, &call)
+                .map_err(|it| within(position, it))?;
+            let (positions, calls) = by_target.entry(call.target.clone()).or_default();
+            positions.push(position);
+            calls.push(call);
+        }
+        let context = &self.context(caller, SETTLE_WITHIN);
+        let reports = by_target
+            .into_values()
+            .map(|(positions, calls)| async move {
+                let outcomes = self.handler.report(context, calls).await?;
+                Ok::<_, WireError>(positions.into_iter().zip(outcomes))
+            });
+        let in_order = BTreeMap::from_iter(try_join_all(reports).await?.into_iter().flatten());
+        Ok(in_order.into_values().collect())
+    }
+
+    /// Cancels in the background.
+    pub(super) fn cancel_later(self: &Arc<Self>, caller: &Caller, cancel: Cancel) {
+        self.later(caller, move |delegate, context| {
+            let cancel = cancel.clone();
+            async move { delegate.handler.cancel(&context, cancel).await.map(drop) }
+        });
+    }
+
+    /// Repeats an idempotent request in the background, until it is answered or [`SETTLE_LATER_FOR`] is over.
+    pub(crate) fn later<F: Future<Output = Result<(), WireError>> + Send>(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: impl Fn(Arc<Delegate>, Context) -> F + Send + 'static,
+    ) {
+        let Ok(room) = self.later.clone().try_acquire_owned() else {
+            tracing::warn!("too many releases and cancels are under way; one is dropped");
+            return;
+        };
+        let (delegate, caller) = (self.clone(), caller.clone());
+        let until = Instant::now() + SETTLE_LATER_FOR;
+        self.spawn(async move {
+            let _room = room;
+            loop {
+                let context = delegate.context(&caller, SETTLE_WITHIN);
+                let Err(error) = request(delegate.clone(), context).await else {
+                    return;
+                };
+                if !may_succeed_later(&error) || Instant::now() >= until {
+                    tracing::debug!(%error, "a release or cancel in the background has failed");
+                    return;
+                }
+                sleep(ASK_PAUSE_MAX + delegate.part_of(ASK_PAUSE_MAX)).await;
+            }
+        });
+    }
+}
+
+/// True if the same request may succeed when it is repeated.
+pub(super) fn may_succeed_later(error: &WireError) -> bool {
+    is_silence(error) || error.reason.retry() != Retry::Never
+}
+
+/// The error of one call of a report.
+fn within(position: usize, mut error: WireError) -> WireError {
+    if error.reason == Reason::Malformed {
+        error.message = format!("calls[{position}]: {}", error.message);
+    }
+    for violation in &mut error.violations {
+        violation.field = format!("calls[{position}].{}", violation.field);
+    }
+    error
+}

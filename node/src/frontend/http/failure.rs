@@ -1,0 +1,219 @@
+//! Answers that are no success, as `application/problem+json`.
+
+use super::{Response, json};
+use crate::limits::RETRY_HINT_MAX;
+use crate::telemetry::metrics::Metrics;
+use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use weir_json::{Details, FieldError, Millis, Problem, Unreadable, nearest};
+use weir_proto::error::{Reason, WireError};
+
+const QUOTA_EXCEEDED: &str = "https://iana.org/assignments/http-problem-types#quota-exceeded";
+const REDUCED_CAPACITY: &str =
+    "https://iana.org/assignments/http-problem-types#temporary-reduced-capacity";
+/// Bytes of a path that an answer repeats.
+const QUOTED_BYTES_MAX: usize = 128;
+
+/// Words of the gRPC API in the errors of the checks that both share, and what they are called here.
+const RENAMED: [(&str, &str); 7] = [
+    ("admission_id", "id"),
+    ("deadline_us", "deadline_ms"),
+    ("retry_after_us", "retry_after_ms"),
+    ("sent_late_us", "sent_late_ms"),
+    ("age_us", "age_ms"),
+    ("CALL_OUTCOME_THROTTLED", "\"throttled\""),
+    ("admission id", "id"),
+];
+
+/// A problem, with the headers that go with it.
+#[derive(Debug)]
+pub(crate) struct Failure(Box<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    status: StatusCode,
+    problem: Problem,
+    headers: HeaderMap,
+    /// False if it is counted where it arose, or is a decision.
+    is_uncounted: bool,
+}
+
+impl Failure {
+    /// A refusal by this frontend itself.
+    pub(crate) fn new(
+        status: StatusCode,
+        reason: &'static str,
+        detail: impl Into<String>,
+    ) -> Failure {
+        let kind = match (status, reason) {
+            (StatusCode::TOO_MANY_REQUESTS, _) => QUOTA_EXCEEDED,
+            (_, "OVERLOADED") => REDUCED_CAPACITY,
+            _ => "about:blank",
+        };
+        let problem = Problem {
+            kind,
+            title: status.canonical_reason().unwrap_or_default(),
+            status: status.as_u16(),
+            reason,
+            detail: detail.into(),
+            details: Details::default(),
+        };
+        Failure(Box::new(Inner {
+            status,
+            problem,
+            headers: HeaderMap::new(),
+            is_uncounted: true,
+        }))
+    }
+
+    /// One invalid field. `rule` continues a sentence that begins with its name.
+    pub(crate) fn malformed(field: &str, rule: &str) -> Failure {
+        let detail = format!("{field} {rule}");
+        let mut failure = Failure::new(StatusCode::BAD_REQUEST, "MALFORMED", detail);
+        failure.details().errors.push(FieldError {
+            field: field.into(),
+            detail: rule.into(),
+        });
+        failure
+    }
+
+    /// A path that is none of the `known` ones.
+    pub(super) fn path_unknown<'a>(
+        path: &str,
+        known: impl IntoIterator<Item = &'a str>,
+    ) -> Failure {
+        let path = &path[..path.floor_char_boundary(QUOTED_BYTES_MAX)];
+        let mut known = Vec::from_iter(known);
+        // All paths begin alike, which would make any two of them look similar.
+        let last = |path: &'_ str| {
+            path.trim_end_matches('/')
+                .rsplit('/')
+                .next()
+                .map(str::to_owned)
+        };
+        known.retain(|it| {
+            last(it).is_some_and(|it| nearest(&last(path).unwrap_or_default(), [&*it]).is_some())
+        });
+        let remedy = match known.first() {
+            Some(near) => format!("did you mean {near}?"),
+            None => "/openapi.json lists all".into(),
+        };
+        let detail = format!("this node has no path {path:?}; {remedy}");
+        Failure::new(StatusCode::NOT_FOUND, "PATH_UNKNOWN", detail)
+    }
+
+    /// A method that is not among the `allowed` ones, which have commas between them.
+    pub(super) fn method_unknown(method: &Method, allowed: &str) -> Failure {
+        let detail = format!("this path takes {allowed}, and not {method}");
+        Failure::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_UNKNOWN", detail)
+            .header(ALLOW, allowed)
+    }
+
+    pub(super) fn details(&mut self) -> &mut Details {
+        &mut self.0.problem.details
+    }
+
+    /// Adds a header, unless its value cannot be one.
+    pub(super) fn header(mut self, name: HeaderName, value: &str) -> Failure {
+        if let Ok(value) = HeaderValue::from_str(value) {
+            self.0.headers.insert(name, value);
+        }
+        self
+    }
+
+    /// Says when to ask again, in the body and in both headers.
+    pub(super) fn retry_in(mut self, wait: Millis) -> Failure {
+        self.details().retry_in_ms = Some(wait);
+        let millis = wait.micros().div_ceil(1000);
+        self.header(RETRY_AFTER, &millis.div_ceil(1000).max(1).to_string())
+            .header(
+                HeaderName::from_static("retry-after-ms"),
+                &millis.to_string(),
+            )
+    }
+
+    /// Marks it as one that the metrics have already.
+    pub(super) fn counted(mut self) -> Failure {
+        self.0.is_uncounted = false;
+        self
+    }
+
+    /// The answer.
+    pub(crate) fn respond(self, metrics: &Metrics) -> Response {
+        let Inner {
+            status,
+            problem,
+            headers,
+            is_uncounted,
+        } = *self.0;
+        if is_uncounted {
+            metrics.refused(problem.reason);
+        }
+        let mut response = json(&problem);
+        *response.status_mut() = status;
+        let media_type = HeaderValue::from_static("application/problem+json");
+        response.headers_mut().insert(CONTENT_TYPE, media_type);
+        response.headers_mut().extend(headers);
+        response
+    }
+}
+
+impl From<Unreadable> for Failure {
+    fn from(error: Unreadable) -> Failure {
+        Failure::malformed(&error.field, &error.detail)
+    }
+}
+
+impl From<WireError> for Failure {
+    fn from(error: WireError) -> Failure {
+        let status = status_of(error.reason);
+        let is_refusal = error.unconfirmed_name().is_some();
+        let detail = if error.reason == Reason::Malformed {
+            renamed(&error.message)
+        } else {
+            error.message
+        };
+        let mut failure = Failure::new(status, error.reason.as_str(), detail).counted();
+        let errors = error.violations.iter().map(|it| FieldError {
+            field: renamed(&it.field),
+            detail: renamed(&it.description),
+        });
+        let details = failure.details();
+        details.errors = errors.collect();
+        (details.version, details.refusal) = (error.version, is_refusal.then_some(true));
+        match status {
+            StatusCode::UNAUTHORIZED => failure.header(WWW_AUTHENTICATE, "Bearer"),
+            StatusCode::SERVICE_UNAVAILABLE => {
+                failure.retry_in(Millis(error.retry_after.unwrap_or(RETRY_HINT_MAX)))
+            }
+            _ => failure,
+        }
+    }
+}
+
+pub(super) fn renamed(text: &str) -> String {
+    let rename = |text: String, (old, new): &(&str, &str)| text.replace(old, new);
+    RENAMED.iter().fold(text.to_owned(), rename)
+}
+
+fn status_of(reason: Reason) -> StatusCode {
+    match reason {
+        Reason::Malformed | Reason::PriorityUnknown | Reason::DimensionUnknown => {
+            StatusCode::BAD_REQUEST
+        }
+        Reason::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Reason::Forbidden | Reason::NotOwner => StatusCode::FORBIDDEN,
+        Reason::TargetUnknown => StatusCode::NOT_FOUND,
+        Reason::VersionConflict | Reason::Full | Reason::ChangeRefused | Reason::WrongCluster => {
+            StatusCode::CONFLICT
+        }
+        Reason::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+        Reason::RulesTooOld => StatusCode::NOT_IMPLEMENTED,
+        Reason::DeadlineExceeded
+        | Reason::NotLeader
+        | Reason::Stopping
+        | Reason::NoQuorum
+        | Reason::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
+        Reason::OutcomeUnknown => StatusCode::GATEWAY_TIMEOUT,
+    }
+}

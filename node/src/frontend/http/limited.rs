@@ -1,0 +1,115 @@
+//! The answers for a call that is deferred or rejected, with the IETF's fields for rate limits.
+
+use super::Failure;
+use super::failure::renamed;
+use crate::delegate::{Admission, Delegate, Permit};
+use crate::limits::RETRY_HINT_MAX;
+use http::{HeaderName, StatusCode};
+use std::fmt::Write;
+use weir_json::{Millis, OwnLimit};
+use weir_proto::v1::{self, QueueFullCause, RejectReason};
+
+/// The largest integer of a structured field (RFC 9651).
+const FIELD_INTEGER_MAX: u64 = 999_999_999_999_999;
+
+impl Admission {
+    /// The permit for a call to `target`, or the answer that says why it has none.
+    pub(crate) fn permit(self, delegate: &Delegate, target: &str) -> Result<Permit, Failure> {
+        let (failure, limit, own_limit) = match self {
+            Admission::Granted(permit) => return Ok(permit),
+            Admission::Deferred(it, ticket) => (deferral(&it, ticket), it.limit, it.own_limit),
+            Admission::Rejected(it) => (rejection(&it), it.limit, it.own_limit),
+        };
+        // Otherwise the SDKs of providers would sleep in the worker, if a proxy passes this on to them.
+        let mut failure = failure.header(HeaderName::from_static("x-should-retry"), "false");
+        failure.details().own_limit = own_limit.map(|it| OwnLimit {
+            each: it.each,
+            only: it.only,
+            dimension: it.dimension,
+            room_in_ms: it.room_in_us.map(Millis::from_micros),
+        });
+        if limit.is_empty() {
+            return Err(failure.counted());
+        }
+        let name = quoted(&limit);
+        if let Some(earliest_in) = failure.details().earliest_in_ms {
+            let seconds = earliest_in.micros().div_ceil(1_000_000);
+            let state = format!("{name};r=0;t={seconds}");
+            failure = failure.header(HeaderName::from_static("ratelimit"), &state);
+        }
+        if let Some((cap, per)) = delegate.terms_of(target, &limit) {
+            let mut policy = format!("{name};q={}", cap.min(FIELD_INTEGER_MAX));
+            // The field has whole seconds only.
+            if per.subsec_nanos() == 0 {
+                let _never = write!(policy, ";w={}", per.as_secs());
+            }
+            failure = failure.header(HeaderName::from_static("ratelimit-policy"), &policy);
+        }
+        let details = failure.details();
+        (details.violated_policies, details.limit) = (vec![limit.clone()], Some(limit));
+        Err(failure.counted())
+    }
+}
+
+fn deferral(deferred: &v1::Deferred, ticket: String) -> Failure {
+    let cause = match &*deferred.limit {
+        "" => "the target is on hold".into(),
+        limit => format!("limit {limit:?} has no room for the call now"),
+    };
+    let detail = format!("{cause}; it keeps its place in the queue");
+    let mut failure = Failure::new(StatusCode::TOO_MANY_REQUESTS, "DEFERRED", detail);
+    let details = failure.details();
+    details.earliest_in_ms = Some(Millis::from_micros(deferred.earliest_in_us));
+    (details.place, details.ticket) = (Some(deferred.place), Some(ticket));
+    failure.retry_in(Millis::from_micros(deferred.retry_in_us))
+}
+
+fn rejection(rejected: &v1::Rejected) -> Failure {
+    let new = |status, reason| Failure::new(status, reason, renamed(&rejected.message));
+    let reason = match rejected.reason() {
+        RejectReason::QueueFull | RejectReason::Unspecified => "QUEUE_FULL",
+        RejectReason::TenantQueueFull => "TENANT_QUEUE_FULL",
+        RejectReason::Deadline => "DEADLINE",
+        RejectReason::IdConflict => return new(StatusCode::CONFLICT, "ID_CONFLICT"),
+        RejectReason::Stale => {
+            let detail = "this attempt has ended, or a newer request has taken over; \
+                          to send the call again, use a new id or attempt";
+            return Failure::new(StatusCode::CONFLICT, "STALE", detail);
+        }
+        RejectReason::NeverFits => {
+            let mut failure = new(StatusCode::UNPROCESSABLE_ENTITY, "NEVER_FITS");
+            let details = failure.details();
+            (details.cap, details.cost) = (Some(rejected.cap), Some(rejected.cost));
+            return failure;
+        }
+    };
+    let mut failure = new(StatusCode::TOO_MANY_REQUESTS, reason);
+    let earliest_in =
+        (rejected.earliest_in_us > 0).then(|| Millis::from_micros(rejected.earliest_in_us));
+    failure.details().earliest_in_ms = earliest_in;
+    failure.details().cause = match rejected.cause() {
+        QueueFullCause::Unspecified => None,
+        QueueFullCause::QueueMax => Some("queue_max"),
+        QueueFullCause::Shed => Some("shed"),
+        QueueFullCause::AccountsFull => Some("accounts_full"),
+        QueueFullCause::ModelsFull => Some("models_full"),
+    };
+    failure.retry_in(earliest_in.unwrap_or(Millis(RETRY_HINT_MAX)))
+}
+
+/// A name as a string of a structured field. Those are ASCII, so other bytes are percent-encoded.
+fn quoted(name: &str) -> String {
+    let encoded = name.bytes().map(|byte| match byte {
+        b'"' | b'\\' | b'%' | ..b' ' | 0x7f.. => format!("%{byte:02x}"),
+        _ => char::from(byte).into(),
+    });
+    format!("\"{}\"", String::from_iter(encoded))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_name_cannot_leave_its_string() {
+        assert_eq!(super::quoted("a\";r=9, é\\"), r#""a%22;r=9, %c3%a9%5c""#);
+    }
+}

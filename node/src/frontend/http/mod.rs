@@ -1,0 +1,107 @@
+//! The frontend for JSON over HTTP, on the client port. `docs/reference/http.md` is its contract.
+//!
+//! Each request first passes the checks against `browsers`. Its route then identifies the caller, reads the `body`, and calls
+//! the [`Delegate`] or the operators' methods. Whatever does not succeed becomes a [`Failure`], which is written as a problem.
+//!
+//! The few routes are matched by hand. A long poll is one future for as long as it waits, and a router's layers would make it
+//! several times as large.
+
+mod body;
+mod browsers;
+mod failure;
+mod limited;
+mod workers;
+
+pub(crate) use self::failure::Failure;
+
+use crate::access::Caller;
+use crate::access::grpc::credential_of;
+use crate::config::HttpConfig;
+use crate::delegate::Delegate;
+use crate::net::listen::{BusyGuard, ConnectionHandle};
+use crate::request::Handler;
+use crate::request::shards::Shards;
+use crate::telemetry::metrics::Metrics;
+use bytes::Bytes;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use http::{HeaderValue, Method};
+use http_body_util::Full;
+use serde::Serialize;
+use std::sync::Arc;
+
+/// A request, with the extensions that the port gives it.
+pub(crate) type Request = http::Request<tonic::body::Body>;
+/// An answer, which is always complete.
+pub(crate) type Response = http::Response<Full<Bytes>>;
+
+/// Serves everything on the client port that is not gRPC.
+pub(crate) struct Api {
+    pub(crate) delegate: Arc<Delegate>,
+    pub(crate) handler: Arc<Handler>,
+    pub(crate) shards: Shards,
+    pub(crate) config: HttpConfig,
+    pub(crate) metrics: Metrics,
+}
+
+/// An authenticated worker. Its connection is not evicted while this exists.
+struct Worker {
+    caller: Caller,
+    _busy: Option<BusyGuard>,
+}
+
+impl Api {
+    /// Answers a request. Dropping the future tells a long poll that its caller has hung up.
+    pub(crate) async fn serve(self: Arc<Self>, request: Box<Request>) -> Response {
+        let served = self.route(request).await;
+        served.unwrap_or_else(|failure| failure.respond(&self.metrics))
+    }
+
+    async fn route(&self, request: Box<Request>) -> Result<Response, Failure> {
+        self.check_host(&request)?;
+        browsers::check_origin(&request)?;
+        // All but the first are boxed, so that a long poll does not carry their futures.
+        match request.uri().path() {
+            "/v1/admit" => self.admit(request).await,
+            "/v1/release" => Box::pin(self.release(request)).await,
+            "/v1/extend" => Box::pin(self.extend(request)).await,
+            "/v1/cancel" => Box::pin(self.cancel(request)).await,
+            "/v1/report" => Box::pin(self.report(request)).await,
+            path => Err(Failure::path_unknown(path, workers::PATHS)),
+        }
+    }
+
+    /// Identifies the sender of a request as a worker.
+    fn worker(&self, request: &Request) -> impl Future<Output = Result<Worker, Failure>> + use<'_> {
+        let credential = credential_of(request, self.shards.identity().node);
+        let connection = request.extensions().get::<ConnectionHandle>().cloned();
+        async move {
+            let caller = Box::pin(self.handler.authenticate(credential, None)).await?;
+            let _busy = connection.map(|connection| {
+                connection.note_call();
+                connection.busy()
+            });
+            Ok(Worker { caller, _busy })
+        }
+    }
+}
+
+/// Refuses a request that has another method.
+fn require(method: &Method, request: &Request) -> Result<(), Failure> {
+    if request.method() == method {
+        return Ok(());
+    }
+    Err(Failure::method_unknown(request.method(), method.as_str()))
+}
+
+/// A 200 with this message.
+fn json(message: &impl Serialize) -> Response {
+    // Messages have text keys only, so this cannot fail.
+    let mut body = serde_json::to_vec(message).unwrap_or_default();
+    body.push(b'\n');
+    let mut response = Response::new(Full::new(body.into()));
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
+}

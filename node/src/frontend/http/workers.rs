@@ -1,0 +1,225 @@
+//! The routes for workers: admit, release, extend, cancel and report.
+
+use super::{Api, Failure, Request, Response, Worker, body, json, require};
+use crate::delegate::{Call, DEFAULT_TENANT, Naming};
+use crate::limits::{BODY_BYTES_MAX, REPORT_BODY_BYTES_MAX, SEND_WITHIN_DEFAULT};
+use crate::telemetry::spans;
+use crate::telemetry::traceparent::TraceParent;
+use http::Method;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+use tracing::{Instrument, Span};
+use weir_admission::{CancelOutcome, ExtendOutcome, ReleaseOutcome, ReportOutcome, Verdict};
+use weir_json::answers::{self, CancelStatus, ExtendStatus, ReleaseStatus, ReportStatus};
+use weir_json::{Map, Millis, Units, requests};
+use weir_proto::call::{Ending, ProviderResponse, Receipt, Release, UngatedCall};
+use weir_proto::money;
+
+/// The paths of these routes.
+pub(super) const PATHS: [&str; 5] = [
+    "/v1/admit",
+    "/v1/release",
+    "/v1/extend",
+    "/v1/cancel",
+    "/v1/report",
+];
+
+impl Api {
+    /// Identifies the caller, and only then reads its message. Nothing of the request outlives this.
+    async fn open<T: DeserializeOwned>(
+        &self,
+        rpc: &'static str,
+        request: Box<Request>,
+        bytes_max: usize,
+    ) -> Result<(Worker, Span, T), Failure> {
+        require(&Method::POST, &request)?;
+        if request.uri().query().is_some_and(|it| !it.is_empty()) {
+            return Err(Failure::malformed(
+                "query",
+                "must be empty; send the fields as JSON in the body",
+            ));
+        }
+        let span = spans::call(rpc, TraceParent::in_headers(request.headers()));
+        let worker = self.worker(&request).await?;
+        let message = weir_json::parse(&body::read(*request, bytes_max).await?)?;
+        Ok((worker, span, message))
+    }
+
+    pub(super) async fn admit(&self, request: Box<Request>) -> Result<Response, Failure> {
+        let arrived = Instant::now();
+        let (worker, span, message) = Box::pin(self.open("admit", request, BODY_BYTES_MAX)).await?;
+        let call = call_of(message);
+        let target = call.target.clone();
+        let admission = self.delegate.admit(&worker.caller, call).instrument(span);
+        let permit = admission.await?.permit(&self.delegate, &target)?;
+        let admitted = permit.admitted;
+        Ok(json(&answers::Admitted {
+            grant: permit.grant,
+            send_within_ms: Millis(permit.send_within),
+            waited_ms: Millis(permit.at - arrived),
+            charged: admitted.charged,
+            extend_every_ms: unless_zero(admitted.extend_every_us),
+            confirm_after_ms: unless_zero(admitted.confirm_after_us),
+            would_hold: Some(admitted.would_hold).filter(|it| !it.is_empty()),
+            ungated: permit.is_ungated.then_some(true),
+        }))
+    }
+
+    pub(super) async fn release(&self, request: Box<Request>) -> Result<Response, Failure> {
+        let opened = self.open::<requests::Release>("release", request, BODY_BYTES_MAX);
+        let (worker, span, message) = opened.await?;
+        let mut release = Release::default();
+        release.actual = numbers(message.actual);
+        release.outcome = message.outcome.map(|outcome| match outcome {
+            requests::Outcome::Ok => Ending::Ok,
+            requests::Outcome::Failed => Ending::Failed,
+            requests::Outcome::Throttled => Ending::Throttled,
+            requests::Outcome::NotSent => Ending::NotSent,
+        });
+        release.retry_after_us = message.retry_after_ms.map_or(0, Millis::micros);
+        release.throttled_dimension = message.throttled_dimension.unwrap_or_default();
+        release.response = message.response.map(response_of);
+        let sent_late = message.sent_late_ms.map(|it| it.0);
+        let released = (self.delegate).release(&worker.caller, &message.grant, release, sent_late);
+        Ok(json(&released_of(released.instrument(span).await?)))
+    }
+
+    pub(super) async fn extend(&self, request: Box<Request>) -> Result<Response, Failure> {
+        let opened = self.open::<requests::Extend>("extend", request, BODY_BYTES_MAX);
+        let (worker, span, message) = opened.await?;
+        let sent_late = message.sent_late_ms.map(|it| it.0);
+        let extended = self
+            .delegate
+            .extend(&worker.caller, &message.grant, sent_late);
+        let (status, expires_in) = match extended.instrument(span).await? {
+            ExtendOutcome::Extended { expires_in } => (ExtendStatus::Extended, expires_in),
+            ExtendOutcome::Ended => (ExtendStatus::Ended, 0),
+            ExtendOutcome::Unknown => (ExtendStatus::Unknown, 0),
+        };
+        Ok(json(&answers::Extended {
+            status,
+            expires_in_ms: Millis::from_micros(expires_in),
+        }))
+    }
+
+    pub(super) async fn cancel(&self, request: Box<Request>) -> Result<Response, Failure> {
+        let opened = self.open::<requests::Cancel>("cancel", request, BODY_BYTES_MAX);
+        let (worker, span, message) = opened.await?;
+        let names = match (message.target, message.tenant) {
+            (None, Some(_)) => return Err(Failure::malformed("target", "is required with tenant")),
+            (target, tenant) => target.map(|target| (target, tenant_of(tenant))),
+        };
+        let naming = Naming {
+            id: message.id,
+            attempt: message.attempt,
+            ticket: message.ticket,
+            is_first: false,
+        };
+        let cancelled = self.delegate.cancel(&worker.caller, names, naming);
+        let status = match cancelled.instrument(span).await? {
+            CancelOutcome::PlaceDropped => CancelStatus::PlaceDropped,
+            CancelOutcome::GrantRefunded => CancelStatus::GrantRefunded,
+            CancelOutcome::Nothing => CancelStatus::Nothing,
+            CancelOutcome::Stale => CancelStatus::Stale,
+        };
+        Ok(json(&answers::Cancelled { status }))
+    }
+
+    pub(super) async fn report(&self, request: Box<Request>) -> Result<Response, Failure> {
+        let opened = self.open::<requests::Report>("report", request, REPORT_BODY_BYTES_MAX);
+        let (worker, span, message) = opened.await?;
+        let calls = message.calls.into_iter().map(|it| {
+            let mut call = UngatedCall::default();
+            (call.target, call.tenant) = (it.target, tenant_of(it.tenant));
+            call.priority = it.priority.unwrap_or_default();
+            (call.admission_id, call.actual) = (it.id, it.actual.numbers());
+            call.age_us = it.age_ms.map_or(0, Millis::micros);
+            call.labels = it.labels.unwrap_or_default().0;
+            (call, it.attempt)
+        });
+        let reported = self.delegate.report(&worker.caller, calls.collect());
+        let outcomes = reported.instrument(span).await?.into_iter();
+        let statuses = outcomes.map(|outcome| match outcome {
+            Some(ReportOutcome::Charged) => ReportStatus::Charged,
+            Some(ReportOutcome::Settled) => ReportStatus::Settled,
+            Some(ReportOutcome::Already) => ReportStatus::Already,
+            None => ReportStatus::Dropped,
+        });
+        let statuses = statuses.collect();
+        Ok(json(&answers::Reported { statuses }))
+    }
+}
+
+fn call_of(message: requests::Admit) -> Call {
+    Call {
+        target: message.target,
+        tenant: tenant_of(message.tenant),
+        priority: message.priority.unwrap_or_default(),
+        cost: message.cost.numbers(),
+        cost_max: numbers(message.cost_max),
+        labels: message.labels.unwrap_or_default().0,
+        naming: Naming {
+            id: message.id,
+            attempt: message.attempt,
+            ticket: message.ticket,
+            is_first: message.first.unwrap_or_default(),
+        },
+        wait: message.wait_ms.unwrap_or_default().0,
+        deadline: message.deadline_ms.map(|it| it.0),
+        send_within: message
+            .send_within_ms
+            .map_or(SEND_WITHIN_DEFAULT, |it| it.0),
+        fails_over: message.failover.unwrap_or_default(),
+    }
+}
+
+fn response_of(message: requests::ProviderResponse) -> Box<ProviderResponse> {
+    let mut response = Box::<ProviderResponse>::default();
+    let status = message
+        .status
+        .map(|Units(it)| u32::try_from(it).unwrap_or(u32::MAX));
+    response.status = status.unwrap_or(0);
+    response.headers_after_us = message.headers_after_ms.map_or(0, Millis::micros);
+    let headers = message.headers.unwrap_or_default().0.into_iter();
+    response.headers = headers.map(|(name, value)| (name, value.0)).collect();
+    response.error = message.error.unwrap_or_default().0;
+    response.usage = message.usage.unwrap_or_default().0;
+    response.partial = message.partial.unwrap_or_default();
+    response
+}
+
+fn released_of(receipt: Receipt) -> answers::Released {
+    let dollars = |pico: u64| RawValue::from_string(money::decimal(pico.into(), money::PICO)).ok();
+    answers::Released {
+        status: match receipt.outcome {
+            ReleaseOutcome::Applied => ReleaseStatus::Applied,
+            ReleaseOutcome::Already => ReleaseStatus::Already,
+            ReleaseOutcome::Expired => ReleaseStatus::Expired,
+            ReleaseOutcome::Unknown => ReleaseStatus::Unknown,
+        },
+        verdict: receipt.meaning.map(|it| match it.verdict {
+            Verdict::Ok => answers::Verdict::Ok,
+            Verdict::Failed => answers::Verdict::Failed,
+            Verdict::Throttled => answers::Verdict::Throttled,
+            Verdict::Overloaded => answers::Verdict::Overloaded,
+            Verdict::Exhausted | Verdict::Unpaid => answers::Verdict::Exhausted,
+            Verdict::TooLarge => answers::Verdict::TooLarge,
+        }),
+        retry_in_ms: receipt.meaning.and_then(|it| unless_zero(it.retry_in)),
+        price_usd: receipt.price.and_then(dollars),
+    }
+}
+
+fn tenant_of(named: Option<String>) -> String {
+    named.unwrap_or_else(|| DEFAULT_TENANT.into())
+}
+
+fn numbers(units: Option<Map<Units>>) -> BTreeMap<String, u64> {
+    units.unwrap_or_default().numbers()
+}
+
+fn unless_zero(micros: u64) -> Option<Millis> {
+    (micros > 0).then(|| Millis::from_micros(micros))
+}

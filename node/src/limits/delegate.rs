@@ -1,0 +1,57 @@
+//! Bounds of the HTTP API, and of a node that does a client's work for its callers.
+
+use super::{CLIENT_MESSAGE_BYTES_MAX, WAKES_MAX};
+use std::time::Duration;
+use weir_proto::limits::FRAME_BYTES_MAX;
+
+/// Bytes of the body of a worker's request: as many as over gRPC.
+pub const BODY_BYTES_MAX: usize = CLIENT_MESSAGE_BYTES_MAX;
+/// Bytes of the body of a report: a kilobyte for each call.
+pub const REPORT_BODY_BYTES_MAX: usize = FRAME_BYTES_MAX;
+/// How long a caller has to send a body. One that is slower would hold a connection and a buffer for nothing.
+pub const BODY_WITHIN: Duration = Duration::from_secs(5);
+
+/// Longest long poll. Proxies end idle requests after a minute or two, and a longer wait is just another request.
+pub const LONG_POLL_MAX: Duration = Duration::from_secs(120);
+/// Long polls on one node. They take about a gigabyte if each has its own connection.
+pub const LONG_POLLS_MAX: usize = 64 * 1024;
+/// When all long polls must ask again, each has this much of the time over which they are spread, so that a leader that has just
+/// been elected gets at most 10,000 of their asks a second.
+pub const WAKE_SPREAD_PER_POLL: Duration = Duration::from_micros(100);
+
+/// The time from a node's answer until the call is sent, unless the caller names one: enough for a script near the node.
+pub const SEND_WITHIN_DEFAULT: Duration = Duration::from_millis(50);
+/// The shortest such time that a caller may name: one tick of a timer.
+pub const SEND_WITHIN_MIN: Duration = Duration::from_millis(1);
+/// The longest: no reply window is longer.
+pub const SEND_WITHIN_MAX: Duration = Duration::from_secs(10);
+/// The part of a reply window that is for the node itself is at least this: a commit, and a late timer.
+pub const OWN_DELAY_MIN: Duration = Duration::from_millis(10);
+/// Grants in a row that may come too late before the caller is told that the cluster is overloaded.
+pub const LATE_GRANTS_MAX: u32 = 4;
+/// The first pause after a failed ask. It doubles, with jitter, up to [`ASK_PAUSE_MAX`].
+pub const ASK_PAUSE_MIN: Duration = Duration::from_millis(20);
+/// The longest such pause: a small part of an election.
+pub const ASK_PAUSE_MAX: Duration = Duration::from_millis(320);
+/// How long an ask waits for its decision, unless decisions take longer: then four times as long as they do.
+pub const ASK_WITHIN: Duration = Duration::from_secs(1);
+/// How long a caller that knows other nodes is held without a decision, likewise.
+pub const FAILOVER_AFTER: Duration = Duration::from_millis(500);
+/// How long a release, an extension, a cancel or a report waits for its answer: an election and a commit.
+pub const SETTLE_WITHIN: Duration = Duration::from_secs(3);
+/// How long one is repeated whose caller does not wait for it. The rules remember a released call for longer.
+pub const SETTLE_LATER_FOR: Duration = Duration::from_secs(10);
+/// How many of those are under way at once: one for each long poll that hangs up. Further ones are lost, and their places and
+/// grants expire.
+pub const SETTLE_LATER_MAX: usize = LONG_POLLS_MAX;
+
+/// Pause between two probes of a shard that does not answer.
+pub const PROBE_EVERY: Duration = Duration::from_millis(250);
+/// Longest `http.ungated_after_ms`, as for the clients.
+pub const UNGATED_AFTER_MAX: Duration = Duration::from_secs(3600);
+/// Ungated calls that wait to be reported, usually of half a kilobyte each. Further ones are only counted.
+pub const UNREPORTED_MAX: usize = 128 * 1024;
+/// When a call that a spent limit holds during an outage is to ask again, at the latest: the cluster may be back by then.
+pub const HELD_RETRY: Duration = Duration::from_secs(1);
+
+const _: () = assert!(LONG_POLLS_MAX <= WAKES_MAX);
