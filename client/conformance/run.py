@@ -69,7 +69,7 @@ async def report(run: Run, jobs: asyncio.Semaphore, starts: asyncio.Semaphore) -
             raise
     verdict = "FAILED" if not good else "caught" if run.fails_at else "ok"
     print(
-        f"{verdict:6} {time.monotonic() - begun:5.1f} s  {run.program.name:12} {run.scenario.name}  {problem}".strip()
+        f"{verdict:6} {time.monotonic() - begun:5.1f} s  {run.program.name:15} {run.scenario.name}  {problem}".strip()
     )
     if good:
         shutil.rmtree(directory)
@@ -83,12 +83,13 @@ async def report(run: Run, jobs: asyncio.Semaphore, starts: asyncio.Semaphore) -
 
 
 def flaw_runs(scenarios: list[Scenario]) -> list[Run]:
-    return [
-        Run(scenario, Program(step.catches, [*FAULTY, step.catches]), number)
-        for scenario in scenarios
-        for number, step in enumerate(scenario.steps, 1)
-        if step.catches
-    ]
+    """A run for each flaw, and runs without one, which show that the flaw alone makes the difference."""
+    runs = []
+    for scenario in scenarios:
+        flaws = {number: step.catches for number, step in enumerate(scenario.steps, 1) if step.catches}
+        runs += [Run(scenario, Program(flaw, [*FAULTY, flaw]), number) for number, flaw in flaws.items()]
+        runs += [Run(scenario, Program("no_flaw", [*FAULTY, "none"]))] if flaws else []
+    return runs
 
 
 async def main() -> bool:

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import random
+import shutil
 import signal
 import socket
 import sys
@@ -16,6 +17,9 @@ from . import Failure
 
 # The user's own cluster and credentials must not leak into a scenario.
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("WEIR_", "OTEL_"))}
+
+# On Linux, children die with the runner even if it is killed and can clean nothing up.
+_TETHER = ["setpriv", "--pdeathsig", "KILL", "--"] if shutil.which("setpriv") else []
 
 # Below the ports that the system gives to outgoing connections, so that a restarted node finds its own still free.
 _ports = iter(random.SystemRandom().sample(range(22_000, 32_000), 10_000))
@@ -35,6 +39,7 @@ async def spawn(command: Sequence[str], log: Path, *, piped: bool = False) -> Pr
     with log.open("ab") as output:
         try:
             return await asyncio.create_subprocess_exec(
+                *_TETHER,
                 *command,
                 stdin=asyncio.subprocess.PIPE if piped else asyncio.subprocess.DEVNULL,
                 stdout=asyncio.subprocess.PIPE if piped else output,
@@ -47,8 +52,9 @@ async def spawn(command: Sequence[str], log: Path, *, piped: bool = False) -> Pr
 
 
 def send_signal(process: Process, number: signal.Signals) -> None:
-    """Signals a running program and its children."""
-    if process.returncode is None:
+    """Signals a program and its children."""
+    # A script that has ended may have left a child behind, which then still holds its output open.
+    if process.returncode is None or (process.stdout and not process.stdout.at_eof()):
         with suppress(ProcessLookupError):
             os.killpg(process.pid, number)
 

@@ -1,0 +1,1 @@
+"""Drivers that need no build. Each is a program of its own."""
