@@ -23,6 +23,7 @@ SKIPPED = {"target", "node_modules", "site-packages", "tests", "fuzz"}
 RUN_ELSEWHERE = {
     "docs/guides/temporal.md": "temporal/test_manual.py",
     "docs/guides/engines.md": "test_engines.py",
+    "docs/guides/litellm.md": "litellm_proxy/test_guide.py",
 }
 # Pages whose snippets call a target of the page's first policy, instead of the one that `weir dev` has.
 OWN_TARGETS = {"docs/guides/budgets.md": "openai"}

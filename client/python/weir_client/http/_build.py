@@ -29,8 +29,12 @@ def gate_of(library: Any, weir: object, target: object, provider: object, fields
     if not isinstance(provider, str | None):
         raise WrongType(f"provider must be a str, not {type(provider).__name__}", field="provider")
     transport_clients[target] = weir
-    body = _mixed(Body, library.SyncByteStream, library.AsyncByteStream)
-    return Gate(weir, target, provider, Said.of(fields), library, body)
+    return Gate(weir, target, provider, Said.of(fields), library, body_of(library))
+
+
+def body_of(library: Any) -> Any:
+    """The class of this library's gated streams."""
+    return _mixed(Body, library.SyncByteStream, library.AsyncByteStream)
 
 
 def transport_of(gate: Gate, inner: Any, *, asynchronous: bool) -> Any:

@@ -84,7 +84,9 @@ class AsyncTransport:
         await self._inner.aclose()
 
     async def handle_async_request(self, request: Any) -> Any:
-        exchange = Exchange(self._gate, request)
+        return await self.carry_out(Exchange(self._gate, request), request)
+
+    async def carry_out(self, exchange: Exchange, request: Any) -> Any:
         while True:
             try:
                 grant = await self._admit(exchange)

@@ -1,0 +1,65 @@
+"""One request to the proxy: whose it is, and what its tries have met."""
+
+import hashlib
+from collections.abc import Mapping
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from typing import Any
+
+from .._limits import NAME_BYTES_MAX
+from ._deployment import Address, Deployment, Settings
+from ._limits import DIGEST_CHARS
+from ._refusal import Refusal
+
+PROXY_TENANT = "litellm"
+"""Of the proxy's own calls, such as health checks, and of callers without a key."""
+
+
+@dataclass(slots=True)
+class Caller:
+    """Shared by all tasks and threads that work for the request, because a stream may be opened in another task."""
+
+    settings: Settings
+    announced: dict[Address | None, Deployment] = field(default_factory=dict)
+    """Where LiteLLM has said that it sends. The router's retries and fallbacks bound it."""
+    candidates: set[str] = field(default_factory=set)
+    """The deployments among which the router chose last."""
+    refused: set[str | None] = field(default_factory=set)
+    refusal: Refusal | None = None
+    """The last one."""
+    waited: float = 0.0
+    """Seconds, over all tries."""
+    was_gated: bool = False
+
+
+# Not in the request's metadata, which its sender can write and loggers copy.
+current: ContextVar[Caller | None] = ContextVar("weir_caller", default=None)
+
+
+def tenant_of(auth: Any) -> str:
+    """The tenant of a `UserAPIKeyAuth`: its team's id, or else `key:` and the key's alias or a digest of the key."""
+    if auth.team_id:
+        return _name("", auth.team_id)
+    if auth.key_alias:
+        return _name("key:", auth.key_alias)
+    # LiteLLM has usually hashed it already, but leaves some keys of custom authentication as they are.
+    if secret := auth.api_key or auth.token:
+        return f"key:{_digest(secret)}"
+    return _name("user:", auth.user_id) if auth.user_id else PROXY_TENANT
+
+
+def priority_of(auth: Any) -> str | None:
+    """The team's wins, because members may be allowed to write the metadata of their own keys."""
+    for metadata in (auth.team_metadata, auth.metadata):
+        if isinstance(metadata, Mapping) and (priority := metadata.get("weir_priority")) is not None:
+            return str(priority)
+    return None
+
+
+def _name(prefix: str, text: str) -> str:
+    name = prefix + text
+    return name if name.isprintable() and len(name.encode()) <= NAME_BYTES_MAX else prefix + _digest(text)
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:DIGEST_CHARS]

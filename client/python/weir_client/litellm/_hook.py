@@ -1,0 +1,135 @@
+"""The callbacks that LiteLLM calls."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+from fastapi import HTTPException
+from litellm.constants import LITELLM_LOGGING_NO_UPSTREAM_LLM_CALL
+from litellm.integrations.custom_logger import CustomLogger
+
+from .._asyncio import Client
+from .._names import Name
+from ..errors import WrongType
+from ..http._context import Cost, Said
+from . import _send
+from ._caller import PROXY_TENANT, Caller, current, priority_of, tenant_of
+from ._deployment import Settings, address_of, deployment_of
+from ._limits import WAIT_DEFAULT_S
+from ._options import client_from_environment, variable, wait_of, warn_once
+from ._refusal import MARK
+
+# Those that always call a model. Others only fetch or delete something, and are rightly not gated.
+_MODEL_CALLS = frozenset(
+    {"acompletion", "atext_completion", "aembedding", "aresponses", "anthropic_messages", "arerank", "aocr"}
+    | {"aimage_generation", "aspeech", "atranscription", "_arealtime", "_aresponses_websocket"}
+)
+
+
+class Hook(CustomLogger):  # type: ignore[misc]
+    """For the `callbacks` of a LiteLLM proxy. Each request that the proxy sends to a model then needs a grant."""
+
+    client: Client
+    """The client of Weir, for its `stats`."""
+
+    def __init__(
+        self,
+        client: Client | None = None,
+        target: str | None = None,
+        *,
+        priority: str | None = None,
+        wait_max: float | timedelta | None = None,
+        tenant: Callable[[Any], Name] = tenant_of,
+        cost: Cost | None = None,
+        cost_max: Cost | None = None,
+    ) -> None:
+        """Checks the options, and wraps `AsyncClient.send` of httpx and httpx2. Sends nothing.
+
+        Args:
+            client: By default one made from `WEIR_SERVER`, `WEIR_MODE`, `WEIR_REGION`, `WEIR_TOKEN`, `WEIR_CA`,
+                `WEIR_CERT` and `WEIR_KEY`.
+            target: For deployments without a `weir_target`. By default `WEIR_TARGET`, or else `llm`.
+            priority: For teams and keys without a `weir_priority`. By default `WEIR_PRIORITY`, or else the only one.
+            wait_max: Seconds that a request may wait, 1 to 3600. By default `WEIR_WAIT_MAX_S`, or else 30.
+            tenant: Makes the tenant from LiteLLM's `UserAPIKeyAuth`. The cluster stores it: return no secret.
+            cost: As in `weir_client.http.client`, for a target without a `provider`.
+            cost_max: Likewise.
+
+        Raises:
+            Invalid: An option or a variable is wrong.
+        """
+        super().__init__()
+        if not isinstance(client, Client | None):
+            raise WrongType(f"client must be a weir_client.Client, not {type(client).__name__}", field="client")
+        if not isinstance(target, str | None):
+            raise WrongType(f"target must be a str, not {type(target).__name__}", field="target")
+        if not callable(tenant):
+            raise WrongType(f"tenant must be a function, not {type(tenant).__name__}", field="tenant")
+        if wait_max is None:
+            wait = wait_of(variable("WEIR_WAIT_MAX_S") or WAIT_DEFAULT_S, "WEIR_WAIT_MAX_S")
+        else:
+            wait = wait_of(wait_max, "wait_max")
+        priority = variable("WEIR_PRIORITY") if priority is None else priority
+        said = Said.of({"tenant": PROXY_TENANT, "priority": priority, "cost": cost, "cost_max": cost_max})
+        self.client = client or client_from_environment()
+        self._settings = Settings(self.client, target or variable("WEIR_TARGET") or "llm", wait, said)
+        self._tenant = tenant
+        _send.install()
+
+    def __init_subclass__(cls) -> None:
+        # LiteLLM skips this callback where it is only inherited, and all calls would have one tenant.
+        cls.async_pre_call_hook = cls.async_pre_call_hook  # type: ignore[method-assign]
+
+    async def async_pre_call_hook(self, user_api_key_dict: Any, cache: Any, data: Any, call_type: Any) -> None:
+        """Called once for each request, after authentication."""
+        from litellm.proxy.proxy_server import general_settings
+
+        if "cancel_on_disconnect" not in general_settings:
+            warn_once(
+                "a caller that hangs up keeps its place in line, and its call is made. "
+                "Set cancel_on_disconnect in general_settings: to true, or to false if that is meant"
+            )
+        auth = user_api_key_dict
+        said = Said.of({"tenant": self._tenant(auth), "priority": priority_of(auth)}).over(self._settings.said)
+        current.set(Caller(replace(self._settings, said=said)))
+
+    async def async_filter_deployments(self, model: str, healthy_deployments: list[Any], *_: Any, **__: Any) -> Any:
+        """Called before each try. Steers it away from the deployments for which Weir has refused this request."""
+        if (caller := current.get()) is None:
+            return healthy_deployments
+        others = [it for it in healthy_deployments if it["model_info"]["id"] not in caller.refused]
+        caller.candidates = {it["model_info"]["id"] for it in others}
+        return others or healthy_deployments
+
+    async def async_pre_call_deployment_hook(self, kwargs: Any, call_type: Any) -> None:
+        """Called for each try, also for those that the proxy makes for itself."""
+        if current.get() is None:
+            current.set(Caller(self._settings))
+
+    def log_pre_api_call(self, model: Any, messages: Any, kwargs: Mapping[str, Any]) -> None:
+        """Called when the cache has missed and the request is ready, sometimes in another thread."""
+        if (caller := current.get()) is not None and LITELLM_LOGGING_NO_UPSTREAM_LLM_CALL not in kwargs:
+            address = address_of((kwargs.get("additional_args") or {}).get("api_base"))
+            caller.announced[address] = deployment_of(kwargs)
+
+    async def async_log_success_event(self, kwargs: Any, response_obj: Any, start_time: Any, end_time: Any) -> None:
+        """Called after a request was served. Warns if it went round httpx."""
+        caller, kind = current.get(), kwargs.get("call_type")
+        is_local = kwargs.get("cache_hit") or (kwargs.get("litellm_params") or {}).get("mock_response")
+        if caller is not None and not caller.was_gated and not is_local and kind in _MODEL_CALLS:
+            provider = kwargs.get("custom_llm_provider")
+            warn_once(
+                f"{kind} to {provider} is not gated, because LiteLLM does not send it through httpx's AsyncClient"
+            )
+
+    async def async_post_call_failure_hook(
+        self, request_data: Any, original_exception: Exception, user_api_key_dict: Any, traceback_str: Any = None
+    ) -> HTTPException | None:
+        """Called when retries and fallbacks have failed. Gives a refusal its real status."""
+        caller = current.get()
+        if caller is None or (refusal := caller.refusal) is None or MARK not in str(original_exception):
+            return None
+        # The route /v1/messages ignores what is returned, and reads these.
+        vars(original_exception).update(status_code=refusal.status, message=refusal.message)
+        return HTTPException(refusal.status, refusal.message, dict(refusal.headers))
