@@ -1,0 +1,115 @@
+/** The driver of this package for the conformance suite. client/conformance/README.md has the protocol. */
+
+import { get } from "node:http";
+import { createInterface } from "node:readline";
+import { text } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
+import { DeniedError, InvalidError, Weir, WeirError, type Call, type Grant, type Mode, type Units } from "weir-client";
+
+interface Command {
+  seq: number;
+  op: string;
+  servers?: string[];
+  token?: string;
+  mode?: Mode;
+  ungated_after_ms?: number;
+  local_share?: number;
+  call: Omit<Call, "costMax" | "deadlineMs"> & { cost_max?: Units; deadline_ms?: number };
+  url: string;
+  end?: "settle" | "throw" | "not_sent";
+  actual?: Units;
+  ticket?: string;
+  of: number;
+  workers: number;
+  for_ms: number;
+}
+
+type Answer = Record<string, unknown>;
+
+class OwnError extends Error {}
+
+const NAMED = ["never_fits", "deadline", "queue_full", "id_conflict", "target_unknown", "unavailable", "overloaded"];
+const waiting = new Map<number, AbortController>();
+let weir: Weir;
+
+function callOf({ call: { cost_max: costMax, deadline_ms: deadlineMs, ...rest } }: Command): Call {
+  return { ...rest, costMax, deadlineMs };
+}
+
+async function send(grant: Grant, { url, end, actual }: Command): Promise<Answer> {
+  if (end === "not_sent") {
+    grant.notSent();
+    return { result: "not_sent", ungated: grant.ungated };
+  }
+  await new Promise((resolve, reject) => get(url, (it) => resolve(text(it))).on("error", reject));
+  const answer = { result: "sent", ungated: grant.ungated };
+  if (end === "throw") throw new OwnError("the driver's own", { cause: answer });
+  grant.settle(actual);
+  return answer;
+}
+
+async function fleet(command: Command): Promise<Answer> {
+  const [signal, counts] = [AbortSignal.timeout(command.for_ms), { sent: 0, errors: 0 }];
+  const loop = async (): Promise<void> => {
+    while (!signal.aborted) {
+      try {
+        await weir.run(callOf(command), (grant) => send(grant, command), { signal });
+        counts.sent++;
+      } catch (error) {
+        if (error === signal.reason) return;
+        counts.errors++;
+        await sleep(100);
+      }
+    }
+  };
+  await Promise.all(Array.from({ length: command.workers }, loop));
+  return { result: "ok", ...counts };
+}
+
+async function carryOut(command: Command, signal: AbortSignal): Promise<Answer> {
+  const { op, servers, token, mode, ticket } = command;
+  if (op === "admit") return weir.run(callOf(command), (grant) => send(grant, command), { signal });
+  if (op === "fleet") return fleet(command);
+  if (op === "try") {
+    const answer = await weir.tryAdmit(callOf(command), { ticket });
+    if (!answer.admitted)
+      return { result: "deferred", ticket: answer.ticket, retry_in_ms: Math.ceil(answer.retryInMs) };
+    await using grant = answer;
+    return await send(grant, command);
+  }
+  if (op === "open")
+    weir = new Weir({
+      servers,
+      token,
+      mode,
+      ungatedAfterMs: command.ungated_after_ms,
+      localShare: command.local_share,
+    });
+  else if (op === "cancel") await weir.cancel(ticket ?? "");
+  else if (op === "abort") waiting.get(command.of)?.abort();
+  else if (op === "close") await weir.close();
+  else throw new Error(`there is no op ${op}`);
+  return { result: "ok" };
+}
+
+function nameOf(error: unknown): string {
+  if (error instanceof InvalidError) return "invalid";
+  if (error instanceof DeniedError) return "denied";
+  if (error instanceof WeirError) return NAMED.find((it) => error.reason.endsWith(it)) ?? "other";
+  return error instanceof Error && error.name === "AbortError" ? "aborted" : "other";
+}
+
+async function answer(command: Command): Promise<void> {
+  const controller = new AbortController();
+  waiting.set(command.seq, controller);
+  const result = await carryOut(command, controller.signal).catch((error: unknown) =>
+    error instanceof OwnError
+      ? (error.cause as Answer)
+      : { result: "error", error: nameOf(error), detail: String(error) },
+  );
+  waiting.delete(command.seq);
+  console.log(JSON.stringify({ seq: command.seq, ...result }));
+}
+
+for await (const line of createInterface(process.stdin)) void answer(JSON.parse(line) as Command);
+process.exit();

@@ -1,0 +1,232 @@
+/** One intention to send a call. However often it asks, and at whichever nodes, it is charged once. */
+
+import { invalid, RejectedError, type WeirError } from "../errors.js";
+import { DECISION_MS, LATE_IN_A_ROW_MAX, POLL_MS, STALE_MAX, WINDOW_MAX_MS } from "../limits.js";
+import type { Ungated } from "../outage/index.js";
+import { backoff } from "../transport/index.js";
+import { hasStatus } from "../transport/outbox.js";
+import type { Reply } from "../transport/reply.js";
+import { numberOf, objectOf, textOf, type Json } from "../util/index.js";
+import { abortable, jittered, now, sleep, stopwatch } from "../util/time.js";
+import type { Checked, Deferred, Named } from "./index.js";
+import type { Parts } from "./parts.js";
+import { ticketText, type Ticket } from "./ticket.js";
+
+/** A grant of the cluster. */
+export interface Granted {
+  readonly grant: string;
+  readonly charged: Readonly<Record<string, number>>;
+  readonly sendWithinMs: number;
+  readonly extendEveryMs: number | undefined;
+  readonly confirmAfterMs: number | undefined;
+  readonly wouldHold: string | undefined;
+  /** How late the call would be if it were sent now. */
+  readonly lateMs: () => number;
+}
+
+export type Terms = Granted | Ungated;
+
+/** Why the call cannot go yet. */
+export type Wait = Pick<Deferred, "cause" | "retryInMs"> & Partial<Pick<Deferred, "earliestInMs" | "place" | "limit">>;
+
+const isGrant = (body: Json): boolean => typeof body.grant === "string" && typeof body.send_within_ms === "number";
+
+export class Attempt {
+  readonly call: Named;
+  readonly #parts: Parts;
+  readonly #deadlineAt: number;
+  #name: string;
+  #heldUntil: number;
+  #isFirst: boolean;
+  /** True if the cluster may have a place or a grant for the call. */
+  #isKnown: boolean;
+  #hasStraggler = false;
+  #inFlight: Promise<unknown> | undefined;
+  #lateGrant: string | undefined;
+  #windowMs = 0;
+  /** Counts since the cluster last deferred the call. */
+  #inARow = { failures: 0, untrusted: 0, lates: 0, stales: 0 };
+
+  /** `mayHavePlace`: an earlier attempt may have asked under the call's id. */
+  constructor(parts: Parts, call: Checked, ticket: Ticket | undefined, mayHavePlace = false) {
+    if (
+      ticket &&
+      (ticket.target !== call.target || ticket.tenant !== call.tenant || (call.id ?? ticket.id) !== ticket.id)
+    ) {
+      throw invalid("ticket", "belongs to a call with another target, tenant or id; pass the call that was deferred");
+    }
+    this.#parts = parts;
+    this.call = { ...call, id: call.id ?? ticket?.id ?? crypto.randomUUID() };
+    this.#deadlineAt = now() + (call.deadlineMs ?? Infinity);
+    this.#name = ticket && parts.unanswered.delete(ticket.attempt) ? ticket.attempt : crypto.randomUUID();
+    this.#hasStraggler = this.#name === ticket?.attempt;
+    this.#heldUntil = ticket?.heldUntil ?? 0;
+    this.#isKnown = ticket !== undefined;
+    this.#isFirst = !ticket && !mayHavePlace;
+  }
+
+  /** Asks until the call may be sent, or is not expected to start within `waitMs`. */
+  async run(waitMs: number, signal: AbortSignal): Promise<Terms | Deferred> {
+    const began = now();
+    let pollMs = 0;
+    try {
+      for (let isFirst = true; ; isFirst = false) {
+        signal.throwIfAborted();
+        if (!isFirst && now() >= this.#deadlineAt) throw this.#deadlinePassed();
+        const step = await this.#step(Math.min(pollMs, this.#deadlineAt - now()), signal);
+        if (!("cause" in step)) return step;
+        const leftMs = began + waitMs - now();
+        if (step.cause === "limit") {
+          if (leftMs < 1 || (step.earliestInMs ?? step.retryInMs) > leftMs) return this.#deferred(step);
+          // A node that answers long polls at once must not cause a hot loop.
+          if (pollMs > 0) await sleep(Math.min(jittered(20), leftMs), signal);
+          pollMs = Math.min(POLL_MS, leftMs);
+          continue;
+        }
+        const isSearching =
+          (step.cause === "unanswered" && now() + step.retryInMs < began + DECISION_MS) ||
+          (step.cause === "late" && this.#inARow.lates < LATE_IN_A_ROW_MAX);
+        if (!isSearching && step.retryInMs >= leftMs) return this.#deferred(step);
+        if (step.retryInMs > 0) await sleep(Math.min(step.retryInMs, this.#deadlineAt - now()), signal);
+        // A short request shows soon whether the next node hangs.
+        pollMs = 0;
+      }
+    } catch (error) {
+      if (signal.aborted) this.giveUp();
+      throw error;
+    }
+  }
+
+  /** Frees the call's place, and refunds a grant that it was not told of. */
+  giveUp(): void {
+    const { outbox } = this.#parts;
+    if (!this.#isKnown || outbox.isFull()) return;
+    const { target, tenant, id } = this.call;
+    const request = { path: "/v1/cancel", body: { target, tenant, id, attempt: this.#name }, isAnswer: hasStatus };
+    const cancel = async (): Promise<void> => {
+      // It must not overtake the ask that it undoes.
+      await this.#inFlight?.catch(() => undefined);
+      await outbox.deliver(request, { isBackground: true });
+    };
+    void outbox.track(cancel());
+  }
+
+  async #step(pollMs: number, signal: AbortSignal): Promise<Terms | Wait> {
+    const { outages, context } = this.#parts;
+    if (outages.isOut(this.call)) return outages.decide(this.call, this.#name, this.#heldUntil, this.#deadlineAt);
+    const [askedAt, elapsed] = [now(), stopwatch()];
+    const askedMs = Math.min(Math.max(this.#windowMs, this.#parts.window.ms), WINDOW_MAX_MS);
+    const reply = await this.#ask(pollMs, askedMs, signal);
+    if (reply.kind === "silence" || reply.kind === "refusal") {
+      this.#hasStraggler = true;
+      const isUntrusted = reply.kind === "refusal" && reply.error.reason === "untrusted";
+      if (isUntrusted && ++this.#inARow.untrusted >= this.#parts.nodes.count) throw reply.error;
+      // Nothing was wrong while a long poll lasted, nor does a stall of this process count.
+      const silentMs = pollMs > 0 ? 0 : Math.min(now() - askedAt, context.settings.tryTimeoutMs);
+      if (outages.missed(this.call, now() - silentMs, reply.error)) {
+        return outages.decide(this.call, this.#name, this.#heldUntil, this.#deadlineAt);
+      }
+      return { cause: "unanswered", retryInMs: backoff(++this.#inARow.failures) };
+    }
+    outages.answered(this.call.target);
+    if (reply.kind === "busy") {
+      context.warn("busy", `calls wait because of overload: ${reply.error.message}`);
+      const retryInMs = Math.max(jittered(2 * reply.retryInMs), backoff(++this.#inARow.failures));
+      return { cause: "overloaded", retryInMs };
+    }
+    this.#lateGrant = undefined;
+    if (reply.kind === "problem") return this.#problem(reply.body, reply.error);
+    return this.#granted(reply.body, askedAt, askedMs, elapsed);
+  }
+
+  #ask(pollMs: number, windowMs: number, signal: AbortSignal): Promise<Reply> {
+    const { target, tenant, priority, cost, costMax, labels, id, deadlineMs } = this.call;
+    const waitMs = Math.max(Math.ceil(pollMs), 0);
+    const body = {
+      ...{ target, tenant, priority, cost, cost_max: costMax, labels, id },
+      attempt: this.#name,
+      failover: true,
+      first: this.#isFirst || undefined,
+      wait_ms: waitMs || undefined,
+      deadline_ms: deadlineMs === undefined ? undefined : Math.max(Math.floor(this.#deadlineAt - now()), 1),
+      send_within_ms: Math.ceil(windowMs),
+    };
+    [this.#isFirst, this.#isKnown] = [false, true];
+    // A short request is left to finish after an abort, so that the cancel comes after it.
+    const request = { path: "/v1/admit", body, isAnswer: isGrant, waitMs, signal: waitMs > 0 ? signal : undefined };
+    const reply = this.#parts.nodes.send(request);
+    this.#inFlight = reply;
+    return abortable(reply, signal);
+  }
+
+  #problem(body: Json, error: WeirError): Wait {
+    const { outages, context } = this.#parts;
+    if (error.reason === "stale" && this.#hasStraggler && ++this.#inARow.stales <= STALE_MAX) {
+      // A request that we gave up on has overtaken this one, or has ended the attempt. Nothing was sent under it.
+      if (this.#inARow.stales === STALE_MAX) this.#name = crypto.randomUUID();
+      return { cause: "unanswered", retryInMs: backoff(1) };
+    }
+    if (error instanceof RejectedError) {
+      const heldMs = outages.spent.learn(this.call, body, error);
+      this.#heldUntil = heldMs > 0 ? Date.now() + heldMs : 0;
+      outages.decided(this.call.target);
+    }
+    if (error.reason !== "deferred") {
+      if (error instanceof RejectedError) context.stats.rejected++;
+      throw error;
+    }
+    context.stats.deferred++;
+    this.#inARow = { failures: 0, untrusted: 0, lates: 0, stales: 0 };
+    const [earliestInMs, place] = [numberOf(body.earliest_in_ms), numberOf(body.place)];
+    return { cause: "limit", retryInMs: error.retryInMs ?? 0, earliestInMs, place, limit: error.limit };
+  }
+
+  #granted(body: Json, askedAt: number, askedMs: number, elapsed: () => number): Granted | Wait {
+    const { outages, context, window } = this.#parts;
+    const waitedMs = numberOf(body.waited_ms) ?? 0;
+    const granted: Granted = {
+      grant: textOf(body.grant) ?? "",
+      charged: objectOf(body.charged) as Record<string, number>,
+      sendWithinMs: numberOf(body.send_within_ms) ?? 0,
+      extendEveryMs: numberOf(body.extend_every_ms),
+      confirmAfterMs: numberOf(body.confirm_after_ms),
+      wouldHold: textOf(body.would_hold),
+      lateMs: () => Math.max(elapsed() - waitedMs, 0),
+    };
+    outages.spent.admitted(this.call, askedAt + waitedMs, granted.charged);
+    outages.decided(this.call.target);
+    const lateMs = granted.lateMs();
+    window.note(lateMs);
+    if (lateMs <= granted.sendWithinMs) return granted;
+    context.stats.late++;
+    [this.#lateGrant, this.#windowMs] = [granted.grant, 2 * lateMs];
+    const isHopeless = ++this.#inARow.lates >= LATE_IN_A_ROW_MAX;
+    if (isHopeless) {
+      const times = `${Math.round(lateMs)} ms, but calls must be sent within ${Math.round(granted.sendWithinMs)} ms`;
+      context.warn("late", `answers take ${times}; the event loop is blocked, or the nodes are too far away`);
+    }
+    const mustPause = isHopeless || granted.sendWithinMs < askedMs / 2;
+    return { cause: "late", retryInMs: mustPause ? backoff(this.#inARow.lates + 2) : 0 };
+  }
+
+  #deferred(wait: Wait): Deferred {
+    const { outbox, unanswered } = this.#parts;
+    if (this.#lateGrant !== undefined) {
+      const body = { grant: this.#lateGrant, outcome: "not_sent" };
+      void outbox.track(outbox.deliver({ path: "/v1/release", body, isAnswer: hasStatus }));
+    } else if (wait.cause !== "limit" && this.#hasStraggler) {
+      unanswered.set(this.#name, true);
+    }
+    const { cause, retryInMs, earliestInMs, place, limit } = wait;
+    const ticket = ticketText({ ...this.call, attempt: this.#name, heldUntil: this.#heldUntil });
+    return { admitted: false, ticket, retryInMs, earliestInMs, place, limit, cause };
+  }
+
+  #deadlinePassed(): RejectedError {
+    this.giveUp();
+    this.#parts.context.stats.rejected++;
+    const { target, deadlineMs = 0 } = this.call;
+    const message = `the call to ${JSON.stringify(target)} was not admitted within ${Math.round(deadlineMs)} ms`;
+    return new RejectedError("deadline", message, { field: "deadlineMs" });
+  }
+}

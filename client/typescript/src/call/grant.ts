@@ -1,0 +1,96 @@
+/** The permission to send one call. */
+
+/// <reference lib="esnext.disposable" preserve="true" />
+
+import { invalid } from "../errors.js";
+import * as check from "../util/check.js";
+import type { Terms } from "./attempt.js";
+import type { Units } from "./index.js";
+import { endingOf, type Ending, type Released, type Result } from "./release.js";
+import type { Running } from "./running.js";
+
+// Some edge runtimes have none.
+const forgotten =
+  typeof FinalizationRegistry === "undefined" ? undefined : new FinalizationRegistry((it: Running) => it.abandon());
+
+/** Send the call at once, and release the grant afterwards. Until then, the client keeps it alive. */
+export class Grant implements AsyncDisposable {
+  readonly admitted = true;
+  readonly #running: Running;
+  readonly #askAgain: (signal: AbortSignal | undefined) => Promise<Terms>;
+
+  /** @internal */
+  constructor(running: Running, askAgain: (signal: AbortSignal | undefined) => Promise<Terms>) {
+    [this.#running, this.#askAgain] = [running, askAgain];
+    forgotten?.register(this, running, this);
+  }
+
+  /** The call's id. */
+  get id(): string {
+    return this.#running.attempt.call.id;
+  }
+
+  /** The units that were charged. */
+  get charged(): Units {
+    return { ...this.#running.terms.charged };
+  }
+
+  /** True if there is an outage, and nothing has decided this call. */
+  get ungated(): boolean {
+    return !("grant" in this.#running.terms);
+  }
+
+  /** The limit with `enforce = false` that would have held the call. */
+  get wouldHold(): string | undefined {
+    return "grant" in this.#running.terms ? this.#running.terms.wouldHold : undefined;
+  }
+
+  /**
+   * For code that has waited since it got the grant, and has not sent the call. Returns when the call may be sent: at
+   * once if the grant is still good, or else with a new one in its place. Throws as `Weir.admit` does, which ends the grant.
+   */
+  async renew(options: { readonly signal?: AbortSignal | undefined } = {}): Promise<void> {
+    const signal = check.optional("signal", check.fields("the options", options, ["signal"]).signal, check.signal);
+    const running = this.#running;
+    if (running.released) throw invalid("grant", "is released; ask for a new one");
+    if (running.isCurrent()) return;
+    running.stopTimers();
+    try {
+      running.begin(await this.#askAgain(signal));
+    } catch (error) {
+      void this.end({ outcome: "not_sent" });
+      throw error;
+    }
+  }
+
+  /**
+   * Says how the call ended. Only the first release counts. You need not wait for the promise, which never rejects.
+   *
+   * @throws InvalidError at once, if the result is malformed.
+   */
+  release(result: Result = {}): Promise<Released> {
+    return this.end(endingOf(result));
+  }
+
+  /** Releases the grant of a call that was served, with the units that it used. */
+  settle(actual?: Units): void {
+    void this.release({ actual });
+  }
+
+  /** Releases the grant of a call that was certainly not sent, which refunds it. */
+  notSent(): void {
+    void this.end({ outcome: "not_sent" });
+  }
+
+  /** Releases the grant unless that was done, and does not wait for the cluster. */
+  [Symbol.asyncDispose](): Promise<void> {
+    void this.end({});
+    return Promise.resolve();
+  }
+
+  /** @internal */
+  end(ending: Ending): Promise<Released> {
+    forgotten?.unregister(this);
+    return this.#running.end(ending);
+  }
+}

@@ -1,0 +1,27 @@
+/** The parts of a client that its calls use. Making them starts nothing, as edge runtimes demand of global code. */
+
+import { Context } from "../context.js";
+import { SPENT_MAX } from "../limits.js";
+import type { Settings } from "../options.js";
+import { Outages } from "../outage/index.js";
+import { Nodes } from "../transport/index.js";
+import { Outbox } from "../transport/outbox.js";
+import { Recent } from "../util/index.js";
+import { ReplyWindow } from "./window.js";
+
+export class Parts {
+  readonly context: Context;
+  readonly nodes: Nodes;
+  readonly outbox: Outbox;
+  readonly outages: Outages;
+  readonly window = new ReplyWindow();
+  /** Attempts that were deferred without an answer, and so may have a grant. Each may be continued once. */
+  readonly unanswered = new Recent<true>(SPENT_MAX);
+
+  constructor(settings: Settings) {
+    this.context = new Context(settings);
+    this.nodes = new Nodes(this.context);
+    this.outbox = new Outbox(this.nodes);
+    this.outages = new Outages(this.context, this.nodes, this.outbox);
+  }
+}

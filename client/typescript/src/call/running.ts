@@ -1,0 +1,110 @@
+/** A call from its admission to its release, with the timers that keep its grant alive. */
+
+import { WeirError } from "../errors.js";
+import { EXTEND_EVERY_MS, RETRY_MAX_MS } from "../limits.js";
+import { obviousUse, obviousVerdict } from "../provider/obvious.js";
+import { hasStatus } from "../transport/outbox.js";
+import { after } from "../util/time.js";
+import type { Attempt, Granted, Terms } from "./attempt.js";
+import type { Parts } from "./parts.js";
+import { release, type Ending, type Released } from "./release.js";
+
+/** Timers refer to this and not to the `Grant`, so that one which its user has forgotten can be collected. */
+export class Running {
+  readonly attempt: Attempt;
+  terms: Terms;
+  released: Promise<Released> | undefined;
+  readonly #parts: Parts;
+  /** How late the call was when it last had the chance to be sent; `undefined` if that was too late. */
+  #lateMs: number | undefined;
+  #stopBeat: (() => void) | undefined;
+  #stopConfirmation: (() => void) | undefined;
+
+  constructor(parts: Parts, attempt: Attempt, terms: Terms) {
+    [this.#parts, this.attempt, this.terms] = [parts, attempt, terms];
+    if ("grant" in terms) parts.context.stats.admitted++;
+    this.begin(terms);
+  }
+
+  begin(terms: Terms): void {
+    this.terms = terms;
+    if (!("grant" in terms)) return;
+    this.isCurrent();
+    this.#beat(terms);
+    if (terms.confirmAfterMs !== undefined) {
+      this.#stopConfirmation = after(terms.confirmAfterMs, () => void this.#extend(terms, this.#lateMs), true);
+    }
+  }
+
+  isCurrent(): boolean {
+    if (this.released) return false;
+    if (!("grant" in this.terms)) return true;
+    const lateMs = this.terms.lateMs();
+    this.#lateMs = lateMs <= this.terms.sendWithinMs ? lateMs : undefined;
+    return this.#lateMs !== undefined;
+  }
+
+  stopTimers(): void {
+    this.#stopBeat?.();
+    this.#stopConfirmation?.();
+    this.#stopBeat = undefined;
+  }
+
+  /** Only the first ending counts. */
+  end(ending: Ending): Promise<Released> {
+    if (this.released) return this.released;
+    this.stopTimers();
+    const { terms } = this;
+    if ("grant" in terms) {
+      return (this.released = this.#parts.outbox.track(release(this.#parts, terms.grant, ending, this.#lateMs)));
+    }
+    if (ending.outcome === "not_sent") {
+      terms.end(undefined);
+      this.attempt.giveUp();
+    } else {
+      terms.end({
+        ...terms.charged,
+        ...(ending.response && obviousUse(ending.response, terms.charged)),
+        ...ending.actual,
+      });
+    }
+    return (this.released = Promise.resolve({
+      status: "ungated",
+      ...(ending.response && obviousVerdict(ending.response)),
+    }));
+  }
+
+  /** For a grant that was collected. Nothing is known of when its call was sent. */
+  abandon(): void {
+    if (this.released) return;
+    this.#parts.context.warn(
+      "abandoned",
+      "a grant was never released; use run or `await using`, and read or cancel every body",
+    );
+    this.#lateMs = undefined;
+    void this.end({ outcome: "failed" });
+  }
+
+  #beat(terms: Granted): void {
+    const beat = (): void => {
+      this.#beat(terms);
+      void this.#extend(terms, undefined);
+    };
+    this.#stopBeat = after(terms.extendEveryMs ?? EXTEND_EVERY_MS, beat, true);
+  }
+
+  async #extend(terms: Granted, lateMs: number | undefined): Promise<void> {
+    const { outbox, context } = this.#parts;
+    const request = { path: "/v1/extend", body: { grant: terms.grant, sent_late_ms: lateMs }, isAnswer: hasStatus };
+    const forMs = Math.min(terms.extendEveryMs ?? Infinity, RETRY_MAX_MS);
+    const answer = await outbox.deliver(request, { forMs, isBackground: true });
+    if (!this.#stopBeat || this.terms !== terms) return;
+    const call = `a running call to ${JSON.stringify(this.attempt.call.target)}`;
+    if (answer instanceof WeirError) {
+      context.warn("extend", `the grant of ${call} could not be extended: ${answer.message}`);
+    } else if (answer.status !== "extended") {
+      this.stopTimers();
+      context.warn("ended", `the grant of ${call} has ended, and others may have its slots`);
+    }
+  }
+}

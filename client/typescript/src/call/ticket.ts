@@ -1,0 +1,44 @@
+/** The client's own tickets. Unlike a node's, they can be made and read in an outage. */
+
+import { invalid } from "../errors.js";
+import { shown } from "../util/check.js";
+import { listOf, numberOf, parsed, utf8 } from "../util/index.js";
+
+export interface Ticket {
+  readonly target: string;
+  readonly tenant: string;
+  readonly id: string;
+  /** The attempt that has the place, which a cancel must name. */
+  readonly attempt: string;
+  /** Until when a limit of our own holds the call, in milliseconds since 1970; or 0. */
+  readonly heldUntil: number;
+}
+
+const PREFIX = "js1.";
+/** Three names of 128 bytes in which every byte is escaped, and the rest, in base64. */
+const CHARS_MAX = 1280;
+
+export function ticketText({ target, tenant, id, attempt, heldUntil }: Ticket): string {
+  const bytes = utf8(JSON.stringify([target, tenant, id, attempt, Math.ceil(heldUntil)]));
+  const base64 = btoa(String.fromCharCode(...bytes));
+  return PREFIX + base64.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
+}
+
+export function readTicket(field: string, text: unknown): Ticket {
+  const [target, tenant, id, attempt, heldUntil] = partsOf(text);
+  const isName = (it: unknown): it is string => typeof it === "string" && it !== "";
+  if (isName(target) && isName(tenant) && isName(id) && isName(attempt)) {
+    return { target, tenant, id, attempt, heldUntil: numberOf(heldUntil) ?? 0 };
+  }
+  throw invalid(field, `must be the ticket of a deferral by this package, not ${shown(text)}`);
+}
+
+function partsOf(text: unknown): unknown[] {
+  if (typeof text !== "string" || !text.startsWith(PREFIX) || text.length > CHARS_MAX) return [];
+  try {
+    const binary = atob(text.slice(PREFIX.length).replaceAll("-", "+").replaceAll("_", "/"));
+    return listOf(parsed(new TextDecoder().decode(Uint8Array.from(binary, (it) => it.charCodeAt(0)))));
+  } catch {
+    return [];
+  }
+}

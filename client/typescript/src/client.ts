@@ -1,0 +1,174 @@
+/** The client that programs use. */
+
+import { Attempt, type Terms } from "./call/attempt.js";
+import { Grant } from "./call/grant.js";
+import { checked, type Call, type Deferred } from "./call/index.js";
+import { Parts } from "./call/parts.js";
+import { Running } from "./call/running.js";
+import { readTicket } from "./call/ticket.js";
+import type { Stats } from "./context.js";
+import { ClosedError, WeirError } from "./errors.js";
+import { gatedFetch, type FetchOptions } from "./fetch/index.js";
+import { DURATION_MAX_MS, FLUSH_MS, TIMER_MAX_MS, UNGATED_AFTER_MS } from "./limits.js";
+import { settingsOf, type Options } from "./options.js";
+import { responseOfError } from "./provider/response.js";
+import { quotaOf, type Quota } from "./quota.js";
+import { hasStatus } from "./transport/outbox.js";
+import * as check from "./util/check.js";
+import type { Json } from "./util/index.js";
+import { onAbort } from "./util/time.js";
+
+export interface AdmitOptions {
+  /** Ends the wait with the signal's reason, and gives up the call's place. It has no effect on a call that runs. */
+  readonly signal?: AbortSignal | undefined;
+  /** Continues a call that was deferred. */
+  readonly ticket?: string | undefined;
+}
+
+export interface TryOptions extends AdmitOptions {
+  /** Waits for up to this long, if the call is expected to start by then. Default: 0. */
+  readonly waitMs?: number | undefined;
+}
+
+/** A client of one cluster. A process needs only one, for any number of concurrent calls. */
+export class Weir implements AsyncDisposable {
+  /** @internal */
+  readonly parts: Parts;
+  readonly #waiting = new Set<AbortController>();
+  #isClosed = false;
+
+  /**
+   * Connects to nothing yet.
+   *
+   * @throws InvalidError if an option is unknown or wrong.
+   */
+  constructor(options: Options = {}) {
+    this.parts = new Parts(settingsOf(options));
+  }
+
+  /** Waits until the call is admitted, runs `send`, and releases the grant however that ends. Throws as `admit` does. */
+  async run<T>(call: Call, send: (grant: Grant) => T | PromiseLike<T>, options: AdmitOptions = {}): Promise<T> {
+    check.callable("the second argument of run", send);
+    const grant = await this.admit(call, options);
+    try {
+      const result = await send(grant);
+      void grant.end({});
+      return result;
+    } catch (error) {
+      const response = responseOfError(error);
+      void grant.end(response ? { response } : { outcome: "failed" });
+      throw error;
+    }
+  }
+
+  /**
+   * Waits until the call may be sent. Release the grant afterwards, best by `await using`.
+   *
+   * @throws RejectedError, InvalidError, TargetUnknownError, DeniedError, UnavailableError or ClosedError.
+   */
+  async admit(call: Call, options: AdmitOptions = {}): Promise<Grant> {
+    check.fields("the options of admit", options, ["signal", "ticket"]);
+    // A wait without end is never deferred.
+    return (await this.ask(call, options, Infinity)) as Grant;
+  }
+
+  /** Asks once. A call that is deferred keeps its place, so return with its ticket or cancel it. Throws as `admit` does. */
+  async tryAdmit(call: Call, options: TryOptions = {}): Promise<Grant | Deferred> {
+    check.fields("the options of tryAdmit", options, ["signal", "ticket", "waitMs"]);
+    return this.ask(call, options, check.optional("waitMs", options.waitMs, check.range(0, DURATION_MAX_MS)) ?? 0);
+  }
+
+  /**
+   * Gives up the place of a deferred call. False if it had none, or has been continued since.
+   *
+   * @throws UnavailableError if no node answers for ten seconds. The place then expires by itself.
+   */
+  async cancel(ticket: string): Promise<boolean> {
+    const { target, tenant, id, attempt } = readTicket("ticket", ticket);
+    const { outbox, unanswered } = this.parts;
+    unanswered.delete(attempt);
+    const request = { path: "/v1/cancel", body: { target, tenant, id, attempt }, isAnswer: hasStatus };
+    const answer = await outbox.track(outbox.deliver(request));
+    if (answer instanceof WeirError) throw answer;
+    return answer.status === "place_dropped" || answer.status === "grant_refunded";
+  }
+
+  /**
+   * What a tenant has used and has left of each limit.
+   *
+   * @throws UnavailableError if no node answers for three seconds, in every mode.
+   */
+  async quota(target: string, tenant = "default", options: Pick<AdmitOptions, "signal"> = {}): Promise<Quota> {
+    const signal = check.optional("signal", check.fields("the options", options, ["signal"]).signal, check.signal);
+    const [of, whose] = [check.name("target", target), check.name("tenant", tenant)];
+    const path = `/v1/quota?target=${encodeURIComponent(of)}&tenant=${encodeURIComponent(whose)}`;
+    const isAnswer = (body: Json): boolean => "policy_version" in body;
+    const answer = await this.parts.outbox.deliver({ path, isAnswer, signal }, { forMs: UNGATED_AFTER_MS });
+    if (answer instanceof WeirError) throw answer;
+    return quotaOf(answer);
+  }
+
+  /** A `fetch` whose requests are all gated, for an SDK: `new OpenAI({ fetch: weir.fetch({ target: "llm" }) })`. */
+  fetch(options: FetchOptions): typeof fetch {
+    return gatedFetch(this, options);
+  }
+
+  /** A copy of the counters. */
+  stats(): Stats {
+    return { ...this.parts.context.stats };
+  }
+
+  /** Waits for pending releases, cancels and reports. False if some were not delivered in time. */
+  async flush(timeoutMs: number = FLUSH_MS): Promise<boolean> {
+    check.range(0, TIMER_MAX_MS)("timeoutMs", timeoutMs);
+    const { outbox, outages, context } = this.parts;
+    const dropped = (): number => context.stats.releasesDropped + context.stats.reportsDropped;
+    const before = dropped();
+    outages.reports.sendAll(timeoutMs);
+    return (await outbox.flush(timeoutMs)) && !outages.reports.hasEnded() && dropped() === before;
+  }
+
+  /** Ends all waits with a `ClosedError`, refuses new calls, and flushes. Calls that run can still be released. */
+  async close(timeoutMs: number = FLUSH_MS): Promise<boolean> {
+    check.range(0, TIMER_MAX_MS)("timeoutMs", timeoutMs);
+    this.#isClosed = true;
+    for (const waiting of this.#waiting) waiting.abort(new ClosedError());
+    // The calls that were woken hand in their cancels first.
+    await new Promise((resolve) => setTimeout(resolve));
+    const isDelivered = await this.flush(timeoutMs);
+    this.parts.outages.stop();
+    if (!isDelivered) {
+      this.parts.outbox.stop();
+      this.parts.context.warn("close", "the client was closed before all releases and reports were delivered");
+    }
+    return isDelivered;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  /** @internal */
+  async ask(call: Call, options: AdmitOptions, waitMs: number, mayHavePlace = false): Promise<Grant | Deferred> {
+    const signal = check.optional("signal", options.signal, check.signal);
+    const ticket = check.optional("ticket", options.ticket, readTicket);
+    const attempt = new Attempt(this.parts, checked(call), ticket, mayHavePlace);
+    const answer = await this.#wait(attempt, waitMs, signal);
+    if ("ticket" in answer) return answer;
+    const askAgain = (again?: AbortSignal): Promise<Terms> => this.#wait(attempt, Infinity, again) as Promise<Terms>;
+    return new Grant(new Running(this.parts, attempt, answer), askAgain);
+  }
+
+  async #wait(attempt: Attempt, waitMs: number, signal: AbortSignal | undefined): Promise<Terms | Deferred> {
+    if (this.#isClosed) throw new ClosedError();
+    const controller = new AbortController();
+    const stopListening = onAbort(signal, () => controller.abort(signal?.reason));
+    this.#waiting.add(controller);
+    try {
+      return await attempt.run(waitMs, controller.signal);
+    } finally {
+      this.#waiting.delete(controller);
+      stopListening();
+    }
+  }
+}

@@ -1,0 +1,63 @@
+/** What all parts of one client share. */
+
+import { WARNING_EVERY_MS } from "./limits.js";
+import type { Settings } from "./options.js";
+import { Recent } from "./util/index.js";
+import { now } from "./util/time.js";
+
+/** Counts since the client was created. */
+export interface Stats {
+  /** Grants of the cluster that were handed out. */
+  admitted: number;
+  /** Answers that deferred a call. */
+  deferred: number;
+  rejected: number;
+  /** Grants that were discarded because they came too late. */
+  late: number;
+  /** Requests that a node did not answer. */
+  unanswered: number;
+  outages: number;
+  /** Calls that went out without a decision. */
+  ungated: number;
+  /** Those of them that the cluster has since been told of. */
+  reported: number;
+  /** Those of them that will never be charged. */
+  reportsDropped: number;
+  released: number;
+  /** Releases that no node took. Their estimates stay charged. */
+  releasesDropped: number;
+}
+
+export class Context {
+  readonly settings: Settings;
+  readonly stats: Stats = {
+    admitted: 0,
+    deferred: 0,
+    rejected: 0,
+    late: 0,
+    unanswered: 0,
+    outages: 0,
+    ungated: 0,
+    reported: 0,
+    reportsDropped: 0,
+    released: 0,
+    releasesDropped: 0,
+  };
+  readonly #warnedAt = new Recent<number>(256);
+
+  constructor(settings: Settings) {
+    this.settings = settings;
+  }
+
+  /** Warns at most once a minute for each `kind`. */
+  warn(kind: string, message: string): void {
+    if (now() - (this.#warnedAt.get(kind) ?? -Infinity) < WARNING_EVERY_MS) return;
+    this.#warnedAt.set(kind, now());
+    try {
+      this.settings.onWarning(message);
+    } catch (error) {
+      // A broken logger must not lose a release.
+      console.warn(`weir: ${message}`, error);
+    }
+  }
+}

@@ -1,0 +1,114 @@
+/**
+ * What the adapters of engines share. `Engine` runs a task behind its gate, or with a `TaskSlot` for the gated `fetch`
+ * that it may call, and says what became of it. The adapter turns that into its engine's way to sleep or to fail.
+ */
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import type { Grant } from "../call/grant.js";
+import { checked, type Call, type Units } from "../call/index.js";
+import { endingOf, type Ending } from "../call/release.js";
+import { Weir } from "../client.js";
+import { invalid, WeirError } from "../errors.js";
+import { refusalOf } from "../fetch/refusal.js";
+import { slots } from "../fetch/slot.js";
+import { DURATION_MAX_MS, OUTAGE_MAX_MS, SPENT_MAX, TASK_PAUSE_MS, VERDICT_MS, WAIT_IN_PLACE_MS } from "../limits.js";
+import { obviousVerdict } from "../provider/obvious.js";
+import { responseOfAnswer, responseOfError } from "../provider/response.js";
+import * as check from "../util/check.js";
+import { Recent } from "../util/index.js";
+import { within } from "../util/time.js";
+import { TaskSlot, type Sleep, type Task } from "./task-slot.js";
+
+/** The call that a task makes. Its id comes from the task. */
+export type Gate = Omit<Call, "id" | "deadlineMs">;
+
+export interface EngineOptions {
+  /** The longest wait for which a task keeps its slot. Default: 1000. */
+  readonly waitInPlaceMs?: number | undefined;
+  /** How long tasks go on sleeping while the mode refuses them. Default: 60,000. */
+  readonly outageMaxMs?: number | undefined;
+  /** The units that a gated task used, from its result. Default: the cluster reads the result's `usage`. */
+  readonly usage?: ((result: never) => Units | undefined) | undefined;
+}
+
+export type Fate<T> = { readonly value: T } | { readonly sleep: Sleep } | { readonly refused: WeirError };
+
+const current = new AsyncLocalStorage<TaskSlot>();
+
+/** The grant of the gated task that calls this, for `settle`, `notSent` or `renew`. */
+export function currentGrant(): Grant {
+  const grant = current.getStore()?.grant;
+  if (!grant) throw invalid("currentGrant", "may only be called in a task that has a gate");
+  return grant;
+}
+
+export class Engine {
+  readonly weir: Weir;
+  readonly waitInPlaceMs: number;
+  readonly #outageMaxMs: number;
+  readonly #usage: EngineOptions["usage"];
+  /** The 429s of each task that this process has seen. */
+  readonly #throttles = new Recent<number>(SPENT_MAX);
+
+  /** `others` are the adapter's own options. */
+  constructor(weir: Weir, options: EngineOptions, others: readonly string[]) {
+    if (!(weir instanceof Weir)) throw invalid("weir", `must be a Weir, not ${check.shown(weir)}`);
+    check.fields("the options", options, [...others, "waitInPlaceMs", "outageMaxMs", "usage"]);
+    check.optional("usage", options.usage, check.callable);
+    const duration = check.range(0, DURATION_MAX_MS);
+    [this.weir, this.#usage] = [weir, options.usage];
+    this.waitInPlaceMs = check.optional("waitInPlaceMs", options.waitInPlaceMs, duration) ?? WAIT_IN_PLACE_MS;
+    this.#outageMaxMs = check.optional("outageMaxMs", options.outageMaxMs, duration) ?? OUTAGE_MAX_MS;
+    slots.current = () => current.getStore();
+  }
+
+  /** Throws what the work throws, unless that is Weir's doing. */
+  async run<T>(task: Task, gate: Gate | undefined, work: () => Promise<T>): Promise<Fate<T>> {
+    const slot = new TaskSlot(task, this.#outageMaxMs, this.#throttles);
+    try {
+      if (gate !== undefined) slot.grant = await slot.admit(this.weir, checkGate(gate), task.signal);
+    } catch (error) {
+      if (slot.sleep) return { sleep: slot.sleep };
+      if (error instanceof WeirError) return { refused: error };
+      throw error;
+    }
+    try {
+      const value = await current.run(slot, work);
+      void slot.grant?.end(this.#endingOf(value));
+      // The task has caught the error of a deferral, and has not made its call.
+      return slot.sleep ? { sleep: slot.sleep } : { value };
+    } catch (error) {
+      if (slot.grant) await failed(slot, slot.grant, error);
+      if (slot.sleep) return { sleep: slot.sleep };
+      const refused = refusalOf(error);
+      if (refused) return { refused };
+      throw error;
+    } finally {
+      slot.end();
+    }
+  }
+
+  #endingOf(result: unknown): Ending {
+    try {
+      return this.#usage ? endingOf({ actual: this.#usage(result as never) }) : { response: responseOfAnswer(result) };
+    } catch (error) {
+      // The call is paid for, so its result must not be lost.
+      this.weir.parts.context.warn("usage", `a call keeps its estimate, because usage has failed: ${String(error)}`);
+      return {};
+    }
+  }
+}
+
+export function checkGate(gate: Gate): Gate {
+  check.fields("the gate", gate, ["target", "cost", "costMax", "tenant", "priority", "labels"]);
+  checked(gate);
+  return gate;
+}
+
+async function failed(slot: TaskSlot, grant: Grant, error: unknown): Promise<void> {
+  const response = responseOfError(error);
+  const released = grant.end(response ? { response } : { outcome: "failed" });
+  if (!response) return;
+  const { verdict, retryInMs } = (await within(VERDICT_MS, released)) ?? obviousVerdict(response);
+  if (verdict === "throttled") slot.sleepAfterThrottle(retryInMs || TASK_PAUSE_MS);
+}

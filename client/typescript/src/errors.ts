@@ -1,0 +1,80 @@
+/** The errors of the client. A deferral is an answer, and an abort throws the signal's reason. */
+
+/** What an error may say beside its reason. */
+export interface Details {
+  readonly field?: string | undefined;
+  readonly limit?: string | undefined;
+  readonly retryInMs?: number | undefined;
+  readonly fullCause?: string | undefined;
+  readonly cause?: unknown;
+}
+
+/** The base of all errors of the client. */
+export class WeirError extends Error {
+  override name = "WeirError";
+  /** The `reason` of the HTTP API in lower case, such as `never_fits`, or `unavailable`, `untrusted` or `closed`. */
+  readonly reason: string;
+  /** The option or the field of the call that is wrong. */
+  readonly field: string | undefined;
+  /** The limit that has no room. */
+  readonly limit: string | undefined;
+  /** When another try may succeed, if that is known. */
+  readonly retryInMs: number | undefined;
+  /** Why a queue is full, such as `queue_max`. */
+  readonly fullCause: string | undefined;
+
+  constructor(reason: string, message: string, details: Details = {}) {
+    super(message, details.cause === undefined ? undefined : { cause: details.cause });
+    this.reason = reason;
+    this.field = details.field;
+    this.limit = details.limit;
+    this.retryInMs = details.retryInMs;
+    this.fullCause = details.fullCause;
+  }
+}
+
+/** An option or a call is malformed, or names an unknown priority or dimension. */
+export class InvalidError extends WeirError {
+  override name = "InvalidError";
+}
+
+/** The cluster has no such target. */
+export class TargetUnknownError extends WeirError {
+  override name = "TargetUnknownError";
+}
+
+/** The call is impossible as it was asked, and has no place in the queue. */
+export class RejectedError extends WeirError {
+  override name = "RejectedError";
+}
+
+/** The cluster refuses the credential, or this process does not trust the cluster's certificate. */
+export class DeniedError extends WeirError {
+  override name = "DeniedError";
+}
+
+/** The cluster does not answer, and the mode does not let the call through. */
+export class UnavailableError extends WeirError {
+  override name = "UnavailableError";
+  /** How long it has been silent. */
+  readonly silentForMs: number;
+
+  constructor(message: string, silentForMs: number, cause?: unknown) {
+    super("unavailable", message, { cause });
+    this.silentForMs = silentForMs;
+  }
+}
+
+/** The client was closed. */
+export class ClosedError extends WeirError {
+  override name = "ClosedError";
+
+  constructor() {
+    super("closed", "the client is closed; create a new one");
+  }
+}
+
+/** The error for a field, whose name begins the message. */
+export function invalid(field: string, problem: string): InvalidError {
+  return new InvalidError("malformed", `${field} ${problem}`, { field });
+}

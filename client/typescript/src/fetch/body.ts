@@ -1,0 +1,99 @@
+/** Shows a response's body to the scanner as its reader gets it, and releases the grant when it ends. */
+
+import type { Grant } from "../call/grant.js";
+import type { Released } from "../call/release.js";
+import { ERROR_BYTES_MAX, VERDICT_MS } from "../limits.js";
+import { isAboutStoredAnswer } from "../provider/endpoint.js";
+import { obviousVerdict } from "../provider/obvious.js";
+import { headersOf, type ProviderResponse } from "../provider/response.js";
+import { Scanner } from "../provider/scanner.js";
+import { now, onAbort, within } from "../util/time.js";
+import type { Seen } from "./request.js";
+
+export class Body {
+  readonly status: number;
+  readonly #original: Response;
+  readonly #grant: Grant;
+  readonly #scanner: Scanner | undefined;
+  readonly #reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
+  /** What was read of an error before its reader asked. */
+  readonly #ahead: Uint8Array[] = [];
+  readonly #headersAfterMs: number;
+  #stopListening: (() => void) | undefined;
+  #ended: { readonly response: ProviderResponse; readonly released: Promise<Released> } | undefined;
+
+  constructor(response: Response, grant: Grant, request: Seen, sentAt: number) {
+    [this.#original, this.#grant, this.status, this.#headersAfterMs] = [
+      response,
+      grant,
+      response.status,
+      now() - sentAt,
+    ];
+    // The usage or the error in a stored answer is that of another call.
+    const isRead = this.status >= 400 || (request.method !== "GET" && !isAboutStoredAnswer(request.url.pathname));
+    this.#scanner = isRead ? new Scanner(this.status) : undefined;
+    const stream = response.body as ReadableStream<Uint8Array> | null;
+    // Some replacements of `fetch` have streams of their own kind, which are handed on unread.
+    this.#reader = typeof stream?.getReader === "function" && this.status < 600 ? stream.getReader() : undefined;
+    if (this.#reader) this.#stopListening = onAbort(request.signal, () => void this.#end(false));
+    else this.#end(!stream);
+  }
+
+  /** Reads ahead, and releases the grant. `isWhole`: that was all of the body, and its connection is free. */
+  async readError(): Promise<Pick<Released, "verdict" | "retryInMs"> & { isWhole: boolean }> {
+    let isWhole = false;
+    for (let room = ERROR_BYTES_MAX; room >= 0 && this.#reader && !isWhole;) {
+      const chunk = await this.#read();
+      if (chunk) this.#ahead.push(chunk);
+      [room, isWhole] = [room - (chunk?.length ?? 0), !chunk];
+    }
+    const { response, released } = this.#end(isWhole);
+    const { verdict, retryInMs } = (await within(VERDICT_MS, released)) ?? obviousVerdict(response);
+    return { verdict, retryInMs, isWhole: isWhole || !this.#original.body };
+  }
+
+  /** The response for the caller. `isFinal` keeps an SDK from sleeping and trying again. */
+  response(isFinal: boolean): Response {
+    const { status, statusText, url, redirected, type, body: unread } = this.#original;
+    if (!this.#reader && (unread || !isFinal)) return this.#original;
+    const headers = new Headers(this.#original.headers);
+    if (isFinal) headers.set("x-should-retry", "false");
+    const pull = async (controller: ReadableStreamDefaultController<Uint8Array>): Promise<void> => {
+      const chunk = this.#ahead.shift() ?? (await this.#read());
+      if (chunk) controller.enqueue(chunk);
+      else controller.close();
+    };
+    const cancel = (reason: unknown): Promise<void> | undefined => {
+      this.#end(false);
+      return this.#reader?.cancel(reason);
+    };
+    // Without room in the queue, nothing is read before the caller asks for it.
+    const stream = this.#reader ? new ReadableStream({ pull, cancel }, { highWaterMark: 0 }) : null;
+    const origin = { url: { value: url }, redirected: { value: redirected }, type: { value: type } };
+    return Object.defineProperties(new Response(stream, { status, statusText, headers }), origin);
+  }
+
+  async #read(): Promise<Uint8Array | undefined> {
+    try {
+      const chunk = (await this.#reader?.read())?.value;
+      if (!chunk) this.#end(true);
+      else if (!this.#ended) this.#scanner?.feed(chunk);
+      return chunk;
+    } catch (error) {
+      this.#end(false);
+      throw error;
+    }
+  }
+
+  #end(isComplete: boolean): { readonly response: ProviderResponse; readonly released: Promise<Released> } {
+    if (this.#ended) return this.#ended;
+    this.#stopListening?.();
+    const response = {
+      status: this.status,
+      headers: headersOf(this.#original.headers),
+      headers_after_ms: this.#headersAfterMs,
+      ...(this.#scanner?.finish(isComplete) ?? { partial: false }),
+    };
+    return (this.#ended = { response, released: this.#grant.end({ response }) });
+  }
+}

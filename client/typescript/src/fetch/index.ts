@@ -1,0 +1,80 @@
+/**
+ * The gated `fetch`. `request` turns a request into a call, which waits in line here, or in the `slot` of an engine's
+ * task. `body` releases the grant when the response ends. A call that Weir does not admit gets a `refusal`.
+ */
+
+import type { Grant } from "../call/grant.js";
+import type { Call } from "../call/index.js";
+import type { Weir } from "../client.js";
+import { WeirError } from "../errors.js";
+import { RESEND_PAUSE_MAX_MS, RESEND_PAUSE_MS, RESENDS_MAX } from "../limits.js";
+import { MISSING } from "../provider/response.js";
+import { causesOf } from "../transport/reply.js";
+import { abortable, jittered, now, sleep } from "../util/time.js";
+import { Body } from "./body.js";
+import { refusal } from "./refusal.js";
+import { callOf, checkOptions, seen, type FetchOptions, type Seen } from "./request.js";
+import { slots } from "./slot.js";
+
+export type { FetchFields, FetchOptions, SeenRequest } from "./request.js";
+
+/** Failures that come before any byte of the request has left. */
+const NOT_SENT = /^(ECONNREFUSED|ConnectionRefused|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|EMFILE|\w*CERT_\w+)$/;
+
+export function gatedFetch(weir: Weir, given: FetchOptions): typeof fetch {
+  const options = checkOptions(given);
+  const inner = options.fetch ?? fetch;
+  return async (input, init) => {
+    const request = await seen(input, init);
+    let isEstimated = false;
+    try {
+      const found = callOf(request, options);
+      isEstimated = found.isEstimated;
+      return await exchange(weir, found.call, request, () => inner(input, request.init));
+    } catch (error) {
+      if (error instanceof WeirError && error !== request.signal?.reason)
+        return refusal(options.target, error, isEstimated);
+      throw error;
+    }
+  };
+}
+
+async function exchange(weir: Weir, call: Call, request: Seen, send: () => Promise<Response>): Promise<Response> {
+  const { signal } = request;
+  const [slot, endsAt] = [slots.current(), now() + (call.deadlineMs ?? RESEND_PAUSE_MAX_MS)];
+  let throttled: Body | undefined;
+  for (let resends = 0; ; resends++) {
+    const timed = { ...call, deadlineMs: call.deadlineMs === undefined ? undefined : Math.max(endsAt - now(), 0) };
+    let grant: Grant;
+    try {
+      grant = await (slot ? slot.admit(weir, timed, signal) : weir.admit(timed, { signal }));
+    } catch (error) {
+      if (throttled && error instanceof WeirError) return throttled.response(true);
+      throw error;
+    }
+    const body = await sent(grant, request, send);
+    if (body.status < 400) return body.response(false);
+    const { verdict, retryInMs, isWhole } = await abortable(body.readError(), signal);
+    if (verdict === "exhausted" || verdict === "too_large") return body.response(true);
+    // An SDK may know how to send its upload again.
+    if (verdict !== "throttled" || !request.isRepeatable || !isWhole) return body.response(false);
+    // The line alone would not do: in an outage, or on one worker's word, the cluster holds nothing.
+    const pauseMs = retryInMs || jittered(RESEND_PAUSE_MS * 2 ** resends);
+    if (resends >= RESENDS_MAX || slot?.sleepsAfterThrottle(pauseMs) || pauseMs >= endsAt - now())
+      return body.response(true);
+    throttled = body;
+    await sleep(pauseMs, signal);
+  }
+}
+
+async function sent(grant: Grant, request: Seen, send: () => Promise<Response>): Promise<Body> {
+  if (request.signal?.aborted) grant.notSent();
+  request.signal?.throwIfAborted();
+  const sentAt = now();
+  try {
+    return new Body(await send(), grant, request, sentAt);
+  } catch (error) {
+    void grant.end(causesOf(error).some((it) => NOT_SENT.test(it)) ? { outcome: "not_sent" } : { response: MISSING });
+    throw error;
+  }
+}

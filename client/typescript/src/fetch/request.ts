@@ -1,0 +1,108 @@
+/** The options of a gated `fetch`, and the call that they make of a request. */
+
+import { checkLabels, type Call, type Units } from "../call/index.js";
+import { DURATION_MAX_MS } from "../limits.js";
+import { estimate } from "../provider/index.js";
+import * as check from "../util/check.js";
+import { own, utf8 } from "../util/index.js";
+
+/** What a function that computes a cost gets to see. */
+export interface SeenRequest {
+  readonly method: string;
+  readonly url: URL;
+  readonly headers: Headers;
+  /** Empty if there is none, or if it is a form, a file or a stream. */
+  readonly body: Uint8Array;
+}
+
+export interface FetchFields extends Pick<Call, "tenant" | "priority" | "deadlineMs"> {
+  /** Further labels, or other values for `provider` and `model`. */
+  readonly labels?: Call["labels"];
+  /** Replaces the whole estimate. */
+  readonly cost?: Units | ((request: SeenRequest) => Units) | undefined;
+  /** Without `cost`, replaces only the upper bounds that it names. */
+  readonly costMax?: Units | ((request: SeenRequest) => Units) | undefined;
+}
+
+export interface FetchOptions extends FetchFields {
+  readonly target: string;
+  /** The name of a profile, for a host that does not tell it, such as a gateway's. */
+  readonly provider?: string | undefined;
+  /** Is called for each request, and wins over the other options. It can read an `AsyncLocalStorage`. */
+  readonly context?: (() => FetchFields | undefined) | undefined;
+  /** Reaches the provider. Default: the global `fetch` as it is now. */
+  readonly fetch?: typeof fetch | undefined;
+}
+
+export interface Seen extends SeenRequest {
+  readonly signal: AbortSignal | undefined;
+  readonly isRepeatable: boolean;
+  /** For the inner `fetch`. */
+  readonly init: RequestInit | undefined;
+}
+
+const FIELDS = ["tenant", "priority", "deadlineMs", "labels", "cost", "costMax"];
+
+export function checkOptions(options: FetchOptions): FetchOptions {
+  check.fields("the options of fetch", options, ["target", "provider", "context", "fetch", ...FIELDS]);
+  check.name("target", options.target);
+  for (const field of ["provider", "tenant", "priority"] as const) check.optional(field, options[field], check.name);
+  for (const field of ["context", "fetch"] as const) check.optional(field, options[field], check.callable);
+  for (const field of ["cost", "costMax"] as const) {
+    if (typeof options[field] !== "function") check.optional(field, options[field], check.units);
+  }
+  check.optional("labels", options.labels, checkLabels);
+  check.optional("deadlineMs", options.deadlineMs, check.range(0, DURATION_MAX_MS));
+  return { ...options };
+}
+
+export async function seen(input: Parameters<typeof fetch>[0], given: RequestInit | undefined): Promise<Seen> {
+  const [request, address] = typeof input === "object" && "url" in input ? [input, input.url] : [undefined, input];
+  const url = new URL(address, (globalThis as { location?: { href: string } }).location?.href);
+  const headers = new Headers(given?.headers ?? request?.headers);
+  let init = given;
+  // The body of a `Request` is always a stream, even if it was made from text.
+  if (request?.body && !init?.body && headers.get("content-type")?.includes("json")) {
+    init = { ...init, body: await request.arrayBuffer() };
+  }
+  const body: unknown = init?.body ?? request?.body ?? "";
+  return {
+    method: (init?.method ?? request?.method ?? "GET").toUpperCase(),
+    ...{ url, headers, init, body: bytesOf(body) },
+    signal: (init?.signal === undefined ? request?.signal : init.signal) ?? undefined,
+    isRepeatable: !(Symbol.asyncIterator in Object(body) || "getReader" in Object(body)),
+  };
+}
+
+function bytesOf(body: unknown): Uint8Array {
+  if (typeof body === "string") return utf8(body);
+  if (ArrayBuffer.isView(body)) return new Uint8Array(body.buffer, body.byteOffset, body.byteLength);
+  return body instanceof ArrayBuffer ? new Uint8Array(body) : new Uint8Array();
+}
+
+export function callOf(request: Seen, options: FetchOptions): { call: Call; isEstimated: boolean } {
+  const inner: FetchFields = check.fields("the context", options.context?.() ?? {}, FIELDS);
+  const found = estimate(options.provider ?? request.url.host, request.url.pathname, request.body);
+  const unitsOf = (field: string, it: FetchFields["cost"]): Record<string, number> | undefined =>
+    check.optional(field, typeof it === "function" ? it(request) : it, check.units);
+  const cost = unitsOf("cost", inner.cost ?? options.cost);
+  // An upper bound belongs to the cost that it was given with.
+  const costMax = unitsOf("costMax", inner.cost ? inner.costMax : (inner.costMax ?? options.costMax));
+  const lowered = Object.entries(costMax ?? {}).map(
+    ([it, most]) => [it, Math.min(own(found.cost, it) ?? 0, most)] as const,
+  );
+  // The SDKs of OpenAI and Anthropic may tell their timeout, in seconds.
+  const timeoutMs = Math.min(1000 * Number(request.headers.get("x-stainless-timeout")), DURATION_MAX_MS);
+  const call = {
+    target: options.target,
+    tenant: inner.tenant ?? options.tenant,
+    priority: inner.priority ?? options.priority,
+    labels: { ...found.labels, ...options.labels, ...check.optional("labels", inner.labels, checkLabels) },
+    cost: cost ?? { ...found.cost, ...Object.fromEntries(lowered) },
+    costMax: cost ? costMax : { ...found.costMax, ...costMax },
+    deadlineMs:
+      check.optional("deadlineMs", inner.deadlineMs ?? options.deadlineMs, check.range(0, DURATION_MAX_MS)) ??
+      (timeoutMs > 0 ? timeoutMs : undefined),
+  };
+  return { call, isEstimated: !cost };
+}

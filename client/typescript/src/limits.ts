@@ -1,0 +1,134 @@
+/** All bounds of the client, with their units and reasons. */
+
+/** Addresses of one client. Three to five are usual. */
+export const SERVERS_MAX = 64;
+/** A token has to fit among the headers that a node accepts. */
+export const TOKEN_BYTES_MAX = 4096;
+/** One answer. A target with all its prices and tiers is the largest. */
+export const ANSWER_BYTES_MAX = 16 * 1024 * 1024;
+
+/** The cluster's bound for names and ids. Its bounds are checked here too, since no node does so in an outage. */
+export const NAME_BYTES_MAX = 128;
+/** The cluster's bound for the dimensions of a call. */
+export const DIMENSIONS_MAX = 8;
+/** The cluster's bound for the labels of a call. */
+export const LABELS_MAX = 8;
+/** The cluster's bound for a cost. */
+export const UNITS_MAX = 2 ** 46;
+/** The cluster's bound for a duration: 31 days. */
+export const DURATION_MAX_MS = 31 * 86_400_000;
+/** Runtimes fire a longer timer at once. */
+export const TIMER_MAX_MS = 2 ** 31 - 1;
+
+/** Default timeout of a request: twice the time after which a node says that it has no decision. */
+export const TRY_TIMEOUT_MS = 1000;
+/** Default silence before an outage: longer than an election. */
+export const UNGATED_AFTER_MS = 3000;
+/** A timeout that fires this late shows that this process stood still, and says nothing about the node. */
+export const STALL_MS = 200;
+/** One long poll. A node that hangs is noticed after it, before the call's place expires. */
+export const POLL_MS = 5000;
+/** How long `tryAdmit` looks for a node that decides, before it defers the call itself. */
+export const DECISION_MS = 1500;
+/** How long a node that did not answer is asked last: longer than an election. */
+export const SUSPECT_MS = 5000;
+/** First pause after a request that failed. It doubles. */
+export const BACKOFF_MIN_MS = 20;
+/** Longest such pause while an election may be under way. */
+export const BACKOFF_MAX_MS = 400;
+/** Longest such pause at all. The call is back before its place expires. */
+export const BACKOFF_LONG_MS = 5000;
+/** How long a release or a cancel is repeated. The cluster remembers a call for longer, so it knows every repeat. */
+export const RETRY_MAX_MS = 10_000;
+/** Releases and cancels under way. Further ones are dropped and counted; their charge expires by itself. */
+export const DELIVERIES_MAX = 16_384;
+/** Default of how long `flush` and `close` wait: enough for an election. */
+export const FLUSH_MS = 5000;
+
+/** The least time that is asked for between an answer and the sending of its call: enough within a region. */
+export const WINDOW_MIN_MS = 50;
+/** The most that a node accepts. */
+export const WINDOW_MAX_MS = 10_000;
+/** Recent answers from which that time is chosen. */
+export const WINDOW_SAMPLES = 16;
+/** Late grants in a row after which `tryAdmit` defers, and `admit` pauses and warns. */
+export const LATE_IN_A_ROW_MAX = 4;
+/** Repeats after `STALE`. A straggler of ours explains two; more mean that another worker has the call. */
+export const STALE_MAX = 2;
+/** How often a grant without slots is extended. It lasts ten minutes at least, so two tries may fail. */
+export const EXTEND_EVERY_MS = 180_000;
+
+/** Mean pause between two probes in an outage. */
+export const PROBE_EVERY_MS = 500;
+/** Answered probes in a row that end an outage. One answer of an unstable cluster must not make a fleet wait again. */
+export const PROBES_TO_END = 2;
+/** Probing stops, and silence is forgotten, when no call has needed the target for this long. */
+export const IDLE_MS = 30_000;
+/** How long a refusal that a node could not confirm keeps calls from going out ungated. */
+export const REFUSAL_STANDS_MS = 60_000;
+/** Targets whose state is kept: those of a full shard. */
+export const TARGETS_MAX = 10_000;
+/** Ungated calls kept for reporting. Further ones are only counted. */
+export const UNGATED_MAX = 10_000;
+/** The node's bound for the calls in a report. */
+export const REPORT_CALLS_MAX = 256;
+/** Its bound for a report's size, less room for the envelope. */
+export const REPORT_BYTES_MAX = 240 * 1024;
+/** Mean pause before a report is tried again. */
+export const REPORT_EVERY_MS = 2000;
+/** Calls, and as many accounts, that are remembered as held by a limit of our own. */
+export const SPENT_MAX = 32_768;
+/** Limits of one target in which they are looked up: all that a policy can have. */
+export const SPENT_LIMITS_MAX = 160;
+/** Longest pause of a held call. It need not hurry, but is back before its place expires. */
+export const HELD_RETRY_MS = 5000;
+/** Targets whose policy is kept. */
+export const POLICIES_MAX = 1000;
+/** How long a policy is used before it is read again. */
+export const POLICY_FRESH_MS = 60_000;
+/** Shortest pause between two reads of one policy. */
+export const POLICY_TRY_MS = 1000;
+/** Shortest interval between two warnings of one kind. */
+export const WARNING_EVERY_MS = 60_000;
+
+/** Output tokens expected at most of a request that names no maximum. Few answers are longer. */
+export const OUTPUT_TOKENS_DEFAULT = 4096;
+/** Input tokens expected at most of an image, a sound or a file. Providers scale images down to about that. */
+export const ATTACHMENT_TOKENS = 2000;
+/** Shortest string that is taken for an attachment: longer than any id or word. */
+export const ATTACHMENT_BYTES_MIN = 256;
+/** Most tokens in an estimate, so that an absurd request gets the provider's answer and is not invalid here. */
+export const ESTIMATE_TOKENS_MAX = 2 ** 32;
+/** Fields of a usage object that are gathered. Providers have about ten. */
+export const USAGE_FIELDS_MAX = 64;
+/** Levels of an error that are kept. Google's quotas are in the sixth. */
+export const ERROR_DEPTH_MAX = 8;
+/** Most that is kept of one text in an error. Google names the wait after some 600 characters. */
+export const TEXT_CHARS_MAX = 1024;
+/** Most that is kept of a field's name. Real ones have half as much. */
+export const FIELD_CHARS_MAX = 64;
+/** The node's bounds for the parts of a response: a count of headers, and sizes in bytes. */
+export const RESPONSE_MAX = { headers: 32, headerName: 128, headerValue: 512, error: 4096, usage: 2048 } as const;
+/** Of an error's body, what is read before the verdict is asked for. The caller gets the rest as it comes. */
+export const ERROR_BYTES_MAX = 64 * 1024;
+/** How long the node's verdict is waited for, before the status alone decides. */
+export const VERDICT_MS = 2000;
+/** How often a throttled request is sent again. A provider that still refuses it has a reason that Weir cannot see. */
+export const RESENDS_MAX = 3;
+/** Before the first of these if the provider names no wait. It doubles. */
+export const RESEND_PAUSE_MS = 250;
+/** Longest such wait of a request without a deadline: the default timeout of the SDKs. */
+export const RESEND_PAUSE_MAX_MS = 600_000;
+
+/** Default of the longest wait for which a task keeps its slot. Engines may stretch a shorter timer to a second. */
+export const WAIT_IN_PLACE_MS = 1000;
+/** A sleeper returns this long before its turn and waits in place, since timers and dispatch are never on time. */
+export const RETURN_EARLY_MS = 250;
+/** Sleep of a task after a 429 without Retry-After, and in an outage. */
+export const TASK_PAUSE_MS = 1000;
+/** Longest sleep of a task that found the queue full. Thousands wait, so there is no hurry. */
+export const QUEUE_FULL_PAUSE_MS = 15_000;
+/** Default of how long tasks outlast a cluster that decides nothing: enough to restart all of its nodes. */
+export const OUTAGE_MAX_MS = 60_000;
+/** 429s of one task at one worker that spend no attempt. Some never end, as for an account without credit. */
+export const THROTTLES_MAX = 10;

@@ -1,0 +1,145 @@
+/**
+ * What happens while no node answers. A `Breaker` for each target tells silence from an outage. In one, `Spent` holds
+ * the calls that our own limits held, and the mode decides the others: in the local mode by `LocalShare`, which needs
+ * the `Policies`. `Reports` charges afterwards what went out.
+ */
+
+import type { Wait } from "../call/attempt.js";
+import { upperBounds, type Named } from "../call/index.js";
+import type { Context } from "../context.js";
+import { DeniedError, RejectedError, UnavailableError } from "../errors.js";
+import { BACKOFF_MAX_MS, HELD_RETRY_MS, PROBE_EVERY_MS, PROBES_TO_END, TARGETS_MAX } from "../limits.js";
+import type { Nodes } from "../transport/index.js";
+import { hasStatus, type Outbox } from "../transport/outbox.js";
+import { Recent } from "../util/index.js";
+import { jittered, now, sleep } from "../util/time.js";
+import { Breaker } from "./breaker.js";
+import { Policies } from "./policies.js";
+import { Reports } from "./reports.js";
+import { Spent } from "./spent.js";
+
+/** A call that goes out without a decision. */
+export interface Ungated {
+  readonly charged: Readonly<Record<string, number>>;
+  /** Takes what the call used, or `undefined` if it was not sent. */
+  readonly end: (actual: Readonly<Record<string, number>> | undefined) => void;
+}
+
+const CONSEQUENCES = {
+  open: "calls go out ungated",
+  local: "calls go out within this client's share",
+  closed: "calls fail",
+};
+
+export class Outages {
+  readonly spent = new Spent();
+  readonly reports: Reports;
+  readonly policies: Policies;
+  readonly #context: Context;
+  readonly #nodes: Nodes;
+  /** Only targets whose last request went unanswered have one. The client does not know which of them share a shard. */
+  readonly #breakers = new Recent<Breaker>(TARGETS_MAX);
+
+  constructor(context: Context, nodes: Nodes, outbox: Outbox) {
+    [this.#context, this.#nodes] = [context, nodes];
+    this.policies = new Policies(context, outbox);
+    this.reports = new Reports(context, outbox, (target) => this.#breakers.get(target)?.isOut(now()) ?? false);
+  }
+
+  /** True if the mode decides this call, without asking. */
+  isOut(call: Named): boolean {
+    const breaker = this.#breakers.get(call.target);
+    if (breaker) breaker.neededAt = now();
+    return breaker?.isOut(now()) ?? false;
+  }
+
+  /** Notes a request that has had no answer since then. True if there is an outage. */
+  missed(call: Named, since: number, error: Error): boolean {
+    const { settings, stats } = this.#context;
+    const known = this.#breakers.get(call.target);
+    const breaker = known && !known.isForgotten(now()) ? known : new Breaker(since, settings);
+    this.#breakers.set(call.target, breaker);
+    const [wasOut, hadBegun] = [breaker.isOut(now()), breaker.hasBegun];
+    breaker.missed(now(), error);
+    if (!breaker.isOut(now())) return false;
+    if (!hadBegun && !breaker.refusal(now())) {
+      stats.outages++;
+      const target = JSON.stringify(call.target);
+      this.#context.warn(
+        `outage ${target}`,
+        `no node decides for ${target}, so ${CONSEQUENCES[settings.mode]}: ${error.message}`,
+      );
+    }
+    if (!wasOut) void this.#probe(call, breaker);
+    return true;
+  }
+
+  /** Notes any answer of the cluster, which ends an outage. */
+  answered(target: string): void {
+    if (this.#breakers.delete(target)) this.reports.send(target);
+  }
+
+  /** Notes a decision. The local mode needs the target's policy before the next outage. */
+  decided(target: string): void {
+    if (this.#context.settings.mode === "local") void this.policies.read(target);
+  }
+
+  /** Decides a call in an outage. `heldUntil` is by the wall clock. */
+  decide(call: Named, attempt: string, heldUntil: number, deadlineAt: number): Ungated | Wait {
+    const { settings, stats } = this.#context;
+    const [at, breaker] = [now(), this.#breakers.get(call.target)];
+    const refusal = breaker?.refusal(at);
+    if (refusal) throw new DeniedError(refusal.reason, refusal.message, { cause: refusal.cause });
+    const hold = this.spent.hold(call, heldUntil > 0 ? at + heldUntil - Date.now() : 0);
+    if (hold) {
+      const [earliestInMs, limit] = [hold.until - at, hold.limit];
+      const reason = hold.rejection ?? (hold.until > deadlineAt ? "deadline" : undefined);
+      if (!reason)
+        return { cause: "held", retryInMs: Math.min(jittered(HELD_RETRY_MS), earliestInMs), earliestInMs, limit };
+      stats.rejected++;
+      const message = `no node answers, and ${limit ? `the limit ${JSON.stringify(limit)}` : "a limit"} was spent`;
+      const fullCause = hold.rejection && "queue_max";
+      throw new RejectedError(reason, message, { limit, retryInMs: earliestInMs, fullCause });
+    }
+    const since = breaker?.since ?? at;
+    const share = settings.mode === "local" ? this.policies.shareOf(call.target)?.take(call, since, at) : undefined;
+    if (typeof share === "number") {
+      return { cause: "local_share", retryInMs: Math.min(share || jittered(BACKOFF_MAX_MS), HELD_RETRY_MS) };
+    }
+    if (settings.mode !== "open" && !share) {
+      const why = settings.mode === "local" ? ", and this client knows of no share for the call" : "";
+      const message = `no node decides for ${JSON.stringify(call.target)}${why}: ${breaker?.error?.message ?? ""}`;
+      throw new UnavailableError(message, at - since, breaker?.error);
+    }
+    stats.ungated++;
+    const report = this.reports.begin(call, attempt);
+    const end: Ungated["end"] = (actual) => {
+      share?.free();
+      report(actual);
+    };
+    return { charged: upperBounds(call), end };
+  }
+
+  /** Ends all probes and repeats. */
+  stop(): void {
+    this.#breakers.clear();
+    this.reports.stop();
+  }
+
+  /** Cancels a call that never was: every worker may do that, it changes nothing, and only a leader can answer it. */
+  async #probe({ target, tenant }: Named, breaker: Breaker): Promise<void> {
+    const prober = (breaker.prober = Symbol());
+    const isWanted = (): boolean =>
+      this.#breakers.get(target) === breaker && breaker.prober === prober && !breaker.isIdle(now());
+    for (let answers = 0; answers < PROBES_TO_END;) {
+      await sleep(jittered(answers > 0 ? PROBE_EVERY_MS / 4 : 1.3 * PROBE_EVERY_MS), undefined, true);
+      if (!isWanted()) return;
+      const body = { target, tenant, id: crypto.randomUUID(), attempt: "probe" };
+      const reply = await this.#nodes.send({ path: "/v1/cancel", body, isAnswer: hasStatus });
+      const isMissed = reply.kind === "silence" || reply.kind === "refusal";
+      if (isMissed) breaker.missed(now(), reply.error);
+      answers = isMissed ? 0 : answers + 1;
+    }
+    if (isWanted()) this.answered(target);
+  }
+}

@@ -1,0 +1,60 @@
+/** The last known policies of the targets in use. */
+
+import type { Context } from "../context.js";
+import { WeirError } from "../errors.js";
+import { POLICIES_MAX, POLICY_FRESH_MS, POLICY_TRY_MS } from "../limits.js";
+import type { Outbox } from "../transport/outbox.js";
+import { isObject, objectOf, Recent, type Json } from "../util/index.js";
+import { now } from "../util/time.js";
+import { LocalShare } from "./local-share.js";
+import type { Policy, Target } from "./target.js";
+
+interface Known {
+  readAgainAt: number;
+  reading?: Promise<void>;
+  policy?: Policy;
+  share?: LocalShare;
+}
+
+export class Policies {
+  readonly #context: Context;
+  readonly #outbox: Outbox;
+  readonly #known = new Recent<Known>(POLICIES_MAX);
+
+  constructor(context: Context, outbox: Outbox) {
+    [this.#context, this.#outbox] = [context, outbox];
+  }
+
+  policyOf(target: string): Policy | undefined {
+    return this.#known.get(target)?.policy;
+  }
+
+  shareOf(target: string): LocalShare | undefined {
+    return this.#known.get(target)?.share;
+  }
+
+  /** Reads the policy unless it is fresh. Never rejects. */
+  async read(target: string): Promise<void> {
+    const known = this.#known.get(target) ?? { readAgainAt: -Infinity };
+    if (now() >= known.readAgainAt) {
+      known.readAgainAt = now() + POLICY_TRY_MS;
+      this.#known.set(target, known);
+      known.reading = this.#fetch(target, known);
+    }
+    await known.reading;
+  }
+
+  async #fetch(target: string, known: Known): Promise<void> {
+    const path = `/v1/target?target=${encodeURIComponent(target)}`;
+    const isAnswer = (body: Json): boolean => isObject(objectOf(body.target).policy);
+    const answer = await this.#outbox.deliver({ path, isAnswer }, { forMs: 0 });
+    if (answer instanceof WeirError) {
+      this.#context.warn("policy", `the policy of ${JSON.stringify(target)} could not be read: ${answer.message}`);
+      return;
+    }
+    const [read, { mode, localShare }] = [answer.target as Target, this.#context.settings];
+    known.readAgainAt = now() + POLICY_FRESH_MS;
+    known.policy = read.policy;
+    if (mode === "local") known.share = new LocalShare(read, localShare, known.share);
+  }
+}

@@ -1,0 +1,108 @@
+/**
+ * What answers have shown to be spent, so that an outage does not reopen it. An answer that names a limit of our own
+ * holds its call, the tenant's other calls in that account, and, more briefly, other tenants' if they share it.
+ */
+
+import type { Named } from "../call/index.js";
+import type { WeirError } from "../errors.js";
+import { SPENT_LIMITS_MAX, SPENT_MAX, TARGETS_MAX } from "../limits.js";
+import { isObject, numberOf, own, Recent, textOf, type Json } from "../util/index.js";
+import { now } from "../util/time.js";
+
+export interface Hold {
+  readonly until: number;
+  readonly limit: string | undefined;
+  /** The reason, if the cluster would reject the call because too many wait. */
+  readonly rejection: string | undefined;
+}
+
+interface Account extends Hold {
+  readonly dimension: string;
+  readonly learnedAt: number;
+}
+
+/** Which calls share an account of a limit. */
+interface Extent {
+  readonly each: string;
+  readonly only: string;
+}
+
+const keyOf = (call: Named): string => [call.target, call.tenant, call.id].join("\n");
+
+/** The tenant's account, and then that of all tenants if the limit has one. */
+function accountsOf(call: Named, limit: string, { each, only }: Extent): string[] {
+  const values = [
+    each === "tenant" ? "" : own(call.labels, each),
+    only === "priority" ? call.priority : own(call.labels, only),
+  ];
+  return (each ? [call.tenant] : [call.tenant, ""]).map((tenant) => [call.target, limit, tenant, ...values].join("\n"));
+}
+
+export class Spent {
+  /** The last answer of each call. It stays after its time, to show that the call is no new one. */
+  readonly #calls = new Recent<Hold>(SPENT_MAX);
+  readonly #accounts = new Recent<Account>(SPENT_MAX);
+  /** By target and limit. */
+  readonly #extents = new Recent<Recent<Extent>>(TARGETS_MAX);
+
+  /** Notes a deferral or a rejection. Returns how long it holds the call. */
+  learn(call: Named, answer: Json, { reason, limit = "" }: WeirError): number {
+    const shown = answer.own_limit;
+    if (!isObject(shown)) {
+      this.#calls.delete(keyOf(call));
+      return 0;
+    }
+    const [at, roomInMs] = [now(), numberOf(shown.room_in_ms)];
+    const waitMs = Math.max(numberOf(answer.earliest_in_ms) ?? numberOf(answer.retry_in_ms) ?? 0, roomInMs ?? 0);
+    const rejection = reason.endsWith("queue_full") ? reason : undefined;
+    this.#calls.set(keyOf(call), { until: at + waitMs, limit, rejection });
+    const extent = { each: textOf(shown.each) ?? "", only: textOf(shown.only) ?? "" };
+    const extents = this.#extents.get(call.target) ?? new Recent(SPENT_LIMITS_MAX);
+    this.#extents.set(call.target, extents.set(limit, extent));
+    // The queue is fair, so other tenants would not wait for all that is ahead of this call.
+    const othersMs = roomInMs !== undefined && !rejection ? roomInMs : waitMs / ((numberOf(answer.place) ?? 0) + 1);
+    accountsOf(call, limit, extent).forEach((key, index) => {
+      const known = this.#accounts.get(key);
+      const standing = known && at < known.until ? known : undefined;
+      this.#accounts.set(key, {
+        until: Math.max(at + (index === 0 ? waitMs : othersMs), standing?.until ?? 0),
+        limit,
+        rejection: rejection ?? standing?.rejection,
+        dimension: textOf(shown.dimension) ?? "",
+        learnedAt: at,
+      });
+    });
+    return waitMs;
+  }
+
+  /** Notes a grant. What was learned since it was decided stays, and so does what it was not charged for. */
+  admitted(call: Named, decidedAt: number, charged: Readonly<Record<string, number>>): void {
+    this.#calls.delete(keyOf(call));
+    for (const [key, { learnedAt, dimension }] of this.#accountsOf(call)) {
+      if (learnedAt < decidedAt && (!dimension || own(charged, dimension))) this.#accounts.delete(key);
+    }
+  }
+
+  /** What holds a call in an outage. `ticketUntil` is the time in its ticket, or 0. */
+  hold(call: Named, ticketUntil: number): Hold | undefined {
+    const [at, last] = [now(), this.#calls.get(keyOf(call))];
+    const isQueued = last !== undefined && !last.rejection;
+    const accounts = this.#accountsOf(call).map(([, it]): Hold => it);
+    const holds = accounts
+      .filter((it) => !isQueued || it.limit !== last.limit)
+      .concat(last ?? [], { until: ticketUntil, limit: last?.limit, rejection: undefined })
+      .filter((it) => at < it.until);
+    if (holds.length === 0) return undefined;
+    const longest = holds.reduce((a, b) => (b.until > a.until ? b : a));
+    const hasPlace = isQueued || (ticketUntil !== 0 && !last);
+    return { ...longest, rejection: hasPlace ? undefined : holds.find((it) => it.rejection)?.rejection };
+  }
+
+  #accountsOf(call: Named): [string, Account][] {
+    const keys = [...(this.#extents.get(call.target) ?? [])].flatMap(([limit, it]) => accountsOf(call, limit, it));
+    return keys.flatMap((key): [string, Account][] => {
+      const account = this.#accounts.get(key);
+      return account ? [[key, account]] : [];
+    });
+  }
+}

@@ -1,0 +1,58 @@
+/** What the host and the path of a request say: the provider, perhaps the model, and the kind of work. */
+
+// Azure, Bedrock and Vertex AI are missing on purpose: each resource has limits of its own, so the host is the better label.
+const HOSTS = new Map([
+  ["api.openai.com", "openai"],
+  ["api.anthropic.com", "anthropic"],
+  ["generativelanguage.googleapis.com", "gemini"],
+  ["api.groq.com", "groq"],
+  ["api.mistral.ai", "mistral"],
+  ["codestral.mistral.ai", "mistral"],
+  ["openrouter.ai", "openrouter"],
+  ["api.github.com", "github"],
+]);
+
+export function profileOf(host: string): string | undefined {
+  return host.toLowerCase().endsWith(".api.openai.com") ? "openai" : HOSTS.get(host.toLowerCase());
+}
+
+/** True if the provider's limits count what a call may use. Without a maximum in the request, they reserve no output. */
+export function countsReservations(provider: string): boolean {
+  return provider === "openai" || provider === "azure" || provider.endsWith(".azure.com");
+}
+
+/** Whether a model is to write an answer, only to read, or only to count tokens, which other limits govern. */
+export function workOf(path: string): "generates" | "reads" | "counts" | undefined {
+  const last = path.split(/[/:]/).findLast(Boolean) ?? "";
+  if (/^(completions|responses)$/.test(last)) return "generates";
+  if (/^(embed(dings|Content)?|batchEmbedContents|moderations|rerank|speech|generations)$/.test(last)) return "reads";
+  return /^(count([_-]t|T)okens|input_tokens|tokenize)$/.test(last) ? "counts" : undefined;
+}
+
+/** True if a path cancels or changes an earlier call, whose usage its response repeats. */
+export function isAboutStoredAnswer(path: string): boolean {
+  return /\/(cancel|chat\/completions\/[^/]+)\/*$/.test(path);
+}
+
+const MODELS = [
+  /\/openai\/deployments\/([^/]*)\//,
+  /^.*\/(?:models|tunedModels)\/(.*):[^:]*(?:Contents?|[Pp]redict[^:]*)$/,
+  /\/model\/(.*)\/(?:converse|invoke)[^/]*$/,
+];
+
+/** The model in a path of Azure, Gemini or Bedrock. */
+export function modelOf(path: string): string | undefined {
+  const model = MODELS.map((it) => it.exec(path)?.[1]).find((it) => it !== undefined);
+  return model?.replace(/(%[\da-f]{2})+/gi, (run) =>
+    new TextDecoder().decode(Uint8Array.from(run.slice(1).split("%"), (it) => parseInt(it, 16))),
+  );
+}
+
+/** The resource of GitHub that a path belongs to, unless that is the core one. Each has its own limit, as models do. */
+export function githubResourceOf(path: string): string | undefined {
+  // GitHub Enterprise Server has its API under a prefix.
+  const plain = path.replace(/^\/api(\/v3)?/, "").replace(/\/$/, "");
+  if (plain === "/graphql") return "graphql";
+  if (plain === "/search/code") return "code_search";
+  return plain.startsWith("/search/") ? "search" : undefined;
+}

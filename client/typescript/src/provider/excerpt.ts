@@ -1,0 +1,96 @@
+/** Builds a small copy of a usage object or an error from its tokens, with only what may reach Weir. */
+
+import { ERROR_DEPTH_MAX, FIELD_CHARS_MAX, RESPONSE_MAX, TEXT_CHARS_MAX } from "../limits.js";
+import { byteLength, parsed, type Json } from "../util/index.js";
+import { unescaped, type Sink, type Token } from "./lexer.js";
+import { isEcho, mayHoldText, message, withoutKeys } from "./redact.js";
+
+/** An object in which any name is only a name, even `__proto__`. */
+export const emptyObject = (): Json => Object.create(null) as Json;
+
+export class Excerpt implements Sink {
+  /** Of usage, numbers are kept: those in the object, and in the objects directly in it. */
+  readonly isUsage: boolean;
+  readonly #keepsQuotes: boolean;
+  readonly #top = emptyObject();
+  /** The containers that are open inside the top one, each with its name in its parent. */
+  readonly #open: { readonly key: string; readonly value: Json | unknown[] }[] = [];
+  /** The name of the next value. The items of an array have the array's. */
+  #key = "";
+  /** Bytes of JSON that may still be added. */
+  #room: number;
+
+  /** Begins inside an object. */
+  constructor(subject: "usage" | "error", keepsQuotes: boolean) {
+    [this.isUsage, this.#keepsQuotes] = [subject === "usage", keepsQuotes];
+    // An error gets another object around it.
+    this.#room = this.isUsage ? RESPONSE_MAX.usage : RESPONSE_MAX.error - 16;
+  }
+
+  /** True if the next `close` ends it. */
+  isAtTop(): boolean {
+    return this.#open.length === 0;
+  }
+
+  take(token: Token, raw: string): boolean {
+    if (token === "{" || token === "[") return this.#enter(token);
+    if (token === "key") this.#key = unescaped(raw.slice(0, FIELD_CHARS_MAX));
+    else if (token === "close") this.#leave();
+    else if (token === "atom") this.#atom(parsed(raw));
+    else if (!this.isUsage && mayHoldText(this.#key)) {
+      this.#add(message(unescaped(raw), this.#keepsQuotes, raw.length >= TEXT_CHARS_MAX));
+    }
+    return true;
+  }
+
+  /** What it has, also if the JSON broke off. */
+  finish(): Json {
+    while (!this.isAtTop()) this.#leave();
+    return this.#top;
+  }
+
+  #atom(value: unknown): void {
+    // A list of numbers may be a prompt's tokens.
+    if (Array.isArray(this.#open.at(-1)?.value) || (!this.isUsage && isEcho(this.#key))) return;
+    if (Number.isFinite(value) || (typeof value === "boolean" && !this.isUsage)) this.#add(value);
+  }
+
+  #enter(token: "{" | "["): boolean {
+    const isWanted = this.isUsage
+      ? this.isAtTop() && token === "{"
+      : this.#open.length + 1 < ERROR_DEPTH_MAX && !isEcho(this.#key);
+    if (!isWanted || !this.#pay(2)) return false;
+    this.#open.push({ key: this.#key, value: token === "{" ? emptyObject() : [] });
+    return true;
+  }
+
+  #leave(): void {
+    const left = this.#open.pop();
+    if (!left) return;
+    this.#key = left.key;
+    if (Object.keys(left.value).length > 0) this.#insert(left.value);
+    else this.#room += this.#price(2);
+  }
+
+  #add(value: unknown): void {
+    if (this.#pay(byteLength(JSON.stringify(value)))) this.#insert(value);
+  }
+
+  /** The bytes that a value takes with its name, colon and comma. */
+  #price(valueBytes: number): number {
+    return valueBytes + byteLength(JSON.stringify(this.#key)) + 2;
+  }
+
+  #pay(valueBytes: number): boolean {
+    const price = this.#price(valueBytes);
+    if (price > this.#room) return false;
+    this.#room -= price;
+    return true;
+  }
+
+  #insert(value: unknown): void {
+    const parent = this.#open.at(-1)?.value ?? this.#top;
+    if (Array.isArray(parent)) parent.push(value);
+    else parent[withoutKeys(this.#key)] = value;
+  }
+}

@@ -1,0 +1,159 @@
+/** The few facts of a request's JSON that its cost depends on, found in one pass that jumps over strings. */
+
+import { ATTACHMENT_BYTES_MIN, FIELD_CHARS_MAX, TEXT_CHARS_MAX } from "../limits.js";
+import { unescaped } from "./lexer.js";
+
+export class RequestBody {
+  model: string | undefined;
+  /** True if it has a field in which models take their input. */
+  hasPrompt = false;
+  /** The most tokens of one answer. */
+  outputMax: number | undefined;
+  answers: number | undefined;
+  /** Its size without attachments and numbers of tokens. */
+  textBytes = 0;
+  /** Images, sounds and files in base64. */
+  attachments = 0;
+  /** Tokens that it gives by their numbers. */
+  tokenIds = 0;
+  /** True if it asks the provider to cache its prompt. */
+  isCached = false;
+  /** The text of its messages after their last marker for caching. */
+  uncachedBytes = 0;
+  isStream = false;
+  /** True if it asks for the usage at the end of a stream. */
+  includesUsage = false;
+}
+
+const [QUOTE, BACKSLASH, COLON, COMMA, OPEN_BRACE] = [0x22, 0x5c, 0x3a, 0x2c, 0x7b];
+const decoder = new TextDecoder();
+const isSpace = (byte = 0): boolean => byte === 0x20 || (byte >= 0x09 && byte <= 0x0d);
+const isDigit = (byte = 0): boolean => byte >= 0x30 && byte <= 0x39;
+
+/** `undefined` unless the body is a JSON object. Malformed JSON is read as far as it goes. */
+export function readBody(bytes: Uint8Array): RequestBody | undefined {
+  return new Reader(bytes).read();
+}
+
+class Reader {
+  readonly #bytes: Uint8Array;
+  readonly #found = new RequestBody();
+  #at = 0;
+  #depth = 1;
+  #key = "";
+  #topKey = "";
+  /** Where in the text the messages that no marker covers begin, while they are being read. */
+  #uncachedFrom: number | undefined;
+  /** A marker covers the whole block that it is in, also the fields that follow it. */
+  #markedDepth: number | undefined;
+  #cachesAll = false;
+
+  constructor(bytes: Uint8Array) {
+    this.#bytes = bytes;
+    this.#found.textBytes = bytes.length;
+  }
+
+  read(): RequestBody | undefined {
+    if (this.#skipSpace() !== OPEN_BRACE) return undefined;
+    for (this.#at++; this.#at < this.#bytes.length && this.#depth > 0;) {
+      const byte = this.#bytes[this.#at++];
+      if (byte === QUOTE) this.#string();
+      else if (byte === OPEN_BRACE || byte === 0x5b) this.#depth++;
+      else if (byte === 0x7d || byte === 0x5d) this.#close();
+      else if (isDigit(byte) && this.#depth > 1 && this.#key === this.#topKey) this.#tokenIds();
+    }
+    if (this.#cachesAll) this.#found.uncachedBytes = 0;
+    return this.#found;
+  }
+
+  #skipSpace(): number | undefined {
+    while (isSpace(this.#bytes[this.#at])) this.#at++;
+    return this.#bytes[this.#at];
+  }
+
+  #textSoFar(): number {
+    return this.#found.textBytes - (this.#bytes.length - this.#at);
+  }
+
+  #text(from: number, to: number): string {
+    return decoder.decode(this.#bytes.subarray(from, to));
+  }
+
+  #tokenIds(): void {
+    if (this.#key !== "input" && this.#key !== "prompt") return;
+    const from = this.#at - 1;
+    this.#found.tokenIds++;
+    for (let it = this.#bytes[this.#at]; isDigit(it) || isSpace(it) || it === COMMA; it = this.#bytes[++this.#at]) {
+      if (it === COMMA) this.#found.tokenIds++;
+    }
+    this.#found.textBytes -= this.#at - from;
+  }
+
+  #close(): void {
+    if (this.#markedDepth === this.#depth) [this.#markedDepth, this.#uncachedFrom] = [undefined, this.#textSoFar()];
+    if (--this.#depth === 1 && this.#uncachedFrom !== undefined) {
+      this.#found.uncachedBytes = Math.max(this.#textSoFar() - this.#uncachedFrom, 0);
+      this.#uncachedFrom = undefined;
+    }
+  }
+
+  #string(): void {
+    const [from, to] = [this.#at, endOfString(this.#bytes, this.#at)];
+    this.#at = to + 1;
+    if (this.#skipSpace() === COLON) {
+      this.#at++;
+      this.#field(this.#text(from, Math.min(to, from + FIELD_CHARS_MAX)));
+    } else if (this.#depth === 1 && this.#key === "model") {
+      this.#found.model = unescaped(this.#text(from, Math.min(to, from + TEXT_CHARS_MAX)));
+    } else if (
+      to - from >= ATTACHMENT_BYTES_MIN &&
+      isAttachment(this.#key, this.#text(from, from + ATTACHMENT_BYTES_MIN))
+    ) {
+      this.#found.textBytes -= to - from;
+      this.#found.attachments++;
+    }
+  }
+
+  #field(key: string): void {
+    this.#key = key;
+    const isMarker = this.#skipSpace() === OPEN_BRACE && (key === "cache_control" || key === "cachePoint");
+    this.#found.isCached ||= isMarker;
+    if (isMarker && this.#uncachedFrom !== undefined) this.#markedDepth ??= this.#depth;
+    if (this.#depth === 1) {
+      this.#cachesAll ||= isMarker;
+      this.#uncachedFrom = key === "messages" ? this.#textSoFar() : undefined;
+      this.#topKey = key;
+    }
+    if (this.#depth > 2) return;
+    const value = this.#text(this.#at, this.#at + FIELD_CHARS_MAX);
+    note(this.#found, this.#depth === 1 ? key : `${this.#topKey}.${key}`, value);
+  }
+}
+
+const OUTPUT_MAX =
+  /^(max_(completion_|output_)?tokens|generation(Config|_config)\.max(OutputTokens|_output_tokens)|inferenceConfig\.maxTokens)$/;
+
+function note(found: RequestBody, path: string, value: string): void {
+  // Some servers take -1 for "no limit".
+  const count = Math.floor(Number(/^[\d.eE+]+/.exec(value)?.[0])) || undefined;
+  if (/^(messages|inputs?|prompt|contents|texts|documents)$/.test(path)) found.hasPrompt = true;
+  else if (OUTPUT_MAX.test(path)) found.outputMax = Math.max(found.outputMax ?? 0, count ?? 0) || undefined;
+  else if (/^(n|generation(Config|_config)\.candidate(Count|_count))$/.test(path)) found.answers = count;
+  else if (path === "stream") found.isStream = value.startsWith("true");
+  else if (path === "stream_options.include_usage") found.includesUsage = value.startsWith("true");
+}
+
+function endOfString(bytes: Uint8Array, from: number): number {
+  for (let end = bytes.indexOf(QUOTE, from); end >= 0; end = bytes.indexOf(QUOTE, end + 1)) {
+    let backslashes = 0;
+    while (bytes[end - 1 - backslashes] === BACKSLASH) backslashes++;
+    if (backslashes % 2 === 0) return end;
+  }
+  return bytes.length;
+}
+
+function isAttachment(key: string, start: string): boolean {
+  if (start.startsWith("data:") && start.includes(";base64,")) return true;
+  // A prompt is text even if it looks like base64, as a gene does.
+  return !/^(content|text|prompt|inputs?|system|instructions)$/.test(key) && /^[\w+/=\\-]+$/.test(start);
+}

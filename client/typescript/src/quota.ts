@@ -1,0 +1,46 @@
+/** What a tenant has left. */
+
+import { listOf, numberOf, objectOf, textOf, type Json } from "./util/index.js";
+
+export interface LimitLeft {
+  readonly name: string;
+  readonly dimension: string;
+  /** `sliding`, `bucket`, `fixed` or `slots`. */
+  readonly kind: string;
+  /** `tenant` or the name of a label, unless all tenants share the account. */
+  readonly each: string | undefined;
+  /** The value of that label. */
+  readonly value: string | undefined;
+  /** False if the limit holds nobody. */
+  readonly enforce: boolean;
+  readonly cap: number;
+  readonly used: number;
+  readonly remaining: number;
+  /** Until the next reset, or until all present use has expired. Slots have none. */
+  readonly resetsInMs: number | undefined;
+}
+
+export interface Quota {
+  readonly tier: string | undefined;
+  readonly limits: readonly LimitLeft[];
+}
+
+export function quotaOf(body: Json): Quota {
+  return { tier: textOf(body.tier) || undefined, limits: listOf(body.limits).map(objectOf).map(limitOf) };
+}
+
+function limitOf(limit: Json): LimitLeft {
+  const resetsInUs = numberOf(limit.resets_in_us);
+  return {
+    name: textOf(limit.name) ?? "",
+    dimension: textOf(limit.dimension) ?? "",
+    kind: /bucket|fixed|slots/.exec(textOf(limit.kind)?.toLowerCase() ?? "")?.[0] ?? "sliding",
+    each: textOf(objectOf(limit.extent).each) || undefined,
+    value: textOf(limit.value) || undefined,
+    enforce: limit.enforce === true,
+    cap: numberOf(limit.cap) ?? 0,
+    used: numberOf(limit.used) ?? 0,
+    remaining: numberOf(limit.remaining) ?? 0,
+    resetsInMs: resetsInUs === undefined ? undefined : resetsInUs / 1000,
+  };
+}

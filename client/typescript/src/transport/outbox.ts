@@ -1,0 +1,76 @@
+/** Requests that are repeated until a node answers, and the means to wait for them. */
+
+import { UnavailableError, WeirError } from "../errors.js";
+import { DELIVERIES_MAX, RETRY_MAX_MS } from "../limits.js";
+import type { Json } from "../util/index.js";
+import { jittered, now, sleep, within } from "../util/time.js";
+import { backoff, type NodeRequest, type Nodes } from "./index.js";
+
+export interface Persistence {
+  /** How long it is repeated. Each node is tried in any case. */
+  readonly forMs?: number;
+  /** True if the pauses need not keep the process alive. */
+  readonly isBackground?: boolean;
+}
+
+export const hasStatus = (body: Json): boolean => typeof body.status === "string";
+
+export class Outbox {
+  readonly #nodes: Nodes;
+  /** With the time at which each began. */
+  readonly #pending = new Map<Promise<unknown>, number>();
+  #isStopped = false;
+
+  constructor(nodes: Nodes) {
+    this.#nodes = nodes;
+  }
+
+  /** The answer, or why there is none. Throws only the reason of the request's signal. */
+  async deliver(request: NodeRequest, persistence: Persistence = {}): Promise<Json | WeirError> {
+    const { forMs = RETRY_MAX_MS, isBackground = false } = persistence;
+    const began = now();
+    let refusal: WeirError | undefined;
+    for (let tries = 1; ; tries++) {
+      const reply = await this.#nodes.send(request);
+      if (reply.kind === "success") return reply.body;
+      if (reply.kind === "problem") return reply.error;
+      if (reply.kind === "refusal") refusal = reply.error;
+      const isFirstRound = tries < this.#nodes.count;
+      const pauseMs = reply.kind === "busy" ? jittered(2 * reply.retryInMs) : isFirstRound ? 0 : backoff(tries);
+      const leftMs = began + forMs - now();
+      if (this.#isStopped || (!isFirstRound && pauseMs >= leftMs)) {
+        if (reply.kind === "busy") return new WeirError("overloaded", reply.error.message, reply);
+        return refusal ?? new UnavailableError(`no node answers: ${reply.error.message}`, now() - began, reply.error);
+      }
+      if (pauseMs > 0) await sleep(Math.min(pauseMs, leftMs), request.signal, isBackground);
+    }
+  }
+
+  /** True if no more work should begin. */
+  isFull(): boolean {
+    // An edge runtime drops what a request left unfinished. That must not fill the outbox for ever.
+    for (const [work, began] of this.#pending) {
+      if (now() - began < 6 * RETRY_MAX_MS) break;
+      this.#pending.delete(work);
+    }
+    return this.#pending.size >= DELIVERIES_MAX;
+  }
+
+  /** Makes `flush` wait for this. */
+  track<T>(work: Promise<T>): Promise<T> {
+    const forget = (): void => void this.#pending.delete(work);
+    this.#pending.set(work, now());
+    work.then(forget, forget);
+    return work;
+  }
+
+  /** True if all that is under way now has ended in time. */
+  async flush(timeoutMs: number): Promise<boolean> {
+    return (await within(timeoutMs, Promise.allSettled(this.#pending.keys()))) !== undefined;
+  }
+
+  /** From now on nothing is repeated, so that the process can end. */
+  stop(): void {
+    this.#isStopped = true;
+  }
+}

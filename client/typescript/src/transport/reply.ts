@@ -1,0 +1,72 @@
+/** What came of one request. Only `silence` can become an outage. */
+
+import { DeniedError, InvalidError, RejectedError, TargetUnknownError, WeirError } from "../errors.js";
+import { BACKOFF_MAX_MS } from "../limits.js";
+import { isObject, listOf, numberOf, objectOf, parsed, textOf, type Json } from "../util/index.js";
+
+export type Reply =
+  | { readonly kind: "success"; readonly body: Json }
+  /** The cluster's last word, or a deferral. */
+  | { readonly kind: "problem"; readonly body: Json; readonly error: WeirError }
+  /** The node, or this process, has too much to do. */
+  | { readonly kind: "busy"; readonly retryInMs: number; readonly error: Error }
+  /** A denial about which another node may know better. */
+  | { readonly kind: "refusal"; readonly error: DeniedError }
+  | { readonly kind: "silence"; readonly error: Error };
+
+export function replyOf(url: string, status: number, text: string, isAnswer: (body: Json) => boolean): Reply {
+  const body = parsed(text);
+  if (status === 200 && isObject(body) && isAnswer(body)) return { kind: "success", body };
+  if (!isObject(body) || typeof body.reason !== "string" || body.status !== status || status < 400) {
+    const message = `${url} answered ${status}, but not as Weir does`;
+    return status === 401 || status === 403
+      ? { kind: "refusal", error: new DeniedError("forbidden", message) }
+      : { kind: "silence", error: new Error(message) };
+  }
+  const [reason, detail] = [body.reason.toLowerCase(), textOf(body.detail) ?? body.reason];
+  if (reason === "overloaded") {
+    return { kind: "busy", retryInMs: numberOf(body.retry_in_ms) ?? BACKOFF_MAX_MS, error: new Error(detail) };
+  }
+  if (body.refusal === true) return { kind: "refusal", error: new DeniedError("unauthenticated", detail) };
+  if (status >= 500) return { kind: "silence", error: new Error(`${url}: ${detail}`) };
+  // The body was slow to leave this process, and another try may do.
+  if (status === 408) return { kind: "busy", retryInMs: BACKOFF_MAX_MS, error: new Error(detail) };
+  const error = new (classOf(status, reason))(reason, detail, {
+    field: textOf(objectOf(listOf(body.errors)[0]).field)?.replace(/^[a-z]+(_[a-z]+)+/, camelCase),
+    limit: textOf(body.limit),
+    retryInMs: numberOf(body.retry_in_ms) ?? numberOf(body.earliest_in_ms),
+    fullCause: textOf(body.cause),
+  });
+  return { kind: "problem", body, error };
+}
+
+const camelCase = (name: string): string => name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+
+function classOf(status: number, reason: string): typeof WeirError {
+  if (status === 401 || status === 403) return DeniedError;
+  if (reason === "target_unknown") return TargetUnknownError;
+  return [409, 422, 429].includes(status) ? RejectedError : InvalidError;
+}
+
+/** The codes and messages of an error and its causes, in which runtimes hide why `fetch` failed. */
+export function causesOf(error: unknown, depth = 0): string[] {
+  if (!isObject(error) || depth > 4) return [];
+  const inner = [error.cause, ...listOf(error.errors)].flatMap((it) => causesOf(it, depth + 1));
+  return [textOf(error.code), textOf(error.message), ...inner].filter((it): it is string => Boolean(it));
+}
+
+const UNTRUSTED =
+  /^(\w*CERT_\w+|\w*SELF_SIGNED\w*|UNABLE_TO_(GET|VERIFY)\w+|ERR_SSL_\w*ALERT\w*|INVALID_(CA|PURPOSE))$/;
+const SHORTAGE = /^(EMFILE|ENFILE|ENOBUFS|ENOMEM)$/;
+
+export function failureOf(url: string, cause: unknown): Reply {
+  const causes = causesOf(cause);
+  const message = `${url}: ${causes.at(-1) ?? "the request failed"}`;
+  if (causes.some((it) => UNTRUSTED.test(it) || it.includes("peer certificate"))) {
+    const remedy = "check the certificates, and name a private authority in NODE_EXTRA_CA_CERTS";
+    return { kind: "refusal", error: new DeniedError("untrusted", `${message}; ${remedy}`, { cause }) };
+  }
+  const error = new Error(message, { cause });
+  if (causes.some((it) => SHORTAGE.test(it))) return { kind: "busy", retryInMs: BACKOFF_MAX_MS, error };
+  return { kind: "silence", error };
+}

@@ -1,0 +1,56 @@
+/** Small tools that know nothing of admission: `check` for inputs, `time` for timers and signals, and these. */
+
+/** A JSON object of which nothing is known yet. */
+export type Json = Record<string, unknown>;
+
+export function isObject(value: unknown): value is Json {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+export const objectOf = (value: unknown): Json => (isObject(value) ? value : {});
+export const listOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []);
+export const textOf = (value: unknown): string | undefined => (typeof value === "string" ? value : undefined);
+export const numberOf = (value: unknown): number | undefined => (typeof value === "number" ? value : undefined);
+
+/** A field by a name that users choose, which may be `constructor`. */
+export function own<T>(fields: Readonly<Record<string, T>> | undefined, name: string): T | undefined {
+  return fields && Object.hasOwn(fields, name) ? fields[name] : undefined;
+}
+
+/** `undefined` unless the text is JSON. */
+export function parsed(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+const encoder = new TextEncoder();
+
+export const utf8 = (text: string): Uint8Array => encoder.encode(text);
+
+export function byteLength(text: string): number {
+  return /^[ -~]*$/.test(text) ? text.length : utf8(text).length;
+}
+
+/** The longest beginning of whole characters that fits. */
+export function cut(text: string, bytes: number): string {
+  return text.slice(0, encoder.encodeInto(text, new Uint8Array(bytes)).read);
+}
+
+/** The `max` values that were set last. */
+export class Recent<T> extends Map<string, T> {
+  readonly #max: number;
+
+  constructor(max: number) {
+    super();
+    this.#max = max;
+  }
+
+  override set(key: string, value: T): this {
+    this.delete(key);
+    if (this.size >= this.#max) this.delete(this.keys().next().value ?? "");
+    return super.set(key, value);
+  }
+}

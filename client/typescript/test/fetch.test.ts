@@ -1,0 +1,141 @@
+/** The gated `fetch`, under the SDKs of OpenAI and Anthropic. */
+
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import type { ServerResponse } from "node:http";
+import { text } from "node:stream/consumers";
+import { test } from "node:test";
+import Anthropic from "@anthropic-ai/sdk";
+import OpenAI from "openai";
+import { refusalOf, type FetchFields } from "weir-client";
+import { freePort, limit, ONE, Probe, serve, SLOT, target, until, used } from "./support/index.ts";
+
+const MOCK = process.env.MOCK_PROVIDER ?? "";
+const CHAT = { model: "gpt-5", messages: [{ role: "user" as const, content: "a secret prompt" }], max_tokens: 50 };
+const TOKENS = 'dimension = "tokens", cap = 100000, per = "1h", burst = "1h", initial_use = "empty"';
+const llm = (): Promise<string> => target([TOKENS, limit(1000, "1h")], 'provider = "any"');
+
+function json(response: ServerResponse, status: number, body: object, headers = {}): void {
+  response.writeHead(status, { "content-type": "application/json", ...headers }).end(JSON.stringify(body));
+}
+
+test("answers and streams of both SDKs are charged their usage", async (t) => {
+  const [probe, name] = [new Probe(t), await llm()];
+  const options = { apiKey: "none", fetch: probe.weir.fetch({ target: name }) };
+  const [openai, anthropic] = [
+    new OpenAI({ ...options, baseURL: `${MOCK}/v1` }),
+    new Anthropic({ ...options, baseURL: MOCK }),
+  ];
+  let tokens = (await openai.chat.completions.create(CHAT)).usage?.total_tokens ?? NaN;
+  const stream = await openai.chat.completions.create({
+    ...CHAT,
+    stream: true,
+    stream_options: { include_usage: true },
+  });
+  for await (const chunk of stream) tokens += chunk.usage?.total_tokens ?? 0;
+  const { usage } = await anthropic.messages.stream({ ...CHAT, model: "claude" }).finalMessage();
+  await until(() => probe.weir.stats().released === 3, "the releases");
+  assert.equal((await used(probe.weir, name))[0], tokens + usage.input_tokens + usage.output_tokens);
+  assert.deepEqual(probe.bodies("admit")[0]?.labels, { provider: new URL(MOCK).host, model: "gpt-5" });
+  assert.doesNotMatch(JSON.stringify(probe.sent), /secret/);
+});
+
+test("a 429 goes through the queue three more times, and the SDK adds no try", async (t) => {
+  const [probe, name] = [new Probe(t), await target([limit(1000, "1h")])];
+  const bodies: string[] = [];
+  let throttles = 2;
+  const baseURL = await serve(t, (request, response) => {
+    void text(request).then((body) => {
+      bodies.push(body);
+      if (throttles-- > 0)
+        json(response, 429, { error: { message: "slow down, sk-12345678" } }, { "retry-after-ms": "20" });
+      else json(response, 200, { id: "served" });
+    });
+  });
+  const openai = new OpenAI({ apiKey: "none", baseURL, fetch: probe.weir.fetch({ target: name, cost: ONE }) });
+  assert.equal((await openai.chat.completions.create(CHAT)).id, "served");
+  throttles = Infinity;
+  await assert.rejects(
+    openai.chat.completions.create(CHAT),
+    (error) => error instanceof OpenAI.RateLimitError && !refusalOf(error) && error.message.includes("slow down"),
+  );
+  assert.deepEqual([bodies.length, new Set(bodies).size, probe.weir.stats().admitted], [7, 1, 7]);
+  assert.doesNotMatch(JSON.stringify(probe.sent), /sk-1234/);
+});
+
+test("Weir's refusals are final errors of the SDK", async (t) => {
+  const [probe, name] = [new Probe(t), await target([limit(1, "1h")])];
+  const openai = (fields: FetchFields) =>
+    new OpenAI({ apiKey: "none", baseURL: `${MOCK}/v1`, fetch: probe.weir.fetch({ target: name, ...fields }) });
+  await assert.rejects(openai({}).chat.completions.create(CHAT), { status: 400, message: /Add provider = "any"/ });
+  await openai({ cost: ONE }).chat.completions.create(CHAT);
+  const error: unknown = await openai({ cost: ONE })
+    .chat.completions.create(CHAT, { timeout: 30_000 })
+    .catch((it: unknown) => it);
+  assert.ok(error instanceof OpenAI.RateLimitError);
+  assert.deepEqual(
+    [error.code, refusalOf(error)?.name, probe.weir.stats().rejected],
+    ["weir_deadline", "RejectedError", 1],
+  );
+});
+
+test("chunks pass as they come, and a cancel or an abort frees the slot", async (t) => {
+  const [probe, name] = [new Probe(t), await target([SLOT])];
+  let closed = 0;
+  const url = await serve(t, (_, response) => response.on("close", () => closed++).write("data: {}\n\n"));
+  const [gated, controller] = [probe.weir.fetch({ target: name }), new AbortController()];
+  const response = await gated(url, { method: "POST" });
+  const reader = response.body?.getReader();
+  assert.deepEqual(
+    [Buffer.from((await reader?.read())?.value as Uint8Array).toString(), response.url],
+    ["data: {}\n\n", `${url}/`],
+  );
+  await reader?.cancel();
+  await gated(new Request(url, { method: "POST", signal: controller.signal }));
+  controller.abort();
+  await until(() => closed === 2, "the provider to see both ends");
+  assert.deepEqual(
+    (await probe.releases()).map((it) => (it.response as { partial: boolean }).partial),
+    [true, true],
+  );
+  assert.deepEqual(await used(probe.weir, name), [0]);
+});
+
+test("a call that cannot connect is refunded, and one without a body is released", async (t) => {
+  const [{ weir }, name] = [new Probe(t), await target([limit(9, "1h"), SLOT])];
+  const gated = weir.fetch({ target: name });
+  await assert.rejects(gated(`http://127.0.0.1:${await freePort()}`), TypeError);
+  assert.equal((await gated(await serve(t, (_, response) => response.writeHead(204).end()))).status, 204);
+  assert.deepEqual(await used(weir, name), [1, 0]);
+});
+
+test("a context wins over the options, and a Request is estimated", async (t) => {
+  const [probe, name, storage] = [new Probe(t), await llm(), new AsyncLocalStorage<FetchFields>()];
+  const gated = probe.weir.fetch({
+    target: name,
+    tenant: "outer",
+    labels: { a: "1" },
+    provider: "openai",
+    context: () => storage.getStore(),
+  });
+  const init = { method: "POST", body: JSON.stringify(CHAT), headers: { "content-type": "application/json" } };
+  const response = await storage.run({ tenant: "inner", labels: { b: "2" }, costMax: { tokens: 5 } }, () =>
+    gated(new Request(`${MOCK}/v1/chat/completions`, init)),
+  );
+  assert.ok("usage" in ((await response.json()) as object));
+  const { tenant, labels, cost_max } = probe.bodies("admit")[0] ?? {};
+  assert.deepEqual([tenant, labels], ["inner", { provider: "openai", model: "gpt-5", a: "1", b: "2" }]);
+  assert.deepEqual(cost_max, { tokens: 5, input_tokens: Math.ceil(init.body.length / 4), output_tokens: 50 });
+});
+
+test("an upload is not sent twice, and a large error arrives whole", async (t) => {
+  const [{ weir }, name] = [new Probe(t), await target([limit(9, "1h")])];
+  const url = await serve(t, (request, response) =>
+    response.writeHead(429).end(request.url === "/large" ? "x".repeat(500_000) : ""),
+  );
+  const gated = weir.fetch({ target: name });
+  const upload = await gated(url, { method: "POST", body: new Blob(["file"]).stream(), duplex: "half" });
+  assert.deepEqual([upload.status, upload.headers.get("x-should-retry")], [429, null]);
+  assert.equal((await (await gated(`${url}/large`)).text()).length, 500_000);
+  assert.equal(weir.stats().admitted, 2);
+});

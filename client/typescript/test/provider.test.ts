@@ -1,0 +1,122 @@
+/** Estimates and responses, by the cases of the Rust client. */
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { estimate } from "../dist/provider/index.js";
+import { obviousUse, obviousVerdict } from "../dist/provider/obvious.js";
+import { headersOf } from "../dist/provider/response.js";
+import { Scanner, type Found } from "../dist/provider/scanner.js";
+import { parsed } from "../dist/util/index.js";
+import { ROOT, seeded } from "./support/index.ts";
+
+function cases<T>(file: string): T[] {
+  const lines = readFileSync(join(ROOT, "client/tests/provider", file), "utf8").trim();
+  return lines.split("\n").map((it) => JSON.parse(it) as T);
+}
+
+function scan(status: number, body: string, size: number, hasEnded = true): Found {
+  const [scanner, bytes] = [new Scanner(status), Buffer.from(body)];
+  for (let at = 0; at < bytes.length; at += size) scanner.feed(bytes.subarray(at, at + size));
+  return scanner.finish(hasEnded);
+}
+
+const chat = (body: object) => estimate("host", "/v1/chat/completions", Buffer.from(JSON.stringify(body)));
+
+test("requests have their labels and costs", () => {
+  type Case = Record<"claim" | "host" | "path", string> & {
+    body: unknown;
+    provider?: string;
+    model?: string;
+    output?: [number, number];
+  };
+  for (const it of cases<Case>("requests.jsonl")) {
+    const body = Buffer.from(typeof it.body === "string" ? it.body : JSON.stringify(it.body ?? null, null, 2));
+    const { labels, cost, costMax } = estimate(it.host, it.path, body);
+    assert.deepEqual(labels, { provider: it.provider ?? undefined, model: it.model ?? undefined }, it.claim);
+    const [low, high] = [Math.ceil(body.length / 8), Math.ceil(body.length / (it.provider === "anthropic" ? 2 : 4))];
+    const least = it.output && { tokens: low, input_tokens: low, output_tokens: 0 };
+    const most = it.output && { tokens: high + it.output[1], input_tokens: high, output_tokens: it.output[0] };
+    assert.deepEqual(
+      [cost, { ...cost, ...costMax }],
+      [
+        { requests: 1, ...least },
+        { requests: 1, ...most },
+      ],
+      it.claim,
+    );
+  }
+});
+
+test("attachments, token ids and cached text are no ordinary text", () => {
+  const image = chat({ messages: [{ url: `data:image/png;base64,${"iVBOR".repeat(100_000)}` }] });
+  assert.deepEqual([image.cost.input_tokens, image.costMax.input_tokens], [4, 2007]);
+  assert.ok((chat({ messages: [{ content: "ACGT".repeat(2000) }] }).cost.input_tokens ?? 0) > 1000);
+  assert.equal(chat({ prompt: Array.from({ length: 500 }, () => 12345) }).cost.input_tokens, 502);
+  const cached = { cache_control: { type: "ephemeral" }, text: "a b ".repeat(10_000) };
+  assert.equal(chat({ messages: [cached, { text: "a b ".repeat(200) }] }).cost.input_tokens, 101);
+});
+
+test("bodies give their usage and errors in chunks of any size", () => {
+  type Case = {
+    claim: string;
+    status: number;
+    body: string;
+    ended: boolean;
+    usage?: unknown;
+    error?: unknown;
+    partial: boolean;
+  };
+  const read = (text?: string): unknown => (text === undefined ? undefined : (parsed(text) ?? text));
+  for (const it of cases<Case>("bodies.jsonl")) {
+    for (let size = 1; size <= it.body.length; size++) {
+      const { usage, error, partial } = scan(it.status, it.body, size, it.ended);
+      assert.deepEqual(
+        [read(usage), read(error), partial],
+        [it.usage, it.error, it.partial],
+        `${it.claim}, by ${size}`,
+      );
+    }
+  }
+});
+
+test("any body gives the same, bounded result however it is cut", () => {
+  const pieces =
+    '{ } [ ] , : " \\ "usage":{ "error":{ "message":" "__proto__":{ "a":1, \\ud83d é 😀 \n \r\n data:'.split(" ");
+  const below = seeded(1);
+  for (let round = 0; round < 1500; round++) {
+    const body = Array.from({ length: below(60) }, () =>
+      pieces[below(pieces.length)]?.repeat(below(30) ? 1 : 900),
+    ).join("");
+    const status = [200, 400, 429][below(3)] ?? 0;
+    const whole = scan(status, body, Infinity);
+    assert.deepEqual(scan(status, body, 1 + below(40)), whole, body);
+    assert.ok(Buffer.byteLength(whole.error ?? "") <= 4096 && Buffer.byteLength(whole.usage ?? "") <= 2048, body);
+    assert.doesNotMatch(whole.error ?? "", /\p{Cs}/u);
+  }
+  assert.equal("a" in {}, false);
+});
+
+test("only headers about limits are kept, without keys", () => {
+  const all = {
+    date: "d",
+    authorization: "Bearer x",
+    "x-ratelimit-key": "sk-secret123",
+    "x-ratelimit-long": "9".repeat(513),
+  };
+  assert.deepEqual(headersOf(new Headers(all)), { date: "d", "x-ratelimit-key": "..." });
+});
+
+test("without a node, a response has its obvious meaning", () => {
+  const throttled = { status: 429, headers: { "retry-after": "2" }, partial: false };
+  assert.deepEqual(obviousVerdict(throttled), { verdict: "throttled", retryInMs: 2000 });
+  assert.equal(obviousVerdict({ ...throttled, error: "insufficient_quota" }).verdict, "exhausted");
+  const served = { status: 200, usage: '{"prompt_tokens":5,"completion_tokens":2}' };
+  assert.deepEqual(obviousUse({ ...served, partial: false }, { tokens: 90 }), {
+    tokens: 7,
+    input_tokens: 5,
+    output_tokens: 2,
+  });
+  assert.equal(obviousUse({ ...served, partial: true }, { tokens: 90 }).tokens, 90);
+});

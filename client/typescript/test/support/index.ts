@@ -1,0 +1,141 @@
+/** Processes, targets and a network that can fail, for the tests. */
+
+import { execFile, spawn, type ChildProcess } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer, type RequestListener } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import type { TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+import { Weir, type Options } from "weir-client";
+
+export const PACKAGE = resolve(import.meta.dirname, "../..");
+export const ROOT = resolve(PACKAGE, "../..");
+export const WEIR_BIN = process.env.WEIR_BIN ?? join(ROOT, "target/debug/weir");
+export const ONE = { requests: 1 };
+
+export const run = promisify(execFile);
+
+export function start(command: string, args: string[]): { child: ChildProcess; output: () => string } {
+  const child = spawn(command, args, { stdio: ["ignore", "pipe", "pipe"] });
+  let output = "";
+  for (const stream of [child.stdout, child.stderr]) stream.on("data", (it) => (output += String(it)));
+  process.once("exit", () => child.kill());
+  return { child, output: () => output };
+}
+
+export async function stop(child: ChildProcess): Promise<void> {
+  if (child.exitCode === null && child.kill()) await once(child, "exit");
+}
+
+export async function until(isSo: () => boolean | Promise<boolean>, what: string): Promise<void> {
+  for (const began = performance.now(); !(await isSo()); await sleep(25)) {
+    if (performance.now() - began > 60_000) throw new Error(`waited a minute for ${what}`);
+  }
+}
+
+export function directory(): string {
+  const path = mkdtempSync(join(tmpdir(), "weir-ts-"));
+  process.once("exit", () => rmSync(path, { recursive: true, force: true }));
+  return path;
+}
+
+/** Returns its URL. */
+export async function serve(t: TestContext, listener: RequestListener): Promise<string> {
+  const server = createServer(listener).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => server.close().closeAllConnections());
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+export async function freePort(): Promise<number> {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), "close");
+  return port;
+}
+
+/** The keys of a limit that starts empty, and may be used at once. */
+export function limit(cap: number, per: string, more = ""): string {
+  return `dimension = "requests", cap = ${cap}, per = "${per}", burst = "${per}", initial_use = "empty"${more}`;
+}
+
+export const SLOT = 'dimension = "requests", cap = 1, kind = "slots", ttl = "10s"';
+
+let policies: string | undefined;
+
+/** Creates a target with these limits and further keys, and returns its name. */
+export async function target(limits: string[], more = ""): Promise<string> {
+  const name = `test/${randomUUID()}`;
+  const file = join((policies ??= directory()), `${name.slice(5)}.toml`);
+  const list = limits.length > 0 ? `limit = [${limits.map((it) => `{ ${it} }`).join(", ")}]` : "";
+  writeFileSync(file, `[[target]]\nname = "${name}"\n${list}\n${more}\n`);
+  await run(WEIR_BIN, ["ctl", "apply", "-f", file]);
+  return name;
+}
+
+export async function waiting(name: string): Promise<number> {
+  const response = await fetch(`http://${process.env.WEIR_SERVER?.split(",")[0] ?? ""}/v1/target?target=${name}`);
+  return ((await response.json()) as { target: { waiting: number } }).target.waiting;
+}
+
+export async function used(weir: Weir, name: string, tenant?: string): Promise<number[]> {
+  await weir.flush(30_000);
+  return (await weir.quota(name, tenant)).limits.map((it) => it.used);
+}
+
+export interface Sent {
+  readonly path: string;
+  readonly body: Record<string, unknown>;
+}
+
+/** A client of the shared cluster, whose requests are recorded and can be made to fail. */
+export class Probe {
+  readonly weir: Weir;
+  readonly sent: Sent[] = [];
+  readonly warnings: string[] = [];
+  /** Stands between the client and the nodes. */
+  fault: ((request: Sent, pass: () => Promise<Response>) => Promise<Response>) | undefined;
+
+  constructor(t: TestContext, options: Options = {}) {
+    this.weir = new Weir({
+      // A busy machine must not cause an outage.
+      ungatedAfterMs: 60_000,
+      tryTimeoutMs: 10_000,
+      onWarning: (it) => this.warnings.push(it),
+      fetch: (url, init) => {
+        const body = JSON.parse((init?.body as string | undefined) ?? "{}") as Sent["body"];
+        const request = { path: new URL(url as string).pathname, body };
+        this.sent.push(request);
+        return this.fault ? this.fault(request, () => fetch(url, init)) : fetch(url, init);
+      },
+      ...options,
+    });
+    t.after(() => this.weir.close(100));
+  }
+
+  bodies(path: string): Sent["body"][] {
+    return this.sent.filter((it) => it.path === `/v1/${path}`).map((it) => it.body);
+  }
+
+  /** The releases of calls that were handed out. */
+  async releases(): Promise<Sent["body"][]> {
+    await this.weir.flush(30_000);
+    return [...new Map(this.bodies("release").map((it) => [it.grant, it])).values()];
+  }
+
+  cut(code = "ECONNREFUSED"): void {
+    this.fault = () =>
+      Promise.reject(new TypeError("fetch failed", { cause: Object.assign(new Error(code), { code }) }));
+  }
+}
+
+/** Numbers below a bound that are the same in every run. */
+export function seeded(seed: number): (bound: number) => number {
+  return (bound) => Math.floor(((seed = (Math.imul(seed, 1_664_525) + 1_013_904_223) >>> 0) / 2 ** 32) * bound);
+}
