@@ -72,7 +72,8 @@ test("a 429 spends no attempt, and a refusal is not retried", async (t) => {
   const work = (job: Job): Promise<void> => {
     if (job.attemptsStarted === 1)
       throw Object.assign(new Error(), { status: 429, headers: { "retry-after-ms": "30" } });
-    return Promise.resolve(currentGrant().settle({ requests: 5 }));
+    currentGrant().settle({ requests: 5 });
+    return Promise.resolve();
   };
   const { queue, ended } = serve(t, gated(weir, { gate }, work));
   await queue.add("huge", {}, { attempts: 5 });

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Weir, type Call, type Options } from "weir-client";
+import { Weir } from "weir-client";
 import { readTicket, ticketText } from "../dist/call/ticket.js";
 import { ONE, Probe } from "./support/index.ts";
 
@@ -23,7 +23,7 @@ test("wrong options name their field and the remedy", () => {
     [{ token: "secret\nx: y" }, "token", /^(?!.*secret)/s],
   ];
   for (const [options, field, message] of cases) {
-    assert.throws(() => new Weir(options as Options), { name: "InvalidError", field, message });
+    assert.throws(() => new Weir(options), { name: "InvalidError", field, message });
   }
   assert.doesNotThrow(() => new Weir({ servers: "[::1]:7400, https://weir.test/prefix/", token: "abc\n" }));
 });
@@ -45,7 +45,7 @@ test("a wrong call never goes out, not even in an outage", async (t) => {
     [{ deadlineMs: -1 }, "deadlineMs"],
   ];
   for (const [fields, field] of cases) {
-    await assert.rejects(probe.weir.admit({ target: "t", cost: ONE, ...fields } as Call), {
+    await assert.rejects(probe.weir.admit({ target: "t", cost: ONE, ...fields }), {
       name: "InvalidError",
       field,
     });

@@ -32,7 +32,7 @@ export async function runProgram(cwd: string, program: string, ports: Record<str
     .replaceAll("http://127.0.0.1:7500", process.env.MOCK_PROVIDER ?? "")
     .replace(/\b(6379|7233)\b/g, (it) => String(ports[it]));
   writeFileSync(join(cwd, "main.mts"), moved);
-  const { stdout, stderr } = await run(process.execPath, ["main.mts"], { cwd, timeout: 120_000 });
+  const { stdout, stderr } = await run(process.execPath, ["main.mts"], { cwd, timeout: 60_000 });
   assert.doesNotMatch(stderr, /^weir: .*(ungated|never|estimate)/m);
   return stdout;
 }

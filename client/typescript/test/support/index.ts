@@ -74,7 +74,8 @@ export async function target(limits: string[], more = ""): Promise<string> {
   const name = `test/${randomUUID()}`;
   const file = join((policies ??= directory()), `${name.slice(5)}.toml`);
   const list = limits.length > 0 ? `limit = [${limits.map((it) => `{ ${it} }`).join(", ")}]` : "";
-  writeFileSync(file, `[[target]]\nname = "${name}"\n${list}\n${more}\n`);
+  const priority = more.includes("priority") ? "" : 'priority = [{ name = "normal", weight = 1 }]';
+  writeFileSync(file, `[[target]]\nname = "${name}"\n${list}\n${priority}\n${more}\n`);
   await run(WEIR_BIN, ["ctl", "apply", "-f", file]);
   return name;
 }
@@ -110,7 +111,7 @@ export class Probe {
       onWarning: (it) => this.warnings.push(it),
       fetch: (url, init) => {
         const body = JSON.parse((init?.body as string | undefined) ?? "{}") as Sent["body"];
-        const request = { path: new URL(url as string).pathname, body };
+        const request = { path: new URL(url).pathname, body };
         this.sent.push(request);
         return this.fault ? this.fault(request, () => fetch(url, init)) : fetch(url, init);
       },
