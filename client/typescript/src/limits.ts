@@ -32,6 +32,8 @@ export const POLL_MS = 5000;
 export const DECISION_MS = 1500;
 /** How long a node that did not answer is asked last: longer than an election. */
 export const SUSPECT_MS = 5000;
+/** How long after a failure the first node is tried again although another answers. A try may cost a timeout. */
+export const RETURN_AFTER_MS = 60_000;
 /** First pause after a request that failed. It doubles. */
 export const BACKOFF_MIN_MS = 20;
 /** Longest such pause while an election may be under way. */

@@ -32,7 +32,9 @@ export class Running {
     this.isCurrent();
     this.#beat(terms);
     if (terms.confirmAfterMs !== undefined) {
-      this.#stopConfirmation = after(terms.confirmAfterMs, () => void this.#extend(terms, this.#lateMs), true);
+      // Not while `renew` could still let the call go later than it is said to have gone.
+      const dueMs = Math.max(terms.confirmAfterMs, terms.sendWithinMs + 2);
+      this.#stopConfirmation = after(dueMs, () => void this.#extend(terms, this.#lateMs), true);
     }
   }
 

@@ -4,7 +4,15 @@
  */
 
 import type { Context } from "../context.js";
-import { ANSWER_BYTES_MAX, BACKOFF_LONG_MS, BACKOFF_MAX_MS, BACKOFF_MIN_MS, STALL_MS, SUSPECT_MS } from "../limits.js";
+import {
+  ANSWER_BYTES_MAX,
+  BACKOFF_LONG_MS,
+  BACKOFF_MAX_MS,
+  BACKOFF_MIN_MS,
+  RETURN_AFTER_MS,
+  STALL_MS,
+  SUSPECT_MS,
+} from "../limits.js";
 import type { Json } from "../util/index.js";
 import { after, jittered, now, onAbort } from "../util/time.js";
 import { failureOf, replyOf, type Reply } from "./reply.js";
@@ -78,6 +86,12 @@ export class Nodes {
   /** The first that has not failed, or else the one whose failure is oldest. */
   #choose(): Node {
     const at = now();
+    const [first] = this.#nodes;
+    if (first && Number.isFinite(first.failedAt) && at - first.failedAt > RETURN_AFTER_MS) {
+      // It is the nearest. One request finds out whether it is back.
+      first.failedAt = at;
+      return first;
+    }
     const trusted = this.#nodes.filter((it) => it.suspectUntil <= at);
     return (trusted.length > 0 ? trusted : this.#nodes).reduce((best, it) => (it.failedAt < best.failedAt ? it : best));
   }

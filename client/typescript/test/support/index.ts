@@ -33,8 +33,10 @@ export async function stop(child: ChildProcess): Promise<void> {
 }
 
 export async function until(isSo: () => boolean | Promise<boolean>, what: string): Promise<void> {
-  for (const began = performance.now(); !(await isSo()); await sleep(25)) {
+  const began = performance.now();
+  while (!(await isSo())) {
     if (performance.now() - began > 60_000) throw new Error(`waited a minute for ${what}`);
+    await sleep(25);
   }
 }
 
