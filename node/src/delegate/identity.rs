@@ -14,9 +14,10 @@ use crate::request::error::malformed;
 use ring::digest::{Context, SHA256};
 use std::time::Duration;
 use weir_proto::error::WireError;
+use weir_proto::region::ASK_STRIDE;
 
 /// The number of an attempt's very first ask. A branch starts only multiples of it on its block.
-const FIRST_ASK: u32 = 1024;
+const FIRST_ASK: u32 = ASK_STRIDE;
 /// Numbers from the clock begin here, above all that count on from [`FIRST_ASK`] within one request.
 const CLOCK_ASKS_FROM: u32 = 1 << 20;
 /// The clock's part of a number has so many bits. They last for eight months, which is one era.

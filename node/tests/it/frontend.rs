@@ -26,7 +26,13 @@ use weir_proto::v1::set_principal::Tenancy;
 use weir_raft::NodeId;
 
 /// Gives a principal its rights, and its name as its token.
-async fn add(ops: &Client, name: &str, role: wire::Role, targets: &str, tenancy: Option<Tenancy>) {
+pub(crate) async fn add(
+    ops: &Client,
+    name: &str,
+    role: wire::Role,
+    targets: &str,
+    tenancy: Option<Tenancy>,
+) {
     let set = wire::SetPrincipal {
         name: name.into(),
         roles: vec![role.into()],
@@ -49,7 +55,7 @@ fn names(name: &str) -> wire::NameList {
 }
 
 /// Turns access control on, with the worker `fleet` for the tenant `acme`. Returns the client of the admin `ops`.
-async fn secure(cluster: &Cluster) -> Client {
+pub(crate) async fn secure(cluster: &Cluster) -> Client {
     let ops = Client::new(Options::new(cluster.client_addresses()).token("ops")).unwrap();
     let acme = Some(Tenancy::Tenants(names("acme")));
     // Together, because each change waits until all nodes have it.

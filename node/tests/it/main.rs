@@ -22,6 +22,7 @@ mod dev;
 mod distant;
 mod frontend;
 mod history;
+mod http;
 mod members;
 mod names;
 mod observe;

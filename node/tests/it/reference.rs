@@ -28,6 +28,8 @@ const PARTS: [(&str, &[&str]); 11] = [
             "admit_",
             "defer_",
             "estimate_",
+            "long_polls",
+            "ungated_",
             "refused_",
             "rejections",
             "upstream_",

@@ -3,6 +3,7 @@
 mod block;
 mod commands;
 mod faults;
+mod http;
 mod leaving;
 mod responses;
 

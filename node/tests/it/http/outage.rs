@@ -1,0 +1,116 @@
+//! A node that has lost both others.
+
+use super::*;
+use weir_node::config::OutageMode;
+
+const QUOTAS: &str = "
+    priority = [{ name = 'high', weight = 1 }]
+    limit = [
+      { name = 'tph', dimension = 'tokens', cap = 100_000, per = '1h', burst = '1h', initial_use = 'empty' },
+      { name = 'quota', each = 'tenant', dimension = 'requests', kind = 'fixed', cap = 1, per = '31d' },
+    ]";
+
+fn using(tokens: u64) -> Value {
+    call(json!({"cost": {"tokens": tokens}}))
+}
+
+/// Kills all nodes but the first, once that has all that they have decided.
+async fn lose_quorum(cluster: &mut Cluster) {
+    cluster.settled(PATIENCE).await.unwrap();
+    for node in [NodeId(2), NodeId(3)] {
+        cluster.kill(node).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn open_lets_calls_through_and_charges_them_later() {
+    let mut cluster = start_configured(3, QUOTAS, |_| {}).await;
+    let node = Caller::of(&cluster, NodeId(1));
+    let gated = call(json!({"failover": true, "id": "spends"}));
+    node.post("admit", &gated).await.ok();
+    let held = with(gated, json!({"id": "held"}));
+    let deferred = node.post("admit", &held).await.problem(429, "DEFERRED");
+    assert_eq!(deferred["own_limit"]["each"], "tenant");
+    lose_quorum(&mut cluster).await;
+
+    let other = |tokens| with(using(tokens), json!({"tenant": "globex"}));
+    let failover = with(other(1), json!({"failover": true}));
+    let mut ungated = Vec::new();
+    for tokens in [1000, 200, 30] {
+        ungated.push(node.once("admit", &other(tokens)).await.ok());
+    }
+    assert!(ungated.iter().all(|it| it["ungated"] == true));
+    node.once("admit", &failover)
+        .await
+        .problem(503, "NO_QUORUM");
+    let spent = node.once("admit", &call(json!({}))).await;
+    assert_eq!(spent.problem(429, "DEFERRED")["limit"], "quota");
+    node.once("admit", &other(0))
+        .await
+        .problem(400, "MALFORMED");
+    let unknown = with(other(1), json!({"target": "typo"}));
+    node.once("admit", &unknown)
+        .await
+        .problem(404, "TARGET_UNKNOWN");
+
+    let served = json!({"response": {"status": 200, "usage": {"total_tokens": 4}}});
+    assert_eq!(
+        node.release(&ungated[0], served).await,
+        json!({"status": "applied", "verdict": "ok"})
+    );
+    node.release(&ungated[1], json!({"outcome": "not_sent"}))
+        .await;
+    cluster.restart(NodeId(2)).await.unwrap();
+    eventually("the reports", async || {
+        (used(&cluster).await == [34]).then_some(())
+    })
+    .await;
+    let is_over =
+        async || (node.release(&ungated[0], json!({})).await["status"] == "already").then_some(());
+    eventually("the end of the outage", is_over).await;
+    let decided = node
+        .post(
+            "admit",
+            &with(other(500), json!({"failover": true, "id": "after"})),
+        )
+        .await
+        .ok();
+    assert_eq!(
+        (decided.get("ungated"), used(&cluster).await),
+        (None, vec![534])
+    );
+}
+
+#[tokio::test]
+async fn closed_refuses_calls_and_holds_long_polls() {
+    let closed = |config: &mut weir_node::config::Config| {
+        (config.http.outage, config.http.ungated_after_ms) = (OutageMode::Closed, 500);
+    };
+    let mut cluster = start_configured(3, QUOTAS, closed).await;
+    let node = Caller::of(&cluster, NodeId(1));
+    lose_quorum(&mut cluster).await;
+    let refused = node.once("admit", &using(1)).await;
+    assert_eq!(refused.headers["retry-after"], "1");
+    refused.problem(503, "NO_QUORUM");
+
+    let poll = node.poll(json!({}));
+    cluster.restart(NodeId(2)).await.unwrap();
+    assert_eq!(poll.await.unwrap().ok().get("ungated"), None);
+}
+
+#[tokio::test]
+async fn callers_that_always_time_out_still_reveal_an_outage() {
+    let mut cluster = start_configured(3, QUOTAS, |_| {}).await;
+    let node = Caller::of(&cluster, NodeId(1));
+    lose_quorum(&mut cluster).await;
+    let impatient = async || {
+        let request = node.request("admit").json(&using(1));
+        request
+            .timeout(Duration::from_millis(200))
+            .send()
+            .await
+            .ok()
+    };
+    let answer = eventually("an ungated answer", impatient).await;
+    assert_eq!(answer.json::<Value>().await.unwrap()["ungated"], true);
+}
