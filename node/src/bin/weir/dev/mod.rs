@@ -223,15 +223,20 @@ fn greeting(
     let farthest = args.regions.others().pop().map(|(region, _)| region);
     text += &to_try(target, &ctl, farthest);
     text += &mock.unwrap_or_default();
-    text + &about_llm(llm, &ctl) + "\nStop with Ctrl-C."
+    text + &about_llm(llm, &ctl, args.port) + "\nStop with Ctrl-C."
 }
 
 /// What the target `llm` is for, or why it is missing.
-fn about_llm(llm: &anyhow::Result<wire::Target>, ctl: &str) -> String {
+fn about_llm(llm: &anyhow::Result<wire::Target>, ctl: &str, port: u16) -> String {
     let provider = |it: &wire::Target| it.policy.as_ref().and_then(|it| it.provider.clone());
     match llm.as_ref().map(provider) {
         Ok(Some(_)) => format!(
-            "\nTarget llm learns a provider's limits from its responses. `{ctl} target llm` shows them.\n"
+            r#"
+Target llm learns a provider's limits from its responses. `{ctl} target llm` shows them.
+Any language can ask over HTTP:
+
+  curl 127.0.0.1:{port}/v1/admit -d '{{"target": "llm", "cost": {{"requests": 1}}}}'
+"#
         ),
         Ok(None) => {
             "\nTarget llm has the policy of an earlier run, which follows no provider.\n".into()
