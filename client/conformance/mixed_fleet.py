@@ -13,7 +13,7 @@ from collections import Counter
 from contextlib import AsyncExitStack
 from pathlib import Path
 
-from runner import Failure
+from runner import Failure, Json
 from runner.cluster import PATIENCE_S, POLL_S, Cluster
 from runner.driver import Driver, Pending, Program
 from runner.processes import exit_with, free_port, kill, spawn
@@ -83,9 +83,9 @@ async def behind_envoy(port: int, until: float, statuses: Counter[int]) -> None:
             await asyncio.sleep(0.1)
 
 
-async def answer_to(name: str, pending: Pending) -> dict[str, object]:
+async def answer_to(name: str, pending: Pending) -> Json:
     await asyncio.wait([pending.answer], timeout=PATIENCE_S)
-    answer = pending.answer.result() if pending.answer.done() else {"result": "no answer"}
+    answer: Json = pending.answer.result() if pending.answer.done() else {"result": "no answer"}
     if answer["result"] != "ok":
         raise Failure(f"the driver {name} failed: {answer}")
     return answer
