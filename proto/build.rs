@@ -16,12 +16,14 @@ const FILES: &[&str] = &[
     "weir/v1/loans.proto",
     "weir/v1/cluster.proto",
     "weir/v1/history.proto",
+    "weir/v1/http.proto",
     "weir/v1/members.proto",
     "weir/v1/session.proto",
     "weir/peer/v1/peer.proto",
     "weir/peer/v1/branch.proto",
     "weir/peer/v1/forward.proto",
     "weir/peer/v1/history.proto",
+    "weir/peer/v1/operator.proto",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

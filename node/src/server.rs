@@ -8,7 +8,7 @@ use crate::admin::members::departure;
 use crate::config::Config;
 use crate::delegate::Delegate;
 use crate::frontend::forward::Forwards;
-use crate::frontend::http::Api;
+use crate::frontend::http::{Api, Operators};
 use crate::frontend::peer::Links;
 use crate::frontend::session::Sessions;
 use crate::frontend::unary::Unary;
@@ -162,6 +162,7 @@ impl Server {
         let api = Arc::new(Api {
             delegate: delegate.clone(),
             handler: handler.clone(),
+            operators: Operators::new(&operators, &shards, branches.peers()),
             shards: shards.clone(),
             config: parts.config.http.clone(),
             metrics: metrics.clone(),
@@ -193,7 +194,7 @@ impl Server {
         let peer = Incoming::new(peer, peers_max, counters, cut.clone());
         let peer = spawn(serve(
             peer_server(),
-            peer_routes(&shards, handler.clone(), &history),
+            peer_routes(&shards, handler.clone(), &history, &operators),
             (PEER_SERVICES, None, None),
             peer,
             closing_peer.clone(),
@@ -388,7 +389,7 @@ async fn serve_admin(
 }
 
 /// All services on the peer port.
-fn peer_routes(shards: &Shards, handler: Arc<Handler>, history: &History) -> Routes {
+fn peer_routes(shards: &Shards, handler: Arc<Handler>, history: &History, admin: &Admin) -> Routes {
     let (groups, shards) = (shards.groups(), shards.clone());
     let raft = groups.peer_service();
     let forwards = Forwards {
@@ -396,6 +397,7 @@ fn peer_routes(shards: &Shards, handler: Arc<Handler>, history: &History) -> Rou
         groups: groups.clone(),
     };
     raft.add_service(history.peer_service(groups.clone()))
+        .add_service(crate::frontend::admin::peer_service(admin, &shards))
         .add_service(
             ForwardServiceServer::new(forwards)
                 .max_decoding_message_size(FORWARD_MESSAGE_BYTES_MAX),
@@ -475,7 +477,7 @@ impl<S: tower::Service<http::Request<Body>, Response = http::Response<Body>>>
         let is_grpc = kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
         match self.1.clone().filter(|_| !is_grpc) {
             Some(api) => futures::future::Either::Right(Box::pin(async move {
-                Ok(api.serve(Box::new(request)).await.map(Body::new))
+                Ok(api.serve(Box::new(request)).await)
             })),
             None => futures::future::Either::Left(self.0.call(request)),
         }

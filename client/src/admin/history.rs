@@ -6,9 +6,9 @@ use crate::shared::Shared;
 use crate::transport::failure::Failure;
 use crate::transport::rpc::rpc;
 use crate::{Client, Error, wire};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::task::JoinSet;
+use weir_proto::convert::history::Sum;
 use weir_proto::v1::history_service_client::HistoryServiceClient;
 
 /// The released name of this module in log filters.
@@ -75,7 +75,7 @@ async fn ask_all(
 
 fn merged(answers: Vec<Answered>) -> Result<History, Error> {
     let mut history = History::default();
-    let mut points = BTreeMap::new();
+    let mut points = Sum::default();
     let mut any_answer = false;
     for (node, answer) in answers {
         let answer = match answer {
@@ -96,19 +96,7 @@ fn merged(answers: Vec<Answered>) -> Result<History, Error> {
         {
             history.oldest_unix_s = answer.oldest_unix_s;
         }
-        for point in answer.points {
-            let key = (
-                point.start_unix_s,
-                point.tenant.clone(),
-                point.priority.clone(),
-            );
-            match points.get_mut(&key) {
-                Some(sum) => add(sum, point),
-                None => {
-                    points.insert(key, point);
-                }
-            }
-        }
+        points.add(answer.points);
     }
     if !any_answer {
         return Err(Error::Unavailable {
@@ -116,36 +104,8 @@ fn merged(answers: Vec<Answered>) -> Result<History, Error> {
             may_have_happened: false,
         });
     }
-    history.points = points.into_values().collect();
+    history.points = points.into_points();
     Ok(history)
-}
-
-/// Adds another node's counts for the same time step.
-fn add(sum: &mut wire::HistoryPoint, more: wire::HistoryPoint) {
-    for (count, more) in [
-        (&mut sum.admitted, more.admitted),
-        (&mut sum.deferred, more.deferred),
-        (&mut sum.rejected, more.rejected),
-        (&mut sum.throttled, more.throttled),
-        (&mut sum.ungated, more.ungated),
-        (&mut sum.would_hold, more.would_hold),
-    ] {
-        *count = count.saturating_add(more);
-    }
-    if let Some(more) = more.starts {
-        let starts = sum.starts.get_or_insert_default();
-        starts.block = starts.block.saturating_add(more.block);
-        starts.home = starts.home.saturating_add(more.home);
-        starts.alone = starts.alone.saturating_add(more.alone);
-    }
-    for (dimension, units) in more.charged {
-        let sum = sum.charged.entry(dimension).or_default();
-        *sum = sum.saturating_add(units);
-    }
-    for (dimension, units) in more.corrected {
-        let sum = sum.corrected.entry(dimension).or_default();
-        *sum = sum.saturating_add(units);
-    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::method::not_founded;
 use super::need::CLIENT;
-use super::{Access, Caller, Credential};
+use super::{Access, Caller, Credential, Method};
 use crate::limits::{ACCESS_CONFIRM_WAIT, ACCESS_CONFIRM_WITHIN};
 use tokio::time::Instant;
 use weir_proto::error::WireError;
@@ -17,14 +17,32 @@ impl Access {
         credential: Credential,
         deadline: Option<Instant>,
     ) -> Result<Caller, WireError> {
-        let verify = || {
-            let caller = self.verifier().verify(credential.clone(), CLIENT)?;
-            Ok::<_, WireError>(self.with_freshness(caller))
-        };
+        let verify = || self.verifier().verify(credential.clone(), CLIENT);
+        self.look_twice(&credential, deadline, verify).await
+    }
+
+    /// Like [`Access::authenticate`], for the caller of an operators' method.
+    pub(crate) async fn authenticate_for(
+        &self,
+        method: Method,
+        credential: Credential,
+    ) -> Result<Caller, WireError> {
+        let stranger = Caller::without_rights(credential)?;
+        let verify = || self.authorize(&stranger, method);
+        self.look_twice(&stranger.credential, None, verify).await
+    }
+
+    async fn look_twice(
+        &self,
+        credential: &Credential,
+        deadline: Option<Instant>,
+        verify: impl Fn() -> Result<Caller, WireError>,
+    ) -> Result<Caller, WireError> {
+        let verify = || verify().map(|caller| self.with_freshness(caller));
         if let Ok(caller) = verify() {
             return Ok(caller);
         }
-        let is_final = self.refresh(&credential, deadline).await?;
+        let is_final = self.refresh(credential, deadline).await?;
         verify().map_err(|error| {
             if is_final {
                 error

@@ -18,6 +18,13 @@ macro_rules! methods {
             pub(super) const ALL: &[(&str, Method)] =
                 &[$((concat!(stringify!($service), "/", stringify!($method)), Method::$method),)+];
 
+            /// Its `Service/Method`.
+            pub(crate) fn name(self) -> &'static str {
+                match self {
+                    $(Method::$method => concat!(stringify!($service), "/", stringify!($method)),)+
+                }
+            }
+
             /// Who may call it while access control is on.
             pub(super) fn need(self) -> Need {
                 match self {
@@ -63,6 +70,12 @@ methods! {
 }
 
 impl Method {
+    /// The method with this `Service/Method`.
+    pub(crate) fn named(name: &str) -> Option<Method> {
+        let found = Method::ALL.iter().find(|(known, _)| *known == name);
+        found.map(|(_, method)| *method)
+    }
+
     /// True if a node cannot serve it before it belongs to a cluster. The methods of cluster admins would wait for that and
     /// then act unchecked; the others would describe a cluster that does not exist.
     pub(super) fn needs_catalog(self) -> bool {

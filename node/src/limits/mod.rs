@@ -8,10 +8,12 @@
 mod branch;
 mod delegate;
 mod forward;
+mod operators;
 
 pub use self::branch::*;
 pub use self::delegate::*;
 pub use self::forward::*;
+pub use self::operators::*;
 
 use std::time::Duration;
 use weir_admission::limits::{BATCH_OPERATIONS_MAX, DIMENSIONS_MAX, RETRY_IN_MAX};

@@ -23,9 +23,7 @@ const STANDARD: &[&str] = &[
 
 /// The operators' method at this path of HTTP/2, if it is one.
 pub(in crate::access) fn method_at(path: &str) -> Option<Method> {
-    let own = path.strip_prefix("/weir.v1.")?;
-    let found = Method::ALL.iter().find(|(name, _)| *name == own);
-    found.map(|(_, method)| *method)
+    Method::named(path.strip_prefix("/weir.v1.")?)
 }
 
 impl Need {

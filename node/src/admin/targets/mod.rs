@@ -12,6 +12,7 @@ mod submit;
 pub mod summary;
 mod tenant_trail;
 mod tenants;
+pub mod warnings;
 
 pub(super) use self::submit::TargetLocks;
 pub(super) use self::tenant_trail::TenantTrail;

@@ -13,9 +13,11 @@ use crate::limits::{
     RESPONSE_READ_TIMEOUT, RESPONSE_WAIT_MAX, RESPONSES_WAITING_MAX,
 };
 use crate::net::listen::{BusyGuard, ConnectionHandle};
+use crate::request::error::internal;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Body as _, Frame};
+use http_body_util::Full;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -84,7 +86,7 @@ where
         Box::pin(async move {
             let reservation = match budget.reserve().await {
                 Ok(reservation) => reservation,
-                Err(status) => return Ok(status.into_http()),
+                Err(error) => return Ok(error.to_status().into_http()),
             };
             let (head, body) = ready.call(request).await?.into_parts();
             match buffer(body, reservation, connection).await {
@@ -97,7 +99,7 @@ where
 
 /// The memory budget for large responses. Cheap to clone.
 #[derive(Clone)]
-struct ResponseBudget {
+pub(crate) struct ResponseBudget {
     /// One permit per byte.
     bytes: Arc<Semaphore>,
     /// One permit per waiting call.
@@ -105,7 +107,7 @@ struct ResponseBudget {
 }
 
 impl ResponseBudget {
-    fn new() -> ResponseBudget {
+    pub(crate) fn new() -> ResponseBudget {
         ResponseBudget {
             bytes: Arc::new(Semaphore::new(LARGE_RESPONSE_BYTES_MAX)),
             waiting: Arc::new(Semaphore::new(RESPONSES_WAITING_MAX)),
@@ -113,29 +115,47 @@ impl ResponseBudget {
     }
 
     /// Reserves memory for one response of the maximum size.
-    async fn reserve(&self) -> Result<OwnedSemaphorePermit, Status> {
-        let full = || {
-            Status::from(WireError {
-                retry_after: Some(RESPONSE_WAIT_MAX),
-                ..WireError::new(
-                    Reason::Overloaded,
-                    "too many large responses are waiting to be read",
-                )
-            })
-        };
+    async fn reserve(&self) -> Result<OwnedSemaphorePermit, WireError> {
+        self.reserve_bytes(ANSWER_BYTES_MAX).await
+    }
+
+    /// Reserves memory for a response that is expected to be no larger than this.
+    pub(crate) async fn reserve_bytes(
+        &self,
+        bytes: usize,
+    ) -> Result<OwnedSemaphorePermit, WireError> {
         let _waits = self.waiting.try_acquire().map_err(|_full| full())?;
-        let bytes = self.bytes.clone().acquire_many_owned(PERMITS_MAX);
-        let found = timeout(RESPONSE_WAIT_MAX, bytes).await;
-        found.map_err(|_elapsed| full())?.map_err(|_closed| full())
+        let permits = u32::try_from(bytes).map_err(|_large| full())?;
+        let found = timeout(
+            RESPONSE_WAIT_MAX,
+            self.bytes.clone().acquire_many_owned(permits),
+        );
+        let found = found.await.map_err(|_elapsed| full())?;
+        found.map_err(|_closed| full())
+    }
+
+    /// A body that counts until it is read. If it is larger than expected, it takes more of the budget without waiting, since
+    /// two that waited could do so for each other.
+    pub(crate) async fn body(
+        &self,
+        bytes: Bytes,
+        mut reservation: OwnedSemaphorePermit,
+        connection: Option<ConnectionHandle>,
+    ) -> Result<Body, WireError> {
+        let lacking = bytes.len().saturating_sub(reservation.num_permits());
+        let lacking = u32::try_from(lacking).map_err(|_large| full())?;
+        let more = self.bytes.clone().try_acquire_many_owned(lacking);
+        reservation.merge(more.map_err(|_full| full())?);
+        let buffered = buffer(Body::new(Full::new(bytes)), reservation, connection).await;
+        let buffered = buffered.map_err(|status| internal(status.message()))?;
+        Ok(Body::new(buffered))
     }
 }
 
-/// Permits for the largest response.
-#[expect(
-    clippy::cast_possible_truncation,
-    reason = "a constant, and checked beside its definition"
-)]
-const PERMITS_MAX: u32 = ANSWER_BYTES_MAX as u32;
+fn full() -> WireError {
+    let message = "too many large responses are waiting to be read";
+    WireError::new(Reason::Overloaded, message).retry_after(RESPONSE_WAIT_MAX)
+}
 
 /// Encodes a response, and returns the unused part of its reservation.
 async fn buffer(
@@ -269,15 +289,28 @@ mod tests {
         );
         let second = buffered(ANSWER_BYTES_MAX, &budget).await;
         let begun = Instant::now();
-        let status = budget.reserve().await.unwrap_err();
+        let error = budget.reserve().await.unwrap_err();
         assert_eq!(begun.elapsed(), RESPONSE_WAIT_MAX);
-        let error = WireError::from_status(&status).unwrap();
         assert_eq!(error.reason, Reason::Overloaded);
         assert!(error.retry_after.is_some());
         drop(first);
         let third = budget.reserve().await.unwrap();
         drop((second, third));
         assert_eq!(budget.bytes.available_permits(), LARGE_RESPONSE_BYTES_MAX);
+    }
+
+    #[tokio::test]
+    async fn a_body_counts_with_its_own_size_whatever_was_expected() {
+        let budget = ResponseBudget::new();
+        let body = async |expected, bytes| {
+            let reservation = budget.reserve_bytes(expected).await.unwrap();
+            budget.body(vec![7; bytes].into(), reservation, None).await
+        };
+        let _held = (body(10, 300).await.unwrap(), body(500, 20).await.unwrap());
+        let left = LARGE_RESPONSE_BYTES_MAX - 320;
+        assert_eq!(budget.bytes.available_permits(), left);
+        let _rest = budget.reserve_bytes(left - 10).await.unwrap();
+        assert_eq!(body(10, 11).await.unwrap_err().reason, Reason::Overloaded);
     }
 
     #[tokio::test(start_paused = true)]

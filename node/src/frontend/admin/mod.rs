@@ -6,17 +6,25 @@
 //!
 //! What is left here belongs to gRPC itself: the limits on the size of messages, the bound on `large_responses` that clients
 //! do not read, and `reflection`.
+//!
+//! The HTTP API has the same messages. It calls these services with `encoded` ones, on its own node or `forwarded` to another.
 
 mod access;
 mod accounts;
 mod audit;
 mod backup;
 mod cluster;
+mod encoded;
+mod forwarded;
 mod history;
 mod large_responses;
 mod members;
 mod reflection;
 mod targets;
+
+pub(crate) use self::encoded::{call, descriptor_of, schema};
+pub(crate) use self::forwarded::peer_service;
+pub(crate) use self::large_responses::ResponseBudget;
 
 use self::large_responses::LargeResponses;
 use crate::admin::Admin;

@@ -166,6 +166,17 @@ impl From<Unreadable> for Failure {
 
 impl From<WireError> for Failure {
     fn from(error: WireError) -> Failure {
+        Failure::reworded(error, renamed)
+    }
+}
+
+impl Failure {
+    /// The error of an operators' method, whose fields have the same names as over gRPC.
+    pub(super) fn verbatim(error: WireError) -> Failure {
+        Failure::reworded(error, str::to_owned)
+    }
+
+    fn reworded(error: WireError, renamed: fn(&str) -> String) -> Failure {
         let status = status_of(error.reason);
         let is_refusal = error.unconfirmed_name().is_some();
         let detail = if error.reason == Reason::Malformed {

@@ -10,9 +10,11 @@ mod body;
 mod browsers;
 mod failure;
 mod limited;
+mod operators;
 mod workers;
 
 pub(crate) use self::failure::Failure;
+pub(crate) use self::operators::Operators;
 
 use crate::access::Caller;
 use crate::access::grpc::credential_of;
@@ -28,9 +30,10 @@ use http::{HeaderValue, Method};
 use http_body_util::Full;
 use serde::Serialize;
 use std::sync::Arc;
+use tonic::body::Body;
 
 /// A request, with the extensions that the port gives it.
-pub(crate) type Request = http::Request<tonic::body::Body>;
+pub(crate) type Request = http::Request<Body>;
 /// An answer, which is always complete.
 pub(crate) type Response = http::Response<Full<Bytes>>;
 
@@ -38,6 +41,7 @@ pub(crate) type Response = http::Response<Full<Bytes>>;
 pub(crate) struct Api {
     pub(crate) delegate: Arc<Delegate>,
     pub(crate) handler: Arc<Handler>,
+    pub(crate) operators: Operators,
     pub(crate) shards: Shards,
     pub(crate) config: HttpConfig,
     pub(crate) metrics: Metrics,
@@ -51,23 +55,24 @@ struct Worker {
 
 impl Api {
     /// Answers a request. Dropping the future tells a long poll that its caller has hung up.
-    pub(crate) async fn serve(self: Arc<Self>, request: Box<Request>) -> Response {
+    pub(crate) async fn serve(self: Arc<Self>, request: Box<Request>) -> http::Response<Body> {
         let served = self.route(request).await;
-        served.unwrap_or_else(|failure| failure.respond(&self.metrics))
+        served.unwrap_or_else(|failure| failure.respond(&self.metrics).map(Body::new))
     }
 
-    async fn route(&self, request: Box<Request>) -> Result<Response, Failure> {
+    async fn route(&self, request: Box<Request>) -> Result<http::Response<Body>, Failure> {
         self.check_host(&request)?;
         browsers::check_origin(&request)?;
         // All but the first are boxed, so that a long poll does not carry their futures.
-        match request.uri().path() {
+        let response = match request.uri().path() {
             "/v1/admit" => self.admit(request).await,
             "/v1/release" => Box::pin(self.release(request)).await,
             "/v1/extend" => Box::pin(self.extend(request)).await,
             "/v1/cancel" => Box::pin(self.cancel(request)).await,
             "/v1/report" => Box::pin(self.report(request)).await,
-            path => Err(Failure::path_unknown(path, workers::PATHS)),
-        }
+            _ => return Box::pin(self.operate(operators::find(&request)?, request)).await,
+        };
+        Ok(response?.map(Body::new))
     }
 
     /// Identifies the sender of a request as a worker.
@@ -85,6 +90,12 @@ impl Api {
     }
 }
 
+/// All paths that a node serves.
+fn paths() -> impl Iterator<Item = &'static str> {
+    let operators = operators::routes::ROUTES.iter().map(|it| it.path);
+    workers::PATHS.into_iter().chain(operators)
+}
+
 /// Refuses a request that has another method.
 fn require(method: &Method, request: &Request) -> Result<(), Failure> {
     if request.method() == method {
@@ -98,9 +109,14 @@ fn json(message: &impl Serialize) -> Response {
     // Messages have text keys only, so this cannot fail.
     let mut body = serde_json::to_vec(message).unwrap_or_default();
     body.push(b'\n');
-    let mut response = Response::new(Full::new(body.into()));
+    with_media_type(Full::new(body.into()), "application/json")
+}
+
+/// A 200 that nobody caches, or takes for another type.
+fn with_media_type<B>(body: B, media_type: &'static str) -> http::Response<B> {
+    let mut response = http::Response::new(body);
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response

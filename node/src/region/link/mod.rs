@@ -2,12 +2,15 @@
 //!
 //! [`Peers`] keeps one HTTP/2 connection to each node's peer port, apart from those of Raft. On it, each branch task has a
 //! [`Link`], a stream to the leader of its target, and the [`Forwarder`] has one stream for all requests that it forwards.
-//! [`message`] has what both put on their streams. Nothing is retried here: only the sender knows whether that is safe.
+//! [`message`] has what both put on their streams. The call of an `operator` is a request of its own. Nothing is retried here:
+//! only the sender knows whether that is safe.
 
 mod forward;
 pub(crate) mod message;
+mod operator;
 
 pub(crate) use self::forward::{Forwarded, Forwarder, Room};
+pub(crate) use self::operator::OperatorCall;
 
 use self::message::read_answer;
 use super::branch::grant;

@@ -18,12 +18,12 @@ pub struct Unreadable {
     pub detail: String,
 }
 
-fn unreadable(field: &str, detail: impl Into<String>) -> Unreadable {
+pub(crate) fn unreadable(field: &str, detail: impl Into<String>) -> Unreadable {
     let (field, detail) = (cut(field).to_owned(), detail.into());
     Unreadable { field, detail }
 }
 
-fn cut(text: &str) -> &str {
+pub(crate) fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(QUOTED_BYTES_MAX)]
 }
 
@@ -88,7 +88,7 @@ fn depth_of(text: &str) -> usize {
 }
 
 /// Rewords an error of serde, which tells its kinds apart only by their text.
-fn explain(error: &serde_json::Error, path: Option<&str>) -> Unreadable {
+pub(crate) fn explain(error: &serde_json::Error, path: Option<&str>) -> Unreadable {
     let message = error.to_string();
     if error.classify() != Category::Data {
         return unreadable("body", format!("is not valid JSON: {}", cut(&message)));

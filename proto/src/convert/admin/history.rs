@@ -1,9 +1,10 @@
-//! Conversion of history requests.
+//! Conversion of history requests, and the sum of their answers.
 
 use crate::convert::Violations;
 use crate::convert::fields::Fields;
 use crate::limits::HISTORY_STEPS_MAX;
 use crate::v1;
+use std::collections::BTreeMap;
 use weir_admission::{PriorityName, TargetName, TenantName};
 
 /// Seconds per minute, the finest step.
@@ -128,4 +129,58 @@ pub fn too_many_points(most: usize) -> Violations {
         format!("must be longer, or the range shorter: the answer has more than {most} points");
     violations.push("step_s", &rule);
     violations
+}
+
+/// The histories of several nodes, added up.
+#[derive(Debug, Default)]
+pub struct Sum(BTreeMap<(u64, String, String), v1::HistoryPoint>);
+
+impl Sum {
+    /// Adds the points of one node.
+    pub fn add(&mut self, points: Vec<v1::HistoryPoint>) {
+        for point in points {
+            let key = (
+                point.start_unix_s,
+                point.tenant.clone(),
+                point.priority.clone(),
+            );
+            match self.0.get_mut(&key) {
+                Some(sum) => add(sum, point),
+                None => drop(self.0.insert(key, point)),
+            }
+        }
+    }
+
+    /// Ordered by step and name.
+    pub fn into_points(self) -> Vec<v1::HistoryPoint> {
+        self.0.into_values().collect()
+    }
+}
+
+/// Adds another node's counts for the same time step.
+fn add(sum: &mut v1::HistoryPoint, more: v1::HistoryPoint) {
+    for (count, more) in [
+        (&mut sum.admitted, more.admitted),
+        (&mut sum.deferred, more.deferred),
+        (&mut sum.rejected, more.rejected),
+        (&mut sum.throttled, more.throttled),
+        (&mut sum.ungated, more.ungated),
+        (&mut sum.would_hold, more.would_hold),
+    ] {
+        *count = count.saturating_add(more);
+    }
+    if let Some(more) = more.starts {
+        let starts = sum.starts.get_or_insert_default();
+        starts.block = starts.block.saturating_add(more.block);
+        starts.home = starts.home.saturating_add(more.home);
+        starts.alone = starts.alone.saturating_add(more.alone);
+    }
+    for (dimension, units) in more.charged {
+        let sum = sum.charged.entry(dimension).or_default();
+        *sum = sum.saturating_add(units);
+    }
+    for (dimension, units) in more.corrected {
+        let sum = sum.corrected.entry(dimension).or_default();
+        *sum = sum.saturating_add(units);
+    }
 }

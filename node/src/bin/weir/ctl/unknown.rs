@@ -5,11 +5,11 @@
 //! look-ups are a courtesy: if one fails or takes long, the command's own result stands.
 
 use super::CtlError;
-use std::collections::BTreeSet;
 use std::time::Duration;
 use weir_admission::{DimensionName, TargetName, pool_of};
 use weir_client::{Client, Error};
 use weir_node::admin::targets::summary;
+use weir_node::admin::targets::warnings::of_home;
 use weir_node::limits::TARGETS_NAMED_MAX;
 use weir_node::plural::quoted;
 use weir_proto::error::Reason;
@@ -134,7 +134,7 @@ impl LookUps<'_> {
                 if self.membership.is_none() {
                     self.membership = self.client.members().await.ok();
                 }
-                home_without_effect(self.membership.as_ref()?, target, place)
+                of_home(self.membership.as_ref()?, target, place)
             }
         };
         Some(Vec::from_iter(warning))
@@ -167,41 +167,6 @@ fn uncounted(target: &str, policy: &wire::Policy, dimensions: &[String]) -> Vec<
             format!("no limit of target {target:?} counts {dimension:?}, so it was left out; they count {known}")
         })
         .collect()
-}
-
-/// Why a policy's `home` will not be followed, if that is so.
-fn home_without_effect(membership: &wire::Membership, target: &str, place: &str) -> Option<String> {
-    let leaders = membership.members.iter().filter(|it| !it.edge);
-    let places = leaders.flat_map(|it| [&*it.zone, &*it.region]);
-    let places = BTreeSet::from_iter(places.filter(|it| !it.is_empty()));
-    if !places.contains(place) {
-        let known = match places.len() {
-            0 => "no node has a zone or region".to_owned(),
-            _ => format!("nodes with replicas are in {}", quoted(places)),
-        };
-        return Some(format!(
-            "{target}: home = {place:?} has no effect until a node with replicas is there; {known}"
-        ));
-    }
-    let shards = u32::try_from(membership.shards.len())
-        .ok()
-        .filter(|it| *it > 0)?;
-    let name = TargetName::new(&composed(target)).ok()?;
-    let shard = weir_admission::shard_of(&name, shards);
-    let home = membership.shards.get(shard.0 as usize)?.home.as_ref()?;
-    let (other, pool) = (&home.place, &home.pool);
-    match home.source() {
-        _ if other == place => None,
-        wire::HomeSource::Operator => Some(format!(
-            "{target}: home = {place:?} has no effect, since an operator has chosen {other:?}; \
-             `weir ctl placement home {pool} --clear` takes that back"
-        )),
-        wire::HomeSource::Policy if pool != pool_of(&name) => Some(format!(
-            "{target}: home = {place:?} competes with home = {other:?} of pool {pool:?} in the same shard; \
-             the one that most targets name counts"
-        )),
-        wire::HomeSource::Policy | wire::HomeSource::Demand | wire::HomeSource::Unspecified => None,
-    }
 }
 
 /// The targets that are most like `wanted`, in a clause.
@@ -238,47 +203,5 @@ mod tests {
             line.starts_with("the most similar of 21 targets are \"openai/gpt-5\", "),
             "{line}"
         );
-    }
-
-    #[test]
-    fn a_home_that_is_not_followed_is_explained() {
-        let member = |region: &str, edge| wire::Member {
-            region: region.into(),
-            edge,
-            ..wire::Member::default()
-        };
-        let warning = |place, home: Option<(&str, wire::HomeSource)>| {
-            let home = home.map(|(pool, source)| wire::ShardHome {
-                place: "us".into(),
-                pool: pool.into(),
-                source: source.into(),
-            });
-            let membership = wire::Membership {
-                members: vec![member("us", false), member("eu", false), member("ap", true)],
-                shards: vec![wire::GroupPlacement {
-                    home,
-                    ..wire::GroupPlacement::default()
-                }],
-                ..wire::Membership::default()
-            };
-            home_without_effect(&membership, "a/x", place).unwrap_or_default()
-        };
-        use wire::HomeSource::{Demand, Operator, Policy};
-        assert!(warning("ap", None).ends_with("nodes with replicas are in \"eu\", \"us\""));
-        assert!(
-            warning("eu", Some(("b", Operator))).contains("`weir ctl placement home b --clear`")
-        );
-        assert!(
-            warning("eu", Some(("b", Policy)))
-                .contains("competes with home = \"us\" of pool \"b\"")
-        );
-        for (place, home) in [
-            ("eu", None),
-            ("us", Some(("b", Operator))),
-            ("eu", Some(("a", Policy))),
-            ("eu", Some(("", Demand))),
-        ] {
-            assert_eq!(warning(place, home), "", "{place} {home:?}");
-        }
     }
 }

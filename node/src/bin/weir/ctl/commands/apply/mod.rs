@@ -1,10 +1,8 @@
 //! `apply` and `rollback`: show the changes of a policy, then replace only the version they were shown against.
 //!
 //! `prices.rs` changes only the prices of a policy, in the same way. `export` prints what `apply` reads.
-//! `warnings.rs` says what a change does beyond what its plan shows.
 
 pub(in crate::ctl) mod prices;
-mod warnings;
 
 use crate::ctl::progress::Progress;
 use crate::ctl::show;
@@ -16,6 +14,7 @@ use std::path::{Path, PathBuf};
 use weir_admission::Rules;
 use weir_client::{Client, Error};
 use weir_node::admin::targets::summary::Planned;
+use weir_node::admin::targets::warnings;
 use weir_node::exit::Exit;
 use weir_node::file_arg;
 use weir_node::limits::TOML_FILE_BYTES_MAX;
@@ -92,6 +91,19 @@ fn plan(
     Planned::new(target, in_force, old, policy)
 }
 
+/// A sentence for each thing that the target has beside its policy, and that the plan affects or leaves as it is against
+/// expectation.
+fn warnings_of_state(old: &wire::Target, plan: &Planned) -> Vec<String> {
+    let mut warnings = warnings::of_terms(old, plan);
+    // Only a policy that changes ends a hold.
+    if plan.changes.is_empty() {
+        let held = (old.held_for_us > 0).then(|| show::hold(&plan.target, old.held_for_us));
+        let holds = held.into_iter().chain(show::provider_holds(old));
+        warnings.extend(holds.map(|hold| format!("still {hold}")));
+    }
+    warnings
+}
+
 pub(in crate::ctl) async fn apply(
     client: &Client,
     args: ApplyArgs,
@@ -128,7 +140,7 @@ pub(in crate::ctl) async fn apply(
             let policy = target.spelt_out().unwrap_or(target.policy);
             let old = in_force.unwrap_or_default();
             let plan = plan(target.name, old.version, old.policy.as_ref(), policy);
-            for warning in warnings::of_state(&old, &plan) {
+            for warning in warnings_of_state(&old, &plan) {
                 eprintln!("warning: {}: {warning}", plan.target);
             }
             planned.push(plan);

@@ -1,15 +1,16 @@
 //! What a change of a policy does beyond what its plan shows. What is doubtful in a file by itself is found by
 //! [`FileTarget::warnings`](weir_policy::FileTarget::warnings).
 
-use crate::ctl::show;
+use super::summary::Planned;
+use crate::text::plural::quoted;
 use std::collections::BTreeSet;
-use weir_admission::DimensionName;
-use weir_node::admin::targets::summary::Planned;
+use weir_admission::{DimensionName, TargetName, pool_of};
 use weir_policy::write_span;
+use weir_proto::spelling::Spellings;
 use weir_proto::v1 as wire;
 
 /// A sentence for each way in which replacing the `old` policy closes the target for a while or opens it wide.
-pub(super) fn of_change(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<String> {
+pub fn of_change(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<String> {
     let plain = starting_full(old, new).map(|it| (&it.name, &it.dimension, it.per_us));
     let shared = shared_starting_full(old, new).map(|it| (&it.name, &it.dimension, it.per_us()));
     let mut warnings = Vec::from_iter(plain.chain(shared).map(|(name, dimension, per_us)| {
@@ -50,23 +51,51 @@ pub(super) fn of_change(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<S
     warnings
 }
 
-/// A sentence for each thing that the target has beside its policy, and that the plan affects or leaves as it is against
-/// expectation.
-pub(super) fn of_state(old: &wire::Target, plan: &Planned) -> Vec<String> {
+/// A sentence for each of the tenants' terms that the plan puts out of effect.
+pub fn of_terms(old: &wire::Target, plan: &Planned) -> Vec<String> {
     let removed = no_longer_for_terms(old, &plan.policy).into_iter();
-    let mut warnings = Vec::from_iter(removed.map(|(what, name)| {
+    Vec::from_iter(removed.map(|(what, name)| {
         format!(
             "the {what} {name:?} is removed, so what `weir ctl tenant` has set under that name no longer applies; keep \
              the name, or set it again"
         )
-    }));
-    // Only a policy that changes ends a hold.
-    if plan.changes.is_empty() {
-        let held = (old.held_for_us > 0).then(|| show::hold(&plan.target, old.held_for_us));
-        let holds = held.into_iter().chain(show::provider_holds(old));
-        warnings.extend(holds.map(|hold| format!("still {hold}")));
+    }))
+}
+
+/// Why a policy's `home` will not be followed, if that is so.
+pub fn of_home(membership: &wire::Membership, target: &str, place: &str) -> Option<String> {
+    let leaders = membership.members.iter().filter(|it| !it.edge);
+    let places = leaders.flat_map(|it| [&*it.zone, &*it.region]);
+    let places = BTreeSet::from_iter(places.filter(|it| !it.is_empty()));
+    if !places.contains(place) {
+        let known = match places.len() {
+            0 => "no node has a zone or region".to_owned(),
+            _ => format!("nodes with replicas are in {}", quoted(places)),
+        };
+        return Some(format!(
+            "{target}: home = {place:?} has no effect until a node with replicas is there; {known}"
+        ));
     }
-    warnings
+    let shards = u32::try_from(membership.shards.len())
+        .ok()
+        .filter(|it| *it > 0)?;
+    let composed = Spellings::of(target).map(|all| all.composed);
+    let name = TargetName::new(composed.as_deref().unwrap_or(target)).ok()?;
+    let shard = weir_admission::shard_of(&name, shards);
+    let home = membership.shards.get(shard.0 as usize)?.home.as_ref()?;
+    let (other, pool) = (&home.place, &home.pool);
+    match home.source() {
+        _ if other == place => None,
+        wire::HomeSource::Operator => Some(format!(
+            "{target}: home = {place:?} has no effect, since an operator has chosen {other:?}; \
+             `weir ctl placement home {pool} --clear` takes that back"
+        )),
+        wire::HomeSource::Policy if pool != pool_of(&name) => Some(format!(
+            "{target}: home = {place:?} competes with home = {other:?} of pool {pool:?} in the same shard; \
+             the one that most targets name counts"
+        )),
+        wire::HomeSource::Policy | wire::HomeSource::Demand | wire::HomeSource::Unspecified => None,
+    }
 }
 
 fn other_provider(old: &wire::Policy, new: &wire::Policy) -> Option<&'static str> {
@@ -326,5 +355,47 @@ mod tests {
         let planned = Planned::new("a/x".into(), 1, Some(&old), policy(&[&day, &minute]));
         assert!(planned.changes.is_empty());
         assert_eq!(planned.policy, old);
+    }
+
+    #[test]
+    fn a_home_that_is_not_followed_is_explained() {
+        let member = |region: &str, edge| wire::Member {
+            region: region.into(),
+            edge,
+            ..wire::Member::default()
+        };
+        let warning = |place, home: Option<(&str, wire::HomeSource)>| {
+            let home = home.map(|(pool, source)| wire::ShardHome {
+                place: "us".into(),
+                pool: pool.into(),
+                source: source.into(),
+            });
+            let membership = wire::Membership {
+                members: vec![member("us", false), member("eu", false), member("ap", true)],
+                shards: vec![wire::GroupPlacement {
+                    home,
+                    ..wire::GroupPlacement::default()
+                }],
+                ..wire::Membership::default()
+            };
+            of_home(&membership, "a/x", place).unwrap_or_default()
+        };
+        use wire::HomeSource::{Demand, Operator, Policy};
+        assert!(warning("ap", None).ends_with("nodes with replicas are in \"eu\", \"us\""));
+        assert!(
+            warning("eu", Some(("b", Operator))).contains("`weir ctl placement home b --clear`")
+        );
+        assert!(
+            warning("eu", Some(("b", Policy)))
+                .contains("competes with home = \"us\" of pool \"b\"")
+        );
+        for (place, home) in [
+            ("eu", None),
+            ("us", Some(("b", Operator))),
+            ("eu", Some(("a", Policy))),
+            ("eu", Some(("", Demand))),
+        ] {
+            assert_eq!(warning(place, home), "", "{place} {home:?}");
+        }
     }
 }

@@ -1,0 +1,212 @@
+//! The routes for operators. `docs/reference/http-operators.md` is their contract.
+//!
+//! Each row of `routes` names a method of the gRPC API. A request is authenticated for that method, and then its query or its JSON
+//! is read as the method's message. `relay` takes that to the node that can serve it, where the gRPC service does so. Roles,
+//! confinement, checks and the audit trail are therefore the same for both protocols.
+//!
+//! Where a gRPC client makes several calls, this node makes them: `gather` lists the targets of all shards and sums the history
+//! of all nodes, and `policy_file` applies and exports files.
+
+mod gather;
+mod policy_file;
+mod relay;
+pub(super) mod routes;
+
+use self::relay::decode;
+use self::routes::{ROUTES, Route, Verb, Way};
+use super::{Api, Failure, Request, body, paths, with_media_type};
+use crate::access::Caller;
+use crate::access::grpc::credential_of;
+use crate::admin::Admin;
+use crate::frontend::admin::ResponseBudget;
+use crate::limits::{ANSWER_BYTES_MAX, OPERATOR_FORWARDS_MAX, TRANSLATE_INLINE_BYTES_MAX};
+use crate::net::listen::ConnectionHandle;
+use crate::region::link::Peers;
+use crate::request::error::{internal, malformed};
+use crate::request::shards::Shards;
+use bytes::Bytes;
+use http::header::CONTENT_LENGTH;
+use http_body_util::Full;
+use prost::Message;
+use prost_reflect::DynamicMessage;
+use tokio::sync::Semaphore;
+use tonic::body::Body;
+use weir_json::reflect;
+use weir_proto::error::WireError;
+use weir_raft::NodeId;
+
+/// Serves the operators' calls for the whole cluster.
+pub(crate) struct Operators {
+    admin: Admin,
+    shards: Shards,
+    peers: Peers,
+    /// One permit for each call that is with another node.
+    forwards: Semaphore,
+    answers: ResponseBudget,
+}
+
+/// The route of a request that is not a worker's.
+pub(super) fn find(request: &Request) -> Result<&'static Route, Failure> {
+    let path = request.uri().path();
+    let at_path = || ROUTES.iter().filter(|it| it.path == path);
+    let found = at_path().find(|it| it.verb.as_str() == request.method());
+    found.ok_or_else(
+        || match Vec::from_iter(at_path().map(|it| it.verb.as_str())) {
+            allowed if allowed.is_empty() => Failure::path_unknown(path, paths()),
+            allowed => Failure::method_unknown(request.method(), &allowed.join(", ")),
+        },
+    )
+}
+
+impl Api {
+    /// Identifies the caller, and only then reads its request.
+    pub(super) async fn operate(
+        &self,
+        route: &'static Route,
+        request: Box<Request>,
+    ) -> Result<http::Response<Body>, Failure> {
+        let (operators, access) = (&self.operators, self.shards.access());
+        let credential = credential_of(&request, self.shards.identity().node);
+        let connection = request.extensions().get::<ConnectionHandle>().cloned();
+        let caller = access.authenticate_for(route.method, credential).await;
+        let caller = caller.map_err(|error| {
+            self.metrics.refused(error.reason.as_str());
+            Failure::verbatim(error)
+        })?;
+        let _busy = connection.as_ref().map(|connection| {
+            connection.note_call();
+            connection.busy()
+        });
+        let (message, file) = operators.read_request(route, *request).await?;
+        let reservation = match route.answer_bytes {
+            Some(bytes) => Some(operators.answers.reserve_bytes(bytes).await?),
+            None => None,
+        };
+        let answer = operators.serve(route, &caller, message, file).await?;
+        let (media_type, bytes) = operators.write_answer(route, answer).await?;
+        let length = bytes.len();
+        let body = match reservation {
+            Some(it) => operators.answers.body(bytes, it, connection).await?,
+            None => Body::new(Full::new(bytes)),
+        };
+        let mut response = with_media_type(body, media_type);
+        response.headers_mut().insert(CONTENT_LENGTH, length.into());
+        Ok(response)
+    }
+}
+
+impl Operators {
+    pub(crate) fn new(admin: &Admin, shards: &Shards, peers: &Peers) -> Operators {
+        Operators {
+            admin: admin.clone(),
+            shards: shards.clone(),
+            peers: peers.clone(),
+            forwards: Semaphore::new(OPERATOR_FORWARDS_MAX),
+            answers: ResponseBudget::new(),
+        }
+    }
+
+    /// The fields of a request, and its policy file if it has one.
+    async fn read_request(
+        &self,
+        route: &'static Route,
+        request: Request,
+    ) -> Result<(DynamicMessage, Bytes), Failure> {
+        let descriptor = route.request()?;
+        let query = request.uri().query().unwrap_or_default().to_owned();
+        let body = body::read(request, route.body_bytes_max()).await?;
+        if !route.has_json_body() {
+            if !body.is_empty() && route.way != Way::Apply {
+                let rule = "must be empty; send the fields in the query";
+                return Err(Failure::malformed("body", rule));
+            }
+            let message = reflect::from_query(&descriptor, route.required, &query)?;
+            return Ok((message, body));
+        }
+        if !query.is_empty() {
+            let rule = "must be empty; send the fields as JSON in the body";
+            return Err(Failure::malformed("query", rule));
+        }
+        let length = body.len();
+        let read = move || reflect::from_body(&descriptor, route.required, &body);
+        Ok((self.translate(length, read).await??, Bytes::new()))
+    }
+
+    /// The encoded answer.
+    async fn serve(
+        &self,
+        route: &Route,
+        caller: &Caller,
+        request: DynamicMessage,
+        file: Bytes,
+    ) -> Result<Bytes, Failure> {
+        let call = || match route.verb {
+            Verb::Get => self.read(caller, route.method, &request),
+            Verb::Post | Verb::Put | Verb::Delete => self.change(caller, route.method, &request),
+        };
+        let answer = match route.way {
+            Way::Here => call().anywhere().await,
+            Way::AtNode => {
+                let node = request.get_field_by_name("node_id");
+                let node = NodeId(node.and_then(|it| it.as_u64()).unwrap_or(0));
+                call().only_at(node).await
+            }
+            Way::Targets => (self.list_targets(caller, typed(&request)?).await).map(encoded),
+            Way::History => (self.read_history(caller, &typed(&request)?).await).map(encoded),
+            Way::Export => self.export(caller, typed(&request)?).await,
+            Way::Apply => Ok(encoded(self.apply(caller, typed(&request)?, file).await?)),
+        };
+        answer.map_err(Failure::verbatim)
+    }
+
+    /// An encoded answer as it is sent, after its media type.
+    async fn write_answer(
+        &self,
+        route: &Route,
+        answer: Bytes,
+    ) -> Result<(&'static str, Bytes), WireError> {
+        let Some(descriptor) = route.answer()? else {
+            return Ok(("application/toml", answer));
+        };
+        let length = answer.len();
+        let write =
+            move || DynamicMessage::decode(descriptor, answer).map(|it| reflect::to_json(&it));
+        let json = self.translate(length, write).await?;
+        let json = json.map_err(|error| internal(&error.to_string()))?;
+        if json.len() > ANSWER_BYTES_MAX {
+            let rule = format!("must ask for less: the answer exceeds {ANSWER_BYTES_MAX} bytes");
+            return Err(malformed("query", rule));
+        }
+        // The budget counts its length, and its buffer may be twice that.
+        Ok(("application/json", json.into_boxed_slice().into()))
+    }
+
+    /// Translates a message of this `length` in bytes. A long one would hold up the workers' requests.
+    async fn translate<T: Send + 'static>(
+        &self,
+        length: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, WireError> {
+        if length <= TRANSLATE_INLINE_BYTES_MAX {
+            return Ok(work());
+        }
+        self.offload(work).await
+    }
+
+    async fn offload<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, WireError> {
+        let threads = &self.shards.groups().host().threads;
+        let done = threads.offload(move || Ok(work())).await;
+        done.map_err(|error| internal(&error.to_string()))
+    }
+}
+
+fn typed<T: Message + Default>(message: &DynamicMessage) -> Result<T, WireError> {
+    decode(message.encode_to_vec().into())
+}
+
+fn encoded(message: impl Message) -> Bytes {
+    message.encode_to_vec().into()
+}

@@ -1,0 +1,197 @@
+//! The table of routes. Serving, `/openapi.json` and the manual's test all read it.
+
+use crate::access::Method;
+use crate::frontend::admin::{descriptor_of, schema};
+use crate::limits::{ANSWER_BYTES_MAX, BODY_BYTES_MAX, PAGE_ANSWER_BYTES, POLICY_BODY_BYTES_MAX};
+use crate::request::error::internal;
+use prost_reflect::MessageDescriptor;
+use weir_proto::error::WireError;
+
+/// The method of a request. Only a `Get` changes nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::frontend::http) enum Verb {
+    Get,
+    Post,
+    Put,
+    Delete,
+}
+
+impl Verb {
+    pub(in crate::frontend::http) fn as_str(self) -> &'static str {
+        match self {
+            Verb::Get => "GET",
+            Verb::Post => "POST",
+            Verb::Put => "PUT",
+            Verb::Delete => "DELETE",
+        }
+    }
+}
+
+/// Which nodes serve a route, and how.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::frontend::http) enum Way {
+    /// This node, or the leader that it names.
+    Here,
+    /// The node in the request's `node_id`.
+    AtNode,
+    /// The leaders of all shards list their targets.
+    Targets,
+    /// All nodes tell their history.
+    History,
+    /// One version of a policy is written as a file.
+    Export,
+    /// The policies of the file in the body are put.
+    Apply,
+}
+
+/// One thing that an operator can ask over HTTP.
+#[derive(Debug)]
+pub(in crate::frontend::http) struct Route {
+    pub(in crate::frontend::http) verb: Verb,
+    pub(in crate::frontend::http) path: &'static str,
+    /// What it calls, and so who may use it.
+    pub(in crate::frontend::http) method: Method,
+    pub(in crate::frontend::http) way: Way,
+    /// The fields that must be given.
+    pub(in crate::frontend::http) required: &'static [&'static str],
+    /// Bytes to reserve for its answer, if that can be large.
+    pub(super) answer_bytes: Option<usize>,
+}
+
+const SMALL: Option<usize> = None;
+const PAGE: Option<usize> = Some(PAGE_ANSWER_BYTES);
+const LARGE: Option<usize> = Some(ANSWER_BYTES_MAX);
+
+macro_rules! routes {
+    ($($verb:ident $path:literal $method:ident $way:ident $answer:ident [$($required:ident)*];)+) => {
+        /// All routes.
+        pub(in crate::frontend::http) const ROUTES: &[Route] = &[$(Route {
+            verb: Verb::$verb,
+            path: $path,
+            method: Method::$method,
+            way: Way::$way,
+            required: &[$(stringify!($required)),*],
+            answer_bytes: $answer,
+        },)+];
+    };
+}
+
+routes! {
+    Get    "/v1/targets"         ListTargets   Targets PAGE  [];
+    Get    "/v1/target"          GetTarget     Here    PAGE  [target];
+    Put    "/v1/target"          PutTarget     Here    SMALL [target policy];
+    Delete "/v1/target"          DeleteTarget  Here    SMALL [target];
+    Post   "/v1/target/resume"   ResumeTarget  Here    SMALL [target];
+    Get    "/v1/target/versions" ListVersions  Here    LARGE [target];
+    Get    "/v1/policy"          ListVersions  Export  LARGE [target];
+    Post   "/v1/policy"          PutTarget     Apply   LARGE [];
+    Get    "/v1/explain"         Explain       Here    SMALL [target];
+    Get    "/v1/quota"           GetQuota      Here    SMALL [target];
+    Post   "/v1/tenant"          UpdateTenant  Here    SMALL [target tenant];
+    Get    "/v1/ledger"          ReadLedger    Here    PAGE  [target];
+    Post   "/v1/ledger/take"     TakeLedger    Here    SMALL [target number];
+    Get    "/v1/history"         ReadHistory   History LARGE [target from_unix_s to_unix_s step_s];
+    Get    "/v1/status"          Status        Here    SMALL [];
+    Get    "/v1/routes"          Routes        Here    SMALL [];
+    Post   "/v1/transfer"        Transfer      Here    SMALL [shard to];
+    Post   "/v1/drain"           Drain         AtNode  SMALL [node_id];
+    Post   "/v1/undrain"         Undrain       AtNode  SMALL [node_id];
+    Get    "/v1/members"         ListMembers   Here    SMALL [];
+    Post   "/v1/members"         AddMember     Here    SMALL [node_id];
+    Delete "/v1/members"         RemoveMember  Here    SMALL [node_id];
+    Post   "/v1/members/replace" ReplaceMember Here    SMALL [node_id successor];
+    Post   "/v1/placement"       SetPlacement  Here    SMALL [settings];
+    Post   "/v1/placement/home"  SetHome       Here    SMALL [pool place];
+    Post   "/v1/upgrade"         Upgrade       Here    SMALL [];
+    Get    "/v1/whoami"          WhoAmI        Here    SMALL [];
+    Get    "/v1/access"          GetAccess     Here    PAGE  [];
+    Post   "/v1/access"          ChangeAccess  Here    SMALL [];
+    Get    "/v1/audit"           ReadAudit     Here    PAGE  [];
+}
+
+impl Route {
+    /// True if its fields are JSON in the body. Otherwise they are in the query.
+    pub(in crate::frontend::http) fn has_json_body(&self) -> bool {
+        matches!(self.verb, Verb::Post | Verb::Put) && self.way != Way::Apply
+    }
+
+    pub(super) fn body_bytes_max(&self) -> usize {
+        let has_lists = [Method::PutTarget, Method::UpdateTenant, Method::TakeLedger];
+        if has_lists.contains(&self.method) {
+            POLICY_BODY_BYTES_MAX
+        } else {
+            BODY_BYTES_MAX
+        }
+    }
+
+    /// The message with its fields.
+    pub(in crate::frontend::http) fn request(&self) -> Result<MessageDescriptor, WireError> {
+        match self.way {
+            Way::Export => message("weir.v1.ExportPolicyRequest"),
+            Way::Apply => message("weir.v1.ApplyPoliciesRequest"),
+            Way::Here | Way::AtNode | Way::Targets | Way::History => {
+                Ok(descriptor_of(self.method)?.input())
+            }
+        }
+    }
+
+    /// The message of its answer; `None` if that is a policy file.
+    pub(in crate::frontend::http) fn answer(&self) -> Result<Option<MessageDescriptor>, WireError> {
+        match self.way {
+            Way::Export => Ok(None),
+            Way::Apply => message("weir.v1.ApplyPoliciesResponse").map(Some),
+            Way::History => message("weir.v1.ClusterHistory").map(Some),
+            Way::Here | Way::AtNode | Way::Targets => {
+                Ok(Some(descriptor_of(self.method)?.output()))
+            }
+        }
+    }
+}
+
+fn message(name: &str) -> Result<MessageDescriptor, WireError> {
+    let found = schema().get_message_by_name(name);
+    found.ok_or_else(|| internal("the schema lacks a message"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_unary_method_of_the_operators_has_a_route() {
+        let services = schema().services();
+        let services = services.filter(|it| it.package_name() == "weir.v1");
+        let mut found = 0;
+        for service in services.filter(|it| it.name() != "AdmissionService") {
+            for method in service.methods().filter(|it| !it.is_server_streaming()) {
+                let name = format!("{}/{}", service.name(), method.name());
+                assert!(ROUTES.iter().any(|it| it.method.name() == name), "{name}");
+                found += 1;
+            }
+        }
+        assert!(found > 0);
+    }
+
+    #[test]
+    fn every_field_can_be_given() {
+        for route in ROUTES {
+            let request = route.request().unwrap();
+            for name in route.required {
+                assert!(request.get_field_by_name(name).is_some(), "{route:?}");
+            }
+            for field in request.fields().filter(|_| !route.has_json_body()) {
+                let is_flat = field.kind().as_message().is_none() && !field.is_list();
+                assert!(is_flat || field.is_map(), "{route:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_manual_lists_every_route() {
+        let manual = include_str!("../../../../../docs/reference/http-operators.md");
+        for route in ROUTES {
+            let row = format!("| `{} {}` |", route.verb.as_str(), route.path);
+            assert!(manual.contains(&row), "{row}");
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Bounds of the operators' HTTP API.
+
+use super::{
+    ANSWER_BYTES_MAX, CALL_DURATION_MAX, FORWARD_LEADER_WAIT_MAX, LARGE_RESPONSE_BYTES_MAX,
+    POLICY_MESSAGE_BYTES_MAX,
+};
+use std::time::Duration;
+
+/// Bytes of a body with a policy, a policy file or the rows of a ledger. JSON repeats the names of fields, so it gets twice
+/// as much as gRPC.
+pub const POLICY_BODY_BYTES_MAX: usize = 2 * POLICY_MESSAGE_BYTES_MAX;
+/// Bytes that are reserved for an answer with one target or one page while it is fetched: twice a full page. So 32 are fetched at
+/// once, and a distant leader does not keep the others waiting.
+pub const PAGE_ANSWER_BYTES: usize = 2 * weir_proto::limits::PAGE_BYTES_MAX;
+/// Bytes of a message that are translated on the runtime's own thread, in well under a millisecond.
+pub const TRANSLATE_INLINE_BYTES_MAX: usize = 16 * 1024;
+/// Operators' calls that a node has sent to others and that are not answered yet. More are refused as overload. Applications
+/// read quotas this way, and so get ten thousand a second from a leader that is 100 ms away.
+pub const OPERATOR_FORWARDS_MAX: usize = 1024;
+/// Bytes of such a call: a policy, and what goes with it.
+pub const OPERATOR_MESSAGE_BYTES_MAX: usize = POLICY_MESSAGE_BYTES_MAX + 4096;
+/// How long it waits for a sign of life from the other node: a new connection around the world.
+pub const OPERATOR_PROBE_WITHIN: Duration = Duration::from_millis(1500);
+/// Nodes that are asked for their history at once. Each answer may have megabytes.
+pub const HISTORY_NODES_AT_ONCE: usize = 8;
+/// Targets in a policy file that is applied over HTTP. Each takes three commits, and the caller hears nothing until the last.
+pub const APPLY_TARGETS_MAX: usize = 1000;
+/// Those that are put at once, and share their syncs.
+pub const APPLY_AT_ONCE: usize = 16;
+/// Mistakes of a policy file that an answer lists: more than anyone mends in one go.
+pub const APPLY_MISTAKES_MAX: usize = 100;
+
+const _: () = assert!(PAGE_ANSWER_BYTES <= ANSWER_BYTES_MAX);
+const _: () = assert!(LARGE_RESPONSE_BYTES_MAX / PAGE_ANSWER_BYTES == 32);
+const _: () = assert!(
+    FORWARD_LEADER_WAIT_MAX.as_millis() + OPERATOR_PROBE_WITHIN.as_millis()
+        < CALL_DURATION_MAX.as_millis()
+);

@@ -1,0 +1,105 @@
+//! Reads a request from a JSON object.
+
+use super::{field_of, from_literal, from_text, mistyped, require, values_of};
+use crate::parse::{explain, unreadable};
+use crate::{Map, Unreadable, text_of};
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+
+/// Items of an array: as many as the tenants of a tier, which are the longest list. An item of two bytes takes a hundred in memory.
+const ITEMS_MAX: usize = 10_000;
+
+/// The members of an object that are not `null`, each as it was written.
+type Members<'a> = BTreeMap<String, &'a RawValue>;
+
+/// Reads a message that has all `required` fields.
+///
+/// # Errors
+/// The first thing that is wrong with it.
+pub fn from_body(
+    descriptor: &MessageDescriptor,
+    required: &[&str],
+    body: &[u8],
+) -> Result<DynamicMessage, Unreadable> {
+    let members = members_of(text_of(body)?, "")?;
+    let message = message_of(descriptor, &members, "")?;
+    require(required, |name| members.contains_key(name))?;
+    Ok(message)
+}
+
+/// `path` is empty for the whole body.
+fn members_of<'a>(written: &'a str, path: &str) -> Result<Members<'a>, Unreadable> {
+    if !written.trim_start().starts_with('{') {
+        return Err(mistyped(path, "an object", written));
+    }
+    let members = serde_json::from_str::<Map<&RawValue>>(written);
+    let members = members.map_err(|it| explain(&it, Some(path).filter(|it| !it.is_empty())))?;
+    Ok(members.0)
+}
+
+fn within(path: &str, name: &str) -> String {
+    match path {
+        "" => name.into(),
+        _ => format!("{path}.{name}"),
+    }
+}
+
+fn message_of(
+    descriptor: &MessageDescriptor,
+    members: &Members<'_>,
+    path: &str,
+) -> Result<DynamicMessage, Unreadable> {
+    let mut message = DynamicMessage::new(descriptor.clone());
+    for (name, written) in members {
+        let path = within(path, name);
+        let field = field_of(descriptor, name, &path)?;
+        let choice = field.containing_oneof();
+        let mut rivals = choice.iter().flat_map(|it| it.fields());
+        if let Some(rival) = rivals.find(|it| message.has_field(it)) {
+            let detail = format!("cannot be given together with {}", rival.name());
+            return Err(unreadable(&path, detail));
+        }
+        let value = value_of(&field, written.get(), &path)?;
+        let set = message.try_set_field(&field, value);
+        set.map_err(|error| unreadable(&path, error.to_string()))?;
+    }
+    Ok(message)
+}
+
+fn value_of(field: &FieldDescriptor, written: &str, path: &str) -> Result<Value, Unreadable> {
+    if let Some(kind) = values_of(field) {
+        let entries = members_of(written, path)?.into_iter().map(|(key, it)| {
+            let value = single(&kind, it.get(), &within(path, &key))?;
+            Ok((MapKey::String(key), value))
+        });
+        return entries.collect::<Result<_, _>>().map(Value::Map);
+    }
+    let kind = field.kind();
+    if !field.is_list() {
+        return single(&kind, written, path);
+    }
+    let items = serde_json::from_str::<Vec<&RawValue>>(written);
+    let items = items.map_err(|_| mistyped(path, "an array", written))?;
+    if items.len() > ITEMS_MAX {
+        let detail = format!("must have at most {ITEMS_MAX} items");
+        return Err(unreadable(path, detail));
+    }
+    let items = items.iter().enumerate();
+    let items = items.map(|(index, it)| single(&kind, it.get(), &format!("{path}[{index}]")));
+    items.collect::<Result<_, _>>().map(Value::List)
+}
+
+fn single(kind: &Kind, written: &str, path: &str) -> Result<Value, Unreadable> {
+    if let Some(descriptor) = kind.as_message() {
+        return message_of(descriptor, &members_of(written, path)?, path).map(Value::Message);
+    }
+    if written.starts_with('"') {
+        let text = serde_json::from_str::<String>(written);
+        let text = text.map_err(|_| unreadable(path, "has half of a surrogate pair"))?;
+        if let Some(value) = from_text(kind, &text, path) {
+            return value;
+        }
+    }
+    from_literal(kind, written, path)
+}

@@ -1,0 +1,74 @@
+//! Reads a request from the query of a URL.
+
+use super::{field_of, from_literal, from_text, require, values_of};
+use crate::Unreadable;
+use crate::parse::unreadable;
+use prost_reflect::{DynamicMessage, Kind, MapKey, MessageDescriptor, Value};
+use std::collections::BTreeSet;
+
+/// Reads a message that has all `required` fields. An entry of a map is written as `cost.tokens=1` or `cost[tokens]=1`.
+///
+/// # Errors
+/// The first thing that is wrong with it.
+pub fn from_query(
+    descriptor: &MessageDescriptor,
+    required: &[&str],
+    query: &str,
+) -> Result<DynamicMessage, Unreadable> {
+    let mut message = DynamicMessage::new(descriptor.clone());
+    let mut given = BTreeSet::new();
+    for pair in query.split('&') {
+        let Some((path, text)) = form_urlencoded::parse(pair.as_bytes()).next() else {
+            continue;
+        };
+        // The decoder puts this character in the place of other bytes, which would name another tenant.
+        let replaced = |it: &str| it.matches(char::REPLACEMENT_CHARACTER).count();
+        let meant = replaced(pair) + pair.to_ascii_uppercase().matches("%EF%BF%BD").count();
+        if replaced(&path) + replaced(&text) > meant {
+            return Err(unreadable(&path, "must be percent-encoded UTF-8"));
+        }
+        let (name, key) = split(&path);
+        let field = field_of(descriptor, name, &path)?;
+        if !given.insert((name.to_owned(), key.map(str::to_owned))) {
+            return Err(unreadable(&path, "is there twice"));
+        }
+        match (values_of(&field), key) {
+            (Some(kind), Some(key)) => {
+                let value = single(&kind, &text, &path)?;
+                if let Some(entries) = message.get_field_mut(&field).as_map_mut() {
+                    entries.insert(MapKey::String(key.into()), value);
+                }
+            }
+            (Some(_), None) => {
+                let detail = format!("must be written as {name}.NAME=VALUE, once for each name");
+                return Err(unreadable(&path, detail));
+            }
+            (None, Some(_)) => {
+                return Err(unreadable(
+                    &path,
+                    format!("must be written as {name}=VALUE"),
+                ));
+            }
+            (None, None) => {
+                let set = message.try_set_field(&field, single(&field.kind(), &text, &path)?);
+                set.map_err(|_| unreadable(&path, "cannot be given in a query"))?;
+            }
+        }
+    }
+    require(required, |name| given.iter().any(|it| it.0 == name))?;
+    Ok(message)
+}
+
+/// The name of a field, and the key within it.
+fn split(path: &str) -> (&str, Option<&str>) {
+    let (name, rest) = path.split_at(path.find(['.', '[']).unwrap_or(path.len()));
+    let bracketed = || rest.strip_prefix('[')?.strip_suffix(']');
+    match rest.strip_prefix('.').or_else(bracketed) {
+        Some(key) => (name, Some(key)),
+        None => (path, None),
+    }
+}
+
+fn single(kind: &Kind, text: &str, path: &str) -> Result<Value, Unreadable> {
+    from_text(kind, text, path).unwrap_or_else(|| from_literal(kind, text, path))
+}
