@@ -1,0 +1,332 @@
+package weir
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"time"
+
+	"weir.invalid/weir/internal/clock"
+	"weir.invalid/weir/internal/wire"
+)
+
+// Do waits as [Client.Admit] does, and then runs send, which must send the call at once. It returns the error of either.
+//
+// Unless send releases the grant itself, Do does: as served if send returns nil, and as failed if it returns an error or
+// panics. The estimate then stays charged.
+func (c *Client) Do(ctx context.Context, call Call, send func(*Grant) error) error {
+	grant, err := c.Admit(ctx, call)
+	if err != nil {
+		return err
+	}
+	return grant.Run(send)
+}
+
+// Admit waits in the queue until the call may be sent. Send it at once, and release the grant afterwards.
+//
+// The context's deadline counts as the call's, so a call that cannot start by then fails at once with [ErrDeadline]. If the
+// context ends, the call gives up its place, and the error matches the context's. All other errors are an [*Error].
+func (c *Client) Admit(ctx context.Context, call Call) (*Grant, error) {
+	if deadline, ok := ctx.Deadline(); ok && (call.Deadline.IsZero() || deadline.Before(call.Deadline)) {
+		call.Deadline = deadline
+	}
+	grant, _, err := c.admit(ctx, call, "", time.Time{})
+	return grant, err
+}
+
+// TryAdmit asks without waiting in the queue, and returns exactly one of a grant, a deferral and an error. The ticket is
+// empty for a new call, and otherwise that of its last deferral. A call with an ID keeps its place without one.
+//
+// The context bounds only the asking. Errors are those of [Client.Admit].
+func (c *Client) TryAdmit(ctx context.Context, call Call, ticket Ticket) (*Grant, *Deferral, error) {
+	return c.AdmitWithin(ctx, call, ticket, 0)
+}
+
+// AdmitWithin is like [Client.TryAdmit], but waits for as long as the call is expected to start within the patience.
+func (c *Client) AdmitWithin(ctx context.Context, call Call, ticket Ticket, patience time.Duration) (*Grant, *Deferral, error) {
+	return c.admit(ctx, call, ticket, time.Now().Add(patience))
+}
+
+// admit returns a deferral only if until is not zero.
+func (c *Client) admit(caller context.Context, call Call, ticket Ticket, until time.Time) (*Grant, *Deferral, error) {
+	checked, place, err := call.checked(ticket)
+	if err == nil {
+		err = checkBounds(&checked)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, leave, err := c.enter(caller)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer leave()
+	if !call.Deadline.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, call.Deadline)
+		defer cancel()
+	}
+	a := &attempt{client: c, call: checked, place: place, deadline: call.Deadline}
+	end := a.run(ctx, until)
+	switch {
+	case end.deferral != nil:
+		end.deferral.Ticket = a.place.ticket()
+	case errors.Is(end.err, errInterrupted):
+		end.err = a.interruption(caller)
+		if a.asks > 0 || errors.Is(end.err, ErrDeadline) {
+			a.leave()
+		}
+	case errors.Is(end.err, ErrUnavailable):
+		c.count(&c.stats.Refused, 1)
+		// The ticket's place stays, for a caller that tries again after the outage.
+		if slices.Contains(a.place.Attempts, a.call.Attempt.Attempt) {
+			c.cancelLater(a.call.Attempt)
+		}
+	case end.err != nil && !a.isSettled:
+		a.leave()
+	}
+	if errors.Is(end.err, ErrRejected) {
+		c.count(&c.stats.Rejected, 1)
+	}
+	return end.grant, end.deferral, end.err
+}
+
+var errInterrupted = errors.New("interrupted")
+
+// attempt is one intention to send a call. However often it asks, it is charged once.
+type attempt struct {
+	client   *Client
+	call     wire.Call
+	place    place
+	deadline time.Time
+
+	tried      wire.Tried
+	asks       int
+	isSettled  bool // the cluster's last word leaves nothing to cancel
+	doublings  int  // of the timeout
+	lates      int  // grants that came too late
+	sendWithin time.Duration
+	late       *Grant // the last of them, until an ask is sure to have undone it
+	failure    error  // the last reason for no answer
+	shortSince time.Time
+}
+
+// decision has exactly one of its fields.
+type decision struct {
+	grant    *Grant
+	deferral *Deferral
+	err      error
+}
+
+func (a *attempt) run(ctx context.Context, until time.Time) decision {
+	for wait := time.Duration(0); ; {
+		began := time.Now()
+		next := a.decide(ctx, wait)
+		deferral := next.deferral
+		if deferral == nil {
+			return next
+		}
+		a.client.count(&a.client.stats.Deferred, 1)
+		pause := time.Duration(0)
+		if deferral.Local {
+			a.client.count(&a.client.stats.DeferredLocally, 1)
+			pause = deferral.RetryIn
+		} else if time.Since(began) < wait/2 {
+			// The node did not hold the long poll, so asking at once would be a hot loop.
+			pause = min(deferral.RetryIn, pauseMax)
+		}
+		wait = pollMax
+		if !until.IsZero() {
+			left := time.Until(until)
+			if wait = min(wait, left-pause); wait < time.Millisecond || deferral.EarliestIn > left {
+				a.returnLateGrant()
+				return next
+			}
+		}
+		if deferral.Local {
+			// A short request finds a node that works.
+			wait = 0
+		}
+		if pause > 0 && !sleep(ctx, pause) {
+			return decision{err: errInterrupted}
+		}
+	}
+}
+
+// decide asks until it has an answer or has tried a round of nodes.
+func (a *attempt) decide(ctx context.Context, wait time.Duration) decision {
+	c := a.client
+	var distrust error
+	for tries := 0; ; wait = 0 {
+		if ctx.Err() != nil {
+			return decision{err: errInterrupted}
+		}
+		state, isOver := c.breakers.Call(a.call.Target, time.Now()), tries == c.round()
+		switch {
+		case distrust != nil && (isOver || state.IsOut()):
+			c.refusals.Note(a.call.Target, a.call.Tenant, distrust, time.Now())
+			return decision{err: denied(distrust)}
+		case state.IsOut():
+			return a.byMode(state.OutSince)
+		case isOver:
+			a.doublings = min(a.doublings+1, tryDoublingsMax)
+			return a.afterSilence(state.SilentSince)
+		}
+		reply, grant := a.ask(ctx, wait)
+		switch {
+		case reply.Outcome == wire.Declined:
+			return a.declined(reply)
+		case ctx.Err() != nil:
+		case reply.Outcome == wire.Answered:
+			if next, isDecided := a.admitted(grant); isDecided {
+				return next
+			}
+		case reply.Outcome == wire.Busy:
+			c.answered(&a.call)
+			return deferLocally(retryInOf(reply) + between(pauseMin, pauseMax))
+		case reply.Outcome == wire.Short:
+			return a.afterShortage()
+		default:
+			c.count(&c.stats.Unanswered, 1)
+			if tries++; reply.Outcome == wire.Distrusted {
+				distrust = reply.Err
+			}
+		}
+	}
+}
+
+// ask sends one request. The grant is set if the reply is a success.
+func (a *attempt) ask(ctx context.Context, wait time.Duration) (wire.Reply, *Grant) {
+	c := a.client
+	a.sendWithin = min(max(a.sendWithin, time.Duration(c.sendWithin.Load()), sendWithinMin), wire.SendWithinMax)
+	request := wire.Admit{
+		Call: a.call, Wait: wire.Millis(wait), SendWithin: wire.Millis(a.sendWithin), Failover: true,
+		// A branch must not start a call that has a place at the leader.
+		First: a.asks == 0 && len(a.place.Attempts) == 0,
+	}
+	if left := time.Until(a.deadline); !a.deadline.IsZero() && left < wire.DurationMax {
+		request.Deadline = wire.Millis(max(left, time.Millisecond))
+	}
+	a.asks++
+	c.count(&c.stats.Asks, 1)
+	var answer wire.Admitted
+	timeout := c.options.TryTimeout << a.doublings
+	sentAt, sent := time.Now(), clock.Now()
+	reply := c.nodes.Send(ctx, &a.tried, wait+timeout, "/v1/admit", request, &answer)
+	a.failure = reply.Err
+	if !isNotConnected(reply.Err) && reply.Outcome != wire.Distrusted {
+		a.mayHavePlace()
+	}
+	switch reply.Outcome {
+	case wire.Answered:
+		c.spent.Admitted(&a.call, answer.Charged, sentAt)
+		return reply, c.grantOf(&a.call, &answer, sent)
+	case wire.Silent:
+		if ctx.Err() == nil {
+			// A long poll owes no answer while it waits.
+			c.missed(a.call.Attempt, reply, min(time.Since(sentAt)-wait, timeout))
+		}
+	}
+	return reply, nil
+}
+
+func isNotConnected(err error) bool {
+	var operation *net.OpError
+	return errors.As(err, &operation) && (operation.Op == "dial" || operation.Op == "proxyconnect")
+}
+
+// mayHavePlace adds this attempt to those that a cancel has to name. The oldest stays, because it was answered.
+func (a *attempt) mayHavePlace() {
+	known := a.place.Attempts
+	if len(known) == 0 || known[len(known)-1] != a.call.Attempt.Attempt {
+		a.place.Attempts = append(known[:min(len(known), ticketAttemptsMax-1)], a.call.Attempt.Attempt)
+	}
+}
+
+// hasDecision notes that the cluster has decided an ask, which took over from all earlier ones.
+func (a *attempt) hasDecision() {
+	a.place.Attempts, a.place.HeldUntil = []string{a.call.Attempt.Attempt}, 0
+	a.tried, a.late, a.shortSince = 0, nil, time.Time{}
+	a.client.answered(&a.call)
+	a.client.readPolicyIfDue(a.call.Target)
+}
+
+func (a *attempt) declined(reply wire.Reply) decision {
+	problem := reply.Problem
+	if problem.Status != 429 && problem.Status != 422 {
+		// Nothing has happened, so whatever earlier asks left is still there.
+		a.isSettled = a.asks == 1 || problem.Status == 409
+		return decision{err: errorOf(reply)}
+	}
+	a.hasDecision()
+	heldUntil := a.client.spent.Declined(&a.call, problem, time.Now())
+	if problem.Reason != "DEFERRED" {
+		a.isSettled = true
+		return decision{err: errorOf(reply)}
+	}
+	if !heldUntil.IsZero() {
+		a.place.HeldUntil = heldUntil.UnixMilli()
+	}
+	deferral := &Deferral{
+		RetryIn: max(problem.RetryIn.Duration(), time.Millisecond), EarliestIn: problem.EarliestIn.Duration(), Limit: problem.Limit,
+	}
+	if problem.Place != nil {
+		deferral.Place = *problem.Place
+	}
+	return decision{deferral: deferral}
+}
+
+// admitted applies the rule for late answers. Unless it decides, the next ask replaces the grant.
+func (a *attempt) admitted(grant *Grant) (_ decision, isDecided bool) {
+	c := a.client
+	a.hasDecision()
+	isInTime, late := grant.InTime(), grant.call.late
+	// A long time costs little, because the release says how late the call really was.
+	recent := c.sendWithin.Load()
+	c.sendWithin.Store(max(int64(min(2*late, wire.SendWithinMax)), recent-recent/8))
+	if isInTime {
+		c.count(&c.stats.Admitted, 1)
+		return decision{grant: grant.begin()}, true
+	}
+	c.count(&c.stats.LateAnswers, 1)
+	// The node rounds, so only a clear difference shows that the policy's shortest period is the bound.
+	isBounded := grant.call.answer.SendWithin.Duration()+time.Millisecond < a.sendWithin
+	a.late, a.lates, a.sendWithin = grant, a.lates+1, 2*late
+	if !isBounded && a.lates <= latesInARowMax {
+		return decision{}, false
+	}
+	// Asking at once would make answers later still, until nobody could send.
+	c.warn("grants come too late to be used; the cluster or this process is too slow", "target", a.call.Target, "late", late)
+	return deferLocally(between(pauseMin, pauseMax) << min(a.lates-1, pauseDoublingsMax)), true
+}
+
+// returnLateGrant refunds a grant that no further ask of this attempt will undo.
+func (a *attempt) returnLateGrant() {
+	if a.late != nil {
+		a.late.Release(Result{Outcome: OutcomeNotSent})
+	}
+}
+
+// leave gives up whatever the call has or may have.
+func (a *attempt) leave() {
+	id := a.call.Attempt
+	for _, id.Attempt = range a.place.Attempts {
+		a.client.cancelLater(id)
+	}
+}
+
+func (a *attempt) interruption(caller context.Context) error {
+	switch {
+	case !a.deadline.IsZero() && !time.Now().Before(a.deadline):
+		detail := "it passed before the call could start"
+		return &Error{Kind: ErrDeadline, Reason: "deadline", Detail: detail, underlying: context.DeadlineExceeded}
+	case caller.Err() != nil:
+		return caller.Err()
+	}
+	return closed()
+}
+
+func deferLocally(retryIn time.Duration) decision {
+	return decision{deferral: &Deferral{RetryIn: retryIn, Local: true}}
+}

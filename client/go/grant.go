@@ -1,0 +1,268 @@
+package weir
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"runtime"
+	"sync"
+	"time"
+
+	"weir.invalid/weir/internal/clock"
+	"weir.invalid/weir/internal/outage"
+	"weir.invalid/weir/internal/provider"
+	"weir.invalid/weir/internal/wire"
+)
+
+// Grant permits one call, which must be sent at once. It sends its own heartbeats until it is released, and is safe for
+// concurrent use. A grant that is garbage collected without a release is released as failed, with a warning.
+type Grant struct {
+	// Timers refer only to this, so that a forgotten Grant can be collected.
+	call *running
+}
+
+// Outcome says how a call ended.
+type Outcome string
+
+const (
+	// OutcomeOK means that the provider served the call. It is the default.
+	OutcomeOK Outcome = "ok"
+	// OutcomeFailed means that the call failed after it was sent, or may have been.
+	OutcomeFailed Outcome = "failed"
+	// OutcomeThrottled means that the provider answered 429.
+	OutcomeThrottled Outcome = "throttled"
+	// OutcomeNotSent means that the call was certainly not sent. Its charge is refunded.
+	OutcomeNotSent Outcome = "not_sent"
+)
+
+// Result is what a release says about a call.
+type Result struct {
+	Outcome Outcome
+	// Actual has the units used. A missing dimension keeps its estimate.
+	Actual Units
+	// RetryAfter and ThrottledDimension are what the provider said with [OutcomeThrottled]. The cluster then holds the target.
+	RetryAfter         time.Duration
+	ThrottledDimension string
+}
+
+// Receipt is the cluster's answer to a release.
+type Receipt struct {
+	// Status is "applied", "already", "expired" or "unknown", or "ungated" for a call that is left to its report.
+	Status string
+	// PriceUSD is what the ledger has booked, as a decimal number of dollars. It is empty if the target has no prices.
+	PriceUSD string
+}
+
+// running is a call from its grant to the answer to its release.
+type running struct {
+	client  *Client
+	call    *wire.Call
+	answer  *wire.Admitted
+	asked   clock.Instant
+	ungated *ungated // nil if the cluster decided
+
+	mu         sync.Mutex
+	late       time.Duration
+	isReleased bool
+	heartbeat  *time.Timer
+	cleanup    runtime.Cleanup
+
+	done    chan struct{} // closed when the next two are set
+	receipt wire.Done
+	err     error
+}
+
+type ungated struct {
+	kept  *outage.Kept // nil if there was no room for it
+	free  func()       // gives back its local slots
+	leave func()       // cancels what its unanswered asks may have got
+}
+
+func (c *Client) grantOf(call *wire.Call, answer *wire.Admitted, asked clock.Instant) *Grant {
+	return &Grant{&running{client: c, call: call, answer: answer, asked: asked, done: make(chan struct{})}}
+}
+
+// begin prepares a grant for its caller.
+func (g *Grant) begin() *Grant {
+	r := g.call
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cleanup = runtime.AddCleanup(g, func(r *running) {
+		r.client.warn("a grant was never released; use Client.Do, or defer Grant.Release", "target", r.call.Target)
+		r.release(Result{Outcome: OutcomeFailed}, nil)
+	}, r)
+	if r.ungated == nil {
+		first := min(cmp.Or(r.answer.ConfirmAfter.Duration(), r.extendEvery()), r.extendEvery())
+		r.heartbeat = time.AfterFunc(first, r.extend)
+	}
+	return g
+}
+
+// Ungated reports whether an outage let the call through without a decision. Release it like any other.
+func (g *Grant) Ungated() bool { return g.call.ungated != nil }
+
+// Charged returns the units that were charged.
+func (g *Grant) Charged() Units { return maps.Clone(g.call.answer.Charged) }
+
+// WouldHold names a limit with enforce = false that would have held the call, if there is one.
+func (g *Grant) WouldHold() string { return g.call.answer.WouldHold }
+
+// InTime reports whether the call may still be sent. It was true when you got the grant. If your code can wait after that,
+// ask just before the send. If it is false, release the grant with [OutcomeNotSent] and admit the call again.
+func (g *Grant) InTime() bool {
+	r := g.call
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.isReleased || r.ungated != nil {
+		return !r.isReleased
+	}
+	// Never zero, which stands for an unknown lateness.
+	r.late = max(r.asked.Elapsed()-r.answer.Waited.Duration(), time.Microsecond)
+	return r.late <= r.answer.SendWithin.Duration()
+}
+
+// Run runs send and releases the grant, as [Client.Do] does.
+func (g *Grant) Run(send func(*Grant) error) error {
+	outcome := OutcomeFailed
+	defer func() { g.Release(Result{Outcome: outcome}) }()
+	err := send(g)
+	if err == nil {
+		outcome = OutcomeOK
+	}
+	return err
+}
+
+// Settle releases the grant of a call that was served and used these units.
+func (g *Grant) Settle(actual Units) { g.Release(Result{Actual: actual}) }
+
+// Release says how the call ended. Only the first release counts. It does not block: the client repeats the release in the
+// background until it is answered, for up to 30 seconds. If the result is invalid, the call is released with its estimate, a
+// warning is logged, and [Grant.Wait] returns the error.
+func (g *Grant) Release(result Result) {
+	g.call.release(result, nil)
+	runtime.KeepAlive(g)
+}
+
+// Wait waits until the grant has been released and the cluster has answered that.
+func (g *Grant) Wait(ctx context.Context) (Receipt, error) {
+	select {
+	case <-g.call.done:
+		return Receipt{g.call.receipt.Status, g.call.receipt.PriceUSD.String()}, g.call.err
+	case <-ctx.Done():
+		return Receipt{}, ctx.Err()
+	}
+}
+
+func (r Result) check() error {
+	switch r.Outcome {
+	case OutcomeThrottled:
+		if r.RetryAfter < 0 {
+			return invalid("retry_after_ms", "must not be negative, but is %v", r.RetryAfter)
+		}
+	case "", OutcomeOK, OutcomeFailed, OutcomeNotSent:
+		if r.RetryAfter != 0 || r.ThrottledDimension != "" {
+			return invalid("outcome", "must be OutcomeThrottled for a RetryAfter or a ThrottledDimension")
+		}
+	default:
+		return invalid("outcome", "must be one of the constants of Outcome, not %q", r.Outcome)
+	}
+	return r.Actual.check("actual")
+}
+
+// release takes the response too, which may be nil.
+func (r *running) release(result Result, response *wire.Response) {
+	r.mu.Lock()
+	wasReleased, late := r.isReleased, r.late
+	r.isReleased = true
+	r.cleanup.Stop()
+	if r.heartbeat != nil {
+		r.heartbeat.Stop()
+	}
+	r.mu.Unlock()
+	if wasReleased {
+		return
+	}
+	if err := result.check(); err != nil {
+		r.refuse(err)
+		result = Result{Outcome: OutcomeFailed}
+	}
+	if r.ungated != nil {
+		r.releaseUngated(result, response)
+		return
+	}
+	c, request := r.client, wire.Release{
+		Grant: r.answer.Grant, Actual: maps.Clone(result.Actual), Outcome: string(result.Outcome), Response: response,
+		RetryAfter: wire.Millis(result.RetryAfter), ThrottledDimension: result.ThrottledDimension,
+	}
+	if result.Outcome != OutcomeNotSent {
+		request.SentLate = wire.Millis(late)
+	}
+	c.later(func(ctx context.Context) wire.Reply {
+		reply := c.deliver(ctx, &c.releases, deliverFor, "/v1/release", request, &r.receipt)
+		if reply.Outcome == wire.Declined && reply.Problem.Status == 400 {
+			// A misspelt dimension must not keep the call's slots taken.
+			r.refuse(errorOf(reply))
+			request.Actual, request.ThrottledDimension, request.Response = nil, "", nil
+			reply = c.deliver(ctx, &c.releases, deliverFor, "/v1/release", request, &r.receipt)
+		}
+		return reply
+	}, func(err error) {
+		r.err = cmp.Or(r.err, err)
+		close(r.done)
+	})
+}
+
+func (r *running) refuse(err error) {
+	r.err = err
+	r.client.warn("a release is invalid, so the call keeps its estimate", "target", r.call.Target, "error", err)
+}
+
+func (r *running) releaseUngated(result Result, response *wire.Response) {
+	defer close(r.done)
+	r.receipt.Status = "ungated"
+	r.ungated.free()
+	switch kept := r.ungated.kept; {
+	case result.Outcome == OutcomeNotSent:
+		if kept != nil {
+			r.client.ungated.Remove(kept)
+		}
+		r.ungated.leave()
+	case kept != nil:
+		actual := r.call.Bound()
+		if response != nil {
+			provider.Correct(actual, response)
+		}
+		maps.Copy(actual, result.Actual)
+		r.client.ungated.Settle(kept, actual)
+	}
+}
+
+func (r *running) extendEvery() time.Duration {
+	return max(cmp.Or(r.answer.ExtendEvery.Duration(), extendEvery), pauseMin)
+}
+
+// extend sends a heartbeat, which also confirms how late the call was sent, and schedules the next.
+func (r *running) extend() {
+	c, began := r.client, time.Now()
+	if !c.helpers.enter() {
+		return
+	}
+	defer c.helpers.leave()
+	r.mu.Lock()
+	request := wire.Extend{Grant: r.answer.Grant, SentLate: wire.Millis(r.late)}
+	r.mu.Unlock()
+	var answer wire.Done
+	err := errorOf(c.deliver(c.background, &c.heartbeats, min(r.extendEvery(), deliverFor), "/v1/extend", request, &answer))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.isReleased, c.background.Err() != nil:
+		return
+	case err != nil:
+		c.warn("a heartbeat failed; after three in a row a call loses its slots", "target", r.call.Target, "error", err)
+	case answer.Status != "extended":
+		c.warn("the grant of a running call has ended", "target", r.call.Target, "status", answer.Status)
+		return
+	}
+	r.heartbeat.Reset(r.extendEvery() - time.Since(began))
+}

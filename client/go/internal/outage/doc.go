@@ -1,0 +1,79 @@
+// Package outage has what a client needs while the cluster does not answer. It has no sockets and reads no clock, and each of
+// its types is safe for concurrent use.
+//
+// [Breakers] say when the silence of a target has become an outage. [Spent] then holds the calls that a limit of our own is
+// known to have no room for, [Shares] decide the others in the local mode, and [Ungated] keeps what went out for its report.
+package outage
+
+import (
+	"container/list"
+	"time"
+)
+
+const (
+	// Targets whose silence is tracked: as many as a shard can have.
+	targetsMax = 10_000
+	// Nodes that must have been silent before an outage begins, so that one or two dead addresses never cause one.
+	silentNodesMin = 3
+	// Answered probes in a row that end an outage. One answer of an unstable cluster must not send a fleet back to waiting.
+	probesToEnd = 2
+	// Probing stops when no call has needed the target for this long.
+	probeIdle = 30 * time.Second
+	// Calls, and accounts, for which an answer about a limit of our own is remembered.
+	spentMax = 32_768
+	// Limits of one target in which accounts are looked up: all that a policy can have.
+	scopesMax = 160
+	// HoldMax is the longest that a spent limit holds a call: longer than any period.
+	HoldMax = 366 * 24 * time.Hour
+	// Targets whose policy is kept for the local mode.
+	sharesMax = 1_000
+	// How often a policy in use is read again, and how soon after a failure.
+	policyRefresh, policyRetry = time.Minute, time.Second
+	// UngatedMax is how many calls are kept for their reports, at some hundred bytes each.
+	UngatedMax = 10_000
+)
+
+// recent keeps the values that were put last.
+type recent[K comparable, V any] struct {
+	size  int
+	byKey map[K]*list.Element
+	byAge list.List
+}
+
+type entry[K comparable, V any] struct {
+	key   K
+	value V
+}
+
+func newRecent[K comparable, V any](size int) *recent[K, V] {
+	return &recent[K, V]{size: size, byKey: map[K]*list.Element{}}
+}
+
+func (r *recent[K, V]) get(key K) (value V, isKnown bool) {
+	if element, ok := r.byKey[key]; ok {
+		return element.Value.(entry[K, V]).value, true
+	}
+	return value, false
+}
+
+func (r *recent[K, V]) put(key K, value V) {
+	r.remove(key)
+	r.byKey[key] = r.byAge.PushBack(entry[K, V]{key, value})
+	if len(r.byKey) > r.size {
+		r.remove(r.byAge.Front().Value.(entry[K, V]).key)
+	}
+}
+
+func (r *recent[K, V]) remove(key K) {
+	if element, ok := r.byKey[key]; ok {
+		r.byAge.Remove(element)
+		delete(r.byKey, key)
+	}
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

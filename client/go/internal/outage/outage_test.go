@@ -1,0 +1,182 @@
+package outage
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"weir.invalid/weir/internal/wire"
+)
+
+func at(seconds float64) time.Time { return time.Unix(1e9, 0).Add(time.Duration(seconds * 1e9)) }
+
+func from[T any](t *testing.T, text string) *T {
+	t.Helper()
+	value := new(T)
+	if err := json.Unmarshal([]byte(text), value); err != nil {
+		t.Fatal(err)
+	}
+	return value
+}
+
+func callOf(tenant, id, model string, tokens int64) *wire.Call {
+	return &wire.Call{
+		Attempt: wire.Attempt{Target: "t", Tenant: tenant, ID: id},
+		Labels:  map[string]string{"model": model}, Cost: map[string]int64{"requests": 1, "tokens": tokens},
+	}
+}
+
+func TestAnOutageNeedsTimeAndSeveralSilentNodes(t *testing.T) {
+	b := NewBreakers(3*time.Second, 5)
+	for step, it := range []struct {
+		event      string
+		node       int
+		since, now float64
+		isOut      bool
+	}{
+		{"miss", 0, 0, 1, false}, {"miss", 1, 1, 4, false}, {"miss", 1, 4, 5, false}, {"miss", 2, 5, 5, true},
+		// It takes two answers in a row to end it.
+		{"answer", 0, 0, 6, true}, {"miss", 0, 6, 7, true}, {"answer", 0, 0, 8, true}, {"answer", 0, 0, 9, false},
+		// Requests that were sent before the last answer show nothing.
+		{"miss", 0, 8, 12, false}, {"miss", 1, 8, 12, false}, {"miss", 2, 8, 12, false},
+		{"miss", 0, 12, 13, false}, {"miss", 1, 13, 14, false}, {"miss", 2, 14, 14.9, false}, {"miss", 2, 14, 15, true},
+	} {
+		if it.event == "miss" {
+			b.Missed("t", it.node, at(it.since), at(it.now))
+		} else {
+			b.Answered("t", at(it.now))
+		}
+		if b.Call("t", at(it.now)).IsOut() != it.isOut || b.Call("other", at(it.now)).IsOut() {
+			t.Fatalf("step %d: %+v", step, it)
+		}
+	}
+	if !b.KeepsProbing("t", at(40)) || b.KeepsProbing("t", at(50)) || b.Out() != 0 {
+		t.Fatal("a target that nobody needs must be forgotten")
+	}
+}
+
+func TestWhatASpentLimitHolds(t *testing.T) {
+	const waits = `"reason": "DEFERRED", "limit": "l", "earliest_in_ms": 100000, "place": 9`
+	calls := []*wire.Call{callOf("a", "1", "m", 1), callOf("a", "2", "m", 1), callOf("a", "3", "n", 1), callOf("b", "4", "m", 1)}
+	// For the call itself, another of its tenant, one for another model, and one of another tenant.
+	for answer, want := range map[string]string{
+		waits: "0 0 0 0",
+		waits + `, "own_limit": {"each": "tenant"}`:                                          "100 100 100 0",
+		waits + `, "own_limit": {"each": "model"}`:                                           "100 100 0 0",
+		waits + `, "own_limit": {"each": "tenant", "room_in_ms": 200000}`:                    "200 200 200 0",
+		waits + `, "own_limit": {}`:                                                          "100 100 100 10",
+		waits + `, "own_limit": {"only": "model", "room_in_ms": 30000}`:                      "100 100 0 30",
+		`"reason": "QUEUE_FULL", "earliest_in_ms": 50000, "own_limit": {"room_in_ms": 1000}`: "50! 50! 50! 50!",
+	} {
+		spent := NewSpent()
+		spent.Declined(calls[0], from[wire.Problem](t, "{"+answer+"}"), at(0))
+		var got []string
+		for _, call := range calls {
+			hold, _ := spent.Holds(call, time.Time{}, at(0))
+			got = append(got, fmt.Sprint(max(hold.Until.Sub(at(0)).Seconds(), 0), map[bool]string{true: "!"}[hold.Rejects]))
+			if _, isHeld := spent.Holds(call, time.Time{}, at(200)); isHeld {
+				t.Errorf("%s: held for ever", answer)
+			}
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: got %v, want %s", answer, got, want)
+		}
+	}
+}
+
+func TestOnlyALaterGrantThatIsCountedReopensAnAccount(t *testing.T) {
+	spent := NewSpent()
+	answer := `{"earliest_in_ms": 100000, "own_limit": {"each": "tenant", "dimension": "micro_usd"}}`
+	spent.Declined(callOf("a", "1", "m", 1), from[wire.Problem](t, answer), at(5))
+	for _, it := range []struct {
+		askedAt float64
+		price   int64
+		isHeld  bool
+	}{{4, 1, true}, {6, 0, true}, {6, 1, false}} {
+		spent.Admitted(callOf("a", "2", "m", 1), map[string]int64{"micro_usd": it.price}, at(it.askedAt))
+		if _, isHeld := spent.Holds(callOf("a", "3", "m", 1), time.Time{}, at(7)); isHeld != it.isHeld {
+			t.Fatalf("%+v", it)
+		}
+	}
+}
+
+func sharesOf(t *testing.T, target string) *Shares {
+	shares := NewShares(0.25)
+	shares.WantsPolicy("t", at(0))
+	shares.Learn("t", from[wire.Target](t, target), at(0))
+	return shares
+}
+
+func TestNoWindowHasMoreThanTheShare(t *testing.T) {
+	for seed := range uint64(20) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		shares := sharesOf(t, `{"policy": {"limits": [{"dimension": "tokens", "cap": 4000, "per_us": 10000000}]}}`)
+		sent, total := map[float64]int64{}, int64(0)
+		for now := 0.0; now < 100; now += random.Float64() * random.Float64() {
+			if tokens := 1 + random.Int64N(250); shares.Take(callOf("a", "", "m", tokens), at(0), at(now)).Free != nil {
+				sent[now], total = tokens, total+tokens
+			}
+		}
+		for start := range sent {
+			window := int64(0)
+			for now, tokens := range sent {
+				if start <= now && now <= start+10 {
+					window += tokens
+				}
+			}
+			if window > 1000 || total < 7000 {
+				t.Fatalf("seed %d: %d in a window, and %d in all", seed, window, total)
+			}
+		}
+	}
+}
+
+func TestWhichLimitsAreShared(t *testing.T) {
+	const rate = `"dimension": "requests", "cap": 160, "per_us": 1000000`
+	const prices = `"prices": {"model": {"values": {"m": {"pico_usd": {"tokens": 1000000}}, "x": {"pico_usd": {"tokens": 2000000}}}}}`
+	// Of 20 calls at once, how many go out. A full bucket has a sixteenth of the cap.
+	for target, want := range map[string]int{
+		`"limits": [{` + rate + `}]}`:                                                            10,
+		`"scoped_limits": [{` + rate + `, "enforce": false}]}`:                                   20,
+		`"scoped_limits": [{` + rate + `, "each": "tenant"}]}`:                                   20,
+		`"scoped_limits": [{` + rate + `, "each": "tenant", "caps": {"a": 0}}]}`:                 0,
+		`"scoped_limits": [{` + rate + `, "only": {"model": {"names": ["m"]}}}]}`:                10,
+		`"scoped_limits": [{` + rate + `, "only": {"model": {"names": ["x"]}}}]}`:                20,
+		`"scoped_limits": [{"dimension": "requests", "cap": 12, "kind": "SCOPED_KIND_SLOTS"}]}`:  3,
+		`"scoped_limits": [{"dimension": "requests", "cap": 1, "kind": "SCOPED_KIND_SLOTS"}]}`:   1,
+		`"limits": [{"dimension": "micro_usd", "cap": 800, "per_us": 1000000}], ` + prices + `}`: 5,
+		`"provider": "openai"}`: 1,
+		`"provider": "openai"}, "provider_accounts": [{"models": ["m"], "limits": [{` + rate + `, "pace": 64}]}]`: 4,
+	} {
+		shares, got := sharesOf(t, `{"policy": {`+target+`}`), 0
+		for range 20 {
+			if shares.Take(callOf("a", "", "m", 10), at(0), at(60)).Free != nil {
+				got++
+			}
+		}
+		if got != want {
+			t.Errorf("%s: got %d, want %d", target, got, want)
+		}
+	}
+}
+
+func TestReportsAndTheirBufferAreBounded(t *testing.T) {
+	var ungated Ungated
+	call := callOf("a", "", "m", 1)
+	for number := range wire.LabelsMax - 1 {
+		call.Labels[fmt.Sprint(number)] = strings.Repeat("<", wire.NameBytesMax)
+	}
+	for number := range UngatedMax + 1 {
+		if kept, needsReporter := ungated.Keep(call, at(0)); (kept == nil) != (number == UngatedMax) || needsReporter != (number == 0) {
+			t.Fatalf("call %d", number)
+		}
+	}
+	calls, report := ungated.Next("t", wire.ReportCallsMax, at(4))
+	text, _ := json.Marshal(report)
+	if ungated.Remove(calls...); len(text) > 256<<10 || ungated.Len() != UngatedMax-len(calls) || report.Calls[0].Age != 4e9 {
+		t.Fatalf("%d bytes in %d calls, %d left", len(text), len(calls), ungated.Len())
+	}
+}

@@ -1,0 +1,121 @@
+package provider
+
+import (
+	"net/url"
+	"strings"
+)
+
+// The hosts of Azure, Bedrock and Vertex AI are missing on purpose. Each resource or region has limits of its own, so the
+// host is the better label, and the node knows its profile.
+var profiles = map[string]string{
+	"api.openai.com":                    "openai",
+	"api.anthropic.com":                 "anthropic",
+	"generativelanguage.googleapis.com": "gemini",
+	"api.groq.com":                      "groq",
+	"api.mistral.ai":                    "mistral",
+	"codestral.mistral.ai":              "mistral",
+	"openrouter.ai":                     "openrouter",
+	"api.github.com":                    "github",
+}
+
+// providerOf returns the profile of a well-known host, and any other host as it is.
+func providerOf(host string) string {
+	lower := strings.ToLower(host)
+	if strings.HasSuffix(lower, ".api.openai.com") {
+		return "openai"
+	}
+	if profile, ok := profiles[lower]; ok {
+		return profile
+	}
+	return host
+}
+
+// countsReservations reports whether the provider's limits count what a call may use. Without a maximum in the request,
+// they reserve no output.
+func countsReservations(provider string) bool {
+	return provider == "openai" || provider == "azure" || strings.HasSuffix(provider, ".azure.com")
+}
+
+// work is what a request asks a model to do.
+type work int
+
+const (
+	workUnknown work = iota
+	workGenerates
+	workReads  // as for embeddings
+	workCounts // tokens, under other limits than the model's
+)
+
+func workOf(path string) work {
+	path = strings.TrimRight(path, "/")
+	switch path[strings.LastIndexAny(path, "/:")+1:] {
+	case "completions", "responses":
+		return workGenerates
+	case "embeddings", "embed", "embedContent", "batchEmbedContents", "moderations", "rerank", "speech", "generations":
+		return workReads
+	case "count_tokens", "count-tokens", "countTokens", "input_tokens", "tokenize":
+		return workCounts
+	}
+	return workUnknown
+}
+
+// isAboutStoredAnswer reports whether a path cancels or changes an earlier call, whose usage its response repeats.
+func isAboutStoredAnswer(path string) bool {
+	parent, last, ok := cutLast(strings.TrimRight(path, "/"), "/")
+	return ok && (last == "cancel" || strings.HasSuffix(parent, "/chat/completions"))
+}
+
+// modelInPath returns the model in a path of Azure, Gemini or Bedrock.
+func modelInPath(path string) (string, bool) {
+	if _, rest, ok := strings.Cut(path, "/openai/deployments/"); ok {
+		if model, _, ok := strings.Cut(rest, "/"); ok {
+			return decoded(model), true
+		}
+	}
+	_, rest, ok := cutLast(path, "/models/")
+	if !ok {
+		_, rest, _ = strings.Cut(path, "/tunedModels/")
+	}
+	model, method, _ := cutLast(rest, ":")
+	if strings.HasSuffix(method, "Content") || strings.HasSuffix(method, "Contents") ||
+		strings.Contains(strings.ToLower(method), "predict") {
+		return decoded(model), true
+	}
+	_, rest, _ = strings.Cut(path, "/model/")
+	model, method, _ = cutLast(rest, "/")
+	if strings.HasPrefix(method, "converse") || strings.HasPrefix(method, "invoke") {
+		return decoded(model), true
+	}
+	return "", false
+}
+
+// githubResourceOf names the resource that a path belongs to, unless that is the core one. Each has its own limit.
+func githubResourceOf(path string) string {
+	// GitHub Enterprise Server has its API under these prefixes.
+	path = strings.TrimRight(strings.TrimPrefix(strings.TrimPrefix(path, "/api/v3"), "/api"), "/")
+	switch {
+	case path == "/graphql":
+		return "graphql"
+	case path == "/search/code":
+		return "code_search"
+	case strings.HasPrefix(path, "/search/"):
+		return "search"
+	}
+	return ""
+}
+
+// decoded removes percent-encoding, which the ids and ARNs of Bedrock have.
+func decoded(text string) string {
+	if plain, err := url.PathUnescape(text); err == nil {
+		return plain
+	}
+	return text
+}
+
+func cutLast(text, separator string) (before, after string, found bool) {
+	at := strings.LastIndex(text, separator)
+	if at < 0 {
+		return text, "", false
+	}
+	return text[:at], text[at+len(separator):], true
+}

@@ -1,0 +1,108 @@
+package provider
+
+import (
+	"cmp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"weir.invalid/weir/internal/wire"
+)
+
+// Estimate says what a request is for, and between which bounds its cost lies. No map is nil.
+type Estimate struct {
+	Labels        map[string]string
+	Cost, CostMax map[string]int64
+}
+
+// EstimateOf estimates a request. The host has its port unless that is the scheme's default, and a profile's name may take
+// its place. The body is empty if there is none, or if it is a stream.
+func EstimateOf(host, path string, body []byte) Estimate {
+	estimate := Estimate{map[string]string{}, map[string]int64{"requests": 1}, map[string]int64{}}
+	provider := providerOf(host)
+	path, _, _ = strings.Cut(path, "?")
+	estimate.label("provider", provider)
+	if provider == "github" {
+		estimate.label("model", githubResourceOf(path))
+		return estimate
+	}
+	if workOf(path) == workCounts {
+		return estimate
+	}
+	model, isInPath := modelInPath(path)
+	request := readRequest(body)
+	// Other APIs have fields named "model" too, and each value would get an account.
+	isForModel := request != nil && (isInPath || (request.hasPrompt && (request.hasModel || workOf(path) == workGenerates)))
+	if isForModel && !isInPath {
+		if model = request.model; provider == "gemini" {
+			model = strings.TrimPrefix(model, "models/")
+		}
+	}
+	estimate.label("model", model)
+	if isForModel {
+		estimate.addTokens(request, path, provider, model)
+	}
+	return estimate
+}
+
+func (e Estimate) addTokens(body *request, path, provider, model string) {
+	// Recorded medians are 5.2 bytes a token at OpenAI and 2.0 at Anthropic, which adds prompts of its own for tools.
+	bytesPerToken := int64(4)
+	if provider == "anthropic" || strings.Contains(model, "claude") {
+		bytesPerToken = 2
+	}
+	textMax := (body.textBytes + bytesPerToken - 1) / bytesPerToken
+	inputMax := min(textMax+body.tokenIDs+body.attachments*attachmentTokens, estimateTokensMax)
+	var outputMax int64
+	if workOf(path) != workReads && !strings.Contains(model, "embed") {
+		each, answers := cmp.Or(body.outputMax, outputTokensDefault), cmp.Or(body.answers, 1)
+		outputMax = int64(min(float64(each)*float64(answers), estimateTokensMax))
+	}
+	// No usage will correct such a stream, so without its output it would be nearly free under a tenant's quota.
+	keepsEstimate := body.isStream && !body.includesUsage && strings.HasSuffix(path, "/completions")
+	sumMax := inputMax + outputMax
+	if body.outputMax == 0 && countsReservations(provider) && !keepsEstimate {
+		sumMax = inputMax
+	}
+	input := (body.textBytes+7)/8 + body.tokenIDs
+	if body.isCached {
+		// Cached tokens may count for nothing, so that a prompt can be larger than the limit.
+		input = max(body.uncachedBytes/8, 1)
+	}
+	input = min(input, inputMax)
+	e.bound("tokens", input, sumMax)
+	e.bound("input_tokens", input, inputMax)
+	e.bound("output_tokens", 0, outputMax)
+}
+
+func (e Estimate) bound(dimension string, least, most int64) {
+	if e.Cost[dimension] = least; most > least {
+		e.CostMax[dimension] = most
+	}
+}
+
+// label sets a label to the text, made valid, unless that is empty.
+func (e Estimate) label(name, text string) {
+	visible := func(r rune) rune {
+		if unicode.IsControl(r) {
+			return '_'
+		}
+		return r
+	}
+	if text = strings.Map(visible, truncated(validText(text), wire.NameBytesMax)); text != "" {
+		e.Labels[name] = text
+	}
+}
+
+// truncated cuts valid UTF-8 between two characters.
+func truncated(text string, size int) string {
+	if len(text) <= size {
+		return text
+	}
+	for size > 0 && !utf8.RuneStart(text[size]) {
+		size--
+	}
+	return text[:size]
+}
+
+func validText(text string) string { return strings.ToValidUTF8(text, "\ufffd") }

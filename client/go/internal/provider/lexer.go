@@ -1,0 +1,179 @@
+package provider
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+)
+
+type tokenKind int
+
+const (
+	tokenObject tokenKind = iota // its opening brace
+	tokenArray                   // its opening bracket
+	tokenClose
+	tokenKey
+	tokenText
+	tokenAtom // a number, true, false or null
+)
+
+type lexerState int
+
+const (
+	betweenTokens lexerState = iota
+	inString
+	afterBackslash
+	inAtom
+)
+
+// lexer cuts JSON into tokens as its bytes arrive, in constant memory. It checks no grammar: any bytes give some tokens.
+// Strings are passed on still escaped, and cut to textBytesMax.
+type lexer struct {
+	// take gets each token. If it returns false for a container, that is skipped. It enters at most 64 at a time.
+	take       func(kind tokenKind, raw []byte) bool
+	state      lexerState
+	objects    uint64 // a bit for each entered container, the innermost lowest: 1 for an object
+	skipped    uint64 // open containers that are being skipped
+	expectsKey bool
+	begun      []byte // the start of a token that began in an earlier chunk
+}
+
+func (l *lexer) feed(chunk []byte) {
+	for len(chunk) > 0 {
+		switch {
+		case l.state == inAtom:
+			chunk = l.atom(chunk)
+		case l.state != betweenTokens:
+			chunk = l.text(chunk)
+		case l.skipped > 0:
+			chunk = l.skip(chunk)
+		default:
+			chunk = l.between(chunk)
+		}
+	}
+}
+
+// reset forgets what is open.
+func (l *lexer) reset() { *l = lexer{take: l.take, begun: l.begun[:0]} }
+
+func (l *lexer) skip(chunk []byte) []byte {
+	for at, next := range chunk {
+		switch next {
+		case '"':
+			l.state = inString
+			return chunk[at+1:]
+		case '{', '[':
+			l.skipped++
+		case '}', ']':
+			if l.skipped--; l.skipped == 0 {
+				return chunk[at+1:]
+			}
+		}
+	}
+	return nil
+}
+
+func (l *lexer) between(chunk []byte) []byte {
+	switch chunk[0] {
+	case '"':
+		l.state = inString
+	case '{':
+		l.open(tokenObject)
+	case '[':
+		l.open(tokenArray)
+	case '}', ']':
+		l.objects >>= 1
+		l.expectsKey = false
+		l.take(tokenClose, nil)
+	case ',':
+		l.expectsKey = l.objects&1 == 1
+	case ':':
+		l.expectsKey = false
+	case ' ', '\t', '\r', '\n':
+	default:
+		l.state = inAtom
+		return chunk
+	}
+	return chunk[1:]
+}
+
+func (l *lexer) open(container tokenKind) {
+	if !l.take(container, nil) {
+		l.skipped = 1
+		return
+	}
+	l.objects <<= 1
+	if l.expectsKey = container == tokenObject; l.expectsKey {
+		l.objects |= 1
+	}
+}
+
+func (l *lexer) text(chunk []byte) []byte {
+	at := 0
+	if l.state == afterBackslash {
+		at = 1
+	}
+	for ; at < len(chunk); at++ {
+		switch chunk[at] {
+		case '\\':
+			at++
+		case '"':
+			l.state = betweenTokens
+			if l.skipped == 0 && l.expectsKey {
+				l.emit(tokenKey, chunk[:at])
+			} else if l.skipped == 0 {
+				l.emit(tokenText, chunk[:at])
+			}
+			return chunk[at+1:]
+		}
+	}
+	if l.state = inString; at > len(chunk) {
+		l.state = afterBackslash
+	}
+	if l.skipped == 0 {
+		l.keep(chunk)
+	}
+	return nil
+}
+
+func (l *lexer) atom(chunk []byte) []byte {
+	end := bytes.IndexAny(chunk, ",}] \n\r\t\":{[")
+	if end < 0 {
+		l.keep(chunk)
+		return nil
+	}
+	l.state = betweenTokens
+	l.emit(tokenAtom, chunk[:end])
+	return chunk[end:]
+}
+
+func (l *lexer) keep(part []byte) {
+	l.begun = append(l.begun, part[:min(len(part), textBytesMax-len(l.begun))]...)
+}
+
+// emit passes on the token that ends with these bytes, without a copy if it lies in one chunk.
+func (l *lexer) emit(kind tokenKind, end []byte) {
+	if len(l.begun) == 0 {
+		l.take(kind, end[:min(len(end), textBytesMax)])
+		return
+	}
+	l.keep(end)
+	l.take(kind, l.begun)
+	l.begun = l.begun[:0]
+}
+
+// unescaped returns the text of a JSON string, which may have been cut inside an escape.
+func unescaped(raw []byte) string {
+	text := validText(string(raw))
+	if !strings.Contains(text, `\`) {
+		return text
+	}
+	// The longest escape is a pair of surrogates.
+	for cut := range min(12, len(text)+1) {
+		var parsed string
+		if json.Unmarshal([]byte(`"`+text[:len(text)-cut]+`"`), &parsed) == nil {
+			return parsed
+		}
+	}
+	return text
+}

@@ -1,0 +1,187 @@
+// Package wire speaks the HTTP API of docs/reference/http.md.
+//
+// messages.go and target.go have its JSON. [Nodes] sends one request to one node and sorts what happens into a few
+// [Outcome]s; whether and where to try again is for its callers. tls.go recognizes nodes by their certificates.
+package wire
+
+import (
+	"encoding/json"
+	"strconv"
+	"time"
+)
+
+// The bounds that a node sets on a request.
+const (
+	NameBytesMax   = 128
+	DimensionsMax  = 8
+	LabelsMax      = 8
+	UnitsMax       = 1 << 46
+	DurationMax    = 31 * 24 * time.Hour
+	SendWithinMax  = 10 * time.Second
+	ReportCallsMax = 256
+	ReportBytesMax = 256*1024 - 1024
+)
+
+// Millis is a duration that travels as milliseconds with a fraction.
+type Millis time.Duration
+
+// MarshalJSON rounds up to microseconds, because too small a lateness would break the cap.
+func (m Millis) MarshalJSON() ([]byte, error) {
+	micros := (min(time.Duration(m), DurationMax) + time.Microsecond - 1) / time.Microsecond
+	return strconv.AppendFloat(nil, float64(micros)/1000, 'f', -1, 64), nil
+}
+
+// UnmarshalJSON keeps the duration between zero and ten years, so that any clock can add it.
+func (m *Millis) UnmarshalJSON(text []byte) error {
+	var millis float64
+	err := json.Unmarshal(text, &millis)
+	*m = Millis(min(max(millis*1e6, 0), float64(120*DurationMax)))
+	return err
+}
+
+// Duration converts it.
+func (m Millis) Duration() time.Duration { return time.Duration(m) }
+
+// Attempt names one attempt of a call. It is the body of a cancel.
+type Attempt struct {
+	Target  string `json:"target"`
+	Tenant  string `json:"tenant"`
+	ID      string `json:"id"`
+	Attempt string `json:"attempt"`
+}
+
+// Call is what the limits see of a call.
+type Call struct {
+	Attempt
+	Priority string            `json:"priority,omitempty"`
+	Labels   map[string]string `json:"labels,omitempty"`
+	Cost     map[string]int64  `json:"cost"`
+	CostMax  map[string]int64  `json:"cost_max,omitempty"`
+}
+
+// Bound returns a new map with the upper bound of each dimension.
+func (c *Call) Bound() map[string]int64 {
+	bound := make(map[string]int64, len(c.Cost))
+	for _, units := range []map[string]int64{c.Cost, c.CostMax} {
+		for dimension, amount := range units {
+			bound[dimension] = amount
+		}
+	}
+	return bound
+}
+
+// Admit is the body of an ask.
+type Admit struct {
+	Call
+	Wait       Millis `json:"wait_ms,omitempty"`
+	Deadline   Millis `json:"deadline_ms,omitempty"`
+	SendWithin Millis `json:"send_within_ms"`
+	First      bool   `json:"first,omitempty"`
+	Failover   bool   `json:"failover"`
+}
+
+// Answer is the body of a success.
+type Answer interface {
+	// isWeirs tells a node's answer from that of another server, which may say 200 to anything.
+	isWeirs() bool
+}
+
+// Admitted answers an ask.
+type Admitted struct {
+	Grant        string           `json:"grant"`
+	SendWithin   Millis           `json:"send_within_ms"`
+	Waited       Millis           `json:"waited_ms"`
+	Charged      map[string]int64 `json:"charged"`
+	ExtendEvery  Millis           `json:"extend_every_ms"`
+	ConfirmAfter Millis           `json:"confirm_after_ms"`
+	WouldHold    string           `json:"would_hold"`
+}
+
+func (a *Admitted) isWeirs() bool { return a.Grant != "" }
+
+// Release is the body of a release.
+type Release struct {
+	Grant              string           `json:"grant"`
+	Actual             map[string]int64 `json:"actual,omitempty"`
+	Outcome            string           `json:"outcome,omitempty"`
+	RetryAfter         Millis           `json:"retry_after_ms,omitempty"`
+	ThrottledDimension string           `json:"throttled_dimension,omitempty"`
+	SentLate           Millis           `json:"sent_late_ms,omitempty"`
+	Response           *Response        `json:"response,omitempty"`
+}
+
+// Response has the parts of a provider's response that concern limits.
+type Response struct {
+	Status       int               `json:"status"`
+	HeadersAfter Millis            `json:"headers_after_ms,omitempty"`
+	Headers      map[string]string `json:"headers,omitempty"`
+	Error        string            `json:"error,omitempty"`
+	Usage        string            `json:"usage,omitempty"`
+	Partial      bool              `json:"partial,omitempty"`
+}
+
+// Extend is the body of a heartbeat or a confirmation.
+type Extend struct {
+	Grant    string `json:"grant"`
+	SentLate Millis `json:"sent_late_ms,omitempty"`
+}
+
+// Done answers a release, an extension or a cancel.
+type Done struct {
+	Status   string      `json:"status"`
+	Verdict  string      `json:"verdict"`
+	RetryIn  Millis      `json:"retry_in_ms"`
+	PriceUSD json.Number `json:"price_usd"`
+}
+
+func (d *Done) isWeirs() bool {
+	// A later release may know more statuses, but this is what health checks and catch-all handlers say.
+	return d.Status != "" && d.Status != "ok"
+}
+
+// Ungated is a call in a report.
+type Ungated struct {
+	Attempt
+	Priority string            `json:"priority,omitempty"`
+	Labels   map[string]string `json:"labels,omitempty"`
+	Actual   map[string]int64  `json:"actual"`
+	Age      Millis            `json:"age_ms"`
+}
+
+// Report is the body of a report.
+type Report struct {
+	Calls []Ungated `json:"calls"`
+}
+
+// Reported answers a report.
+type Reported struct {
+	Statuses []string `json:"statuses"`
+}
+
+func (r *Reported) isWeirs() bool { return len(r.Statuses) > 0 }
+
+// Problem is the body of any answer that is no success.
+type Problem struct {
+	Status     int       `json:"-"`
+	Reason     string    `json:"reason"`
+	Detail     string    `json:"detail"`
+	Cause      string    `json:"cause"`
+	Limit      string    `json:"limit"`
+	Cap        int64     `json:"cap"`
+	Place      *int64    `json:"place"`
+	RetryIn    Millis    `json:"retry_in_ms"`
+	EarliestIn Millis    `json:"earliest_in_ms"`
+	OwnLimit   *OwnLimit `json:"own_limit"`
+	Refusal    bool      `json:"refusal"`
+	Errors     []struct {
+		Field string `json:"field"`
+	} `json:"errors"`
+}
+
+// OwnLimit says which calls share the account of a limit that no provider stands behind.
+type OwnLimit struct {
+	Each      string  `json:"each"`
+	Only      string  `json:"only"`
+	Dimension string  `json:"dimension"`
+	RoomIn    *Millis `json:"room_in_ms"`
+}

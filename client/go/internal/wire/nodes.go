@@ -1,0 +1,215 @@
+package wire
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+const (
+	// NodesMax is how many addresses a client can have. Three to five are usual.
+	NodesMax = 64
+	// Each long poll has a connection. With fewer idle ones than waiting calls, most would be closed after one request,
+	// and the machine would run out of ports.
+	idleConnectionsMax = 16_384
+	// How long an unused connection takes up a node's room.
+	idleFor = 30 * time.Second
+	// A dial outlives the request that began it, so that a distant node is reached by the next one.
+	connectMax = 5 * time.Second
+	// The largest answer is a policy, of at most a few megabytes.
+	answerBytesMax = 16 << 20
+)
+
+// Outcome says what a request shows about the cluster.
+type Outcome int
+
+const (
+	// Silent means no answer, an answer that is not Weir's, or a node without a leader. Only this can become an outage.
+	Silent Outcome = iota
+	// Answered means a success.
+	Answered
+	// Declined means a Problem that every node would give.
+	Declined
+	// Busy means that the node has no room for the request now.
+	Busy
+	// Distrusted means that node and client do not accept each other's credentials. Another node may.
+	Distrusted
+	// Short means that this process lacks file descriptors, ports or memory.
+	Short
+)
+
+// Reply is the result of one request. Problem is set for Declined and Busy, and Err for all but Answered.
+type Reply struct {
+	Outcome Outcome
+	Node    int
+	Problem *Problem
+	Err     error
+}
+
+// Nodes sends requests to the node that answered last. It is safe for concurrent use.
+type Nodes struct {
+	urls      []string
+	token     string
+	transport *http.Transport
+	preferred atomic.Int32
+}
+
+// NewNodes takes URLs without a trailing slash. It begins with a random one, so that a fleet spreads over them.
+func NewNodes(urls []string, token string, config *tls.Config) *Nodes {
+	// It has no proxy and follows no redirects, so the token goes only where it was meant to.
+	n := &Nodes{urls: urls, token: token, transport: &http.Transport{
+		DialContext:         (&net.Dialer{Timeout: connectMax}).DialContext,
+		TLSClientConfig:     config,
+		TLSHandshakeTimeout: connectMax,
+		MaxIdleConnsPerHost: idleConnectionsMax,
+		IdleConnTimeout:     idleFor,
+		DisableCompression:  true,
+	}}
+	n.Prefer(rand.IntN(len(urls)))
+	return n
+}
+
+// Len returns the number of nodes.
+func (n *Nodes) Len() int { return len(n.urls) }
+
+// Prefer chooses the node for the next requests.
+func (n *Nodes) Prefer(node int) { n.preferred.Store(int32(node)) }
+
+// Close closes the connections that no request uses.
+func (n *Nodes) Close() { n.transport.CloseIdleConnections() }
+
+// Tried is the set of nodes that a caller has asked.
+type Tried uint64
+
+// Send sends one request to the preferred node, or to the next one that is not yet in tried, and adds it. Once all are in
+// it, it begins anew. A nil body makes a GET.
+func (n *Nodes) Send(ctx context.Context, tried *Tried, timeout time.Duration, path string, body any, answer Answer) Reply {
+	if *tried == ^Tried(0)>>(NodesMax-len(n.urls)) {
+		*tried = 0
+	}
+	node := int(n.preferred.Load())
+	for *tried&(1<<node) != 0 {
+		node = (node + 1) % len(n.urls)
+	}
+	*tried |= 1 << node
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	reply := n.exchange(limited, n.urls[node]+path, body, answer)
+	if reply.Node = node; reply.Err != nil {
+		if reply.Outcome == Silent && limited.Err() != nil {
+			// Not the context's error, which callers would take for that of their own deadline.
+			reply.Err = fmt.Errorf("no answer within %v", timeout)
+		}
+		reply.Err = fmt.Errorf("%s: %w", n.urls[node], reply.Err)
+	}
+	if (reply.Outcome == Silent || reply.Outcome == Distrusted || reply.Outcome == Busy) && ctx.Err() == nil {
+		// Of many requests that fail together, only the first moves on.
+		n.preferred.CompareAndSwap(int32(node), int32((node+1)%len(n.urls)))
+	}
+	return reply
+}
+
+func (n *Nodes) exchange(ctx context.Context, url string, body any, answer Answer) Reply {
+	request, err := n.request(ctx, url, body)
+	if err != nil {
+		return Reply{Outcome: Declined, Problem: &Problem{Status: 400, Reason: "MALFORMED", Detail: err.Error()}, Err: err}
+	}
+	response, err := n.transport.RoundTrip(request)
+	if err != nil {
+		return Reply{Outcome: outcomeOfError(err), Err: err}
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(response.Body, answerBytesMax))
+	if err != nil {
+		return Reply{Err: err}
+	}
+	return replyOf(response.StatusCode, text, answer)
+}
+
+func (n *Nodes) request(ctx context.Context, url string, body any) (*http.Request, error) {
+	method, content := http.MethodGet, io.Reader(nil)
+	if body != nil {
+		text, err := json.Marshal(body)
+		if err != nil {
+			return nil, err
+		}
+		method, content = http.MethodPost, bytes.NewReader(text)
+	}
+	request, err := http.NewRequestWithContext(ctx, method, url, content)
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("User-Agent", "weir-go")
+	if body != nil {
+		request.Header.Set("Content-Type", "application/json")
+	}
+	if n.token != "" {
+		request.Header.Set("Authorization", "Bearer "+n.token)
+	}
+	return request, nil
+}
+
+func replyOf(status int, text []byte, answer Answer) Reply {
+	if status == http.StatusOK && json.Unmarshal(text, answer) == nil && answer.isWeirs() {
+		return Reply{Outcome: Answered}
+	}
+	problem := &Problem{Status: status}
+	if status < 400 || json.Unmarshal(text, problem) != nil || problem.Reason == "" || problem.Detail == "" {
+		err := fmt.Errorf("an answer with the status %d that is not Weir's", status)
+		if status == http.StatusUnauthorized || status == http.StatusForbidden {
+			return Reply{Outcome: Distrusted, Err: err}
+		}
+		return Reply{Err: err}
+	}
+	reply := Reply{Outcome: Declined, Problem: problem, Err: errors.New(problem.Detail)}
+	switch {
+	case problem.Refusal:
+		reply.Outcome = Distrusted
+	case problem.Reason == "OVERLOADED", problem.Reason == "TOO_SLOW":
+		reply.Outcome = Busy
+	case status >= 500:
+		reply.Outcome = Silent
+	}
+	return reply
+}
+
+func outcomeOfError(err error) Outcome {
+	for _, shortage := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM} {
+		if errors.Is(err, shortage) {
+			return Short
+		}
+	}
+	var (
+		unverified *tls.CertificateVerificationError
+		notTLS     tls.RecordHeaderError
+		operation  *net.OpError
+	)
+	isOperation := errors.As(err, &operation)
+	switch {
+	case isOperation && errors.Is(err, syscall.EADDRNOTAVAIL) && isIPv4(operation.Addr):
+		// No port is free. For IPv6 the same error also means that the machine has no such address.
+		return Short
+	case errors.As(err, &unverified), errors.As(err, &notTLS), isOperation && operation.Op == "remote error":
+		return Distrusted
+	case strings.Contains(err.Error(), `malformed HTTP response "\x15\x03`):
+		// A TLS alert in answer to plain text, for which net/http has no type of error.
+		return Distrusted
+	}
+	return Silent
+}
+
+func isIPv4(address net.Addr) bool {
+	tcp, ok := address.(*net.TCPAddr)
+	return ok && tcp.IP.To4() != nil
+}

@@ -1,0 +1,80 @@
+package weir
+
+import "time"
+
+// Asking.
+const (
+	// A node without a leader says so after half a second, so a node that takes twice as long probably hangs.
+	tryTimeoutDefault = time.Second
+	tryTimeoutMax     = 10 * time.Second
+	// How often an attempt doubles that timeout, once for each round without an answer.
+	tryDoublingsMax = 2
+	// Nodes that an attempt asks before it pauses. Two of five may be down while the cluster works.
+	triesPerRoundMax = 3
+	// The longest long poll, and so about the longest that a node which hangs can hold up a waiting call.
+	pollMax = 10 * time.Second
+	// The pause between two rounds is a random time between these. Most silences are elections, which are short and hit a
+	// whole fleet at once.
+	pauseMin, pauseMax = 100 * time.Millisecond, 400 * time.Millisecond
+	// The pause doubles after each such time of silence, up to 6.4 s. No place in the queue expires that soon.
+	pauseDoublesEvery = 3 * time.Second
+	pauseDoublingsMax = 4
+	// The time asked for between a node's answer and the send, unless answers have lately taken longer.
+	sendWithinMin = 50 * time.Millisecond
+	// Late grants that are replaced without a pause.
+	latesInARowMax = 3
+	// How long a call waits for file descriptors or ports. It then fails, since the waiting calls may hold what is lacking.
+	shortageMax = 30 * time.Second
+	// Attempts in a ticket that may hold the call's place: the last one that was answered, and the latest after it.
+	ticketAttemptsMax = 4
+	// A ticket has an id and those attempts, all of which JSON may escape.
+	ticketBytesMax = 2048
+)
+
+// Outages.
+const (
+	// Longer than an election takes.
+	ungatedAfterDefault = 3 * time.Second
+	ungatedAfterMax     = time.Hour
+	// Safe for a hundred clients.
+	localShareDefault = 0.01
+	// The pause between two probes of a silent target is a random time between these.
+	probeMin, probeMax = 250 * time.Millisecond, 750 * time.Millisecond
+	// The pause of a call that a spent limit holds. It need not hurry, but is back before its place expires.
+	heldMin, heldMax = 2 * time.Second, 5 * time.Second
+)
+
+// Work in the background.
+const (
+	// Releases and cancels that await an answer. Further ones are dropped, and their charges expire by themselves.
+	deliveriesMax = 16_384
+	// How long one is repeated. By then the slots of a usual TTL have been freed anyway.
+	deliverFor = 30 * time.Second
+	// Requests of one kind that are sent at a time. Enough for 10,000 calls a second at 25 ms each.
+	firstTriesMax = 256
+	// Those of them that may be repeating a request, so that a cluster in trouble gets a few hundred a second at most.
+	repeatsMax = 16
+	// How often a grant without slots is extended. It lasts ten minutes at least, so two extensions may fail.
+	extendEvery = 3 * time.Minute
+	// How long Close delivers what is pending: enough for a node that hangs and an election.
+	closeWithin = 5 * time.Second
+	// The shortest time between two equal warnings.
+	warnEvery = time.Minute
+)
+
+// The transport.
+const (
+	// How often a throttled call is sent again. A provider that still refuses it has a reason that Weir cannot see.
+	retriesMax = 3
+	// The pause before the first of these if the provider names none. It doubles, and up to half of it is left out.
+	retryPause = 250 * time.Millisecond
+	// How much of an error's body is read before its verdict is asked for.
+	errorBytesMax = 64 << 10
+	// The largest request that is read for its estimate. Providers accept less.
+	requestBytesMax = 64 << 20
+	// How long the cluster's verdict is waited for, before the status alone decides.
+	verdictWithin = 2 * time.Second
+)
+
+// A token has to fit among the headers that a node accepts.
+const tokenBytesMax = 4096

@@ -1,0 +1,208 @@
+package weir
+
+import (
+	"crypto/rand"
+	"fmt"
+	"net/url"
+	"time"
+
+	"weir.invalid/weir/internal/outage"
+	"weir.invalid/weir/internal/wire"
+)
+
+// afterSilence defers a call that no node has answered, while that is no outage yet.
+func (a *attempt) afterSilence(since time.Time) decision {
+	doublings := 0
+	if silence := time.Since(since); !since.IsZero() && a.client.options.UngatedAfter-silence > pauseDoublesEvery {
+		doublings = min(int(silence/pauseDoublesEvery), pauseDoublingsMax)
+	}
+	return deferLocally(between(pauseMin, pauseMax) << doublings)
+}
+
+// afterShortage defers a call whatever the mode, because the cluster may well be there.
+func (a *attempt) afterShortage() decision {
+	if a.shortSince.IsZero() {
+		a.shortSince = time.Now()
+	}
+	const message = "this process lacks the file descriptors, ports or memory for a connection"
+	if time.Since(a.shortSince) >= shortageMax {
+		return decision{err: unavailable(message, a.failure)}
+	}
+	a.client.warn(message, "error", a.failure)
+	return deferLocally(between(pauseMin, pauseMax))
+}
+
+// byMode decides a call in an outage, without asking.
+func (a *attempt) byMode(since time.Time) decision {
+	c, now := a.client, time.Now()
+	if refusal := c.refusals.Check(a.call.Target, a.call.Tenant, now); refusal != nil {
+		return decision{err: denied(refusal)}
+	}
+	if hold, isHeld := c.spent.Holds(&a.call, a.place.heldUntil(), now); isHeld {
+		return a.held(hold, hold.Until.Sub(now))
+	}
+	switch c.options.Mode {
+	case ModeClosed:
+		return decision{err: unavailable("the cluster does not answer, and the mode is closed", a.failure)}
+	case ModeOpen:
+		return a.goUngated(func() {})
+	}
+	taken := c.shares.Take(&a.call, since, now)
+	switch {
+	case taken.Never:
+		return decision{err: unavailable("the cluster does not answer, and this client has no share of the target", a.failure)}
+	case taken.Free != nil:
+		return a.goUngated(taken.Free)
+	}
+	next := deferLocally(min(max(taken.Wait, between(pauseMin, pauseMax)), heldMax))
+	next.deferral.EarliestIn = taken.Wait
+	return next
+}
+
+// held answers as the cluster would for a call that a limit of our own has no room for.
+func (a *attempt) held(hold outage.Hold, wait time.Duration) decision {
+	detail := fmt.Sprintf("the cluster does not answer, and by its last answers the call cannot start for %v", wait.Round(time.Second))
+	rejection := &Error{Detail: detail, Limit: hold.Limit, RetryIn: wait}
+	switch {
+	case hold.Rejects:
+		rejection.Kind, rejection.Reason, rejection.Cause = ErrQueueFull, "queue_full", "queue_max"
+	case !a.deadline.IsZero() && a.deadline.Before(hold.Until):
+		rejection.Kind, rejection.Reason = ErrDeadline, "deadline"
+	default:
+		a.place.HeldUntil = hold.Until.UnixMilli()
+		next := deferLocally(min(between(heldMin, heldMax), wait))
+		next.deferral.EarliestIn, next.deferral.Limit = wait, hold.Limit
+		return next
+	}
+	return decision{err: rejection}
+}
+
+func (a *attempt) goUngated(free func()) decision {
+	c := a.client
+	c.count(&c.stats.Ungated, 1)
+	kept, needsReporter := c.ungated.Keep(&a.call, time.Now())
+	if kept == nil {
+		c.count(&c.stats.ReportsLost, 1)
+		c.warn("too many ungated calls to report them all; the others are only counted", "kept", outage.UngatedMax)
+	}
+	if needsReporter {
+		c.pending.start(func() { c.report(a.call.Target) })
+	}
+	call := &running{
+		client: c, call: &a.call, answer: &wire.Admitted{Charged: a.call.Bound()}, done: make(chan struct{}),
+		ungated: &ungated{kept: kept, free: free, leave: a.leave},
+	}
+	return decision{grant: (&Grant{call}).begin()}
+}
+
+// answered notes that the cluster is there for a call.
+func (c *Client) answered(call *wire.Call) {
+	c.refusals.Note(call.Target, call.Tenant, nil, time.Now())
+	c.silenceEnded(call.Target)
+}
+
+func (c *Client) silenceEnded(target string) {
+	if c.breakers.Answered(target, time.Now()) {
+		c.options.Logger.Info("weir: the cluster answers again", "target", target)
+	}
+}
+
+// missed notes a request that got no answer, which was owed for the given time. That must be at most its timeout: a request
+// that seems to have waited longer was stopped with its process.
+func (c *Client) missed(call wire.Attempt, reply wire.Reply, owed time.Duration) {
+	now := time.Now()
+	began, needsProber := c.breakers.Missed(call.Target, reply.Node, now.Add(-max(owed, 0)), now)
+	if began {
+		c.count(&c.stats.Outages, 1)
+		c.options.Logger.Warn("weir: the cluster does not answer, so the mode decides calls from now on",
+			"target", call.Target, "mode", string(c.options.Mode), "error", reply.Err)
+	}
+	if needsProber {
+		c.helpers.start(func() { c.probe(call) })
+	}
+}
+
+// probe finds out how long a target stays silent. It cancels a call that does not exist, which needs a quorum as an ask does,
+// charges nothing, and is never shed.
+func (c *Client) probe(call wire.Attempt) {
+	var tried wire.Tried
+	call.ID = rand.Text()
+	for sleep(c.background, between(probeMin, probeMax)) && c.breakers.KeepsProbing(call.Target, time.Now()) {
+		inTurn(c.background, c.reads.repeats, func() {
+			began := time.Now()
+			reply := c.nodes.Send(c.background, &tried, c.options.TryTimeout, "/v1/cancel", call, &wire.Done{})
+			switch {
+			case c.background.Err() != nil, reply.Outcome == wire.Short:
+			case reply.Outcome == wire.Silent:
+				c.missed(call, reply, min(time.Since(began), c.options.TryTimeout))
+			case reply.Outcome == wire.Distrusted:
+				c.refusals.Note(call.Target, call.Tenant, reply.Err, time.Now())
+				c.silenceEnded(call.Target)
+			default:
+				tried = 0
+				c.silenceEnded(call.Target)
+			}
+		})
+	}
+}
+
+// report charges a target's ungated calls whenever it answers, until none is left.
+func (c *Client) report(target string) {
+	for most := wire.ReportCallsMax; ; {
+		calls, report := c.ungated.Next(target, 1, time.Now())
+		if len(calls) == 0 {
+			return
+		}
+		reply, answer := wire.Reply{}, wire.Reported{}
+		if c.background.Err() == nil && c.breakers.Call(target, time.Now()).SilentSince.IsZero() {
+			if calls, report = c.ungated.Next(target, most, time.Now()); len(calls) == 0 {
+				return
+			}
+			reply = c.deliver(c.background, &c.releases, 0, "/v1/report", report, &answer)
+		}
+		switch {
+		case reply.Outcome == wire.Answered:
+			c.reported(calls, answer.Statuses, nil)
+			most = min(2*most, wire.ReportCallsMax)
+		case reply.Outcome == wire.Declined && len(calls) > 1:
+			// One call with an unknown priority or a forbidden tenant must not take the others with it.
+			most = len(calls) / 2
+		case reply.Outcome == wire.Declined:
+			c.reported(calls, nil, errorOf(reply))
+		case !sleep(c.background, between(pauseMin, pauseMax)):
+			c.count(&c.stats.ReportsLost, c.ungated.Drop(target))
+			return
+		}
+	}
+}
+
+func (c *Client) reported(calls []*outage.Kept, statuses []string, cause error) {
+	done := 0
+	for _, status := range statuses[:min(len(statuses), len(calls))] {
+		if status != "dropped" {
+			done++
+		}
+	}
+	if done < len(calls) {
+		c.warn("the cluster did not charge some ungated calls; check their targets and tenants", "error", cause)
+	}
+	c.count(&c.stats.ReportsDone, done)
+	c.count(&c.stats.ReportsLost, len(calls)-done)
+	c.ungated.Remove(calls...)
+}
+
+// readPolicyIfDue keeps the caps of the local mode up to date.
+func (c *Client) readPolicyIfDue(target string) {
+	if c.options.Mode != ModeLocal || !c.shares.WantsPolicy(target, time.Now()) {
+		return
+	}
+	c.helpers.start(func() {
+		var answer wire.TargetAnswer
+		reply := c.deliver(c.background, &c.reads, 0, "/v1/target?target="+url.QueryEscape(target), nil, &answer)
+		if err := errorOf(reply); err != nil && c.background.Err() == nil {
+			answer.Target = nil
+			c.warn("cannot read the caps for the local mode", "target", target, "error", err)
+		}
+		c.shares.Learn(target, answer.Target, time.Now())
+	})
+}

@@ -1,0 +1,128 @@
+package weir
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"sync/atomic"
+	"time"
+
+	"weir.invalid/weir/internal/provider"
+)
+
+// Terms say for whom the requests of a [Transport] are made. Fields that are zero say nothing.
+type Terms struct {
+	// Tenant and Priority are as in a [Call].
+	Tenant, Priority string
+	// Labels are added to "provider" and "model", which are read from the request, or take their place.
+	Labels map[string]string
+	// Cost replaces the whole estimate. CostMax without it replaces only the upper bounds that it names.
+	Cost, CostMax Units
+}
+
+type (
+	termsKey     struct{}
+	deferringKey struct{}
+	refusalKey   struct{}
+)
+
+// WithTerms returns a context whose requests have these terms. They win over those of outer contexts and of the transport,
+// and labels add up.
+func WithTerms(ctx context.Context, terms Terms) context.Context {
+	terms.Cost, terms.CostMax = maps.Clone(terms.Cost), maps.Clone(terms.CostMax)
+	return context.WithValue(ctx, termsKey{}, terms.over(termsOf(ctx)))
+}
+
+// WithTenant is short for [WithTerms] with only a tenant.
+func WithTenant(ctx context.Context, tenant string) context.Context {
+	return WithTerms(ctx, Terms{Tenant: tenant})
+}
+
+// WithPriority is short for [WithTerms] with only a priority.
+func WithPriority(ctx context.Context, priority string) context.Context {
+	return WithTerms(ctx, Terms{Priority: priority})
+}
+
+func termsOf(ctx context.Context) Terms {
+	terms, _ := ctx.Value(termsKey{}).(Terms)
+	return terms
+}
+
+// over adds what the outer terms say and these do not. An upper bound belongs to the cost that it was given with.
+func (t Terms) over(outer Terms) Terms {
+	labels := map[string]string{}
+	maps.Copy(labels, outer.Labels)
+	maps.Copy(labels, t.Labels)
+	t.Tenant, t.Priority, t.Labels = cmp.Or(t.Tenant, outer.Tenant), cmp.Or(t.Priority, outer.Priority), labels
+	if t.Cost == nil {
+		if t.Cost = outer.Cost; t.CostMax == nil {
+			t.CostMax = outer.CostMax
+		}
+	}
+	return t
+}
+
+// call changes the estimate.
+func (t Terms) call(target string, estimate provider.Estimate) Call {
+	maps.Copy(estimate.Labels, t.Labels)
+	call := Call{Target: target, Tenant: t.Tenant, Priority: t.Priority, Labels: estimate.Labels, Cost: t.Cost, CostMax: t.CostMax}
+	if t.Cost == nil {
+		call.Cost, call.CostMax = estimate.Cost, estimate.CostMax
+		for dimension, most := range t.CostMax {
+			call.Cost[dimension], call.CostMax[dimension] = max(min(call.Cost[dimension], most), 0), most
+		}
+	}
+	return call
+}
+
+// WithDeferral returns a context for a task that an engine can run again. If its first request through a [Transport] is not
+// expected to start within the patience, it keeps its place under the id and gets a 429 whose [Refusal] is [ErrDeferred].
+// End the task then, and run it again with the same id after the error's RetryIn.
+//
+// Further requests wait in place, so that no paid call is repeated. Those that start together wait for the first.
+func WithDeferral(ctx context.Context, id string, patience time.Duration) context.Context {
+	return context.WithValue(ctx, deferringKey{}, &deferring{id: id, patience: patience, turn: make(chan struct{}, 1)})
+}
+
+type deferring struct {
+	id       string
+	patience time.Duration
+	turn     chan struct{} // held by the request that asks under the id
+	isUsed   atomic.Bool   // a call was admitted
+	deferred error         // the answer for all further requests
+}
+
+// admitFor waits for a request's grant, or defers its task.
+func (c *Client) admitFor(ctx context.Context, call Call) (grant *Grant, err error) {
+	task, _ := ctx.Value(deferringKey{}).(*deferring)
+	if task != nil && !task.isUsed.Load() {
+		inTurn(ctx, task.turn, func() {
+			if err = task.deferred; err == nil && !task.isUsed.Load() {
+				grant, err = task.admit(ctx, c, call)
+			}
+		})
+	}
+	if grant != nil || err != nil {
+		return grant, err
+	}
+	return c.Admit(ctx, call)
+}
+
+func (d *deferring) admit(ctx context.Context, client *Client, call Call) (*Grant, error) {
+	if d.id == "" {
+		return nil, invalid("id", "of WithDeferral must name the task, so that it keeps its place")
+	}
+	// A request that comes back with another estimate is a new call, and would conflict with the place of the old one.
+	digest := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %v %v", d.id, call.Priority, call.Labels, call.Cost, call.CostMax))
+	call.ID = fmt.Sprintf("%.24s/%x", d.id, digest[:12])
+	grant, deferral, err := client.AdmitWithin(ctx, call, "", d.patience)
+	if deferral != nil {
+		detail := "the call keeps its place in the queue"
+		d.deferred = &Error{Kind: ErrDeferred, Reason: "deferred", Detail: detail, Limit: deferral.Limit, RetryIn: deferral.RetryIn}
+		return nil, d.deferred
+	}
+	d.isUsed.Store(grant != nil)
+	return grant, err
+}

@@ -1,0 +1,253 @@
+package weir
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"weir.invalid/weir/internal/provider"
+	"weir.invalid/weir/internal/wire"
+)
+
+// Transport gates the requests of an SDK, or of any other user of an [http.Client]. It is safe for concurrent use.
+//
+// Each request is estimated, waits in the queue, and is released with what its response says when the body ends or is closed.
+// A call that the provider throttles goes through the queue again, three times at most. A call that Weir does not admit gets
+// a response in the shape of a provider's error, because an SDK would repeat a failed round trip; see [Refusal].
+type Transport struct {
+	// Client and Target are required.
+	Client *Client
+	Target string
+	// Base sends the requests. The default is [http.DefaultTransport]. It must not repeat them.
+	Base http.RoundTripper
+	// Provider is the name of a profile, for a host that does not tell it, such as a gateway's.
+	Provider string
+	// Terms apply to all requests, unless a request's context has others; see [WithTerms].
+	Terms Terms
+}
+
+// RoundTrip implements [http.RoundTripper]. The wait in the queue counts against the deadline of the request's context.
+func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
+	if t.Client == nil {
+		closeBody(request)
+		return nil, invalid("Client", "of the Transport is nil; set it to what weir.New returned")
+	}
+	ctx := request.Context()
+	request, content, err := repeatable(request)
+	if err != nil {
+		return nil, err
+	}
+	terms := termsOf(ctx).over(t.Terms)
+	call := terms.call(t.Target, provider.EstimateOf(cmp.Or(t.Provider, hostOf(request)), request.URL.EscapedPath(), content))
+	var throttled *http.Response
+	for retries := 0; ; retries++ {
+		grant, err := t.Client.admitFor(ctx, call)
+		if err != nil {
+			closeBody(request)
+			return t.notAdmitted(request, err, throttled, terms.Cost == nil)
+		}
+		response, failure, err := t.send(request, grant)
+		if err != nil || failure == nil {
+			return response, err
+		}
+		pause, isRepeated := failure.pause(ctx, response, retries, request.Body == nil || request.GetBody != nil)
+		if !isRepeated {
+			return response, nil
+		}
+		// The queue alone would not do: in an outage, or on one worker's word, the cluster holds nothing.
+		if throttled = response; !sleep(ctx, pause) {
+			return nil, ctx.Err()
+		}
+		if request, err = rewound(request); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// CloseIdleConnections is for [http.Client.CloseIdleConnections].
+func (t *Transport) CloseIdleConnections() {
+	(&http.Client{Transport: t.Base}).CloseIdleConnections()
+}
+
+// repeatable returns a copy of the request and its content. That is nil for a stream, which must not be held back.
+func repeatable(original *http.Request) (*http.Request, []byte, error) {
+	request := *original
+	if request.Body == nil || request.Body == http.NoBody {
+		request.Body, request.GetBody = nil, nil
+		return &request, nil, nil
+	}
+	// A reverse proxy's requests have no GetBody.
+	isInMemory := request.GetBody != nil || strings.Contains(request.Header.Get("Content-Type"), "json")
+	if !isInMemory || request.ContentLength <= 0 || request.ContentLength > requestBytesMax {
+		return &request, nil, nil
+	}
+	// From Body, because GetBody is out of date if a middleware has replaced only that.
+	content, err := io.ReadAll(io.LimitReader(request.Body, request.ContentLength+1))
+	request.Body.Close()
+	if err != nil {
+		return nil, nil, fmt.Errorf("weir: reading the request's body: %w", err)
+	}
+	request.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }
+	request.Body = io.NopCloser(bytes.NewReader(content))
+	return &request, content, nil
+}
+
+func rewound(sent *http.Request) (_ *http.Request, err error) {
+	request := *sent
+	if request.GetBody != nil {
+		request.Body, err = request.GetBody()
+	}
+	return &request, err
+}
+
+func closeBody(request *http.Request) {
+	if request.Body != nil {
+		request.Body.Close()
+	}
+}
+
+// hostOf leaves out the scheme's default port.
+func hostOf(request *http.Request) string {
+	if request.URL.Scheme == "https" {
+		return strings.TrimSuffix(request.URL.Host, ":443")
+	}
+	return strings.TrimSuffix(request.URL.Host, ":80")
+}
+
+// send releases the grant, or hands it to the response's body. The failure is set if the status is an error's.
+func (t *Transport) send(request *http.Request, grant *Grant) (response *http.Response, _ *failure, err error) {
+	var isConnecting, isConnected atomic.Bool
+	ctx := httptrace.WithClientTrace(request.Context(), &httptrace.ClientTrace{
+		GetConn: func(string) { isConnecting.Store(true) },
+		GotConn: func(httptrace.GotConnInfo) { isConnected.Store(true) },
+	})
+	isHandedOver := false
+	// Deferred, for a Base that panics.
+	defer func() {
+		switch {
+		case isHandedOver:
+		case !isConnected.Load() && (isConnecting.Load() || isNotConnected(err)):
+			grant.Release(Result{Outcome: OutcomeNotSent})
+		default:
+			grant.releaseWith(&wire.Response{Partial: true})
+		}
+	}()
+	sentAt := time.Now()
+	if response, err = cmp.Or(t.Base, http.DefaultTransport).RoundTrip(request.WithContext(ctx)); err != nil {
+		return nil, nil, err
+	}
+	// The inner transport keeps its response until the body is closed, so only a copy's body can be garbage collected.
+	copied := *response
+	response = &copied
+	if !provider.CanDecode(response.Header) {
+		t.Client.warn("cannot read the usage in a response, so its call keeps its estimate; accept only gzip and deflate",
+			"target", t.Target, "encoding", response.Header.Get("Content-Encoding"))
+	}
+	scan := &scan{grant: grant, left: response.ContentLength}
+	scan.parts = provider.NewResponse(request.Method, request.URL.Path, response.StatusCode, response.Header, time.Since(sentAt))
+	isHandedOver = true
+	if response.StatusCode >= 400 {
+		return response, scan.readError(response), nil
+	}
+	scan.follow(ctx, response)
+	return response, nil, nil
+}
+
+// failure is a response with an error's status, whose grant is released.
+type failure struct {
+	grant   *Grant
+	parts   *wire.Response
+	isWhole bool // the body was read to its end
+}
+
+// pause returns how long to wait before the call joins the queue again, unless the caller gets this response.
+func (f *failure) pause(ctx context.Context, response *http.Response, retries int, isRepeatable bool) (time.Duration, bool) {
+	verdict, pause := provider.VerdictOf(f.parts)
+	limited, cancel := context.WithTimeout(ctx, verdictWithin)
+	defer cancel()
+	if _, err := f.grant.Wait(limited); err == nil && f.grant.call.receipt.Verdict != "" {
+		verdict, pause = f.grant.call.receipt.Verdict, f.grant.call.receipt.RetryIn.Duration()
+	}
+	if verdict == "exhausted" || verdict == "too_large" {
+		final(response)
+	}
+	// An SDK may know how to send its upload again.
+	if verdict != "throttled" || !isRepeatable || !f.isWhole {
+		return 0, false
+	}
+	pause = cmp.Or(pause, between(retryPause/2, retryPause)<<retries)
+	if deadline, ok := ctx.Deadline(); retries == retriesMax || (ok && pause >= time.Until(deadline)) {
+		final(response)
+		return 0, false
+	}
+	return pause, true
+}
+
+// final keeps an SDK from sleeping and trying again.
+func final(response *http.Response) *http.Response {
+	if response.Header == nil {
+		response.Header = http.Header{}
+	}
+	response.Header.Set("X-Should-Retry", "false")
+	return response
+}
+
+// notAdmitted answers a request whose call got no grant. throttled is the provider's last answer to it, if any.
+func (t *Transport) notAdmitted(request *http.Request, err error, throttled *http.Response, isEstimated bool) (*http.Response, error) {
+	var refusal *Error
+	if !errors.As(err, &refusal) || errors.Is(err, context.DeadlineExceeded) {
+		// The standard library and the SDKs compare with the context's error itself.
+		return nil, cmp.Or(request.Context().Err(), error(context.DeadlineExceeded))
+	}
+	if throttled != nil {
+		return final(throttled), nil
+	}
+	// The status, and the type as Anthropic names it. OpenAI's SDK goes by the status alone.
+	status, kind := http.StatusServiceUnavailable, "api_error"
+	message := fmt.Sprintf("Weir did not admit the call to %s: %s", t.Target, strings.TrimPrefix(err.Error(), "weir: "))
+	switch {
+	case errors.Is(err, ErrRejected), errors.Is(err, ErrDeferred):
+		status, kind = http.StatusTooManyRequests, "rate_limit_error"
+	case errors.Is(err, ErrDenied):
+		status, kind = http.StatusForbidden, "permission_error"
+	case errors.Is(err, ErrInvalid), errors.Is(err, ErrTargetUnknown):
+		status, kind = http.StatusBadRequest, "invalid_request_error"
+		if isEstimated && (refusal.Reason == "dimension_unknown" || strings.HasPrefix(refusal.Field, "cost")) {
+			message += `. Add provider = "any" to the policy of the target, or give the transport a Cost in its dimensions`
+		}
+	}
+	// With the fields of both OpenAI's and Anthropic's errors.
+	text, _ := json.Marshal(map[string]any{"type": "error", "error": map[string]any{
+		"type": kind, "code": "weir_" + refusal.Reason, "message": message, "param": nil,
+	}})
+	header := http.Header{"Content-Type": {"application/json"}, "X-Weir-Reason": {refusal.Reason}}
+	if refusal.RetryIn > 0 {
+		header.Set("Retry-After", strconv.FormatInt(int64((refusal.RetryIn+time.Second-1)/time.Second), 10))
+	}
+	return final(&http.Response{
+		Status: fmt.Sprintf("%d %s", status, http.StatusText(status)), StatusCode: status,
+		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: header,
+		Body: io.NopCloser(bytes.NewReader(text)), ContentLength: int64(len(text)),
+		// Clients and SDKs replace a response's body, but not its request.
+		Request: request.WithContext(context.WithValue(request.Context(), refusalKey{}, refusal)),
+	}), nil
+}
+
+// Refusal returns the [*Error] behind a response that a [Transport] made itself, or nil if the provider answered.
+func Refusal(response *http.Response) error {
+	if response == nil || response.Request == nil || response.Header.Get("X-Weir-Reason") == "" {
+		return nil
+	}
+	err, _ := response.Request.Context().Value(refusalKey{}).(error)
+	return err
+}
