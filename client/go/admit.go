@@ -256,7 +256,7 @@ func (a *attempt) declined(reply wire.Reply) decision {
 	problem := reply.Problem
 	if problem.Status != 429 && problem.Status != 422 {
 		// Nothing has happened, so whatever earlier asks left is still there.
-		a.isSettled = a.asks == 1 || problem.Status == 409
+		a.isSettled = a.asks == 1 || problem.Status == 404 || problem.Status == 409
 		return decision{err: errorOf(reply)}
 	}
 	a.hasDecision()

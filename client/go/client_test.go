@@ -50,7 +50,14 @@ func TestAForgottenGrantFreesItsSlot(t *testing.T) {
 func TestAnInvalidReleaseStillReleases(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, roomy, Options{})
-	for _, result := range []Result{{Actual: Units{"tokens": -1}}, {Outcome: "fine"}, {RetryAfter: time.Second}, {Actual: Units{"tokns": 1}}} {
+	r.inject(func(w http.ResponseWriter, request *http.Request, node http.Handler) {
+		if bodyOf(request)["actual"] != nil {
+			problem(w, 400, `"reason": "MALFORMED"`)
+		} else {
+			node.ServeHTTP(w, request)
+		}
+	})
+	for _, result := range []Result{{Actual: Units{"tokens": -1}}, {Outcome: "fine"}, {RetryAfter: time.Second}, {Actual: Units{"tokens": 1}}} {
 		grant := r.admit(r.call(hundred))
 		grant.Release(result)
 		_, err := grant.Wait(t.Context())

@@ -200,7 +200,7 @@ func (r *running) release(result Result, response *wire.Response) {
 	c.later(func(ctx context.Context) wire.Reply {
 		reply := c.deliver(ctx, &c.releases, deliverFor, "/v1/release", request, &r.receipt)
 		if reply.Outcome == wire.Declined && reply.Problem.Status == 400 {
-			// A misspelt dimension must not keep the call's slots taken.
+			// A mistake in the result must not keep the call's slots taken.
 			r.refuse(errorOf(reply))
 			request.Actual, request.ThrottledDimension, request.Response = nil, "", nil
 			reply = c.deliver(ctx, &c.releases, deliverFor, "/v1/release", request, &r.receipt)

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"log/slog"
 	"math"
 	"net/http"
 	"os"
@@ -97,6 +98,7 @@ func TestTLSWithARealNode(t *testing.T) {
 	defer stop()
 	ask := func(options Options) error {
 		options.Servers, options.UngatedAfter = []string{address(base)}, patience
+		options.Logger = slog.New(slog.NewTextHandler(output, nil))
 		return open(t, options).Do(t.Context(), Call{Target: "t", Cost: one}, func(*Grant) error { return fmt.Errorf("ungated\n%s", output) })
 	}
 	files := func(ca, own string) Options {

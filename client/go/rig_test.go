@@ -272,6 +272,7 @@ func (r *rig) state() map[string]int64 {
 			}
 		}
 	}
+	same(r.T, response.StatusCode, 200)
 	succeeds(r.T, json.NewDecoder(response.Body).Decode(&answer))
 	it := answer.Target
 	state := map[string]int64{"grants": it.Grants, "waiting": it.Waiting + it.Accounts.Blocked}

@@ -134,6 +134,10 @@ func (n *Nodes) exchange(ctx context.Context, url string, body any, answer Answe
 	if err != nil {
 		return Reply{Err: err}
 	}
+	if code := response.Header.Get("Grpc-Status"); code == "7" || code == "16" {
+		// A refusal in gRPC's form has the status 200, and must not pass for silence.
+		return Reply{Outcome: Distrusted, Err: fmt.Errorf("refused: %q", response.Header.Get("Grpc-Message"))}
+	}
 	return replyOf(response.StatusCode, text, answer)
 }
 
