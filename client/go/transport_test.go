@@ -260,3 +260,20 @@ func TestInAnOutageTheTransportJudgesResponsesItself(t *testing.T) {
 	r.mend()
 	r.sees(Units{"requests": 2, "tokens": 7})
 }
+
+func TestAChangeOfProtocolStaysWritable(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, roomy, Options{})
+	request, _ := http.NewRequest("GET", serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		connection, buffered, _ := http.NewResponseController(w).Hijack()
+		defer connection.Close()
+		io.WriteString(connection, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\n")
+		io.CopyN(connection, buffered, 4)
+	}), nil)
+	request.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"echo"}}
+	response, err := r.gate(nil).Do(request)
+	succeeds(t, err)
+	io.WriteString(response.Body.(io.Writer), "ping")
+	same(t, read(response), "ping")
+	r.sees(Units{"grants": 0, "requests": 1})
+}
