@@ -3,6 +3,7 @@ package weir
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"runtime"
 	"runtime/pprof"
@@ -158,8 +159,7 @@ func TestHeartbeatsGoOnUntilTheRelease(t *testing.T) {
 	grant := r.admit(r.call(one))
 	for range 2 {
 		select {
-		case extend := <-extends:
-			same(t, extend["sent_late_ms"].(float64) > 0, true)
+		case <-extends:
 		case <-time.After(patience):
 			t.Fatal("no heartbeat")
 		}
@@ -167,6 +167,22 @@ func TestHeartbeatsGoOnUntilTheRelease(t *testing.T) {
 	grant.Settle(nil)
 	r.sees(Units{"slots": 0})
 	same(t, r.log.String(), "")
+}
+
+func TestALongCallIsConfirmedOnceItCanNoLongerBeSent(t *testing.T) {
+	t.Parallel()
+	extends := make(chan map[string]any, 100)
+	client := open(t, Options{UngatedAfter: patience, Servers: []string{serve(t, func(w http.ResponseWriter, request *http.Request) {
+		if request.URL.Path == "/v1/extend" {
+			extends <- bodyOf(request)
+		}
+		io.WriteString(w, `{"grant": "g", "send_within_ms": 500, "confirm_after_ms": 1, "status": "extended"}`)
+	})}})
+	succeeds(t, client.Do(t.Context(), Call{Target: "t", Cost: one}, func(grant *Grant) error {
+		late, _ := (<-extends)["sent_late_ms"].(float64)
+		same(t, []any{late > 0 && late <= 500, grant.InTime()}, []any{true, false})
+		return nil
+	}))
 }
 
 func TestQuotaAndPrice(t *testing.T) {

@@ -92,7 +92,10 @@ func (g *Grant) begin() *Grant {
 		r.release(Result{Outcome: OutcomeFailed}, nil)
 	}, r)
 	if r.ungated == nil {
-		first := min(cmp.Or(r.answer.ConfirmAfter.Duration(), r.extendEvery()), r.extendEvery())
+		first := r.extendEvery()
+		if r.answer.ConfirmAfter > 0 {
+			first = min(first, max(r.answer.ConfirmAfter, r.answer.SendWithin).Duration())
+		}
 		r.heartbeat = time.AfterFunc(first, r.extend)
 	}
 	return g
@@ -116,9 +119,13 @@ func (g *Grant) InTime() bool {
 	if r.isReleased || r.ungated != nil {
 		return !r.isReleased
 	}
-	// Never zero, which stands for an unknown lateness.
-	r.late = max(r.asked.Elapsed()-r.answer.Waited.Duration(), time.Microsecond)
+	r.late = r.lateNow()
 	return r.late <= r.answer.SendWithin.Duration()
+}
+
+// lateNow is never zero, which stands for an unknown lateness.
+func (r *running) lateNow() time.Duration {
+	return max(r.asked.Elapsed()-r.answer.Waited.Duration(), time.Microsecond)
 }
 
 // Run runs send and releases the grant, as [Client.Do] does.
@@ -249,7 +256,11 @@ func (r *running) extend() {
 	}
 	defer c.helpers.leave()
 	r.mu.Lock()
-	request := wire.Extend{Grant: r.answer.Grant, SentLate: wire.Millis(r.late)}
+	request := wire.Extend{Grant: r.answer.Grant}
+	// Before that, InTime may yet allow a later send than this would confirm.
+	if r.lateNow() > r.answer.SendWithin.Duration() {
+		request.SentLate = wire.Millis(r.late)
+	}
 	r.mu.Unlock()
 	var answer wire.Done
 	err := errorOf(c.deliver(c.background, &c.heartbeats, min(r.extendEvery(), deliverFor), "/v1/extend", request, &answer))
