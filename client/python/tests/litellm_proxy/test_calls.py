@@ -238,6 +238,13 @@ def test_a_refused_call_goes_to_another_deployment(rig: Rig, team: str, model: s
     assert rig.llm.charged(team) == TOKENS
 
 
+@pytest.mark.parametrize("names", ["once,script", "script,once", "once hosted_vllm,script", "script,once hosted_vllm"])
+def test_models_that_are_called_side_by_side_keep_their_targets(rig: Rig, team: str, names: str) -> None:
+    rig.rationed.spend_turn(team)
+    rig.proxy.call(names, team)
+    assert rig.models() == ["scripted"]
+
+
 def test_the_wait_is_bounded(rig: Rig, team: str) -> None:
     with rig.llm.client.admit(rig.llm.name, tenant=team, cost={"requests": 1}):
         began = time.monotonic()

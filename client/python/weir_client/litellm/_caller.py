@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from .._limits import NAME_BYTES_MAX
-from ._deployment import Address, Deployment, Settings
+from ._deployment import Address, Deployment, Settings, deployment_of
 from ._limits import DIGEST_CHARS
 from ._refusal import Refusal
 
@@ -31,7 +31,34 @@ class Caller:
     """Seconds, over all tries."""
     was_gated: bool = False
 
+    def announce(self, address: Address | None, details: Mapping[str, Any]) -> None:
+        own = routed.get()
+        # A cache may have called another model in this task since the try began.
+        if own is not None and own.call_id == details.get("litellm_call_id"):
+            own.addresses.add(address)
+            self.announced[address] = own.deployment
+        else:
+            self.announced[address] = deployment_of(details)
 
+    def deployment_at(self, address: Address | None) -> Deployment | None:
+        own = routed.get()
+        return own.deployment if own is not None and address in own.addresses else self.announced.get(address)
+
+
+@dataclass(frozen=True, slots=True)
+class Routed:
+    """What the router has chosen for the try of one task.
+
+    A request for the models `a,b` has two tries at once. They share LiteLLM's details of the call, and perhaps a host.
+    """
+
+    call_id: object
+    deployment: Deployment
+    addresses: set[Address | None] = field(default_factory=set)
+    """Those that this try has announced."""
+
+
+routed: ContextVar[Routed | None] = ContextVar("weir_routed", default=None)
 # Not in the request's metadata, which its sender can write and loggers copy.
 current: ContextVar[Caller | None] = ContextVar("weir_caller", default=None)
 

@@ -14,7 +14,7 @@ from .._names import Name
 from ..errors import WrongType
 from ..http._context import Cost, Said
 from . import _send
-from ._caller import PROXY_TENANT, Caller, current, priority_of, tenant_of
+from ._caller import PROXY_TENANT, Caller, Routed, current, priority_of, routed, tenant_of
 from ._deployment import Settings, address_of, deployment_of
 from ._limits import WAIT_DEFAULT_S
 from ._options import client_from_environment, variable, wait_of, warn_once
@@ -93,6 +93,7 @@ class Hook(CustomLogger):  # type: ignore[misc]
         auth = user_api_key_dict
         said = Said.of({"tenant": self._tenant(auth), "priority": priority_of(auth)}).over(self._settings.said)
         current.set(Caller(replace(self._settings, said=said)))
+        routed.set(None)
 
     async def async_filter_deployments(self, model: str, healthy_deployments: list[Any], *_: Any, **__: Any) -> Any:
         """Called before each try. Steers it away from the deployments for which Weir has refused this request."""
@@ -106,12 +107,14 @@ class Hook(CustomLogger):  # type: ignore[misc]
         """Called for each try, also for those that the proxy makes for itself."""
         if current.get() is None:
             current.set(Caller(self._settings))
+        chosen = deployment_of({"litellm_params": {"model_info": kwargs.get("model_info")}})
+        routed.set(None if chosen.id is None else Routed(kwargs.get("litellm_call_id"), chosen))
 
     def log_pre_api_call(self, model: Any, messages: Any, kwargs: Mapping[str, Any]) -> None:
         """Called when the cache has missed and the request is ready, sometimes in another thread."""
         if (caller := current.get()) is not None and LITELLM_LOGGING_NO_UPSTREAM_LLM_CALL not in kwargs:
             address = address_of((kwargs.get("additional_args") or {}).get("api_base"))
-            caller.announced[address] = deployment_of(kwargs)
+            caller.announce(address, kwargs)
 
     async def async_log_success_event(self, kwargs: Any, response_obj: Any, start_time: Any, end_time: Any) -> None:
         """Called after a request was served. Warns if it went round httpx."""

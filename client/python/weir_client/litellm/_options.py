@@ -8,6 +8,7 @@ from functools import lru_cache
 from typing import Any
 
 from .._asyncio import Client
+from .._names import is_bool
 from ..errors import Invalid
 from ._limits import WAIT_MAX_S, WAIT_MIN_S, WARNINGS_MAX
 
@@ -43,9 +44,10 @@ def client_from_environment() -> Client:
 def wait_of(value: object, field: str) -> float:
     """Seconds, also from text, as variables and YAML give them. Raises `Invalid`."""
     seconds = value.total_seconds() if isinstance(value, timedelta) else value
-    with suppress(ValueError, OverflowError):
-        if isinstance(seconds, int | float | str) and WAIT_MIN_S <= float(seconds) <= WAIT_MAX_S:
-            return float(seconds)
+    if isinstance(seconds, int | float | str) and not is_bool(seconds):
+        with suppress(ValueError, OverflowError):
+            if WAIT_MIN_S <= float(seconds) <= WAIT_MAX_S:
+                return float(seconds)
     message = f"{field} must be a number of seconds from {WAIT_MIN_S:g} to {WAIT_MAX_S:g}, not {value!r:.80}"
     raise Invalid(message, field=field)
 

@@ -60,11 +60,11 @@ def _deployment_for(library: Any, caller: Caller, request: Any) -> Deployment | 
     """`None` for the requests of guardrails, loggers and caches, which run in the caller's context too."""
     if request.method != "POST" or not caller.announced:
         return None
-    deployment = caller.announced.get(address_of(request.url))
+    deployment = caller.deployment_at(address_of(request.url))
     if deployment is not None and deployment.id is not None:
         return deployment
     # Without an address or a deployment, only the request itself can show that it calls a model.
-    deployment = deployment or caller.announced.get(None)
+    deployment = deployment or caller.deployment_at(None)
     if deployment is None or not isinstance(request.stream, library.ByteStream):
         return None
     labels, _, _ = _native.estimate(request.url.netloc.decode("ascii"), request.url.raw_path, request.read(), None)

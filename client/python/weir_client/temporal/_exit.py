@@ -15,7 +15,7 @@ from ._limits import EXIT_POLL_S, EXIT_WAIT_S
 
 
 def _is_delivering(frame: FrameType) -> bool:
-    """No frame lies below that call in a thread that Python did not start."""
+    """Python did not start the SDK's thread, so `call_soon_threadsafe` is the outermost frame of its stack."""
     while frame.f_back is not None:
         frame = frame.f_back
     return frame.f_code.co_name == "call_soon_threadsafe"
