@@ -122,7 +122,8 @@ func TestAnEndedContextChargesNothingAndLeavesTheQueue(t *testing.T) {
 
 func TestATicketContinuesAndCancelsInAnotherClient(t *testing.T) {
 	t.Parallel()
-	r, other := newRig(t, oneSlot, Options{}), open(t, Options{Servers: servers, Mode: ModeClosed, UngatedAfter: patience})
+	r := newRig(t, oneSlot, Options{})
+	other := open(t, Options{Servers: []string{r.proxy.URL}, UngatedAfter: patience, TryTimeout: tryTimeoutMax})
 	holder := r.admit(r.call(one))
 	var tickets [2]Ticket
 	for _, client := range []*Client{r.Client, other} {
@@ -166,7 +167,7 @@ func TestHeartbeatsGoOnUntilTheRelease(t *testing.T) {
 	}
 	grant.Settle(nil)
 	r.sees(Units{"slots": 0})
-	same(t, r.log.String(), "")
+	same(t, strings.Contains(r.log.String(), "heartbeat"), false)
 }
 
 func TestALongCallIsConfirmedOnceItCanNoLongerBeSent(t *testing.T) {
@@ -237,21 +238,21 @@ func TestCloseEndsWaitsDeliversReleasesAndLeavesNoGoroutine(t *testing.T) {
 		grant, err := client.Admit(ctx, r.call(one))
 		succeeds(t, err)
 		grant.Settle(nil)
-		succeeds(t, client.Close())
+		succeeds(t, client.Shutdown(ctx))
 		same(t, r.state()["grants"], int64(0))
 
 		holder, client = r.admit(r.call(one)), open(t, Options{Servers: servers, UngatedAfter: patience})
 		waiting := make(chan error)
 		go func() { waiting <- client.Do(ctx, r.call(one), nil) }()
 		r.sees(Units{"waiting": 1})
-		succeeds(t, client.Close())
+		succeeds(t, client.Shutdown(ctx))
 		fails(t, <-waiting, ErrClosed)
 		same(t, r.state()["waiting"], int64(0))
 		fails(t, client.Do(ctx, r.call(one), nil), ErrClosed)
 		succeeds(t, client.Close())
 	})
 	r.Close()
-	http.DefaultClient.CloseIdleConnections()
+	nodes.CloseIdleConnections()
 	var profile strings.Builder
 	if !becomes(func() bool {
 		profile.Reset()

@@ -70,7 +70,7 @@ func TestLostAnswersAndReleasesAreRepeated(t *testing.T) {
 		node.ServeHTTP(w, request)
 	})
 	r.admit(r.call(hundred)).Settle(Units{"tokens": 40})
-	succeeds(t, r.Close())
+	succeeds(t, r.Shutdown(t.Context()))
 	same(t, r.state(), map[string]int64{"grants": 0, "waiting": 0, "requests": 1, "tokens": 40})
 }
 

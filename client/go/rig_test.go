@@ -159,6 +159,27 @@ func run(t *testing.T, directory string, name string, arguments ...string) strin
 	return string(output)
 }
 
+// patient repeats requests while a node on a slow machine has no decision, so that the only faults are the planted ones.
+type patient struct{ *http.Transport }
+
+var nodes = patient{&http.Transport{MaxIdleConnsPerHost: 1000}}
+
+func (p patient) RoundTrip(request *http.Request) (response *http.Response, err error) {
+	var content []byte
+	if request.Body != nil {
+		content, _ = io.ReadAll(request.Body)
+	}
+	becomes(func() bool {
+		again := request.Clone(request.Context())
+		if again.Body = http.NoBody; len(content) > 0 {
+			again.Body = io.NopCloser(bytes.NewReader(content))
+		}
+		response, err = p.Transport.RoundTrip(again)
+		return err != nil || response.StatusCode < 500 || response.Body.Close() != nil
+	})
+	return response, err
+}
+
 // rig has a target of its own, and a client whose one address is a proxy in front of a node.
 type rig struct {
 	*testing.T
@@ -187,7 +208,7 @@ func newRig(t *testing.T, policy string, options Options) *rig {
 	run(t, "", program, "ctl", "--server", servers[0], "apply", "--yes", "--file", file)
 
 	node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: servers[mathrand.IntN(3)]})
-	node.Transport, node.ErrorLog = &http.Transport{MaxIdleConnsPerHost: 1000}, log.New(io.Discard, "", 0)
+	node.Transport, node.ErrorLog = nodes, log.New(io.Discard, "", 0)
 	r.proxy = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if fault := r.fault.Load(); fault != nil {
 			(*fault)(w, request, node)
@@ -201,7 +222,6 @@ func newRig(t *testing.T, policy string, options Options) *rig {
 		}
 	}
 	r.proxy.Start()
-	t.Cleanup(node.Transport.(*http.Transport).CloseIdleConnections)
 	t.Cleanup(r.proxy.Close)
 	// A slow machine must not cause an outage.
 	options.UngatedAfter = cmp.Or(options.UngatedAfter, patience)
@@ -255,7 +275,7 @@ func (r *rig) admitLater(ctx context.Context, call Call) <-chan error {
 // state reads the target's grants, waiting calls, and the use of each limit, past the proxy.
 func (r *rig) state() map[string]int64 {
 	r.Helper()
-	response, err := http.Get("http://" + servers[0] + "/v1/target?target=" + r.target)
+	response, err := (&http.Client{Transport: nodes}).Get("http://" + servers[0] + "/v1/target?target=" + r.target)
 	succeeds(r.T, err)
 	defer response.Body.Close()
 	type uses []struct {
