@@ -135,7 +135,7 @@ func TestEveryEndOfABodyReleases(t *testing.T) {
 	}{
 		{"data:", func(body io.ReadCloser, _ context.CancelFunc) { body.Close() }, 100},
 		{"data:", func(_ io.ReadCloser, cancel context.CancelFunc) { cancel() }, 100},
-		{"data:", func(io.ReadCloser, context.CancelFunc) {}, 100},
+		{"data:", nil, 100},
 		// As after a json.Decoder.
 		{"", func(body io.ReadCloser, _ context.CancelFunc) { body.Close() }, 7},
 	} {
@@ -144,7 +144,11 @@ func TestEveryEndOfABodyReleases(t *testing.T) {
 		body := r.post(ctx, r.gate(hundred), url+"?before="+it.before, chat).Body
 		line, _ := bufio.NewReader(body).ReadString('\n')
 		same(t, []any{line, r.state()["grants"]}, []any{it.before + usage + "\n", int64(1)})
-		it.end(body, cancel)
+		if it.end != nil {
+			// Or the garbage collector would do what the end has failed to.
+			defer runtime.KeepAlive(body)
+			it.end(body, cancel)
+		}
 		eventually(t, "released", func() bool { runtime.GC(); return r.state()["grants"] == 0 })
 		tokens += it.tokens
 		r.sees(Units{"tokens": tokens})
