@@ -115,10 +115,10 @@ test("a grant that has become too old is renewed without a second charge", async
 });
 
 test("a stall of the event loop is no outage", async (t) => {
-  const [probe, name] = [new Probe(t, { tryTimeoutMs: 300, ungatedAfterMs: 3000 }), await target([limit(9, "1h")])];
+  const [probe, name] = [new Probe(t, { tryTimeoutMs: 1000, ungatedAfterMs: 5000 }), await target([limit(9, "1h")])];
   probe.fault = () => {
     probe.fault = undefined;
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3100);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5100);
     return Promise.reject(new Error("the connection was closed meanwhile"));
   };
   assert.equal(await probe.weir.run({ target: name, cost: ONE }, (grant) => grant.ungated), false);
@@ -148,4 +148,28 @@ test("a grant that is forgotten is released", async () => {
     timeout: 60_000,
   });
   assert.match(stderr, /never released/);
+});
+
+test("a running call is confirmed once, and extended until its release", async (t) => {
+  const [probe, name] = [new Probe(t), await target([SLOT])];
+  probe.fault = async ({ path }, pass) => {
+    const response = await pass();
+    if (path !== "/v1/admit" || !response.ok) return response;
+    return Response.json({ ...((await response.json()) as object), confirm_after_ms: 1, extend_every_ms: 100 });
+  };
+  const confirmations = () => probe.bodies("extend").filter((it) => "sent_late_ms" in it);
+  await probe.weir.run({ target: name, cost: ONE }, () =>
+    until(() => confirmations().length > 0 && probe.bodies("extend").length > 3, "the heartbeats"),
+  );
+  const [release] = await probe.releases();
+  const extensions = probe.bodies("extend").length;
+  await sleep(300);
+  assert.deepEqual(
+    [confirmations().map((it) => it.sent_late_ms), probe.bodies("extend").length],
+    [[release?.sent_late_ms], extensions],
+  );
+  assert.deepEqual(
+    probe.warnings.filter((it) => it.includes("grant of")),
+    [],
+  );
 });

@@ -119,3 +119,13 @@ test("no period has more than the local share, and most of it is used", () => {
     assert.ok(Math.max(...sums) <= cap / 4 && Math.max(...sums) > cap / 6, `cap ${cap}`);
   }
 });
+
+test("requests that a runtime has dropped block no later calls", async (t) => {
+  const [probe, name] = [new Probe(t, { tryTimeoutMs: 2000 }), await target([limit(500, "1h")])];
+  probe.fault = ({ path }, pass) => (path === "/v1/release" ? new Promise(() => undefined) : pass());
+  const call = () => probe.weir.run({ target: name, cost: ONE }, () => undefined);
+  await Promise.all(Array.from({ length: 20 }, call));
+  probe.fault = undefined;
+  assert.equal((await (await probe.weir.admit({ target: name, cost: ONE })).release()).status, "applied");
+  assert.equal(await probe.weir.flush(10), false);
+});

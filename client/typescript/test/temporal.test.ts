@@ -27,7 +27,7 @@ const workflowBundle = await bundleWorkflowCode({
   plugins,
   logger,
 });
-await until(() => server.output().includes(address), "Temporal");
+await until(() => server.output().includes(`:${port}`), "Temporal");
 
 function activity(work: Work): Promise<string> {
   ran.push(work.name);

@@ -64,10 +64,12 @@ export async function freePort(): Promise<number> {
 
 /** The keys of a limit that starts empty, and may be used at once. */
 export function limit(cap: number, per: string, more = ""): string {
-  return `dimension = "requests", cap = ${cap}, per = "${per}", burst = "${per}", initial_use = "empty"${more}`;
+  // Limits with `each` are not paced.
+  const burst = more.includes("each") ? "" : `, burst = "${per}"`;
+  return `dimension = "requests", cap = ${cap}, per = "${per}"${burst}, initial_use = "empty"${more}`;
 }
 
-export const SLOT = 'dimension = "requests", cap = 1, kind = "slots", ttl = "10s"';
+export const SLOT = 'name = "slot", dimension = "requests", cap = 1, kind = "slots", ttl = "10s"';
 
 let policies: string | undefined;
 
@@ -84,7 +86,8 @@ export async function target(limits: string[], more = ""): Promise<string> {
 
 export async function waiting(name: string): Promise<number> {
   const response = await fetch(`http://${process.env.WEIR_SERVER?.split(",")[0] ?? ""}/v1/target?target=${name}`);
-  return ((await response.json()) as { target: { waiting: number } }).target.waiting;
+  const { target } = (await response.json()) as { target: { waiting: number; accounts?: { blocked: number } | null } };
+  return target.waiting + (target.accounts?.blocked ?? 0);
 }
 
 export async function used(weir: Weir, name: string, tenant?: string): Promise<number[]> {
