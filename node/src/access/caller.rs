@@ -93,6 +93,14 @@ impl Caller {
         Ok(())
     }
 
+    /// The tenant that is charged when it names this one.
+    pub(crate) fn tenant_for(&self, named: String) -> String {
+        match self.rights().map(|it| &it.tenants) {
+            Some(Tenants::Bound(bound)) => bound.to_string(),
+            Some(Tenants::Among(_)) | None => named,
+        }
+    }
+
     /// True if [`Caller::confine`] would neither refuse nor change a request with these names.
     pub(crate) fn allows(&self, target: &str, tenant: &str) -> bool {
         self.rights().is_none_or(|rights| {

@@ -17,8 +17,8 @@ use super::seal::{Grant, Ticket};
 use super::{Delegate, micros};
 use crate::access::Caller;
 use crate::limits::{
-    ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, LATE_GRANTS_MAX, LONG_POLL_MAX, RETRY_HINT_MAX,
-    SEND_WITHIN_MAX, SEND_WITHIN_MIN,
+    ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, LATE_GRANTS_MAX, LONG_POLL_MAX,
+    OUTAGE_NOTICED_WITHIN, RETRY_HINT_MAX, SEND_WITHIN_MAX, SEND_WITHIN_MIN,
 };
 use crate::request::Sleeper;
 use crate::request::error::{internal, malformed};
@@ -83,10 +83,11 @@ pub(crate) struct Permit {
 pub(super) struct Admitting<'a> {
     pub(super) delegate: &'a Arc<Delegate>,
     pub(super) caller: &'a Caller,
-    pub(super) watch: &'a Watch,
+    pub(super) watch: Arc<Watch>,
     /// What all asks of the call have in common.
     pub(super) terms: v1::AdmitRequest,
     pub(super) identity: Identity,
+    arrived: Instant,
     pub(super) wait_until: Instant,
     pub(super) deadline_at: Option<Instant>,
     pub(super) send_within: Duration,
@@ -130,12 +131,13 @@ impl<'a> Admitting<'a> {
     fn begin(
         delegate: &'a Arc<Delegate>,
         caller: &'a Caller,
-        call: Call,
+        mut call: Call,
     ) -> Result<Admitting<'a>, WireError> {
         check_times(&call)?;
+        call.tenant = caller.tenant_for(call.tenant);
         let target = TargetName::new(&call.target);
         let target = target.map_err(|rule| malformed("target", rule.to_string()))?;
-        let watch = delegate.outages.of(delegate.shards.shard_of(&target))?;
+        let watch = delegate.watch_of(&target)?;
         let ticket = call.naming.ticket.as_deref();
         let ticket = ticket.map(|it| delegate.seal.read(it)).transpose()?;
         let names = (&*call.target, &*call.tenant);
@@ -168,6 +170,7 @@ impl<'a> Admitting<'a> {
             caller,
             watch,
             identity,
+            arrived: now,
             wait_until: now + call.wait,
             deadline_at: call.deadline.map(|it| now + it),
             send_within: call.send_within,
@@ -213,7 +216,7 @@ impl<'a> Admitting<'a> {
             if is_silence(&error) {
                 self.suspect(asked_at);
                 let silent_for = silent_since.get_or_insert(asked_at).elapsed();
-                if self.fails_over && silent_for >= FAILOVER_AFTER {
+                if silent_for >= self.silence_max() {
                     return Err(no_decision());
                 }
             } else if error.reason != Reason::Overloaded || !waits {
@@ -223,6 +226,22 @@ impl<'a> Admitting<'a> {
             }
             self.pause(error.retry_after.filter(|_| !is_silence(&error)))
                 .await;
+        }
+    }
+
+    /// How long the request is held without a decision, unless an outage lets the mode decide before that.
+    fn silence_max(&self) -> Duration {
+        let now = Instant::now();
+        // A deadline of zero only says that the call wants no place in the queue.
+        let is_overdue = self
+            .deadline_at
+            .is_some_and(|at| self.arrived < at && at <= now);
+        if self.fails_over || is_overdue {
+            FAILOVER_AFTER
+        } else if now < self.wait_until {
+            Duration::MAX
+        } else {
+            self.delegate.config.ungated_after() + OUTAGE_NOTICED_WITHIN
         }
     }
 
@@ -348,7 +367,8 @@ impl<'a> Admitting<'a> {
             return;
         };
         let mut until = self.wait_until.min(Instant::now() + retry_in);
-        until = self.deadline_at.map_or(until, |at| at.min(until));
+        let ahead = self.deadline_at.filter(|at| Instant::now() < *at);
+        until = ahead.map_or(until, |at| at.min(until));
         loop {
             let spread = tokio::select! {
                 biased;

@@ -4,24 +4,31 @@
 //! a node that has never heard of the first, so both numbers must follow from the request and the time alone:
 //!
 //! - The attempt is a digest of the call's names.
-//! - The first ask of a request is numbered by the wall clock, and so is above those of all earlier requests. Its later asks count
-//!   on from there, more slowly than the clock, so a request that was replaced never gets ahead again. If the clocks disagree, the
-//!   rules say that the ask is stale, and it is [tried further ahead](Identity::leap). A wrong clock thus costs asks, and nothing
-//!   else.
+//! - A caller that numbers its requests gives each a range of ask numbers. A request that was held up on its way is then stale when
+//!   it arrives, and changes nothing.
+//! - For any other caller, the first ask of a request is numbered by the wall clock, and so is above those of all requests that were
+//!   read earlier. Its later asks count on from there, more slowly than the clock. If the clocks disagree, the rules say that the
+//!   ask is stale, and it is [tried further ahead](Identity::leap). A wrong clock thus only costs asks. But a request that was held
+//!   up counts as the newest, and takes back the grant of the one that replaced it.
 
 use super::seal::Ticket;
 use crate::request::error::malformed;
 use ring::digest::{Context, SHA256};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 use weir_proto::error::WireError;
 use weir_proto::region::ASK_STRIDE;
 
 /// The number of an attempt's very first ask. A branch starts only multiples of it on its block.
 const FIRST_ASK: u32 = ASK_STRIDE;
-/// Numbers from the clock begin here, above all that count on from [`FIRST_ASK`] within one request.
-const CLOCK_ASKS_FROM: u32 = 1 << 20;
-/// The clock's part of a number has so many bits. They last for eight months, which is one era.
-const CLOCK_BITS: u32 = 31;
+/// Ask numbers for each numbered request: more than the longest long poll can use.
+const ASKS_PER_REQUEST: u32 = 1 << 14;
+/// The highest number of a request. Long polls of ten seconds reach it after eleven days.
+const SEQUENCE_MAX: u64 = 100_000;
+/// Numbers from the clock begin here, above those of all numbered requests.
+const CLOCK_ASKS_FROM: u32 = 1 << 31;
+/// The clock's part of a number has so many bits. They last for four months, which is one era.
+const CLOCK_BITS: u32 = 30;
 const TICK_MS: u128 = 10;
 /// How far a stale first ask leaps, in ticks: a second, a minute, and a day.
 const LEAPS: [u32; 3] = [100, 6_000, 8_640_000];
@@ -35,8 +42,8 @@ pub(crate) struct Naming {
     pub(crate) attempt: Option<String>,
     /// The ticket of an earlier deferral.
     pub(crate) ticket: Option<String>,
-    /// True if it has sent no request for this attempt before.
-    pub(crate) is_first: bool,
+    /// The number of this request among those of its attempt, from 1.
+    pub(crate) sequence: Option<u64>,
 }
 
 /// A call as the rules know it, and the number of its last ask.
@@ -56,18 +63,11 @@ impl Identity {
     pub(super) fn fresh(random: [u64; 2]) -> Identity {
         let [id, attempt] = random;
         Identity {
-            is_named: false,
-            ..Identity::first(format!("{id:016x}{attempt:016x}"), attempt.max(1))
-        }
-    }
-
-    fn first(id: String, attempt: u64) -> Identity {
-        Identity {
-            id,
-            attempt,
+            id: format!("{id:016x}{attempt:016x}"),
+            attempt: attempt.max(1),
             ask: FIRST_ASK - 1,
-            leaps: &LEAPS,
-            is_named: true,
+            leaps: &[],
+            is_named: false,
         }
     }
 
@@ -83,18 +83,17 @@ impl Identity {
     ) -> Result<Option<Identity>, WireError> {
         let of_run = |id: &str| attempt_of([target, tenant, id], naming.attempt.as_deref(), wall);
         let (id, attempt, floor) = match (ticket, naming.id) {
-            (None, None) if naming.attempt.is_none() => return Ok(None),
-            (None, None) => return Err(malformed("attempt", "needs an id or a ticket".into())),
-            (None, Some(id)) if naming.is_first => {
-                let attempt = of_run(&id);
-                return Ok(Some(Identity::first(id, attempt)));
+            (None, None) => {
+                let field = match (&naming.attempt, naming.sequence) {
+                    (None, None) => return Ok(None),
+                    (Some(_), _) => "attempt",
+                    (None, Some(_)) => "sequence",
+                };
+                return Err(malformed(field, "needs an id or a ticket".into()));
             }
             (None, Some(id)) => {
                 let attempt = of_run(&id);
                 (id, attempt, 0)
-            }
-            (Some(_), _) if naming.is_first => {
-                return Err(malformed("first", "must be false with a ticket".into()));
             }
             (Some(ticket), id) => {
                 let is_own = (&*ticket.target, &*ticket.tenant) == (target, tenant);
@@ -109,11 +108,15 @@ impl Identity {
                 (ticket.id, attempt, ticket.ask)
             }
         };
+        let (ask, leaps) = match naming.sequence {
+            Some(sequence) => (*asks_of(sequence)?.start() - 1, &[][..]),
+            None => (floor.max(CLOCK_ASKS_FROM + clock(wall).1), &LEAPS[..]),
+        };
         Ok(Some(Identity {
             id,
             attempt,
-            ask: floor.max(CLOCK_ASKS_FROM + clock(wall).1),
-            leaps: &LEAPS,
+            ask,
+            leaps,
             is_named: true,
         }))
     }
@@ -153,6 +156,19 @@ impl Identity {
     }
 }
 
+/// The ask numbers of the request with this number.
+///
+/// # Errors
+/// `MALFORMED` if there is no such request.
+pub(super) fn asks_of(sequence: u64) -> Result<RangeInclusive<u32>, WireError> {
+    let valid = Some(sequence).filter(|it| (1..=SEQUENCE_MAX).contains(it));
+    let Some(sequence) = valid.and_then(|it| u32::try_from(it).ok()) else {
+        let rule = format!("must be 1 to {SEQUENCE_MAX}; to go on, begin a new attempt");
+        return Err(malformed("sequence", rule));
+    };
+    Ok(FIRST_ASK.max((sequence - 1) * ASKS_PER_REQUEST)..=sequence * ASKS_PER_REQUEST - 1)
+}
+
 /// The era, and the ticks since it began.
 fn clock(wall: Duration) -> (u32, u32) {
     let ticks = wall.as_millis() / TICK_MS;
@@ -184,7 +200,7 @@ mod tests {
             id: Some("call".into()),
             attempt: attempt.map(Into::into),
             ticket: None,
-            is_first,
+            sequence: is_first.then_some(1),
         };
         let wall = Duration::from_millis(wall_ms);
         Identity::named(("t", "a"), naming, None, wall)

@@ -102,7 +102,7 @@ impl Delegate {
     /// Answers all long polls with `STOPPING`, which leaves their calls in the queue.
     pub(crate) fn stop(&self) {
         self.stopping.cancel();
-        let calls = self.outages.unreported();
+        let calls = self.metrics.unreported.get();
         if calls > 0 {
             tracing::warn!(calls, "stopping before all ungated calls were reported");
         }

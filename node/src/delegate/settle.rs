@@ -1,6 +1,6 @@
 //! What follows an admission: releases, extensions, cancels and reports.
 
-use super::identity::{Identity, Naming, attempt_of};
+use super::identity::{Identity, Naming, asks_of, attempt_of};
 use super::outage::is_silence;
 use super::seal::{Grant, Ticket};
 use super::{Delegate, micros};
@@ -85,6 +85,12 @@ impl Delegate {
             .as_ref()
             .map(|it| (it.target.clone(), it.tenant.clone()));
         let (target, tenant) = names.or(of_ticket).ok_or_else(unnamed)?;
+        let tenant = caller.tenant_for(tenant);
+        // The request that the caller means, and none that came after it.
+        let last_ask = match (naming.sequence, &ticket) {
+            (Some(sequence), _) => Some(*asks_of(sequence)?.end()),
+            (None, ticket) => ticket.as_ref().map(|it| it.ask),
+        };
         let identity = Identity::named((&target, &tenant), naming, ticket, self.wall())?;
         let mut identity = identity.ok_or_else(unnamed)?;
         let mut cancel = Cancel::default();
@@ -92,9 +98,10 @@ impl Delegate {
         (cancel.admission_id, cancel.attempt) = (identity.id.clone(), identity.attempt);
         let context = self.context(caller, SETTLE_WITHIN);
         loop {
-            cancel.ask = identity.next_ask();
+            cancel.ask = last_ask.unwrap_or_else(|| identity.next_ask());
             let outcome = self.handler.cancel(&context, cancel.clone()).await?;
-            if outcome != CancelOutcome::Stale || !identity.leap(self.wall()) {
+            let is_final = outcome != CancelOutcome::Stale || last_ask.is_some();
+            if is_final || !identity.leap(self.wall()) {
                 return Ok(outcome);
             }
         }
@@ -114,6 +121,7 @@ impl Delegate {
         }
         let mut by_target = BTreeMap::<String, (Vec<usize>, Vec<UngatedCall>)>::new();
         for (position, (mut call, run)) in calls.into_iter().enumerate() {
+            call.tenant = caller.tenant_for(call.tenant);
             let names = [&*call.target, &*call.tenant, &*call.admission_id];
             call.attempt = attempt_of(names, run.as_deref(), self.wall());
             self.handler

@@ -47,6 +47,10 @@ pub const SETTLE_LATER_MAX: usize = LONG_POLLS_MAX;
 
 /// Pause between two probes of a shard that does not answer.
 pub const PROBE_EVERY: Duration = Duration::from_millis(250);
+/// A probe's timer that is this late shows that the node itself has stood still, so the silence so far proves nothing.
+pub const STALLED_AFTER: Duration = Duration::from_secs(1);
+/// How long after `http.ungated_after_ms` a request gives up if no outage was found: enough for one ask and one probe.
+pub const OUTAGE_NOTICED_WITHIN: Duration = Duration::from_secs(4);
 /// Longest `http.ungated_after_ms`, as for the clients.
 pub const UNGATED_AFTER_MAX: Duration = Duration::from_secs(3600);
 /// Ungated calls that wait to be reported, usually of half a kilobyte each. Further ones are only counted.

@@ -4,28 +4,35 @@
 //! all.
 
 use super::Handler;
+use super::choices::list_in_policy;
 use super::error::internal;
-use super::priority::UNNAMED;
+use super::priority::{UNNAMED, only};
 use super::responses::{Setting, release_of};
 use crate::access::Caller;
-use weir_admission::{GrantId, Operation, TargetName};
+use weir_admission::{Admit, GrantId, Operation, Refusal, State, TargetName, WorkerOperation};
 use weir_proto::call::{Ask, Grant, Meaning, Release, Request, UngatedCall};
 use weir_proto::error::WireError;
 
 impl Handler {
-    /// The error that an ask would get before the rules see it, or from them if this node's replica lacks its target.
+    /// The error that an ask would get before the rules see it, or from them for a name that this node's replica does not know.
     pub(crate) fn vet_ask(&self, caller: &Caller, mut ask: Ask) -> Result<(), WireError> {
         if ask.priority.is_empty() {
             ask.priority = UNNAMED.into();
         }
-        let operation = self.vet(caller, Request::Admit(ask))?;
-        let target = operation.target().ok_or_else(|| internal("no target"))?;
-        let replica = self.shards.replica(self.shards.shard_of(target));
-        let replica = replica.filter(|it| it.has_caught_up() && target.as_str().is_ascii());
-        if replica.is_some_and(|it| it.peek(|state| state.policy(target).is_none())) {
-            return Err(WireError::target_unknown(target.as_str()));
+        let Operation::Worker(WorkerOperation::Admit(ask)) =
+            self.vet(caller, Request::Admit(ask))?
+        else {
+            return Err(internal("no ask"));
+        };
+        let replica = self.shards.replica(self.shards.shard_of(&ask.target));
+        let replica = replica.filter(|it| it.has_caught_up());
+        match replica.and_then(|it| it.peek(|state| unknown_name(state, &ask))) {
+            Some(refusal) => {
+                let error = WireError::from_refusal(refusal, &ask.target, "cost");
+                Err(list_in_policy(&self.shards, &ask, error))
+            }
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// The error that a reported call would get before the rules see it.
@@ -63,4 +70,30 @@ impl Handler {
         caller.confine(&mut request)?;
         Ok(request.check(&mut self.names(), self.check_context(caller, false))?)
     }
+}
+
+/// The refusal for the first name of an ask that is unknown. A name that is not ASCII may be known in another spelling.
+fn unknown_name(state: &State, ask: &Admit) -> Option<Refusal> {
+    let Some(policy) = state.policy(&ask.target) else {
+        return ask
+            .target
+            .as_str()
+            .is_ascii()
+            .then_some(Refusal::TargetUnknown);
+    };
+    let priority = ask.priority.as_str();
+    let is_known = match priority {
+        UNNAMED => only(policy).is_some(),
+        _ => policy.priorities.iter().any(|it| it.name == ask.priority),
+    };
+    if !is_known && priority.is_ascii() {
+        return Some(Refusal::PriorityUnknown(ask.priority.clone()));
+    }
+    // Such a policy knows further dimensions, which no limit counts.
+    let is_open = policy.provider.is_some() || !policy.prices.is_empty();
+    let mut named = ask.cost.iter().map(|(name, _)| name);
+    let unknown = named.find(|name| {
+        !is_open && name.as_str().is_ascii() && state.dimensions(&ask.target).all(|it| it != *name)
+    });
+    unknown.cloned().map(Refusal::DimensionUnknown)
 }

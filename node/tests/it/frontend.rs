@@ -133,7 +133,7 @@ fn ungated(target: &str, id: &str) -> UngatedCall {
 }
 
 /// The sum of the series that begin like this, on one node.
-async fn metric(cluster: &Cluster, node: NodeId, start: &str) -> u64 {
+pub(crate) async fn metric(cluster: &Cluster, node: NodeId, start: &str) -> u64 {
     let (_, _, text) = http(cluster, node, "/metrics").await;
     let series = text.lines().filter(|line| line.starts_with(start));
     let value = |line: &str| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap();

@@ -37,6 +37,8 @@ pub struct Admit {
     pub attempt: Option<String>,
     /// How much time the caller needs from the answer until the call is sent, from 1 to 10,000. By default 50.
     pub send_within_ms: Option<Millis>,
+    /// Numbers the requests of an attempt from 1, up to 100,000. One that arrives after its successor then changes nothing.
+    pub sequence: Option<Units>,
     /// Promises that no request was sent for this attempt before, so that a branch can start the call by itself.
     pub first: Option<bool>,
     /// Says that the caller knows other nodes, and handles outages itself.
@@ -123,6 +125,8 @@ pub struct Cancel {
     pub id: Option<String>,
     /// As in the call's request.
     pub attempt: Option<String>,
+    /// As in the call's last request. Later ones are not affected.
+    pub sequence: Option<Units>,
 }
 
 /// Charges calls that were sent without a grant.

@@ -1,6 +1,6 @@
 //! What a node does for its callers while a shard does not answer.
 //!
-//! It does what a client would. An ask without an answer starts a probe of its shard ([`watch`]). If the shard stays silent for
+//! It does what a client would. An ask without an answer starts a probe of its shard ([`watch`]). If that fails too, and the shard stays silent for
 //! `http.ungated_after_ms`, that is an outage, and the mode decides at once, without asking ([`mode`]). In no mode does a call go
 //! out while a limit of our own is known to be spent for it; the clients' own code keeps track of that. When the shard answers
 //! again, the calls that were let through are charged ([`reports`]).
@@ -11,38 +11,53 @@ mod watch;
 
 pub(super) use self::watch::Watch;
 
+use super::Delegate;
+use crate::limits::BRANCH_TARGETS_MAX;
 use crate::request::error::internal;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::Instant;
-use weir_admission::ShardId;
+use weir_admission::{ShardId, TargetName};
 use weir_client::spent::{Shown, Spent, Subject};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1::{self, admit_response::Decision};
 
 /// What a node knows for the outages of all shards.
 pub(super) struct Outages {
-    shards: Vec<Watch>,
+    shards: Vec<Arc<Watch>>,
+    /// On a branch, which decides some targets of a shard without the leader and others not.
+    targets: Mutex<BTreeMap<TargetName, Arc<Watch>>>,
     spent: Mutex<Spent>,
+}
+
+impl Delegate {
+    /// What this node knows of whoever decides a target.
+    pub(super) fn watch_of(&self, target: &TargetName) -> Result<Arc<Watch>, WireError> {
+        let shard = self.shards.shard_of(target);
+        if self.handler.branches().region().is_some() {
+            let mut targets = lock(&self.outages.targets);
+            if targets.len() >= BRANCH_TARGETS_MAX && !targets.contains_key(target) {
+                // Requests, probes and reports hold on to theirs.
+                targets.retain(|_, watch| Arc::strong_count(watch) > 1);
+            }
+            if targets.len() < BRANCH_TARGETS_MAX || targets.contains_key(target) {
+                let watch = targets.entry(target.clone());
+                return Ok(watch.or_insert_with(|| Watch::new(shard)).clone());
+            }
+        }
+        let position = usize::try_from(shard.0).ok();
+        let watch = position.and_then(|it| self.outages.shards.get(it));
+        watch.cloned().ok_or_else(|| internal("no such shard"))
+    }
 }
 
 impl Outages {
     pub(super) fn new(shards: u32) -> Outages {
         Outages {
             shards: (0..shards).map(|it| Watch::new(ShardId(it))).collect(),
+            targets: Mutex::default(),
             spent: Mutex::default(),
         }
-    }
-
-    pub(super) fn of(&self, shard: ShardId) -> Result<&Watch, WireError> {
-        let watch = usize::try_from(shard.0)
-            .ok()
-            .and_then(|it| self.shards.get(it));
-        watch.ok_or_else(|| internal("no such shard"))
-    }
-
-    /// The number of ungated calls that are still to be reported.
-    pub(super) fn unreported(&self) -> usize {
-        self.shards.iter().map(|it| it.unreported().len()).sum()
     }
 
     /// Remembers what the decision on an ask says about limits of our own.

@@ -86,7 +86,7 @@ impl Admitting<'_> {
         };
         self.delegate.metrics.ungated.inc();
         self.delegate
-            .report_later(self.watch, self.caller, ungated.clone());
+            .report_later(&self.watch, self.caller, ungated.clone());
         let grant = Grant {
             target: terms.target,
             ungated: Some(Box::new(ungated)),

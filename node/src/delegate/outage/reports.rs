@@ -1,8 +1,8 @@
 //! Charges the calls that were let through, once their shard answers again.
 //!
-//! The node that lets a call through keeps its report, with the estimate. A release during the outage replaces that with the real
-//! use. If the release reaches another node, both report the call. The rules charge an attempt once, so the first report counts,
-//! and a node sends those of released calls first. A release after the outage changes nothing.
+//! The node that lets a call through keeps its report, with the upper bound of its cost. A release at that node replaces this with
+//! the real use, as long as the report is there. Any other release comes too late to lower the charge, so it only adds what the call
+//! has used beyond it.
 
 use super::Watch;
 use crate::access::Caller;
@@ -14,12 +14,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
-use weir_admission::{CallOutcome, ReleaseOutcome, ShardId, TargetName};
+use weir_admission::{CallOutcome, ReleaseOutcome};
 use weir_proto::call::{Receipt, Release, UngatedCall};
 use weir_proto::error::WireError;
 use weir_proto::limits::REPORT_CALLS_MAX;
 
-/// Sorts the calls that can share a report together: by whether they still run, by owner and target, and then by attempt.
+/// Sorts the calls that can share a report together: by whether they still run, by owner and target, and then by attempt. Those
+/// that run come last, which gives them the most time to be released.
 type Key = (bool, String, String, u64);
 
 /// The calls of one shard that are still to be reported.
@@ -31,15 +32,14 @@ pub(super) struct Unreported {
 }
 
 impl Unreported {
-    pub(super) fn len(&self) -> usize {
-        self.calls.len()
-    }
-
     /// The calls for the next report, and whose they are. They stay until it is answered.
     fn next(&self, wall: Duration) -> Option<(Caller, Vec<Key>, Vec<UngatedCall>)> {
         let (first, (caller, _)) = self.calls.first_key_value()?;
         let alike = self.calls.iter().take(REPORT_CALLS_MAX);
         let alike = alike.take_while(|(key, _)| (&key.1, &key.2) == (&first.1, &first.2));
+        // If its token was revoked meanwhile, that must not cost the calls of another.
+        let token = caller.credential().token();
+        let alike = alike.filter(|(_, (other, _))| other.credential().token() == token);
         let aged = alike.map(|(key, (_, ungated))| {
             let mut call = UngatedCall::from(ungated.call.clone());
             call.age_us = micros(wall).saturating_sub(ungated.at_us);
@@ -57,11 +57,16 @@ fn key_of(ungated: &Ungated, runs: bool) -> Key {
 
 impl Delegate {
     /// Keeps the report of a call that has just been let through.
-    pub(super) fn report_later(self: &Arc<Self>, watch: &Watch, caller: &Caller, call: Ungated) {
+    pub(super) fn report_later(
+        self: &Arc<Self>,
+        watch: &Arc<Watch>,
+        caller: &Caller,
+        call: Ungated,
+    ) {
         self.keep(watch, key_of(&call, true), caller, call);
     }
 
-    fn keep(self: &Arc<Self>, watch: &Watch, key: Key, caller: &Caller, call: Ungated) {
+    fn keep(self: &Arc<Self>, watch: &Arc<Watch>, key: Key, caller: &Caller, call: Ungated) {
         if usize::try_from(self.metrics.unreported.get()).is_ok_and(|it| it >= UNREPORTED_MAX) {
             self.metrics.lost_reports.inc();
             tracing::warn!("too many ungated calls wait to be reported; one will not be charged");
@@ -76,9 +81,11 @@ impl Delegate {
             self.metrics.unreported.inc();
         }
         if !std::mem::replace(&mut unreported.is_served, true) {
-            let shard = watch.shard.0;
-            tracing::warn!(shard, "the shard does not answer; calls go out ungated");
-            self.spawn(self.clone().report_all(watch.shard));
+            if watch.is_out(Duration::ZERO) {
+                let shard = watch.shard.0;
+                tracing::warn!(shard, "the shard does not answer; calls go out ungated");
+            }
+            self.spawn(self.clone().report_all(watch.clone()));
         }
     }
 
@@ -88,7 +95,7 @@ impl Delegate {
         was_kept
     }
 
-    /// Corrects the report of an ungated call, unless it is too late for that.
+    /// Corrects the report of an ungated call, as far as that can still be done.
     pub(in crate::delegate) fn release_ungated(
         self: &Arc<Self>,
         caller: &Caller,
@@ -97,32 +104,41 @@ impl Delegate {
     ) -> Result<Receipt, WireError> {
         ungated.check_owner(caller)?;
         let (release, meaning) = self.handler.vet_release(caller, release)?;
-        let target: &TargetName = &release.target;
-        let watch = self.outages.of(self.shards.shard_of(target))?;
-        let was_kept = self.forget(watch, &key_of(&ungated, true));
-        let key = key_of(&ungated, false);
-        let is_new = !watch.unreported().calls.contains_key(&key);
-        let applies = was_kept || (is_new && watch.is_out(Duration::ZERO));
-        if applies && release.outcome != CallOutcome::NotSent {
-            let used = release.actual.iter();
-            let used = used.map(|(name, units)| (name.to_string(), units));
+        let watch = self.watch_of(&release.target)?;
+        let used = release.actual.iter();
+        let used = used.map(|(name, units)| (name.to_string(), units));
+        let was_sent = release.outcome != CallOutcome::NotSent;
+        let was_released = watch
+            .unreported()
+            .calls
+            .contains_key(&key_of(&ungated, false));
+        let outcome = if was_released {
+            ungated.call.actual.clear();
+            ReleaseOutcome::Already
+        } else if self.forget(&watch, &key_of(&ungated, true)) {
             ungated.call.actual.extend(used);
-            self.keep(watch, key, caller, ungated);
-        }
-        let mut receipt = Receipt::from(if applies {
             ReleaseOutcome::Applied
         } else {
-            ReleaseOutcome::Already
-        });
+            let charged = std::mem::take(&mut ungated.call.actual);
+            let beyond = used.filter_map(|(name, units)| {
+                let beyond = units.saturating_sub(charged.get(&name).copied().unwrap_or(0));
+                (beyond > 0).then_some((name, beyond))
+            });
+            ungated.call.actual = beyond.collect();
+            // An attempt of its own, which is the same if the release is repeated.
+            ungated.call.attempt = ungated.call.attempt.wrapping_add(1).max(1);
+            ReleaseOutcome::Expired
+        };
+        if was_sent && !ungated.call.actual.is_empty() {
+            self.keep(&watch, key_of(&ungated, false), caller, ungated);
+        }
+        let mut receipt = Receipt::from(outcome);
         receipt.meaning = meaning;
         Ok(receipt)
     }
 
     /// Reports the calls of a shard, whenever it answers, until none is left.
-    async fn report_all(self: Arc<Self>, shard: ShardId) {
-        let Ok(watch) = self.outages.of(shard) else {
-            return;
-        };
+    async fn report_all(self: Arc<Self>, watch: Arc<Watch>) {
         loop {
             while watch.is_out(Duration::ZERO) {
                 sleep(PROBE_EVERY / 4).await;
@@ -148,9 +164,9 @@ impl Delegate {
             };
             self.metrics.lost_reports.inc_by(lost as u64);
             for key in &keys {
-                self.forget(watch, key);
+                self.forget(&watch, key);
             }
         }
-        tracing::info!(shard = shard.0, "all ungated calls are reported");
+        tracing::info!(shard = watch.shard.0, "all ungated calls are reported");
     }
 }

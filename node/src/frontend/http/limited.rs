@@ -53,7 +53,7 @@ impl Admission {
 
 fn deferral(deferred: &v1::Deferred, ticket: String) -> Failure {
     let cause = match &*deferred.limit {
-        "" => "the target is on hold".into(),
+        "" => "the call cannot start now".into(),
         limit => format!("limit {limit:?} has no room for the call now"),
     };
     let detail = format!("{cause}; it keeps its place in the queue");

@@ -115,7 +115,7 @@ impl Api {
             id: message.id,
             attempt: message.attempt,
             ticket: message.ticket,
-            is_first: false,
+            sequence: message.sequence.map(|it| it.0),
         };
         let cancelled = self.delegate.cancel(&worker.caller, names, naming);
         let status = match cancelled.instrument(span).await? {
@@ -164,7 +164,7 @@ fn call_of(message: requests::Admit) -> Call {
             id: message.id,
             attempt: message.attempt,
             ticket: message.ticket,
-            is_first: message.first.unwrap_or_default(),
+            sequence: message.sequence.map(|it| it.0).or(message.first.map(|_| 1)),
         },
         wait: message.wait_ms.unwrap_or_default().0,
         deadline: message.deadline_ms.map(|it| it.0),

@@ -46,7 +46,7 @@ async fn an_id_is_charged_once_for_each_attempt() {
     let nodes = Vec::from_iter(cluster.nodes().map(|(node, _)| Caller::of(&cluster, node)));
     let named = call(json!({"id": "job-1"}));
     let mut last = nodes[0]
-        .post("admit", &with(named.clone(), json!({"first": true})))
+        .post("admit", &with(named.clone(), json!({"sequence": 1})))
         .await
         .ok();
     for node in nodes.iter().cycle().take(9) {
@@ -165,5 +165,32 @@ async fn a_release_tells_the_price_and_what_the_response_means() {
     assert_eq!(
         (&released["verdict"], &released["retry_in_ms"]),
         (&json!("throttled"), &json!(2000))
+    );
+}
+
+#[tokio::test]
+async fn what_was_held_up_on_its_way_does_not_touch_a_later_grant() {
+    let cluster = start_with_policy(1, ONE_SLOT).await;
+    let node = Caller::of(&cluster, leader(&cluster));
+    let running = node.post("admit", &call(json!({}))).await.ok();
+    let nth = |sequence: u32| call(json!({"id": "a", "sequence": sequence}));
+    let deferred = node.post("admit", &nth(2)).await.problem(429, "DEFERRED");
+    node.release(&running, json!({})).await;
+    let admitted = node.post("admit", &nth(4)).await.ok();
+
+    for sequence in [1, 3] {
+        let poll = with(nth(sequence), json!({"wait_ms": 1000}));
+        node.post("admit", &poll).await.problem(409, "STALE");
+    }
+    let by_id = json!({"target": TARGET, "tenant": "acme", "id": "a", "sequence": 3});
+    for cancel in [by_id, json!({"ticket": deferred["ticket"]})] {
+        assert_eq!(node.post("cancel", &cancel).await.ok()["status"], "stale");
+    }
+    node.post("admit", &call(json!({})))
+        .await
+        .problem(429, "DEFERRED");
+    assert_eq!(
+        node.release(&admitted, json!({})).await["status"],
+        "applied"
     );
 }

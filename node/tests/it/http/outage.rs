@@ -1,6 +1,7 @@
 //! A node that has lost both others.
 
 use super::*;
+use crate::frontend::metric;
 use weir_node::config::OutageMode;
 
 const QUOTAS: &str = "
@@ -48,6 +49,15 @@ async fn open_lets_calls_through_and_charges_them_later() {
     node.once("admit", &other(0))
         .await
         .problem(400, "MALFORMED");
+    let typos = [
+        (json!({"priority": "hihg"}), "PRIORITY_UNKNOWN"),
+        (json!({"cost": {"token": 1}}), "DIMENSION_UNKNOWN"),
+    ];
+    for (typo, reason) in typos {
+        node.once("admit", &with(other(1), typo))
+            .await
+            .problem(400, reason);
+    }
     let unknown = with(other(1), json!({"target": "typo"}));
     node.once("admit", &unknown)
         .await
@@ -65,9 +75,19 @@ async fn open_lets_calls_through_and_charges_them_later() {
         (used(&cluster).await == [34]).then_some(())
     })
     .await;
-    let is_over =
-        async || (node.release(&ungated[0], json!({})).await["status"] == "already").then_some(());
-    eventually("the end of the outage", is_over).await;
+    let unreported = async || {
+        (metric(&cluster, NodeId(1), "weir_ungated_calls_unreported").await == 0).then_some(())
+    };
+    eventually("the answers to the reports", unreported).await;
+    // It was charged 30 while it ran.
+    let late = node
+        .release(&ungated[2], json!({"actual": {"tokens": 35}}))
+        .await;
+    assert_eq!(late["status"], "expired");
+    eventually("the rest", async || {
+        (used(&cluster).await == [39]).then_some(())
+    })
+    .await;
     let decided = node
         .post(
             "admit",
@@ -77,7 +97,7 @@ async fn open_lets_calls_through_and_charges_them_later() {
         .ok();
     assert_eq!(
         (decided.get("ungated"), used(&cluster).await),
-        (None, vec![534])
+        (None, vec![539])
     );
 }
 

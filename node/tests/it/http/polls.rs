@@ -59,7 +59,7 @@ async fn a_repeated_request_takes_over_from_one_that_still_waits() {
     let cluster = start_with_policy(1, ONE_AN_HOUR).await;
     let node = Caller::of(&cluster, leader(&cluster));
     let running = node.post("admit", &call(json!({}))).await.ok();
-    let older = node.poll(json!({"id": "a", "first": true}));
+    let older = node.poll(json!({"id": "a", "sequence": 1}));
     await_waiting(&cluster, 1).await;
     let behind = node.poll(json!({"id": "b"}));
     await_waiting(&cluster, 2).await;

@@ -10,7 +10,7 @@ async fn a_call_starts_on_the_block_and_is_charged_once() {
     let edge = Caller::of(&fleet.cluster, fleet.edge);
     let named = call(json!({"id": "a", "cost": {"requests": 1, "tokens": 10}, "failover": true}));
     let mut first = named.clone();
-    first["first"] = true.into();
+    first["sequence"] = 1.into();
 
     fleet.network.cut_off("eu");
     let on_block = edge.post("admit", &first).await.ok();
