@@ -2,6 +2,7 @@
 //! of the other crates: `cargo run --example seeds`.
 
 mod accounts;
+mod http;
 mod providers;
 mod script;
 
@@ -55,6 +56,14 @@ fn main() -> Result<(), Failure> {
     }
     seeds.plan("accounts", &accounts::plan())?;
     seeds.account_reads()?;
+    for (number, input) in http::INPUTS.iter().enumerate() {
+        seeds.put(
+            "http_request",
+            &format!("case-{number}"),
+            None,
+            input.as_bytes(),
+        )?;
+    }
     seeds.plan("providers", &providers::plan())?;
     seeds.profiles(&root.join("node/provider"))?;
     for file in [
