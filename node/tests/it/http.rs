@@ -1,8 +1,9 @@
-//! The HTTP API for workers, as `curl` would use it.
+//! The HTTP API, as `curl` would use it.
 
 mod access;
 mod calls;
 mod input;
+mod operators;
 mod outage;
 mod polls;
 

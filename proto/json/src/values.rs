@@ -114,26 +114,35 @@ impl Map<Units> {
 
 impl<'de, V: Deserialize<'de>> Deserialize<'de> for Map<V> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Map<V>, D::Error> {
+        let entries = Entries::deserialize(deserializer)?.0.into_iter();
+        // As for the fields of a message, `null` counts as missing.
+        let given = entries.filter_map(|(key, value)| Some((key, value?)));
+        Ok(Map(given.collect()))
+    }
+}
+
+/// Like [`Map`], with `None` for each `null`.
+pub(crate) struct Entries<V>(pub(crate) BTreeMap<String, Option<V>>);
+
+impl<'de, V: Deserialize<'de>> Deserialize<'de> for Entries<V> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Entries<V>, D::Error> {
         struct Pairs<V>(PhantomData<V>);
         impl<'de, V: Deserialize<'de>> Visitor<'de> for Pairs<V> {
-            type Value = Map<V>;
+            type Value = Entries<V>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("an object with a value for each name")
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, mut pairs: A) -> Result<Map<V>, A::Error> {
+            fn visit_map<A: MapAccess<'de>>(self, mut pairs: A) -> Result<Entries<V>, A::Error> {
                 let mut map = BTreeMap::new();
                 while let Some(key) = pairs.next_key::<String>()? {
                     if map.contains_key(&key) {
                         return Err(A::Error::custom(format!("has {key:?} twice")));
                     }
-                    // As for the fields of a message, `null` counts as missing.
-                    if let Some(value) = pairs.next_value()? {
-                        map.insert(key, value);
-                    }
+                    map.insert(key, pairs.next_value()?);
                 }
-                Ok(Map(map))
+                Ok(Entries(map))
             }
         }
         deserializer.deserialize_map(Pairs(PhantomData))

@@ -10,6 +10,7 @@ mod body;
 mod browsers;
 mod failure;
 mod limited;
+mod openapi;
 mod operators;
 mod workers;
 
@@ -70,6 +71,7 @@ impl Api {
             "/v1/extend" => Box::pin(self.extend(request)).await,
             "/v1/cancel" => Box::pin(self.cancel(request)).await,
             "/v1/report" => Box::pin(self.report(request)).await,
+            openapi::PATH => openapi::serve(&request),
             _ => return Box::pin(self.operate(operators::find(&request)?, request)).await,
         };
         Ok(response?.map(Body::new))
@@ -93,7 +95,10 @@ impl Api {
 /// All paths that a node serves.
 fn paths() -> impl Iterator<Item = &'static str> {
     let operators = operators::routes::ROUTES.iter().map(|it| it.path);
-    workers::PATHS.into_iter().chain(operators)
+    workers::PATHS
+        .into_iter()
+        .chain(operators)
+        .chain([openapi::PATH])
 }
 
 /// Refuses a request that has another method.

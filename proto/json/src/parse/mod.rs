@@ -19,6 +19,8 @@ pub struct Unreadable {
 }
 
 pub(crate) fn unreadable(field: &str, detail: impl Into<String>) -> Unreadable {
+    // A key may be empty.
+    let field = if field.is_empty() { "\"\"" } else { field };
     let (field, detail) = (cut(field).to_owned(), detail.into());
     Unreadable { field, detail }
 }

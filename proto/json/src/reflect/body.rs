@@ -2,7 +2,8 @@
 
 use super::{field_of, from_literal, from_text, mistyped, require, values_of};
 use crate::parse::{explain, unreadable};
-use crate::{Map, Unreadable, text_of};
+use crate::values::Entries;
+use crate::{Unreadable, text_of};
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -10,8 +11,8 @@ use std::collections::BTreeMap;
 /// Items of an array: as many as the tenants of a tier, which are the longest list. An item of two bytes takes a hundred in memory.
 const ITEMS_MAX: usize = 10_000;
 
-/// The members of an object that are not `null`, each as it was written.
-type Members<'a> = BTreeMap<String, &'a RawValue>;
+/// The members of an object as they were written; `None` for `null`.
+type Members<'a> = BTreeMap<String, Option<&'a RawValue>>;
 
 /// Reads a message that has all `required` fields.
 ///
@@ -24,7 +25,7 @@ pub fn from_body(
 ) -> Result<DynamicMessage, Unreadable> {
     let members = members_of(text_of(body)?, "")?;
     let message = message_of(descriptor, &members, "")?;
-    require(required, |name| members.contains_key(name))?;
+    require(required, |name| matches!(members.get(name), Some(Some(_))))?;
     Ok(message)
 }
 
@@ -33,7 +34,7 @@ fn members_of<'a>(written: &'a str, path: &str) -> Result<Members<'a>, Unreadabl
     if !written.trim_start().starts_with('{') {
         return Err(mistyped(path, "an object", written));
     }
-    let members = serde_json::from_str::<Map<&RawValue>>(written);
+    let members = serde_json::from_str::<Entries<&RawValue>>(written);
     let members = members.map_err(|it| explain(&it, Some(path).filter(|it| !it.is_empty())))?;
     Ok(members.0)
 }
@@ -54,6 +55,7 @@ fn message_of(
     for (name, written) in members {
         let path = within(path, name);
         let field = field_of(descriptor, name, &path)?;
+        let Some(written) = written else { continue };
         let choice = field.containing_oneof();
         let mut rivals = choice.iter().flat_map(|it| it.fields());
         if let Some(rival) = rivals.find(|it| message.has_field(it)) {
@@ -69,7 +71,9 @@ fn message_of(
 
 fn value_of(field: &FieldDescriptor, written: &str, path: &str) -> Result<Value, Unreadable> {
     if let Some(kind) = values_of(field) {
-        let entries = members_of(written, path)?.into_iter().map(|(key, it)| {
+        let entries = members_of(written, path)?.into_iter();
+        let entries = entries.filter_map(|(key, it)| Some((key, it?)));
+        let entries = entries.map(|(key, it)| {
             let value = single(&kind, it.get(), &within(path, &key))?;
             Ok((MapKey::String(key), value))
         });

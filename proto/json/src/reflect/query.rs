@@ -49,9 +49,12 @@ pub fn from_query(
                     format!("must be written as {name}=VALUE"),
                 ));
             }
+            (None, None) if field.is_list() => {
+                return Err(unreadable(&path, "cannot be given in a query"));
+            }
             (None, None) => {
                 let set = message.try_set_field(&field, single(&field.kind(), &text, &path)?);
-                set.map_err(|_| unreadable(&path, "cannot be given in a query"))?;
+                set.map_err(|error| unreadable(&path, error.to_string()))?;
             }
         }
     }

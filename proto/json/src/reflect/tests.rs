@@ -41,6 +41,8 @@ fn an_error_in_a_body_names_the_field_and_the_remedy() {
         ("Transfer", r#"{"to":-1}"#, "to must be a whole number from 0, not -1"),
         ("Transfer", r#"{"to":1,"to":2}"#, r#"body has "to" twice"#),
         ("Transfer", r#"{"to":1,}"#, "body is not valid JSON: trailing comma"),
+        ("Transfer", r#"{"to":null,"to":2}"#, r#"body has "to" twice"#),
+        ("Transfer", r#"{"":null}"#, r#""" is no field of this message; use one of shard, to"#),
         ("Drain", r#"{"nodeId":1}"#, r#"nodeId is no field of this message; did you mean "node_id"?"#),
         ("PutTarget", r#"{"target":1}"#, "target must be a string, not 1"),
         ("PutTarget", r#"{"target":"\ud800"}"#, "target has half of a surrogate pair"),

@@ -15,9 +15,10 @@ pub(super) mod routes;
 use self::relay::decode;
 use self::routes::{ROUTES, Route, Verb, Way};
 use super::{Api, Failure, Request, body, paths, with_media_type};
-use crate::access::Caller;
 use crate::access::grpc::credential_of;
+use crate::access::{Caller, Method};
 use crate::admin::Admin;
+use crate::delegate::DEFAULT_TENANT;
 use crate::frontend::admin::ResponseBudget;
 use crate::limits::{ANSWER_BYTES_MAX, OPERATOR_FORWARDS_MAX, TRANSLATE_INLINE_BYTES_MAX};
 use crate::net::listen::ConnectionHandle;
@@ -120,7 +121,10 @@ impl Operators {
                 let rule = "must be empty; send the fields in the query";
                 return Err(Failure::malformed("body", rule));
             }
-            let message = reflect::from_query(&descriptor, route.required, &query)?;
+            let mut message = reflect::from_query(&descriptor, route.required, &query)?;
+            if [Method::GetQuota, Method::Explain].contains(&route.method) {
+                name_default_tenant(&mut message);
+            }
             return Ok((message, body));
         }
         if !query.is_empty() {
@@ -200,6 +204,15 @@ impl Operators {
         let threads = &self.shards.groups().host().threads;
         let done = threads.offload(move || Ok(work())).await;
         done.map_err(|error| internal(&error.to_string()))
+    }
+}
+
+/// A worker that names no tenant must find its own use.
+fn name_default_tenant(request: &mut DynamicMessage) {
+    let tenant = request.get_field_by_name_mut("tenant");
+    let tenant = tenant.and_then(|it| it.as_string_mut());
+    if let Some(tenant) = tenant.filter(|it| it.is_empty()) {
+        tenant.push_str(DEFAULT_TENANT);
     }
 }
 

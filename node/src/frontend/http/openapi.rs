@@ -1,0 +1,207 @@
+//! `/openapi.json`. utoipa derives the workers' messages from their types, and the operators' come from the gRPC schema by way of
+//! their table of routes. `docs/reference/openapi.json` is a copy, so that a review shows each change of the API.
+
+use super::operators::routes::{ROUTES, Route, Way};
+use super::{Failure, Request, Response, require, with_media_type};
+use crate::access::Method;
+use crate::frontend::admin::descriptor_of;
+use crate::request::error::internal;
+use bytes::Bytes;
+use http_body_util::Full;
+use serde_json::{Value, json};
+use std::sync::LazyLock;
+use utoipa::{OpenApi, ToSchema};
+use weir_json::reflect::{Schemas, comment};
+use weir_json::{Problem, answers, requests};
+use weir_proto::error::WireError;
+
+/// The path of this route.
+pub(super) const PATH: &str = "/openapi.json";
+
+const JSON: &str = "application/json";
+const TOML: &str = "application/toml";
+
+#[derive(OpenApi)]
+#[openapi(
+    info(
+        title = "Weir",
+        version = "1",
+        description = "Admits calls to rate-limited services, and operates the cluster that does so. Any node answers."
+    ),
+    tags(
+        (name = "workers", description = "Admit and release calls. Durations are in milliseconds."),
+        (name = "operators", description = "Policies, tenants and the cluster. Durations are in microseconds."),
+    ),
+    components(schemas(
+        requests::Admit, requests::Release, requests::Extend, requests::Cancel, requests::Report,
+        answers::Admitted, answers::Released, answers::Extended, answers::Cancelled, answers::Reported,
+        Problem,
+    ))
+)]
+struct Derived;
+
+/// Needs no credential: it tells nothing of the cluster.
+pub(super) fn serve(request: &Request) -> Result<Response, Failure> {
+    static DOCUMENT: LazyLock<Result<Bytes, WireError>> =
+        LazyLock::new(|| Ok(format!("{:#}\n", document()?).into()));
+    require(&http::Method::GET, request)?;
+    Ok(with_media_type(Full::new(DOCUMENT.clone()?), JSON))
+}
+
+fn document() -> Result<Value, WireError> {
+    let derived = serde_json::to_value(Derived::openapi());
+    let mut document = derived.map_err(|error| internal(&error.to_string()))?;
+    // The access control of a cluster may be off, or go by certificates.
+    document["security"] = json!([{}, {"token": []}]);
+    document["paths"] = for_workers();
+    let mut schemas = Schemas::default();
+    for route in ROUTES {
+        let verb = route.verb.as_str().to_lowercase();
+        document["paths"][route.path][verb] = for_operators(route, &mut schemas)?;
+    }
+    let components = &mut document["components"];
+    for (name, schema) in schemas.into_named() {
+        components["schemas"][name] = schema;
+    }
+    components["securitySchemes"] = json!({"token": {"type": "http", "scheme": "bearer"}});
+    components["responses"] = json!({
+        "Problem": problem("The request has failed. Programs should look at `reason`, and show `detail`."),
+        "Limited": limited(),
+    });
+    Ok(document)
+}
+
+fn for_workers() -> Value {
+    let mut paths = json!({
+        "/v1/admit": post::<requests::Admit, answers::Admitted>("admit", "Asks whether a call may be sent, or waits until it may."),
+        "/v1/release": post::<requests::Release, answers::Released>("release", "Says how a call ended and what it used."),
+        "/v1/extend": post::<requests::Extend, answers::Extended>("extend", "Keeps the grant of a long call alive."),
+        "/v1/cancel": post::<requests::Cancel, answers::Cancelled>("cancel", "Gives up a place in the queue."),
+        "/v1/report": post::<requests::Report, answers::Reported>("report", "Charges calls that were sent while no node answered."),
+    });
+    paths["/v1/admit"]["post"]["responses"]["429"] = response_named("Limited");
+    paths
+}
+
+fn post<Q: ToSchema, A: ToSchema>(id: &str, summary: &str) -> Value {
+    json!({"post": {
+        "operationId": id,
+        "summary": summary,
+        "tags": ["workers"],
+        "requestBody": body(JSON, schema_of::<Q>()),
+        "responses": responses(JSON, schema_of::<A>()),
+    }})
+}
+
+fn for_operators(route: &Route, schemas: &mut Schemas) -> Result<Value, WireError> {
+    let method = descriptor_of(route.method)?;
+    let (name, summary) = match route.way {
+        Way::Export => (
+            "ExportPolicy",
+            Some("Reads one version of a target's policy as a file."),
+        ),
+        Way::Apply => (
+            "ApplyPolicies",
+            Some("Applies a policy file, or tells what that would change."),
+        ),
+        Way::Targets => (
+            method.name(),
+            Some("Lists one page of the targets of all shards."),
+        ),
+        Way::History => (
+            method.name(),
+            Some("Reads the use of a target, summed over all nodes."),
+        ),
+        Way::AtNode if route.method == Method::Drain => (
+            method.name(),
+            Some(
+                "Moves all leaderships off a node, and keeps it from leading until it is undrained or restarts.",
+            ),
+        ),
+        Way::AtNode => (method.name(), Some("Lets a node lead again.")),
+        Way::Here => (method.name(), None),
+    };
+    let summary = summary.map(str::to_owned);
+    let (initial, rest) = name.split_at_checked(1).unwrap_or_default();
+    let file = json!({"type": "string", "description": "A policy file in TOML."});
+    let mut operation = json!({
+        "operationId": initial.to_lowercase() + rest,
+        "summary": summary.or_else(|| comment(&method.parent_file(), method.path())),
+        "tags": ["operators"],
+        "responses": match route.answer()? {
+            Some(answer) => responses(JSON, schemas.answer(&answer)),
+            None => responses(TOML, file.clone()),
+        },
+    });
+    let request = route.request()?;
+    if route.has_json_body() {
+        operation["requestBody"] = body(JSON, schemas.body(&request, route.required));
+    } else {
+        operation["parameters"] = schemas.query(&request, route.required).into();
+    }
+    if route.way == Way::Apply {
+        operation["requestBody"] = body(TOML, file);
+    }
+    Ok(operation)
+}
+
+fn body(media_type: &str, schema: Value) -> Value {
+    json!({"required": true, "content": {media_type: {"schema": schema}}})
+}
+
+fn responses(media_type: &str, schema: Value) -> Value {
+    json!({
+        "200": {"description": "Success.", "content": {media_type: {"schema": schema}}},
+        "4XX": response_named("Problem"),
+        "5XX": response_named("Problem"),
+    })
+}
+
+fn problem(description: &str) -> Value {
+    let content = json!({"application/problem+json": {"schema": schema_of::<Problem>()}});
+    json!({"description": description, "content": content})
+}
+
+fn limited() -> Value {
+    let header = |kind, about| json!({"description": about, "schema": {"type": kind}});
+    let mut limited = problem(
+        "Do not send the call yet. With the reason `DEFERRED` it keeps its place in the queue.",
+    );
+    limited["headers"] = json!({
+        "Retry-After": header("integer", "When to ask again, in whole seconds."),
+        "retry-after-ms": header("integer", "The same in milliseconds."),
+        "RateLimit": header("string", "The limit that holds the call, and when it has room."),
+        "RateLimit-Policy": header("string", "Its cap and its period."),
+    });
+    limited
+}
+
+fn schema_of<T: ToSchema>() -> Value {
+    json!({"$ref": format!("#/components/schemas/{}", T::name())})
+}
+
+fn response_named(name: &str) -> Value {
+    json!({"$ref": format!("#/components/responses/{name}")})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_path_is_described_and_every_reference_resolves() {
+        let document = document().unwrap();
+        let described = document["paths"].as_object().unwrap().keys();
+        let served = crate::frontend::http::paths().filter(|it| *it != PATH);
+        assert_eq!(
+            BTreeSet::from_iter(described.map(String::as_str)),
+            BTreeSet::from_iter(served)
+        );
+        let text = document.to_string();
+        for reference in text.split("\"$ref\":\"#").skip(1) {
+            let (pointer, _) = reference.split_once('"').unwrap();
+            assert!(document.pointer(pointer).is_some(), "{pointer}");
+        }
+    }
+}
