@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"slices"
 	"time"
 
 	"weir.invalid/weir/internal/clock"
@@ -68,9 +67,13 @@ func (c *Client) admit(caller context.Context, call Call, ticket Ticket, until t
 		defer cancel()
 	}
 	a := &attempt{client: c, call: checked, place: place, deadline: call.Deadline}
+	if ticket != "" {
+		a.resume()
+	}
 	end := a.run(ctx, until)
 	switch {
 	case end.deferral != nil:
+		a.suspend()
 		end.deferral.Ticket = a.place.ticket()
 	case errors.Is(end.err, errInterrupted):
 		end.err = a.interruption(caller)
@@ -80,9 +83,7 @@ func (c *Client) admit(caller context.Context, call Call, ticket Ticket, until t
 	case errors.Is(end.err, ErrUnavailable):
 		c.count(&c.stats.Refused, 1)
 		// The ticket's place stays, for a caller that tries again after the outage.
-		if slices.Contains(a.place.Attempts, a.call.Attempt.Attempt) {
-			c.cancelLater(a.call.Attempt)
-		}
+		a.cancelOwn()
 	case end.err != nil && !a.isSettled:
 		a.leave()
 	}
@@ -101,15 +102,17 @@ type attempt struct {
 	place    place
 	deadline time.Time
 
-	tried      wire.Tried
-	asks       int
-	isSettled  bool // the cluster's last word leaves nothing to cancel
-	doublings  int  // of the timeout
-	lates      int  // grants that came too late
-	sendWithin time.Duration
-	late       *Grant // the last of them, until an ask is sure to have undone it
-	failure    error  // the last reason for no answer
-	shortSince time.Time
+	tried        wire.Tried
+	asks         int
+	sequence     int  // the number of the last ask
+	isUnanswered bool // an ask may have got a grant that was never heard of
+	isSettled    bool // the cluster's last word leaves nothing to cancel
+	doublings    int  // of the timeout
+	lates        int  // grants that came too late
+	sendWithin   time.Duration
+	late         *Grant // the last of them, until an ask is sure to have undone it
+	failure      error  // the last reason for no answer
+	shortSince   time.Time
 }
 
 // decision has exactly one of its fields.
@@ -140,7 +143,6 @@ func (a *attempt) run(ctx context.Context, until time.Time) decision {
 		if !until.IsZero() {
 			left := time.Until(until)
 			if wait = min(wait, left-pause); wait < time.Millisecond || deferral.EarliestIn > left {
-				a.returnLateGrant()
 				return next
 			}
 		}
@@ -158,7 +160,7 @@ func (a *attempt) run(ctx context.Context, until time.Time) decision {
 func (a *attempt) decide(ctx context.Context, wait time.Duration) decision {
 	c := a.client
 	var distrust error
-	for tries := 0; ; wait = 0 {
+	for tries, wasStale := 0, false; ; wait = 0 {
 		if ctx.Err() != nil {
 			return decision{err: errInterrupted}
 		}
@@ -175,6 +177,9 @@ func (a *attempt) decide(ctx context.Context, wait time.Duration) decision {
 		}
 		reply, grant := a.ask(ctx, wait)
 		switch {
+		case reply.Outcome == wire.Declined && reply.Problem.Reason == "STALE" && !wasStale:
+			// A proxy that repeats an ask makes it stale. If the next number is stale too, the attempt has ended.
+			wasStale = true
 		case reply.Outcome == wire.Declined:
 			return a.declined(reply)
 		case ctx.Err() != nil:
@@ -200,10 +205,9 @@ func (a *attempt) decide(ctx context.Context, wait time.Duration) decision {
 func (a *attempt) ask(ctx context.Context, wait time.Duration) (wire.Reply, *Grant) {
 	c := a.client
 	a.sendWithin = min(max(a.sendWithin, time.Duration(c.sendWithin.Load()), sendWithinMin), wire.SendWithinMax)
+	a.nextSequence()
 	request := wire.Admit{
-		Call: a.call, Wait: wire.Millis(wait), SendWithin: wire.Millis(a.sendWithin), Failover: true,
-		// A branch must not start a call that has a place at the leader.
-		First: a.asks == 0 && len(a.place.Attempts) == 0,
+		Call: a.call, Sequence: a.sequence, Wait: wire.Millis(wait), SendWithin: wire.Millis(a.sendWithin), Failover: true,
 	}
 	if left := time.Until(a.deadline); !a.deadline.IsZero() && left < wire.DurationMax {
 		request.Deadline = wire.Millis(max(left, time.Millisecond))
@@ -236,18 +240,10 @@ func isNotConnected(err error) bool {
 	return errors.As(err, &operation) && (operation.Op == "dial" || operation.Op == "proxyconnect")
 }
 
-// mayHavePlace adds this attempt to those that a cancel has to name. The oldest stays, because it was answered.
-func (a *attempt) mayHavePlace() {
-	known := a.place.Attempts
-	if len(known) == 0 || known[len(known)-1] != a.call.Attempt.Attempt {
-		a.place.Attempts = append(known[:min(len(known), ticketAttemptsMax-1)], a.call.Attempt.Attempt)
-	}
-}
-
 // hasDecision notes that the cluster has decided an ask, which took over from all earlier ones.
 func (a *attempt) hasDecision() {
-	a.place.Attempts, a.place.HeldUntil = []string{a.call.Attempt.Attempt}, 0
-	a.tried, a.late, a.shortSince = 0, nil, time.Time{}
+	a.place.Attempts, a.place.HeldUntil = []asked{{a.call.Attempt.Attempt, a.sequence}}, 0
+	a.tried, a.late, a.isUnanswered, a.shortSince = 0, nil, false, time.Time{}
 	a.client.answered(&a.call)
 	a.client.readPolicyIfDue(a.call.Target)
 }
@@ -299,21 +295,6 @@ func (a *attempt) admitted(grant *Grant) (_ decision, isDecided bool) {
 	// Asking at once would make answers later still, until nobody could send.
 	c.warn("grants come too late to be used; the cluster or this process is too slow", "target", a.call.Target, "late", late)
 	return deferLocally(between(pauseMin, pauseMax) << min(a.lates-1, pauseDoublingsMax)), true
-}
-
-// returnLateGrant refunds a grant that no further ask of this attempt will undo.
-func (a *attempt) returnLateGrant() {
-	if a.late != nil {
-		a.late.Release(Result{Outcome: OutcomeNotSent})
-	}
-}
-
-// leave gives up whatever the call has or may have.
-func (a *attempt) leave() {
-	id := a.call.Attempt
-	for _, id.Attempt = range a.place.Attempts {
-		a.client.cancelLater(id)
-	}
 }
 
 func (a *attempt) interruption(caller context.Context) error {

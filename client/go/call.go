@@ -62,9 +62,21 @@ const ticketPrefix = "g1."
 type place struct {
 	ID string `json:"i"`
 	// The attempts that may have the place. Only that one can cancel it.
-	Attempts []string `json:"a,omitempty"`
+	Attempts []asked `json:"a,omitempty"`
 	// Until when a limit of our own holds the call, in milliseconds since 1970.
 	HeldUntil int64 `json:"h,omitempty"`
+}
+
+// asked is an attempt with the number of its last ask.
+type asked struct {
+	Attempt  string `json:"a"`
+	Sequence int    `json:"s"`
+}
+
+// cancel is the request that undoes the attempt's asks, and none that come after them.
+func (a asked) cancel(call wire.Attempt) wire.Cancel {
+	call.Attempt = a.Attempt
+	return wire.Cancel{Attempt: call, Sequence: a.Sequence}
 }
 
 func (p place) ticket() Ticket {

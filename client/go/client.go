@@ -18,11 +18,12 @@ type Client struct {
 	options Options
 	nodes   *wire.Nodes
 
-	breakers *outage.Breakers
-	refusals *outage.Refusals
-	spent    *outage.Spent
-	shares   *outage.Shares
-	ungated  outage.Ungated
+	breakers   *outage.Breakers
+	refusals   *outage.Refusals
+	spent      *outage.Spent
+	shares     *outage.Shares
+	ungated    outage.Ungated
+	unanswered *outage.Unanswered
 
 	// Shutdown ends asking at once, and background when what is pending has been delivered.
 	asking, background         context.Context
@@ -52,7 +53,7 @@ func New(options Options) (*Client, error) {
 	c := &Client{
 		options: options, nodes: nodes,
 		breakers: outage.NewBreakers(options.UngatedAfter, nodes.Len()), refusals: outage.NewRefusals(),
-		spent: outage.NewSpent(), shares: outage.NewShares(options.LocalShare),
+		spent: outage.NewSpent(), shares: outage.NewShares(options.LocalShare), unanswered: outage.NewUnanswered(),
 		releases: newLane(), heartbeats: newLane(), reads: newLane(),
 	}
 	c.asking, c.stopAsking = context.WithCancel(context.Background())
@@ -188,8 +189,9 @@ func (c *Client) Cancel(ctx context.Context, call Call, ticket Ticket) error {
 	if ticket == "" {
 		return invalid("ticket", "is empty; pass that of the call's last Deferral")
 	}
-	for _, checked.Attempt.Attempt = range place.Attempts {
-		if err := c.request(ctx, &c.releases, "/v1/cancel", checked.Attempt, &wire.Done{}); err != nil {
+	for _, it := range place.Attempts {
+		c.unanswered.Take(it.Attempt)
+		if err := c.request(ctx, &c.releases, "/v1/cancel", it.cancel(checked.Attempt), &wire.Done{}); err != nil {
 			return err
 		}
 	}

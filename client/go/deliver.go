@@ -148,9 +148,9 @@ func (c *Client) later(deliver func(context.Context) wire.Reply, done func(error
 }
 
 // cancelLater gives up the place of an attempt, or the grant that it has never heard of.
-func (c *Client) cancelLater(attempt wire.Attempt) {
+func (c *Client) cancelLater(cancel wire.Cancel) {
 	c.later(func(ctx context.Context) wire.Reply {
-		return c.deliver(ctx, &c.releases, deliverFor, "/v1/cancel", attempt, &wire.Done{})
+		return c.deliver(ctx, &c.releases, deliverFor, "/v1/cancel", cancel, &wire.Done{})
 	}, func(error) {})
 }
 

@@ -1,6 +1,7 @@
 package weir
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"io"
@@ -10,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"weir.invalid/weir/internal/wire"
 )
 
 // soon is a silence that counts as an outage. With the rig's long timeouts, only a fault causes any.
@@ -34,11 +37,12 @@ func TestFailoverPassesAllThatIsNoDecision(t *testing.T) {
 	r := newRig(t, roomy, Options{Servers: others})
 	same(t, r.admit(r.call(one)).Ungated(), false)
 	first := <-asks
-	same(t, []any{first["first"], first["failover"], first["wait_ms"]}, []any{true, true, nil})
-	for len(asks) > 0 {
+	same(t, []any{first["sequence"], first["failover"], first["wait_ms"]}, []any{1.0, true, nil})
+	for sequence := 1.0; len(asks) > 0; {
 		// The others are probes.
 		if ask := <-asks; ask["cost"] != nil {
-			same(t, []any{ask["id"], ask["attempt"], ask["first"]}, []any{first["id"], first["attempt"], nil})
+			sequence++
+			same(t, []any{ask["id"], ask["attempt"], ask["sequence"]}, []any{first["id"], first["attempt"], sequence})
 		}
 	}
 	r.sees(Units{"requests": 1})
@@ -72,6 +76,60 @@ func TestLostAnswersAndReleasesAreRepeated(t *testing.T) {
 	r.admit(r.call(hundred)).Settle(Units{"tokens": 40})
 	succeeds(t, r.Shutdown(t.Context()))
 	same(t, r.state(), map[string]int64{"grants": 0, "waiting": 0, "requests": 1, "tokens": 40})
+}
+
+func TestADelayedAskOrCancelTakesNothingBack(t *testing.T) {
+	t.Parallel()
+	r, asks := newRig(t, roomy, Options{}), make(chan map[string]any, 100)
+	// The first ask gets a grant that is lost, and the second is held up.
+	r.inject(func(_ http.ResponseWriter, request *http.Request, node http.Handler) {
+		if request.URL.Path == "/v1/admit" {
+			if asks <- bodyOf(request); len(asks) == 1 {
+				node.ServeHTTP(httptest.NewRecorder(), request)
+			}
+		}
+		panic(http.ErrAbortHandler)
+	})
+	var ticket Ticket
+	for range 2 {
+		_, deferral, err := r.TryAdmit(t.Context(), r.call(one), ticket)
+		succeeds(t, err)
+		ticket = deferral.Ticket
+	}
+	r.mend()
+	grant, _, err := r.AdmitWithin(t.Context(), r.call(one), ticket, patience)
+	same(t, []any{err, grant != nil}, []any{nil, true})
+
+	lost, delayed := <-asks, <-asks
+	same(t, []any{delayed["attempt"], delayed["sequence"]}, []any{lost["attempt"], 2.0})
+	body, _ := json.Marshal(delayed)
+	response, err := http.Post(r.proxy.URL+"/v1/admit", "application/json", bytes.NewReader(body))
+	succeeds(t, err)
+	response.Body.Close()
+	same(t, response.StatusCode, http.StatusConflict)
+	succeeds(t, r.Cancel(t.Context(), r.call(one), ticket))
+	same(t, r.state(), map[string]int64{"grants": 1, "waiting": 0, "requests": 1, "tokens": 0})
+	grant.Settle(nil)
+}
+
+func TestAStaleAskIsRepeatedOnce(t *testing.T) {
+	t.Parallel()
+	node := serve(t, func(w http.ResponseWriter, _ *http.Request) { problem(w, 409, `"reason": "STALE"`) })
+	client := open(t, Options{Servers: []string{node}, UngatedAfter: patience, TryTimeout: tryTimeoutMax})
+	_, err := client.Admit(t.Context(), Call{Target: "t", Cost: one})
+	fails(t, err, ErrStale)
+	same(t, client.Stats().Asks, int64(2))
+}
+
+func TestANewAttemptBeginsBeforeTheNumbersRunOut(t *testing.T) {
+	t.Parallel()
+	for isUnanswered, highest := range map[bool]int{false: wire.SequenceMax / 2, true: wire.SequenceMax} {
+		a := attempt{sequence: highest - 1, isUnanswered: isUnanswered}
+		a.nextSequence()
+		same(t, []any{a.call.Attempt.Attempt, a.sequence}, []any{"", highest})
+		a.nextSequence()
+		same(t, []any{a.call.Attempt.Attempt != "", a.sequence}, []any{true, 2})
+	}
 }
 
 func TestALateGrantIsReplaced(t *testing.T) {

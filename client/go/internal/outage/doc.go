@@ -3,6 +3,7 @@
 //
 // [Breakers] say when the silence of a target has become an outage. [Spent] then holds the calls that a limit of our own is
 // known to have no room for, [Shares] decide the others in the local mode, and [Ungated] keeps what went out for its report.
+// [Unanswered] lets a call that was deferred in a silence go on under the same attempt.
 package outage
 
 import (

@@ -18,6 +18,7 @@ const (
 	UnitsMax       = 1 << 46
 	DurationMax    = 31 * 24 * time.Hour
 	SendWithinMax  = 10 * time.Second
+	SequenceMax    = 100_000
 	ReportCallsMax = 256
 	ReportBytesMax = 256*1024 - 1024
 )
@@ -42,12 +43,18 @@ func (m *Millis) UnmarshalJSON(text []byte) error {
 // Duration converts it.
 func (m Millis) Duration() time.Duration { return time.Duration(m) }
 
-// Attempt names one attempt of a call. It is the body of a cancel.
+// Attempt names one attempt of a call.
 type Attempt struct {
 	Target  string `json:"target"`
 	Tenant  string `json:"tenant"`
 	ID      string `json:"id"`
 	Attempt string `json:"attempt"`
+}
+
+// Cancel is the body of a cancel. It undoes the attempt's asks up to the one with this number.
+type Cancel struct {
+	Attempt
+	Sequence int `json:"sequence"`
 }
 
 // Call is what the limits see of a call.
@@ -76,7 +83,7 @@ type Admit struct {
 	Wait       Millis `json:"wait_ms,omitempty"`
 	Deadline   Millis `json:"deadline_ms,omitempty"`
 	SendWithin Millis `json:"send_within_ms"`
-	First      bool   `json:"first,omitempty"`
+	Sequence   int    `json:"sequence"`
 	Failover   bool   `json:"failover"`
 }
 
