@@ -84,13 +84,16 @@ export class Weir implements AsyncDisposable {
    * @throws UnavailableError if no node answers for ten seconds. The place then expires by itself.
    */
   async cancel(ticket: string): Promise<boolean> {
-    const { target, tenant, id, attempt } = readTicket("ticket", ticket);
+    const { target, tenant, id, asked } = readTicket("ticket", ticket);
     const { outbox, unanswered } = this.parts;
-    unanswered.delete(attempt);
-    const request = { path: "/v1/cancel", body: { target, tenant, id, attempt }, isAnswer: hasStatus };
-    const answer = await outbox.track(outbox.deliver(request));
-    if (answer instanceof WeirError) throw answer;
-    return answer.status === "place_dropped" || answer.status === "grant_refunded";
+    const cancels = asked.map(async (it) => {
+      unanswered.delete(it.attempt);
+      const request = { path: "/v1/cancel", body: { target, tenant, id, ...it }, isAnswer: hasStatus };
+      const answer = await outbox.track(outbox.deliver(request));
+      if (answer instanceof WeirError) throw answer;
+      return answer.status === "place_dropped" || answer.status === "grant_refunded";
+    });
+    return (await Promise.all(cancels)).includes(true);
   }
 
   /**

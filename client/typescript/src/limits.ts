@@ -55,11 +55,13 @@ export const WINDOW_MAX_MS = 10_000;
 export const WINDOW_SAMPLES = 16;
 /** Late grants in a row after which `tryAdmit` defers, and `admit` pauses and warns. */
 export const LATE_IN_A_ROW_MAX = 4;
-/** Repeats after `STALE`. A straggler of ours explains two; more mean that another worker has the call. */
-export const STALE_MAX = 2;
+/** The node's bound for the requests of one attempt. */
+export const SEQUENCE_MAX = 100_000;
 /** How often a grant without slots is extended. It lasts ten minutes at least, so two tries may fail. */
 export const EXTEND_EVERY_MS = 180_000;
 
+/** Nodes that must have failed before an outage, unless there are fewer. Two of five may be down while the cluster works. */
+export const SILENT_NODES_MIN = 3;
 /** Mean pause between two probes in an outage. */
 export const PROBE_EVERY_MS = 500;
 /** Answered probes in a row that end an outage. One answer of an unstable cluster must not make a fleet wait again. */

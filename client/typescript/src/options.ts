@@ -10,7 +10,7 @@ export type Mode = "open" | "local" | "closed";
 export interface Options {
   /** Nodes as `host:port` or as URLs, in a list or with commas, the nearest first. Default: `WEIR_SERVER`. */
   readonly servers?: string | readonly string[] | undefined;
-  /** Default: `WEIR_TOKEN`, or none. */
+  /** Without TLS it is sent only to loopback addresses. Default: `WEIR_TOKEN`, or none. */
   readonly token?: string | undefined;
   /** Default: `open`. */
   readonly mode?: Mode | undefined;
@@ -40,6 +40,8 @@ export interface Settings {
 
 const KNOWN = ["servers", "token", "mode", "localShare", "ungatedAfterMs", "tryTimeoutMs", "fetch", "onWarning"];
 
+const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])$/;
+
 export function settingsOf(options: Options): Settings {
   check.fields("the options", options, KNOWN);
   const mode = check.optional("mode", options.mode, check.oneOf<Mode>("open", "local", "closed")) ?? "open";
@@ -50,9 +52,13 @@ export function settingsOf(options: Options): Settings {
   if (mode !== "local" && localShare !== undefined) throw invalid("localShare", 'needs mode: "local"');
   check.optional("fetch", options.fetch, check.callable);
   check.optional("onWarning", options.onWarning, check.callable);
+  const servers = serversOf(options.servers ?? environment("WEIR_SERVER"));
+  const token = check.optional("token", options.token ?? environment("WEIR_TOKEN"), tokenOf);
+  const exposed = servers.find((it) => it.startsWith("http:") && !LOOPBACK.test(new URL(it).hostname));
+  if (token !== undefined && exposed) throw invalid("token", `would travel to ${exposed} in the clear; use https://`);
   return {
-    servers: serversOf(options.servers ?? environment("WEIR_SERVER")),
-    token: check.optional("token", options.token ?? environment("WEIR_TOKEN"), tokenOf),
+    servers,
+    token,
     mode,
     localShare: localShare ?? 0,
     ungatedAfterMs:

@@ -63,7 +63,12 @@ test("a ticket keeps the place in another client, and cancels it", async (t) => 
   const again = await second.weir.tryAdmit(call, { ticket: ahead.ticket, waitMs: 60_000 });
   assert.ok(!again.admitted);
   assert.deepEqual([ahead.place, behind.place, again.place], [0, 1, 0]);
-  assert.equal(await first.weir.cancel(again.ticket), true);
+  assert.equal(second.bodies("admit")[0]?.sequence, 2);
+  // An attempt that the cluster never sees must not make the ticket useless.
+  second.cut();
+  const unseen = await second.weir.tryAdmit(call, { ticket: again.ticket });
+  assert.ok(!unseen.admitted);
+  assert.equal(await first.weir.cancel(unseen.ticket), true);
   assert.equal(await waiting(name), 1);
 });
 
@@ -99,10 +104,55 @@ test("lost, foreign and late answers are charged once", async (t) => {
   const asks = probe.bodies("admit");
   assert.ok(asks.length >= 4 && probe.weir.stats().late >= 1);
   assert.deepEqual(
-    asks.map((it) => it.first),
-    asks.map((_, index) => index === 0 || undefined),
+    asks.map((it) => it.sequence),
+    asks.map((_, index) => index + 1),
   );
   assert.deepEqual(await used(probe.weir, name), [1]);
+});
+
+test("a delayed request or cancel takes nothing back from a call that was sent", async (t) => {
+  const [probe, name] = [new Probe(t), await target([limit(100, "1h")])];
+  const call = { target: name, cost: ONE };
+  probe.cut();
+  const deferred = await probe.weir.tryAdmit(call);
+  assert.ok(!deferred.admitted);
+  const delayed = probe.bodies("admit").at(-1);
+  probe.fault = undefined;
+  await using grant = await probe.weir.admit(call, { ticket: deferred.ticket });
+  assert.deepEqual(
+    probe.bodies("admit").map((it) => [it.attempt, it.sequence]),
+    probe.bodies("admit").map((_, index) => [delayed?.attempt, index + 1]),
+  );
+  const url = `http://${process.env.WEIR_SERVER?.split(",")[0] ?? ""}/v1/admit`;
+  const init = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(delayed) };
+  let status = 0;
+  await until(async () => (status = (await fetch(url, init)).status) < 500, "a decision");
+  assert.deepEqual([status, await probe.weir.cancel(deferred.ticket)], [409, false]);
+  assert.equal((await grant.release()).status, "applied");
+  assert.deepEqual(await used(probe.weir, name), [1]);
+});
+
+test("a stale request is repeated once, since a proxy may have sent it twice", async (t) => {
+  const [probe, stale] = [new Probe(t), { status: 409, reason: "STALE" }];
+  probe.fault = () => Promise.resolve(Response.json(stale, stale));
+  await assert.rejects(probe.weir.admit({ target: "t", cost: ONE }), { reason: "stale" });
+  assert.deepEqual(
+    probe.bodies("admit").map((it) => it.sequence),
+    [1, 2],
+  );
+});
+
+test("a release during a renewal leaves no grant behind", async (t) => {
+  const [probe, name] = [new Probe(t), await target([SLOT.replace("10s", "5m")])];
+  const grant = await probe.weir.admit({ target: name, cost: ONE });
+  await sleep(Number(probe.bodies("admit").at(-1)?.send_within_ms) + 50);
+  probe.fault = async ({ path }, pass) => {
+    const response = await pass();
+    if (path === "/v1/admit" && response.ok) grant.notSent();
+    return response;
+  };
+  await assert.rejects(grant.renew(), { field: "grant" });
+  assert.deepEqual(await used(probe.weir, name), [0]);
 });
 
 test("a grant that has become too old is renewed without a second charge", async (t) => {

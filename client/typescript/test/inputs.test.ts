@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Weir } from "weir-client";
 import { readTicket, ticketText } from "../dist/call/ticket.js";
+import { Trail } from "../dist/call/trail.js";
 import { ONE, Probe } from "./support/index.ts";
 
 test("wrong options name their field and the remedy", () => {
@@ -17,6 +18,7 @@ test("wrong options name their field and the remedy", () => {
     [{ ungated_after: 3 }, "ungated_after", /did you mean ungatedAfterMs/],
     [{ ungatedAfterMs: "3s" }, "ungatedAfterMs", /number/],
     [{ tryTimeoutMs: NaN }, "tryTimeoutMs", /from 1 to 10000/],
+    [{ servers: ["127.0.0.1.test:7400"], token: "secret" }, "token", /in the clear/],
     [{ mode: "fail" }, "mode", /open, local, closed/],
     [{ mode: "local" }, "localShare", /needed/],
     [{ localShare: 0.5 }, "localShare", /mode/],
@@ -50,7 +52,7 @@ test("a wrong call never goes out, not even in an outage", async (t) => {
       field,
     });
   }
-  const other = ticketText({ target: "other", tenant: "default", id: "1", attempt: "1", heldUntil: 0 });
+  const other = ticketText({ target: "other", tenant: "default", id: "1", asked: [], heldUntil: 0 });
   for (const ticket of ["", "js1.!", "js1.e30", other]) {
     await assert.rejects(probe.weir.tryAdmit({ target: "t", cost: ONE }, { ticket }), { field: "ticket" });
   }
@@ -59,8 +61,28 @@ test("a wrong call never goes out, not even in an outage", async (t) => {
 
 test("a ticket holds the longest names", () => {
   for (const name of ['"'.repeat(128), "😀".repeat(32)]) {
-    const ticket = { target: name, tenant: name, id: name, attempt: crypto.randomUUID(), heldUntil: Date.now() };
+    const asked = [1, 2].map(() => ({ attempt: crypto.randomUUID(), sequence: 100_000 }));
+    const ticket = { target: name, tenant: name, id: name, asked, heldUntil: Date.now() };
     assert.match(ticketText(ticket), /^[\w.-]+$/);
     assert.deepEqual(readTicket("ticket", ticketText(ticket)), ticket);
+  }
+});
+
+test("a new attempt begins before the numbers run out, and early if that leaves no grant behind", () => {
+  for (const [isDeferred, highest] of [
+    [true, 50_000],
+    [false, 100_000],
+  ] as const) {
+    const trail = new Trail([], undefined, false);
+    let last = trail.next();
+    for (const { attempt } = last; last.attempt === attempt;) {
+      assert.ok(last.sequence <= highest);
+      if (isDeferred) trail.decided("declined");
+      last = trail.next();
+    }
+    assert.deepEqual(
+      trail.asked.map((it) => it.sequence),
+      [highest, 2],
+    );
   }
 });

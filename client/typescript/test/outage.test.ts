@@ -1,15 +1,17 @@
 /** Outages, made by cutting the client off from real nodes. */
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer, type AddressInfo } from "node:net";
 import { test, type TestContext } from "node:test";
 import type { Options } from "weir-client";
 import { checked } from "../dist/call/index.js";
 import { LocalShare } from "../dist/outage/local-share.js";
-import { limit, ONE, Probe, seeded, SLOT, target, until, used } from "./support/index.ts";
+import { limit, ONE, Probe, seeded, serve, SLOT, target, until, used } from "./support/index.ts";
 
 /** The first request that fails begins an outage. So that only a cut does, a node's own 503 is repeated. */
 function touchy(t: TestContext, options: Options = {}): Probe & { mend: () => void } {
-  const probe = new Probe(t, { ungatedAfterMs: 0, ...options });
+  const probe = new Probe(t, { servers: process.env.WEIR_SERVER?.split(",")[0], ungatedAfterMs: 0, ...options });
   const patient = async (_: unknown, pass: () => Promise<Response>): Promise<Response> => {
     const response = await pass();
     return response.status >= 500 ? patient(_, pass) : response;
@@ -63,6 +65,27 @@ test("refusals, overload and a lack of files let no call through", async (t) => 
   for (const { weir } of [answering({ status: 503, reason: "OVERLOADED" }), failing("EMFILE")]) {
     const answer = await weir.tryAdmit(call);
     assert.equal(answer.admitted || answer.cause, "overloaded");
+  }
+});
+
+test("one node that fails is no outage", async (t) => {
+  const [probe, name] = [touchy(t, { servers: process.env.WEIR_SERVER }), await target([limit(9, "1h")])];
+  probe.fault = () => {
+    probe.mend();
+    return Promise.reject(new Error("no answer"));
+  };
+  assert.equal(await probe.weir.run({ target: name, cost: ONE }, (grant) => grant.ungated), false);
+});
+
+test("TLS on only one side is no outage", async (t) => {
+  const alert = Uint8Array.of(0x15, 3, 3, 0, 2, 2, 50);
+  const secure = createServer((socket) => socket.once("data", () => socket.end(alert))).listen(0, "127.0.0.1");
+  await once(secure, "listening");
+  t.after(() => secure.close());
+  const plain = await serve(t, (_, response) => response.end());
+  for (const servers of [`127.0.0.1:${(secure.address() as AddressInfo).port}`, plain.replace("http", "https")]) {
+    const { weir } = touchy(t, { servers });
+    await assert.rejects(weir.admit({ target: "t", cost: ONE }), { name: "DeniedError", message: /TLS/ });
   }
 });
 

@@ -1,7 +1,7 @@
 /** One intention to send a call. However often it asks, and at whichever nodes, it is charged once. */
 
-import { invalid, RejectedError, type WeirError } from "../errors.js";
-import { DECISION_MS, LATE_IN_A_ROW_MAX, POLL_MS, STALE_MAX, WINDOW_MAX_MS } from "../limits.js";
+import { invalid, RejectedError, UnavailableError, type WeirError } from "../errors.js";
+import { DECISION_MS, LATE_IN_A_ROW_MAX, POLL_MS, WINDOW_MAX_MS } from "../limits.js";
 import type { Ungated } from "../outage/index.js";
 import { backoff } from "../transport/index.js";
 import { hasStatus } from "../transport/outbox.js";
@@ -11,6 +11,7 @@ import { abortable, jittered, now, sleep, stopwatch } from "../util/time.js";
 import type { Checked, Deferred, Named } from "./index.js";
 import type { Parts } from "./parts.js";
 import { ticketText, type Ticket } from "./ticket.js";
+import { Trail, type Asked } from "./trail.js";
 
 /** A grant of the cluster. */
 export interface Granted {
@@ -35,13 +36,8 @@ export class Attempt {
   readonly call: Named;
   readonly #parts: Parts;
   readonly #deadlineAt: number;
-  #name: string;
+  readonly #trail: Trail;
   #heldUntil: number;
-  #isFirst: boolean;
-  /** True if the cluster may have a place or a grant for the call. */
-  #isKnown: boolean;
-  #hasStraggler = false;
-  #inFlight: Promise<unknown> | undefined;
   #lateGrant: string | undefined;
   #windowMs = 0;
   /** Counts since the cluster last deferred the call. */
@@ -58,11 +54,10 @@ export class Attempt {
     this.#parts = parts;
     this.call = { ...call, id: call.id ?? ticket?.id ?? crypto.randomUUID() };
     this.#deadlineAt = now() + (call.deadlineMs ?? Infinity);
-    this.#name = ticket && parts.unanswered.delete(ticket.attempt) ? ticket.attempt : crypto.randomUUID();
-    this.#hasStraggler = this.#name === ticket?.attempt;
+    const latest = ticket?.asked.at(-1)?.attempt ?? "";
+    this.#trail = new Trail(ticket?.asked ?? [], parts.unanswered.get(latest), mayHavePlace || ticket !== undefined);
+    parts.unanswered.delete(latest);
     this.#heldUntil = ticket?.heldUntil ?? 0;
-    this.#isKnown = ticket !== undefined;
-    this.#isFirst = !ticket && !mayHavePlace;
   }
 
   /** Asks until the call may be sent, or is not expected to start within `waitMs`. */
@@ -93,39 +88,40 @@ export class Attempt {
       }
     } catch (error) {
       if (signal.aborted) this.giveUp();
+      // A caller that can be deferred may return after the outage, so its place stays.
+      else if (error instanceof UnavailableError && waitMs === Infinity) this.#cancel(this.#trail.own);
       throw error;
     }
   }
 
   /** Frees the call's place, and refunds a grant that it was not told of. */
   giveUp(): void {
-    const { outbox } = this.#parts;
-    if (!this.#isKnown || outbox.isFull()) return;
-    const { target, tenant, id } = this.call;
-    const request = { path: "/v1/cancel", body: { target, tenant, id, attempt: this.#name }, isAnswer: hasStatus };
-    const cancel = async (): Promise<void> => {
-      // It must not overtake the ask that it undoes.
-      await this.#inFlight?.catch(() => undefined);
-      await outbox.deliver(request, { isBackground: true });
-    };
-    void outbox.track(cancel());
+    this.#cancel(this.#trail.asked);
+  }
+
+  #cancel(attempts: readonly Asked[]): void {
+    const [{ outbox }, { target, tenant, id }] = [this.#parts, this.call];
+    if (outbox.isFull()) return;
+    for (const asked of attempts) {
+      const request = { path: "/v1/cancel", body: { target, tenant, id, ...asked }, isAnswer: hasStatus };
+      void outbox.track(outbox.deliver(request, { isBackground: true }));
+    }
   }
 
   async #step(pollMs: number, signal: AbortSignal): Promise<Terms | Wait> {
     const { outages, context } = this.#parts;
-    if (outages.isOut(this.call)) return outages.decide(this.call, this.#name, this.#heldUntil, this.#deadlineAt);
+    const byMode = (): Ungated | Wait =>
+      outages.decide(this.call, this.#trail.attempt, this.#heldUntil, this.#deadlineAt);
+    if (outages.isOut(this.call)) return byMode();
     const [askedAt, elapsed] = [now(), stopwatch()];
     const askedMs = Math.min(Math.max(this.#windowMs, this.#parts.window.ms), WINDOW_MAX_MS);
     const reply = await this.#ask(pollMs, askedMs, signal);
     if (reply.kind === "silence" || reply.kind === "refusal") {
-      this.#hasStraggler = true;
       const isUntrusted = reply.kind === "refusal" && reply.error.reason === "untrusted";
       if (isUntrusted && ++this.#inARow.untrusted >= this.#parts.nodes.count) throw reply.error;
       // Nothing was wrong while a long poll lasted, nor does a stall of this process count.
       const silentMs = pollMs > 0 ? 0 : Math.min(now() - askedAt, context.settings.tryTimeoutMs);
-      if (outages.missed(this.call, now() - silentMs, reply.error)) {
-        return outages.decide(this.call, this.#name, this.#heldUntil, this.#deadlineAt);
-      }
+      if (outages.missed(this.call, now() - silentMs, reply.error)) return byMode();
       return { cause: "unanswered", retryInMs: backoff(++this.#inARow.failures) };
     }
     outages.answered(this.call.target);
@@ -144,29 +140,21 @@ export class Attempt {
     const waitMs = Math.max(Math.ceil(pollMs), 0);
     const body = {
       ...{ target, tenant, priority, cost, cost_max: costMax, labels, id },
-      attempt: this.#name,
+      ...this.#trail.next(),
       failover: true,
-      first: this.#isFirst || undefined,
       wait_ms: waitMs || undefined,
       deadline_ms: deadlineMs === undefined ? undefined : Math.max(Math.floor(this.#deadlineAt - now()), 1),
       send_within_ms: Math.ceil(windowMs),
     };
-    [this.#isFirst, this.#isKnown] = [false, true];
-    // A short request is left to finish after an abort, so that the cancel comes after it.
-    const request = { path: "/v1/admit", body, isAnswer: isGrant, waitMs, signal: waitMs > 0 ? signal : undefined };
-    const reply = this.#parts.nodes.send(request);
-    this.#inFlight = reply;
-    return abortable(reply, signal);
+    return abortable(this.#parts.nodes.send({ path: "/v1/admit", body, isAnswer: isGrant, waitMs, signal }), signal);
   }
 
   #problem(body: Json, error: WeirError): Wait {
     const { outages, context } = this.#parts;
-    if (error.reason === "stale" && this.#hasStraggler && ++this.#inARow.stales <= STALE_MAX) {
-      // A request that we gave up on has overtaken this one, or has ended the attempt. Nothing was sent under it.
-      if (this.#inARow.stales === STALE_MAX) this.#name = crypto.randomUUID();
-      return { cause: "unanswered", retryInMs: backoff(1) };
-    }
+    // A proxy that repeats a request makes it stale. If the next number is stale too, the attempt has ended.
+    if (error.reason === "stale" && this.#inARow.stales++ === 0) return { cause: "unanswered", retryInMs: 0 };
     if (error instanceof RejectedError) {
+      this.#trail.decided("declined");
       const heldMs = outages.spent.learn(this.call, body, error);
       this.#heldUntil = heldMs > 0 ? Date.now() + heldMs : 0;
       outages.decided(this.call.target);
@@ -193,6 +181,7 @@ export class Attempt {
       wouldHold: textOf(body.would_hold),
       lateMs: () => Math.max(elapsed() - waitedMs, 0),
     };
+    this.#trail.decided("granted");
     outages.spent.admitted(this.call, askedAt + waitedMs, granted.charged);
     outages.decided(this.call.target);
     const lateMs = granted.lateMs();
@@ -210,15 +199,18 @@ export class Attempt {
   }
 
   #deferred(wait: Wait): Deferred {
-    const { outbox, unanswered } = this.#parts;
+    const { outbox } = this.#parts;
+    const unanswered = this.#trail.last === "unanswered" ? this.#trail.own : [];
     if (this.#lateGrant !== undefined) {
       const body = { grant: this.#lateGrant, outcome: "not_sent" };
       void outbox.track(outbox.deliver({ path: "/v1/release", body, isAnswer: hasStatus }));
-    } else if (wait.cause !== "limit" && this.#hasStraggler) {
-      unanswered.set(this.#name, true);
+      // That may end the attempt, so it cannot go on to take back a later grant.
+      this.#cancel(unanswered);
+    } else {
+      for (const asked of unanswered) this.#parts.unanswered.set(asked.attempt, asked);
     }
     const { cause, retryInMs, earliestInMs, place, limit } = wait;
-    const ticket = ticketText({ ...this.call, attempt: this.#name, heldUntil: this.#heldUntil });
+    const ticket = ticketText({ ...this.call, asked: this.#trail.asked, heldUntil: this.#heldUntil });
     return { admitted: false, ticket, retryInMs, earliestInMs, place, limit, cause };
   }
 

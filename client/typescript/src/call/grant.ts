@@ -18,6 +18,7 @@ export class Grant implements AsyncDisposable {
   readonly admitted = true;
   readonly #running: Running;
   readonly #askAgain: (signal: AbortSignal | undefined) => Promise<Terms>;
+  #isRenewing = false;
 
   /** @internal */
   constructor(running: Running, askAgain: (signal: AbortSignal | undefined) => Promise<Terms>) {
@@ -53,13 +54,18 @@ export class Grant implements AsyncDisposable {
     const signal = check.optional("signal", check.fields("the options", options, ["signal"]).signal, check.signal);
     const running = this.#running;
     if (running.released) throw invalid("grant", "is released; ask for a new one");
+    if (this.#isRenewing) throw invalid("grant", "is being renewed already; wait for that");
     if (running.isCurrent()) return;
     running.stopTimers();
+    this.#isRenewing = true;
     try {
-      running.begin(await this.#askAgain(signal));
+      if (running.begin(await this.#askAgain(signal))) return;
+      throw invalid("grant", "was released while it was being renewed; ask for a new one");
     } catch (error) {
       void this.end({ outcome: "not_sent" });
       throw error;
+    } finally {
+      this.#isRenewing = false;
     }
   }
 

@@ -1,6 +1,6 @@
 /**
  * One call. It is checked here, and an `attempt` asks for it until it has the terms of a `grant` or gives the caller a
- * `ticket`. `release` says how it ended, and `window` learns how long answers take.
+ * `ticket`. `trail` numbers its requests, `release` says how it ended, and `window` learns how long answers take.
  */
 
 import { invalid } from "../errors.js";

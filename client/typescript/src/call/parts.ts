@@ -7,6 +7,7 @@ import { Outages } from "../outage/index.js";
 import { Nodes } from "../transport/index.js";
 import { Outbox } from "../transport/outbox.js";
 import { Recent } from "../util/index.js";
+import type { Asked } from "./trail.js";
 import { ReplyWindow } from "./window.js";
 
 export class Parts {
@@ -16,7 +17,7 @@ export class Parts {
   readonly outages: Outages;
   readonly window = new ReplyWindow();
   /** Attempts that were deferred without an answer, and so may have a grant. Each may be continued once. */
-  readonly unanswered = new Recent<true>(SPENT_MAX);
+  readonly unanswered = new Recent<Asked>(SPENT_MAX);
 
   constructor(settings: Settings) {
     this.context = new Context(settings);

@@ -26,9 +26,15 @@ export class Running {
     this.begin(terms);
   }
 
-  begin(terms: Terms): void {
+  /** False if the call was released meanwhile. The terms are then given back. */
+  begin(terms: Terms): boolean {
+    if (this.released) {
+      if (!("grant" in terms)) terms.end(undefined);
+      this.attempt.giveUp();
+      return false;
+    }
     this.terms = terms;
-    if (!("grant" in terms)) return;
+    if (!("grant" in terms)) return true;
     this.isCurrent();
     this.#beat(terms);
     if (terms.confirmAfterMs !== undefined) {
@@ -36,6 +42,7 @@ export class Running {
       const dueMs = Math.max(terms.confirmAfterMs, terms.sendWithinMs + 2);
       this.#stopConfirmation = after(dueMs, () => void this.#extend(terms, this.#lateMs), true);
     }
+    return true;
   }
 
   isCurrent(): boolean {

@@ -3,34 +3,43 @@
 import { invalid } from "../errors.js";
 import { shown } from "../util/check.js";
 import { listOf, numberOf, parsed, utf8 } from "../util/index.js";
+import type { Asked } from "./trail.js";
 
 export interface Ticket {
   readonly target: string;
   readonly tenant: string;
   readonly id: string;
-  /** The attempt that has the place, which a cancel must name. */
-  readonly attempt: string;
+  /** The attempts that may have the place, which a cancel must name. There are at most two. */
+  readonly asked: readonly Asked[];
   /** Until when a limit of our own holds the call, in milliseconds since 1970; or 0. */
   readonly heldUntil: number;
 }
 
 const PREFIX = "js1.";
 /** Three names of 128 bytes in which every byte is escaped, and the rest, in base64. */
-const CHARS_MAX = 1280;
+const CHARS_MAX = 1400;
 
-export function ticketText({ target, tenant, id, attempt, heldUntil }: Ticket): string {
-  const bytes = utf8(JSON.stringify([target, tenant, id, attempt, Math.ceil(heldUntil)]));
+export function ticketText({ target, tenant, id, asked, heldUntil }: Ticket): string {
+  const pairs = asked.map((it) => [it.attempt, it.sequence]);
+  const bytes = utf8(JSON.stringify([target, tenant, id, pairs, Math.ceil(heldUntil)]));
   const base64 = btoa(String.fromCharCode(...bytes));
   return PREFIX + base64.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
 export function readTicket(field: string, text: unknown): Ticket {
-  const [target, tenant, id, attempt, heldUntil] = partsOf(text);
-  const isName = (it: unknown): it is string => typeof it === "string" && it !== "";
-  if (isName(target) && isName(tenant) && isName(id) && isName(attempt)) {
-    return { target, tenant, id, attempt, heldUntil: numberOf(heldUntil) ?? 0 };
+  const [target, tenant, id, pairs, heldUntil] = partsOf(text);
+  const asked = listOf(pairs).map(askedOf);
+  if (isName(target) && isName(tenant) && isName(id) && asked.length <= 2 && asked.every((it) => it !== undefined)) {
+    return { target, tenant, id, asked, heldUntil: numberOf(heldUntil) ?? 0 };
   }
   throw invalid(field, `must be the ticket of a deferral by this package, not ${shown(text)}`);
+}
+
+const isName = (it: unknown): it is string => typeof it === "string" && it !== "";
+
+function askedOf(pair: unknown): Asked | undefined {
+  const [attempt, sequence] = listOf(pair);
+  return isName(attempt) && typeof sequence === "number" ? { attempt, sequence } : undefined;
 }
 
 function partsOf(text: unknown): unknown[] {

@@ -60,7 +60,7 @@ export class Outages {
     const breaker = known && !known.isForgotten(now()) ? known : new Breaker(since, settings);
     this.#breakers.set(call.target, breaker);
     const [wasOut, hadBegun] = [breaker.isOut(now()), breaker.hasBegun];
-    breaker.missed(now(), error);
+    breaker.missed(now(), error, this.#nodes.failing);
     if (!breaker.isOut(now())) return false;
     if (!hadBegun && !breaker.refusal(now())) {
       stats.outages++;
@@ -137,7 +137,7 @@ export class Outages {
       const body = { target, tenant, id: crypto.randomUUID(), attempt: "probe" };
       const reply = await this.#nodes.send({ path: "/v1/cancel", body, isAnswer: hasStatus });
       const isMissed = reply.kind === "silence" || reply.kind === "refusal";
-      if (isMissed) breaker.missed(now(), reply.error);
+      if (isMissed) breaker.missed(now(), reply.error, this.#nodes.failing);
       answers = isMissed ? 0 : answers + 1;
     }
     if (isWanted()) this.answered(target);

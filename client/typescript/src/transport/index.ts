@@ -56,6 +56,11 @@ export class Nodes {
     return this.#nodes.length;
   }
 
+  /** Those that have lately failed, and not answered since. */
+  get failing(): string[] {
+    return this.#nodes.filter((it) => now() - it.failedAt <= SUSPECT_MS).map((it) => it.url);
+  }
+
   /** Sends a request once. Throws only the reason of its signal. */
   async send(request: NodeRequest): Promise<Reply> {
     const node = this.#choose();

@@ -13,7 +13,8 @@ export interface Persistence {
   readonly isBackground?: boolean;
 }
 
-export const hasStatus = (body: Json): boolean => typeof body.status === "string";
+/** A later release may know more statuses, but `ok` is what health checks and catch-all handlers say. */
+export const hasStatus = (body: Json): boolean => typeof body.status === "string" && body.status !== "ok";
 
 export class Outbox {
   readonly #nodes: Nodes;

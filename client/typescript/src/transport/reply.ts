@@ -59,7 +59,18 @@ const UNTRUSTED =
   /^(\w*CERT_\w+|\w*SELF_SIGNED\w*|UNABLE_TO_(GET|VERIFY)\w+|ERR_SSL_\w*ALERT\w*|INVALID_(CA|PURPOSE))$/;
 const SHORTAGE = /^(EMFILE|ENFILE|ENOBUFS|ENOMEM)$/;
 
+/** Says so if the failure shows that only one side uses TLS. */
+function tlsMismatchOf(error: unknown): string | undefined {
+  const { code, data } = objectOf(objectOf(error).cause);
+  // The parser of HTTP has met a TLS alert.
+  if (textOf(data)?.startsWith("\x15\x03")) return "the node uses TLS, so write its address with https://";
+  const isPlain = code === "ERR_SSL_WRONG_VERSION_NUMBER" || code === "ERR_SSL_PACKET_LENGTH_TOO_LONG";
+  return isPlain ? "the node does not use TLS, so write its address without https://" : undefined;
+}
+
 export function failureOf(url: string, cause: unknown): Reply {
+  const mismatch = tlsMismatchOf(cause);
+  if (mismatch) return { kind: "refusal", error: new DeniedError("untrusted", `${url}: ${mismatch}`, { cause }) };
   const causes = causesOf(cause);
   const message = `${url}: ${causes.at(-1) ?? "the request failed"}`;
   if (causes.some((it) => UNTRUSTED.test(it) || it.includes("peer certificate"))) {
