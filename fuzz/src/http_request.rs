@@ -5,7 +5,7 @@
 //! input. A body that is accepted is JSON. An operator's message that was read is written so that it reads the same again.
 
 use crate::memory::{BASE, Memory};
-use prost::Message;
+use prost_reflect::prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::sync::LazyLock;

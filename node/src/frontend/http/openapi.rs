@@ -79,7 +79,12 @@ fn for_workers() -> Value {
         "/v1/cancel": post::<requests::Cancel, answers::Cancelled>("cancel", "Gives up a place in the queue."),
         "/v1/report": post::<requests::Report, answers::Reported>("report", "Charges calls that were sent while no node answered."),
     });
-    paths["/v1/admit"]["post"]["responses"]["429"] = response_named("Limited");
+    let admitted = &mut paths["/v1/admit"]["post"]["responses"];
+    admitted["429"] = response_named("Limited");
+    for next in ["release", "extend"] {
+        let grant = json!({"grant": "$response.body#/grant"});
+        admitted["200"]["links"][next] = json!({"operationId": next, "requestBody": grant});
+    }
     paths
 }
 

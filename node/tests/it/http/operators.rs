@@ -164,9 +164,8 @@ async fn calls_outlast_a_leader_and_say_what_is_missing() {
         .problem(503, "NO_QUORUM");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_leader_judges_and_records_the_caller_of_a_follower() {
-    let (_cluster, _, anyone) = at_follower().await;
+/// Turns access control on, with a cluster admin, a policy admin of some targets, and a worker of one tenant.
+async fn principals(anyone: &Caller) -> [Caller; 3] {
     let with_token = |token| Caller {
         token: Some(token),
         ..anyone.clone()
@@ -189,6 +188,13 @@ async fn the_leader_judges_and_records_the_caller_of_a_follower() {
     ops.operate("POST access", json!({"enabled": true}))
         .await
         .ok();
+    [ops, team, app]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_judges_and_records_the_caller_of_a_follower() {
+    let (_cluster, _, anyone) = at_follower().await;
+    let [ops, team, app] = principals(&anyone).await;
 
     // The manual's table, tried with a worker's token and with none.
     let rows = Vec::from_iter(
@@ -232,8 +238,9 @@ async fn the_leader_judges_and_records_the_caller_of_a_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_file_is_checked_compared_applied_and_exported() {
-    let (_cluster, _, caller) = at_follower().await;
+async fn a_mistake_in_a_policy_file_is_named_with_its_place() {
+    let cluster = start(1).await;
+    let caller = Caller::of(&cluster, NodeId(1));
     let good = file("new", 5);
     for (body, expected) in [
         (
@@ -258,6 +265,13 @@ async fn a_policy_file_is_checked_compared_applied_and_exported() {
             "{problem}"
         );
     }
+    assert_eq!(caller.read("targets").await["targets"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_policy_file_is_compared_applied_and_exported() {
+    let (_cluster, _, caller) = at_follower().await;
+    let good = file("new", 5);
     let planned = caller
         .operate("POST policy?dry_run=true", file(TARGET, 5) + &good)
         .await

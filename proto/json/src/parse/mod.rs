@@ -114,6 +114,9 @@ pub(crate) fn explain(error: &serde_json::Error, path: Option<&str>) -> Unreadab
         )
     } else if let Some(rest) = message.strip_prefix("unknown variant `") {
         unreadable(field, format!("has an unknown value; {}", remedy(rest)))
+    } else if message.starts_with("has ") {
+        // It quotes a key, which may look like any other message.
+        unreadable(field, cut(message))
     } else if let Some((found, expected)) = message.rsplit_once(", expected ") {
         let found = cut(found.split_once(": ").map_or(found, |it| it.1));
         unreadable(field, format!("must be {expected}, not {found}"))

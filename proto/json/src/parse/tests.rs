@@ -18,6 +18,13 @@ fn a_request_may_be_written_in_many_ways() {
 }
 
 #[test]
+fn a_key_is_not_taken_for_a_part_of_the_error() {
+    let error = parse::<Admit>(br#"{"cost":{", expected x":null,", expected x":2}}"#);
+    let expected = r#"cost has ", expected x" twice"#;
+    assert_eq!(error.unwrap_err().to_string(), expected);
+}
+
+#[test]
 fn an_error_names_the_field_and_the_remedy() {
     let deep = format!(r#"{{"labels":{}"#, "[".repeat(NESTING_MAX));
     let cases: &[(&[u8], &str)] = &[
