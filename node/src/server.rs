@@ -14,11 +14,10 @@ use crate::frontend::session::Sessions;
 use crate::frontend::unary::Unary;
 use crate::history::History;
 use crate::limits::{
-    BROKEN_CALLS_MAX, CALL_DURATION_MAX, CLIENT_MESSAGE_BYTES_MAX, CLOSE_WITHIN, DRAIN_WITHIN,
-    FORWARD_MESSAGE_BYTES_MAX, HAND_OVER_WITHIN, HEADER_BYTES_MAX, HTTP2_WINDOW_BYTES,
-    KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, OTLP_CLOSE_WITHIN, PENDING_RESETS_MAX, STOP_WITHIN,
-    STREAMS_PER_CONNECTION_MAX,
+    CLIENT_MESSAGE_BYTES_MAX, CLOSE_WITHIN, DRAIN_WITHIN, FORWARD_MESSAGE_BYTES_MAX,
+    HAND_OVER_WITHIN, OTLP_CLOSE_WITHIN, STOP_WITHIN,
 };
+use crate::net::client_port::{ClientPort, Grpc};
 use crate::net::descriptors::peer_connections_max;
 use crate::net::listen::{Incoming, TrackCallsLayer};
 use crate::net::tls::{Port, PresentLayer, Transport};
@@ -142,12 +141,8 @@ impl Server {
         let groups = Groups::start(replication, parts.host.clone()).await?;
         let metrics = Metrics::new(parts.spans);
         transport.register(&metrics);
-        let history = History::start(
-            parts.config.data_dir.join(HISTORY_DIR),
-            parts.config.history,
-            &parts.host,
-            metrics.history(),
-        );
+        let dir = parts.config.data_dir.join(HISTORY_DIR);
+        let history = History::start(dir, parts.config.history, &parts.host, metrics.history());
         let shards = Shards::start(groups.clone(), &metrics, &history.recorder(), profiles);
         metrics.collect(Box::new(ShardCollector(shards.clone())));
         metrics.collect(Box::new(SpaceCollector(groups.space().clone())));
@@ -177,28 +172,16 @@ impl Server {
         let counters = metrics.port_metrics("client");
         let client = transport.secure(Port::Client, parts.client);
         let client = Incoming::new(client, parts.connections_max, counters, cut.clone());
-        let client = spawn(serve(
-            client_server(),
-            routes,
-            (
-                CLIENT_SERVICES,
-                Some(AccessLayer::new(&shards, &metrics)),
-                Some(api),
-            ),
-            client.for_clients(),
-            closing.clone(),
-        ));
+        let access = AccessLayer::new(&shards, &metrics);
+        let grpc = Grpc::new(routes, CLIENT_SERVICES, &access);
+        let port = ClientPort::new(grpc, api, &closing);
+        let client = spawn(port.serve(client.for_clients()));
         let counters = metrics.port_metrics("peer");
         let peer = transport.secure(Port::Peer, parts.peer);
         let peers_max = peer_connections_max(parts.connections_max);
         let peer = Incoming::new(peer, peers_max, counters, cut.clone());
-        let peer = spawn(serve(
-            peer_server(),
-            peer_routes(&shards, handler.clone(), &history, &operators),
-            (PEER_SERVICES, None, None),
-            peer,
-            closing_peer.clone(),
-        ));
+        let routes = peer_routes(&shards, handler.clone(), &history, &operators);
+        let peer = spawn(serve_peers(routes, peer, closing_peer.clone()));
         let counters = metrics.port_metrics("admin");
         let router = admin_port::router(metrics, health.readiness(), shards.identity().shards);
         let admin = spawn(serve_admin(parts.admin, router, counters, cut.clone()));
@@ -330,38 +313,14 @@ const CLIENT_SERVICES: &[&str] = &["/weir.v1.", "/grpc."];
 /// Path prefixes of the services on the peer port.
 const PEER_SERVICES: &[&str] = &["/weir.peer."];
 
-/// HTTP/2 limits for clients.
-fn client_server() -> tonic::transport::Server {
-    tonic::transport::Server::builder()
-        .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
-        .initial_stream_window_size(HTTP2_WINDOW_BYTES)
-        .initial_connection_window_size(HTTP2_WINDOW_BYTES)
-        .http2_max_header_list_size(HEADER_BYTES_MAX)
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
-        .http2_max_local_error_reset_streams(Some(BROKEN_CALLS_MAX))
-        .timeout(CALL_DURATION_MAX)
-}
-
-async fn serve<C: Connections>(
-    server: tonic::transport::Server,
+async fn serve_peers<C: Connections>(
     routes: Routes,
-    (own, access, api): (
-        &'static [&'static str],
-        Option<AccessLayer>,
-        Option<Arc<Api>>,
-    ),
     connections: Incoming<C, C::Io>,
     closing: CancellationToken,
 ) {
-    let served = server
-        .accept_http1(api.is_some())
+    let served = peer_server()
         .layer(PresentLayer)
-        .layer(axum_split(api))
-        // Before calls are tracked, so that the connections of strangers are evicted first.
-        .layer(tower::util::option_layer(access))
-        .layer(TrackCallsLayer { own })
+        .layer(TrackCallsLayer { own: PEER_SERVICES })
         .add_routes(routes)
         .serve_with_incoming_shutdown(connections, closing.cancelled_owned())
         .await;
@@ -432,54 +391,4 @@ fn client_routes(
         .add_service(admission)
         .add_service(sessions);
     crate::frontend::admin::add_to(routes, admin)
-}
-
-/// Sends what is not gRPC to the HTTP API.
-fn axum_split(api: Option<Arc<Api>>) -> SplitLayer {
-    SplitLayer(api)
-}
-
-#[derive(Clone)]
-struct SplitLayer(Option<Arc<Api>>);
-
-#[derive(Clone)]
-struct Split<S>(S, Option<Arc<Api>>);
-
-impl<S> tower::Layer<S> for SplitLayer {
-    type Service = Split<S>;
-
-    fn layer(&self, inner: S) -> Split<S> {
-        Split(inner, self.0.clone())
-    }
-}
-
-type Body = tonic::body::Body;
-
-impl<S: tower::Service<http::Request<Body>, Response = http::Response<Body>>>
-    tower::Service<http::Request<Body>> for Split<S>
-{
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = futures::future::Either<
-        S::Future,
-        futures::future::BoxFuture<'static, Result<S::Response, S::Error>>,
-    >;
-
-    fn poll_ready(
-        &mut self,
-        context: &mut std::task::Context<'_>,
-    ) -> std::task::Poll<Result<(), S::Error>> {
-        self.0.poll_ready(context)
-    }
-
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let kind = request.headers().get(http::header::CONTENT_TYPE);
-        let is_grpc = kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
-        match self.1.clone().filter(|_| !is_grpc) {
-            Some(api) => futures::future::Either::Right(Box::pin(async move {
-                Ok(api.serve(Box::new(request)).await)
-            })),
-            None => futures::future::Either::Left(self.0.call(request)),
-        }
-    }
 }

@@ -268,7 +268,8 @@ impl<'a> Admitting<'a> {
             .delegate
             .context(self.caller, self.watch.patience(self.fails_over));
         self.asked_at = Some(now);
-        let decided = self.delegate.handler.admit_here(&context, ask.into()).await;
+        // Boxed, so that a long poll does not carry it while it sleeps.
+        let decided = Box::pin(self.delegate.handler.admit_here(&context, ask.into())).await;
         self.asked_at = None;
         let response = admit::write(decided?);
         self.watch.answered(

@@ -29,10 +29,11 @@ const HEADER: &str = "grpc-timeout";
 /// When the caller stops waiting. `None` if the header is missing or malformed.
 pub(crate) fn deadline_of(metadata: &MetadataMap) -> Option<Instant> {
     let text = metadata.get(HEADER)?.to_str().ok()?;
-    Instant::now().checked_add(parse(text)?)
+    Instant::now().checked_add(timeout_in(text)?)
 }
 
-fn parse(text: &str) -> Option<Duration> {
+/// The time in the value of that header.
+pub(crate) fn timeout_in(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     if digits.is_empty() || digits.len() > 8 || !digits.bytes().all(|b| b.is_ascii_digit()) {
         return None;
@@ -55,10 +56,10 @@ mod tests {
 
     #[test]
     fn timeouts_are_parsed_as_grpc_specifies() {
-        assert_eq!(parse("0n"), Some(Duration::ZERO));
-        assert_eq!(parse("250m"), Some(Duration::from_millis(250)));
+        assert_eq!(timeout_in("0n"), Some(Duration::ZERO));
+        assert_eq!(timeout_in("250m"), Some(Duration::from_millis(250)));
         assert_eq!(
-            parse("99999999H"),
+            timeout_in("99999999H"),
             Some(Duration::from_secs(99_999_999 * 3600))
         );
         for wrong in [
@@ -72,7 +73,7 @@ mod tests {
             "123456789m",
             "1é",
         ] {
-            assert_eq!(parse(wrong), None, "{wrong:?}");
+            assert_eq!(timeout_in(wrong), None, "{wrong:?}");
         }
     }
 }

@@ -8,11 +8,13 @@
 mod branch;
 mod delegate;
 mod forward;
+mod http;
 mod operators;
 
 pub use self::branch::*;
 pub use self::delegate::*;
 pub use self::forward::*;
+pub use self::http::*;
 pub use self::operators::*;
 
 use std::time::Duration;
@@ -77,7 +79,7 @@ pub const CLIENT_MESSAGE_BYTES_MAX: usize = weir_proto::limits::MESSAGE_BYTES_MA
 /// Bytes of one message with a policy: 10 000 tenant weights with names of 128 bytes.
 pub const POLICY_MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Open sessions. A client has one per node. Further ones are refused.
-pub const SESSIONS_MAX: usize = CONNECTIONS_MAX;
+pub const SESSIONS_MAX: usize = HTTP2_CONNECTIONS_MAX;
 /// Open sessions of one connection: one, and a few that are ending. With more, a client that never closes its sessions
 /// would soon leave none for others.
 pub const SESSIONS_PER_CONNECTION_MAX: usize = 8;
@@ -150,12 +152,15 @@ pub const STREAMS_PER_CONNECTION_MAX: u32 = 1024;
 /// Bytes that a client may send on one connection before the node has processed them: the largest frame of a session,
 /// or 16 000 small asks per second at 200 ms distance. One gibibyte if all connections use it.
 pub const HTTP2_WINDOW_BYTES: u32 = 256 * 1024;
-/// Bytes of one call's headers.
+/// Bytes of one gRPC call's headers.
 pub const HEADER_BYTES_MAX: u32 = 8 * 1024;
 /// Client connections, if there are enough file descriptors. At the limit, the oldest connection that never made a call
 /// is evicted, then the one idle for longest; if all are busy or new, the new one is closed. If idle ones stayed, the
 /// first clients could lock out the rest for ever.
-pub const CONNECTIONS_MAX: usize = 4096;
+/// Over HTTP/1.1, each long poll needs one of its own.
+pub const CONNECTIONS_MAX: usize = 32 * 1024;
+/// Those of them that speak HTTP/2, with the same evictions among themselves. Each can hold a thousand calls and their buffers.
+pub const HTTP2_CONNECTIONS_MAX: usize = 4096;
 /// Connections from other nodes, with the fewest file descriptors: two from each of a dozen, for replication and for its
 /// branch, and some that are broken but not detected yet ...
 pub const PEER_CONNECTIONS_MIN: usize = 32;
@@ -184,8 +189,8 @@ pub const CLIENT_FIRST_CALL_GRACE: Duration = Duration::from_secs(1);
 /// Connections that are being refused with a GOAWAY at the same time. Each takes one of [`FILES_OWN`]; further ones are
 /// closed without it.
 pub const GOAWAYS_MAX: usize = 32;
-/// Bytes read from such a client: the HTTP/2 preface and the headers of a call.
-pub const GOAWAY_READ_BYTES_MAX: u64 = 1024;
+/// Bytes read from such a client: the headers of a request, or a body.
+pub const GOAWAY_READ_BYTES_MAX: u64 = 64 * 1024;
 /// Timeout for reading them, and for the client to close after the GOAWAY. As long as an accepted client has for its
 /// first call: one that waits for CPU sends its call late, and if the connection closes before, it takes the node for
 /// dead and connects again at once.
@@ -193,7 +198,7 @@ pub const GOAWAY_WITHIN: Duration = CLIENT_FIRST_CALL_GRACE;
 /// A client connection can be evicted once it has been idle for this long: short, because new connections wait for
 /// it, and longer than the gaps between the calls of a busy client.
 pub const EVICT_IDLE_AFTER: Duration = Duration::from_millis(250);
-/// How often connections are scanned for idle ones while new ones are refused.
+/// How often connections are scanned for idle ones while new ones are refused, for each [`HTTP2_CONNECTIONS_MAX`] of them.
 pub const IDLE_SCAN_EVERY: Duration = Duration::from_millis(10);
 /// Length of the kernel's accept queue, if `net.core.somaxconn` allows it. Clients that do not fit retry after a
 /// second.

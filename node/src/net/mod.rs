@@ -8,7 +8,7 @@
 //! 2. On the client and peer ports, [`tls`] does the handshake and judges the caller's certificate once for the whole
 //!    connection. A caller that is refused still gets an answer to each request, which says why.
 //! 3. [`listen`] counts the connection against its port's limit. At the limit it evicts one that is not in use, or refuses
-//!    the new one.
+//!    the new one. The [`client_port`] then finds out whether it speaks HTTP/1 or HTTP/2, each of which has a limit of its own.
 //! 4. Each request gets the connection's verdict as an extension. Access control decides by that and by the token, and only a
 //!    request that it lets in marks the connection as used.
 //!
@@ -19,6 +19,7 @@
 //! The connections that a node opens to its peers are in `weir_raft`. They use the same certificates, through the connector
 //! that [`tls`] puts into the node's `Host`.
 
+pub(crate) mod client_port;
 pub mod descriptors;
 pub mod listen;
 pub mod tls;

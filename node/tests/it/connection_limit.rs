@@ -1,5 +1,6 @@
 //! The error that clients get when a port is at its connection limit.
 
+use crate::port::{Http2, post_once};
 use crate::support::*;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
@@ -70,4 +71,32 @@ async fn other_ports_refuse_without_a_reason() {
     let _taken = TcpStream::connect(&address).await.unwrap();
     let status = ask(&address).await.unwrap_err();
     assert_ne!(status.code(), Code::ResourceExhausted, "{status:?}");
+}
+
+#[tokio::test]
+async fn a_refused_caller_of_the_http_api_gets_a_problem() {
+    let full = async || {
+        let address = single_connection_server(true).await;
+        let taken = TcpStream::connect(&address).await.unwrap();
+        (taken, TcpStream::connect(&address).await.unwrap())
+    };
+    let overloaded = r#""reason":"OVERLOADED""#;
+    let (_taken, refused) = full().await;
+    let answer = post_once(refused, "/v1/admit", &" ".repeat(30_000)).await;
+    for part in [
+        "HTTP/1.1 503 ",
+        "retry-after: 1\r\n",
+        "application/problem+json",
+        overloaded,
+    ] {
+        assert!(answer.contains(part), "{answer}");
+    }
+    let (_taken, refused) = full().await;
+    let answer = Http2::over(refused)
+        .await
+        .post("/v1/admit", &[], "{}")
+        .await;
+    assert_eq!(answer.status(), 503);
+    assert_eq!(answer.headers()["retry-after"], "1");
+    assert!(answer.body().contains(overloaded), "{answer:?}");
 }

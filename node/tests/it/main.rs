@@ -29,6 +29,7 @@ mod observe;
 mod otlp;
 mod overload;
 mod policies;
+mod port;
 mod process;
 mod reference;
 mod regions;

@@ -6,6 +6,7 @@ mod commands;
 mod empty_node;
 mod files;
 mod handshake;
+mod http;
 mod issuing;
 mod join;
 mod mistakes;

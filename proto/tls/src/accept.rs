@@ -33,6 +33,25 @@ pub enum Caller {
     Refused(CertificateError),
 }
 
+/// What a port offers in a handshake, by ALPN.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Protocols {
+    /// Only HTTP/2.
+    Http2,
+    /// HTTP/2 if the caller has it, and otherwise HTTP/1.1 or 1.0.
+    AnyHttp,
+}
+
+impl Protocols {
+    fn names(self) -> Vec<Vec<u8>> {
+        match self {
+            Protocols::Http2 => vec![H2.to_vec()],
+            Protocols::AnyHttp => [H2, b"http/1.1", b"http/1.0"].map(Vec::from).into(),
+        }
+    }
+}
+
 impl Tls {
     /// Shakes hands within [`HANDSHAKE_WITHIN`], unless the caller begins in plain text.
     ///
@@ -42,6 +61,15 @@ impl Tls {
         &self,
         io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     ) -> io::Result<(Established, Caller)> {
+        self.accept_for(Protocols::Http2, io).await
+    }
+
+    /// Like [`Tls::accept`], for a port with these `protocols`.
+    pub async fn accept_for(
+        &self,
+        protocols: Protocols,
+        io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    ) -> io::Result<(Established, Caller)> {
         let mut io = BufReader::with_capacity(READ_BYTES, io);
         let handshake = async {
             let first = io.fill_buf().await?.first();
@@ -49,7 +77,11 @@ impl Tls {
                 return Ok((Established::new(io), Caller::Plain));
             }
             self.wait_for_turn().await;
-            let io = self.acceptor()?.accept(io).await.map_err(explained)?;
+            let io = self
+                .acceptor(protocols)?
+                .accept(io)
+                .await
+                .map_err(explained)?;
             let chain = io.get_ref().1.peer_certificates().unwrap_or_default();
             let mut watched = Watched {
                 chain: chain.iter().take(CHAIN_MAX).cloned().collect(),
@@ -76,7 +108,7 @@ impl Tls {
         tokio::task::yield_now().await;
     }
 
-    fn acceptor(&self) -> io::Result<TlsAcceptor> {
+    fn acceptor(&self, protocols: Protocols) -> io::Result<TlsAcceptor> {
         let key = self.current().own.as_ref().map(|own| own.key.clone());
         let key = key.ok_or_else(|| io::Error::other("a server needs a certificate"))?;
         let mut config = ServerConfig::builder_with_provider(CRYPTO.clone())
@@ -84,7 +116,7 @@ impl Tls {
             .map_err(io::Error::other)?
             .with_client_cert_verifier(Arc::new(HasKey))
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        config.alpn_protocols = vec![H2.to_vec()];
+        config.alpn_protocols = protocols.names();
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config).into())

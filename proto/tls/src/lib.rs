@@ -36,7 +36,7 @@ mod reload;
 mod stream;
 mod verify;
 
-pub use accept::Caller;
+pub use accept::{Caller, Protocols};
 pub use certificate::{CertificateError, Holder, node_name};
 pub use dial::Untrusted;
 pub use files::Files;

@@ -7,3 +7,4 @@ pub(super) mod layer;
 pub(super) mod methods;
 
 pub(crate) use self::convert::credential_of;
+pub(crate) use self::layer::Checked;

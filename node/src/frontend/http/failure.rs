@@ -138,17 +138,22 @@ impl Failure {
         self
     }
 
-    /// The answer.
+    /// The answer, which is counted.
     pub(crate) fn respond(self, metrics: &Metrics) -> Response {
+        if self.0.is_uncounted {
+            metrics.refused(self.0.problem.reason);
+        }
+        self.into_response()
+    }
+
+    /// The answer, for one who counts it in another way.
+    pub(crate) fn into_response(self) -> Response {
         let Inner {
             status,
             problem,
             headers,
-            is_uncounted,
+            ..
         } = *self.0;
-        if is_uncounted {
-            metrics.refused(problem.reason);
-        }
         let mut response = json(&problem);
         *response.status_mut() = status;
         let media_type = HeaderValue::from_static("application/problem+json");

@@ -101,6 +101,15 @@ fn paths() -> impl Iterator<Item = &'static str> {
         .chain([openapi::PATH])
 }
 
+/// True for the requests that free capacity or keep it, which a node serves although it has too many connections.
+pub(crate) fn settles(request: &Request) -> bool {
+    let path = request.uri().path();
+    matches!(
+        path,
+        "/v1/release" | "/v1/extend" | "/v1/cancel" | "/v1/report"
+    )
+}
+
 /// Refuses a request that has another method.
 fn require(method: &Method, request: &Request) -> Result<(), Failure> {
     if request.method() == method {

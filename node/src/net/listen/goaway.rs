@@ -1,12 +1,19 @@
-//! Refuses a connection with an HTTP/2 GOAWAY, without running an HTTP/2 server.
+//! Refuses a connection in its caller's protocol, without running a server for it.
+//!
+//! A gRPC client gets a GOAWAY, which it takes for a lack of resources. A caller of the HTTP API gets a 503.
 
+use super::problem::{last_frames, last_words, no_room};
+use super::{HTTP2_PREFACE, Protocol};
 use crate::limits::{GOAWAY_READ_BYTES_MAX, GOAWAY_WITHIN};
+use futures::FutureExt;
+use http::header::CONTENT_TYPE;
 use std::io;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex};
+use tokio::task::unconstrained;
 use tokio::time::timeout;
 
 /// Bytes of HTTP/2's preface before its first frame (RFC 9113, 3.4), and of a frame's header (4.1).
-const PREFACE: usize = 24;
+const PREFACE: usize = HTTP2_PREFACE.len();
 const HEADER: usize = 9;
 /// The type of the frame with which a call begins.
 const HEADERS: u8 = 1;
@@ -21,7 +28,7 @@ pub(super) const NO_ROOM: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
 pub(super) const A_CALL: [u8; 33] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x01\x04\0\0\0\x01";
 
 /// Tells it and closes the connection.
-pub(super) async fn tell_no_room(io: impl AsyncRead + AsyncWrite + Unpin) {
+pub(crate) async fn tell_no_room(io: impl AsyncRead + AsyncWrite + Unpin) {
     // It may be gone, or not listen.
     let _ = timeout(GOAWAY_WITHIN, tell(io)).await;
 }
@@ -30,38 +37,60 @@ pub(super) async fn tell_no_room(io: impl AsyncRead + AsyncWrite + Unpin) {
 /// client closes: closing with unread bytes resets the connection, and a client that is still writing would see the
 /// reset before it reads the GOAWAY (RFC 9112, 9.6).
 async fn tell(mut io: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-    // grpcio and grpc-js make no request before they have these.
-    io.write_all(SETTINGS).await?;
     let mut heard = Vec::new();
     let mut call = (&mut io).take(GOAWAY_READ_BYTES_MAX);
-    while !has_asked(&heard) && call.read_buf(&mut heard).await? > 0 {}
-    io.write_all(NO_ROOM).await?;
+    while Protocol::of(&heard).is_none() && call.read_buf(&mut heard).await? > 0 {}
+    let answer = if Protocol::of(&heard) == Some(Protocol::Http2) {
+        // grpcio and grpc-js make no request before they have these.
+        call.get_mut().write_all(SETTINGS).await?;
+        while !has_asked(&heard) && call.read_buf(&mut heard).await? > 0 {}
+        let problem = |stream| last_frames(stream, no_room().into_response());
+        api_stream_in(&heard).map_or_else(|| NO_ROOM.to_vec(), problem)
+    } else {
+        last_words(no_room().into_response())
+    };
+    io.write_all(&answer).await?;
     io.shutdown().await?;
     let mut rest = io.take(GOAWAY_READ_BYTES_MAX);
     tokio::io::copy(&mut rest, &mut tokio::io::sink()).await?;
     Ok(())
 }
 
-/// True if a call has begun in what was heard.
+/// True if the first frame of a call is in what was heard.
 fn has_asked(heard: &[u8]) -> bool {
     let mut rest = heard.get(PREFACE..).unwrap_or_default();
     while let [a, b, c, kind, ..] = rest {
-        if *kind == HEADERS {
-            return true;
-        }
         let bytes = u32::from_be_bytes([0, *a, *b, *c]);
         let next = usize::try_from(bytes)
             .unwrap_or(usize::MAX)
             .saturating_add(HEADER);
+        if *kind == HEADERS {
+            return next <= rest.len();
+        }
         rest = rest.get(next..).unwrap_or_default();
     }
     false
 }
 
+/// The stream of the first request in what was heard, if that is no gRPC call. Headers are compressed, so a server reads them.
+fn api_stream_in(heard: &[u8]) -> Option<u32> {
+    let read = async {
+        let (mut theirs, ours) = duplex(heard.len());
+        theirs.write_all(heard).await.ok()?;
+        let mut server = h2::server::handshake(tokio::io::join(ours, tokio::io::sink()))
+            .await
+            .ok()?;
+        let (request, answer) = server.accept().await?.ok()?;
+        let media_type = request.headers().get(CONTENT_TYPE);
+        let is_grpc = media_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
+        (!is_grpc).then(|| answer.stream_id().as_u32())
+    };
+    unconstrained(read).now_or_never()?
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::io::duplex;
     use tokio::time::Instant;
 
     fn greeting(frames: &[(u8, usize)]) -> Vec<u8> {
@@ -76,9 +105,8 @@ mod tests {
     #[test]
     fn a_call_is_found_behind_any_greeting() {
         let asked = greeting(&[(4, 18), (8, 4), (1, 90)]);
-        let begun = greeting(&[(4, 18), (8, 4)]).len() + 4;
         for bytes in 0..=asked.len() {
-            assert_eq!(has_asked(&asked[..bytes]), bytes >= begun, "{bytes}");
+            assert_eq!(has_asked(&asked[..bytes]), bytes == asked.len(), "{bytes}");
         }
     }
 
@@ -133,7 +161,7 @@ mod tests {
         assert_eq!(begun.elapsed(), GOAWAY_WITHIN / 2);
 
         for words in [Vec::new(), vec![b'x'; 2 * GOAWAY_READ_BYTES_MAX as usize]] {
-            let (mut theirs, ours) = duplex(4 * 1024);
+            let (mut theirs, ours) = duplex(4 * GOAWAY_READ_BYTES_MAX as usize);
             theirs.write_all(&words).await.unwrap();
             let begun = Instant::now();
             tell_no_room(ours).await;

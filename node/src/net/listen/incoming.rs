@@ -1,39 +1,33 @@
 //! Limits the number of open connections. At the limit, a new connection evicts an unused one, or is refused.
 //!
 //! Connections that have never made a call are evicted first, oldest first: each costs a file descriptor, and they
-//! must not lock out callers. Every connection is safe for [`FIRST_CALL_GRACE`] while it makes its first call. If none
+//! must not lock out callers. Every connection is safe for `FIRST_CALL_GRACE` while it makes its first call. If none
 //! can be evicted, the new connection is closed at once, which keeps the system's accept queue short.
 //!
-//! The client port ([`Incoming::for_clients`]) differs in three ways:
-//! - Connections are safe for longer ([`CLIENT_FIRST_CALL_GRACE`]): a client evicted before its call is read only reconnects.
-//! - Refused clients get a GOAWAY, so that they can tell a full node from a dead one and back off.
-//! - Idle callers can be evicted too, the longest idle first, after [`EVICT_IDLE_AFTER`]. A caller is busy while a call is
+//! The client port ([`Incoming::for_clients`]) differs in four ways:
+//! - Connections are safe for longer (`CLIENT_FIRST_CALL_GRACE`): a client evicted before its call is read only reconnects.
+//! - Refused clients get a GOAWAY or a 503, so that they can tell a full node from a dead one and back off.
+//! - Idle callers can be evicted too, the longest idle first, after `EVICT_IDLE_AFTER`. A caller is busy while a call is
 //!   unanswered or it waits for a wake. Clients keep their connections open, and an evicted one reconnects when it
 //!   needs to.
+//! - A connection takes a place among those of its protocol once that is known ([`ConnectionHandle::take_place`]), and can evict
+//!   one of them for it.
 
-use super::{LogThrottle, goaway};
-use crate::limits::{
-    CLIENT_FIRST_CALL_GRACE, EVICT_IDLE_AFTER, FIRST_CALL_GRACE, GOAWAYS_MAX, IDLE_SCAN_EVERY,
-    PREFACE_BYTES, PREFACE_WITHIN, SESSIONS_PER_CONNECTION_MAX,
-};
+use super::limiter::{ConnectionLimiter, ConnectionPermit, PermitRequest};
+use super::{ConnectionHandle, goaway};
+use crate::limits::{GOAWAYS_MAX, PREFACE_BYTES, PREFACE_WITHIN};
 use crate::telemetry::metrics::{ClosedConnection, PortMetrics};
 use futures::Stream;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::sync::Arc;
+use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, Sleep};
+use tokio::sync::Semaphore;
+use tokio::time::Sleep;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
-
-/// The released name of this module in log filters.
-const LOG: &str = "weir_node::listen::incoming";
 
 /// A stream of connections, at most so many at once, all of which end with one token.
 ///
@@ -45,244 +39,8 @@ pub struct Incoming<S, IO> {
     cut: CancellationToken,
     /// Accepted, and waiting for an eviction.
     waiting: Option<IO>,
-    refusals: LogThrottle,
     /// Limits how many clients are sent a GOAWAY at once; `None` sends none.
     goaways: Option<Arc<Semaphore>>,
-}
-
-/// The open connections and their limit.
-struct ConnectionLimiter {
-    connections_max: usize,
-    port_metrics: PortMetrics,
-    born_at: Instant,
-    /// How long a new connection is safe.
-    grace: Duration,
-    /// True if idle callers can be evicted.
-    evicts_idle: bool,
-    connections: Mutex<OpenConnections>,
-}
-
-#[derive(Default)]
-struct OpenConnections {
-    next: u64,
-    open: usize,
-    unused: BTreeMap<u64, UnusedConnection>,
-    used: BTreeMap<u64, Arc<ConnectionState>>,
-    /// Callers found idle by the last scan, the longest first.
-    idle: VecDeque<u64>,
-    scanned_at: Option<Instant>,
-    /// Evicted, but not closed yet.
-    evicting: BTreeSet<u64>,
-    /// Woken when one closes.
-    accept_waker: Option<Waker>,
-}
-
-struct UnusedConnection {
-    token: CancellationToken,
-    safe_until: Instant,
-}
-
-impl OpenConnections {
-    /// Evicts one connection, if one can be.
-    fn evict(&mut self, limiter: &ConnectionLimiter, now: Instant) -> bool {
-        let oldest = self.unused.first_entry();
-        if let Some(oldest) = oldest.filter(|oldest| oldest.get().safe_until <= now) {
-            let (number, oldest) = oldest.remove_entry();
-            oldest.token.cancel();
-            self.evicting.insert(number);
-            limiter.port_metrics.closed(ClosedConnection::Unused);
-            return true;
-        }
-        let Some(state) = self.longest_idle(limiter, now) else {
-            return false;
-        };
-        state.token.cancel();
-        self.used.remove(&state.number);
-        self.evicting.insert(state.number);
-        limiter.port_metrics.closed(ClosedConnection::Idle);
-        true
-    }
-
-    /// The longest-idle caller. Scans all callers only now and then: there are thousands of them.
-    fn longest_idle(
-        &mut self,
-        limiter: &ConnectionLimiter,
-        now: Instant,
-    ) -> Option<Arc<ConnectionState>> {
-        if !limiter.evicts_idle {
-            return None;
-        }
-        let next = self.scanned_at.map(|at| at + IDLE_SCAN_EVERY);
-        if self.idle.is_empty() && next.is_none_or(|next| next <= now) {
-            self.scanned_at = Some(now);
-            let idle = |state: &Arc<ConnectionState>| Some((state.idle_for(now)?, state.number));
-            let mut idle: Vec<_> = self.used.values().filter_map(idle).collect();
-            idle.retain(|(idle_for, _)| *idle_for >= EVICT_IDLE_AFTER);
-            idle.sort_unstable_by_key(|(idle_for, _)| std::cmp::Reverse(*idle_for));
-            self.idle = idle.into_iter().map(|(_, number)| number).collect();
-        }
-        while let Some(number) = self.idle.pop_front() {
-            // It may have gone, or called again.
-            let state = self.used.get(&number);
-            let idle = |state: &&Arc<ConnectionState>| {
-                state
-                    .idle_for(now)
-                    .is_some_and(|idle_for| idle_for >= EVICT_IDLE_AFTER)
-            };
-            if let Some(state) = state.filter(idle) {
-                return Some(state.clone());
-            }
-        }
-        None
-    }
-}
-
-/// What becomes of a new connection.
-enum PermitRequest {
-    Granted(ConnectionHandle),
-    /// Once an evicted connection has closed.
-    Evicting,
-    Full,
-}
-
-impl ConnectionLimiter {
-    fn connections(&self) -> MutexGuard<'_, OpenConnections> {
-        // Poisoned state is still whole: no code that can panic runs while it is held.
-        self.connections
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn age_us(&self) -> u64 {
-        let age = Instant::now().saturating_duration_since(self.born_at);
-        u64::try_from(age.as_micros()).unwrap_or(u64::MAX)
-    }
-
-    fn request_permit(
-        self: &Arc<Self>,
-        cut: &CancellationToken,
-        context: &Context<'_>,
-    ) -> PermitRequest {
-        let mut connections = self.connections();
-        if connections.open < self.connections_max {
-            let number = connections.next;
-            connections.next += 1;
-            connections.open += 1;
-            let token = cut.child_token();
-            let connection = UnusedConnection {
-                token: token.clone(),
-                safe_until: Instant::now() + self.grace,
-            };
-            connections.unused.insert(number, connection);
-            return PermitRequest::Granted(ConnectionHandle(Arc::new(ConnectionState {
-                limiter: self.clone(),
-                number,
-                token,
-                has_called: AtomicBool::new(false),
-                busy: AtomicU32::new(0),
-                sessions: Arc::new(Semaphore::new(SESSIONS_PER_CONNECTION_MAX)),
-                idle_since_us: AtomicU64::new(self.age_us()),
-            })));
-        }
-        if connections.evicting.is_empty() && !connections.evict(self, Instant::now()) {
-            return PermitRequest::Full;
-        }
-        connections.accept_waker = Some(context.waker().clone());
-        PermitRequest::Evicting
-    }
-}
-
-/// Handle to a connection. Cheap to clone.
-#[derive(Clone)]
-pub struct ConnectionHandle(Arc<ConnectionState>);
-
-struct ConnectionState {
-    limiter: Arc<ConnectionLimiter>,
-    number: u64,
-    /// Cancelled when the connection has to end.
-    token: CancellationToken,
-    has_called: AtomicBool,
-    /// Its calls and sessions in progress.
-    busy: AtomicU32,
-    /// Room for further sessions.
-    sessions: Arc<Semaphore>,
-    /// Since when there is none, on the limiter's clock.
-    idle_since_us: AtomicU64,
-}
-
-impl ConnectionState {
-    /// How long it has been idle; `None` if it is busy.
-    fn idle_for(&self, now: Instant) -> Option<Duration> {
-        let is_idle = self.busy.load(Ordering::Acquire) == 0;
-        let since = Duration::from_micros(self.idle_since_us.load(Ordering::Relaxed));
-        is_idle.then(|| now.saturating_duration_since(self.limiter.born_at + since))
-    }
-}
-
-/// Marks the connection as busy until dropped.
-pub struct BusyGuard(ConnectionHandle);
-
-impl Drop for BusyGuard {
-    fn drop(&mut self) {
-        let state = &self.0.0;
-        let now_us = state.limiter.age_us();
-        // First, so that whoever sees it idle sees since when.
-        state.idle_since_us.store(now_us, Ordering::Relaxed);
-        state.busy.fetch_sub(1, Ordering::Release);
-    }
-}
-
-impl ConnectionHandle {
-    /// Records a call: it is no longer unused.
-    pub fn note_call(&self) {
-        let state = &self.0;
-        if !state.has_called.swap(true, Ordering::Relaxed) {
-            let mut connections = state.limiter.connections();
-            // An evicted connection stays evicted.
-            if connections.unused.remove(&state.number).is_some() {
-                connections.used.insert(state.number, state.clone());
-            }
-        }
-    }
-
-    /// Marks it as busy.
-    pub fn busy(&self) -> BusyGuard {
-        self.0.busy.fetch_add(1, Ordering::Relaxed);
-        BusyGuard(self.clone())
-    }
-
-    /// Counts a session until the permit is dropped; `None` if it has too many.
-    pub fn session(&self) -> Option<OwnedSemaphorePermit> {
-        self.0.sessions.clone().try_acquire_owned().ok()
-    }
-
-    /// Ends the connection.
-    pub fn cut(&self) {
-        self.0.token.cancel();
-    }
-}
-
-/// Counts against the port's limit until it is dropped.
-struct ConnectionPermit(ConnectionHandle);
-
-impl Drop for ConnectionPermit {
-    fn drop(&mut self) {
-        let ConnectionState {
-            limiter, number, ..
-        } = &*self.0.0;
-        limiter.port_metrics.gone();
-        let waker = {
-            let mut connections = limiter.connections();
-            connections.open -= 1;
-            connections.unused.remove(number);
-            connections.used.remove(number);
-            connections.evicting.remove(number);
-            connections.accept_waker.take()
-        };
-        if let Some(waker) = waker {
-            waker.wake();
-        }
-    }
 }
 
 impl<S, IO> Incoming<S, IO> {
@@ -296,17 +54,9 @@ impl<S, IO> Incoming<S, IO> {
     ) -> Incoming<S, IO> {
         Incoming {
             inner,
-            limiter: Arc::new(ConnectionLimiter {
-                connections_max,
-                port_metrics,
-                born_at: Instant::now(),
-                grace: FIRST_CALL_GRACE,
-                evicts_idle: false,
-                connections: Mutex::default(),
-            }),
+            limiter: Arc::new(ConnectionLimiter::new(connections_max, port_metrics)),
             cut,
             waiting: None,
-            refusals: LogThrottle::default(),
             goaways: None,
         }
     }
@@ -316,23 +66,21 @@ impl<S, IO> Incoming<S, IO> {
     /// Gives new connections longer, refuses with a GOAWAY, and evicts idle callers too. Call it before the first connection.
     pub fn for_clients(mut self) -> Incoming<S, IO> {
         if let Some(limiter) = Arc::get_mut(&mut self.limiter) {
-            limiter.grace = CLIENT_FIRST_CALL_GRACE;
-            limiter.evicts_idle = true;
+            limiter.serve_clients();
         }
         self.goaways = Some(Arc::new(Semaphore::new(GOAWAYS_MAX)));
         self
     }
 
-    fn accept(&self, io: IO, handle: ConnectionHandle) -> Connection<IO> {
-        self.limiter.port_metrics.opened();
+    fn accept(&self, io: IO, permit: ConnectionPermit) -> Connection<IO> {
         Connection {
             io,
-            cut: Box::pin(handle.0.token.clone().cancelled_owned()),
+            cut: Box::pin(permit.handle().ended()),
             preface: Some(Preface {
                 bytes: PREFACE_BYTES,
                 too_late: Box::pin(tokio::time::sleep(PREFACE_WITHIN)),
             }),
-            permit: ConnectionPermit(handle),
+            permit,
         }
     }
 
@@ -347,16 +95,7 @@ impl<S, IO> Incoming<S, IO> {
                 drop(permit);
             });
         }
-        self.limiter.port_metrics.closed(ClosedConnection::Full);
-        if let Some(missed) = self.refusals.due() {
-            let connections_max = self.limiter.connections_max;
-            tracing::warn!(
-                target: LOG,
-                connections_max,
-                missed,
-                "too many connections, one was closed at once"
-            );
-        }
+        self.limiter.note_refusal();
     }
 }
 
@@ -378,8 +117,8 @@ where
                 },
             };
             match self.limiter.request_permit(&self.cut, context) {
-                PermitRequest::Granted(handle) => {
-                    return Poll::Ready(Some(Ok(self.accept(io, handle))));
+                PermitRequest::Granted(permit) => {
+                    return Poll::Ready(Some(Ok(self.accept(io, permit))));
                 }
                 PermitRequest::Evicting => {
                     self.waiting = Some(io);
@@ -420,8 +159,7 @@ impl<IO> Connection<IO> {
             preface.is_some_and(|preface| preface.too_late.as_mut().poll(context).is_ready());
         if too_late {
             self.preface = None;
-            let port_metrics = &self.permit.0.0.limiter.port_metrics;
-            port_metrics.closed(ClosedConnection::Silent);
+            self.permit.port_metrics().closed(ClosedConnection::Silent);
             return Err(io::ErrorKind::TimedOut.into());
         }
         Ok(())
@@ -441,7 +179,7 @@ impl<IO: Connected> Connected for Connection<IO> {
     type ConnectInfo = (ConnectionHandle, IO::ConnectInfo);
 
     fn connect_info(&self) -> Self::ConnectInfo {
-        (self.permit.0.clone(), self.io.connect_info())
+        (self.permit.handle().clone(), self.io.connect_info())
     }
 }
 

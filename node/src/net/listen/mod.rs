@@ -1,18 +1,28 @@
 //! Listening sockets, and connections that can be counted and cut.
 //!
 //! [`bind`] opens a port, and checks that plain text stays on this machine. [`Incoming`] wraps the stream of its connections
-//! and keeps their number under a limit. To choose which one to evict it has to know which are in use, and `track_calls` tells
-//! it. A client that is refused gets a `goaway`. Anyone can cause a refusal, so the log of them is throttled (`log_throttle`).
+//! and keeps their number under a limit, as well as that of each `protocol`. To choose which one to evict, its `limiter` has to know
+//! which are in use, and `track_calls` tells it through their `handle`. A client that is refused gets a `goaway`, or the `problem`
+//! that the HTTP API has for it. Anyone can cause a refusal, so the log of them is throttled (`log_throttle`).
 
 mod goaway;
+mod handle;
 mod incoming;
+mod limiter;
 mod log_throttle;
+mod problem;
+mod protocol;
 mod track_calls;
 
-pub use self::incoming::{BusyGuard, Connection, ConnectionHandle, Incoming};
+pub use self::handle::{BusyGuard, ConnectionHandle};
+pub use self::incoming::{Connection, Incoming};
 pub use self::track_calls::TrackCallsLayer;
 
+pub(crate) use self::goaway::tell_no_room;
 pub(crate) use self::log_throttle::LogThrottle;
+pub(crate) use self::problem::{last_words, no_room};
+pub(crate) use self::protocol::{HTTP2_PREFACE, Protocol};
+pub(crate) use self::track_calls::TrackCalls;
 use crate::limits::{ACCEPT_PAUSE, ACCEPT_QUEUE};
 use futures::StreamExt;
 use futures::stream::BoxStream;

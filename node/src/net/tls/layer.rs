@@ -1,5 +1,6 @@
 //! Applies a connection's verdict to each of its requests.
 
+use super::port::Refusal;
 use super::{Accepted, Presented};
 use crate::net::listen::ConnectionHandle;
 use futures::future::{Either, Ready, ok};
@@ -39,32 +40,52 @@ impl<S: Service<Request<Body>, Response = Response<Body>>> Service<Request<Body>
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        match present(request.extensions_mut()) {
+        let extensions = request.extensions_mut();
+        let presented = match extensions.remove::<(ConnectionHandle, Arc<OnceLock<Accepted>>)>() {
+            Some((connection, accepted)) => present(&connection, &accepted, extensions),
+            None => Err(Refusal::Unverified),
+        };
+        match presented {
             Ok(()) => Either::Left(self.0.call(request)),
-            Err(why) => {
-                let refusal = WireError::new(Reason::Unauthenticated, why);
-                Either::Right(ok(refusal.to_status().into_http()))
-            }
+            Err(why) => Either::Right(ok(why.for_grpc())),
         }
     }
 }
 
-fn present(extensions: &mut Extensions) -> Result<(), String> {
-    let (connection, (verdict, address)) = extensions
-        .remove::<(ConnectionHandle, Arc<OnceLock<Accepted>>)>()
-        .and_then(|(connection, accepted)| Some((connection, accepted.get()?.clone())))
-        .ok_or("the connection was not verified")?;
-    let presented = verdict.map_err(|refused| {
+/// Gives a request the extensions of its connection, or counts it as refused.
+pub(crate) fn present(
+    connection: &ConnectionHandle,
+    accepted: &OnceLock<Accepted>,
+    extensions: &mut Extensions,
+) -> Result<(), Refusal> {
+    let (verdict, address) = accepted.get().ok_or(Refusal::Unverified)?;
+    let presented = verdict.as_ref().map_err(|refused| {
         refused.calls.inc();
-        refused.why.to_string()
+        refused.why.clone()
     })?;
     if let Presented::Node(node) = presented {
-        extensions.insert(Certified(node));
+        extensions.insert(Certified(*node));
     }
     if let Some(address) = address {
-        extensions.insert(address);
+        extensions.insert(*address);
     }
-    extensions.insert(connection);
-    extensions.insert(presented);
+    extensions.insert(connection.clone());
+    extensions.insert(presented.clone());
     Ok(())
+}
+
+impl Refusal {
+    /// The answer to a gRPC call.
+    pub(crate) fn for_grpc(&self) -> Response<Body> {
+        let error = WireError::new(Reason::Unauthenticated, self.to_string());
+        error.to_status().into_http()
+    }
+
+    /// The words for a caller of the HTTP API, which has no option `ca`.
+    pub(crate) fn for_http(&self) -> String {
+        if *self == Refusal::Plain {
+            return "this node requires TLS; use https://, and trust the certificate of the cluster's authority".into();
+        }
+        self.to_string()
+    }
 }

@@ -34,7 +34,7 @@ fn reason(why: &Refusal) -> &'static str {
         Refusal::Certificate(CertificateError::Expired(_)) => "expired",
         Refusal::Certificate(CertificateError::NotYetValid(_)) => "not_yet_valid",
         Refusal::Certificate(CertificateError::UnknownAuthority) => "untrusted",
-        Refusal::Certificate(_) => "invalid",
+        Refusal::Certificate(_) | Refusal::Unverified => "invalid",
         Refusal::Plain => "plain",
         Refusal::NotANode => "not_a_node",
     }

@@ -10,7 +10,7 @@ mod metrics;
 mod port;
 mod presented;
 
-pub(crate) use self::layer::PresentLayer;
+pub(crate) use self::layer::{PresentLayer, present};
 pub(crate) use self::port::Port;
 pub use self::presented::Presented;
 
@@ -32,13 +32,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 use weir_raft::{Host, StartError};
-use weir_tls::{Established, Files, Stream, Tls};
+use weir_tls::{Established, Files, Protocols, Stream, Tls};
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::tls";
 
 /// The verdict on a connection, and the address that it comes from.
-type Accepted = (Verdict, Option<IpAddr>);
+pub(crate) type Accepted = (Verdict, Option<IpAddr>);
 
 /// A node's TLS, or its absence. The files are reloaded while it or a port that it secures exists.
 #[derive(Clone)]
@@ -127,7 +127,12 @@ impl Secured {
         io: impl AsyncRead + AsyncWrite + Connected + Send + Unpin + 'static,
     ) -> io::Result<(Established, Verdict)> {
         let from = address_of(&io).map(tracing::field::display);
-        let (mut connection, caller) = self.tls.accept(io).await.inspect_err(|error| {
+        let protocols = match port {
+            Port::Client => Protocols::AnyHttp,
+            Port::Peer => Protocols::Http2,
+        };
+        let accepted = self.tls.accept_for(protocols, io).await;
+        let (mut connection, caller) = accepted.inspect_err(|error| {
             self.metrics.count(port, None);
             // Not for probes that only connect.
             if error.kind() == io::ErrorKind::InvalidData

@@ -33,6 +33,8 @@ pub(crate) enum Refusal {
     Certificate(CertificateError),
     #[error("this is the peer port, which requires a node's certificate")]
     NotANode,
+    #[error("the connection was not verified")]
+    Unverified,
 }
 
 impl Port {

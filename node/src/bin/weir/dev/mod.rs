@@ -76,6 +76,8 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<Exit> {
         eprintln!("error: {rule}");
         return Ok(Exit::Usage);
     }
+    // Each long poll takes a descriptor, and a shell often starts with 1,024 of them.
+    weir_node::files::raise_limit();
     let stop = signals::stop_or_hangup();
     let options = ClusterOptions {
         nodes: args.nodes,

@@ -1,4 +1,6 @@
 use super::*;
+use crate::limits::{CLIENT_FIRST_CALL_GRACE, EVICT_IDLE_AFTER, FIRST_CALL_GRACE, IDLE_SCAN_EVERY};
+use crate::net::listen::Protocol;
 use crate::telemetry::metrics::Metrics;
 use futures::channel::mpsc;
 use futures::{FutureExt, StreamExt};
@@ -313,4 +315,48 @@ async fn only_so_many_clients_are_sent_a_goaway_at_once() {
     }
     assert_eq!(told, GOAWAYS_MAX);
     assert!(scene.is_refused().await, "there is room again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_polls_leave_room_for_sessions() {
+    let mut scene = Scene::new(8);
+    scene.incoming = scene.incoming.for_clients();
+    let mut open = Vec::new();
+    let mut call = |protocol| {
+        let (theirs, ours) = scene.connect_and_accept();
+        let handle = ours.connect_info().0;
+        let has_place = handle.take_place(protocol);
+        if has_place {
+            handle.note_call();
+            open.push((theirs, ours, handle.busy()));
+        }
+        has_place
+    };
+    assert_eq!(
+        [(); 8].map(|()| call(Protocol::Http1)),
+        [true, true, true, true, true, true, false, false]
+    );
+    assert!(call(Protocol::Http2) && call(Protocol::Http2));
+    assert!(scene.is_refused().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_evicts_one_of_its_own_protocol_for_a_place() {
+    let mut scene = Scene::new(crate::limits::CONNECTIONS_MAX);
+    scene.incoming = scene.incoming.for_clients();
+    let mut open = |protocol| {
+        let (_, ours) = scene.connect_and_accept();
+        let handle = ours.connect_info().0;
+        let has_place = handle.take_place(protocol);
+        handle.note_call();
+        has_place.then(|| (ours, handle.busy()))
+    };
+    let (mut other, _) = open(Protocol::Http1).unwrap();
+    let mut all = Vec::from_iter(std::iter::from_fn(|| open(Protocol::Http2)));
+    assert_eq!(all.len(), crate::limits::HTTP2_CONNECTIONS_MAX);
+    let (mut idle, _) = all.swap_remove(7);
+    advance(EVICT_IDLE_AFTER).await;
+    let _newcomer = open(Protocol::Http2).unwrap();
+    assert!(open(Protocol::Http2).is_none(), "one place was free");
+    assert!(is_cut(&mut idle).await && !is_cut(&mut other).await);
 }

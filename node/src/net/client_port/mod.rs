@@ -1,0 +1,106 @@
+//! Serves the client port, which gRPC and the HTTP API share.
+//!
+//! The first bytes of a connection say whether it speaks HTTP/2 (`opening`), whatever a TLS handshake has agreed on. It then takes
+//! a place among the connections of its protocol, and `http1` or `http2` serves it. Only HTTP/2 carries gRPC, and there each
+//! request is sorted by itself, because a proxy sends both kinds over one connection.
+//!
+//! This drives hyper without tonic's server, which would apply the timeout of a gRPC call to long polls, and keep the state of
+//! HTTP/2 for each of them.
+
+mod grpc;
+mod http1;
+mod http2;
+mod opening;
+
+pub(crate) use self::grpc::Grpc;
+
+use self::opening::Opened;
+use crate::frontend::http::{Api, Failure, Request};
+use crate::net::listen::{Connection, ConnectionHandle, Protocol, tell_no_room};
+use crate::net::tls::{Accepted, present};
+use futures::{Stream, StreamExt};
+use std::io;
+use std::sync::{Arc, OnceLock};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tonic::body::Body;
+use tonic::transport::server::Connected;
+use weir_proto::error::{Reason, WireError};
+
+type Response = http::Response<Body>;
+type Secured = Connection<weir_tls::Stream<Accepted>>;
+
+/// What the client port serves.
+pub(crate) struct ClientPort {
+    grpc: Grpc,
+    api: Arc<Api>,
+    /// Cancelled when no more connections are to be accepted, and open ones are to end after their requests.
+    closing: CancellationToken,
+}
+
+/// What the requests of one connection have in common.
+struct Origin {
+    port: Arc<ClientPort>,
+    connection: ConnectionHandle,
+    accepted: Arc<OnceLock<Accepted>>,
+}
+
+impl ClientPort {
+    pub(crate) fn new(grpc: Grpc, api: Arc<Api>, closing: &CancellationToken) -> ClientPort {
+        let closing = closing.clone();
+        ClientPort { grpc, api, closing }
+    }
+
+    /// Resolves when the port is closing and its last connection has ended.
+    pub(crate) async fn serve(
+        self,
+        mut connections: impl Stream<Item = io::Result<Secured>> + Unpin,
+    ) {
+        let (port, tasks) = (Arc::new(self), TaskTracker::new());
+        let accept = async {
+            while let Some(connection) = connections.next().await {
+                match connection {
+                    Ok(io) => drop(tasks.spawn(serve_connection(port.clone(), Box::new(io)))),
+                    Err(error) => tracing::debug!(%error, "a new connection was lost"),
+                }
+            }
+        };
+        port.closing.run_until_cancelled(accept).await;
+        // While the socket is open, new callers would wait in its queue instead of trying another node.
+        drop(connections);
+        tasks.close();
+        tasks.wait().await;
+    }
+}
+
+/// All but HTTP/1 is boxed, because each long poll has one of these futures.
+async fn serve_connection(port: Arc<ClientPort>, io: Box<Secured>) {
+    let (connection, accepted) = io.connect_info();
+    let opened = port.closing.run_until_cancelled(Opened::read(io));
+    let Some(Ok(io)) = Box::pin(opened).await else {
+        return;
+    };
+    let has_place = connection.take_place(io.protocol());
+    let origin = Origin {
+        port,
+        connection,
+        accepted,
+    };
+    match (io.protocol(), has_place) {
+        (Protocol::Http1, _) => http1::serve(origin, io, has_place).await,
+        (Protocol::Http2, true) => Box::pin(http2::serve(origin, io)).await,
+        (Protocol::Http2, false) => Box::pin(tell_no_room(io)).await,
+    }
+}
+
+impl Origin {
+    /// Answers a request of the HTTP API.
+    async fn serve_api(&self, mut request: Box<Request>) -> Response {
+        let api = &self.port.api;
+        if let Err(why) = present(&self.connection, &self.accepted, request.extensions_mut()) {
+            let error = WireError::new(Reason::Unauthenticated, why.for_http());
+            return Failure::from(error).respond(&api.metrics).map(Body::new);
+        }
+        api.clone().serve(request).await
+    }
+}
