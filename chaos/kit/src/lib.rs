@@ -25,7 +25,7 @@
 //!
 //! A [`history::History`] has every call of a run: when it was first asked for, each time that it reached the provider,
 //! and how it ended. Callers of real processes write it through a [`Recorder`], and the simulation in `weir-chaos`
-//! writes the same type, so that one judge reads both.
+//! writes the same type, so that one judge reads both. Callers of the HTTP API that have to be cheap use [`http`].
 //!
 //! # Figures
 //!
@@ -34,6 +34,7 @@
 
 mod cluster;
 pub mod history;
+pub mod http;
 mod network;
 mod poll;
 mod process;

@@ -16,6 +16,7 @@
 //!   node, and so could never overload it.
 //! - A [`client_fleet`] is thousands of clients with connections of their own, which all turn to a new leader at once.
 //! - [`idle_connections`] connect and never call, to use up a node's file descriptors.
+//! - [`long_polls`] are thousands of calls that wait on one node, over HTTP/1.1.
 //! - [`frames`] builds the HTTP/2 frames that no library would send.
 //!
 //! The callers of a simulation are in [`workload`](crate::workload), because they take their time and their choices from
@@ -26,4 +27,5 @@ pub mod duplicating_client;
 pub mod fleet;
 pub mod frames;
 pub mod idle_connections;
+pub mod long_polls;
 pub mod overload;

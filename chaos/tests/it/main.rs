@@ -16,6 +16,7 @@ mod hostile;
 mod idle_connections;
 mod judge;
 mod judge_simulated;
+mod long_polls;
 mod members;
 mod outage;
 mod overload;

@@ -1,5 +1,6 @@
 //! The kit's cluster, with the targets of a race and what a trial asks of it.
 
+use crate::http;
 use crate::load::{Gate, Load, LogWrites, PATIENCE, Sample, Trial};
 use crate::weir::{self, Path};
 use anyhow::ensure;
@@ -126,6 +127,12 @@ impl Cluster {
     }
 
     pub(crate) fn gate(&self, path: Path) -> Gate {
+        if let Some(node) = path.http_node() {
+            return Gate::Http(http::Gate {
+                address: self.nodes.address(node),
+                target: self.targets.first().cloned(),
+            });
+        }
         Gate::Weir(weir::Gate {
             seeds: self.nodes.addresses(),
             targets: self.targets.clone(),

@@ -4,7 +4,7 @@
 //! and ends with its input. So the servers are idle whenever their counters are read.
 //! `client/python/benches/race_load.py` does the same in Python.
 
-use crate::{valkey, weir};
+use crate::{http, valkey, weir};
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,7 @@ pub(crate) enum Work {
 #[serde(tag = "system", rename_all = "lowercase")]
 pub(crate) enum Gate {
     Weir(weir::Gate),
+    Http(http::Gate),
     Valkey(valkey::Gate),
 }
 
@@ -122,6 +123,7 @@ pub(crate) trait Caller: Send + 'static {
 pub(crate) async fn serve(load: &Load) -> anyhow::Result<()> {
     match &load.gate {
         Gate::Weir(gate) => serve_with(gate.callers(load)?, load).await,
+        Gate::Http(gate) => serve_with(gate.callers(load).await?, load).await,
         Gate::Valkey(gate) => serve_with(vec![gate.caller(load).await?], load).await,
     }
 }

@@ -4,7 +4,7 @@
 //! side, and prints Markdown. `docs/performance.md` has the results.
 //!
 //! The unit of measurement is a trial ([`load`]): callers in a closed loop, in a process of their own, so that their CPU
-//! time can be told from the servers'. [`weir`] and [`valkey`] are the two kinds of caller. A [`cluster`] of Weir or a
+//! time can be told from the servers'. [`weir`], [`http`] and [`valkey`] are the kinds of caller. A [`cluster`] of Weir or a
 //! Valkey server runs through many trials, and idles between them. [`tools`] builds or installs the programs.
 //!
 //! | command | measures |
@@ -19,6 +19,7 @@ mod cluster;
 mod counts;
 mod decision;
 mod failover;
+mod http;
 mod load;
 mod report;
 mod scale;

@@ -9,6 +9,7 @@ use self::case::{Case, Language, System};
 use self::machine::{Baseline, Spinners};
 use self::row::Row;
 use crate::cluster::Cluster;
+use crate::http::ThrottleCrab;
 use crate::load::{self, Gate, Load, Sample, Trial, Work, up_to};
 use crate::valkey::{Durability, Script, Valkey, check_scripts};
 use crate::weir::Path;
@@ -16,6 +17,7 @@ use crate::{report, tools};
 use anyhow::Context;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use weir_kit::{Process, Program};
 
 /// Seconds from a branch's first call until it has a block.
@@ -70,6 +72,9 @@ pub(crate) struct Rounds {
     /// Print an array of rows instead of Markdown
     #[arg(long)]
     json: bool,
+    /// Also run this throttlecrab-server, a rate limit service over HTTP, under each load
+    #[arg(long, value_name = "PROGRAM")]
+    throttlecrab: Option<PathBuf>,
 }
 
 impl Plan {
@@ -106,8 +111,29 @@ fn vary<T: Copy>(
     cases.into_iter().flat_map(variants).collect()
 }
 
+/// Adds ThrottleCrab under the loads of Weir if it is wanted, and leaves out what cannot run.
+fn possible(mut cases: BTreeSet<Case>, rounds: &Rounds) -> BTreeSet<Case> {
+    if rounds.throttlecrab.is_some() {
+        let (system, tls) = (System::ThrottleCrab, false);
+        let of_weir = cases
+            .iter()
+            .filter(|it| matches!(it.system, System::Weir(_)));
+        cases.extend(Vec::from_iter(of_weir.map(|it| Case {
+            system,
+            tls,
+            ..*it
+        })));
+    }
+    for obstacle in BTreeSet::from_iter(cases.iter().filter_map(Case::obstacle)) {
+        eprintln!("some cases are left out: {obstacle}");
+    }
+    cases.retain(|case| case.obstacle().is_none());
+    cases
+}
+
 pub(crate) async fn run(cases: BTreeSet<Case>, rounds: &Rounds) -> anyhow::Result<()> {
-    let mut field = Field::start(&cases).await?;
+    let cases = possible(cases, rounds);
+    let mut field = Field::start(&cases, rounds).await?;
     let valkey = field
         .valkeys
         .values()
@@ -153,6 +179,7 @@ pub(crate) async fn run(cases: BTreeSet<Case>, rounds: &Rounds) -> anyhow::Resul
 struct Field {
     clusters: BTreeMap<Setup, Cluster>,
     valkeys: BTreeMap<Durability, Valkey>,
+    throttlecrab: Option<ThrottleCrab>,
     clients: BTreeMap<Language, Program>,
 }
 
@@ -183,7 +210,7 @@ impl Setup {
 }
 
 impl Field {
-    async fn start(cases: &BTreeSet<Case>) -> anyhow::Result<Field> {
+    async fn start(cases: &BTreeSet<Case>, rounds: &Rounds) -> anyhow::Result<Field> {
         let (weir, valkey) = (tools::weir()?, tools::valkey()?);
         let (mut clusters, mut valkeys, mut clients) =
             (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
@@ -202,7 +229,12 @@ impl Field {
                 entry.insert(Setup::of(case).start(&weir).await?);
             }
         }
+        let throttlecrab = match &rounds.throttlecrab {
+            Some(program) => Some(ThrottleCrab::start(&program.clone().into()).await?),
+            None => None,
+        };
         Ok(Field {
+            throttlecrab,
             clusters,
             valkeys,
             clients,
@@ -236,6 +268,11 @@ impl Field {
                 let sample = cluster.trial(client, &load(cluster.gate(path))).await?;
                 cluster.rest().await?;
                 Ok(sample)
+            }
+            System::ThrottleCrab => {
+                let service = self.throttlecrab.as_ref().context("no such server")?;
+                let trial = Trial::warm_up(client, &load(Gate::Http(service.gate()))).await?;
+                trial.run(&[service.server.pid()]).await
             }
             System::Valkey(durability, script) => {
                 let valkey = self.valkeys.get(&durability).context("no such server")?;

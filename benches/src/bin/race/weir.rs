@@ -10,7 +10,7 @@ use weir_client::wire::{EnforcedBy, InitialUse, Limit, LimitKind, Policy, Priori
 use weir_client::{Answer, Call, Client, Mode, Options, Outcome, Settlement, Transport};
 
 /// A stall of the machine should show as latency, as it does with Valkey, and not as retries.
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 /// The period of the limits: no charge leaves it while it is looked for.
 const PERIOD_US: u64 = 3_600_000_000;
 /// The priority of all calls.
@@ -18,7 +18,7 @@ pub(crate) const PRIORITY: &str = "p1";
 
 /// How calls get to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum Path {
     /// All callers share one client and its session
     Session,
@@ -28,6 +28,21 @@ pub(crate) enum Path {
     Unary,
     /// All callers share a session with a fourth node, which admits on its block and commits afterwards
     Branch,
+    /// Each caller has a connection to the leader's HTTP API
+    Http,
+    /// Each caller has a connection to the HTTP API of a follower, which forwards
+    HttpFollower,
+}
+
+impl Path {
+    /// For the HTTP API, the node that callers ask. The first one leads.
+    pub(crate) fn http_node(self) -> Option<u64> {
+        match self {
+            Path::Session | Path::Sessions | Path::Unary | Path::Branch => None,
+            Path::Http => Some(1),
+            Path::HttpFollower => Some(2),
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,6 +92,7 @@ impl Gate {
         let transport = match self.path {
             Path::Session | Path::Sessions | Path::Branch => Transport::Session,
             Path::Unary => Transport::Unary,
+            Path::Http | Path::HttpFollower => bail!("the client does not speak HTTP"),
         };
         let mut options = Options::new(&self.seeds)
             .mode(Mode::Closed)
@@ -91,9 +107,10 @@ impl Gate {
         }
         let shared = Client::new(options.clone())?;
         let caller = |(number, target): (u32, &String)| {
-            let client = match self.path {
-                Path::Session | Path::Unary | Path::Branch => shared.clone(),
-                Path::Sessions => Client::new(options.clone())?,
+            let client = if self.path == Path::Sessions {
+                Client::new(options.clone())?
+            } else {
+                shared.clone()
             };
             Ok(Caller {
                 client,

@@ -24,6 +24,7 @@ pub(crate) struct Case {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum System {
     Weir(Path),
+    ThrottleCrab,
     Valkey(Durability, Script),
 }
 
@@ -31,6 +32,22 @@ pub(super) enum System {
 pub(super) enum Language {
     Rust,
     Python,
+}
+
+impl Case {
+    /// Why it cannot run, if that is so.
+    pub(super) fn obstacle(&self) -> Option<&'static str> {
+        let is_http = match self.system {
+            System::Weir(path) => path.http_node().is_some(),
+            System::ThrottleCrab => true,
+            System::Valkey(..) => false,
+        };
+        if is_http && (self.tls || self.client != Language::Rust) {
+            return Some("callers over HTTP exist only in Rust and without TLS");
+        }
+        let releases = self.system == System::ThrottleCrab && self.work != Work::Admit;
+        releases.then_some("ThrottleCrab has no release")
+    }
 }
 
 impl System {
@@ -52,6 +69,7 @@ impl fmt::Display for System {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             System::Weir(path) => write!(f, "Weir {}", name(path)),
+            System::ThrottleCrab => write!(f, "ThrottleCrab http"),
             System::Valkey(durability, script) => {
                 write!(f, "Valkey {} ({})", name(script), name(durability))
             }

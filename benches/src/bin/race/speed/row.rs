@@ -46,6 +46,12 @@ impl Row {
         };
         let (system, durability, script, path) = match &case.system {
             System::Weir(path) => ("weir", "fdatasync".to_owned(), None, Some(name(path))),
+            System::ThrottleCrab => (
+                "throttlecrab",
+                "none".to_owned(),
+                None,
+                Some("http".to_owned()),
+            ),
             System::Valkey(durability, script) => {
                 ("valkey", name(durability), Some(name(script)), None)
             }

@@ -12,13 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 const SESSION: System = System::Weir(Path::Session);
 const SESSIONS: System = System::Weir(Path::Sessions);
 const UNARY: System = System::Weir(Path::Unary);
+const HTTP: System = System::Weir(Path::Http);
+const HTTP_FOLLOWER: System = System::Weir(Path::HttpFollower);
 const LITERAL: System = System::Valkey(Durability::None, Script::Literal);
 const O1: System = System::Valkey(Durability::None, Script::O1);
 const AOF: System = System::Valkey(Durability::AofAlways, Script::Literal);
 const WAITAOF: System = System::Valkey(Durability::Waitaof, Script::Literal);
 
 /// Two systems, calls outstanding, tenants, and the least ratio of their operations per second.
-const RATIOS: [([System; 2], u32, u32, f64); 10] = [
+const RATIOS: [([System; 2], u32, u32, f64); 12] = [
     ([SESSION, LITERAL], 64, TENANTS, 2.7),
     ([SESSION, O1], 64, TENANTS, 1.5),
     ([SESSION, LITERAL], 256, TENANTS, 6.0),
@@ -26,6 +28,8 @@ const RATIOS: [([System; 2], u32, u32, f64); 10] = [
     ([SESSIONS, UNARY], 64, TENANTS, 1.0),
     ([UNARY, LITERAL], 64, TENANTS, 1.2),
     ([UNARY, O1], 64, TENANTS, 0.7),
+    ([HTTP, UNARY], 64, TENANTS, 1.0),
+    ([HTTP_FOLLOWER, UNARY], 64, TENANTS, 0.7),
     ([SESSION, AOF], 64, TENANTS, 4.0),
     ([SESSION, WAITAOF], 64, TENANTS, 7.5),
     ([SESSION, LITERAL], 64, 1_000, 80.0),
