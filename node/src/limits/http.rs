@@ -6,8 +6,9 @@ use std::time::Duration;
 /// Bytes of the request line and the headers. Proxies pass on all of their users' cookies: nginx takes up to 32 KiB of headers,
 /// and Envoy 60.
 pub const HTTP_HEAD_BYTES_MAX: u32 = 64 * 1024;
-/// Headers of one request over HTTP/1. Proxies take 100, and add their own.
-pub const HTTP_HEADERS_MAX: usize = 256;
+/// Headers of one request over HTTP/1. Proxies take 100, and add their own. With 256, hyper's tables of them would be as large as
+/// its buffers, whose memory would then be recycled from these tables, and resident as a whole.
+pub const HTTP_HEADERS_MAX: usize = 200;
 /// Time from the first byte of a request to the end of its headers, which callers send in one piece.
 pub const HTTP_HEAD_WITHIN: Duration = Duration::from_secs(5);
 /// How long a connection stays open without a request. Load balancers keep theirs for up to ten minutes, and the side that sends

@@ -1,12 +1,14 @@
 //! Tells the protocol of a connection by its first bytes.
 
-use crate::net::listen::{HTTP2_PREFACE, Protocol};
+use crate::net::listen::Protocol;
 use bytes::{Buf, BytesMut};
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
+/// Bytes of the first read: a whole request. hyper doubles its buffer for good if it gets the headers in two parts.
+const FIRST_BYTES: usize = 4096;
 /// Bytes that are read ahead at a time.
 const STEP_BYTES: usize = 1024;
 
@@ -20,7 +22,7 @@ pub(super) struct Opened<IO> {
 impl<IO: AsyncRead + Unpin> Opened<IO> {
     /// Reads until the bytes are HTTP/2's preface, or cannot become it. Fails if the connection ends before.
     pub(super) async fn read(mut io: IO) -> io::Result<Opened<IO>> {
-        let mut ahead = BytesMut::with_capacity(HTTP2_PREFACE.len());
+        let mut ahead = BytesMut::with_capacity(FIRST_BYTES);
         let protocol = loop {
             if let Some(protocol) = Protocol::of(&ahead) {
                 break protocol;
@@ -111,7 +113,7 @@ mod tests {
 
     #[tokio::test]
     async fn no_split_of_the_first_bytes_changes_the_protocol_or_loses_one() {
-        let http2 = [HTTP2_PREFACE, b"and frames"].concat();
+        let http2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nand frames";
         for (sent, protocol) in [
             (&http2[..], Protocol::Http2),
             (
