@@ -7,6 +7,7 @@ use crate::admin::Admin;
 use crate::admin::members::departure;
 use crate::config::Config;
 use crate::delegate::Delegate;
+use crate::frontend::envoy::Envoy;
 use crate::frontend::forward::Forwards;
 use crate::frontend::http::{Api, Operators};
 use crate::frontend::peer::Links;
@@ -162,13 +163,7 @@ impl Server {
             config: parts.config.http.clone(),
             metrics: metrics.clone(),
         });
-        let routes = client_routes(
-            health_service,
-            &shards,
-            (&metrics, handler.clone()),
-            &closing,
-            &operators,
-        );
+        let routes = client_routes(health_service, &api, &closing, &operators);
         let counters = metrics.port_metrics("client");
         let client = transport.secure(Port::Client, parts.client);
         let client = Incoming::new(client, parts.connections_max, counters, cut.clone());
@@ -367,15 +362,15 @@ fn peer_routes(shards: &Shards, handler: Arc<Handler>, history: &History, admin:
         )
 }
 
-/// All services on the client port. Those that decide calls record `metrics` and share the `handler`; sessions end when
+/// All services on the client port. Those that decide calls share the handler and the metrics of the `api`; sessions end when
 /// the port is `closing`.
 fn client_routes(
     health: HealthServer<impl tonic_health::pb::health_server::Health>,
-    shards: &Shards,
-    (metrics, handler): (&Metrics, Arc<Handler>),
+    api: &Arc<Api>,
     closing: &CancellationToken,
     admin: &Admin,
 ) -> Routes {
+    let (shards, metrics, handler) = (&api.shards, &api.metrics, api.handler.clone());
     let groups = shards.groups().clone();
     let sessions = Sessions::new(
         handler.clone(),
@@ -389,6 +384,7 @@ fn client_routes(
     let sessions = SessionServiceServer::new(sessions).max_decoding_message_size(FRAME_BYTES_MAX);
     let routes = Routes::new(health)
         .add_service(admission)
-        .add_service(sessions);
+        .add_service(sessions)
+        .add_service(Envoy(api.clone()));
     crate::frontend::admin::add_to(routes, admin)
 }

@@ -13,6 +13,7 @@
 
 use super::identity::{Identity, Naming};
 use super::outage::{Watch, is_silence};
+use super::proxied::starts_too_late;
 use super::seal::{Grant, Ticket};
 use super::{Delegate, micros};
 use crate::access::Caller;
@@ -52,6 +53,10 @@ pub(crate) struct Call {
     pub(crate) send_within: Duration,
     /// True if the caller would rather try another node than wait out an election, and has an outage mode of its own.
     pub(crate) fails_over: bool,
+    /// The last moment at which an answer is of use. A call that is not started by then is refused, and keeps no charge.
+    pub(crate) answer_by: Option<Instant>,
+    /// True to learn only whether the call would be admitted. Its permit has no grant.
+    pub(crate) is_peek: bool,
 }
 
 /// What becomes of a call.
@@ -92,6 +97,7 @@ pub(super) struct Admitting<'a> {
     pub(super) deadline_at: Option<Instant>,
     pub(super) send_within: Duration,
     pub(super) fails_over: bool,
+    answer_by: Option<Instant>,
     poll: Option<LongPoll<'a>>,
     /// The time that the node needs for itself in the reply window, if a grant has shown that the usual one is too short.
     own_delay: Duration,
@@ -120,7 +126,12 @@ impl Delegate {
         call: Call,
     ) -> Result<Admission, WireError> {
         let mut admitting = Admitting::begin(self, caller, call)?;
-        let admission = admitting.run().await;
+        let answer_by = admitting.answer_by;
+        let admission = tokio::select! {
+            biased;
+            admission = admitting.run() => admission,
+            () = sleep_until(answer_by.unwrap_or_else(Instant::now)), if answer_by.is_some() => return Err(no_decision()),
+        };
         // A caller that has named its call can ask again. After any other error, nobody will.
         admitting.cancels_on_drop &= admission.is_err() && !admitting.identity.is_named();
         admission
@@ -164,6 +175,7 @@ impl<'a> Admitting<'a> {
                 cost: call.cost,
                 cost_max: call.cost_max,
                 labels: call.labels,
+                dry_run: call.is_peek,
                 ..v1::AdmitRequest::default()
             },
             delegate,
@@ -175,6 +187,7 @@ impl<'a> Admitting<'a> {
             deadline_at: call.deadline.map(|it| now + it),
             send_within: call.send_within,
             fails_over: call.fails_over,
+            answer_by: call.answer_by,
             own_delay: Duration::ZERO,
             late_grants: 0,
             pause: ASK_PAUSE_MIN,
@@ -263,7 +276,8 @@ impl<'a> Admitting<'a> {
         if let Some(poll) = &mut self.poll {
             poll.sleeper.reset();
         }
-        self.cancels_on_drop |= self.poll.is_some() || !self.identity.is_named();
+        self.cancels_on_drop |=
+            self.poll.is_some() || self.answer_by.is_some() || !self.identity.is_named();
         let context = self
             .delegate
             .context(self.caller, self.watch.patience(self.fails_over));
@@ -291,6 +305,13 @@ impl<'a> Admitting<'a> {
     ) -> Result<Option<Admission>, WireError> {
         self.pause = ASK_PAUSE_MIN;
         let admission = match decision {
+            Decision::Admitted(_) if self.terms.dry_run => {
+                Some(Admission::Granted(Permit::of_peek(false)))
+            }
+            Decision::Admitted(admitted) if self.is_too_late(&admitted) => {
+                self.give_up();
+                Some(Admission::Rejected(starts_too_late(&admitted)))
+            }
             Decision::Admitted(admitted) => {
                 self.identity.confirm();
                 let permit = self.start(admitted, asked_at, window).await?;
@@ -312,6 +333,14 @@ impl<'a> Admitting<'a> {
             }
         };
         Ok(admission)
+    }
+
+    fn is_too_late(&self, admitted: &v1::Admitted) -> bool {
+        let start_in = Duration::from_micros(admitted.start_in_us);
+        !start_in.is_zero()
+            && self
+                .answer_by
+                .is_some_and(|by| Instant::now() + start_in > by)
     }
 
     /// Sleeps until a grant's start. `None` if too little of its reply window is left then; the next ask undoes it.
@@ -422,7 +451,7 @@ impl Drop for Admitting<'_> {
         if let Some(asked_at) = self.asked_at {
             self.suspect(asked_at);
         }
-        if self.cancels_on_drop {
+        if self.cancels_on_drop && !self.terms.dry_run {
             self.give_up();
         }
     }

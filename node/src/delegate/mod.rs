@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `admit.rs` | Asks for one call until it may be sent, must wait longer than its caller, or cannot be. |
 //! | `identity.rs` | Derives attempts and ask numbers from what the caller names. |
+//! | `proxied.rs` | Names the calls of proxies, and settles them in the background. |
 //! | `seal.rs` | Writes grants and tickets as signed text. |
 //! | `settle.rs` | Releases, extends, cancels and reports. |
 //! | `outage/` | Notices a silent shard, and lets calls through and reports them. |
@@ -21,6 +22,7 @@
 mod admit;
 mod identity;
 mod outage;
+mod proxied;
 mod seal;
 mod settle;
 
@@ -28,6 +30,7 @@ pub(crate) use self::admit::{Admission, Call, Permit};
 pub(crate) use self::identity::Naming;
 
 use self::outage::Outages;
+use self::proxied::Warned;
 use self::seal::Seal;
 use crate::access::Caller;
 use crate::config::HttpConfig;
@@ -57,6 +60,7 @@ pub(crate) struct Delegate {
     seal: Seal,
     outages: Outages,
     metrics: DelegateMetrics,
+    warned: Warned,
     /// Room for long polls, and for what is settled in the background.
     polls: Semaphore,
     later: Arc<Semaphore>,
@@ -81,6 +85,7 @@ impl Delegate {
             seal: Seal::new(shards.clone()),
             outages: Outages::new(shards.identity().shards),
             metrics: metrics.delegate(),
+            warned: Warned::default(),
             polls: Semaphore::new(LONG_POLLS_MAX),
             later: Arc::new(Semaphore::new(SETTLE_LATER_MAX)),
             stopping: CancellationToken::new(),

@@ -32,6 +32,11 @@ pub(crate) fn deadline_of(metadata: &MetadataMap) -> Option<Instant> {
     Instant::now().checked_add(timeout_in(text)?)
 }
 
+/// The same, for a service that reads its own requests.
+pub(crate) fn deadline_in(headers: &http::HeaderMap) -> Option<Instant> {
+    Instant::now().checked_add(timeout_in(headers.get(HEADER)?.to_str().ok()?)?)
+}
+
 /// The time in the value of that header.
 pub(crate) fn timeout_in(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;

@@ -5,6 +5,7 @@
 //! | [`unary`] | client | workers, with one gRPC call for each request |
 //! | [`session`] | client | workers, with many requests and their wakes on one gRPC stream |
 //! | [`http`] | client | workers, proxies and operators, with JSON |
+//! | [`envoy`] | client | Envoy, as its rate limit service |
 //! | [`admin`] | client | operators |
 //! | [`peer`] | peer | the branches of other nodes |
 //! | [`forward`] | peer | nodes that forward for their callers |
@@ -29,9 +30,11 @@
 //! [`Caller::of`](crate::access::Caller::of).
 
 pub(crate) mod admin;
+pub(crate) mod envoy;
 pub(crate) mod forward;
 pub(crate) mod http;
 pub(crate) mod metadata;
 pub(crate) mod peer;
 pub(crate) mod session;
+mod texts;
 pub(crate) mod unary;

@@ -58,4 +58,13 @@ pub const UNREPORTED_MAX: usize = 128 * 1024;
 /// When a call that a spent limit holds during an outage is to ask again, at the latest: the cluster may be back by then.
 pub const HELD_RETRY: Duration = Duration::from_secs(1);
 
+/// An answer to Envoy leaves when this part of its timeout is left, for the request's way here and the answer's way back.
+pub const ENVOY_MARGIN_PART: u32 = 4;
+/// But never earlier than this before the timeout: a way around the world.
+pub const ENVOY_MARGIN_MAX: Duration = Duration::from_millis(500);
+/// Bytes of a problem in a header. nginx has 4 KiB for all headers of an answer.
+pub const PROBLEM_HEADER_BYTES_MAX: usize = 3 * 1024;
+/// How often one kind of warning about proxies is logged. Their users can cause them at will.
+pub const PROXY_WARNING_EVERY: Duration = Duration::from_secs(10);
+
 const _: () = assert!(LONG_POLLS_MAX <= WAKES_MAX);

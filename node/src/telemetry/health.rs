@@ -1,5 +1,6 @@
 //! Readiness of the node, for load balancers and probes.
 
+use crate::frontend::envoy;
 use crate::limits::LEADERLESS_MAX;
 use crate::request::shards::Shards;
 use crate::text::plural::{counted, named};
@@ -108,6 +109,9 @@ impl Health {
         reporter
             .set_service_status(ADMISSION_SERVICE, ServingStatus::NotServing)
             .await;
+        reporter
+            .set_service_status(envoy::SERVICE, ServingStatus::NotServing)
+            .await;
         let (readiness, _) = watch::channel(Readiness::Leaderless(Vec::new()));
         Health {
             reporter,
@@ -123,12 +127,9 @@ impl Health {
     /// Reports from now on that the node is stopping.
     pub async fn stopping(&self) {
         self.readiness.send_replace(Readiness::Stopping);
-        self.reporter
-            .set_service_status(ADMISSION_SERVICE, ServingStatus::NotServing)
-            .await;
-        self.reporter
-            .set_service_status("", ServingStatus::NotServing)
-            .await;
+        for service in [ADMISSION_SERVICE, envoy::SERVICE, ""] {
+            self.report(service, false).await;
+        }
     }
 
     /// Tracks the shards' leaders, and the peers that refuse this node, until the groups end.
@@ -158,17 +159,20 @@ impl Health {
             let is_unreachable = reachability.borrow_and_update().is_unreachable
                 && shards.members().get(&own).is_some_and(|it| !it.edge)
                 && watched.iter().all(|it| it.known.leader != Some(own));
-            self.update(if is_shut_out(refused_by.len(), members) {
-                Readiness::ShutOut(refused_by)
-            } else if is_unreachable {
-                Readiness::Unreachable
-            } else if is_full {
-                Readiness::DiskFull
-            } else if leaderless.is_empty() {
-                Readiness::Ready
-            } else {
-                Readiness::Leaderless(leaderless)
-            })
+            self.update(
+                shards.identity().shards,
+                if is_shut_out(refused_by.len(), members) {
+                    Readiness::ShutOut(refused_by)
+                } else if is_unreachable {
+                    Readiness::Unreachable
+                } else if is_full {
+                    Readiness::DiskFull
+                } else if leaderless.is_empty() {
+                    Readiness::Ready
+                } else {
+                    Readiness::Leaderless(leaderless)
+                },
+            )
             .await;
             if watched.is_empty() {
                 return;
@@ -191,8 +195,8 @@ impl Health {
         }
     }
 
-    async fn update(&self, next: Readiness) {
-        let serving = next == Readiness::Ready;
+    async fn update(&self, shards: u32, next: Readiness) {
+        let (is_ready, serves_any) = (next == Readiness::Ready, next.serves_any(shards));
         let changed = self.readiness.send_if_modified(|now| {
             if *now == Readiness::Stopping || *now == next {
                 return false;
@@ -201,15 +205,18 @@ impl Health {
             true
         });
         if changed {
-            let status = if serving {
-                ServingStatus::Serving
-            } else {
-                ServingStatus::NotServing
-            };
-            self.reporter
-                .set_service_status(ADMISSION_SERVICE, status)
-                .await;
+            self.report(ADMISSION_SERVICE, is_ready).await;
+            self.report(envoy::SERVICE, serves_any).await;
         }
+    }
+
+    async fn report(&self, service: &str, serves: bool) {
+        let status = if serves {
+            ServingStatus::Serving
+        } else {
+            ServingStatus::NotServing
+        };
+        self.reporter.set_service_status(service, status).await;
     }
 }
 

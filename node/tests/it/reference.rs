@@ -27,8 +27,10 @@ const PARTS: [(&str, &[&str]); 11] = [
         &[
             "admit_",
             "defer_",
+            "envoy_",
             "estimate_",
             "long_polls",
+            "proxy_",
             "ungated_",
             "refused_",
             "rejections",
@@ -144,6 +146,10 @@ async fn make_calls(cluster: &Cluster) {
         settled.response = Some(crate::responses::served());
         raw.release(settled).await.unwrap();
     }
+
+    let (_, node) = cluster.nodes().next().unwrap();
+    let check = format!("http://{}/v1/check", node.listen.client);
+    assert_eq!(reqwest::get(check).await.unwrap().status(), 400);
 
     let closed = "limit = [{ dimension = 'requests', kind = 'slots', cap = 0, ttl = '30s' }]";
     let closed = parsed(&format!("{HIGH}\n{closed}"));

@@ -2,6 +2,7 @@
 
 use crate::access::Method;
 use crate::access::need::{CLIENT, Need};
+use crate::frontend::envoy;
 
 /// The workers' methods in the package `weir.v1`, the frequent ones first. Each of the others is a [`Method`].
 const METHODS: &[(&str, Need)] = &[
@@ -33,6 +34,8 @@ impl Need {
         match METHODS.iter().find(|(method, _)| own == Some(method)) {
             Some((_, need)) => *need,
             None if STANDARD.contains(&path) => Need::Public,
+            // It needs the role `client`, and checks that itself, because Envoy would take this layer's refusal for an outage.
+            None if path == envoy::PATH => Need::Public,
             None => method_at(path).map_or(Need::Unlisted, Method::need),
         }
     }

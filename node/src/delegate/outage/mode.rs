@@ -66,6 +66,9 @@ impl Admitting<'_> {
     }
 
     fn let_through(&self) -> Permit {
+        if self.terms.dry_run {
+            return Permit::of_peek(true);
+        }
         let terms = self.terms.clone();
         // Nothing has been learned here, so a call that is never released counts for its upper bound.
         let charged = BTreeMap::from_iter(terms.cost.into_iter().chain(terms.cost_max));

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use tokio::time::timeout;
 
 /// The whole body, of at most `bytes_max` bytes. Its media type does not count, because `curl -d` names a wrong one.
-pub(super) async fn read(request: Request, bytes_max: usize) -> Result<Bytes, Failure> {
+pub(crate) async fn read(request: Request, bytes_max: usize) -> Result<Bytes, Failure> {
     let (head, body) = request.into_parts();
     let text = |name| {
         head.headers

@@ -1,8 +1,9 @@
 //! Answers that are no success, as `application/problem+json`.
 
-use super::{Response, json};
+use super::{Response, json_bytes};
 use crate::limits::RETRY_HINT_MAX;
 use crate::telemetry::metrics::Metrics;
+use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use weir_json::{Details, FieldError, Millis, Problem, Unreadable, nearest};
@@ -109,7 +110,11 @@ impl Failure {
             .header(ALLOW, allowed)
     }
 
-    pub(super) fn details(&mut self) -> &mut Details {
+    pub(crate) fn problem(&self) -> &Problem {
+        &self.0.problem
+    }
+
+    pub(crate) fn details(&mut self) -> &mut Details {
         &mut self.0.problem.details
     }
 
@@ -140,21 +145,30 @@ impl Failure {
 
     /// The answer, which is counted.
     pub(crate) fn respond(self, metrics: &Metrics) -> Response {
+        self.written(metrics).map(Into::into)
+    }
+
+    /// The same, for one who sends its parts in another form.
+    pub(crate) fn written(self, metrics: &Metrics) -> http::Response<Bytes> {
         if self.0.is_uncounted {
             metrics.refused(self.0.problem.reason);
         }
-        self.into_response()
+        self.into_bytes()
     }
 
     /// The answer, for one who counts it in another way.
     pub(crate) fn into_response(self) -> Response {
+        self.into_bytes().map(Into::into)
+    }
+
+    fn into_bytes(self) -> http::Response<Bytes> {
         let Inner {
             status,
             problem,
             headers,
             ..
         } = *self.0;
-        let mut response = json(&problem);
+        let mut response = json_bytes(&problem);
         *response.status_mut() = status;
         let media_type = HeaderValue::from_static("application/problem+json");
         response.headers_mut().insert(CONTENT_TYPE, media_type);

@@ -1,6 +1,6 @@
 //! The frontend for JSON over HTTP, on the client port. `docs/reference/http.md` is its contract.
 //!
-//! Each request first passes the checks against `browsers`. Its route then identifies the caller, reads the `body`, and calls
+//! Each request first passes the checks against `browsers`, of which a proxy's `check` needs only one. Its route then identifies the caller, reads the `body`, and calls
 //! the [`Delegate`] or the operators' methods. Whatever does not succeed becomes a [`Failure`], which is written as a problem.
 //!
 //! The few routes are matched by hand. A long poll is one future for as long as it waits, and a router's layers would make it
@@ -8,12 +8,14 @@
 
 mod body;
 mod browsers;
+mod check;
 mod failure;
 mod limited;
 mod openapi;
 mod operators;
 mod workers;
 
+pub(crate) use self::body::read as read_body;
 pub(crate) use self::failure::Failure;
 pub(crate) use self::operators::Operators;
 
@@ -49,8 +51,8 @@ pub(crate) struct Api {
 }
 
 /// An authenticated worker. Its connection is not evicted while this exists.
-struct Worker {
-    caller: Caller,
+pub(crate) struct Worker {
+    pub(crate) caller: Caller,
     _busy: Option<BusyGuard>,
 }
 
@@ -62,6 +64,9 @@ impl Api {
     }
 
     async fn route(&self, request: Box<Request>) -> Result<http::Response<Body>, Failure> {
+        if request.uri().path() == check::PATH {
+            return Ok(Box::pin(self.check(request)).await.map(Body::new));
+        }
         self.check_host(&request)?;
         browsers::check_origin(&request)?;
         // All but the first are boxed, so that a long poll does not carry their futures.
@@ -78,7 +83,10 @@ impl Api {
     }
 
     /// Identifies the sender of a request as a worker.
-    fn worker(&self, request: &Request) -> impl Future<Output = Result<Worker, Failure>> + use<'_> {
+    pub(crate) fn worker(
+        &self,
+        request: &Request,
+    ) -> impl Future<Output = Result<Worker, Failure>> + use<'_> {
         let credential = credential_of(request, self.shards.identity().node);
         let connection = request.extensions().get::<ConnectionHandle>().cloned();
         async move {
@@ -98,7 +106,7 @@ fn paths() -> impl Iterator<Item = &'static str> {
     workers::PATHS
         .into_iter()
         .chain(operators)
-        .chain([openapi::PATH])
+        .chain([check::PATH, openapi::PATH])
 }
 
 /// True for the requests that free capacity or keep it, which a node serves although it has too many connections.
@@ -120,10 +128,14 @@ fn require(method: &Method, request: &Request) -> Result<(), Failure> {
 
 /// A 200 with this message.
 fn json(message: &impl Serialize) -> Response {
+    json_bytes(message).map(Full::new)
+}
+
+fn json_bytes(message: &impl Serialize) -> http::Response<Bytes> {
     // Messages have text keys only, so this cannot fail.
     let mut body = serde_json::to_vec(message).unwrap_or_default();
     body.push(b'\n');
-    with_media_type(Full::new(body.into()), "application/json")
+    with_media_type(body.into(), "application/json")
 }
 
 /// A 200 that nobody caches, or takes for another type.

@@ -2,7 +2,7 @@
 //! their table of routes. `docs/reference/openapi.json` is a copy, so that a review shows each change of the API.
 
 use super::operators::routes::{ROUTES, Route, Way};
-use super::{Failure, Request, Response, require, with_media_type};
+use super::{Failure, Request, Response, check, require, with_media_type};
 use crate::access::Method;
 use crate::frontend::admin::descriptor_of;
 use crate::request::error::internal;
@@ -85,7 +85,27 @@ fn for_workers() -> Value {
         let grant = json!({"grant": "$response.body#/grant"});
         admitted["200"]["links"][next] = json!({"operationId": next, "requestBody": grant});
     }
+    paths[check::PATH] = for_proxies();
     paths
+}
+
+fn for_proxies() -> Value {
+    let headers = check::HEADERS.iter().enumerate().map(|(position, (name, about))| {
+        json!({"name": name, "in": "header", "description": about, "required": position == 0, "schema": {"type": "string"}})
+    });
+    json!({"get": {
+        "operationId": "check",
+        "summary": "Admits a call that a proxy describes in headers. Other methods do the same, since a proxy may pass on its user's.",
+        "tags": ["workers"],
+        "security": [{}],
+        "parameters": Vec::from_iter(headers),
+        "responses": {
+            "200": {"description": "Send the call now. There is no body, and nothing to release."},
+            "429": response_named("Limited"),
+            "4XX": response_named("Problem"),
+            "5XX": response_named("Problem"),
+        },
+    }})
 }
 
 fn post<Q: ToSchema, A: ToSchema>(id: &str, summary: &str) -> Value {

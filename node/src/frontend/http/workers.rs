@@ -172,6 +172,7 @@ fn call_of(message: requests::Admit) -> Call {
             .send_within_ms
             .map_or(SEND_WITHIN_DEFAULT, |it| it.0),
         fails_over: message.failover.unwrap_or_default(),
+        ..Call::default()
     }
 }
 

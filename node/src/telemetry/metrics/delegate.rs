@@ -1,5 +1,6 @@
 //! Metrics of the work that a node does for the callers of its HTTP API and for proxies.
 
+use super::ProxyMetrics;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -10,6 +11,7 @@ pub(crate) struct DelegateMetrics {
     pub(crate) ungated: Counter,
     pub(crate) unreported: Gauge,
     pub(crate) lost_reports: Counter,
+    pub(crate) proxies: ProxyMetrics,
 }
 
 impl DelegateMetrics {
@@ -34,5 +36,6 @@ impl DelegateMetrics {
             "Ungated calls that were never charged",
             self.lost_reports.clone(),
         );
+        self.proxies.register(registry);
     }
 }

@@ -14,6 +14,7 @@ mod delegate;
 mod dimensions;
 mod estimates;
 mod history;
+mod proxies;
 mod series;
 mod sessions;
 mod spans;
@@ -25,6 +26,7 @@ pub(crate) use self::delegate::DelegateMetrics;
 pub use self::estimates::EstimateMetrics;
 pub(crate) use self::estimates::Measured;
 pub use self::history::HistoryMetrics;
+pub(crate) use self::proxies::{Protocol, ProxyMetrics, ProxyOutcome};
 pub(crate) use self::series::label_value;
 pub use self::sessions::OpenSession;
 pub use self::spans::SpanMetrics;
@@ -131,6 +133,11 @@ impl Metrics {
     /// Metrics of the branch.
     pub(crate) fn branch(&self) -> BranchMetrics {
         self.branch.clone()
+    }
+
+    /// Metrics of the requests of proxies.
+    pub(crate) fn proxies(&self) -> &ProxyMetrics {
+        &self.delegate.proxies
     }
 
     /// Metrics of long polls and ungated calls.

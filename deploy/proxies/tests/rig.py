@@ -1,0 +1,273 @@
+"""A cluster, a provider, and the example configurations with their addresses replaced."""
+
+import http.client
+import json
+import os
+import re
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any, TypeVar
+
+EXAMPLES = Path(__file__).resolve().parent.parent
+WEIR = str(Path(os.environ.get("WEIR_BIN", EXAMPLES.parent.parent / "target/debug/weir")).resolve())
+PATIENCE_S = 30
+FILES = {"envoy": "envoy.yaml", "nginx": "nginx.conf", "caddy": "Caddyfile", "traefik": "traefik-routes.yaml"}
+
+T = TypeVar("T")
+Headers = Mapping[str, str | bytes]
+_given_ports: set[int] = set()
+
+
+def free_port() -> int:
+    """Below the range from which the kernel picks, so that no outgoing connection takes it meanwhile."""
+    while True:
+        port = 20_000 + int.from_bytes(os.urandom(2)) % 10_000
+        with socket.socket() as probe:
+            try:
+                probe.bind(("127.0.0.1", port))
+            except OSError:
+                continue
+        if port not in _given_ports:
+            _given_ports.add(port)
+            return port
+
+
+def until(attempt: Callable[[], T | None]) -> T:
+    """Repeats an attempt until it returns something true."""
+    deadline = time.monotonic() + PATIENCE_S
+    while True:
+        try:
+            if result := attempt():
+                return result
+            failure = repr(result)
+        except (OSError, LookupError) as error:
+            failure = repr(error)
+        assert time.monotonic() < deadline, f"after {PATIENCE_S} s still {failure}"
+        time.sleep(0.05)
+
+
+@contextmanager
+def running(command: Sequence[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
+    home = {"XDG_CONFIG_HOME": str(log.parent), "XDG_DATA_HOME": str(log.parent)}
+    with log.open("ab") as output:
+        process = subprocess.Popen(command, cwd=log.parent, stdout=output, stderr=output, env=os.environ | home)
+    try:
+        yield process
+    finally:
+        # A killed nginx would leave its workers behind.
+        process.terminate() if command[0] == "nginx" else process.kill()
+        process.wait()
+
+
+@dataclass
+class Answer:
+    status: int
+    headers: http.client.HTTPMessage
+    body: bytes
+
+    @property
+    def problem(self) -> Any:
+        assert self.headers["content-type"] == "application/problem+json", self
+        return json.loads(self.body)
+
+
+def fetch(port: int, path: str = "/", headers: Headers | None = None, body: bytes | None = None) -> Answer:
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)
+    try:
+        connection.request("GET" if body is None else "POST", path, body, dict(headers or {}))
+        response = connection.getresponse()
+        return Answer(response.status, response.headers, response.read())
+    finally:
+        connection.close()
+
+
+class Cluster:
+    """Three nodes with one shard, numbered from 1."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.ports = {node: free_port() for node in (1, 2, 3)}
+        self.admin_ports = {node: free_port() for node in self.ports}
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.flags: list[str] = []
+        self._stack = ExitStack()
+        self._targets = 0
+        members = "".join(
+            f'[[cluster.member]]\nid = {node}\nclient = "127.0.0.1:{port}"\n'
+            f'peer = "127.0.0.1:{free_port()}"\nadmin = "127.0.0.1:{self.admin_ports[node]}"\n'
+            for node, port in self.ports.items()
+        )
+        for node in self.ports:
+            settings = f'[node]\nid = {node}\ndata_dir = "node{node}"\n[cluster]\nname = "test"\nshards = 1\n'
+            (directory / f"node{node}.toml").write_text(settings + members)
+
+    def __enter__(self) -> "Cluster":
+        with ExitStack() as on_failure:
+            on_failure.callback(self._stack.close)
+            self.start(*self.ports)
+            on_failure.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    def start(self, *nodes: int) -> None:
+        for node in nodes:
+            command = [WEIR, "server", "--config", f"node{node}.toml"]
+            self.processes[node] = self._stack.enter_context(running(command, self.directory / f"node{node}.log"))
+        until(lambda: all(fetch(self.admin_ports[node], "/readyz").status == 200 for node in nodes))
+
+    def kill(self, *nodes: int) -> None:
+        for node in nodes:
+            process = self.processes.pop(node)
+            process.kill()
+            process.wait()
+
+    def signal(self, number: int) -> None:
+        for process in self.processes.values():
+            process.send_signal(number)
+
+    def ctl(self, *arguments: str) -> Any:
+        servers = ",".join(f"127.0.0.1:{self.ports[node]}" for node in self.processes)
+        command = [WEIR, "ctl", "--server", servers, "--output", "json", *self.flags, *arguments]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise OSError(done.stdout + done.stderr)
+        return json.loads(done.stdout)
+
+    def leader(self) -> int:
+        return int(until(lambda: self.ctl("status")["shards"][0]["leader"]))
+
+    def target(self, requests: str = 'cap = 1000, per = "1h", burst = "1h"', keys: str = "") -> str:
+        """Creates a target with a limit of `requests`, and a wide one of tokens."""
+        self._targets += 1
+        name, file = f"test/{self._targets}", self.directory / "policy.toml"
+        file.write_text(
+            f'[[target]]\nname = "{name}"\n{keys}\npriority = [{{ name = "interactive", weight = 1 }}]\n'
+            f'limit = [{{ name = "requests", dimension = "requests", {requests} }},\n'
+            '  { name = "tokens", dimension = "tokens", cap = 1_000_000_000_000, per = "1h", burst = "1h" }]\n'
+        )
+        self.ctl("apply", "--yes", "--file", str(file))
+        return name
+
+    def used(self, target: str) -> dict[str, int]:
+        return {limit["name"]: limit["used"] for limit in self.ctl("target", target)["limits"]}
+
+    def series(self, prefix: str) -> dict[str, float]:
+        """The series that begin so, summed over the running nodes."""
+        sums: dict[str, float] = {}
+        for node in self.processes:
+            for line in fetch(self.admin_ports[node], "/metrics").body.decode().splitlines():
+                if line.startswith(prefix):
+                    name, value = line.rsplit(" ", 1)
+                    sums[name] = sums.get(name, 0) + float(value)
+        return sums
+
+    def outcomes(self, protocol: str, outcome: str) -> float:
+        return sum(self.series(f'weir_proxy_requests_total{{protocol="{protocol}",outcome="{outcome}"').values())
+
+    def log(self) -> str:
+        return "".join(file.read_text() for file in self.directory.glob("node*.log"))
+
+
+class Provider(ThreadingHTTPServer):
+    """Remembers the headers of its calls. Each uses 42 tokens, but that of the path /throttled gets a 429."""
+
+    request_queue_size = 256
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), _Call)
+        self.calls: list[dict[str, str]] = []
+        self.on_call: Callable[[], None] = lambda: None
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+
+    def __exit__(self, *_: object) -> None:
+        self.shutdown()
+        self.server_close()
+
+
+class _Call(BaseHTTPRequestHandler):
+    server: Provider
+
+    def do_GET(self) -> None:
+        self.rfile.read(int(self.headers.get("content-length", 0)))
+        self.server.calls.append({name.lower(): value for name, value in self.headers.items()})
+        self.server.on_call()
+        body = b'{"usage": {"total_tokens": 42}}'
+        self.send_response(429 if self.path == "/throttled" else 200)
+        if self.path == "/throttled":
+            self.send_header("retry-after", "50")
+        self.send_header("content-type", "application/json")
+        self.send_header("content-length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    do_POST = do_GET
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@dataclass
+class Proxy:
+    name: str
+    port: int
+    admin_port: int
+
+    def call(self, headers: Headers | None = None, path: str = "/", body: bytes | None = None) -> Answer:
+        """A call of the tenant acme."""
+        acme: Headers = {"authorization": "Basic YWNtZTpzZWNyZXQ=", "x-tenant": "acme"}
+        return fetch(self.port, path, {**acme, **(headers or {})}, body)
+
+    def stat(self, name: str) -> int:
+        """One of Envoy's counters."""
+        found = re.search(rf"^{name}: (\d+)", fetch(self.admin_port, "/stats").body.decode(), re.MULTILINE)
+        return int(found[1]) if found else 0
+
+
+@contextmanager
+def proxy(
+    name: str, directory: Path, cluster: Cluster, provider_port: int, target: str, edits: Mapping[str, str]
+) -> Iterator[Proxy]:
+    """Runs an example with these addresses and this target, after replacing each key of `edits` by its value."""
+    port, admin_port = free_port(), free_port()
+    text = (EXAMPLES / FILES[name]).read_text()
+    for old, new in {"demo/chat": target, **edits}.items():
+        assert old in text, f"{FILES[name]} has no {old!r}"
+        text = text.replace(old, new)
+    ports = {7500: provider_port, 8080: port, 8081: admin_port, 9901: admin_port}
+    ports |= {7390 + 10 * node: it for node, it in cluster.ports.items()}
+    text = re.sub(r"\b\d{4}\b", lambda it: str(ports.get(int(it[0]), it[0])), text)
+    (directory / FILES[name]).write_text(text)
+    command = {
+        "envoy": ["envoy", "-c", "envoy.yaml", "--disable-hot-restart", "--concurrency", "1", "-l", "warn"],
+        "nginx": ["nginx", "-p", str(directory), "-c", "nginx.conf"],
+        "caddy": ["caddy", "run", "--config", "Caddyfile"],
+        "traefik": [
+            "traefik",
+            "--providers.file.filename=traefik-routes.yaml",
+            f"--entrypoints.gateway.address=127.0.0.1:{port}",
+            f"--entrypoints.weir.address=127.0.0.1:{admin_port}",
+            "--global.checknewversion=false",
+        ],
+    }[name]
+
+    def is_ready() -> bool:
+        assert process.poll() is None, log.read_text()
+        if name == "envoy":
+            return fetch(admin_port, "/ready").status == 200
+        if name == "traefik":
+            return fetch(port).status == 401
+        socket.create_connection(("127.0.0.1", port)).close()
+        return True
+
+    with running(command, log := directory / f"{name}.log") as process:
+        until(is_ready)
+        yield Proxy(name, port, admin_port)

@@ -1,0 +1,110 @@
+"""What only Envoy's example does."""
+
+import signal
+import time
+
+from conftest import Start
+from rig import Cluster, Provider, until
+
+FAILED_OPEN = "cluster.provider.ratelimit.failure_mode_allowed"
+NO_WAIT = {'wait_ms, descriptor_value: "2000"': 'wait_ms, descriptor_value: "0"'}
+ROUTER = "                  - name: router\n"
+# A filter after Weir's that refuses every call.
+FAULT = """\
+                  - name: fault
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault
+                      abort: { http_status: 429, percentage: { numerator: 100 } }
+"""
+
+
+def test_the_end_of_a_call_corrects_its_charge_and_frees_its_slot(start: Start, cluster: Cluster) -> None:
+    target = cluster.target('kind = "slots", cap = 1, ttl = "5m"')
+    envoy = start("envoy", target)
+    for calls in (1, 2):
+        assert envoy.call().status == 200
+        until(lambda calls=calls: cluster.used(target)["tokens"] == 42 * calls)  # type: ignore[misc]
+    assert envoy.stat("cluster.weir.membership_healthy") == 3
+
+
+def test_a_providers_429_holds_the_target(start: Start, cluster: Cluster) -> None:
+    target = cluster.target()
+    envoy = start("envoy", target)
+    assert envoy.call(path="/throttled").status == 429
+    refusal = until(lambda: (it := envoy.call()).status == 429 and it)
+    assert refusal
+    assert 30 < int(refusal.headers["retry-after"]) <= 60
+
+
+def test_a_call_that_envoy_does_not_send_is_refunded(start: Start, cluster: Cluster) -> None:
+    target, released = cluster.target(), cluster.outcomes("envoy", "released")
+    assert start("envoy", target, {ROUTER: FAULT + ROUTER}).call().status == 429
+    until(lambda: cluster.outcomes("envoy", "released") > released and cluster.used(target)["requests"] == 0)
+
+
+def test_a_start_after_the_timeout_is_refused_in_time_and_refunded(start: Start, cluster: Cluster) -> None:
+    target = cluster.target('cap = 1, per = "2s"', 'horizon = "1s"')
+    envoy = start("envoy", target, {**NO_WAIT, "timeout: 5s": "timeout: 0.6s"})
+    until(lambda: envoy.call().status == 200)
+    # Its start comes within the horizon first, and within the timeout half a second later.
+    details = []
+    while (answer := envoy.call()).status != 200:
+        details.append(answer.problem["detail"])
+    assert any("before its proxy stops waiting" in it for it in details)
+    assert envoy.stat(FAILED_OPEN) == 0
+
+
+def test_a_peek_charges_only_what_the_call_has_used(start: Start, cluster: Cluster) -> None:
+    target = cluster.target()
+    free = {'descriptor_value: "1"': 'descriptor_value: "0"', '"4000"': '"0"', **NO_WAIT}
+    assert start("envoy", target, free).call().status == 200
+    until(lambda: cluster.used(target) == {"requests": 0, "tokens": 42})
+
+
+def test_hits_addend_is_the_cost(start: Start, cluster: Cluster) -> None:
+    target, before = cluster.target(), "                        # Its end."
+    hits = """\
+                        - actions: [{ generic_key: { descriptor_key: cost, descriptor_value: requests } }]
+                          hits_addend: { format: "%REQ(x-calls)%" }
+"""
+    envoy = start("envoy", target, {"descriptor_key: cost.requests": "descriptor_key: label.a", before: hits + before})
+    assert envoy.call({"x-calls": "7"}).status == 200
+    until(lambda: cluster.used(target) == {"requests": 7, "tokens": 42})
+    assert envoy.call({"x-calls": "1001"}).status == 422
+
+
+def test_a_wrong_configuration_is_refused_logged_and_counted(start: Start, own_cluster: Cluster) -> None:
+    cluster, target = own_cluster, own_cluster.target()
+    mistakes = {
+        "did you mean tenant?": (target, {"descriptor_key: tenant": "descriptor_key: tennant"}),
+        "domain must be": (target, {"domain: weir": "domain: edge"}),
+        "no/such": ("no/such", {}),
+    }
+    for said, (name, edits) in mistakes.items():
+        assert said in start("envoy", name, edits, cluster).call().problem["detail"]
+    assert cluster.outcomes("envoy", "invalid") == 3
+    assert "did you mean tenant?" in cluster.log()
+
+
+def test_a_call_that_failed_open_is_charged(start: Start, own_cluster: Cluster, provider: Provider) -> None:
+    cluster, target = own_cluster, own_cluster.target()
+    envoy = start("envoy", target, {**NO_WAIT, "timeout: 5s": "timeout: 0.5s"}, cluster)
+    provider.on_call = lambda: cluster.signal(signal.SIGCONT)
+    cluster.signal(signal.SIGSTOP)
+    assert envoy.call().status == 200
+    assert envoy.stat(FAILED_OPEN) == 1
+    until(lambda: cluster.used(target) == {"requests": 1, "tokens": 42})
+
+
+def test_without_a_quorum_calls_are_refused_until_it_is_an_outage(start: Start, own_cluster: Cluster) -> None:
+    cluster, target = own_cluster, own_cluster.target()
+    envoy = start("envoy", target, {**NO_WAIT, "timeout: 5s": "timeout: 2s"}, cluster)
+    cluster.kill(2, 3)
+    since = time.monotonic()
+    first = envoy.call()
+    assert (first.status, first.problem["reason"]) == (503, "NO_QUORUM")
+    until(lambda: envoy.call().status == 200)
+    assert time.monotonic() - since > 3
+    assert envoy.stat(FAILED_OPEN) == 0
+    cluster.start(2, 3)
+    until(lambda: cluster.used(target) == {"requests": 1, "tokens": 42})

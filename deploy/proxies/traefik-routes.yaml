@@ -1,0 +1,51 @@
+# Traefik in front of a provider, asking Weir before each call. docs/guides/proxies.md explains it.
+# The addresses are those of `weir dev`. To try it, as the user acme with the password secret:
+#   traefik --providers.file.filename=traefik-routes.yaml --entrypoints.gateway.address=127.0.0.1:8080 --entrypoints.weir.address=127.0.0.1:8081
+
+http:
+  routers:
+    gateway:
+      entryPoints: [gateway]
+      rule: PathPrefix(`/`)
+      middlewares: [tenant, weir]
+      service: provider
+    # forwardAuth takes one address, and adds no headers. This route does that for it, so its port must stay on loopback.
+    check:
+      entryPoints: [weir]
+      rule: Path(`/v1/check`)
+      middlewares: [call, retry]
+      service: weir
+
+  middlewares:
+    # Stands for your authentication, which must replace the user's own Weir-Tenant.
+    tenant:
+      basicAuth:
+        users: ["acme:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="]
+        headerField: Weir-Tenant
+        removeHeader: true
+    weir:
+      forwardAuth:
+        address: http://127.0.0.1:8081/v1/check
+        # Weir gets no other header of the user's.
+        authRequestHeaders: [Weir-Tenant]
+        maxResponseBodySize: 65536
+    call:
+      headers:
+        customRequestHeaders:
+          Weir-Target: demo/chat
+          Weir-Priority: interactive
+          Weir-Cost: requests=1, tokens=500
+          Weir-Wait-Ms: "2000"
+          # With access control:
+          # Weir-Authorization: Bearer TOKEN
+    retry:
+      retry: { attempts: 3 }
+
+  services:
+    provider:
+      loadBalancer:
+        servers: [{ url: "http://127.0.0.1:7500" }]
+    weir:
+      loadBalancer:
+        passHostHeader: false
+        servers: [{ url: "http://127.0.0.1:7400" }, { url: "http://127.0.0.1:7410" }, { url: "http://127.0.0.1:7420" }]

@@ -1,0 +1,112 @@
+//! What differs for the calls of a proxy: its users choose parts of them, and it never comes back for an answer.
+
+use super::settle::may_succeed_later;
+use super::{Call, Delegate, Naming, Permit};
+use crate::access::Caller;
+use crate::limits::PROXY_WARNING_EVERY;
+use crate::telemetry::metrics::{Protocol, ProxyOutcome};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_proto::call::{Release, UngatedCall};
+use weir_proto::error::WireError;
+use weir_proto::v1;
+
+/// When each kind of warning was last logged. Their texts may quote a proxy's users, so the log cannot tell that they repeat.
+#[derive(Default)]
+pub(super) struct Warned(Mutex<BTreeMap<&'static str, Instant>>);
+
+impl Permit {
+    /// For a peek, which charges nothing.
+    pub(super) fn of_peek(is_ungated: bool) -> Permit {
+        Permit {
+            grant: String::new(),
+            at: Instant::now(),
+            send_within: Duration::ZERO,
+            admitted: v1::Admitted::default(),
+            is_ungated,
+        }
+    }
+}
+
+/// The answer for a call whose grant is given back.
+pub(super) fn starts_too_late(admitted: &v1::Admitted) -> v1::Rejected {
+    v1::Rejected {
+        reason: v1::RejectReason::Deadline.into(),
+        message: "the call cannot start before its proxy stops waiting".into(),
+        earliest_in_us: admitted.start_in_us,
+        ..v1::Rejected::default()
+    }
+}
+
+impl Delegate {
+    /// Names a proxy's call, and gives it its deadline.
+    ///
+    /// Each request is a new attempt. Otherwise a user who repeats an `id` would have the earlier charge taken back, although that
+    /// call was sent. Without an id nobody can return to a place, so the call only gets one if it can start within its wait.
+    pub(crate) fn name_proxied(&self, call: &mut Call, id: Option<String>) {
+        call.deadline = id.is_none().then_some(call.wait);
+        call.naming = Naming {
+            attempt: id.is_some().then(|| self.random_name()),
+            sequence: id.is_some().then_some(1),
+            ticket: None,
+            id,
+        };
+    }
+
+    /// Ends a grant in the background.
+    pub(crate) fn release_later(self: &Arc<Self>, caller: &Caller, grant: String, it: Release) {
+        self.later(caller, move |delegate, context| {
+            let (grant, release) = (grant.clone(), it.clone());
+            async move {
+                let released = delegate.release(&context.caller, &grant, release, None);
+                delegate.note_failure("a proxy's call cannot be released", released.await)
+            }
+        });
+    }
+
+    /// Charges a call that a proxy has sent without a grant, in the background.
+    pub(crate) fn charge_later(self: &Arc<Self>, caller: &Caller, mut call: UngatedCall) {
+        call.admission_id = self.random_name();
+        self.later(caller, move |delegate, context| {
+            let calls = vec![(call.clone(), None)];
+            async move {
+                let reported = delegate.report(&context.caller, calls).await;
+                delegate.note_failure("a proxy's call cannot be charged", reported)
+            }
+        });
+    }
+
+    /// Counts what has become of a proxy's request.
+    pub(crate) fn count_proxied(&self, protocol: Protocol, outcome: ProxyOutcome) {
+        self.metrics.proxies.count(protocol, outcome);
+    }
+
+    /// Tells the operator what only the proxy's user would see otherwise, or nobody.
+    pub(crate) fn warn_of_proxy(&self, kind: &'static str, detail: &str) {
+        let mut warned = self.warned.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = warned.get(kind);
+        if last.is_none_or(|at| at.elapsed() >= PROXY_WARNING_EVERY) {
+            warned.insert(kind, Instant::now());
+            drop(warned);
+            tracing::warn!(kind, detail, "a proxy's request needs attention");
+        }
+    }
+
+    fn note_failure<T>(
+        &self,
+        kind: &'static str,
+        result: Result<T, WireError>,
+    ) -> Result<(), WireError> {
+        result.map(drop).inspect_err(|error| {
+            if !may_succeed_later(error) {
+                self.warn_of_proxy(kind, &error.message);
+            }
+        })
+    }
+
+    fn random_name(&self) -> String {
+        format!("{:016x}{:016x}", self.draw(), self.draw())
+    }
+}

@@ -1,0 +1,124 @@
+//! Writes what Envoy is told.
+
+use super::descriptors::{REFUSED, TIMES};
+use crate::delegate::Permit;
+use crate::frontend::http::Failure;
+use crate::frontend::texts::DEFAULT_DIMENSION;
+use crate::telemetry::metrics::Metrics;
+use bytes::{BufMut, Bytes};
+use envoy_types::pb::envoy::config::core::v3::HeaderValue as Header;
+use envoy_types::pb::envoy::service::ratelimit::v3::RateLimitResponse;
+use envoy_types::pb::envoy::service::ratelimit::v3::rate_limit_response::{Code, DescriptorStatus};
+use envoy_types::pb::google::protobuf::{Duration, Struct, Value, value::Kind};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue};
+use http_body_util::{BodyExt, Full};
+use prost::Message;
+use tonic::body::Body;
+use tonic::{Status, metadata::GRPC_CONTENT_TYPE};
+
+/// For the end of a call, whose answer Envoy does not read. `counted` has the dimensions of each descriptor.
+pub(super) fn noted(counted: &[Vec<String>]) -> RateLimitResponse {
+    RateLimitResponse {
+        overall_code: Code::Ok.into(),
+        statuses: vec![status(Code::Ok, None); counted.len()],
+        ..RateLimitResponse::default()
+    }
+}
+
+/// For a call that is to be sent now.
+pub(super) fn admitted(permit: Permit, counted: &[Vec<String>]) -> RateLimitResponse {
+    let grant = match permit.admitted.charged.get(DEFAULT_DIMENSION) {
+        Some(requests @ 2..) => format!("{}{TIMES}{requests}", permit.grant),
+        _ => permit.grant,
+    };
+    let ungated = if permit.is_ungated { "true" } else { "" };
+    RateLimitResponse {
+        dynamic_metadata: Some(metadata([
+            ("grant", grant),
+            ("ungated", ungated.into()),
+            ("would_hold", permit.admitted.would_hold),
+        ])),
+        ..noted(counted)
+    }
+}
+
+/// For a call that is not to be sent, with the headers and the body that the HTTP API has for it.
+pub(super) fn refused(
+    failure: Failure,
+    metrics: &Metrics,
+    counted: &[Vec<String>],
+) -> RateLimitResponse {
+    let problem = failure.problem();
+    let facts = metadata([
+        ("grant", REFUSED.into()),
+        ("status", problem.status.to_string()),
+        ("reason", problem.reason.into()),
+        ("limit", problem.details.limit.clone().unwrap_or_default()),
+    ]);
+    let reset_in = problem.details.retry_in_ms.map(|it| Duration {
+        seconds: it.0.as_secs().try_into().unwrap_or(i64::MAX),
+        nanos: it.0.subsec_nanos().try_into().unwrap_or(0),
+    });
+    // The call is refused as a whole. Only our own limits tell which of its dimensions is at fault.
+    let own_limit = problem.details.own_limit.as_ref();
+    let at_fault = own_limit.map(|it| &it.dimension);
+    let at_fault = at_fault.filter(|it| counted.iter().flatten().any(|name| name == *it));
+    let statuses = counted.iter().map(|dimensions| {
+        if at_fault.is_none_or(|it| dimensions.contains(it)) {
+            status(Code::OverLimit, reset_in)
+        } else {
+            status(Code::Ok, None)
+        }
+    });
+    let statuses = statuses.collect();
+    let (head, body) = failure.written(metrics).into_parts();
+    let headers = head.headers.iter().map(|(name, value)| Header {
+        key: name.to_string(),
+        value: String::from_utf8_lossy(value.as_bytes()).into(),
+        raw_value: Vec::new(),
+    });
+    RateLimitResponse {
+        overall_code: Code::OverLimit.into(),
+        statuses,
+        response_headers_to_add: headers.collect(),
+        raw_body: body.into(),
+        dynamic_metadata: Some(facts),
+        ..RateLimitResponse::default()
+    }
+}
+
+/// A successful call of gRPC with this message.
+pub(super) fn framed(message: &RateLimitResponse) -> http::Response<Body> {
+    let length = message.encoded_len();
+    let mut bytes = Vec::with_capacity(5 + length);
+    bytes.put_u8(0);
+    bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
+    message.encode_raw(&mut bytes);
+    let trailers = HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]);
+    let body = Full::new(Bytes::from(bytes)).with_trailers(std::future::ready(Some(Ok(trailers))));
+    // Without its length, which gRPC does not have.
+    let mut response = http::Response::new(Body::new(body.map_frame(|frame| frame)));
+    (response.headers_mut()).insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
+    response
+}
+
+fn status(code: Code, duration_until_reset: Option<Duration>) -> DescriptorStatus {
+    DescriptorStatus {
+        code: code.into(),
+        duration_until_reset,
+        ..DescriptorStatus::default()
+    }
+}
+
+/// Leaves out what is empty.
+fn metadata<const N: usize>(facts: [(&str, String); N]) -> Struct {
+    let facts = facts.into_iter().filter(|(_, text)| !text.is_empty());
+    let fields = facts.map(|(name, text)| {
+        let kind = Some(Kind::StringValue(text));
+        (name.to_owned(), Value { kind })
+    });
+    Struct {
+        fields: fields.collect(),
+    }
+}

@@ -1,0 +1,238 @@
+//! From descriptors to calls, and from refusals to statuses.
+
+use super::*;
+use crate::delegate::Call;
+use crate::telemetry::metrics::{Metrics, SpanMetrics};
+use envoy_types::pb::envoy::extensions::common::ratelimit::v3::RateLimitDescriptor;
+use envoy_types::pb::envoy::extensions::common::ratelimit::v3::rate_limit_descriptor::Entry;
+use envoy_types::pb::envoy::service::ratelimit::v3::rate_limit_response::Code;
+use envoy_types::pb::google::protobuf::UInt64Value;
+use std::collections::BTreeMap;
+use weir_proto::call::Ending;
+
+/// Descriptors are separated by `|`. Each has words `key=value`, and may have `+hits`, `negative` and `override`.
+fn request(text: &str) -> RateLimitRequest {
+    let descriptor = |text: &str| {
+        let mut it = RateLimitDescriptor::default();
+        for word in text.split_whitespace() {
+            match (word, word.split_once('=')) {
+                (_, Some((key, value))) => it.entries.push(Entry {
+                    key: key.into(),
+                    value: value.into(),
+                }),
+                ("negative", _) => it.is_negative_hits = true,
+                ("override", _) => it.limit = Some(Default::default()),
+                (hits, _) => {
+                    let value = hits.parse().unwrap();
+                    it.hits_addend = Some(UInt64Value { value });
+                }
+            }
+        }
+        it
+    };
+    RateLimitRequest {
+        domain: "weir".into(),
+        descriptors: text.split('|').map(descriptor).collect(),
+        hits_addend: 0,
+    }
+}
+
+fn call(message: &RateLimitRequest) -> Call {
+    match descriptors::read(message).unwrap() {
+        Question::Asked(asked) => asked.call,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn end(text: &str) -> (Ended, Vec<String>) {
+    match descriptors::read(&request(text)).unwrap() {
+        Question::Ended(ended, warnings) => (ended, warnings),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn mistake(message: &RateLimitRequest) -> String {
+    descriptors::read(message)
+        .unwrap_err()
+        .problem()
+        .detail
+        .clone()
+}
+
+fn shown(units: &BTreeMap<String, u64>) -> String {
+    Vec::from_iter(units.iter().map(|(name, it)| format!("{name}={it}"))).join(" ")
+}
+
+#[test]
+fn all_descriptors_are_one_call() {
+    let call = call(&request(
+        "target=llm tenant=acme cost=requests | target=llm cost=tokens +800 | cost_max.tokens=4000 \
+         priority=batch label.gen_ai.model=m wait_ms=250 send_within_ms=5",
+    ));
+    assert_eq!(
+        [&*call.target, &*call.tenant, &*call.priority],
+        ["llm", "acme", "batch"]
+    );
+    assert_eq!(shown(&call.cost), "requests=1 tokens=800");
+    assert_eq!(shown(&call.cost_max), "tokens=4000");
+    assert_eq!(call.labels, [("gen_ai.model".into(), "m".into())].into());
+    assert_eq!(
+        [call.wait, call.send_within],
+        [250, 5].map(Duration::from_millis)
+    );
+}
+
+#[test]
+fn hits_are_the_cost_and_none_at_all_are_a_peek() {
+    let cases = [
+        ("target=a", 0, "requests=1", false),
+        ("target=a", 7, "requests=7", false),
+        ("target=a +3", 0, "requests=3", false),
+        ("target=a cost=tokens", 7, "tokens=7", false),
+        (
+            "target=a cost=tokens | cost=requests +1",
+            7,
+            "requests=1 tokens=7",
+            false,
+        ),
+        (
+            "target=a cost=requests | cost=tokens +0",
+            0,
+            "requests=1 tokens=0",
+            false,
+        ),
+        ("target=a cost=tokens +0", 0, "tokens=1", true),
+        ("target=a +0", 0, "requests=1", true),
+    ];
+    for (text, hits_addend, cost, is_peek) in cases {
+        let call = call(&RateLimitRequest {
+            hits_addend,
+            ..request(text)
+        });
+        assert_eq!(
+            (&*shown(&call.cost), call.is_peek),
+            (cost, is_peek),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_mistake_names_its_key() {
+    let cases = [
+        ("tenant=a", "target is in no descriptor"),
+        ("target=a | target=b", "target has two values"),
+        (
+            "target=a cost.tokens=1 | cost=tokens +2",
+            "cost.tokens has two values",
+        ),
+        ("target=a tennant=b", "did you mean tenant?"),
+        ("target=a label=b", "did you mean label.NAME?"),
+        ("target=a remote_address=b", "remote_address is no key"),
+        (
+            "target=a cost.tokens=-5",
+            "cost.tokens must be a whole number",
+        ),
+        ("target=a wait_ms=soon", "wait_ms must be a number"),
+        ("target=a +0 wait_ms=5", "wait_ms needs a cost above 0"),
+        (
+            "target=a | cost=tokens +5 negative",
+            "is_negative_hits is not supported",
+        ),
+        ("target=a override", "limit cannot be overridden"),
+        (
+            "target=a actual=tokens +5",
+            "actual.tokens needs apply_on_stream_done",
+        ),
+    ];
+    for (text, expected) in cases {
+        let detail = mistake(&request(text));
+        assert!(detail.contains(expected), "{text}: {detail}");
+    }
+    let mut message = request("target=a cost.tokens=5");
+    message.hits_addend = 2;
+    assert!(mistake(&message).starts_with("hits_addend needs"));
+    message.domain = "é".repeat(5000);
+    let detail = mistake(&message);
+    assert!(detail.starts_with("domain must be \"weir\"") && detail.len() < 200);
+}
+
+#[test]
+fn the_end_of_a_call_releases_its_grant_whatever_else_is_wrong() {
+    let text =
+        "grant=g1 status=429 attempts=1 header.retry-after=7 actual.images=many | actual=tokens +0";
+    let (Ended::Granted(grant, release), warnings) = end(text) else {
+        panic!("not released");
+    };
+    assert_eq!((&*grant, &*shown(&release.actual)), ("g1", "tokens=0"));
+    let response = release.response.unwrap();
+    assert_eq!(
+        (response.status, &*response.headers["retry-after"]),
+        (429, "7")
+    );
+    assert!(
+        warnings[0].starts_with("actual.images must be"),
+        "{warnings:?}"
+    );
+}
+
+#[test]
+fn only_a_call_that_was_sent_is_charged() {
+    let (Ended::Granted(_, release), _) = end("grant=g1 status=429 attempts=0") else {
+        panic!("not released");
+    };
+    assert_eq!(
+        (release.outcome, release.response),
+        (Some(Ending::NotSent), None)
+    );
+    assert_eq!(
+        end("grant=none attempts=0 | target=a"),
+        (Ended::Nothing, vec![])
+    );
+    assert_eq!(
+        end("grant=refused | target=a cost.b=x"),
+        (Ended::Nothing, vec![])
+    );
+    let text = "grant=none attempts=1 actual.c=2 | target=a tenant=t cost.a=1 cost.b=1 cost_max.b=9 cost.c=5";
+    let (Ended::Ungated(call), _) = end(text) else {
+        panic!("not reported");
+    };
+    assert_eq!((&*call.tenant, &*shown(&call.actual)), ("t", "a=1 b=9 c=2"));
+}
+
+#[test]
+fn statuses_are_in_the_order_of_the_descriptors() {
+    let counted = descriptors::dimensions(&request("target=a | cost=tokens +5 | cost.requests=1"));
+    let metrics = Metrics::new(SpanMetrics::default());
+    let codes = |dimension: &str| {
+        let mut failure = Failure::new(http::StatusCode::TOO_MANY_REQUESTS, "DEADLINE", "");
+        failure.details().own_limit = Some(weir_json::OwnLimit {
+            each: "tenant".into(),
+            only: String::new(),
+            dimension: dimension.into(),
+            room_in_ms: None,
+        });
+        let answer = answer::refused(failure, &metrics, &counted);
+        assert_eq!(answer.overall_code(), Code::OverLimit);
+        Vec::from_iter(answer.statuses.iter().map(|it| it.code()))
+    };
+    assert_eq!(codes("tokens"), [Code::Ok, Code::OverLimit, Code::Ok]);
+    assert_eq!(codes("micro_usd"), [Code::OverLimit; 3]);
+}
+
+#[test]
+fn the_answer_leaves_before_the_timeout() {
+    let now = Instant::now();
+    let cases = [
+        (Some(0), 0, 0),
+        (Some(20), 15, 10),
+        (Some(5000), 4500, 4000),
+        (Some(60_000), 9500, 9000),
+        (None, 9500, 9000),
+    ];
+    for (timeout, answer_by, wait_max) in cases {
+        let clock = Clock::new(now, timeout.map(|it| now + Duration::from_millis(it)));
+        let found = [clock.answer_by - now, clock.wait_max];
+        assert_eq!(found, [answer_by, wait_max].map(Duration::from_millis));
+    }
+}
