@@ -212,3 +212,23 @@ async fn a_node_full_of_long_polls_serves_grpc_and_releases_and_tells_all_when_i
         );
     }
 }
+
+#[tokio::test]
+async fn a_long_poll_takes_at_most_20_kb() {
+    const POLLS: u32 = 2_000;
+    weir_node::files::raise_limit();
+    let (cluster, _) = full_node(4096).await;
+    let resident = || cluster.node(1).unwrap().resident_bytes().unwrap();
+    let (before, mut polls) = (resident(), Vec::new());
+    for count in 1..=POLLS {
+        let mut poll = Connection::open(&cluster.address(1)).await.unwrap();
+        poll.send("/v1/admit", &call(120_000)).await.unwrap();
+        polls.push(poll);
+        if count % 100 == 0 {
+            until_waiting(&cluster, count).await;
+        }
+    }
+    let each = resident().saturating_sub(before) / u64::from(POLLS);
+    println!("{each} bytes for each");
+    assert!(each <= 20_000, "{each} bytes for each");
+}
