@@ -39,8 +39,6 @@ pub struct Admit {
     pub send_within_ms: Option<Millis>,
     /// Numbers the requests of an attempt from 1, up to 100,000. One that arrives after its successor then changes nothing.
     pub sequence: Option<Units>,
-    /// Promises that no request was sent for this attempt before, so that a branch can start the call by itself.
-    pub first: Option<bool>,
     /// Says that the caller knows other nodes, and handles outages itself.
     pub failover: Option<bool>,
 }

@@ -72,7 +72,7 @@ impl load::Caller for Caller {
         let (id, attempt): (u128, u64) = rand::random();
         let within_ms = TIMEOUT.as_millis();
         let ask = format!(
-            r#"{{"target":"{target}","tenant":"{tenant}","priority":"{PRIORITY}","cost":{{"requests":1,"tokens":{TOKENS_ESTIMATED}}},"id":"{id:032x}","attempt":"{attempt:016x}","first":true,"send_within_ms":{within_ms}}}"#
+            r#"{{"target":"{target}","tenant":"{tenant}","priority":"{PRIORITY}","cost":{{"requests":1,"tokens":{TOKENS_ESTIMATED}}},"id":"{id:032x}","attempt":"{attempt:016x}","sequence":1,"send_within_ms":{within_ms}}}"#
         );
         let Answer { grant, ungated, .. } = post(&mut self.connection, "/v1/admit", &ask).await?;
         ensure!(!grant.is_empty() && !ungated, "not decided");

@@ -164,7 +164,7 @@ fn call_of(message: requests::Admit) -> Call {
             id: message.id,
             attempt: message.attempt,
             ticket: message.ticket,
-            sequence: message.sequence.map(|it| it.0).or(message.first.map(|_| 1)),
+            sequence: message.sequence.map(|it| it.0),
         },
         wait: message.wait_ms.unwrap_or_default().0,
         deadline: message.deadline_ms.map(|it| it.0),

@@ -46,22 +46,16 @@ async fn open_lets_calls_through_and_charges_them_later() {
         .problem(503, "NO_QUORUM");
     let spent = node.once("admit", &call(json!({}))).await;
     assert_eq!(spent.problem(429, "DEFERRED")["limit"], "quota");
-    node.once("admit", &other(0))
-        .await
-        .problem(400, "MALFORMED");
-    let typos = [
-        (json!({"priority": "hihg"}), "PRIORITY_UNKNOWN"),
-        (json!({"cost": {"token": 1}}), "DIMENSION_UNKNOWN"),
+    let mistakes = [
+        (json!({"cost": {"tokens": 0}}), 400, "MALFORMED"),
+        (json!({"priority": "hihg"}), 400, "PRIORITY_UNKNOWN"),
+        (json!({"cost": {"token": 1}}), 400, "DIMENSION_UNKNOWN"),
+        (json!({"target": "typo"}), 404, "TARGET_UNKNOWN"),
     ];
-    for (typo, reason) in typos {
-        node.once("admit", &with(other(1), typo))
-            .await
-            .problem(400, reason);
+    for (mistake, status, reason) in mistakes {
+        let refused = node.once("admit", &with(other(1), mistake)).await;
+        refused.problem(status, reason);
     }
-    let unknown = with(other(1), json!({"target": "typo"}));
-    node.once("admit", &unknown)
-        .await
-        .problem(404, "TARGET_UNKNOWN");
 
     let served = json!({"response": {"status": 200, "usage": {"total_tokens": 4}}});
     assert_eq!(
