@@ -5,6 +5,7 @@ use super::{
     POLICY_MESSAGE_BYTES_MAX,
 };
 use std::time::Duration;
+use weir_raft::limits::{PEER_STREAMS, SHARDS_MAX};
 
 /// Bytes of a body with a policy, a policy file or the rows of a ledger. JSON repeats the names of fields, so it gets twice
 /// as much as gRPC.
@@ -15,8 +16,9 @@ pub const PAGE_ANSWER_BYTES: usize = 2 * weir_proto::limits::PAGE_BYTES_MAX;
 /// Bytes of a message that are translated on the runtime's own thread, in well under a millisecond.
 pub const TRANSLATE_INLINE_BYTES_MAX: usize = 16 * 1024;
 /// Operators' calls that a node has sent to others and that are not answered yet. More are refused as overload. Applications
-/// read quotas this way, and so get ten thousand a second from a leader that is 100 ms away.
-pub const OPERATOR_FORWARDS_MAX: usize = 1024;
+/// read quotas this way, and so get 2,500 a second from a leader that is 100 ms away. Each call takes two streams, on the
+/// connection that also carries a branch's link for each shard and its workers' releases, and must leave room for those.
+pub const OPERATOR_FORWARDS_MAX: usize = 256;
 /// Bytes of such a call: a policy, and what goes with it.
 pub const OPERATOR_MESSAGE_BYTES_MAX: usize = POLICY_MESSAGE_BYTES_MAX + 4096;
 /// How long it waits for a sign of life from the other node: a new connection around the world.
@@ -30,6 +32,7 @@ pub const APPLY_AT_ONCE: usize = 16;
 /// Mistakes of a policy file that an answer lists: more than anyone mends in one go.
 pub const APPLY_MISTAKES_MAX: usize = 100;
 
+const _: () = assert!(2 * OPERATOR_FORWARDS_MAX + 2 * SHARDS_MAX as usize <= PEER_STREAMS as usize);
 const _: () = assert!(PAGE_ANSWER_BYTES <= ANSWER_BYTES_MAX);
 const _: () = assert!(LARGE_RESPONSE_BYTES_MAX / PAGE_ANSWER_BYTES == 32);
 const _: () = assert!(

@@ -142,6 +142,21 @@ async fn one_connection_carries_grpc_and_json_each_within_its_own_bounds() {
 }
 
 #[tokio::test]
+async fn a_page_of_another_site_cannot_call_grpc() {
+    let (cluster, _) = full_node(1024).await;
+    let browser = Http2::to(&cluster.address(1)).await;
+    let (routes, empty) = ("/weir.v1.ClusterService/Routes", "\0\0\0\0\0");
+    let answer = browser.post(routes, &[], empty).await;
+    assert!(answer.body().contains(&cluster.address(1)), "{answer:?}");
+    // All that a page may send without asking first.
+    let origin = ("origin", "https://example.com");
+    for headers in [&[origin][..], &[origin, ("content-type", "text/plain")]] {
+        let answer = browser.post(routes, headers, empty).await;
+        assert_eq!(answer.status(), 403, "{answer:?}");
+    }
+}
+
+#[tokio::test]
 async fn every_way_to_hang_up_gives_up_the_place() {
     let (cluster, _) = full_node(1024).await;
     let (address, poll) = (cluster.address(1), call(120_000));

@@ -6,7 +6,7 @@ use crate::frontend::http::Request;
 use crate::frontend::metadata::timeout_in;
 use crate::limits::{CALL_DURATION_MAX, HEADER_BYTES_MAX};
 use crate::net::listen::{TrackCalls, TrackCallsLayer};
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, ORIGIN};
 use http::{HeaderName, HeaderValue, Response, StatusCode};
 use tokio::time::timeout;
 use tonic::body::Body;
@@ -32,10 +32,14 @@ impl Grpc {
     }
 
     /// True if a request over HTTP/2 is a gRPC call. A proxy that asks about such a call passes on its media type.
+    ///
+    /// A page from any site can have a browser post a body without a media type, with the browser's client certificate. Such a
+    /// request has an `Origin`, and goes to the HTTP API, which refuses it. So does the preflight for gRPC's media type.
     pub(super) fn takes(&self, request: &Request) -> bool {
         let path = request.uri().path();
         match request.headers().get(CONTENT_TYPE) {
             Some(it) => it.as_bytes().starts_with(b"application/grpc") && !path.starts_with("/v1/"),
+            None if request.headers().contains_key(ORIGIN) => false,
             None => self.own.iter().any(|service| path.starts_with(service)),
         }
     }
