@@ -329,7 +329,7 @@ impl<'a> Admitting<'a> {
             Decision::Rejected(rejected) => {
                 let is_stale = rejected.reason() == v1::RejectReason::Stale;
                 let leaps = is_stale && self.identity.leap(self.delegate.wall());
-                (!leaps).then_some(Admission::Rejected(rejected))
+                (!leaps).then(|| Admission::Rejected(self.explained(rejected)))
             }
         };
         Ok(admission)
@@ -341,6 +341,28 @@ impl<'a> Admitting<'a> {
             && self
                 .answer_by
                 .is_some_and(|by| Instant::now() + start_in > by)
+    }
+
+    /// Adds the limit that a call has missed its deadline for. The rules name only some, but this is the usual 429 of a proxy.
+    fn explained(&self, mut rejected: v1::Rejected) -> v1::Rejected {
+        if rejected.reason() != v1::RejectReason::Deadline {
+            return rejected;
+        }
+        if rejected.limit.is_empty() {
+            let ask = v1::AdmitRequest {
+                ask: self.identity.last_ask() + 1,
+                ..self.terms.clone()
+            };
+            let limit = self.delegate.handler.binding_limit(self.caller, ask.into());
+            rejected.limit = limit.map(|it| it.to_string()).unwrap_or_default();
+        }
+        if !rejected.limit.is_empty() {
+            rejected.message = format!(
+                "limit {:?} has no room for the call in time",
+                rejected.limit
+            );
+        }
+        rejected
     }
 
     /// Sleeps until a grant's start. `None` if too little of its reply window is left then; the next ask undoes it.

@@ -1,4 +1,4 @@
-//! Authorizes and checks requests without submitting them, for a node that answers by itself during an outage.
+//! Authorizes and checks requests without submitting them, for what a node tells its callers by itself, such as in an outage.
 //!
 //! Names are not normalized here, because that needs a replica that has caught up. They are when the request is submitted after
 //! all.
@@ -6,10 +6,12 @@
 use super::Handler;
 use super::choices::list_in_policy;
 use super::error::internal;
-use super::priority::{UNNAMED, only};
+use super::priority::{UNNAMED, fill_in, only};
 use super::responses::{Setting, release_of};
 use crate::access::Caller;
-use weir_admission::{Admit, GrantId, Operation, Refusal, State, TargetName, WorkerOperation};
+use weir_admission::{
+    Admit, AdmitOutcome, GrantId, LimitName, Operation, Refusal, State, TargetName, WorkerOperation,
+};
 use weir_proto::call::{Ask, Grant, Meaning, Release, Request, UngatedCall};
 use weir_proto::error::WireError;
 
@@ -33,6 +35,21 @@ impl Handler {
             }
             None => Ok(()),
         }
+    }
+
+    /// The limit that an ask without a deadline would wait for, as far as this node's replica can tell.
+    pub(crate) fn binding_limit(&self, caller: &Caller, mut ask: Ask) -> Option<LimitName> {
+        fill_in(&self.shards, &ask.target, &mut ask.priority, only).ok()?;
+        let operation = self.vet(caller, Request::Admit(ask)).ok()?;
+        let Operation::Worker(WorkerOperation::Admit(ask)) = operation else {
+            return None;
+        };
+        let replica = self.shards.replica(self.shards.shard_of(&ask.target))?;
+        let explained = replica.peek(|state| state.explain(&ask)).ok()?;
+        let AdmitOutcome::Deferred(deferred) = explained.outcome else {
+            return None;
+        };
+        deferred.limit
     }
 
     /// The error that a reported call would get before the rules see it.

@@ -58,9 +58,15 @@ pub(crate) struct Worker {
 
 impl Api {
     /// Answers a request. Dropping the future tells a long poll that its caller has hung up.
-    pub(crate) async fn serve(self: Arc<Self>, request: Box<Request>) -> http::Response<Body> {
+    pub(crate) async fn serve(self: Arc<Self>, mut request: Box<Request>) -> http::Response<Body> {
+        let is_head = request.method() == Method::HEAD;
+        if is_head {
+            *request.method_mut() = Method::GET;
+        }
         let served = self.route(request).await;
-        served.unwrap_or_else(|failure| failure.respond(&self.metrics).map(Body::new))
+        let response =
+            served.unwrap_or_else(|failure| failure.respond(&self.metrics).map(Body::new));
+        response.map(|body| if is_head { Body::empty() } else { body })
     }
 
     async fn route(&self, request: Box<Request>) -> Result<http::Response<Body>, Failure> {

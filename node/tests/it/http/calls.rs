@@ -124,9 +124,8 @@ async fn a_limit_is_a_429_with_the_standard_headers_and_a_ticket() {
     assert_eq!(cancelled.ok()["status"], "place_dropped");
 
     let now_or_never = with(all.clone(), json!({"deadline_ms": 0}));
-    node.post("admit", &now_or_never)
-        .await
-        .problem(429, "DEADLINE");
+    let too_late = node.post("admit", &now_or_never).await;
+    assert_eq!(too_late.problem(429, "DEADLINE")["limit"], "tph");
     let huge = call(json!({"cost": {"tokens": 1001}}));
     let never = node.post("admit", &huge).await.problem(422, "NEVER_FITS");
     assert_eq!(

@@ -69,6 +69,8 @@ async fn an_error_names_its_field_as_the_caller_wrote_it() {
     let get = Reply::to(node.http.get(format!("{}/v1/admit", node.url))).await;
     assert_eq!(get.headers["allow"], "POST");
     get.problem(405, "METHOD_UNKNOWN");
+    let head = node.http.head(format!("{}/v1/targets", node.url)).send();
+    assert_eq!(head.await.unwrap().status(), 200);
     assert_eq!(target(&cluster).await.grants, 1);
 }
 
