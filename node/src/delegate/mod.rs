@@ -6,7 +6,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `admit.rs` | Asks for one call until it may be sent, must wait longer than its caller, or cannot be. |
+//! | `admit/` | Asks for one call until it may be sent, must wait longer than its caller, or cannot be. |
 //! | `identity.rs` | Derives attempts and ask numbers from what the caller names. |
 //! | `proxied.rs` | Names the calls of proxies, and settles them in the background. |
 //! | `seal.rs` | Writes grants and tickets as signed text. |

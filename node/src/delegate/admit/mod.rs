@@ -10,20 +10,26 @@
 //!      |                      +--> an outage: the mode decides            |
 //!      +------------------------------------------------------------------+
 //! ```
+//!
+//! `call` has the question and its answers, and `start` the way from a grant to a permit.
 
-use super::identity::{Identity, Naming};
+mod call;
+mod start;
+
+pub(crate) use self::call::{Admission, Call, Permit};
+
+use self::call::check_times;
+use super::identity::Identity;
 use super::outage::{Watch, is_silence};
 use super::proxied::starts_too_late;
-use super::seal::{Grant, Ticket};
+use super::seal::Ticket;
 use super::{Delegate, micros};
 use crate::access::Caller;
 use crate::limits::{
-    ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, LATE_GRANTS_MAX, LONG_POLL_MAX,
-    OUTAGE_NOTICED_WITHIN, RETRY_HINT_MAX, SEND_WITHIN_MAX, SEND_WITHIN_MIN,
+    ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, OUTAGE_NOTICED_WITHIN, RETRY_HINT_MAX,
 };
 use crate::request::Sleeper;
 use crate::request::error::{internal, malformed};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::SemaphorePermit;
@@ -33,56 +39,6 @@ use weir_proto::call::Cancel;
 use weir_proto::convert::admit;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1::{self, admit_response::Decision};
-
-/// A call, and how its caller waits for it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Call {
-    pub(crate) target: String,
-    pub(crate) tenant: String,
-    /// Empty if the policy has only one.
-    pub(crate) priority: String,
-    pub(crate) cost: BTreeMap<String, u64>,
-    pub(crate) cost_max: BTreeMap<String, u64>,
-    pub(crate) labels: BTreeMap<String, String>,
-    pub(crate) naming: Naming,
-    /// How long the caller waits for the call's turn.
-    pub(crate) wait: Duration,
-    /// The call is rejected if it cannot start within this time. With zero it never gets a place in the queue.
-    pub(crate) deadline: Option<Duration>,
-    /// How much time the caller needs from the answer until the call is sent.
-    pub(crate) send_within: Duration,
-    /// True if the caller would rather try another node than wait out an election, and has an outage mode of its own.
-    pub(crate) fails_over: bool,
-    /// The last moment at which an answer is of use. A call that is not started by then is refused, and keeps no charge.
-    pub(crate) answer_by: Option<Instant>,
-    /// True to learn only whether the call would be admitted. Its permit has no grant.
-    pub(crate) is_peek: bool,
-}
-
-/// What becomes of a call.
-#[derive(Debug)]
-pub(crate) enum Admission {
-    /// It is to be sent now.
-    Granted(Permit),
-    /// It has a place in the queue, which the ticket keeps.
-    Deferred(v1::Deferred, String),
-    /// It has no place.
-    Rejected(v1::Rejected),
-}
-
-/// Permission to send a call now.
-#[derive(Debug)]
-pub(crate) struct Permit {
-    /// Signed text, of characters that are safe in headers and URLs.
-    pub(crate) grant: String,
-    /// When it was given.
-    pub(crate) at: Instant,
-    /// The time from then within which the call must be sent.
-    pub(crate) send_within: Duration,
-    /// What the rules have said; only the charge for an ungated call.
-    pub(crate) admitted: v1::Admitted,
-    pub(crate) is_ungated: bool,
-}
 
 /// A request in progress. Dropping it midway is what happens when its caller hangs up.
 pub(super) struct Admitting<'a> {
@@ -335,14 +291,6 @@ impl<'a> Admitting<'a> {
         Ok(admission)
     }
 
-    fn is_too_late(&self, admitted: &v1::Admitted) -> bool {
-        let start_in = Duration::from_micros(admitted.start_in_us);
-        !start_in.is_zero()
-            && self
-                .answer_by
-                .is_some_and(|by| Instant::now() + start_in > by)
-    }
-
     /// Adds the limit that a call has missed its deadline for. The rules name only some, but this is the usual 429 of a proxy.
     fn explained(&self, mut rejected: v1::Rejected) -> v1::Rejected {
         if rejected.reason() != v1::RejectReason::Deadline {
@@ -363,54 +311,6 @@ impl<'a> Admitting<'a> {
             );
         }
         rejected
-    }
-
-    /// Sleeps until a grant's start. `None` if too little of its reply window is left then; the next ask undoes it.
-    async fn start(
-        &mut self,
-        admitted: v1::Admitted,
-        asked_at: Instant,
-        wanted: Duration,
-    ) -> Result<Option<Permit>, WireError> {
-        self.cancels_on_drop = true;
-        let start_in = Duration::from_micros(admitted.start_in_us);
-        if !start_in.is_zero() {
-            sleep(start_in).await;
-        }
-        let at = Instant::now();
-        let late = (at - asked_at).saturating_sub(start_in);
-        let window = Duration::from_micros(admitted.reply_window_us);
-        let left = window.saturating_sub(late).min(self.send_within);
-        // A window that is shorter than wanted cannot grow, so what is left of it has to do.
-        let is_bounded = micros(window) < micros(wanted);
-        if left == self.send_within || (is_bounded && left >= SEND_WITHIN_MIN) {
-            let grant = Grant {
-                target: self.terms.target.clone(),
-                id: admitted.grant,
-                late_us: micros(late),
-                send_within_us: micros(left),
-                ungated: None,
-            };
-            return Ok(Some(Permit {
-                grant: self.delegate.seal.write(&grant),
-                at,
-                send_within: left,
-                admitted,
-                is_ungated: false,
-            }));
-        }
-        self.late_grants += 1;
-        if self.late_grants > LATE_GRANTS_MAX {
-            self.give_up();
-            let message = "the cluster's answers come too late for the call to be sent in time";
-            return Err(WireError::new(Reason::Overloaded, message).retry_after(RETRY_HINT_MAX));
-        }
-        self.own_delay = late * 2;
-        if is_bounded {
-            // Asking at once would make the answers later still.
-            sleep(self.delegate.part_of(ASK_PAUSE_MAX)).await;
-        }
-        Ok(None)
     }
 
     /// Sleeps after a deferral, until a wake or until it is time to answer the long poll.
@@ -477,22 +377,6 @@ impl Drop for Admitting<'_> {
             self.give_up();
         }
     }
-}
-
-fn check_times(call: &Call) -> Result<(), WireError> {
-    if call.wait > LONG_POLL_MAX {
-        let most = LONG_POLL_MAX.as_millis();
-        let rule = format!("must be at most {most}; to wait longer, ask again with the ticket");
-        return Err(malformed("wait_ms", rule));
-    }
-    if !(SEND_WITHIN_MIN..=SEND_WITHIN_MAX).contains(&call.send_within) {
-        let (least, most) = (SEND_WITHIN_MIN.as_millis(), SEND_WITHIN_MAX.as_millis());
-        return Err(malformed(
-            "send_within_ms",
-            format!("must be {least} to {most}"),
-        ));
-    }
-    Ok(())
 }
 
 fn too_many_polls() -> WireError {

@@ -1,0 +1,77 @@
+//! What a frontend asks, and what it is answered.
+
+use crate::delegate::identity::Naming;
+use crate::limits::{LONG_POLL_MAX, SEND_WITHIN_MAX, SEND_WITHIN_MIN};
+use crate::request::error::malformed;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_proto::error::WireError;
+use weir_proto::v1;
+
+/// A call, and how its caller waits for it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Call {
+    pub(crate) target: String,
+    pub(crate) tenant: String,
+    /// Empty if the policy has only one.
+    pub(crate) priority: String,
+    pub(crate) cost: BTreeMap<String, u64>,
+    pub(crate) cost_max: BTreeMap<String, u64>,
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) naming: Naming,
+    /// How long the caller waits for the call's turn.
+    pub(crate) wait: Duration,
+    /// The call is rejected if it cannot start within this time. With zero it never gets a place in the queue.
+    pub(crate) deadline: Option<Duration>,
+    /// How much time the caller needs from the answer until the call is sent.
+    pub(crate) send_within: Duration,
+    /// True if the caller would rather try another node than wait out an election, and has an outage mode of its own.
+    pub(crate) fails_over: bool,
+    /// The last moment at which an answer is of use. A call that is not started by then is refused, and keeps no charge.
+    pub(crate) answer_by: Option<Instant>,
+    /// True to learn only whether the call would be admitted. Its permit has no grant.
+    pub(crate) is_peek: bool,
+}
+
+/// What becomes of a call.
+#[derive(Debug)]
+pub(crate) enum Admission {
+    /// It is to be sent now.
+    Granted(Permit),
+    /// It has a place in the queue, which the ticket keeps.
+    Deferred(v1::Deferred, String),
+    /// It has no place.
+    Rejected(v1::Rejected),
+}
+
+/// Permission to send a call now.
+#[derive(Debug)]
+pub(crate) struct Permit {
+    /// Signed text, of characters that are safe in headers and URLs.
+    pub(crate) grant: String,
+    /// When it was given.
+    pub(crate) at: Instant,
+    /// The time from then within which the call must be sent.
+    pub(crate) send_within: Duration,
+    /// What the rules have said; only the charge for an ungated call.
+    pub(crate) admitted: v1::Admitted,
+    pub(crate) is_ungated: bool,
+}
+
+/// Refuses a call whose times are out of their bounds.
+pub(super) fn check_times(call: &Call) -> Result<(), WireError> {
+    if call.wait > LONG_POLL_MAX {
+        let most = LONG_POLL_MAX.as_millis();
+        let rule = format!("must be at most {most}; to wait longer, ask again with the ticket");
+        return Err(malformed("wait_ms", rule));
+    }
+    if !(SEND_WITHIN_MIN..=SEND_WITHIN_MAX).contains(&call.send_within) {
+        let (least, most) = (SEND_WITHIN_MIN.as_millis(), SEND_WITHIN_MAX.as_millis());
+        return Err(malformed(
+            "send_within_ms",
+            format!("must be {least} to {most}"),
+        ));
+    }
+    Ok(())
+}

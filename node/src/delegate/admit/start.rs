@@ -1,0 +1,69 @@
+//! From a grant to a permit: sleeps out its start delay, and judges whether it can still be used.
+
+use super::{Admitting, Permit};
+use crate::delegate::micros;
+use crate::delegate::seal::Grant;
+use crate::limits::{ASK_PAUSE_MAX, LATE_GRANTS_MAX, RETRY_HINT_MAX, SEND_WITHIN_MIN};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use weir_proto::error::{Reason, WireError};
+use weir_proto::v1;
+
+impl Admitting<'_> {
+    /// True if the grant starts after the last moment at which an answer is of use.
+    pub(super) fn is_too_late(&self, admitted: &v1::Admitted) -> bool {
+        let start_in = Duration::from_micros(admitted.start_in_us);
+        !start_in.is_zero()
+            && self
+                .answer_by
+                .is_some_and(|by| Instant::now() + start_in > by)
+    }
+
+    /// Sleeps until a grant's start. `None` if too little of its reply window is left then; the next ask undoes it.
+    pub(super) async fn start(
+        &mut self,
+        admitted: v1::Admitted,
+        asked_at: Instant,
+        wanted: Duration,
+    ) -> Result<Option<Permit>, WireError> {
+        self.cancels_on_drop = true;
+        let start_in = Duration::from_micros(admitted.start_in_us);
+        if !start_in.is_zero() {
+            sleep(start_in).await;
+        }
+        let at = Instant::now();
+        let late = (at - asked_at).saturating_sub(start_in);
+        let window = Duration::from_micros(admitted.reply_window_us);
+        let left = window.saturating_sub(late).min(self.send_within);
+        // A window that is shorter than wanted cannot grow, so what is left of it has to do.
+        let is_bounded = micros(window) < micros(wanted);
+        if left == self.send_within || (is_bounded && left >= SEND_WITHIN_MIN) {
+            let grant = Grant {
+                target: self.terms.target.clone(),
+                id: admitted.grant,
+                late_us: micros(late),
+                send_within_us: micros(left),
+                ungated: None,
+            };
+            return Ok(Some(Permit {
+                grant: self.delegate.seal.write(&grant),
+                at,
+                send_within: left,
+                admitted,
+                is_ungated: false,
+            }));
+        }
+        self.late_grants += 1;
+        if self.late_grants > LATE_GRANTS_MAX {
+            self.give_up();
+            let message = "the cluster's answers come too late for the call to be sent in time";
+            return Err(WireError::new(Reason::Overloaded, message).retry_after(RETRY_HINT_MAX));
+        }
+        self.own_delay = late * 2;
+        if is_bounded {
+            // Asking at once would make the answers later still.
+            sleep(self.delegate.part_of(ASK_PAUSE_MAX)).await;
+        }
+        Ok(None)
+    }
+}
