@@ -31,6 +31,8 @@ static_resources:
                         # Without a retry_policy, because each call to the provider needs its own grant.
                         - match: { prefix: / }
                           route: { cluster: provider, timeout: 600s }
+                          # Most SDKs ask for a compressed response, whose usage could not be read.
+                          request_headers_to_remove: [accept-encoding]
 
                 # Envoy answers every refusal with 429. These restore the statuses that mean something else.
                 local_reply_config:
@@ -144,7 +146,8 @@ static_resources:
           interval: 1s
           no_traffic_interval: 1s
           timeout: 1s
-          unhealthy_threshold: 2
+          # With more, a dead leader would still count as healthy while the others elect, and get all calls.
+          unhealthy_threshold: 1
           healthy_threshold: 1
       # While no node is healthy, all are asked, and answer by their outage mode.
       common_lb_config: { healthy_panic_threshold: { value: 1 } }

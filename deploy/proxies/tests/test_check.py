@@ -28,7 +28,7 @@ def test_a_check_keeps_its_slot(cluster: Cluster) -> None:
     target = cluster.target('kind = "slots", cap = 1, ttl = "5m"')
     assert check(cluster, target).status == 200
     assert check(cluster, target, id="next", wait_ms="300").status == 429
-    assert "has its slots for a whole ttl" in cluster.log()
+    until(lambda: "has its slots for a whole ttl" in cluster.log())
 
 
 def test_a_page_cannot_check(cluster: Cluster) -> None:

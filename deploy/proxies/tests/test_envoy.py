@@ -24,7 +24,14 @@ def test_the_end_of_a_call_corrects_its_charge_and_frees_its_slot(start: Start, 
     for calls in (1, 2):
         assert envoy.call().status == 200
         until(lambda calls=calls: cluster.used(target)["tokens"] == 42 * calls)  # type: ignore[misc]
-    assert envoy.stat("cluster.weir.membership_healthy") == 3
+    until(lambda: envoy.stat("cluster.weir.membership_healthy") == 3)
+
+
+def test_a_user_gets_neither_compression_nor_retries(start: Start, cluster: Cluster, provider: Provider) -> None:
+    retries = {"x-envoy-retry-on": "retriable-status-codes", "x-envoy-retriable-status-codes": "429"}
+    headers = {"accept-encoding": "gzip", "x-forwarded-for": "127.0.0.1", **retries}
+    assert start("envoy", cluster.target()).call(headers, "/throttled").status == 429
+    assert [call.get("accept-encoding") for call in provider.calls] == [None]
 
 
 def test_a_providers_429_holds_the_target(start: Start, cluster: Cluster) -> None:
@@ -42,16 +49,15 @@ def test_a_call_that_envoy_does_not_send_is_refunded(start: Start, cluster: Clus
     until(lambda: cluster.outcomes("envoy", "released") > released and cluster.used(target)["requests"] == 0)
 
 
-def test_a_start_after_the_timeout_is_refused_in_time_and_refunded(start: Start, cluster: Cluster) -> None:
+def test_a_start_after_the_timeout_is_refused_in_time_and_refunded(
+    start: Start, cluster: Cluster, provider: Provider
+) -> None:
     target = cluster.target('cap = 1, per = "2s"', 'horizon = "1s"')
-    envoy = start("envoy", target, {**NO_WAIT, "timeout: 5s": "timeout: 0.6s"})
-    until(lambda: envoy.call().status == 200)
-    # Its start comes within the horizon first, and within the timeout half a second later.
-    details = []
-    while (answer := envoy.call()).status != 200:
-        details.append(answer.problem["detail"])
-    assert any("before its proxy stops waiting" in it for it in details)
-    assert envoy.stat(FAILED_OPEN) == 0
+    envoy = start("envoy", target, {**NO_WAIT, "timeout: 5s": "timeout: 0.8s"})
+    # In each period, the next start comes within the horizon first, and within the timeout 0.4 s later.
+    # Envoy passes on only a refusal that came in time.
+    until(lambda: b"before its proxy stops waiting" in envoy.call().body)
+    until(lambda: cluster.used(target)["tokens"] == 42 * len(provider.calls))
 
 
 def test_a_peek_charges_only_what_the_call_has_used(start: Start, cluster: Cluster) -> None:
@@ -83,12 +89,12 @@ def test_a_wrong_configuration_is_refused_logged_and_counted(start: Start, own_c
     for said, (name, edits) in mistakes.items():
         assert said in start("envoy", name, edits, cluster).call().problem["detail"]
     assert cluster.outcomes("envoy", "invalid") == 3
-    assert "did you mean tenant?" in cluster.log()
+    until(lambda: "did you mean tenant?" in cluster.log())
 
 
 def test_a_call_that_failed_open_is_charged(start: Start, own_cluster: Cluster, provider: Provider) -> None:
     cluster, target = own_cluster, own_cluster.target()
-    envoy = start("envoy", target, {**NO_WAIT, "timeout: 5s": "timeout: 0.5s"}, cluster)
+    envoy = start("envoy", target, {**NO_WAIT, "timeout: 5s": "timeout: 2s"}, cluster)
     provider.on_call = lambda: cluster.signal(signal.SIGCONT)
     cluster.signal(signal.SIGSTOP)
     assert envoy.call().status == 200
@@ -108,3 +114,14 @@ def test_without_a_quorum_calls_are_refused_until_it_is_an_outage(start: Start, 
     assert envoy.stat(FAILED_OPEN) == 0
     cluster.start(2, 3)
     until(lambda: cluster.used(target) == {"requests": 1, "tokens": 42})
+
+
+def test_a_peek_in_a_long_outage_is_charged_afterwards(start: Start, own_cluster: Cluster) -> None:
+    cluster, target = own_cluster, own_cluster.target()
+    free = {'descriptor_value: "1"': 'descriptor_value: "0"', '"4000"': '"0"', **NO_WAIT}
+    envoy = start("envoy", target, free, cluster)
+    cluster.kill(2, 3)
+    until(lambda: envoy.call().status == 200)
+    until(lambda: sum(cluster.series("weir_ungated_calls_unreported").values()) == 1)
+    cluster.start(2, 3)
+    until(lambda: cluster.used(target) == {"requests": 0, "tokens": 42})

@@ -87,7 +87,8 @@ def test_only_the_proxys_token_counts(start: Start, own_cluster: Cluster, provid
 
 def test_calls_go_on_when_the_leader_dies(start: Start, own_cluster: Cluster) -> None:
     target = own_cluster.target()
-    proxies = [start(name, target, on=own_cluster) for name in FILES]
+    # With this wait, an election that is slow ends in an outage, and not in a refusal.
+    proxies = [start(name, target, {"2000": "4000"}, own_cluster) for name in FILES]
     own_cluster.kill(own_cluster.leader())
     for proxy in proxies:
         assert [proxy.call().status for _ in range(4)] == [200] * 4, proxy.name

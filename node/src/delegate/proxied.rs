@@ -1,5 +1,6 @@
 //! What differs for the calls of a proxy: its users choose parts of them, and it never comes back for an answer.
 
+use super::outage::is_silence;
 use super::settle::may_succeed_later;
 use super::{Call, Delegate, Naming, Permit};
 use crate::access::Caller;
@@ -66,13 +67,20 @@ impl Delegate {
         });
     }
 
-    /// Charges a call that a proxy has sent without a grant, in the background.
+    /// Charges a call that a proxy has sent without a grant, in the background. If its shard is silent, it waits with the calls that
+    /// this node has let through, because an outage may last for longer than a request is repeated.
     pub(crate) fn charge_later(self: &Arc<Self>, caller: &Caller, mut call: UngatedCall) {
         call.admission_id = self.random_name();
         self.later(caller, move |delegate, context| {
-            let calls = vec![(call.clone(), None)];
+            let call = call.clone();
             async move {
-                let reported = delegate.report(&context.caller, calls).await;
+                let (caller, sent_at) = (&context.caller, delegate.wall());
+                let reported = match delegate.report(caller, vec![(call.clone(), None)]).await {
+                    Err(error) if is_silence(&error) => {
+                        delegate.report_again(caller, call, sent_at)
+                    }
+                    reported => reported.map(drop),
+                };
                 delegate.note_failure("a proxy's call cannot be charged", reported)
             }
         });

@@ -6,18 +6,21 @@
 
 use super::Watch;
 use crate::access::Caller;
+use crate::delegate::identity::attempt_of;
 use crate::delegate::seal::Ungated;
 use crate::delegate::settle::may_succeed_later;
 use crate::delegate::{Delegate, micros};
 use crate::limits::{PROBE_EVERY, SETTLE_WITHIN, UNREPORTED_MAX};
+use crate::request::error::internal;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
-use weir_admission::{CallOutcome, ReleaseOutcome};
+use weir_admission::{CallOutcome, ReleaseOutcome, TargetName};
 use weir_proto::call::{Receipt, Release, UngatedCall};
 use weir_proto::error::WireError;
 use weir_proto::limits::REPORT_CALLS_MAX;
+use weir_proto::v1;
 
 /// Sorts the calls that can share a report together: by whether they still run, by owner and target, and then by attempt. Those
 /// that run come last, which gives them the most time to be released.
@@ -64,6 +67,33 @@ impl Delegate {
         call: Ungated,
     ) {
         self.keep(watch, key_of(&call, true), caller, call);
+    }
+
+    /// Keeps a call whose [report](Delegate::report) without a run, made at `at` since 1970, has got no answer. It is the same attempt,
+    /// so it is charged once even if that report has arrived.
+    pub(in crate::delegate) fn report_again(
+        self: &Arc<Self>,
+        caller: &Caller,
+        call: UngatedCall,
+        at: Duration,
+    ) -> Result<(), WireError> {
+        let target = TargetName::new(&call.target).map_err(|_| internal("no target"))?;
+        let watch = self.watch_of(&target)?;
+        let tenant = caller.tenant_for(call.tenant);
+        let call = v1::UngatedCall {
+            attempt: attempt_of([&call.target, &tenant, &call.admission_id], None, at),
+            target: call.target,
+            tenant,
+            priority: call.priority,
+            admission_id: call.admission_id,
+            actual: call.actual,
+            age_us: 0,
+            labels: call.labels,
+        };
+        let (owner, at_us) = (caller.owner().to_string(), micros(at));
+        let ungated = Ungated { call, owner, at_us };
+        self.keep(&watch, key_of(&ungated, false), caller, ungated);
+        Ok(())
     }
 
     fn keep(self: &Arc<Self>, watch: &Arc<Watch>, key: Key, caller: &Caller, call: Ungated) {

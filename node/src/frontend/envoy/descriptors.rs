@@ -158,7 +158,13 @@ impl<'a> Fields<'a> {
                 (key, _) => self.refuse(shortened(&entry.key), &unknown(key)),
             }
         }
-        if let Some(hits) = own_hits.filter(|_| !has_amount) {
+        let Some(hits) = own_hits.filter(|_| !has_amount) else {
+            return;
+        };
+        if descriptor.entries.iter().any(|it| it.key == "grant") {
+            let rule = "beside the key grant needs the key actual, with the name of its dimension";
+            self.refuse("hits_addend", rule);
+        } else {
             self.set(("cost", DEFAULT_DIMENSION), hits.to_string().into());
         }
     }
@@ -201,7 +207,9 @@ impl<'a> Fields<'a> {
     fn call(&mut self) -> Call {
         let (mut cost, cost_max) = (self.amounts("cost"), self.amounts("cost_max"));
         match self.unused_hits {
-            Some(hits) if cost.is_empty() => drop(cost.insert(DEFAULT_DIMENSION.into(), hits)),
+            hits if cost.is_empty() => {
+                cost.insert(DEFAULT_DIMENSION.into(), hits.unwrap_or(1));
+            }
             Some(2..) => self.refuse("hits_addend", "needs a descriptor with the key cost"),
             _ => {}
         }
@@ -247,12 +255,13 @@ impl<'a> Fields<'a> {
     }
 
     fn ended(&mut self, grant: String) -> Ended {
-        if grant == REFUSED {
+        let attempts = self.parsed(("attempts", ""), units);
+        // Envoy sends a refused call all the same if its filter is not enforced.
+        if grant == REFUSED && attempts.is_none_or(|it| it == 0) {
             // They were in the refusal.
             self.mistakes.clear();
             return Ended::Nothing;
         }
-        let attempts = self.parsed(("attempts", ""), units);
         if attempts > Some(1) {
             self.refuse(
                 "attempts",
@@ -260,7 +269,7 @@ impl<'a> Fields<'a> {
             );
         }
         let mut actual = self.amounts("actual");
-        if grant != NO_GRANT {
+        if grant != NO_GRANT && grant != REFUSED {
             let (grant, requests) = grant.split_once(TIMES).unwrap_or((&grant, ""));
             if let Ok(requests) = requests.parse() {
                 actual.entry(DEFAULT_DIMENSION.into()).or_insert(requests);

@@ -101,8 +101,11 @@ impl Clock {
 
 impl Envoy {
     /// # Errors
-    /// `UNAVAILABLE` while the node stops, so that Envoy asks another.
+    /// `UNAVAILABLE` while the node stops, so that Envoy asks another. `UNIMPLEMENTED` for another method.
     async fn serve(&self, request: Request, clock: Clock) -> Result<RateLimitResponse, Status> {
+        if request.uri().path() != PATH {
+            return Err(Status::unimplemented("the only method is ShouldRateLimit"));
+        }
         let mut counted = Vec::new();
         let decided = match self.decide(request, clock, &mut counted).await {
             Ok(None) => return Ok(answer::noted(&counted)),

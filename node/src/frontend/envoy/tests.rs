@@ -2,11 +2,14 @@
 
 use super::*;
 use crate::delegate::Call;
+use crate::frontend::texts::{millis, units};
 use crate::telemetry::metrics::{Metrics, SpanMetrics};
 use envoy_types::pb::envoy::extensions::common::ratelimit::v3::RateLimitDescriptor;
 use envoy_types::pb::envoy::extensions::common::ratelimit::v3::rate_limit_descriptor::Entry;
 use envoy_types::pb::envoy::service::ratelimit::v3::rate_limit_response::Code;
 use envoy_types::pb::google::protobuf::UInt64Value;
+use proptest::prelude::*;
+use proptest::sample::select;
 use std::collections::BTreeMap;
 use weir_proto::call::Ending;
 
@@ -201,6 +204,24 @@ fn only_a_call_that_was_sent_is_charged() {
 }
 
 #[test]
+fn a_refused_call_that_envoy_has_sent_is_charged() {
+    let (Ended::Ungated(call), _) = end("grant=refused attempts=1 | target=a cost.b=3") else {
+        panic!("not reported");
+    };
+    assert_eq!(shown(&call.actual), "b=3");
+    assert_eq!(end("grant=refused attempts=0 | target=a").0, Ended::Nothing);
+}
+
+#[test]
+fn hits_beside_a_grant_need_a_dimension() {
+    let (Ended::Ungated(call), warnings) = end("grant=none +800 | target=a") else {
+        panic!("not reported");
+    };
+    assert_eq!(shown(&call.actual), "requests=1");
+    assert!(warnings[0].contains("needs the key actual"), "{warnings:?}");
+}
+
+#[test]
 fn statuses_are_in_the_order_of_the_descriptors() {
     let counted = descriptors::dimensions(&request("target=a | cost=tokens +5 | cost.requests=1"));
     let metrics = Metrics::new(SpanMetrics::default());
@@ -234,5 +255,70 @@ fn the_answer_leaves_before_the_timeout() {
         let clock = Clock::new(now, timeout.map(|it| now + Duration::from_millis(it)));
         let found = [clock.answer_by - now, clock.wait_max];
         assert_eq!(found, [answer_by, wait_max].map(Duration::from_millis));
+    }
+}
+
+/// Mostly what a configuration has, so that the deeper checks are reached.
+fn any_descriptor() -> impl Strategy<Value = RateLimitDescriptor> {
+    let known = "target|tenant|priority|id|wait_ms|send_within_ms|grant|status|attempts|\
+                 (cost|cost_max|actual)(\\.[ab])?|(label|header)\\.[ab]";
+    let key = prop_oneof![20 => known, 1 => "(cost\\.|label\\.)?(?s:.){0,300}"];
+    let words = select(&["none", "refused", "g*2", "-1", "1e3", "1e999", "0.5"][..]);
+    let value =
+        prop_oneof![6 => "[012ab]", 3 => words.prop_map(String::from), 1 => "(?s:.){0,300}"];
+    let entry = (key, value).prop_map(|(key, value)| Entry { key, value });
+    let hits = prop::option::weighted(0.2, prop_oneof![0..3_u64, any::<u64>()]);
+    (prop::collection::vec(entry, 0..3), hits).prop_map(|(entries, hits)| RateLimitDescriptor {
+        entries,
+        hits_addend: hits.map(|value| UInt64Value { value }),
+        ..RateLimitDescriptor::default()
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn any_descriptors_are_read_as_they_stand_or_refused(
+        more in prop::collection::vec(any_descriptor(), 0..4),
+        hits_addend in prop_oneof![4 => 0..2_u32, 1 => any::<u32>()],
+    ) {
+        let mut message = RateLimitRequest { hits_addend, ..request("target=a tenant=b") };
+        message.descriptors.extend(more);
+        let entries = message.descriptors.iter().flat_map(|it| &it.entries);
+        let entries = Vec::from_iter(entries.filter(|it| !it.value.is_empty()));
+        let has_grant = entries.iter().any(|it| it.key == "grant");
+        match descriptors::read(&message) {
+            Ok(Question::Ended(_, warnings)) => {
+                prop_assert!(has_grant);
+                prop_assert!(warnings.iter().map(String::len).sum::<usize>() < 1024);
+            }
+            Ok(Question::Asked(asked)) => {
+                let Asked { call, id } = *asked;
+                prop_assert!(!has_grant && !call.cost.is_empty());
+                for Entry { key, value } in entries {
+                    let is_taken = match key.split_once('.').unwrap_or((key, "")) {
+                        ("target", "") => call.target == *value,
+                        ("tenant", "") => call.tenant == *value,
+                        ("priority", "") => call.priority == *value,
+                        ("id", "") => id.as_ref() == Some(value),
+                        ("wait_ms", "") => Ok(call.wait) == millis(value),
+                        ("send_within_ms", "") => Ok(call.send_within) == millis(value),
+                        ("label", name) => call.labels.get(name) == Some(value),
+                        ("cost", "") => call.cost.contains_key(value),
+                        ("cost_max", "") => call.is_peek || call.cost_max.contains_key(value),
+                        ("cost" | "cost_max", _) if call.is_peek => units(value) == Ok(0),
+                        ("cost", name) => Ok(call.cost[name]) == units(value),
+                        ("cost_max", name) => Ok(call.cost_max[name]) == units(value),
+                        _ => false,
+                    };
+                    prop_assert!(is_taken, "{key}={value} is not in {call:?}");
+                }
+            }
+            Err(failure) => {
+                let problem = failure.problem();
+                prop_assert!(!has_grant && problem.status == 400 && problem.detail.len() < 1024);
+            }
+        }
     }
 }

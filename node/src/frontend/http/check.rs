@@ -242,6 +242,7 @@ fn pairs<'a>(header: &str, text: &'a str) -> Result<BTreeMap<&'a str, &'a str>, 
 mod tests {
     use super::*;
     use http::HeaderName;
+    use proptest::prelude::*;
     use std::time::Duration;
 
     fn read(lines: &[(&str, &[u8])]) -> Result<(Call, Option<String>), String> {
@@ -319,5 +320,54 @@ mod tests {
                 .unwrap_err()
                 .starts_with("Weir-Target is required")
         );
+    }
+
+    fn any_header() -> impl Strategy<Value = (String, Vec<u8>)> {
+        let known = prop::sample::select(HEADERS.map(|it| it.0.to_owned()).to_vec());
+        let name = prop_oneof![10 => known, 1 => "(weir-)?[a-z-]{1,200}"];
+        let text = prop_oneof![
+            "[0-9]{0,3}",
+            "([ab]=[0-2],){1,3}",
+            "[ab1=, .e-]{0,8}",
+            "\\PC{0,300}"
+        ];
+        let bytes = prop::collection::vec(prop_oneof![0x20..0x7f_u8, 0x80..=0xff_u8], 0..100);
+        (
+            name,
+            prop_oneof![5 => text.prop_map(String::into_bytes), 1 => bytes],
+        )
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn any_headers_are_read_as_they_stand_or_refused(more in prop::collection::vec(any_header(), 0..3)) {
+            let mut lines = vec![(TARGET, &b"llm"[..]), (TENANT, &b"acme"[..])];
+            lines.extend(more.iter().map(|(name, value)| (&**name, &**value)));
+            match read(&lines) {
+                Err(detail) => prop_assert!(detail.len() < 1024, "{detail}"),
+                Ok((call, id)) => {
+                    prop_assert_eq!([&*call.target, &*call.tenant], ["llm", "acme"]);
+                    prop_assert!(!call.cost.is_empty());
+                    for (name, value) in more.iter().filter(|it| !it.1.is_empty()) {
+                        let text = String::from_utf8_lossy(value);
+                        let parts = text.split(',').filter(|it| !it.trim().is_empty()).count();
+                        let is_taken = match &**name {
+                            PRIORITY => call.priority == text,
+                            ID => id.as_deref() == Some(&*text),
+                            COST => call.cost.len() == parts,
+                            LABELS => call.labels.len() == parts,
+                            WAIT => Ok(call.wait) == millis(&text),
+                            SEND_WITHIN => Ok(call.send_within) == millis(&text),
+                            REFUSE_WITH => text == "403",
+                            CREDENTIAL => true,
+                            other => !other.to_lowercase().starts_with("weir-"),
+                        };
+                        prop_assert!(is_taken, "{name}: {text} is not in {call:?}");
+                    }
+                }
+            }
+        }
     }
 }
