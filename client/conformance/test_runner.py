@@ -14,6 +14,7 @@ import pytest
 
 from drivers.faulty import FLAWS
 from runner import Failure
+from runner.cluster import PATIENCE_S
 from runner.provider import fullest_window
 from runner.scenario import load
 
@@ -92,8 +93,10 @@ def test_no_node_outlives_the_runner(tmp_path: Path, number: signal.Signals) -> 
             time.sleep(0.05)
         port = int(re.findall(r"127.0.0.1:(\d+)", next(tmp_path.glob("*/node1.toml")).read_text())[0])
         runner.send_signal(number)
+    until = time.monotonic() + PATIENCE_S
     while True:
         with socket.socket() as probe:
             if probe.connect_ex(("127.0.0.1", port)) != 0:
                 break
+        assert time.monotonic() < until, "the node still listens"
         time.sleep(0.05)
