@@ -60,6 +60,8 @@ class Judge:
         opened = self._connections() - self._connections_at_fault
         if see.connections_max is not None and opened > see.connections_max:
             yield f"clients opened {opened} connections since the fault, more than {see.connections_max}"
+        if see.connections_max is not None and opened == 0:
+            yield "no client has tried to connect since the fault"
 
     async def _at_cluster(self, see: See) -> AsyncIterator[tuple[str, object, object]]:
         if see.used or see.used_per_call or see.grants is not None or see.waiting is not None:

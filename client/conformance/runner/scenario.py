@@ -155,7 +155,7 @@ class See(Step):
     granted_since_fault: bool | None = None
     """The cluster has made a grant since the last fault."""
     connections_max: int | None = None
-    """The most connections that clients have opened since the last fault."""
+    """The most connections that clients have opened since the last fault. They must have opened at least one."""
     for_ms: int = 0
     """All of it then stays true for this long."""
 
