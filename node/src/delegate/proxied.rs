@@ -1,6 +1,5 @@
 //! What differs for the calls of a proxy: its users choose parts of them, and it never comes back for an answer.
 
-use super::outage::is_silence;
 use super::settle::may_succeed_later;
 use super::{Call, Delegate, Naming, Permit};
 use crate::access::Caller;
@@ -67,8 +66,8 @@ impl Delegate {
         });
     }
 
-    /// Charges a call that a proxy has sent without a grant, in the background. If its shard is silent, it waits with the calls that
-    /// this node has let through, because an outage may last for longer than a request is repeated.
+    /// Charges a call that a proxy has sent without a grant, in the background. If its shard cannot take it now, it waits with the
+    /// calls that this node has let through, because that may last for longer than a request is repeated.
     pub(crate) fn charge_later(self: &Arc<Self>, caller: &Caller, mut call: UngatedCall) {
         call.admission_id = self.random_name();
         self.later(caller, move |delegate, context| {
@@ -76,7 +75,7 @@ impl Delegate {
             async move {
                 let (caller, sent_at) = (&context.caller, delegate.wall());
                 let reported = match delegate.report(caller, vec![(call.clone(), None)]).await {
-                    Err(error) if is_silence(&error) => {
+                    Err(error) if may_succeed_later(&error) => {
                         delegate.report_again(caller, call, sent_at)
                     }
                     reported => reported.map(drop),

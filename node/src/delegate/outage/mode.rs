@@ -82,11 +82,15 @@ impl Admitting<'_> {
             age_us: 0,
             labels: terms.labels,
         };
-        let ungated = Ungated {
+        let mut ungated = Ungated {
             call,
             owner: self.caller.owner().to_string(),
             at_us: micros(self.delegate.wall()),
         };
+        if self.watch.unreported().has_released(&ungated) {
+            // Its id is used again, so this is another call.
+            ungated.call.attempt = self.delegate.draw().max(1);
+        }
         self.delegate.metrics.ungated.inc();
         self.delegate
             .report_later(&self.watch, self.caller, ungated.clone());

@@ -35,6 +35,11 @@ pub(super) struct Unreported {
 }
 
 impl Unreported {
+    /// True if it has the report of this attempt, and that has ended.
+    pub(super) fn has_released(&self, ungated: &Ungated) -> bool {
+        self.calls.contains_key(&key_of(ungated, false))
+    }
+
     /// The calls for the next report, and whose they are. They stay until it is answered.
     fn next(&self, wall: Duration) -> Option<(Caller, Vec<Key>, Vec<UngatedCall>)> {
         let (first, (caller, _)) = self.calls.first_key_value()?;
@@ -138,10 +143,7 @@ impl Delegate {
         let used = release.actual.iter();
         let used = used.map(|(name, units)| (name.to_string(), units));
         let was_sent = release.outcome != CallOutcome::NotSent;
-        let was_released = watch
-            .unreported()
-            .calls
-            .contains_key(&key_of(&ungated, false));
+        let was_released = watch.unreported().has_released(&ungated);
         let outcome = if was_released {
             ungated.call.actual.clear();
             ReleaseOutcome::Already

@@ -64,6 +64,8 @@ impl Watch {
     /// Notes a decision that took this long.
     pub(in crate::delegate) fn answered(&self, took: Duration, leader_within: Duration) {
         let mut state = lock(&self.state);
+        // One decision across a pause of this node must not lengthen the next hundred reply windows.
+        let took = took.min(ASK_WITHIN.max(leader_within));
         let weight = if took > state.delay { 4 } else { 32 };
         state.delay = (state.delay * (weight - 1) + took) / weight;
         state.leader_within = leader_within;

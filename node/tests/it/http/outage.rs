@@ -128,3 +128,27 @@ async fn callers_that_always_time_out_still_reveal_an_outage() {
     let answer = eventually("an ungated answer", impatient).await;
     assert_eq!(answer.json::<Value>().await.unwrap()["ungated"], true);
 }
+
+#[tokio::test]
+async fn an_id_that_is_used_again_after_its_release_is_charged_again() {
+    let mut cluster = start_configured(3, QUOTAS, |_| {}).await;
+    let node = Caller::of(&cluster, NodeId(1));
+    lose_quorum(&mut cluster).await;
+    // So that no ask with the id is left in the log.
+    node.post("admit", &with(using(1), json!({"id": "other"})))
+        .await
+        .ok();
+    let job = with(using(100), json!({"id": "job"}));
+    for _run in 0..3 {
+        let admitted = node.post("admit", &job).await.ok();
+        assert_eq!(
+            node.release(&admitted, json!({})).await["status"],
+            "applied"
+        );
+    }
+    cluster.restart(NodeId(2)).await.unwrap();
+    eventually("the reports", async || {
+        (used(&cluster).await == [301]).then_some(())
+    })
+    .await;
+}
