@@ -172,7 +172,11 @@ impl<'a> Register<'a> {
                 ((least, Check::UseAddsUp), (most, Check::UseAddsUp))
             }
             ScopedKind::Fixed if clocks_are_right => {
-                let most = arrived_within(per + WINDOW_OVERLAP_US);
+                // Two resets lie half a period of cluster time apart. In a shard that has stood still for longer than that, one
+                // can therefore be as much overdue, and what was carried over counts until the next.
+                let has_stood_still = at.applied_us.saturating_sub(at.now_us) > per / 2;
+                let overdue_us = if has_stood_still { per / 2 } else { 0 };
+                let most = arrived_within(per + WINDOW_OVERLAP_US + overdue_us);
                 ((0, Check::WindowCaps), (most, Check::WindowsReset))
             }
             ScopedKind::Slots => {
