@@ -38,10 +38,10 @@ async fn dev(arguments: &[&str]) -> (Child, String) {
 /// other tests.
 pub(crate) fn base_port() -> String {
     const PORTS: u16 = 23;
-    // Tests of this process run side by side, and must not find the same ports free.
+    // Tests of this process run side by side, and must not find the same ports free. The step is prime, so it comes round late.
     static TAKEN: AtomicU16 = AtomicU16::new(0);
     let own =
-        u16::try_from(std::process::id() % 800).unwrap() + TAKEN.fetch_add(100, Ordering::Relaxed);
+        u16::try_from(std::process::id() % 800).unwrap() + TAKEN.fetch_add(101, Ordering::Relaxed);
     let free = |base: &u16| {
         let all = *base..*base + PORTS;
         let bound = all.map(|port| std::net::TcpListener::bind(("127.0.0.1", port)));

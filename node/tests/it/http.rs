@@ -136,6 +136,8 @@ async fn start_configured(
     let options = ClusterOptions {
         nodes,
         shards: 1,
+        // Nodes are down for seconds here, in which another test could be given a port that the system has chosen.
+        base_port: crate::dev::base_port().parse().ok(),
         ..options()
     };
     let cluster = Cluster::start_with(options, configure).await.unwrap();

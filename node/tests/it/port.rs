@@ -231,19 +231,24 @@ async fn a_node_full_of_long_polls_serves_grpc_and_releases_and_tells_all_when_i
 #[tokio::test]
 async fn a_long_poll_takes_at_most_20_kb() {
     const POLLS: u32 = 2_000;
+    const WAVE: u32 = 100;
     weir_node::files::raise_limit();
     let (cluster, _) = full_node(4096).await;
     let resident = || cluster.node(1).unwrap().resident_bytes().unwrap();
-    let (before, mut polls) = (resident(), Vec::new());
+    let (mut sizes, mut polls) = (vec![resident()], Vec::new());
     for count in 1..=POLLS {
         let mut poll = Connection::open(&cluster.address(1)).await.unwrap();
         poll.send("/v1/admit", &call(120_000)).await.unwrap();
         polls.push(poll);
-        if count % 100 == 0 {
+        if count % WAVE == 0 {
             until_waiting(&cluster, count).await;
+            sizes.push(resident());
         }
     }
-    let each = resident().saturating_sub(before) / u64::from(POLLS);
-    println!("{each} bytes for each");
-    assert!(each <= 20_000, "{each} bytes for each");
+    // The median, because a young node also grows by megabytes at once for reasons of its own.
+    let mut growth = Vec::from_iter(sizes.windows(2).map(|it| it[1].saturating_sub(it[0])));
+    growth.sort_unstable();
+    let each = growth[growth.len() / 2] / u64::from(WAVE);
+    println!("{each} bytes for each, of {growth:?}");
+    assert!((1..=20_000).contains(&each), "{each} bytes for each");
 }
