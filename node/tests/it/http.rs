@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_client::{Client, Options};
-use weir_node::dev::{Cluster, ClusterOptions};
+use weir_node::dev::{Cluster, ClusterError, ClusterOptions};
 use weir_raft::NodeId;
 
 /// One call at a time, so that a test decides when the next may start.
@@ -133,14 +133,19 @@ async fn start_configured(
     keys: &str,
     configure: fn(&mut weir_node::config::Config),
 ) -> Cluster {
-    let options = ClusterOptions {
+    let options = || ClusterOptions {
         nodes,
         shards: 1,
         // Nodes are down for seconds here, in which another test could be given a port that the system has chosen.
         base_port: crate::dev::base_port().parse().ok(),
         ..options()
     };
-    let cluster = Cluster::start_with(options, configure).await.unwrap();
+    // A port that was found free may be taken before it is bound.
+    let start = async || match Cluster::start_with(options(), configure).await {
+        Err(ClusterError::Bind(_)) => None,
+        started => Some(started.unwrap()),
+    };
+    let cluster = eventually("free ports", start).await;
     cluster.ready(PATIENCE).await.unwrap();
     let operator = Client::new(Options::new(cluster.client_addresses())).unwrap();
     operator
