@@ -114,5 +114,5 @@ pub use types::time::{Micros, Stamp};
 pub use view::{
     AccountsView, Bound, Explanation, FollowedLimit, HoldCause, Holds, KnownAdmission, LedgerPage,
     LimitAhead, LimitLeft, LimitUse, LoanView, PolicyVersion, PriorityAhead, PriorityUse,
-    ProviderAccount, Quota, ScopedUse, Settlement, TargetView,
+    ProviderAccount, Quota, ScopedUse, Settlement, TargetView, TenantCalls,
 };

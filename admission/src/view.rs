@@ -9,13 +9,13 @@ use crate::{
 /// A target's policy and use at one moment. The numbers of tenants, grants and tickets may include expired
 /// ones that were not swept yet; use never does.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TargetView {
+pub struct TargetView<P = Policy> {
     /// Its name.
     pub name: TargetName,
     /// Version of its policy.
     pub version: u64,
-    /// Its policy.
-    pub policy: Policy,
+    /// Its policy, or a reference to it.
+    pub policy: P,
     /// Use of each limit, in the policy's order.
     pub limits: Vec<LimitUse>,
     /// Each priority, in the policy's order.
@@ -373,6 +373,17 @@ pub struct PriorityAhead {
     pub share_ns: u64,
 }
 
+/// The calls of one tenant in one priority.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TenantCalls {
+    /// Calls with a place in the target's queue, also those whose callers are late.
+    pub waiting: u64,
+    /// Calls that wait for an account instead.
+    pub blocked: u64,
+    /// Grants neither released nor expired.
+    pub grants: u64,
+}
+
 /// The change that an operation makes to an earlier charge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settlement {
@@ -380,6 +391,8 @@ pub struct Settlement {
     pub tenant: TenantName,
     /// Its priority.
     pub priority: PriorityName,
+    /// The call's value of the priced label; `None` without prices or without that label.
+    pub priced: Option<LabelValue>,
     /// Units charged so far, in dimensions with any.
     pub charged: Vec<(DimensionName, u64)>,
     /// Change in units, in dimensions that change.

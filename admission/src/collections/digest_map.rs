@@ -122,6 +122,11 @@ impl<V> DigestMap<V> {
         records.into_iter()
     }
 
+    /// Visits all records, in arbitrary order: the result must not depend on it.
+    pub(crate) fn visit_each<'a>(&'a self, visit: impl FnMut(&'a V)) {
+        self.records.values().map(Box::as_ref).for_each(visit);
+    }
+
     /// True if `holds` is true for every record.
     pub(crate) fn all(&self, mut holds: impl FnMut(u128, &V) -> bool) -> bool {
         let mut records = self.records.iter();

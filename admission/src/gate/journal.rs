@@ -3,6 +3,7 @@
 use super::Target;
 use crate::Settlement;
 use crate::grants::Grant;
+use crate::ledger::Bill;
 use crate::types::units::{Units, at};
 
 /// Where one operation leaves its settlement; `None` if nobody reads it. No decision depends on it.
@@ -18,9 +19,11 @@ impl Target {
 
     fn settlement(&self, grant: &Grant, used: &Units) -> Option<Settlement> {
         let queue = self.fair_queue.tenant(grant.queue)?;
+        let bill = grant.debits.as_ref().and_then(|it| it.bill.as_ref());
         let mut settlement = Settlement {
             tenant: queue.tenant().clone(),
             priority: queue.priority().clone(),
+            priced: bill.and_then(Bill::value).cloned(),
             charged: Vec::new(),
             change: Vec::new(),
         };

@@ -5,17 +5,26 @@ use crate::calls::{Admission, AdmissionState};
 use crate::estimate::Bounds;
 use crate::queue::Among;
 use crate::types::time::Time;
-use crate::{Explanation, Holds, KnownAdmission, TargetName, TargetView};
+use crate::{
+    Explanation, Holds, KnownAdmission, Policy, PriorityName, TargetName, TargetView, TenantCalls,
+    TenantName,
+};
+use std::collections::BTreeMap;
 
 impl Target {
-    /// Policy and use at `now`; `None` without a policy.
-    pub(crate) fn view(&self, name: &TargetName, now: Time) -> Option<TargetView> {
+    /// The use at `now`, with what `keep` makes of the policy; `None` without a policy.
+    pub(crate) fn view<'a, P>(
+        &'a self,
+        name: &TargetName,
+        now: Time,
+        keep: impl FnOnce(&'a Policy) -> P,
+    ) -> Option<TargetView<P>> {
         let priorities = self.fair_queue.view();
         let limits: Vec<_> = self.meters.metered().collect();
         Some(TargetView {
             name: name.clone(),
             version: self.policies.version(),
-            policy: self.policies.in_force()?.clone(),
+            policy: keep(self.policies.in_force()?),
             limits: self.meters.view(now, |of| self.loans.lent(now, of)),
             loans: self.loans.view(now, &limits),
             accounts: self.accounts_view(now),
@@ -29,6 +38,14 @@ impl Target {
             reply_window: self.reply_window(),
             reply_window_max: self.reply_window_max(),
         })
+    }
+
+    /// See [`State::tenant_calls`](crate::State::tenant_calls).
+    pub(crate) fn tenant_calls(
+        &self,
+        only: Option<&TenantName>,
+    ) -> BTreeMap<(&TenantName, &PriorityName), TenantCalls> {
+        self.fair_queue.tenant_calls(only)
     }
 
     /// The answer to a dry run, and what is ahead of the ask. A call that waits is explained with the cost it was

@@ -109,6 +109,11 @@ impl Bill {
         }
     }
 
+    /// The call's value of the priced label.
+    pub(crate) fn value(&self) -> Option<&LabelValue> {
+        self.value.as_ref()
+    }
+
     /// True if nothing that the call can use has a price.
     pub(crate) fn is_free(&self) -> bool {
         self.lines.iter().all(|line| line.price == 0)

@@ -62,9 +62,10 @@ use crate::limits::{UNDERSERVED_MEMORY, UNDERSERVED_NS};
 use crate::queue::ticket::Place;
 use crate::types::time::Time;
 use crate::types::units::Units;
-use crate::{PriorityName, PriorityUse, Rules, TenantName};
+use crate::{PriorityName, PriorityUse, Rules, TenantCalls, TenantName};
 use priority::PriorityQueue;
 use returns::Returns;
+use std::collections::BTreeMap;
 use tag::Weight;
 
 pub(crate) use priority::{Among, Event, Rank};
@@ -161,6 +162,23 @@ impl FairQueue {
     /// Number of tenants with state, counted per priority.
     pub(crate) fn tenant_count(&self) -> usize {
         self.tenants.len()
+    }
+
+    /// See [`State::tenant_calls`](crate::State::tenant_calls).
+    pub(crate) fn tenant_calls(
+        &self,
+        only: Option<&TenantName>,
+    ) -> BTreeMap<(&TenantName, &PriorityName), TenantCalls> {
+        let mut sums = BTreeMap::<_, TenantCalls>::new();
+        self.tenants.visit_each(|queue| {
+            if only.is_none_or(|only| only == queue.tenant()) {
+                let sum = sums.entry((queue.tenant(), queue.priority())).or_default();
+                sum.waiting = sum.waiting.saturating_add(queue.tickets.into());
+                sum.blocked = sum.blocked.saturating_add(queue.blocked.into());
+                sum.grants = sum.grants.saturating_add(queue.grants.into());
+            }
+        });
+        sums
     }
 
     /// What a tenant's calls have used, if it is known.

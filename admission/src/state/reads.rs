@@ -5,10 +5,10 @@ use super::resolve::{Digester, ask_of, check_admit, scoped_of};
 use crate::types::time::Time;
 use crate::{
     Admit, CalendarPeriod, DimensionName, Explanation, GrantId, LabelValue, Labels, LedgerPage,
-    Policy, PolicyVersion, PriorityName, Quota, Refusal, Stamp, TargetName, TargetView, TenantName,
-    WallTime,
+    Policy, PolicyVersion, PriorityName, Quota, Refusal, Stamp, TargetName, TargetView,
+    TenantCalls, TenantName, WallTime,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
     /// Number of targets with a policy.
@@ -55,7 +55,24 @@ impl State {
     /// One target at `now`, which may be later than the last stamp; `None` if it has no policy.
     pub fn view(&self, target: &TargetName, now: Stamp) -> Option<TargetView> {
         let now = self.now.max(now).into();
-        self.targets.get(target)?.view(target, now)
+        self.targets.get(target)?.view(target, now, Policy::clone)
+    }
+
+    /// The same without a copy of the policy, which can be far larger than the rest.
+    pub fn borrowed_view(&self, target: &TargetName, now: Stamp) -> Option<TargetView<&Policy>> {
+        let now = self.now.max(now).into();
+        self.targets.get(target)?.view(target, now, |policy| policy)
+    }
+
+    /// The calls of each tenant that has lately asked a target, or of `only` one, by tenant and priority. Linear in the
+    /// number of the target's tenants in either case.
+    pub fn tenant_calls(
+        &self,
+        target: &TargetName,
+        only: Option<&TenantName>,
+    ) -> BTreeMap<(&TenantName, &PriorityName), TenantCalls> {
+        let target = self.targets.get(target);
+        target.map_or_else(BTreeMap::new, |target| target.tenant_calls(only))
     }
 
     /// Tickets whose earliest start is near: if their callers asked at `now`, the calls would probably start within the
