@@ -1,6 +1,7 @@
 //! The frontend for JSON over HTTP, on the client port. `docs/reference/http.md` is its contract.
 //!
-//! Each request first passes the checks against `browsers`, of which a proxy's `check` needs only one. Its route then identifies the caller, reads the `body`, and calls
+//! Each request first passes the checks against `browsers`, of which a proxy's `check` needs only one, and the files of the
+//! `console` none. Its route then identifies the caller, reads the `body`, and calls
 //! the [`Delegate`] or the operators' methods. Whatever does not succeed becomes a [`Failure`], which is written as a problem.
 //!
 //! The few routes are matched by hand. A long poll is one future for as long as it waits, and a router's layers would make it
@@ -9,6 +10,7 @@
 mod body;
 mod browsers;
 mod check;
+mod console;
 mod failure;
 mod limited;
 mod openapi;
@@ -72,6 +74,9 @@ impl Api {
     async fn route(&self, request: Box<Request>) -> Result<http::Response<Body>, Failure> {
         if request.uri().path() == check::PATH {
             return Ok(Box::pin(self.check(request)).await.map(Body::new));
+        }
+        if let Some(file) = weir_console::file(request.uri().path()) {
+            return Ok(console::serve(file, &request)?.map(Body::new));
         }
         self.check_host(&request)?;
         browsers::check_origin(&request)?;
