@@ -37,6 +37,7 @@ impl Admin {
             points,
             oldest_unix_s: oldest_minute.map_or(0, |minute| u64::from(minute) * 60),
             trouble,
+            recorded: Vec::new(),
         })
     }
 }

@@ -112,6 +112,7 @@ fn point(((start, tenant, priority), counts): (Place, Counts)) -> wire::HistoryP
         throttled: counts.throttled,
         ungated: counts.ungated,
         would_hold: counts.would_hold,
+        waits: None,
         starts: Some(counts.starts).filter(|starts| *starts != wire::Starts::default()),
         charged: units()
             .map(of)

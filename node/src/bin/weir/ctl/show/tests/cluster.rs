@@ -41,6 +41,7 @@ fn node(node_id: u64, groups: Vec<wire::GroupStatus>) -> wire::NodeStatus {
         newest_rules: if node_id == 1 { 3 } else { 0 },
         feature_level: u32::from(node_id == 1),
         feature_level_max: if node_id == 1 { 3 } else { 0 },
+        ..wire::NodeStatus::default()
     }
 }
 
