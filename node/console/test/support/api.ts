@@ -1,0 +1,73 @@
+/** The HTTP API of a node, with which tests prepare a cluster and check what a page has done. */
+
+import { createHash, randomBytes } from "node:crypto";
+
+type Query = Record<string, string | number | boolean>;
+
+/** What a principal may do, in the words of `weir ctl access set`. */
+export interface Rights {
+  readonly roles: ("client" | "observer" | "policy-admin" | "cluster-admin")[];
+  readonly targets?: string[];
+  readonly tenants?: string[];
+  readonly bound_tenant?: string;
+}
+
+/** Every method throws unless the answer is a success. */
+export class Api {
+  /** The address of the console, which ends with a slash. */
+  readonly url: string;
+  readonly token: string | undefined;
+
+  constructor(url: string, token?: string) {
+    this.url = url;
+    this.token = token;
+  }
+
+  /** Sends a text as it is, and any other body as JSON. */
+  async send(method: string, path: string, query: Query = {}, body?: object | string): Promise<string> {
+    const url = new URL(`v1/${path}`, this.url);
+    for (const [key, value] of Object.entries(query)) url.searchParams.set(key, String(value));
+    const response = await fetch(url, {
+      method,
+      headers: {
+        ...(this.token !== undefined && { authorization: `Bearer ${this.token}` }),
+        ...(typeof body === "object" && { "content-type": "application/json" }),
+      },
+      body: typeof body === "object" ? JSON.stringify(body) : body,
+    });
+    const text = await response.text();
+    if (!response.ok) throw new Error(`${method} ${url.href}: ${response.status} ${text}`);
+    return text;
+  }
+
+  async get<T>(path: string, query: Query = {}): Promise<T> {
+    return JSON.parse(await this.send("GET", path, query)) as T;
+  }
+
+  async post<T>(path: string, body: object | string, query: Query = {}): Promise<T> {
+    return JSON.parse(await this.send("POST", path, query, body)) as T;
+  }
+
+  /** Applies a policy file. */
+  async apply(file: string): Promise<void> {
+    await this.post("policy", file);
+  }
+
+  /** Creates a principal, and returns its token. */
+  async principal(name: string, rights: Rights): Promise<string> {
+    const roles = rights.roles.map((it) => `ROLE_${it.toUpperCase().replace("-", "_")}`);
+    const [targets, tenants] = [rights.targets, rights.tenants].map((names) => names && { names });
+    await this.post("access", { set_principal: { ...rights, name, roles, targets, tenants } });
+    const token = randomBytes(32).toString("hex");
+    const sha256 = createHash("sha256").update(token).digest("hex");
+    await this.post("access", { add_token: { principal: name, sha256 } });
+    return token;
+  }
+
+  /** Turns access control on, and returns the API as the cluster admin `root`. */
+  async secured(): Promise<Api & { token: string }> {
+    const root = new Api(this.url, await this.principal("root", { roles: ["cluster-admin", "client"] }));
+    await root.post("access", { enabled: true });
+    return root as Api & { token: string };
+  }
+}
