@@ -45,8 +45,11 @@ impl Node {
     }
 }
 
+/// Not on 127.0.0.1, where any connection of another test could take the port while the node is down.
 async fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0")
+    static TAKEN: std::sync::atomic::AtomicU8 = std::sync::atomic::AtomicU8::new(2);
+    let host = TAKEN.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+    TcpListener::bind(SocketAddr::from(([127, 0, 0, host], 0)))
         .await
         .unwrap()
         .local_addr()

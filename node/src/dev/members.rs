@@ -1,7 +1,7 @@
 //! Adds nodes to a cluster in one process, and removes them.
 
 use super::node::Sockets;
-use super::{Cluster, ClusterError, LOOK_EVERY, wanted};
+use super::{Cluster, ClusterError, LOOK_EVERY, ports};
 use crate::config::{Config, MembershipConfig};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -37,7 +37,7 @@ impl Cluster {
             .next()
             .ok_or(ClusterError::NoNode(NodeId(1)))?;
         let number = u16::try_from(self.nodes_created).unwrap_or(u16::MAX);
-        let sockets = Sockets::bind(&wanted(self.base_port, number)).await?;
+        let sockets = Sockets::bind_first(ports::candidates(self.base_port, number)).await?;
         let listen = sockets.addresses()?;
         let mut config = Config {
             node,

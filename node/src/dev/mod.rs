@@ -2,7 +2,7 @@
 //!
 //! Nothing in it is a mock. Each node of a [`Cluster`] is the same server as in production, with real sockets and a real data
 //! directory. It runs on a thread and a runtime of its own (`node`), so that a busy node delays nobody else, and so that it can
-//! be killed as a process can. Nodes can be stopped, restarted, added and removed (`members`). A cluster can also span
+//! be killed as a process can. Nodes can be stopped, restarted on their `ports`, added and removed (`members`). A cluster can also span
 //! `regions`, between which a [`Network`] delays or cuts the connections.
 //!
 //! Time is real here. Faults that have to strike at an exact moment belong in the simulation of the crate `chaos`.
@@ -10,15 +10,14 @@
 mod members;
 mod network;
 mod node;
+mod ports;
 mod regions;
 
 pub use self::members::ChangeError;
 pub use self::network::Network;
 
 use self::node::{NodeError, Running, Sockets};
-use crate::config::{
-    Config, HistoryConfig, LogConfig, LogFormat, Member, MembershipConfig, TraceConfig,
-};
+use crate::config::{Config, HistoryConfig, LogConfig, LogFormat, MembershipConfig, TraceConfig};
 use crate::limits::STOP_WITHIN;
 use crate::net::listen::BindError;
 use crate::request::Handler;
@@ -33,8 +32,6 @@ use tokio::time::{Instant, timeout};
 use weir_admission::{ShardId, TargetName, shard_of};
 use weir_raft::{NodeId, StartError, Timing};
 
-/// Distance between the ports of consecutive nodes.
-const PORTS_PER_NODE: u16 = 10;
 /// Pause between two looks at what is waited for.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
@@ -119,22 +116,6 @@ pub struct Cluster {
     temporary: Option<TempDir>,
 }
 
-/// The addresses to bind for a node, with port 0 for any free port.
-fn wanted(base_port: Option<u16>, number: u16) -> Member {
-    let port = |offset: u16| {
-        base_port.map_or(0, |base| {
-            base.saturating_add(number.saturating_mul(PORTS_PER_NODE))
-                .saturating_add(offset)
-        })
-    };
-    let address = |offset| format!("127.0.0.1:{}", port(offset));
-    Member {
-        client: address(0),
-        peer: address(1),
-        admin: address(2),
-    }
-}
-
 impl Cluster {
     /// Starts every node. Returns before leaders are elected, see [`Cluster::ready`].
     pub async fn start(options: ClusterOptions) -> Result<Cluster, ClusterError> {
@@ -165,8 +146,8 @@ impl Cluster {
         let mut sockets = BTreeMap::new();
         let mut members = BTreeMap::new();
         for (number, id) in (0..options.nodes).zip(1..) {
-            let wanted = wanted(options.base_port, u16::try_from(number).unwrap_or(u16::MAX));
-            let bound = Sockets::bind(&wanted).await?;
+            let number = u16::try_from(number).unwrap_or(u16::MAX);
+            let bound = Sockets::bind_first(ports::candidates(options.base_port, number)).await?;
             members.insert(NodeId(id), bound.addresses()?);
             sockets.insert(NodeId(id), bound);
         }
@@ -327,7 +308,7 @@ impl Cluster {
             .get_mut(&node)
             .ok_or(ClusterError::NoNode(node))?;
         configure(config);
-        let sockets = Sockets::bind(&config.listen).await?;
+        let sockets = Sockets::bind_again(&config.listen).await?;
         self.start_on(node, sockets).await
     }
 

@@ -14,9 +14,14 @@ use std::future::pending;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
 use weir_raft::{Host, NodeId, Retention, StartError};
+
+/// How long a restart waits for its ports: longer than a busy machine takes to start a program.
+const REBIND_WITHIN: Duration = Duration::from_secs(5);
 
 /// Why a node did not start.
 pub(super) enum NodeError {
@@ -40,7 +45,31 @@ pub(super) struct Sockets<L> {
 }
 
 impl Sockets<TcpListener> {
-    pub(super) async fn bind(member: &Member) -> Result<Sockets<TcpListener>, BindError> {
+    /// Binds the first of these sets of addresses that is free. The error is that of the last.
+    pub(super) async fn bind_first(
+        mut candidates: impl Iterator<Item = Member>,
+    ) -> Result<Sockets<TcpListener>, BindError> {
+        let mut bound = Sockets::bind(&candidates.next().unwrap_or_default()).await;
+        while bound.is_err()
+            && let Some(next) = candidates.next()
+        {
+            bound = Sockets::bind(&next).await;
+        }
+        bound
+    }
+
+    /// Binds the addresses that a node had. A child process that another thread is starting holds copies of its sockets for a moment.
+    pub(super) async fn bind_again(member: &Member) -> Result<Sockets<TcpListener>, BindError> {
+        let deadline = Instant::now() + REBIND_WITHIN;
+        loop {
+            match Sockets::bind(member).await {
+                Err(_) if Instant::now() < deadline => sleep(super::LOOK_EVERY).await,
+                bound => return bound,
+            }
+        }
+    }
+
+    async fn bind(member: &Member) -> Result<Sockets<TcpListener>, BindError> {
         Ok(Sockets {
             client: bind("client port", &member.client, false).await?,
             peer: bind("peer port", &member.peer, false).await?,

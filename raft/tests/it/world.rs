@@ -68,7 +68,7 @@ impl World {
         // Kept open together, so that no two nodes get the same port.
         let mut listeners = Vec::new();
         for node in (1..=nodes).map(NodeId) {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let listener = TcpListener::bind(unshared_address()).await.unwrap();
             members.insert(node, listener.local_addr().unwrap().to_string());
             listeners.push(listener);
         }
@@ -137,7 +137,10 @@ impl World {
 
     /// Gives a node a new port from its next start.
     pub(crate) async fn give_address(&mut self, node: NodeId) {
-        let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr();
+        let address = TcpListener::bind(unshared_address())
+            .await
+            .unwrap()
+            .local_addr();
         self.config
             .members
             .insert(node, Profile::at(address.unwrap().to_string()));
@@ -526,4 +529,14 @@ pub(crate) fn admit(name: &str, id: u64) -> Operation {
         answer_within: 0,
         labels: weir_admission::Labels::NONE,
     })
+}
+
+/// Any port on a loopback address that nothing else uses, so that the port is still free when a node is restarted.
+fn unshared_address() -> std::net::SocketAddr {
+    static TAKEN: std::sync::atomic::AtomicU16 = std::sync::atomic::AtomicU16::new(1);
+    let [high, low] = TAKEN
+        .fetch_add(1, std::sync::atomic::Ordering::Relaxed)
+        .to_be_bytes();
+    let [.., process] = std::process::id().to_be_bytes();
+    ([127, process % 254 + 1, high, low], 0).into()
 }
