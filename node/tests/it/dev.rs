@@ -2,6 +2,7 @@
 
 mod guide;
 mod provider;
+mod traffic;
 
 use crate::command::{file, run, weir};
 use crate::support::*;

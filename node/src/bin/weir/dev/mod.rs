@@ -2,14 +2,16 @@
 //!
 //! It starts a [`Cluster`], gives it two sample targets, prints addresses and commands to paste, and serves until it is interrupted
 //! or a node fails. With `--regions` the nodes are far from each other (`regions`). Beside them it serves a mock LLM provider
-//! (`mock`), on the port that `provider` chooses.
+//! (`mock`), on the port that `provider` chooses, and if asked it runs a small fleet (`traffic`).
 
 mod mock;
 mod provider;
 mod regions;
+mod traffic;
 
 use self::provider::{Listening, ProviderArgs};
 use self::regions::RegionArgs;
+use self::traffic::Fleet;
 use crate::output;
 use crate::shell::quoted;
 use anyhow::Context as _;
@@ -24,7 +26,7 @@ use weir_node::exit::Exit;
 use weir_node::listen::BindError;
 use weir_node::plural::counted;
 use weir_node::signals;
-use weir_policy::write_span;
+use weir_policy::{FileTarget, write_span};
 use weir_proto::v1 as wire;
 
 /// A policy to try things out with.
@@ -53,6 +55,9 @@ pub(crate) struct DevArgs {
     /// Directory of further profiles of providers, as `node.profiles_dir` of a server.
     #[arg(long, value_name = "DIR", conflicts_with = "regions", value_parser = PathBufValueParser::new().try_map(expand_home))]
     profiles_dir: Option<PathBuf>,
+    /// Run a small fleet with tenants, tiers and budgets, so that the console has something to show.
+    #[arg(long, conflicts_with = "no_provider")]
+    traffic: bool,
     #[command(flatten)]
     regions: RegionArgs,
     #[command(flatten)]
@@ -108,6 +113,13 @@ async fn serve(cluster: &Cluster, args: &DevArgs) -> anyhow::Result<Exit> {
     let target = sample_target(&client, SAMPLE).await?;
     // The data of an earlier release may have rules that know no providers, and is still good for all else.
     let llm = sample_target(&client, LLM).await;
+    let fleet = match provider.as_ref().filter(|_| args.traffic) {
+        Some(mock) => {
+            let regions = args.regions.others().into_iter().map(|(region, _)| region);
+            Some(Fleet::prepare(&cluster.client_addresses(), regions, mock.address()).await?)
+        }
+        None => None,
+    };
     let mock = provider.as_ref().map(Listening::describe);
     output::print(greeting(cluster, args, &target, &llm, mock) + "\n")?;
     let mock = async {
@@ -116,7 +128,14 @@ async fn serve(cluster: &Cluster, args: &DevArgs) -> anyhow::Result<Exit> {
             None => std::future::pending().await,
         }
     };
+    let traffic = async {
+        match &fleet {
+            Some(fleet) => fleet.run().await,
+            None => std::future::pending().await,
+        }
+    };
     tokio::select! {
+        () = traffic => Ok(Exit::Failed),
         (node, failure) = cluster.failed() => {
             tracing::error!(node = node.0, %failure, "a node failed");
             Ok(Exit::NodeFailed)
@@ -125,20 +144,26 @@ async fn serve(cluster: &Cluster, args: &DevArgs) -> anyhow::Result<Exit> {
     }
 }
 
-/// The target of a sample policy. It is created unless an earlier run has left it in the data directory, perhaps with
-/// another policy.
+/// The target of a sample policy, which is created if need be.
 async fn sample_target(client: &Client, file: &str) -> anyhow::Result<wire::Target> {
     let samples = weir_policy::parse(file).map_err(anyhow::Error::msg)?;
     let sample = samples.into_iter().next().context("no sample policy")?;
+    let name = sample.name.clone();
+    let created = create(client, sample).await;
+    created.context("cannot apply the sample policy")?;
+    let target = client.get_target(&name).await;
+    target.context("cannot read the sample policy")
+}
+
+/// Creates a target, unless an earlier run has left it in the data directory, perhaps with another policy.
+async fn create(client: &Client, target: FileTarget) -> Result<(), weir_client::Error> {
     match client
-        .put_target(&sample.name, sample.policy, Some(0))
+        .put_target(&target.name, target.policy, Some(0))
         .await
     {
-        Ok(_) | Err(weir_client::Error::Conflict { .. }) => {}
-        Err(error) => return Err(error).context("cannot apply the sample policy"),
+        Ok(_) | Err(weir_client::Error::Conflict { .. }) => Ok(()),
+        Err(error) => Err(error),
     }
-    let target = client.get_target(&sample.name).await;
-    target.context("cannot read the sample policy")
 }
 
 /// Adds a hint to the most common error: a port in use.
@@ -197,8 +222,14 @@ fn greeting(
     llm: &anyhow::Result<wire::Target>,
     mock: Option<String>,
 ) -> String {
+    let traffic = if args.traffic {
+        "A sample fleet is calling five targets."
+    } else {
+        "With --traffic, a sample fleet fills its pages."
+    };
     let mut text = format!(
-        "\nWeir is running: {} in this process, 3 shards.\n",
+        "\nConsole: http://127.0.0.1:{}/\n{traffic}\n\nWeir is running: {} in this process, 3 shards.\n",
+        args.port,
         counted(cluster.nodes().count(), "node")
     );
     match (&args.data, cluster.temporary_dir()) {

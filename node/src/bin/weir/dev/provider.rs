@@ -65,6 +65,10 @@ impl ProviderArgs {
 }
 
 impl Listening {
+    pub(super) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
     /// Its address and limits, and commands to paste.
     pub(super) fn describe(&self) -> String {
         let (url, settings) = (format!("http://{}", self.address), Settings::default());

@@ -1,0 +1,190 @@
+//! `weir dev --traffic`: a small fleet that gives the console something to show.
+//!
+//! It creates the targets of `policies.toml`, and then makes the calls of its `workload` through the ordinary client until the
+//! cluster stops. Calls arrive whether or not earlier ones wait, as those of many users do.
+
+mod workload;
+
+use self::workload::{FLOWS, Flow, Job, Provider};
+use anyhow::Context as _;
+use futures::future::join_all;
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+use serde_json::json;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use weir_client::provider::Response;
+use weir_client::{Call, Client, Error, Mode, Options, Outcome};
+
+const POLICIES: &str = include_str!("policies.toml");
+/// The target whose workers are in every region.
+const EVERYWHERE: &str = "demo/embeddings";
+/// How long a call waits before its caller gives up. This also bounds the calls in flight, whatever the policy is changed to.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// What a pretended 429 asks for.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+/// Longer than the mock provider takes with any sensible settings.
+const MOCK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The workers, ready to call.
+pub(super) struct Fleet {
+    /// The first is where the leaders are, and the others in one further region each.
+    clients: Vec<Client>,
+    mock: Mock,
+}
+
+/// The way to the mock provider.
+#[derive(Clone)]
+struct Mock {
+    http: reqwest::Client,
+    url: String,
+}
+
+impl Fleet {
+    /// Creates the targets, unless an earlier run has left them.
+    ///
+    /// # Errors
+    /// The cluster refuses them: its data is of an earlier release, or has access control turned on.
+    pub(super) async fn prepare(
+        seeds: &[String],
+        regions: impl IntoIterator<Item = &str>,
+        mock: SocketAddr,
+    ) -> anyhow::Result<Fleet> {
+        // Without a quorum the fleet stops, so that the console shows the outage.
+        let options = || Options::new(seeds).mode(Mode::Closed);
+        let home = Client::new(options())?;
+        let targets = weir_policy::parse(POLICIES).map_err(anyhow::Error::msg)?;
+        let created = targets.into_iter().map(|it| super::create(&home, it));
+        let created = Result::<Vec<_>, _>::from_iter(join_all(created).await);
+        created.context("--traffic cannot create its targets; try it without --data")?;
+        let mut clients = vec![home];
+        for region in regions {
+            clients.push(Client::new(options().region(region))?);
+        }
+        let http = reqwest::Client::builder().no_proxy().timeout(MOCK_TIMEOUT);
+        let mock = Mock {
+            http: http.build()?,
+            url: format!("http://{mock}/v1/chat/completions"),
+        };
+        Ok(Fleet { clients, mock })
+    }
+
+    /// Calls until the future is dropped.
+    pub(super) async fn run(&self) {
+        join_all(
+            FLOWS
+                .iter()
+                .zip(0..)
+                .map(|(flow, seed)| self.feed(flow, seed)),
+        )
+        .await;
+    }
+
+    async fn feed(&self, flow: &'static Flow, seed: u64) {
+        let (mut random, began) = (StdRng::seed_from_u64(seed), Instant::now());
+        let (mut calls, mut has_warned) = (JoinSet::new(), false);
+        let regions = if flow.target == EVERYWHERE {
+            self.clients.len()
+        } else {
+            1
+        };
+        for (client, number) in self.clients.iter().take(regions).cycle().zip(0..) {
+            let job = flow.job(&mut random);
+            calls.spawn(call(client.clone(), self.mock.clone(), flow, job, number));
+            sleep(flow.pause(began.elapsed(), &mut random)).await;
+            while let Some(ended) = calls.try_join_next() {
+                // A user who tries things out may remove a target or a priority. Once is enough to say so.
+                if let Ok(Err(error)) = ended
+                    && !std::mem::replace(&mut has_warned, true)
+                {
+                    let target = flow.target;
+                    tracing::warn!(target, %error, "a call of the sample traffic has failed");
+                }
+            }
+        }
+    }
+}
+
+/// Makes one call, from its first ask to its release. To be rejected or to wait too long is part of the picture, and no error.
+async fn call(client: Client, mock: Mock, flow: &Flow, job: Job, number: u64) -> Result<(), Error> {
+    let mut call = Call::new(flow.target, job.tenant, flow.priority);
+    for &dimension in flow.dimensions {
+        let [least, most] = [0, Job::OUTPUT_TOKENS_MAX].map(|it| job.units(dimension, it));
+        call = call.cost(dimension, least);
+        if most > least {
+            call = call.cost_max(dimension, most);
+        }
+    }
+    if let Some(model) = job.model {
+        call = call.label("model", model);
+    }
+    let guard = match timeout(PATIENCE, client.admit_wait(&call)).await {
+        Ok(Err(Error::Rejected(_))) | Err(_) => return Ok(()),
+        Ok(admitted) => admitted?,
+    };
+    match flow.provider {
+        Provider::Mock => {
+            let response = mock.send(job).await;
+            let used = [("", 0); 0];
+            guard.settle_response(response, used).await.map(drop)
+        }
+        Provider::Throttling(_, every) if number.is_multiple_of(every) => {
+            let throttled = Outcome::Throttled {
+                retry_after: RETRY_AFTER,
+                dimension: None,
+            };
+            guard.settle(throttled, [("", 0); 0]).await.map(drop)
+        }
+        Provider::Pretended(takes) | Provider::Throttling(takes, _) => {
+            sleep(takes.mul_f64(job.slowness)).await;
+            let used =
+                |&dimension: &&'static str| (dimension, job.units(dimension, job.output_tokens));
+            guard
+                .settle(Outcome::Ok, flow.dimensions.iter().map(used))
+                .await
+                .map(drop)
+        }
+    }
+}
+
+impl Mock {
+    async fn send(&self, job: Job) -> Response {
+        // The mock provider counts four bytes as one token.
+        let prompt = "abc ".repeat(usize::try_from(job.input_tokens).unwrap_or_default());
+        let body = json!({
+            "model": job.model,
+            "messages": [{ "role": "user", "content": prompt }],
+            "max_tokens": Job::OUTPUT_TOKENS_MAX,
+        });
+        let began = Instant::now();
+        let Ok(answer) = self.http.post(&self.url).json(&body).send().await else {
+            return Response::missing();
+        };
+        let status = answer.status().as_u16();
+        let mut response = Response::new("POST", status, answer.headers(), began.elapsed());
+        if let Ok(body) = answer.bytes().await {
+            response.feed(&body);
+            response.end();
+        }
+        response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_policies_draw_no_warning_and_know_every_flow() {
+        let targets = weir_policy::parse(POLICIES).unwrap();
+        for target in &targets {
+            assert_eq!(target.mistakes(), [], "{}", target.name);
+            assert_eq!(target.warnings(), [""; 0], "{}", target.name);
+        }
+        for flow in FLOWS {
+            assert!(targets.iter().any(|it| it.name == flow.target), "{flow:?}");
+        }
+    }
+}
