@@ -153,7 +153,8 @@ impl Server {
         let [cut, closing, closing_peer] = [(); 3].map(|()| CancellationToken::new());
         let branches = Branches::new(&shards, &parts.host, &metrics, &history, &cut);
         let handler = Arc::new(Handler::new(&shards, &metrics, &wakes, &branches, &cut));
-        let operators = Admin::new(&shards, &history, &branches);
+        let operators =
+            Admin::new(&shards, &history, &branches).with_certificates(transport.certificates());
         let delegate = Delegate::start(&handler, &shards, &parts.config.http, &metrics, &cut);
         let api = Arc::new(Api {
             delegate: delegate.clone(),

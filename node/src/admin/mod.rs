@@ -75,6 +75,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use weir_proto::error::WireError;
 use weir_raft::Groups;
+use weir_tls::Tls;
 
 /// The operators' API of one node. All frontends of a node must share one, since its locks and bounds are the node's.
 /// Cheap to clone.
@@ -91,6 +92,8 @@ pub(crate) struct Admin {
     peer_status: PeerStatus,
     /// One permit for each part of a backup that may be in memory.
     backup_permits: Arc<Semaphore>,
+    /// `None` without TLS.
+    certificates: Option<Tls>,
     started: Instant,
 }
 
@@ -105,7 +108,16 @@ impl Admin {
             tenant_trail: TenantTrail::new(shards.groups()),
             peer_status: PeerStatus::new(shards),
             backup_permits: Arc::new(Semaphore::new(BACKUP_PARTS_AT_ONCE)),
+            certificates: None,
             started: Instant::now(),
+        }
+    }
+
+    /// Lets the status tell when these expire.
+    pub(crate) fn with_certificates(self, certificates: Option<Tls>) -> Admin {
+        Admin {
+            certificates,
+            ..self
         }
     }
 

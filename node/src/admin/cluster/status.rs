@@ -8,6 +8,7 @@ use futures::future::join_all;
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
 use weir_raft::{GroupStatus, NodeId, Role};
+use weir_tls::Tls;
 
 impl Admin {
     /// The address of each member and the leader of each shard, as far as this node knows.
@@ -98,6 +99,8 @@ impl Admin {
             newest_rules: level_max.rules().number(),
             feature_level: groups.feature_level().0,
             feature_level_max: level_max.0,
+            certificate_expires_unix_s: self.certificates.as_ref().and_then(Tls::cert_until),
+            authority_expires_unix_s: self.certificates.as_ref().map(Tls::ca_until),
             ..self.unreachable_status(groups.identity().node)
         }
     }

@@ -94,6 +94,11 @@ impl Transport {
         }
     }
 
+    /// The certificates in force, if TLS is on.
+    pub(crate) fn certificates(&self) -> Option<Tls> {
+        self.0.as_ref().map(|secured| secured.tls.clone())
+    }
+
     /// Adds the metrics of TLS, if it is on.
     pub(crate) fn register(&self, metrics: &Metrics) {
         if let Some(secured) = &self.0 {
