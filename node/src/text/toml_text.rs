@@ -18,6 +18,14 @@ pub fn decode(bytes: &[u8]) -> Result<&str, String> {
     explain_syntax(text).map_or(Ok(text), Err)
 }
 
+/// The line and perhaps the column with which an error of [`decode`], of the TOML parser or of a policy begins.
+pub(crate) fn place_in(error: &str) -> Option<(u32, Option<u32>)> {
+    let error = error.strip_prefix("TOML parse error at ").unwrap_or(error);
+    let place = error.strip_prefix("line ")?.split([':', '\n']).next()?;
+    let (line, column) = place.split_once(", column ").unwrap_or((place, ""));
+    Some((line.parse().ok()?, column.parse().ok()))
+}
+
 /// The line of a byte, from 1.
 fn line_at(bytes: &[u8], offset: usize) -> usize {
     1 + bytes.iter().take(offset).filter(|it| **it == b'\n').count()

@@ -2,6 +2,7 @@
 
 mod access;
 mod calls;
+mod console;
 mod input;
 mod operators;
 mod outage;

@@ -76,6 +76,24 @@ pub struct FieldError {
     pub field: String,
     /// What is required of it.
     pub detail: String,
+    /// For a mistake in a policy file, its line, from 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub line: Option<u32>,
+    /// Its column in characters, from 1, if that is known too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub column: Option<u32>,
+}
+
+impl FieldError {
+    /// One that has no place in a file.
+    pub fn new(field: impl Into<String>, detail: impl Into<String>) -> FieldError {
+        FieldError {
+            field: field.into(),
+            detail: detail.into(),
+            line: None,
+            column: None,
+        }
+    }
 }
 
 /// The calls that a limit counts in the same account as this one.

@@ -71,10 +71,7 @@ impl Failure {
     pub(crate) fn malformed(field: &str, rule: &str) -> Failure {
         let detail = format!("{field} {rule}");
         let mut failure = Failure::new(StatusCode::BAD_REQUEST, "MALFORMED", detail);
-        failure.details().errors.push(FieldError {
-            field: field.into(),
-            detail: rule.into(),
-        });
+        failure.details().errors.push(FieldError::new(field, rule));
         failure
     }
 
@@ -204,10 +201,10 @@ impl Failure {
             error.message
         };
         let mut failure = Failure::new(status, error.reason.as_str(), detail).counted();
-        let errors = error.violations.iter().map(|it| FieldError {
-            field: renamed(&it.field),
-            detail: renamed(&it.description),
-        });
+        let errors = error
+            .violations
+            .iter()
+            .map(|it| FieldError::new(renamed(&it.field), renamed(&it.description)));
         let details = failure.details();
         details.errors = errors.collect();
         (details.version, details.refusal) = (error.version, is_refusal.then_some(true));

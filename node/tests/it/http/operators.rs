@@ -264,6 +264,16 @@ async fn a_mistake_in_a_policy_file_is_named_with_its_place() {
             problem["detail"].as_str().unwrap().contains(expected),
             "{problem}"
         );
+        let told = ["line", "column"].map(|key| {
+            let number = problem["errors"][0][key].as_u64();
+            number.map(|number| format!("{key} {number}"))
+        });
+        let place = expected
+            .split(':')
+            .next()
+            .filter(|it| it.starts_with("line"));
+        let told = Vec::from_iter(told.into_iter().flatten()).join(", ");
+        assert_eq!(told, place.unwrap_or_default(), "{problem}");
     }
     assert_eq!(caller.read("targets").await["targets"], json!([]));
 }

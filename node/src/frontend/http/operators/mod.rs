@@ -43,7 +43,9 @@ pub(crate) struct Operators {
     peers: Peers,
     /// One permit for each call that is with another node.
     forwards: Semaphore,
-    answers: ResponseBudget,
+    pages: ResponseBudget,
+    /// For answers that may take half of a budget each. Two slow ones must not keep every page waiting.
+    large_answers: ResponseBudget,
 }
 
 /// The route of a request that is not a worker's.
@@ -79,15 +81,19 @@ impl Api {
             connection.busy()
         });
         let (message, file) = operators.read_request(route, *request).await?;
+        let budget = match route.answer_bytes {
+            Some(ANSWER_BYTES_MAX) => &operators.large_answers,
+            Some(_) | None => &operators.pages,
+        };
         let reservation = match route.answer_bytes {
-            Some(bytes) => Some(operators.answers.reserve_bytes(bytes).await?),
+            Some(bytes) => Some(budget.reserve_bytes(bytes).await?),
             None => None,
         };
         let answer = operators.serve(route, &caller, message, file).await?;
         let (media_type, bytes) = operators.write_answer(route, answer).await?;
         let length = bytes.len();
         let body = match reservation {
-            Some(it) => operators.answers.body(bytes, it, connection).await?,
+            Some(it) => budget.body(bytes, it, connection).await?,
             None => Body::new(Full::new(bytes)),
         };
         let mut response = with_media_type(body, media_type);
@@ -103,7 +109,8 @@ impl Operators {
             shards: shards.clone(),
             peers: peers.clone(),
             forwards: Semaphore::new(OPERATOR_FORWARDS_MAX),
-            answers: ResponseBudget::new(),
+            pages: ResponseBudget::new(),
+            large_answers: ResponseBudget::new(),
         }
     }
 

@@ -201,11 +201,13 @@ fn mistaken(mut mistakes: Vec<String>) -> Failure {
     }
     let first = mistakes.first().cloned().unwrap_or_default();
     let mut failure = Failure::new(http::StatusCode::BAD_REQUEST, "MALFORMED", first);
-    let field = || "body".to_owned();
-    let errors = mistakes.into_iter();
-    let errors = errors.map(|detail| FieldError {
-        field: field(),
-        detail,
+    let errors = mistakes.into_iter().map(|detail| {
+        let (line, column) = toml_text::place_in(&detail).unzip();
+        FieldError {
+            line,
+            column: column.flatten(),
+            ..FieldError::new("body", detail)
+        }
     });
     failure.details().errors = errors.collect();
     failure

@@ -90,7 +90,7 @@ routes! {
     Post   "/v1/tenant"          UpdateTenant  Here    SMALL [target tenant];
     Get    "/v1/ledger"          ReadLedger    Here    PAGE  [target];
     Post   "/v1/ledger/take"     TakeLedger    Here    SMALL [target number];
-    Get    "/v1/history"         ReadHistory   History LARGE [target from_unix_s to_unix_s step_s];
+    Get    "/v1/history"         ReadHistory   History PAGE  [target from_unix_s to_unix_s step_s];
     Get    "/v1/status"          Status        Here    SMALL [];
     Get    "/v1/routes"          Routes        Here    SMALL [];
     Post   "/v1/transfer"        Transfer      Here    SMALL [shard to];
