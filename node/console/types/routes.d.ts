@@ -1,0 +1,46 @@
+// The request and the answer of each route that the console calls.
+
+import type * as Api from "./api.js";
+
+export interface Reads {
+  "v1/access": [Api.GetAccessRequest, Api.GetAccessResponse];
+  "v1/audit": [Api.ReadAuditRequest, Api.ReadAuditResponse];
+  "v1/budgets": [Api.ReadBudgetsRequest, Api.ReadBudgetsResponse];
+  "v1/explain": [Api.ExplainRequest, Api.ExplainResponse];
+  "v1/history": [Api.ReadHistoryRequest, Api.ClusterHistory];
+  "v1/members": [Api.ListMembersRequest, Api.ListMembersResponse];
+  "v1/overview": [Api.ReadOverviewRequest, Api.ReadOverviewResponse];
+  "v1/quota": [Api.GetQuotaRequest, Api.GetQuotaResponse];
+  "v1/routes": [Api.RoutesRequest, Api.RoutesResponse];
+  "v1/shares": [Api.ReadSharesRequest, Api.Shares];
+  "v1/spend": [Api.ReadSpendRequest, Api.ReadSpendResponse];
+  "v1/status": [Api.StatusRequest, Api.StatusResponse];
+  "v1/target": [Api.GetTargetRequest & { brief: boolean }, Api.GetTargetResponse];
+  "v1/target/versions": [Api.ListVersionsRequest, Api.ListVersionsResponse];
+  "v1/tenant": [Api.ReadTenantRequest, Api.ReadTenantResponse];
+  "v1/whoami": [Api.WhoAmIRequest, Api.WhoAmIResponse];
+}
+
+/** Reads whose answer is a file. */
+export interface Files {
+  "v1/policy": Api.ExportPolicyRequest;
+  "v1/spend.csv": Api.ReadSpendRequest;
+}
+
+/** Changes with a JSON body. */
+export interface Changes {
+  "v1/drain": [Api.DrainRequest, Api.DrainResponse];
+  "v1/target/resume": [Api.ResumeTargetRequest, Api.ResumeTargetResponse];
+  "v1/tenant": [Api.UpdateTenantRequest, Api.UpdateTenantResponse];
+  "v1/transfer": [Api.TransferRequest, Api.TransferResponse];
+  "v1/undrain": [Api.UndrainRequest, Api.UndrainResponse];
+}
+
+/** Requests whose body is a policy file. */
+export interface Uploads {
+  "v1/policy": [Api.ApplyPoliciesRequest, Api.ApplyPoliciesResponse];
+  "v1/policy/what-if": [Api.ReplayPoliciesRequest, Api.ReplayPoliciesResponse];
+}
+
+/** A request in which any field may be left out. */
+export type Fields<T> = { [K in keyof T]?: T[K] | undefined };
