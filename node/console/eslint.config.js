@@ -1,7 +1,7 @@
 import typescript from "typescript-eslint";
 
 export default [
-  { ignores: ["*.js"] },
+  { ignores: ["*.js", "types/api.d.ts"] },
   ...typescript.configs.strictTypeChecked,
   {
     languageOptions: {
