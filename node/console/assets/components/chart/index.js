@@ -59,6 +59,13 @@ function valueAt({ format }, { values }, index) {
   return typeof value === "number" ? format(value) : NONE;
 }
 
+/** The sum of series that are stacked, as one more. @param {ChartProps} props @returns {Series[]} */
+function totals({ kind, series }) {
+  if (kind === "line" || series.length < 2) return [];
+  const steps = series[0]?.values.map((_, index) => series.flatMap((it) => it.values[index] ?? [])) ?? [];
+  return [{ name: "Total", values: steps.map((it) => (it.length > 0 ? it.reduce((a, b) => a + b) : null)) }];
+}
+
 /** @param {ChartProps} props @param {Series} series @param {number} index */
 function swatch({ kind }, series, index) {
   return h("i", {
@@ -83,6 +90,9 @@ function tooltip(props, { middle, width }, index) {
         " ",
         h("b", null, valueAt(props, it, index)),
       ),
+    ),
+    totals(props).map((it) =>
+      h("div", { class: "tooltip-row total" }, it.name, " ", h("b", null, valueAt(props, it, index))),
     ),
     h("div", { class: "note" }, caveat(props, index)),
   );
@@ -118,7 +128,7 @@ function valuesTable(props, length) {
         title: "Time",
         cell: (index) => [stepName(props, index), " ", h("span", { class: "note" }, caveat(props, index))],
       },
-      ...props.series.map((it) => ({
+      ...[...props.series, ...totals(props)].map((it) => ({
         title: it.name,
         numeric: true,
         cell: (/** @type {number} */ index) => valueAt(props, it, index),

@@ -14,12 +14,12 @@ function roundStep(least) {
 }
 
 /**
- * Round values that include 0 and span `low` and `high`, in about four steps of at least 1.
+ * Round values that include 0 and span `low` and `high`, in about five steps of at least 1.
  * @param {number} low @param {number} high @param {boolean} [isDuration] Microseconds get steps such as 30 s and 5 min.
  */
 export function valueTicks(low, high, isDuration = false) {
   const [bottom, top] = [Math.min(low, 0), Math.max(high, isDuration ? 1000 : 1)];
-  const least = Math.max((top - bottom) / 4, 1);
+  const least = Math.max((top - bottom) / 5, 1);
   const timeStep = isDuration && least > 5e6 ? TIME_STEPS.find((it) => it * 1e6 >= least) : undefined;
   const step = timeStep ? timeStep * 1e6 : roundStep(least);
   const first = Math.floor(bottom / step);

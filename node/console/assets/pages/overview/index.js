@@ -1,0 +1,244 @@
+// All targets at a glance: is anything at its cap, held, or drawing 429s?
+
+import { card, pageHeader, stat, stats } from "../../components/card.js";
+import { CONDITIONS, conditionBadge } from "../../components/condition.js";
+import { button, searchBox, segments, select } from "../../components/controls.js";
+import { empty, loaded } from "../../components/notice.js";
+import { pager, table } from "../../components/table.js";
+import { meter, name, names, targetLink } from "../../components/text.js";
+import { h } from "../../lib/dom.js";
+import {
+  MONEY,
+  NONE,
+  compact,
+  count,
+  dollars,
+  duration,
+  list,
+  perMinute,
+  period,
+  plural,
+  shortFigure,
+} from "../../lib/format.js";
+import { link } from "../../lib/link.js";
+import { session } from "../../lib/session.js";
+
+/** @import { FullestLimit, OverviewTotals, ReadOverviewResponse, TargetSummary } from "../../../types/api.js" */
+/** @import { Page } from "../../lib/page.js" */
+
+export const stylesheet = new URL("style.css", import.meta.url);
+
+const PAGE_SIZE = 50;
+const EVERY_MS = 2000;
+/** The link's values are the names of the totals. */
+const FILTERS = /** @type {const} */ ({
+  held: "CONDITION_HELD",
+  throttled: "CONDITION_THROTTLED",
+  at_cap: "CONDITION_AT_CAP",
+  active: "CONDITION_ACTIVE",
+  idle: "CONDITION_IDLE",
+});
+const FILTER_NAMES = /** @type {(keyof typeof FILTERS)[]} */ (Object.keys(FILTERS));
+const ORDERS = /** @type {const} */ ({
+  condition: "OVERVIEW_ORDER_UNSPECIFIED",
+  name: "OVERVIEW_ORDER_NAME",
+  use: "OVERVIEW_ORDER_USE",
+  waiting: "OVERVIEW_ORDER_WAITING",
+  spend: "OVERVIEW_ORDER_SPEND",
+});
+const ORDER_NAMES = /** @type {(keyof typeof ORDERS)[]} */ (Object.keys(ORDERS));
+
+/** @param {Page} page */
+const filterOf = (page) => page.choice("condition", ["", ...FILTER_NAMES], "");
+/** @param {Page} page */
+const orderOf = (page) => page.choice("order", ORDER_NAMES, "condition");
+/** @param {Page} page @param {string} order */
+const setOrder = (page, order) => page.set({ order: order === "condition" ? "" : order, offset: "" });
+
+/** @param {Page} page */
+export default function overview(page) {
+  const query = () => {
+    const filter = filterOf(page);
+    return {
+      search: page.param("search"),
+      condition: filter ? FILTERS[filter] : undefined,
+      order: page.param("order") ? ORDERS[orderOf(page)] : undefined,
+      offset: page.number("offset"),
+      page_size: PAGE_SIZE,
+    };
+  };
+  const poll = page.read("v1/overview", query, EVERY_MS);
+  return () => {
+    const totals = poll.data?.totals;
+    const onchange = (/** @type {number} */ offset) => page.set({ offset: offset || "" });
+    const footer = pager({ offset: page.number("offset"), size: PAGE_SIZE, total: poll.data?.matching ?? 0, onchange });
+    return [
+      pageHeader({
+        title: "Overview",
+        about: poll.data && totals ? headline(totals, page.param("search"), poll.data) : "\u00a0",
+      }),
+      figures(totals),
+      card(
+        { actions: toolbar(page, totals), footer: poll.data && footer },
+        loaded(poll, (data) => (data.targets.length > 0 ? targets(page, data, poll.isLoading) : nothing(page, data))),
+      ),
+    ];
+  };
+}
+
+/** @param {OverviewTotals} totals @param {string} search @param {ReadOverviewResponse} data */
+function headline({ targets, held, throttled, at_cap }, search, { coverage }) {
+  /** @param {number} number @param {string} one @param {string} many */
+  const clause = (number, one, many) => (number > 0 ? [`${count(number)} ${number === 1 ? one : many}`] : []);
+  const troubles = [
+    ...clause(held, "is held", "are held"),
+    ...clause(throttled, "draws 429s", "draw 429s"),
+    ...clause(at_cap, "is at its cap", "are at their caps"),
+  ];
+  const age = coverage?.age_us ?? 0;
+  return [
+    targets > 0 ? `Of ${plural(targets, "target")}` : "There are no targets",
+    search && [" with “", name(search), "” in the name"],
+    targets > 0 && `, ${list(troubles) || "none is held, draws 429s or is at its cap"}`,
+    ".",
+    age >= 10e6 && ` The figures are up to ${duration(age)} old.`,
+  ];
+}
+
+/** @param {OverviewTotals | undefined} totals */
+function figures(totals) {
+  const rates = totals?.rates;
+  /** @param {number | undefined} value */
+  const shown = (value) => (value === undefined ? NONE : compact(value));
+  return stats(
+    stat({ label: "Admitted", value: shown(rates?.admitted_per_minute), unit: "calls/min" }),
+    stat({ label: "Waiting", value: shown(totals?.waiting), unit: totals?.waiting === 1 ? "call" : "calls" }),
+    stat({ label: "Rejected", value: shown(rates?.rejected_per_minute), unit: "calls/min" }),
+    stat({
+      label: "429s from providers",
+      value: shown(rates?.throttled_per_minute),
+      unit: "/min",
+      tone: rates?.throttled_per_minute ? "bad" : undefined,
+      ...(rates?.throttled_per_minute ? { icon: "warn" } : {}),
+    }),
+    session.hasAllTenants &&
+      stat({ label: "Spend", value: rates ? dollars(rates.micro_usd_per_hour) : NONE, unit: "/h" }),
+  );
+}
+
+/** @param {Page} page @param {OverviewTotals | undefined} totals */
+function toolbar(page, totals) {
+  /** @param {string} label @param {number | undefined} number */
+  const counted = (label, number) => [
+    label,
+    " ",
+    h("span", { class: "tally" }, number === undefined ? NONE : count(number)),
+  ];
+  return [
+    segments({
+      label: "Condition",
+      value: filterOf(page),
+      options: [
+        { value: "", label: counted("All", totals?.targets) },
+        ...FILTER_NAMES.map((value) => ({ value, label: counted(CONDITIONS[FILTERS[value]].label, totals?.[value]) })),
+      ],
+      onchange: (condition) => page.set({ condition, offset: "" }),
+    }),
+    searchBox({
+      label: "Search targets",
+      value: page.param("search"),
+      onsearch: (search) => page.set({ search, offset: "" }, { replace: Boolean(search && page.param("search")) }),
+    }),
+    // A phone has no headings to order by.
+    select({
+      label: "Order",
+      value: orderOf(page),
+      options: ORDER_NAMES.map((value) => ({ value, label: `Order by ${value}` })),
+      onchange: (order) => setOrder(page, order),
+    }),
+  ];
+}
+
+/** @param {FullestLimit | undefined} limit */
+function use(limit) {
+  if (!limit) return h("span", { class: "note" }, "No shared limit in use");
+  const { used, cap, dimension, models } = limit;
+  return [
+    meter({ used, cap, label: `Use of ${limit.name}` }),
+    h(
+      "div",
+      { class: "note" },
+      `${shortFigure(used, dimension)} of ${shortFigure(cap, dimension)} `,
+      dimension !== MONEY && name(dimension),
+      ` ${period(limit)}`,
+      models.length > 0 && [
+        " for ",
+        names(models.slice(0, 1)),
+        models.length > 1 && ` and ${count(models.length - 1)} more`,
+      ],
+    ),
+  ];
+}
+
+/** Nothing is faint, so that the eye finds the rest. @param {number | undefined} value @param {(value: number) => string} format */
+function cell(value, format, tone = "") {
+  return h("span", { class: value ? tone : "muted" }, value === undefined ? NONE : format(value));
+}
+
+/** @param {Page} page @param {ReadOverviewResponse} data @param {boolean} busy */
+function targets(page, data, busy) {
+  /** @param {keyof typeof ORDERS} by */
+  const order = (by) => ({ active: orderOf(page) === by, ascending: by === "name", choose: () => setOrder(page, by) });
+  /** @param {TargetSummary} it */
+  const condition = (it) => [
+    conditionBadge(it.condition),
+    it.held_for_us > 0 && h("div", { class: "note" }, `for ${duration(it.held_for_us)}`),
+  ];
+  /** @param {number} value */
+  const calls = (value) => plural(value, "call");
+  return table({
+    label: "Targets",
+    rows: data.targets,
+    key: (it) => it.name,
+    busy,
+    columns: [
+      { title: "Target", width: "22%", order: order("name"), cell: (it) => targetLink(it.name) },
+      { title: "Condition", width: "13%", order: order("condition"), wide: true, cell: condition },
+      { title: "Fullest limit", width: "26%", order: order("use"), wide: true, cell: (it) => use(it.fullest) },
+      { title: "Waiting", width: "10%", numeric: true, order: order("waiting"), cell: (it) => cell(it.waiting, calls) },
+      { title: "Admitted", width: "11%", numeric: true, cell: (it) => cell(it.rates?.admitted_per_minute, perMinute) },
+      {
+        title: "429s",
+        width: "9%",
+        numeric: true,
+        cell: (it) => cell(it.rates?.throttled_per_minute, perMinute, "toned bad"),
+      },
+      session.hasAllTenants && {
+        title: "Spend",
+        numeric: true,
+        order: order("spend"),
+        cell: (it) => cell(it.is_priced ? it.rates?.micro_usd_per_hour : undefined, (value) => `${dollars(value)}/h`),
+      },
+    ],
+  });
+}
+
+/** @param {Page} page @param {ReadOverviewResponse} data */
+function nothing(page, { matching, coverage }) {
+  if (matching > 0) {
+    const action = button({ onclick: () => page.set({ offset: "" }) }, "Go to the first page");
+    return empty({ title: "The list ends before this page", action }, `It has ${plural(matching, "target")}.`);
+  }
+  if (page.param("search") || filterOf(page)) {
+    const action = button({ onclick: () => page.set({ search: "", condition: "", offset: "" }) }, "Show all targets");
+    return empty({ title: "No target matches", action }, "The search finds any part of a name, whatever its case.");
+  }
+  if (coverage?.missing_shards.length)
+    return empty({ title: "The shards that answer have no targets", icon: "target" });
+  const action =
+    session.can("policy-admin") && h("a", { class: "button primary", href: link("policy") }, "Write a policy");
+  return empty(
+    { title: "No targets yet", icon: "target", action },
+    "A target is something with limits that workers call, such as one model in one account. Applying a policy creates it.",
+  );
+}
