@@ -93,6 +93,14 @@ impl Caller {
         Ok(())
     }
 
+    /// Like [`Caller::confine`], for a request that names a tenant but no target.
+    pub(crate) fn confine_to_tenant(&self, tenant: &str) -> Result<(), WireError> {
+        if !self.sees_tenant(tenant) {
+            return Err(self.forbidden("tenant", tenant));
+        }
+        Ok(())
+    }
+
     /// The tenant that is charged when it names this one.
     pub(crate) fn tenant_for(&self, named: String) -> String {
         match self.rights().map(|it| &it.tenants) {

@@ -54,6 +54,11 @@ methods! {
     AccountsService/UpdateTenant: POLICY_ADMIN;
     AccountsService/ReadLedger: OBSERVER;
     AccountsService/TakeLedger: POLICY_ADMIN;
+    OverviewService/ReadOverview: OBSERVER;
+    OverviewService/ReadTenant: ANY_ROLE;
+    OverviewService/ReadBudgets: OBSERVER;
+    OverviewService/GetBriefTarget: ANY_ROLE;
+    OverviewService/ListBriefVersions: OBSERVER;
     HistoryService/ReadHistory: OBSERVER;
     MembersService/ListMembers: OBSERVER;
     MembersService/AddMember: CLUSTER_ADMIN;

@@ -21,6 +21,7 @@
 //! | module | subject | kept in | served by |
 //! |---|---|---|---|
 //! | [`targets`] | policies, holds, current use, terms of tenants and ledgers | the target's shard | that shard's leader |
+//! | `overview` | summaries across targets | the memory of each leader | each leader for its own shards |
 //! | [`members`] | members, placement and the feature level | the catalog | any node |
 //! | `access` | principals and their credentials | the catalog | any node |
 //! | `audit` | who changed what | beside the catalog | any node |
@@ -57,6 +58,7 @@ pub mod history;
 pub mod json;
 pub mod members;
 pub mod names;
+pub(crate) mod overview;
 pub mod targets;
 #[cfg(test)]
 mod tests;
@@ -64,6 +66,7 @@ mod tests;
 pub(crate) use self::backup::BackupError;
 
 use self::cluster::peers::PeerStatus;
+use self::overview::Summaries;
 use self::targets::{TargetLocks, TenantTrail};
 use crate::access::{Caller, Method};
 use crate::history::History;
@@ -89,6 +92,7 @@ pub(crate) struct Admin {
     branches: Arc<Branches>,
     target_locks: TargetLocks,
     tenant_trail: TenantTrail,
+    summaries: Summaries,
     peer_status: PeerStatus,
     /// One permit for each part of a backup that may be in memory.
     backup_permits: Arc<Semaphore>,
@@ -106,6 +110,7 @@ impl Admin {
             branches: branches.clone(),
             target_locks: TargetLocks::new(),
             tenant_trail: TenantTrail::new(shards.groups()),
+            summaries: Summaries::default(),
             peer_status: PeerStatus::new(shards),
             backup_permits: Arc::new(Semaphore::new(BACKUP_PARTS_AT_ONCE)),
             certificates: None,

@@ -11,6 +11,7 @@ mod delegate;
 mod forward;
 mod http;
 mod operators;
+mod overview;
 
 pub use self::branch::*;
 pub use self::connections::*;
@@ -18,6 +19,7 @@ pub use self::delegate::*;
 pub use self::forward::*;
 pub use self::http::*;
 pub use self::operators::*;
+pub use self::overview::*;
 
 use std::time::Duration;
 use weir_admission::limits::{BATCH_OPERATIONS_MAX, DIMENSIONS_MAX, RETRY_IN_MAX};

@@ -14,6 +14,7 @@ mod tenant_trail;
 mod tenants;
 pub mod warnings;
 
+pub(super) use self::read::write_view;
 pub(super) use self::submit::TargetLocks;
 pub(super) use self::tenant_trail::TenantTrail;
 
@@ -33,7 +34,11 @@ impl Admin {
     }
 
     /// The target that the caller means, if it may use it and the name is valid. The target need not exist.
-    fn resolve_target(&self, caller: &Caller, target: &str) -> Result<TargetName, WireError> {
+    pub(super) fn resolve_target(
+        &self,
+        caller: &Caller,
+        target: &str,
+    ) -> Result<TargetName, WireError> {
         let mut named = only(target);
         self.resolve_names(caller, &mut named)?;
         Ok(convert::target::read_name(&named.target)?)

@@ -8,7 +8,7 @@ use crate::request::error::wire_error;
 use crate::request::normalize::normalize_labels;
 use crate::request::priority;
 use tokio::time::Instant;
-use weir_admission::{Operation, Rules, ShardId, Stamp, State, TargetName};
+use weir_admission::{Operation, Rules, ShardId, Stamp, State, TargetName, TargetView};
 use weir_proto::convert;
 use weir_proto::convert::page::Page;
 use weir_proto::error::WireError;
@@ -111,7 +111,7 @@ impl Admin {
     }
 
     /// Reads the state of a target's shard, which this node must lead. `read` also gets the shard's time.
-    pub(super) async fn read_shard<R>(
+    pub(in crate::admin) async fn read_shard<R>(
         &self,
         target: &TargetName,
         read: impl FnOnce(&State, Stamp) -> R,
@@ -123,7 +123,7 @@ impl Admin {
     }
 
     /// The error for a target without a policy. It names some that the caller may use.
-    pub(super) fn unknown(&self, caller: &Caller, target: &TargetName) -> WireError {
+    pub(in crate::admin) fn unknown(&self, caller: &Caller, target: &TargetName) -> WireError {
         let error = WireError::target_unknown(target.as_str());
         list_targets(&self.shards, caller, error)
     }
@@ -137,10 +137,20 @@ fn view(
     now: Stamp,
     caller: &Caller,
 ) -> Option<wire::Target> {
-    let mut target = convert::target::write(&state.view(name, now)?, shard);
+    Some(write_view(&state.view(name, now)?, shard, state, caller))
+}
+
+/// A view of a target in `state`, as the `caller` may see it.
+pub(in crate::admin) fn write_view(
+    view: &TargetView,
+    shard: ShardId,
+    state: &State,
+    caller: &Caller,
+) -> wire::Target {
+    let mut target = convert::target::write(view, shard);
     target.returns_percent = if_counted(target.returns_percent, state.rules());
     caller.redact_target(&mut target);
-    Some(target)
+    target
 }
 
 /// The first rules do not count who returns, and 0 % would look like a dead fleet.

@@ -2,6 +2,7 @@
 
 use crate::admin::Admin;
 use crate::admin::audit::{as_intended, audited, record};
+use crate::admin::overview::Change;
 use crate::limits::TARGET_CHANGES_MAX;
 use crate::request::error::{internal, upgrade_error, wire_error};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -124,7 +125,11 @@ impl Admin {
         let shard = self.shards.shard_of(target);
         // Here, because the group would refuse the whole entry, with the operations of other callers.
         self.require_rules(shard, &operation).await?;
+        let change = Change::of(shard, &operation);
         let outcomes = self.shards.submit(shard, vec![operation], deadline).await;
+        if let Some(change) = &change {
+            self.summaries.note(change);
+        }
         let outcomes = outcomes.map_err(|error| wire_error(error, &self.shards))?;
         let [outcome] =
             <[Outcome; 1]>::try_from(outcomes).map_err(|_| internal("wrong number of outcomes"))?;

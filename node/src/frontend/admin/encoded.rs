@@ -18,6 +18,7 @@ use weir_proto::v1::audit_service_server::AuditService;
 use weir_proto::v1::cluster_service_server::ClusterService;
 use weir_proto::v1::history_service_server::HistoryService;
 use weir_proto::v1::members_service_server::MembersService;
+use weir_proto::v1::overview_service_server::OverviewService;
 use weir_proto::v1::targets_service_server::TargetsService;
 
 /// The descriptors of the whole schema. The build has checked them, and a test that they are read.
@@ -69,6 +70,11 @@ pub(crate) async fn call(
         Method::UpdateTenant => call.to(|request| it.update_tenant(request)).await,
         Method::ReadLedger => call.to(|request| it.read_ledger(request)).await,
         Method::TakeLedger => call.to(|request| it.take_ledger(request)).await,
+        Method::ReadOverview => call.to(|request| it.read_overview(request)).await,
+        Method::ReadTenant => call.to(|request| it.read_tenant(request)).await,
+        Method::ReadBudgets => call.to(|request| it.read_budgets(request)).await,
+        Method::GetBriefTarget => call.to(|request| it.get_brief_target(request)).await,
+        Method::ListBriefVersions => call.to(|request| it.list_brief_versions(request)).await,
         Method::ReadHistory => call.to(|request| it.read_history(request)).await,
         Method::ListMembers => call.to(|request| it.list_members(request)).await,
         Method::AddMember => call.to(|request| it.add_member(request)).await,

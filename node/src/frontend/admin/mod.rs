@@ -19,6 +19,7 @@ mod forwarded;
 mod history;
 mod large_responses;
 mod members;
+mod overview;
 mod reflection;
 mod targets;
 
@@ -37,6 +38,7 @@ use weir_proto::v1::backup_service_server::BackupServiceServer;
 use weir_proto::v1::cluster_service_server::ClusterServiceServer;
 use weir_proto::v1::history_service_server::HistoryServiceServer;
 use weir_proto::v1::members_service_server::MembersServiceServer;
+use weir_proto::v1::overview_service_server::OverviewServiceServer;
 use weir_proto::v1::targets_service_server::TargetsServiceServer;
 
 /// Implements each of the services.
@@ -57,6 +59,9 @@ pub(crate) fn add_to(routes: Routes, admin: &Admin) -> Routes {
     let targets = TargetsServiceServer::new(service())
         .max_decoding_message_size(POLICY_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
+    let overview = OverviewServiceServer::new(service())
+        .max_decoding_message_size(small)
+        .max_encoding_message_size(ANSWER_BYTES_MAX);
     // A page of a ledger is smaller than a policy.
     let accounts = AccountsServiceServer::new(service())
         .max_decoding_message_size(POLICY_MESSAGE_BYTES_MAX)
@@ -65,6 +70,7 @@ pub(crate) fn add_to(routes: Routes, admin: &Admin) -> Routes {
         .add_service(LargeResponses::new(accounts, accounts::LARGE))
         .add_service(LargeResponses::new(access, access::LARGE))
         .add_service(LargeResponses::new(audit, audit::LARGE))
+        .add_service(LargeResponses::new(overview, overview::LARGE))
         .add_service(backup)
         .add_service(cluster)
         .add_service(members)

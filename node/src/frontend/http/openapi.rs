@@ -144,6 +144,7 @@ fn for_operators(route: &Route, schemas: &mut Schemas) -> Result<Value, WireErro
             ),
         ),
         Way::AtNode => (method.name(), Some("Lets a node lead again.")),
+        Way::Brief | Way::Overview | Way::Tenant | Way::Budgets => (method.name(), None),
         Way::Here => (method.name(), None),
     };
     let summary = summary.map(str::to_owned);

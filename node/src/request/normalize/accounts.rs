@@ -87,6 +87,12 @@ pub(crate) fn normalize_update(
     })
 }
 
+/// A tenant as a policy spells it.
+pub(crate) fn tenant_under(policy: &Policy, name: &TenantName) -> TenantName {
+    let stored = tenant(policy, name.as_str()).and_then(|it| TenantName::new(&it).ok());
+    stored.unwrap_or_else(|| name.clone())
+}
+
 /// The spelling of a tenant under a policy; `None` if it stays as it is.
 pub(super) fn tenant(policy: &Policy, name: &str) -> Option<String> {
     let has_cap = |text: &str| {

@@ -1,5 +1,7 @@
 //! The operators' calls, at nodes that cannot serve them themselves.
 
+mod summaries;
+
 use super::*;
 use reqwest::Method;
 use std::collections::BTreeSet;

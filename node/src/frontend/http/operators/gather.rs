@@ -114,7 +114,7 @@ impl Operators {
 }
 
 /// True if the request is at fault, and not the node.
-fn is_fault(error: &WireError) -> bool {
+pub(super) fn is_fault(error: &WireError) -> bool {
     error.reason.retry() == Retry::Never && error.reason != Reason::RulesTooOld
 }
 

@@ -6,11 +6,14 @@
 //!
 //! Where a gRPC client makes several calls, this node makes them: `gather` lists the targets of all shards and sums the history
 //! of all nodes, and `policy_file` applies and exports files.
+//! The `summaries` that consoles poll are merged from the answers of all `leaders`.
 
 mod gather;
+mod leaders;
 mod policy_file;
 mod relay;
 pub(super) mod routes;
+mod summaries;
 
 use self::relay::decode;
 use self::routes::{ROUTES, Route, Verb, Way};
@@ -162,6 +165,10 @@ impl Operators {
                 let node = NodeId(node.and_then(|it| it.as_u64()).unwrap_or(0));
                 call().only_at(node).await
             }
+            Way::Brief => self.read_policies(caller, route, typed(&request)?).await,
+            Way::Overview => (self.read_overview(caller, typed(&request)?).await).map(encoded),
+            Way::Tenant => (self.read_tenant(caller, typed(&request)?).await).map(encoded),
+            Way::Budgets => (self.read_budgets(caller, typed(&request)?).await).map(encoded),
             Way::Targets => (self.list_targets(caller, typed(&request)?).await).map(encoded),
             Way::History => (self.read_history(caller, &typed(&request)?).await).map(encoded),
             Way::Export => self.export(caller, typed(&request)?).await,

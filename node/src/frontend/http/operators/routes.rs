@@ -34,6 +34,14 @@ pub(in crate::frontend::http) enum Way {
     Here,
     /// The node in the request's `node_id`.
     AtNode,
+    /// Like `Here`, but the request may ask for brief policies.
+    Brief,
+    /// The leaders of all shards summarize their targets.
+    Overview,
+    /// They tell what they know of one tenant.
+    Tenant,
+    /// They forecast their budgets.
+    Budgets,
     /// The leaders of all shards list their targets.
     Targets,
     /// All nodes tell their history.
@@ -77,12 +85,15 @@ macro_rules! routes {
 }
 
 routes! {
+    Get    "/v1/overview"        ReadOverview  Overview PAGE [];
+    Get    "/v1/tenant"          ReadTenant    Tenant  PAGE  [];
+    Get    "/v1/budgets"         ReadBudgets   Budgets PAGE  [];
     Get    "/v1/targets"         ListTargets   Targets PAGE  [];
-    Get    "/v1/target"          GetTarget     Here    PAGE  [target];
+    Get    "/v1/target"          GetTarget     Brief   PAGE  [target];
     Put    "/v1/target"          PutTarget     Here    SMALL [target policy];
     Delete "/v1/target"          DeleteTarget  Here    SMALL [target];
     Post   "/v1/target/resume"   ResumeTarget  Here    SMALL [target];
-    Get    "/v1/target/versions" ListVersions  Here    LARGE [target];
+    Get    "/v1/target/versions" ListVersions  Brief   LARGE [target];
     Get    "/v1/policy"          ListVersions  Export  LARGE [target];
     Post   "/v1/policy"          PutTarget     Apply   LARGE [];
     Get    "/v1/explain"         Explain       Here    SMALL [target];
@@ -124,9 +135,24 @@ impl Route {
         }
     }
 
+    /// What it calls instead of its method for brief policies.
+    pub(super) fn brief_method(&self) -> Method {
+        if self.way != Way::Brief {
+            self.method
+        } else if self.method == Method::GetTarget {
+            Method::GetBriefTarget
+        } else {
+            Method::ListBriefVersions
+        }
+    }
+
     /// The message with its fields.
     pub(in crate::frontend::http) fn request(&self) -> Result<MessageDescriptor, WireError> {
         match self.way {
+            Way::Brief => message("weir.v1.ReadTargetRequest"),
+            Way::Overview => message("weir.v1.ClusterOverviewRequest"),
+            Way::Tenant => message("weir.v1.ClusterTenantRequest"),
+            Way::Budgets => message("weir.v1.ClusterBudgetsRequest"),
             Way::Export => message("weir.v1.ExportPolicyRequest"),
             Way::Apply => message("weir.v1.ApplyPoliciesRequest"),
             Way::Here | Way::AtNode | Way::Targets | Way::History => {
@@ -138,6 +164,9 @@ impl Route {
     /// The message of its answer; `None` if that is a policy file.
     pub(in crate::frontend::http) fn answer(&self) -> Result<Option<MessageDescriptor>, WireError> {
         match self.way {
+            Way::Brief | Way::Overview | Way::Tenant | Way::Budgets => {
+                Ok(Some(descriptor_of(self.brief_method())?.output()))
+            }
             Way::Export => Ok(None),
             Way::Apply => message("weir.v1.ApplyPoliciesResponse").map(Some),
             Way::History => message("weir.v1.ClusterHistory").map(Some),
@@ -165,11 +194,25 @@ mod tests {
         for service in services.filter(|it| it.name() != "AdmissionService") {
             for method in service.methods().filter(|it| !it.is_server_streaming()) {
                 let name = format!("{}/{}", service.name(), method.name());
-                assert!(ROUTES.iter().any(|it| it.method.name() == name), "{name}");
+                let mut called = ROUTES.iter().flat_map(|it| [it.method, it.brief_method()]);
+                assert!(called.any(|it| it.name() == name), "{name}");
                 found += 1;
             }
         }
         assert!(found > 0);
+    }
+
+    #[test]
+    fn a_request_for_a_summary_has_the_fields_of_its_method() {
+        let fields = |message: MessageDescriptor| {
+            let own = message.fields().filter(|it| it.name() != "part");
+            Vec::from_iter(own.map(|it| (it.name().to_owned(), it.number(), it.kind())))
+        };
+        let merged = [Way::Overview, Way::Tenant, Way::Budgets];
+        for route in ROUTES.iter().filter(|it| merged.contains(&it.way)) {
+            let of_method = descriptor_of(route.method).unwrap().input();
+            assert_eq!(fields(route.request().unwrap()), fields(of_method));
+        }
     }
 
     #[test]

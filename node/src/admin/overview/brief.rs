@@ -1,0 +1,156 @@
+//! Targets and versions without the tables of their policies that can have megabytes.
+
+use crate::access::{Caller, Method};
+use crate::admin::Admin;
+use crate::admin::targets::write_view;
+use crate::limits::BRIEF_PRICED_VALUES_MAX;
+use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::{LabelName, Policy, ScopedLimit, State, TargetView};
+use weir_proto::convert;
+use weir_proto::error::WireError;
+use weir_proto::v1 as wire;
+
+/// Both fail like the methods that they abridge.
+impl Admin {
+    /// Like [`Admin::get_target`], with a brief policy.
+    pub(crate) async fn get_brief_target(
+        &self,
+        caller: &Caller,
+        target: &str,
+    ) -> Result<wire::ReadTargetResponse, WireError> {
+        let caller = self.authorize(caller, Method::GetBriefTarget)?;
+        let target = self.resolve_target(&caller, target)?;
+        let shard = self.shards.shard_of(&target);
+        let read = |state: &State, now| {
+            let view = state.borrowed_view(&target, now)?;
+            Some(wire::ReadTargetResponse {
+                omitted: Some(omitted(view.policy, Some(&caller))),
+                target: Some(write_view(&brief_view(view), shard, state, &caller)),
+            })
+        };
+        let found = self.read_shard(&target, read).await?;
+        found.ok_or_else(|| self.unknown(&caller, &target))
+    }
+
+    /// Like [`Admin::list_versions`], with brief policies.
+    pub(crate) async fn list_brief_versions(
+        &self,
+        caller: &Caller,
+        target: &str,
+    ) -> Result<wire::ReadVersionsResponse, WireError> {
+        let caller = self.authorize(caller, Method::ListBriefVersions)?;
+        let target = self.resolve_target(&caller, target)?;
+        let found = self.read_shard(&target, |state, now| state.versions(&target, now));
+        let mut found = found.await?.ok_or_else(|| self.unknown(&caller, &target))?;
+        let mut answer = wire::ReadVersionsResponse::default();
+        for version in &mut found {
+            answer.omitted.push(omitted(&version.policy, Some(&caller)));
+            version.policy = brief(&version.policy);
+        }
+        answer.versions = convert::target::write_versions(&found).versions;
+        Ok(answer)
+    }
+}
+
+/// Makes a policy brief that a leader of an older release has sent in full.
+pub(crate) fn abridge(policy: &mut Option<wire::Policy>) -> wire::Omitted {
+    let Some(policy) = policy else {
+        return wire::Omitted::default();
+    };
+    let whole = convert::policy::read_unchecked(policy);
+    *policy = convert::policy::write(&brief(&whole));
+    omitted(&whole, None)
+}
+
+fn brief_view(view: TargetView<&Policy>) -> TargetView {
+    TargetView {
+        policy: brief(view.policy),
+        name: view.name,
+        version: view.version,
+        limits: view.limits,
+        priorities: view.priorities,
+        tenants: view.tenants,
+        grants: view.grants,
+        waiting: view.waiting,
+        held_for: view.held_for,
+        returns_percent: view.returns_percent,
+        reply_window: view.reply_window,
+        reply_window_max: view.reply_window_max,
+        loans: view.loans,
+        accounts: view.accounts,
+        provider_accounts: view.provider_accounts,
+    }
+}
+
+/// Copies only what is kept. That names no tenant.
+fn brief(policy: &Policy) -> Policy {
+    let scoped = policy.scoped_limits.iter().map(|limit| ScopedLimit {
+        caps: BTreeMap::new(),
+        name: limit.name.clone(),
+        dimension: limit.dimension.clone(),
+        zone: limit.zone.clone(),
+        each: limit.each.clone(),
+        only: limit.only.clone(),
+        tier_caps: limit.tier_caps.clone(),
+        ..*limit
+    });
+    let prices = policy.prices.iter().map(|(label, values)| {
+        let first = values.iter().take(BRIEF_PRICED_VALUES_MAX);
+        let first = first.map(|(value, prices)| (value.clone(), prices.clone()));
+        (label.clone(), first.collect())
+    });
+    let tiers = policy.tiers.keys().map(|it| (it.clone(), BTreeSet::new()));
+    Policy {
+        tenant_weights: BTreeMap::new(),
+        scoped_limits: scoped.collect(),
+        tiers: tiers.collect(),
+        prices: prices.collect(),
+        limits: policy.limits.clone(),
+        priorities: policy.priorities.clone(),
+        home: policy.home.clone(),
+        provider: policy.provider.clone(),
+        provider_limits: policy.provider_limits.clone(),
+        ..*policy
+    }
+}
+
+/// What [`brief`] leaves out, of the entries that the `caller` would get with the whole policy.
+fn omitted(policy: &Policy, caller: Option<&Caller>) -> wire::Omitted {
+    let confined = caller.filter(|it| !it.sees_all_tenants());
+    let count = |tenants: &mut dyn ExactSizeIterator<Item = &str>| match confined {
+        Some(caller) => tenants.filter(|it| caller.sees_tenant(it)).count() as u64,
+        None => tenants.len() as u64,
+    };
+    let tiers = policy.tiers.iter().map(|(tier, tenants)| {
+        (
+            tier.to_string(),
+            count(&mut tenants.iter().map(|it| it.as_str())),
+        )
+    });
+    let names_tenants =
+        |it: &ScopedLimit| it.each.as_ref().map(LabelName::as_str) == Some(LabelName::TENANT);
+    let limits = policy.scoped_limits.iter();
+    let caps = limits
+        .filter(|it| confined.is_none() || names_tenants(it))
+        .map(|limit| {
+            (
+                limit.name.to_string(),
+                count(&mut limit.caps.keys().map(|it| it.as_str())),
+            )
+        });
+    let values: usize = policy.prices.values().map(BTreeMap::len).sum();
+    let mut omitted = wire::Omitted {
+        entries: 0,
+        tenant_weights: count(&mut policy.tenant_weights.keys().map(|it| it.as_str())),
+        tier_members: tiers.filter(|it| it.1 > 0).collect(),
+        caps: caps.filter(|it| it.1 > 0).collect(),
+        priced_values: values.saturating_sub(BRIEF_PRICED_VALUES_MAX) as u64,
+    };
+    let named: u64 = omitted
+        .tier_members
+        .values()
+        .chain(omitted.caps.values())
+        .sum();
+    omitted.entries = named + omitted.tenant_weights + omitted.priced_values;
+    omitted
+}

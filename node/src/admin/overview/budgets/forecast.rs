@@ -1,0 +1,185 @@
+//! What a budget will have used by its reset, at its average pace so far.
+
+use crate::limits::FORECAST_SPAN_PART;
+use weir_admission::{CalendarPeriod, DimensionName, Micros, ScopedKind, ScopedLimit, WallTime};
+use weir_proto::zones;
+
+/// True for a fixed window of money.
+pub(super) fn is_budget(limit: &ScopedLimit) -> bool {
+    limit.kind == ScopedKind::Fixed && limit.dimension.as_str() == DimensionName::MICRO_USD
+}
+
+/// How far the present window of a limit has got. It is the same for all accounts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Progress {
+    /// The time over which use is averaged: never 0.
+    span: Micros,
+    pub(super) resets_in: Micros,
+}
+
+/// What becomes of one account.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Forecast {
+    /// Its use at the reset, if it had no cap.
+    pub(super) total: u64,
+    /// `None` if it lasts until the reset, and 0 if it is used up.
+    pub(super) runs_out_in: Option<Micros>,
+}
+
+impl Progress {
+    /// At the time `wall`, for a limit that has been counting for `age` if that is known. `None` if this program does not
+    /// know its time zone.
+    pub(super) fn of(
+        limit: &ScopedLimit,
+        wall: WallTime,
+        resets_in: Micros,
+        age: Option<Micros>,
+    ) -> Option<Progress> {
+        let period = limit.nominal_period()?;
+        let passed = match limit.calendar {
+            None => period.saturating_sub(resets_in),
+            Some(unit) => {
+                // Days and months differ in length, and a provider's reset comes a moment after the boundary. The middle of
+                // the window is clear of both.
+                let middle = wall.saturating_add(resets_in).saturating_sub(period / 2);
+                let zone = limit.zone.clone();
+                let earlier = middle.saturating_sub(period);
+                let boundaries = zones::ends(&CalendarPeriod { unit, zone }, earlier)?;
+                wall.saturating_sub(boundaries.into_iter().rfind(|it| *it <= middle)?)
+            }
+        };
+        let counted = passed.min(age.unwrap_or(passed));
+        Some(Progress {
+            span: counted.max(period / FORECAST_SPAN_PART).max(1),
+            resets_in,
+        })
+    }
+
+    /// `None` for an account without use.
+    pub(super) fn forecast(self, used: u64, cap: u64) -> Option<Forecast> {
+        let scale = |value: u64, times: u64, by: u64| {
+            let scaled = (u128::from(value) * u128::from(times)).checked_div(by.into())?;
+            Some(u64::try_from(scaled).unwrap_or(u64::MAX))
+        };
+        let lasts_for = scale(cap.saturating_sub(used), self.span, used)?;
+        Some(Forecast {
+            total: used.saturating_add(scale(used, self.resets_in, self.span)?),
+            runs_out_in: if used >= cap {
+                Some(0)
+            } else {
+                (lasts_for < self.resets_in).then_some(lasts_for.max(1))
+            },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use weir_admission::{CalendarUnit, LimitName, ZoneName};
+
+    const HOUR: Micros = 3_600_000_000;
+    const DAY: Micros = 24 * HOUR;
+    /// 2027-03-01 00:00 UTC.
+    const MARCH: WallTime = 1_803_859_200_000_000;
+
+    fn limit(per: Option<Micros>, calendar: Option<CalendarUnit>, zone: &str) -> ScopedLimit {
+        let dimension = DimensionName::new("micro_usd").unwrap();
+        ScopedLimit {
+            kind: ScopedKind::Fixed,
+            per,
+            calendar,
+            zone: ZoneName::new(zone).ok(),
+            ..ScopedLimit::new(LimitName::new("budget").unwrap(), dimension, 0)
+        }
+    }
+
+    #[test]
+    fn use_is_averaged_over_the_part_of_the_window_that_was_counted() {
+        let day = |zone| limit(None, Some(CalendarUnit::Day), zone);
+        let month = |zone| limit(None, Some(CalendarUnit::Month), zone);
+        let week = limit(Some(7 * DAY), None, "");
+        let cases = [
+            (day(""), MARCH + 6 * HOUR, 18 * HOUR, None, 6 * HOUR),
+            (day("Asia/Tokyo"), MARCH, 15 * HOUR, None, 9 * HOUR),
+            // The 14th has 23 hours there, and begins at 05:00 UTC.
+            (
+                day("America/New_York"),
+                MARCH + 13 * DAY + 10 * HOUR,
+                18 * HOUR,
+                None,
+                5 * HOUR,
+            ),
+            (month(""), MARCH - DAY, DAY, None, 27 * DAY),
+            (month(""), MARCH + 30 * DAY, DAY, None, 30 * DAY),
+            (
+                month("America/New_York"),
+                MARCH,
+                5 * HOUR,
+                None,
+                28 * DAY - 5 * HOUR,
+            ),
+            (week.clone(), MARCH, 3 * DAY, None, 4 * DAY),
+            // A provider's window is a second late.
+            (day(""), MARCH + 1, 999_999, None, DAY + 1),
+            // The first moments.
+            (day(""), MARCH, DAY, None, HOUR),
+            (month(""), MARCH + HOUR, 31 * DAY - HOUR, None, 30 * HOUR),
+            (week, MARCH, 7 * DAY + 1, None, 7 * HOUR),
+            // The limit is younger or older than its window.
+            (
+                month(""),
+                MARCH + 20 * DAY,
+                11 * DAY,
+                Some(2 * DAY),
+                2 * DAY,
+            ),
+            (
+                month(""),
+                MARCH + 20 * DAY,
+                11 * DAY,
+                Some(99 * DAY),
+                20 * DAY,
+            ),
+        ];
+        for (case, (limit, wall, resets_in, age, span)) in cases.into_iter().enumerate() {
+            let progress = Progress::of(&limit, wall, resets_in, age);
+            assert_eq!(progress, Some(Progress { span, resets_in }), "case {case}");
+        }
+    }
+
+    #[test]
+    fn a_budget_is_at_risk_if_it_ends_before_its_window() {
+        let morning = Progress {
+            span: 6 * HOUR,
+            resets_in: 18 * HOUR,
+        };
+        for (used, cap, expected) in [
+            (0, 100, None),
+            (0, 0, None),
+            (25, 100, Some((100, None))),
+            (50, 100, Some((200, Some(6 * HOUR)))),
+            (100, 100, Some((400, Some(0)))),
+            (5, 0, Some((20, Some(0)))),
+            (u64::MAX, 1, Some((u64::MAX, Some(0)))),
+        ] {
+            let forecast = morning.forecast(used, cap);
+            assert_eq!(forecast.map(|it| (it.total, it.runs_out_in)), expected);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn the_total_and_the_time_agree(
+            span in 1..31 * DAY, resets_in in 1..31 * DAY, used in 1..1u64 << 46, cap in 0..1u64 << 46,
+        ) {
+            let forecast = Progress { span, resets_in }.forecast(used, cap).unwrap();
+            prop_assert_eq!(forecast.runs_out_in == Some(0), used >= cap);
+            match forecast.runs_out_in {
+                Some(time) => prop_assert!(time <= resets_in && forecast.total >= cap),
+                None => prop_assert!(forecast.total <= cap),
+            }
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! What the view of a target says in one word, and which of its shared limits is fullest.
+
+use super::trend::Counters;
+use crate::limits::{AT_CAP_PPM, FULLEST_MODELS_MAX};
+use weir_admission::{
+    CalendarUnit, DimensionName, LabelValue, LimitName, Micros, Policy, TargetView,
+};
+use weir_proto::v1::{self as wire, Condition};
+
+/// The use of a limit that tenants share, and that holds calls.
+pub(super) struct Shared<'a> {
+    name: &'a LimitName,
+    pub(super) dimension: &'a DimensionName,
+    used: u64,
+    cap: u64,
+    per: Option<Micros>,
+    calendar: Option<CalendarUnit>,
+    models: &'a [LabelValue],
+}
+
+/// The policy's own shared limits, and then the provider's.
+pub(super) fn shared<'a>(view: &'a TargetView<&Policy>) -> impl Iterator<Item = Shared<'a>> {
+    let plain = view.policy.limits.iter().zip(&view.limits);
+    let plain = plain.map(|(limit, it)| Shared {
+        name: &limit.name,
+        dimension: &limit.dimension,
+        used: it.used.saturating_add(it.lent),
+        cap: it.cap,
+        per: Some(limit.per),
+        calendar: None,
+        models: &[],
+    });
+    let scoped = view.policy.scoped_limits.iter().zip(&view.accounts.limits);
+    let scoped = scoped.filter_map(|(limit, it)| {
+        Some(Shared {
+            name: &limit.name,
+            dimension: &limit.dimension,
+            used: it.used.filter(|_| limit.enforce)?,
+            cap: it.cap,
+            per: limit.per,
+            calendar: limit.calendar,
+            models: &[],
+        })
+    });
+    let followed = view.provider_accounts.iter().flat_map(|account| {
+        account.limits.iter().map(|it| Shared {
+            name: &it.name,
+            dimension: &it.dimension,
+            used: it.used,
+            cap: it.cap,
+            per: Some(it.per),
+            calendar: None,
+            models: &account.models,
+        })
+    });
+    plain.chain(scoped).chain(followed)
+}
+
+/// The first of those with the largest part of its cap used.
+pub(super) fn fullest<'a>(limits: impl Iterator<Item = Shared<'a>>) -> Option<wire::FullestLimit> {
+    let limit = limits.min_by_key(|it| std::cmp::Reverse(used_ppm(it.used, it.cap)))?;
+    let models = limit.models.iter().take(FULLEST_MODELS_MAX);
+    Some(wire::FullestLimit {
+        name: limit.name.as_str().into(),
+        dimension: limit.dimension.as_str().into(),
+        used: limit.used,
+        cap: limit.cap,
+        per_us: limit.per.unwrap_or(0),
+        calendar: write_calendar(limit.calendar).into(),
+        models: models.map(|it| it.as_str().into()).collect(),
+    })
+}
+
+pub(super) fn write_calendar(unit: Option<CalendarUnit>) -> wire::CalendarUnit {
+    match unit {
+        None => wire::CalendarUnit::Unspecified,
+        Some(CalendarUnit::Day) => wire::CalendarUnit::Day,
+        Some(CalendarUnit::Month) => wire::CalendarUnit::Month,
+    }
+}
+
+/// The part of a cap that is used, in millionths. A cap of 0 shuts some calls out on purpose, and is full only with use.
+pub(super) fn used_ppm(used: u64, cap: u64) -> u64 {
+    match (u128::from(used) * 1_000_000).checked_div(cap.into()) {
+        Some(ppm) => u64::try_from(ppm).unwrap_or(u64::MAX),
+        None => used.min(1) * 1_000_000,
+    }
+}
+
+/// The longest hold of the target or of one of its models.
+pub(super) fn held_for(view: &TargetView<&Policy>) -> Micros {
+    let scoped = view.accounts.limits.iter().map(|it| it.held_for);
+    let followed = view.provider_accounts.iter().map(|it| it.held_for);
+    scoped.chain(followed).fold(view.held_for, Micros::max)
+}
+
+/// The first condition that applies. `queue_waits` tells whether a limit keeps calls in the target's queue from starting.
+pub(super) fn condition(
+    view: &TargetView<&Policy>,
+    lately: Counters,
+    queue_waits: impl FnOnce() -> bool,
+) -> Condition {
+    let has_calls = view.waiting > 0 || view.accounts.blocked > 0 || view.grants > 0;
+    if held_for(view) > 0 || view.provider_accounts.iter().any(|it| it.hold.is_some()) {
+        Condition::Held
+    } else if lately.throttled > 0 {
+        Condition::Throttled
+    } else if shared(view).any(|it| used_ppm(it.used, it.cap) >= AT_CAP_PPM)
+        || waits_for_shared(view, lately, queue_waits)
+    {
+        Condition::AtCap
+    } else if has_calls
+        || lately.admitted > 0
+        || lately.rejected > 0
+        || view.accounts.accounts > 0
+        || shared(view).any(|it| it.used > 0)
+    {
+        Condition::Active
+    } else {
+        Condition::Idle
+    }
+}
+
+/// True if calls wait for a limit that tenants share. One that is paced makes them wait long before it is full.
+fn waits_for_shared(
+    view: &TargetView<&Policy>,
+    lately: Counters,
+    queue_waits: impl FnOnce() -> bool,
+) -> bool {
+    let (is_queued, is_blocked) = (view.waiting > 0, view.accounts.blocked > 0);
+    let mut scoped = view.policy.scoped_limits.iter();
+    if !scoped.any(|it| it.each.is_some() && it.enforce) {
+        return is_queued || is_blocked;
+    }
+    // The view does not say whose account blocks a call. And a call that its own account has let through stands in the
+    // target's queue until its caller is back.
+    view.provider_accounts.iter().any(|it| it.waiting > 0)
+        || (is_blocked && lately.held_by_shared > 0)
+        || (is_queued && !view.limits.is_empty() && queue_waits())
+}

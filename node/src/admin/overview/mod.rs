@@ -1,0 +1,77 @@
+//! Summaries across targets: the overview, one tenant's quotas, and the budgets that will run out.
+//!
+//! Consoles poll these, and a leader may have 10,000 targets and 100,000 tenants. So no request walks the state. It selects
+//! from a *summary* of each shard, which all readers share:
+//!
+//! 1. `lead` confirms with a quorum which shards this node leads.
+//! 2. The `shelf` has their summaries. It makes one only for a reader, and again only after a pause that grows with its cost.
+//!    Changes by operators are put in at once.
+//! 3. A summary is made in one `pass` over the shard, which counts its work and lets admissions go on between slices. What it
+//!    keeps of each target is up to its `subject`: `targets` (with `condition` and `trend`), `tenant`, or `budgets`.
+//! 4. `select` filters, orders and pages, on another thread if there is much of it.
+//!
+//! Each leader answers for its own shards. `merge` finds a page in the answers of several, for the HTTP API.
+//!
+//! `brief` needs no summary: it reads one target without the large tables of its policy.
+
+mod brief;
+mod budgets;
+mod condition;
+mod lead;
+pub(crate) mod merge;
+mod pass;
+pub(crate) mod select;
+mod shelf;
+mod subject;
+mod targets;
+mod tenant;
+#[cfg(test)]
+mod tests;
+mod trend;
+
+pub(crate) use self::brief::abridge;
+pub(crate) use self::budgets::Query as BudgetsQuery;
+pub(super) use self::shelf::Change;
+pub(crate) use self::targets::{Query as OverviewQuery, add_totals};
+pub(crate) use self::tenant::Query as TenantQuery;
+
+use self::budgets::Budgets;
+use self::lead::Leaderships;
+use self::shelf::Shelf;
+use self::targets::Targets;
+use self::tenant::Tenant;
+use crate::limits::SELECT_INLINE_MAX;
+use crate::request::error::internal;
+use weir_proto::error::WireError;
+use weir_raft::Groups;
+
+/// The summaries of one node. Cheap to clone.
+#[derive(Clone, Default)]
+pub(super) struct Summaries {
+    leaderships: Leaderships,
+    targets: Shelf<Targets>,
+    tenants: Shelf<Tenant>,
+    budgets: Shelf<Budgets>,
+}
+
+impl Summaries {
+    /// Has the next reader see a change that this node has made, or may have made.
+    pub(super) fn note(&self, change: &Change) {
+        self.targets.note(change);
+        self.tenants.note(change);
+        self.budgets.note(change);
+    }
+}
+
+/// Does work on this many `entries` where it does not hold up admissions.
+async fn aside<T: Send + 'static>(
+    groups: &Groups,
+    entries: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, WireError> {
+    if entries <= SELECT_INLINE_MAX {
+        return Ok(work());
+    }
+    let done = groups.host().threads.offload(move || Ok(work())).await;
+    done.map_err(|error| internal(&error.to_string()))
+}

@@ -1,0 +1,263 @@
+//! The overview: one row for each target.
+
+use super::aside;
+use super::condition::{condition, fullest, held_for, shared, used_ppm};
+use super::pass::{Pass, work_of_view};
+use super::select::{Search, Window};
+use super::shelf::coverage;
+use super::subject::{Listed, Subject};
+use super::trend::{Counters, Trend};
+use crate::access::{Caller, Method};
+use crate::admin::Admin;
+use crate::limits::{OVERVIEW_PAUSE_FACTOR, QUEUE_TRIED_MAX, SUMMARY_PAGE, WORK_PER_QUEUE};
+use crate::request::error::malformed;
+use std::cmp::{Ordering, Reverse};
+use weir_admission::{DimensionName, Stamp, State, TargetName, TenantName};
+use weir_proto::error::WireError;
+use weir_proto::v1::{self as wire, Condition, OverviewOrder};
+
+impl Admin {
+    /// A page of the targets that the caller may see, in the shards that this node leads.
+    ///
+    /// # Errors
+    /// A field is out of range.
+    pub(crate) async fn read_overview(
+        &self,
+        caller: &Caller,
+        request: wire::ReadOverviewRequest,
+    ) -> Result<wire::ReadOverviewResponse, WireError> {
+        let caller = self.authorize(caller, Method::ReadOverview)?;
+        let (query, kept) = (Query::read(&request)?, &self.summaries);
+        let leads = kept
+            .leaderships
+            .confirm(&self.shards, request.part.as_ref());
+        let summaries = kept.targets.read(self.groups(), &Targets, leads.await);
+        let summaries = summaries.await?;
+        let coverage = Some(coverage(&summaries));
+        let count = summaries.iter().map(|it| it.entries.len()).sum();
+        let select = move || {
+            let all = summaries.iter().flat_map(|it| it.entries.iter());
+            let seen = all.filter(|it| caller.sees(it.name.target().as_str()));
+            query.select(seen.map(|it| &**it), caller.sees_all_tenants())
+        };
+        let answer = aside(self.groups(), count, select).await?;
+        Ok(wire::ReadOverviewResponse { coverage, ..answer })
+    }
+}
+
+/// The subject of the overview.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Targets;
+
+/// What the overview keeps of a target.
+pub(super) struct Row {
+    /// Without the name.
+    summary: wire::TargetSummary,
+    /// If the fullest limit counts money: the fullest of the others. That money is all tenants' together.
+    instead_of_money: Option<Box<Option<wire::FullestLimit>>>,
+    trend: Trend,
+}
+
+impl Subject for Targets {
+    type Entry = Row;
+
+    const PAUSE_FACTOR: u64 = OVERVIEW_PAUSE_FACTOR;
+    const HAS_RATES: bool = true;
+
+    async fn look(&self, pass: &mut Pass, name: &TargetName, before: Option<&Row>) -> Option<Row> {
+        let read = |state: &State, now, work: &mut u64| Row::of(state, name, now, before, work);
+        pass.read(read).await
+    }
+
+    fn concerns(&self, _: &TenantName) -> bool {
+        false
+    }
+}
+
+impl Row {
+    pub(super) fn of(
+        state: &State,
+        name: &TargetName,
+        now: Stamp,
+        before: Option<&Row>,
+        work: &mut u64,
+    ) -> Option<Row> {
+        let view = state.borrowed_view(name, now)?;
+        *work += work_of_view(&view);
+        let trend = Trend::after(before.map(|it| &it.trend), now, Counters::of(&view));
+        let queue_waits = || {
+            *work += WORK_PER_QUEUE;
+            let tried = usize::try_from(view.waiting.min(QUEUE_TRIED_MAX)).unwrap_or(0);
+            state.near(name, now, tried).len() < tried
+        };
+        let summary = wire::TargetSummary {
+            name: String::new(),
+            condition: condition(&view, trend.lately(), queue_waits).into(),
+            fullest: fullest(shared(&view)),
+            waiting: view.waiting.saturating_add(view.accounts.blocked),
+            running: view.grants,
+            held_for_us: held_for(&view),
+            rates: trend.rates(),
+            is_priced: !view.policy.prices.is_empty(),
+        };
+        let money = summary.fullest.as_ref();
+        let money = money.filter(|it| it.dimension == DimensionName::MICRO_USD);
+        let others = shared(&view).filter(|it| it.dimension.as_str() != DimensionName::MICRO_USD);
+        Some(Row {
+            instead_of_money: money.map(|_| Box::new(fullest(others))),
+            summary,
+            trend,
+        })
+    }
+
+    /// Its figures for a caller who may or may not know what all tenants spend.
+    fn figures(&self, sees_money: bool) -> Figures<'_> {
+        let mut figures = Figures::of(&self.summary);
+        if !sees_money {
+            if let Some(other) = &self.instead_of_money {
+                figures.fullest = Option::as_ref(other);
+            }
+            if let Some(rates) = &mut figures.rates {
+                rates.micro_usd_per_hour = 0;
+            }
+        }
+        figures
+    }
+
+    pub(super) fn write(&self, name: &TargetName, sees_money: bool) -> wire::TargetSummary {
+        let figures = self.figures(sees_money);
+        wire::TargetSummary {
+            name: name.as_str().into(),
+            fullest: figures.fullest.cloned(),
+            rates: figures.rates,
+            ..self.summary
+        }
+    }
+}
+
+/// What rows are ordered by and added up from.
+struct Figures<'a> {
+    condition: Condition,
+    fullest: Option<&'a wire::FullestLimit>,
+    waiting: u64,
+    rates: Option<wire::Rates>,
+}
+
+impl Figures<'_> {
+    fn of(row: &wire::TargetSummary) -> Figures<'_> {
+        Figures {
+            condition: row.condition(),
+            fullest: row.fullest.as_ref(),
+            waiting: row.waiting,
+            rates: row.rates,
+        }
+    }
+
+    /// The lowest comes first.
+    fn rank(&self, order: OverviewOrder) -> (i32, Reverse<u64>) {
+        let used = || self.fullest.map_or(0, |it| used_ppm(it.used, it.cap));
+        let (first, highest) = match order {
+            OverviewOrder::Unspecified => (self.condition.into(), used()),
+            OverviewOrder::Name => (0, 0),
+            OverviewOrder::Use => (0, used()),
+            OverviewOrder::Waiting => (0, self.waiting),
+            OverviewOrder::Spend => (0, self.rates.map_or(0, |it| it.micro_usd_per_hour)),
+        };
+        (first, Reverse(highest))
+    }
+
+    fn totals(&self) -> wire::OverviewTotals {
+        let count = |condition| u64::from(self.condition == condition);
+        wire::OverviewTotals {
+            targets: 1,
+            held: count(Condition::Held),
+            throttled: count(Condition::Throttled),
+            at_cap: count(Condition::AtCap),
+            active: count(Condition::Active),
+            idle: count(Condition::Idle),
+            waiting: self.waiting,
+            rates: self.rates,
+        }
+    }
+}
+
+/// Adds the totals of further targets. The sum has rates if any of them has.
+pub(crate) fn add_totals(sum: &mut wire::OverviewTotals, more: &wire::OverviewTotals) {
+    let add = |sum: &mut u64, more: u64| *sum = sum.saturating_add(more);
+    add(&mut sum.targets, more.targets);
+    add(&mut sum.held, more.held);
+    add(&mut sum.throttled, more.throttled);
+    add(&mut sum.at_cap, more.at_cap);
+    add(&mut sum.active, more.active);
+    add(&mut sum.idle, more.idle);
+    add(&mut sum.waiting, more.waiting);
+    if let Some(more) = more.rates {
+        let sum = sum.rates.get_or_insert_default();
+        add(&mut sum.admitted_per_minute, more.admitted_per_minute);
+        add(&mut sum.rejected_per_minute, more.rejected_per_minute);
+        add(&mut sum.throttled_per_minute, more.throttled_per_minute);
+        add(&mut sum.micro_usd_per_hour, more.micro_usd_per_hour);
+    }
+}
+
+/// A checked request for the overview.
+pub(crate) struct Query {
+    search: Search,
+    condition: Condition,
+    order: OverviewOrder,
+    pub(crate) window: Window,
+}
+
+impl Query {
+    /// # Errors
+    /// A field is out of range.
+    pub(crate) fn read(request: &wire::ReadOverviewRequest) -> Result<Query, WireError> {
+        let unknown = |field, value| {
+            let rule = format!("must be a value that this node knows, {value} is not");
+            malformed(field, rule)
+        };
+        let (condition, order) = (request.condition, request.order);
+        let part = request.part.as_ref();
+        Ok(Query {
+            search: Search::read(&request.search)?,
+            condition: (condition.try_into()).map_err(|_| unknown("condition", condition))?,
+            order: order.try_into().map_err(|_| unknown("order", order))?,
+            window: Window::read(request.offset, request.page_size, part, SUMMARY_PAGE)?,
+        })
+    }
+
+    /// The order of two rows in its answer.
+    pub(crate) fn compare(
+        &self,
+        one: &wire::TargetSummary,
+        other: &wire::TargetSummary,
+    ) -> Ordering {
+        let rank = |row| Figures::of(row).rank(self.order);
+        (rank(one), &one.name).cmp(&(rank(other), &other.name))
+    }
+
+    /// The answer from these rows, without its coverage.
+    pub(super) fn select<'a>(
+        &self,
+        rows: impl Iterator<Item = &'a Listed<Row>>,
+        sees_money: bool,
+    ) -> wire::ReadOverviewResponse {
+        let found = Vec::from_iter(rows.filter(|it| self.search.finds(&it.name)));
+        let (mut totals, mut matches) = (wire::OverviewTotals::default(), Vec::new());
+        for (at, row) in found.iter().enumerate() {
+            let figures = row.entry.figures(sees_money);
+            add_totals(&mut totals, &figures.totals());
+            if [Condition::Unspecified, figures.condition].contains(&self.condition) {
+                matches.push((figures.rank(self.order), row.name.target(), at));
+            }
+        }
+        let write =
+            |(_, name, at): (_, _, usize)| Some(found.get(at)?.entry.write(name, sees_money));
+        wire::ReadOverviewResponse {
+            matching: matches.len() as u64,
+            targets: (self.window.of(matches).into_iter().filter_map(write)).collect(),
+            totals: Some(totals),
+            coverage: None,
+        }
+    }
+}

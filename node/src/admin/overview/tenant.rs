@@ -1,0 +1,266 @@
+//! One tenant's limits and calls in every target.
+//!
+//! Accounts and terms can be looked up but not listed, so each tenant has its own summary. That only says which targets know
+//! it. The rows of a page are read anew for each request.
+
+use super::aside;
+use super::condition::write_calendar;
+use super::pass::{Pass, work_of_quota, work_of_view};
+use super::select::{Search, Window};
+use super::shelf::{Summary, coverage};
+use super::subject::{Listed, Subject};
+use crate::access::{Caller, Method};
+use crate::admin::Admin;
+use crate::limits::{ACCOUNTS_PAUSE_FACTOR, LIVE_TENANTS_MAX, TENANT_PAGE, WORK_PER_TENANT};
+use crate::request::error::malformed;
+use crate::request::normalize::tenant_under;
+use std::sync::Arc;
+use weir_admission::{
+    LabelName, Labels, LimitName, Policy, Quota, ScopedLimit, Stamp, State, TargetName,
+    TenantCalls, TenantName, Terms,
+};
+use weir_proto::convert::accounts::write_quota;
+use weir_proto::error::WireError;
+use weir_proto::v1 as wire;
+
+impl Admin {
+    /// A page of the targets that the caller may see and that concern a tenant, in the shards that this node leads.
+    ///
+    /// # Errors
+    /// A field is out of range; `OVERLOADED` if too many different tenants were lately asked for.
+    pub(crate) async fn read_tenant(
+        &self,
+        caller: &Caller,
+        request: wire::ReadTenantRequest,
+    ) -> Result<wire::ReadTenantResponse, WireError> {
+        let caller = self.authorize(caller, Method::ReadTenant)?;
+        let (query, kept) = (Query::read(&caller, &request)?, &self.summaries);
+        let (tenant, is_sample) = (Tenant(query.tenant.clone()), query.window.stride > 0);
+        let leads = kept
+            .leaderships
+            .confirm(&self.shards, request.part.as_ref());
+        let summaries = kept.tenants.read(self.groups(), &tenant, leads.await);
+        let summaries = Arc::new(summaries.await?);
+        let count = summaries.iter().map(|it| it.entries.len()).sum();
+        let all = summaries.clone();
+        let select = move || query.select(&caller, &all);
+        let (matching, page) = aside(self.groups(), count, select).await?;
+        let row = |(at, listed): &(usize, Arc<Listed<Presence>>)| {
+            let (group, name) = (&summaries.get(*at)?.lead.group, listed.name.target());
+            let mut row = wire::TenantInTarget::default();
+            if !is_sample {
+                let now = group.now();
+                row = group.peek(|state| tenant.row(state, name, now, &listed.entry))?;
+            }
+            (row.target, row.is_known) = (name.as_str().into(), listed.entry.is_known);
+            Some(row)
+        };
+        Ok(wire::ReadTenantResponse {
+            tenant: tenant.0.as_str().into(),
+            targets: page.iter().filter_map(row).collect(),
+            matching,
+            coverage: Some(coverage(&summaries)),
+        })
+    }
+}
+
+/// A checked request for a tenant.
+pub(crate) struct Query {
+    pub(crate) tenant: TenantName,
+    search: Search,
+    pub(crate) window: Window,
+}
+
+/// Entries, each after the position of its summary.
+type Page = Vec<(usize, Arc<Listed<Presence>>)>;
+
+impl Query {
+    /// # Errors
+    /// A field is out of range; the tenant is not the caller's.
+    pub(crate) fn read(
+        caller: &Caller,
+        request: &wire::ReadTenantRequest,
+    ) -> Result<Query, WireError> {
+        let tenant = TenantName::new(&caller.tenant_for(request.tenant.clone()));
+        let tenant = tenant.map_err(|error| malformed("tenant", error.to_string()))?;
+        caller.confine_to_tenant(tenant.as_str())?;
+        let part = request.part.as_ref();
+        Ok(Query {
+            tenant,
+            search: Search::read(&request.search)?,
+            window: Window::read(request.offset, request.page_size, part, TENANT_PAGE)?,
+        })
+    }
+
+    /// What its rows are ordered by.
+    pub(crate) fn rank(is_known: bool, target: &str) -> (bool, &str) {
+        (!is_known, target)
+    }
+
+    /// The number of matches, and those in its window.
+    fn select(&self, caller: &Caller, summaries: &[Summary<Presence>]) -> (u64, Page) {
+        let mut matches = Vec::new();
+        for (summary, of) in summaries.iter().enumerate() {
+            for (at, listed) in of.entries.iter().enumerate() {
+                let name = listed.name.target().as_str();
+                if self.search.finds(&listed.name) && caller.sees(name) {
+                    matches.push((Query::rank(listed.entry.is_known, name), summary, at));
+                }
+            }
+        }
+        let entry = |(_, summary, at): (_, usize, usize)| {
+            Some((summary, summaries.get(summary)?.entries.get(at)?.clone()))
+        };
+        let matching = matches.len() as u64;
+        let page = self.window.of(matches).into_iter().filter_map(entry);
+        (matching, page.collect())
+    }
+}
+
+/// The subject of one tenant's summary, spelt as it was asked for.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Tenant(pub(super) TenantName);
+
+/// What that summary keeps of a target.
+pub(super) struct Presence {
+    /// False if the target only has limits for each tenant.
+    pub(super) is_known: bool,
+    /// For when the target has too many tenants to look again.
+    queues: Vec<wire::TenantQueue>,
+}
+
+impl Subject for Tenant {
+    type Entry = Presence;
+
+    const PAUSE_FACTOR: u64 = ACCOUNTS_PAUSE_FACTOR;
+
+    async fn look(
+        &self,
+        pass: &mut Pass,
+        name: &TargetName,
+        _: Option<&Presence>,
+    ) -> Option<Presence> {
+        let read = |state: &State, now, work: &mut u64| self.presence(state, name, now, work);
+        pass.read(read).await
+    }
+
+    fn concerns(&self, tenant: &TenantName) -> bool {
+        // It may be another spelling.
+        *tenant == self.0 || !(tenant.as_str().is_ascii() && self.0.as_str().is_ascii())
+    }
+}
+
+impl Tenant {
+    /// `None` if the target neither knows the tenant nor limits each.
+    pub(super) fn presence(
+        &self,
+        state: &State,
+        name: &TargetName,
+        now: Stamp,
+        work: &mut u64,
+    ) -> Option<Presence> {
+        let view = state.borrowed_view(name, now)?;
+        let (policy, tenant) = (view.policy, tenant_under(view.policy, &self.0));
+        *work += work_of_view(&view) + WORK_PER_TENANT * view.tenants;
+        let queues = queues(state, name, policy, &tenant);
+        let mut has_account = || {
+            *work += work_of_quota(policy);
+            let quota = state.quota(name, &tenant, None, &Labels::NONE, now);
+            quota.is_some_and(|it| has_terms_or_use(&it))
+        };
+        let has_accounts = view.accounts.accounts > 0 || view.accounts.tenants_with_terms > 0;
+        let is_known =
+            queues.is_some() || is_named(policy, &tenant) || (has_accounts && has_account());
+        let limits_each = policy.scoped_limits.iter().any(|it| it.each.is_some());
+        (is_known || limits_each).then(|| Presence {
+            is_known,
+            queues: queues.unwrap_or_default(),
+        })
+    }
+
+    /// The row of a target as it is now, without what rows are ordered by.
+    pub(super) fn row(
+        &self,
+        state: &State,
+        name: &TargetName,
+        now: Stamp,
+        presence: &Presence,
+    ) -> Option<wire::TenantInTarget> {
+        let view = state.borrowed_view(name, now)?;
+        let (policy, tenant) = (view.policy, tenant_under(view.policy, &self.0));
+        let quota = state.quota(name, &tenant, None, &Labels::NONE, now)?;
+        let queues = if view.tenants <= LIVE_TENANTS_MAX {
+            queues(state, name, policy, &tenant).unwrap_or_default()
+        } else {
+            presence.queues.clone()
+        };
+        Some(wire::TenantInTarget {
+            periods: (quota.limits.iter().map(|it| period(policy, &it.name))).collect(),
+            quota: Some(write_quota(&quota)),
+            tiers: policy.tiers.keys().map(|it| it.as_str().into()).collect(),
+            queues,
+            ..wire::TenantInTarget::default()
+        })
+    }
+}
+
+/// The priorities in which a tenant has calls; `None` if it has not asked lately.
+fn queues(
+    state: &State,
+    name: &TargetName,
+    policy: &Policy,
+    tenant: &TenantName,
+) -> Option<Vec<wire::TenantQueue>> {
+    let mut calls = Vec::from_iter(state.tenant_calls(name, Some(tenant)));
+    calls.first()?;
+    calls.retain(|(_, calls)| *calls != TenantCalls::default());
+    // Grants outlast the removal of their priority.
+    calls.sort_by_key(|((_, priority), _)| {
+        let rank = policy
+            .priorities
+            .iter()
+            .position(|it| it.name == **priority);
+        rank.unwrap_or(usize::MAX)
+    });
+    let queues = calls
+        .into_iter()
+        .map(|((_, priority), calls)| wire::TenantQueue {
+            priority: priority.as_str().into(),
+            waiting: calls.waiting,
+            blocked: calls.blocked,
+            running: calls.grants,
+        });
+    Some(queues.collect())
+}
+
+/// True if the policy gives a tenant a weight, a tier or a cap.
+fn is_named(policy: &Policy, tenant: &TenantName) -> bool {
+    let has_cap = |limit: &ScopedLimit| {
+        let each = limit.each.as_ref().map(LabelName::as_str);
+        each == Some(LabelName::TENANT) && limit.caps.contains_key(tenant.as_str())
+    };
+    policy.tenant_weights.contains_key(tenant)
+        || policy.tiers.values().any(|tier| tier.contains(tenant))
+        || policy.scoped_limits.iter().any(has_cap)
+}
+
+fn has_terms_or_use(quota: &Quota) -> bool {
+    let mut own = quota.limits.iter().filter(|it| it.extent.each.is_some());
+    quota.terms != Terms::default() || own.any(|it| it.used > 0)
+}
+
+fn period(policy: &Policy, name: &LimitName) -> wire::Period {
+    let Some(limit) = policy.scoped_limits.iter().find(|it| it.name == *name) else {
+        let plain = policy.limits.iter().find(|it| it.name == *name);
+        return wire::Period {
+            per_us: plain.map_or(0, |it| it.per),
+            ..wire::Period::default()
+        };
+    };
+    let zone = limit.zone.as_ref().map_or("UTC", |it| it.as_str());
+    wire::Period {
+        per_us: limit.per.unwrap_or(0),
+        calendar: write_calendar(limit.calendar).into(),
+        zone: limit.calendar.map_or("", |_| zone).into(),
+    }
+}

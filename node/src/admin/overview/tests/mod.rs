@@ -1,0 +1,4 @@
+//! `rows` drives the real rules by hand; `shelf` needs a node that leads.
+
+mod rows;
+mod shelf;
