@@ -1,0 +1,80 @@
+/** A chart stays open while its leader moves, is killed, and the quorum is lost. */
+
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { GetTargetResponse, RoutesResponse } from "../types/api.js";
+import { launch, Servers, Tab, until } from "./support/index.ts";
+
+const browser = await launch({ after });
+const target = "outage/chat";
+const POLICY = `[[target]]
+name = "${target}"
+priority = [{ name = "normal", weight = 1 }]
+limit = [{ name = "rpm", dimension = "requests", cap = 60000, per = "1m", initial_use = "empty" }]`;
+
+test("a chart goes on across leaders and marks what is missing, and old figures tell their age", async (t) => {
+  const servers = await Servers.start(t, { shards: 1 });
+  const api = servers.api(1);
+  await api.apply(POLICY);
+  const shard = (await api.get<GetTargetResponse>("target", { target })).target?.shard ?? 0;
+  const lead = (to: number) =>
+    until(async () => {
+      await api.post("transfer", { shard, to }).catch(() => undefined);
+      return (await api.get<RoutesResponse>("routes")).routes.some((it) => it.shard === shard && it.leader === to);
+    }, `node ${to} to lead`);
+  await lead(2);
+  const traffic = new AbortController();
+  t.after(() => traffic.abort());
+  void (async () => {
+    while (!traffic.signal.aborted)
+      await Promise.all([api.post("admit", { target, cost: { requests: 1 } }).catch(() => undefined), sleep(200)]);
+  })();
+
+  const tab = await Tab.open(t, browser, api.url);
+  const { page } = tab;
+  tab.expectFailures(/^(50[34]|net::ERR_\w+) v1\//);
+  await tab.go(`#/target?name=${target}`);
+  await page.getByRole("button", { name: "Values of: Calls per minute" }).click();
+  const rows = page.getByRole("table", { name: "Values of: Calls per minute" }).getByRole("row");
+  const withCalls = rows.filter({ hasText: /[1-9][\d,.]* per minute/ });
+  const newest = async () => (await withCalls.first().innerText()).split("UTC")[0] ?? "";
+  /** Waits for a step with calls that ends after now, and returns its time. */
+  const nextStep = async () => {
+    const before = await newest();
+    return until(async () => ((await newest()) === before ? undefined : newest()), "another step with calls");
+  };
+  const ledByTwo = await newest();
+  await lead(3);
+  await nextStep();
+  assert.equal(await withCalls.filter({ hasText: ledByTwo }).count(), 1, "the first leader's step is still there");
+
+  await servers.kill(3);
+  await tab.sees("Node 3 does not answer");
+  await until(async () => {
+    const all = await rows.allInnerTexts();
+    const first = all.findIndex((it) => it.startsWith(ledByTwo));
+    const gap = all.findIndex((it) => /not recorded/i.test(it));
+    return gap > 0 && gap <= first && all.slice(0, gap).some((it) => /[1-9][\d,.]* per minute/.test(it));
+  }, "a gap, and calls after it");
+  assert.ok((await page.locator("rect.gap").count()) > 0);
+
+  const overview = await Tab.open(t, browser, api.url);
+  overview.expectFailures(/^(50[34]|net::ERR_\w+) v1\//);
+  await overview.go("#/overview");
+  await overview.sees(target);
+  await servers.kill(2);
+  for (const it of [tab, overview]) {
+    await it.sees("The cluster has no quorum");
+    await it.sees(/The figures shown are \d.* old, from \d\d:\d\d:\d\d UTC/);
+  }
+  await tab.sees("Use of rpm");
+  await overview.sees(target);
+  await overview.checkAccessibility();
+
+  await servers.kill(1);
+  await overview.sees("This node does not answer");
+  await servers.restart(1, 2, 3);
+  for (const it of [tab, overview]) await it.page.locator(".banner .notice").waitFor({ state: "detached" });
+  assert.ok(await rows.first().isVisible(), "the page was not loaded again");
+});
