@@ -138,7 +138,8 @@ export const targetPicker = component((signal) => {
       "aria-activedescendant": suggestions.index >= 0 ? `${id}-${suggestions.index}` : undefined,
       onclick: () => suggestions.search(find, typed ?? ""),
       oninput: (event) => suggestions.search(find, (typed = event.currentTarget.value)),
-      onblur: () => choose(typed ?? value),
+      // Going to another window is no choice.
+      onblur: () => document.hasFocus() && choose(typed ?? value),
       onkeydown,
     });
     return h("div", { class: "search picker" }, icon("search"), input, popup(id, suggestions, choose));

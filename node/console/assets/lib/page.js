@@ -57,7 +57,7 @@ export class Page {
     const next = this.link(changes);
     if (this.signal.aborted || next === location.hash) return;
     history[replace ? "replaceState" : "pushState"](null, "", next);
-    dispatchEvent(new HashChangeEvent("hashchange"));
+    this.params = parseLink(next).params;
     redraw();
   }
 

@@ -52,6 +52,9 @@ class Router {
   #life = new AbortController();
 
   constructor() {
+    // The first page's code can be on its way while the node says who the user is. A failure shows when the page is entered.
+    const first = ROUTES.find((it) => it.name === (parseLink(location.hash).page || "overview"));
+    if (first) load(first).catch(() => undefined);
     addEventListener("hashchange", redraw);
     addEventListener("beforeunload", (event) => {
       if (this.page?.hasUnsavedChanges?.()) event.preventDefault();
@@ -75,6 +78,7 @@ class Router {
       if (this.page) this.page.params = params;
     } else if (this.page?.hasUnsavedChanges?.() && !confirm("Leave this page and discard your changes?")) {
       history.pushState(null, "", this.#hash);
+      this.page.params = parseLink(this.#hash).params;
     } else {
       document.title = [params.get("name"), route?.title ?? "Not found", "Weir"].filter(Boolean).join(" · ");
       void this.#enter(route, identity);
