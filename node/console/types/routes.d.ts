@@ -15,8 +15,8 @@ export interface Reads {
   "v1/shares": [Api.ReadSharesRequest, Api.Shares];
   "v1/spend": [Api.ReadSpendRequest, Api.ReadSpendResponse];
   "v1/status": [Api.StatusRequest, Api.StatusResponse];
-  "v1/target": [Api.GetTargetRequest & { brief: boolean }, Api.GetTargetResponse];
-  "v1/target/versions": [Api.ListVersionsRequest, Api.ListVersionsResponse];
+  "v1/target": [Api.ReadTargetRequest, Api.ReadTargetResponse];
+  "v1/target/versions": [Api.ReadTargetRequest, Api.ReadVersionsResponse];
   "v1/tenant": [Api.ReadTenantRequest, Api.ReadTenantResponse];
   "v1/whoami": [Api.WhoAmIRequest, Api.WhoAmIResponse];
 }

@@ -6,7 +6,7 @@ import { pauseMs } from "./poll.js";
 import { recall, remember } from "./storage.js";
 
 /** @import { Role, WhoAmIResponse } from "../../types/api.js" */
-/** @typedef {"any" | "observer" | "policy-admin" | "cluster-admin"} Need */
+/** @typedef {"any" | "unbound" | "observer" | "policy-admin" | "cluster-admin"} Need */
 
 const TOKEN_KEY = "weir.token";
 /** Each includes those before it. @type {[Need, Role][]} */
@@ -47,9 +47,14 @@ class Session {
     return this.isOpen || (this.principal?.tenants.includes("*") ?? false);
   }
 
-  /** Whether the principal has this role or a higher one. @param {Need} need */
+  /**
+   * Whether the principal has this role or a higher one. "unbound" is everybody but a mere client that is bound to a tenant.
+   * @param {Need} need
+   * @returns {boolean}
+   */
   can(need) {
     if (need === "any" || this.isOpen) return true;
+    if (need === "unbound") return !this.boundTenant || this.can("observer");
     const enough = RANKS.slice(RANKS.findIndex(([name]) => name === need));
     return enough.some(([, role]) => this.principal?.roles.includes(role));
   }

@@ -104,7 +104,9 @@ function page() {
     case "forbidden":
       return empty(
         { title: "Your role does not include this page", level: "h1", icon: "lock", action: home },
-        `It needs the role ${router.route?.need ?? ""} or a higher one.`,
+        router.route?.need === "unbound"
+          ? "Your credential is bound to a tenant, and shows only that tenant."
+          : `It needs the role ${router.route?.need ?? ""} or a higher one.`,
       );
     case "failed":
       // A browser never asks again for a module that it has failed to load.

@@ -1,5 +1,5 @@
-// Shows the page that the hash names. A page starts anew when its name or its parameter `name` changes; other parameters only
-// redraw it.
+// Shows the page that the hash names. A page starts anew when its name or its parameter `name` or `new` changes; other
+// parameters only redraw it.
 
 import { drawn, redraw } from "../lib/dom.js";
 import { link, parseLink } from "../lib/link.js";
@@ -17,10 +17,10 @@ export const ROUTES = [
   { name: "overview", title: "Overview", need: "observer" },
   { name: "tenant", title: "Tenant", need: "any" },
   { name: "spend", title: "Spend", need: "observer" },
-  { name: "explain", title: "Explain", need: "any" },
+  { name: "explain", title: "Explain", need: "unbound" },
   { name: "policy", title: "Policy", need: "observer" },
   { name: "cluster", title: "Cluster", need: "observer" },
-  { name: "target", title: "Target", need: "any", within: "overview" },
+  { name: "target", title: "Target", need: "unbound", within: "overview" },
 ];
 
 /** @type {Map<string, Promise<unknown>>} */
@@ -73,7 +73,12 @@ class Router {
     }
     const { page: name, params } = parseLink(location.hash);
     const route = ROUTES.find((it) => it.name === name);
-    const identity = JSON.stringify([name, params.get("name") ?? "", route && session.can(route.need)]);
+    const identity = JSON.stringify([
+      name,
+      params.get("name") ?? "",
+      params.get("new") ?? "",
+      route && session.can(route.need),
+    ]);
     if (identity === this.identity) {
       if (this.page) this.page.params = params;
     } else if (this.page?.hasUnsavedChanges?.() && !confirm("Leave this page and discard your changes?")) {

@@ -1,0 +1,116 @@
+// The call that is explained. Its fields follow from the target's policy, and their values are in the link.
+
+import { MONEY } from "../../lib/format.js";
+
+/** @import { Target } from "../../../types/api.js" */
+/** @typedef {ReturnType<typeof callOf>} Call */
+
+const PROVIDER_DIMENSIONS = ["requests", "tokens", "input_tokens", "output_tokens"];
+/** A plausible call, so that the page has an answer before anything is typed. */
+const USUAL_COSTS = new Map(
+  Object.entries({ requests: 1, tokens: 1200, input: 1000, input_tokens: 1000, output: 200, output_tokens: 200 }),
+);
+
+/** What a call can have a cost in. Under prices, the node works out the money. @param {Target} target */
+function dimensionsOf({ policy }) {
+  if (!policy) return [];
+  const limits = [...policy.limits, ...policy.scoped_limits, ...policy.provider_limits];
+  const prices = Object.values(policy.prices);
+  const priced = prices.flatMap((it) => Object.values(it.values)).flatMap((it) => Object.keys(it.pico_usd));
+  const all = [...(policy.provider ? PROVIDER_DIMENSIONS : []), ...limits.map((it) => it.dimension), ...priced];
+  return [...new Set(all)].filter((it) => it !== MONEY || prices.length === 0);
+}
+
+/** The labels that the policy looks at, each with the values that it or its provider accounts name. @param {Target} target */
+function labelsOf({ policy, provider_accounts }) {
+  /** @type {Map<string, string[]>} */
+  const labels = new Map();
+  /** @param {string} label @param {string[]} values */
+  const add = (label, values) =>
+    labels.set(label, [...new Set([...(labels.get(label) ?? []), ...values])].filter(Boolean));
+  if (!policy) return labels;
+  for (const [label, { values }] of Object.entries(policy.prices))
+    add(
+      label,
+      Object.keys(values).filter((it) => it !== "*"),
+    );
+  if (policy.provider === "any")
+    add(
+      "provider",
+      provider_accounts.map((it) => it.provider),
+    );
+  if (policy.provider)
+    add(
+      "model",
+      provider_accounts.flatMap((it) => it.models),
+    );
+  for (const { only } of [...policy.scoped_limits, ...policy.provider_limits]) {
+    for (const [label, { names }] of Object.entries(only)) if (label !== "priority") add(label, names);
+  }
+  for (const { each } of policy.scoped_limits) if (each && each !== "tenant") add(each, []);
+  return labels;
+}
+
+/** The parameters such as `cost.tokens`, without that beginning. @param {URLSearchParams} params @param {string} prefix */
+function below(params, prefix) {
+  return new Map(
+    [...params].flatMap(([key, value]) => (key.startsWith(prefix) ? [[key.slice(prefix.length), value]] : [])),
+  );
+}
+
+/** Each name with its text. What the link has beyond the policy's names is kept, for the node to judge. @param {string[]} names @param {Map<string, string>} given */
+function filled(names, given) {
+  return new Map([...names.map((it) => /** @type {const} */ ([it, ""])), ...given]);
+}
+
+/** The texts of all fields. A link without any cost gets the usual costs and labels. @param {Target} target @param {URLSearchParams} params */
+export function callOf(target, params) {
+  const [dimensions, suggestions] = [dimensionsOf(target), labelsOf(target)];
+  const [costs, labels] = [below(params, "cost."), below(params, "label.")];
+  if (costs.size === 0) {
+    const usual = dimensions.filter((it) => USUAL_COSTS.has(it));
+    for (const it of usual.length > 0 ? usual : dimensions.slice(0, 1)) costs.set(it, String(USUAL_COSTS.get(it) ?? 1));
+    for (const [label, [first]] of suggestions) if (first && !labels.has(label)) labels.set(label, first);
+  }
+  const priorities = target.priorities.map((it) => it.name);
+  return {
+    target: target.name,
+    tenant: params.get("tenant") ?? "",
+    priority: params.get("priority") ?? priorities[0] ?? "",
+    id: params.get("id") ?? "",
+    costs: filled(dimensions, costs),
+    bounds: filled(dimensions, below(params, "max.")),
+    labels: filled([...suggestions.keys()], labels),
+    priorities,
+    suggestions,
+  };
+}
+
+/** The parameters of a link to the call. @param {Call} call */
+export function paramsOf({ priority, costs, labels }) {
+  /** @param {string} prefix @param {Map<string, string>} texts @returns {[string, string][]} */
+  const pairs = (prefix, texts) => [...texts].map(([name, text]) => [prefix + name, text]);
+  return { priority, ...Object.fromEntries([...pairs("cost.", costs), ...pairs("label.", labels)]) };
+}
+
+/** An empty text is no cost. @param {string} text */
+export function isUnits(text) {
+  return /^\d{0,15}$/.test(text);
+}
+
+/** Null while a cost is no number. @param {Call} call */
+export function queryOf({ target, tenant, priority, id, costs, bounds, labels }) {
+  if (![...costs.values(), ...bounds.values()].every(isUnits)) return null;
+  /** @param {Map<string, string>} texts */
+  const units = (texts) =>
+    Object.fromEntries([...texts].flatMap(([name, text]) => (text ? [[name, Number(text)]] : [])));
+  return {
+    target,
+    tenant,
+    priority,
+    admission_id: id,
+    cost: units(costs),
+    cost_max: units(bounds),
+    labels: Object.fromEntries(labels),
+  };
+}

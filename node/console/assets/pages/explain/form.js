@@ -1,0 +1,105 @@
+// The fields of a call. A change counts when its field is left, so that half a name is never judged.
+
+import { button, field, select } from "../../components/controls.js";
+import { h } from "../../lib/dom.js";
+import { MONEY } from "../../lib/format.js";
+import { session } from "../../lib/session.js";
+import { isUnits } from "./call.js";
+
+/** @import { Child } from "../../lib/dom.js" */
+/** @import { Call } from "./call.js" */
+/** @typedef {(parameter: string, text: string) => void} Change */
+
+const SUGGESTIONS_MAX = 100;
+
+/** @param {string} parameter @param {string} value @param {Change} change @param {Record<string, unknown>} more */
+function input(parameter, value, change, more = {}) {
+  return h("input", {
+    value,
+    maxlength: 128,
+    autocomplete: "off",
+    autocapitalize: "off",
+    spellcheck: "false",
+    onchange: (event) => change(parameter, event.currentTarget.value),
+    ...more,
+  });
+}
+
+/** @param {string} legend @param {Child} content */
+function group(legend, content) {
+  return h("fieldset", null, h("legend", null, legend), h("div", { class: "pairs" }, content));
+}
+
+/** @param {string} prefix @param {Map<string, string>} texts @param {Change} change */
+function units(prefix, texts, change) {
+  return [...texts].map(([dimension, text]) =>
+    field(
+      {
+        key: dimension,
+        label: dimension,
+        hint: dimension === MONEY && "Millionths of a dollar",
+        error: isUnits(text) ? undefined : "Write a whole number in digits.",
+      },
+      input(prefix + dimension, text, change, { inputmode: "numeric", placeholder: "None" }),
+    ),
+  );
+}
+
+/** @param {Call} call @param {Change} change */
+function labelFields({ labels, suggestions }, change) {
+  return [...labels].map(([label, text], index) => {
+    const list = `label-values-${index}`;
+    const options = suggestions
+      .get(label)
+      ?.slice(0, SUGGESTIONS_MAX)
+      .map((value) => h("option", { value }));
+    return h(
+      "div",
+      { key: label },
+      field({ label }, input(`label.${label}`, text, change, { list, placeholder: "None" })),
+      h("datalist", { id: list }, options),
+    );
+  });
+}
+
+/** @param {Call} call @param {Change} change @param {() => unknown} again */
+export function callForm(call, change, again) {
+  const { priority, id } = call;
+  const options = [...new Set([...call.priorities, priority])].map((value) => ({ value, label: value }));
+  const bound = session.boundTenant;
+  /** @param {Event} event */
+  const onsubmit = (event) => {
+    event.preventDefault();
+    return again();
+  };
+  return h(
+    "form",
+    { class: "stack", onsubmit },
+    h(
+      "div",
+      { class: "pairs" },
+      field(
+        { label: "Tenant" },
+        input("tenant", bound || call.tenant, change, { placeholder: "default", readonly: bound !== "" }),
+      ),
+      field({ label: "Priority" }, select({ value: priority, options, onchange: (it) => change("priority", it) })),
+    ),
+    group("Cost", units("cost.", call.costs, change)),
+    call.labels.size > 0 && group("Labels", labelFields(call, change)),
+    h(
+      "details",
+      { ref: (element) => (element.open = id !== "" || [...call.bounds.values()].some(Boolean)) },
+      h("summary", null, "Upper bounds, or a waiting call"),
+      h(
+        "div",
+        { class: "stack" },
+        group("The most that it may use", units("max.", call.bounds, change)),
+        field(
+          { label: "Id of a call", hint: "Explains the place of a call that waits under this id." },
+          input("id", id, change),
+        ),
+      ),
+    ),
+    button({ kind: "primary", type: "submit" }, "Explain"),
+  );
+}

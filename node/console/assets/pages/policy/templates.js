@@ -1,0 +1,87 @@
+// Policies to begin a new target with.
+
+/** @typedef {{ id: string, title: string, about: string, text: string }} Template */
+
+/** @type {Template[]} */
+export const TEMPLATES = [
+  {
+    id: "rate",
+    title: "A rate limit",
+    about: "Requests and tokens per minute, shared by two priorities.",
+    text: `[[target]]
+name = "provider/model"
+
+[[target.limit]]
+dimension = "requests"
+cap = 600
+per = "1m"
+
+[[target.limit]]
+dimension = "tokens"
+cap = 400_000
+per = "1m"
+
+# While both have calls waiting, they share the caps five to one.
+[[target.priority]]
+name = "interactive"
+weight = 5
+
+[[target.priority]]
+name = "batch"
+weight = 1
+`,
+  },
+  {
+    id: "provider",
+    title: "Follow a provider",
+    about: "Learns the limits of each model from the provider's responses.",
+    text: `[[target]]
+name = "provider/all"
+
+# The name of a profile, or "any" to take it from each call's label "provider".
+provider = "openai"
+
+# The percentage of the provider's limits that this target may use.
+share = 90
+`,
+  },
+  {
+    id: "budgets",
+    title: "Budgets for tenants",
+    about: "Prices, tiers, and a monthly budget for each tenant.",
+    text: `[[target]]
+name = "provider/assistant"
+estimate = "reserve"
+tiers = { premium = [] }
+priority = [{ name = "normal", weight = 1 }]
+
+# US dollars per million tokens, by the label "model". "*" stands for all others.
+prices.model."*" = { input_tokens = "1.00", output_tokens = "5.00" }
+
+[[target.limit]]
+name = "monthly budget"
+each = "tenant"
+kind = "fixed"
+per = "month"
+cap = "$50"
+caps = { "tier:premium" = "$500" }
+queue_max = 0  # A call over the budget is rejected, and does not wait for the reset.
+`,
+  },
+  {
+    id: "slots",
+    title: "Calls at a time",
+    about: "For a server of your own that runs only so many jobs at once.",
+    text: `[[target]]
+name = "cluster/jobs"
+priority = [{ name = "normal", weight = 1 }]
+
+[[target.limit]]
+name = "running jobs"
+dimension = "requests"
+kind = "slots"
+cap = 8
+ttl = "30s"  # A slot is freed this long after its worker's last heartbeat.
+`,
+  },
+];

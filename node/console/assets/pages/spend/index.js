@@ -1,0 +1,152 @@
+// What was spent, by day, tenant, model and target, for a reader who knows money and not Weir.
+
+import { card, pageHeader, stat, stats } from "../../components/card.js";
+import { button } from "../../components/controls.js";
+import { icon } from "../../components/icon.js";
+import { empty, failure, loaded, notice } from "../../components/notice.js";
+import { pager } from "../../components/table.js";
+import { name } from "../../components/text.js";
+import { asApiError, getFile } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import { NONE, count, dollars } from "../../lib/format.js";
+import { link } from "../../lib/link.js";
+import { budgets } from "./budgets.js";
+import { DAYS_MAX, describe, faultOf, lengthOf } from "./days.js";
+import { FIRST_ROWS, SPLITS, chosenDays, chosenQuery, filters } from "./filters.js";
+import { among, dayChart, missingNodes, readSpend, splitTable } from "./parts.js";
+
+/** @import { ReadBudgetsResponse } from "../../../types/api.js" */
+/** @import { ApiError } from "../../lib/api.js" */
+/** @import { Page } from "../../lib/page.js" */
+/** @import { Split } from "./parts.js" */
+/** @typedef {ReturnType<typeof readSpend>} SpendPoll */
+
+export const stylesheet = new URL("style.css", import.meta.url);
+
+const ROWS = 10;
+const BY = /** @type {const} */ ({ tenant: "SPEND_BY_TENANT", model: "SPEND_BY_MODEL", target: "SPEND_BY_TARGET" });
+/** A browser reads a file's address some time after the click. */
+const DOWNLOAD_WITHIN_MS = 60_000;
+
+/** @param {Page} page */
+export default function spend(page) {
+  /** @param {() => object} more */
+  const read = (more) => readSpend(page, () => chosenQuery(page) && { ...chosenQuery(page), ...more() });
+  /** @param {Split} it */
+  const split = (it) => read(() => ({ by: BY[it], offset: page.number(`${it}_offset`), page_size: ROWS }));
+  const byDay = read(() => ({ by: "SPEND_BY_DAY", page_size: DAYS_MAX }));
+  const splits = { tenant: split("tenant"), model: split("model"), target: split("target") };
+  const forecast = budgets(page);
+  const csv = download(page);
+  /** @param {Split} it */
+  const suggestions = (it) => among(() => splits[it].data?.rows.map((row) => row[it]) ?? []);
+  return () => {
+    const fault = faultOf(chosenDays(page));
+    const missing = new Set([byDay, ...Object.values(splits)].flatMap((it) => it.data?.missing_nodes ?? []));
+    const [tenants, ...others] = SPLITS.map((it) => splitCard(page, it, splits[it]));
+    return [
+      pageHeader({
+        title: "Spend",
+        about: "What calls have cost at the prices in the policies, in US dollars.",
+        actions: csv.button(),
+      }),
+      csv.problem(),
+      card({}, filters(page, suggestions)),
+      fault && notice({ tone: "bad", role: "alert" }, fault),
+      missingNodes([...missing]),
+      !fault && loaded(byDay, (it) => summary(it, splits.tenant.data?.matching, forecast.poll.data)),
+      forecast.view(),
+      Boolean(byDay.data?.matching) && h("div", { class: "columns" }, tenants, h("div", { class: "stack" }, others)),
+      h(
+        "p",
+        { class: "note" },
+        "Each day runs from midnight to midnight in UTC. A running call counts with its estimate, and a correction counts on " +
+          "the day on which it is made. These figures are for reading trends: the bill is the ledger, which ",
+        h("code", null, "weir ctl ledger"),
+        " exports.",
+      ),
+    ];
+  };
+}
+
+/** @param {NonNullable<SpendPoll["data"]>} spend @param {number | undefined} tenants @param {ReadBudgetsResponse | undefined} forecast */
+function summary(spend, tenants, forecast) {
+  const { micro_usd, calls, days } = spend;
+  const figures = stats(
+    stat({ label: "Total spend", value: dollars(micro_usd), note: `${describe(days)} (UTC)` }),
+    stat({ label: "Calls", value: count(calls), note: calls > 0 && `${dollars(micro_usd / calls)} on average` }),
+    stat({ label: "Tenants", value: tenants === undefined ? NONE : count(tenants), note: "with spend on these days" }),
+    stat({
+      label: "Budgets that run out",
+      value: forecast ? count(forecast.at_risk) : NONE,
+      tone: forecast?.at_risk ? "warn" : undefined,
+      note: forecast && `of ${count(forecast.in_use)} in use now`,
+    }),
+  );
+  if (spend.matching > 0) return [figures, lengthOf(days) > 1 && card({ title: "By day" }, dayChart(spend))];
+  const why =
+    spend.oldest_day > days.to
+      ? `The record begins on ${describe({ from: spend.oldest_day, to: spend.oldest_day })}.`
+      : "Try other days or fewer filters. Only targets whose policies have prices record spend.";
+  return [figures, card({}, empty({ title: "No spend on these days", icon: "spend" }, why))];
+}
+
+/** @param {Page} page @param {Split} split @param {SpendPoll} poll */
+function splitCard(page, split, poll) {
+  const key = `${split}_offset`;
+  /** @param {string} text */
+  const cell = (text) =>
+    h(
+      "span",
+      { class: "filter-name" },
+      h("a", { href: page.link({ ...FIRST_ROWS, [split]: text }), title: `Show only this ${split}` }, name(text)),
+      split !== "model" &&
+        h(
+          "a",
+          {
+            class: "open",
+            href: link(split, { name: text }),
+            "aria-label": `Open the ${split} ${text}`,
+            title: `Open this ${split}`,
+          },
+          icon("right"),
+        ),
+    );
+  const total = poll.data?.matching ?? 0;
+  return card(
+    {
+      title: `By ${split}`,
+      footer:
+        poll.data &&
+        pager({ offset: page.number(key), size: ROWS, total, onchange: (it) => page.set({ [key]: it || "" }) }),
+    },
+    loaded(poll, (it) => splitTable(it, split, cell, poll.isLoading)),
+  );
+}
+
+/** A plain link could not carry the token, so the page fetches the file. @param {Page} page */
+function download(page) {
+  let busy = false;
+  /** @type {ApiError | undefined} */
+  let error;
+  const onclick = async () => {
+    const query = chosenQuery(page);
+    if (!query) return;
+    [busy, error] = [true, undefined];
+    try {
+      const href = URL.createObjectURL(await getFile("v1/spend.csv", query, page.signal));
+      Object.assign(document.createElement("a"), {
+        href,
+        download: `weir-spend-${query.from_day}-to-${query.to_day}.csv`,
+      }).click();
+      setTimeout(() => URL.revokeObjectURL(href), DOWNLOAD_WITHIN_MS);
+    } catch (thrown) {
+      error = asApiError(thrown);
+    }
+    busy = false;
+  };
+  return {
+    button: () => button({ icon: "download", busy, disabled: !chosenQuery(page), onclick }, "Download CSV"),
+    problem: () => error && failure(error, "The file was not downloaded"),
+  };
+}

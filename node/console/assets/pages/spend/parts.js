@@ -1,0 +1,112 @@
+// The views of spend that the page of a tenant has too.
+
+import { chart } from "../../components/chart/index.js";
+import { notice } from "../../components/notice.js";
+import { table } from "../../components/table.js";
+import { meter, name } from "../../components/text.js";
+import { get } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import { count, dollars, list, shortDollars } from "../../lib/format.js";
+import { DAY_S, dayOf, lengthOf, startOf, today } from "./days.js";
+
+/** @import { ReadSpendRequest, ReadSpendResponse } from "../../../types/api.js" */
+/** @import { Fields } from "../../../types/routes.js" */
+/** @import { Child } from "../../lib/dom.js" */
+/** @import { Page } from "../../lib/page.js" */
+/** @import { Days } from "./days.js" */
+/** @typedef {"tenant" | "model" | "target"} Split */
+
+/** The row that sums up what a node did not record by name. */
+export const OTHER = "(other)";
+export const TITLES = { tenant: "Tenant", model: "Model", target: "Target" };
+
+/** Every node reads its history for an answer, so a page waits this many times as long as that took before it asks again. */
+const PAUSE_FACTOR = 200;
+const PAUSE_MIN_MS = 5000;
+const PAUSE_MAX_MS = 60_000;
+
+/**
+ * Keeps spend fresh. The answer comes with its days, so that an old one is never drawn on a new axis.
+ * @param {Page} page @param {() => Fields<ReadSpendRequest> | null} query
+ */
+export function readSpend(page, query) {
+  let tookMs = 0;
+  return page.poll({
+    key: () => query() && JSON.stringify(query()),
+    everyMs: () => Math.min(Math.max(tookMs * PAUSE_FACTOR, PAUSE_MIN_MS), PAUSE_MAX_MS),
+    read: async (signal) => {
+      const [asked, began] = [query() ?? {}, performance.now()];
+      const answer = await get("v1/spend", asked, signal);
+      // The first answer may well be empty, and is slow only because the page is loading.
+      tookMs = answer.matching === 0 ? 0 : performance.now() - began;
+      return { ...answer, days: { from: asked.from_day ?? "", to: asked.to_day ?? "" } };
+    },
+  });
+}
+
+/** @param {readonly number[]} nodes Those that have not answered. */
+export function missingNodes(nodes) {
+  if (nodes.length === 0) return undefined;
+  const [who, they] = nodes.length > 1 ? [`Nodes ${list(nodes)} have`, "they"] : [`Node ${list(nodes)} has`, "it"];
+  return notice(
+    { tone: "warn", title: "The spend shown is incomplete", role: "status" },
+    `${who} not answered. What ${they} recorded is missing from these figures.`,
+  );
+}
+
+/** @param {ReadSpendResponse & { days: Days }} spend Split by day. */
+export function dayChart({ rows, days, oldest_day }) {
+  const spent = new Map(rows.map((it) => [it.day, it.micro_usd]));
+  const from = startOf(days.from);
+  const values = Array.from({ length: lengthOf(days) }, (_, index) => {
+    const day = dayOf(from + index * DAY_S);
+    return spent.get(day) ?? (day < oldest_day || day > today() ? null : 0);
+  });
+  return chart({
+    label: "Spend by day",
+    kind: "bars",
+    from,
+    step: DAY_S,
+    days: true,
+    series: [{ name: "Spend per day", values }],
+    format: dollars,
+    axis: shortDollars,
+    gaps: oldest_day > days.from ? [{ from, to: startOf(oldest_day) }] : [],
+    lastIsOpen: days.to === today(),
+  });
+}
+
+/** @param {ReadSpendResponse} spend @param {Split} split @param {(name: string) => Child} cell Shows a name that can be followed. */
+export function splitTable(spend, split, cell, busy = false) {
+  /** @param {string} text */
+  const title = (text) => {
+    if (text === "") return h("span", { class: "muted" }, `Without a ${split}`);
+    return text === OTHER ? name(text) : cell(text);
+  };
+  return table({
+    label: `Spend by ${split}`,
+    rows: spend.rows,
+    key: (it) => it[split],
+    busy,
+    columns: [
+      { title: TITLES[split], cell: (it) => title(it[split]) },
+      { title: "Spend", numeric: true, cell: (it) => dollars(it.micro_usd) },
+      { title: "Calls", numeric: true, cell: (it) => count(it.calls) },
+      {
+        title: "Part of the total",
+        width: "30%",
+        cell: (it) =>
+          spend.micro_usd > 0 &&
+          meter({ used: it.micro_usd, cap: spend.micro_usd, label: "Part of the total", tone: "info" }),
+      },
+    ],
+  });
+}
+
+/** Suggests those of some names that contain the text. @param {() => readonly string[]} names */
+export function among(names) {
+  return (/** @type {string} */ text) => {
+    const found = names().filter((it) => it !== "" && it !== OTHER && it.toLowerCase().includes(text.toLowerCase()));
+    return Promise.resolve({ names: found.slice(0, 8), matching: found.length });
+  };
+}

@@ -1,0 +1,72 @@
+// The way to a tenant. A cluster keeps no list of them, so those that spend most are suggested.
+
+import { card, pageHeader } from "../../components/card.js";
+import { field } from "../../components/controls.js";
+import { empty, loaded } from "../../components/notice.js";
+import { targetPicker } from "../../components/picker.js";
+import { tenantLink } from "../../components/text.js";
+import { get } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import { link } from "../../lib/link.js";
+import { session } from "../../lib/session.js";
+import { daysOf } from "../spend/days.js";
+import { among, missingNodes, readSpend, splitTable } from "../spend/parts.js";
+
+/** @import { Page } from "../../lib/page.js" */
+
+const SHOWN = 15;
+const SUGGESTED = 500;
+
+/** Seven days, since a month has no spend yet when it begins. @param {number} page_size */
+function topSpenders(page_size) {
+  const { from, to } = daysOf("week");
+  return /** @type {const} */ ({ from_day: from, to_day: to, by: "SPEND_BY_TENANT", page_size });
+}
+
+/** Makes a field that leads to another tenant. It asks for its suggestions when they are first wanted. */
+export function tenantPicker() {
+  /** @type {string[] | undefined} */
+  let spenders;
+  const named = () => session.principal?.tenants.filter((it) => !it.endsWith("*")) ?? [];
+  const known = among(() => [...new Set([...(spenders ?? []), ...named()])]);
+  /** @param {string} text @param {AbortSignal} signal */
+  const find = async (text, signal) => {
+    if (session.can("observer"))
+      spenders ??= (await get("v1/spend", topSpenders(SUGGESTED), signal)).rows.map((it) => it.tenant);
+    return known(text);
+  };
+  /** @param {string} name */
+  const onchange = (name) => name && location.assign(link("tenant", { name }));
+  return (/** @type {{ label?: string, placeholder: string }} */ props) =>
+    targetPicker({ ...props, value: "", find, onchange });
+}
+
+/** @param {Page} page */
+export function choose(page) {
+  const picker = tenantPicker();
+  const top = readSpend(page, () => (session.can("observer") ? topSpenders(SHOWN) : null));
+  const none = empty(
+    { title: "No tenant has spent anything lately", icon: "tenant" },
+    "Type a tenant's name above. It need not have made a call yet.",
+  );
+  return () => [
+    pageHeader({ title: "Tenant", about: "What one tenant may use, what it has left, and which of its calls wait." }),
+    card(
+      {},
+      h(
+        "div",
+        { class: "finder" },
+        field(
+          { label: "Tenant", hint: "Type its whole name, as calls give it, and press Enter." },
+          picker({ placeholder: "Name of a tenant" }),
+        ),
+      ),
+    ),
+    missingNodes(top.data?.missing_nodes ?? []),
+    session.can("observer") &&
+      card(
+        { title: "Top spenders", about: "In the last 7 days (UTC)" },
+        loaded(top, (it) => (it.matching > 0 ? splitTable(it, "tenant", tenantLink) : none)),
+      ),
+  ];
+}

@@ -1,0 +1,131 @@
+/** What the pages work out by themselves, without a browser. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { findingsOf, movesOf, shardOf } from "../assets/pages/cluster/health.js";
+import { diff, nearChanges } from "../assets/pages/policy/diff.js";
+import { daysOf, faultOf } from "../assets/pages/spend/days.js";
+import { capText, parseCap } from "../assets/pages/tenant/caps.js";
+import type { GroupStatus, Membership, NodeStatus, StatusResponse } from "../types/api.js";
+
+/** Numbers below a bound that are the same in every run. */
+function seeded(seed: number): (bound: number) => number {
+  return (bound) => Math.floor(((seed = (Math.imul(seed, 1_664_525) + 1_013_904_223) >>> 0) / 2 ** 32) * bound);
+}
+
+test("presets of days cross months, years and leap days", () => {
+  for (const [preset, today, from, to] of [
+    ["today", "2028-03-01", "2028-03-01", "2028-03-01"],
+    ["week", "2028-03-01", "2028-02-24", "2028-03-01"],
+    ["month", "2028-03-01", "2028-03-01", "2028-03-01"],
+    ["last-month", "2028-03-31", "2028-02-01", "2028-02-29"],
+    ["last-month", "2027-01-01", "2026-12-01", "2026-12-31"],
+  ] as const) {
+    assert.deepEqual(daysOf(preset, today), { from, to });
+  }
+  assert.equal(faultOf({ from: "2026-01-01", to: "2027-02-04" }), "");
+  for (const to of ["2027-02-05", "2026-02-30", "2026-13-01", "2025-12-31", "", "tomorrow"]) {
+    assert.notEqual(faultOf({ from: "2026-01-01", to }), "", to);
+  }
+});
+
+test("a cap is read exactly, or not at all", () => {
+  const random = seeded(1);
+  for (let round = 0; round < 1000; round++) {
+    const cap = random(2 ** random(47));
+    for (const dimension of ["micro_usd", "tokens"]) assert.equal(parseCap(capText(cap, dimension), dimension), cap);
+  }
+  assert.equal(parseCap(" $1,234.5 ", "micro_usd"), 1_234_500_000);
+  for (const text of ["", "1,50", "0,500", "-1", "1e3", "0.0000001", "9".repeat(17)])
+    assert.equal(parseCap(text, "micro_usd"), undefined, text);
+  for (const text of ["1.5", "$5"]) assert.equal(parseCap(text, "tokens"), undefined, text);
+});
+
+test("a diff has all of both texts, and marks no more than was edited", () => {
+  const random = seeded(2);
+  for (let round = 0; round < 300; round++) {
+    // Long files take the quick way, which is shortest only for lines that do not repeat.
+    const isLong = round % 30 === 0;
+    const before = Array.from(
+      { length: isLong ? 3000 : random(30) },
+      (_, index) => `line ${isLong ? index : random(5)}`,
+    );
+    const after = [...before];
+    const edits = random(6);
+    for (let edit = 0; edit < edits; edit++)
+      after.splice(random(after.length + 1), random(2), ...(random(2) ? [`new ${edit}`] : []));
+    const lines = diff(before.join("\n"), after.join("\n"));
+    const without = (sign: string) => lines.filter((it) => it.sign !== sign).map((it) => it.text);
+    assert.deepEqual([without("+"), without("−")], [before, after]);
+    const changed = lines.filter((it) => it.sign !== " ");
+    assert.ok(changed.length <= 2 * edits);
+    assert.deepEqual(
+      nearChanges(lines).filter((it) => it && it.sign !== " "),
+      changed,
+    );
+  }
+});
+
+/** Three nodes with one shard, which the first leads, and with these differences. */
+function statusOf(...differences: (Partial<NodeStatus> & { group?: Partial<GroupStatus> })[]): StatusResponse {
+  const nodes = [1, 2, 3].map((node_id) => {
+    const { group, ...own } = differences[node_id - 1] ?? {};
+    const role = node_id === 1 ? "GROUP_ROLE_LEADER" : "GROUP_ROLE_FOLLOWER";
+    const groups = [
+      { shard: 0, role, leader: 1, term: 2, applied_index: 9, voters: [1, 2, 3], digest: "aa", rules: 4, ...group },
+    ];
+    return {
+      node_id,
+      reachable: true,
+      groups,
+      refused_by: [],
+      unreachable_from: [],
+      feature_level: 4,
+      feature_level_max: 4,
+      ...own,
+    };
+  });
+  return { cluster_id: "", shards: 1, nodes } as StatusResponse;
+}
+
+test("the state of a shard follows from what its replicas report", () => {
+  const down = { reachable: false, groups: [] };
+  for (const [state, status] of [
+    ["ok", statusOf()],
+    ["ok", statusOf({}, { group: { digest: "bb", applied_index: 8 } })],
+    ["diverged", statusOf({}, { group: { digest: "bb" } })],
+    ["degraded", statusOf({}, down)],
+    ["degraded", statusOf(down)],
+    ["degraded", statusOf({}, { refused_by: [1, 3] })],
+    ["degraded", statusOf({}, { unreachable_from: [1] })],
+    ["leaderless", statusOf({ group: { leader: 0 } })],
+    ["leaderless", statusOf({}, { group: { term: 3, leader: 0 } })],
+    ["leaderless", statusOf(down, down, down)],
+  ] as const) {
+    assert.equal(shardOf(status, 0).state, state, JSON.stringify(status));
+  }
+});
+
+test("expiries, upgrades and moves are found", () => {
+  const said = (status: StatusResponse) =>
+    findingsOf(status, 1000)
+      .map((it) => `${it.title}: ${it.text}`)
+      .join("\n");
+  const newer = { feature_level_max: 5 };
+  assert.equal(said(statusOf({ certificate_expires_unix_s: 1001 + 14 * 86_400 })), "");
+  assert.match(
+    said(statusOf({}, { authority_expires_unix_s: 999 })),
+    /^An authority has expired: This concerns node 2\./,
+  );
+  assert.match(said(statusOf(newer)), /level 5 .* waits for nodes 2 and 3/);
+  assert.match(said(statusOf(newer, newer, newer)), /weir ctl upgrade/);
+  const shards = [
+    { voters: [1, 2, 3], moving_to: [], wanted: [3, 2, 1] },
+    { voters: [1, 2, 3], moving_to: [1, 2, 4], wanted: [1, 2, 4] },
+    { voters: [1, 2, 3], moving_to: [], wanted: [1, 3, 4] },
+  ];
+  assert.deepEqual(
+    movesOf({ shards } as Membership).map((it) => it.title),
+    ["Shard 1", "Shard 2"],
+  );
+});
