@@ -5,11 +5,11 @@ import type * as Api from "./api.js";
 export interface Reads {
   "v1/access": [Api.GetAccessRequest, Api.GetAccessResponse];
   "v1/audit": [Api.ReadAuditRequest, Api.ReadAuditResponse];
-  "v1/budgets": [Api.ReadBudgetsRequest, Api.ReadBudgetsResponse];
+  "v1/budgets": [Api.ClusterBudgetsRequest, Api.ReadBudgetsResponse];
   "v1/explain": [Api.ExplainRequest, Api.ExplainResponse];
   "v1/history": [Api.ReadHistoryRequest, Api.ClusterHistory];
   "v1/members": [Api.ListMembersRequest, Api.ListMembersResponse];
-  "v1/overview": [Api.ReadOverviewRequest, Api.ReadOverviewResponse];
+  "v1/overview": [Api.ClusterOverviewRequest, Api.ReadOverviewResponse];
   "v1/quota": [Api.GetQuotaRequest, Api.GetQuotaResponse];
   "v1/routes": [Api.RoutesRequest, Api.RoutesResponse];
   "v1/shares": [Api.ReadSharesRequest, Api.Shares];
@@ -17,7 +17,7 @@ export interface Reads {
   "v1/status": [Api.StatusRequest, Api.StatusResponse];
   "v1/target": [Api.ReadTargetRequest, Api.ReadTargetResponse];
   "v1/target/versions": [Api.ReadTargetRequest, Api.ReadVersionsResponse];
-  "v1/tenant": [Api.ReadTenantRequest, Api.ReadTenantResponse];
+  "v1/tenant": [Api.ClusterTenantRequest, Api.ReadTenantResponse];
   "v1/whoami": [Api.WhoAmIRequest, Api.WhoAmIResponse];
 }
 
