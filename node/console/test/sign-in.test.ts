@@ -68,7 +68,7 @@ test("a link outlives signing in and a revoked token, and the token is in no add
   );
 });
 
-test("a principal that is bound to a tenant sees only its history, and as a client none", async (t) => {
+test("a principal that is bound to a tenant sees only its history, and as a client only its page", async (t) => {
   const tab = await open(t, `#/target?name=${target}`);
   await signIn(tab, await root.principal("acme's own", { roles: ["observer"], bound_tenant: "acme" }));
   await tab.sees("count only the tenant acme");
@@ -80,8 +80,7 @@ test("a principal that is bound to a tenant sees only its history, and as a clie
   await root.post("access", { set_principal: { name: "acme's own", roles: ["ROLE_CLIENT"] } });
   await tab.page.getByRole("button", { name: "6 h" }).click();
   await tab.page.getByRole("navigation").getByRole("link", { name: "Overview" }).waitFor({ state: "detached" });
-  await tab.sees("The target is held");
-  assert.equal(await tab.page.getByText("Admitted in").count(), 0);
-  await tab.go("#/overview");
   await tab.sees("Your role does not include this page");
+  await tab.page.getByRole("link", { name: "Go to the first page" }).click();
+  await tab.page.getByRole("heading", { level: 1, name: "acme" }).waitFor();
 });

@@ -1,6 +1,7 @@
 // The blocks of a page: its heading, cards and figures.
 
 import { classes, h } from "../lib/dom.js";
+import { NONE } from "../lib/format.js";
 import { icon } from "./icon.js";
 
 /** @import { Child } from "../lib/dom.js" */
@@ -60,8 +61,8 @@ export function stat({ label, value, unit, note, tone, icon: symbol }) {
       "dd",
       { class: "stat-value" },
       sign && icon(sign),
-      h("span", null, value),
-      unit && h("span", { class: "stat-unit" }, " ", unit),
+      h("span", { class: value === NONE ? "muted" : undefined }, value),
+      value !== NONE && unit && h("span", { class: "stat-unit" }, " ", unit),
     ),
     note && h("dd", { class: "note" }, note),
   );

@@ -6,6 +6,7 @@ import { button, searchBox, segments, select } from "../../components/controls.j
 import { empty, loaded } from "../../components/notice.js";
 import { pager, table } from "../../components/table.js";
 import { meter, name, names, targetLink } from "../../components/text.js";
+import { get } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import {
   MONEY,
@@ -23,13 +24,14 @@ import {
 import { link } from "../../lib/link.js";
 import { session } from "../../lib/session.js";
 
-/** @import { FullestLimit, OverviewTotals, ReadOverviewResponse, TargetSummary } from "../../../types/api.js" */
+/** @import {  OverviewTotals, ReadOverviewResponse, TargetSummary } from "../../../types/api.js" */
 /** @import { Page } from "../../lib/page.js" */
 
 export const stylesheet = new URL("style.css", import.meta.url);
 
 const PAGE_SIZE = 50;
 const EVERY_MS = 2000;
+const SECOND_LOOK_MS = 1100;
 /** The link's values are the names of the totals. */
 const FILTERS = /** @type {const} */ ({
   held: "CONDITION_HELD",
@@ -67,7 +69,13 @@ export default function overview(page) {
       page_size: PAGE_SIZE,
     };
   };
-  const poll = page.read("v1/overview", query, EVERY_MS);
+  let answers = 0;
+  const poll = page.poll({
+    read: (signal) => get("v1/overview", query(), signal).finally(() => answers++),
+    key: () => JSON.stringify(query()),
+    // After a quiet time, a leader has rates only once it has looked a second time.
+    everyMs: () => (answers === 1 ? SECOND_LOOK_MS : EVERY_MS),
+  });
   return () => {
     const totals = poll.data?.totals;
     const onchange = (/** @type {number} */ offset) => page.set({ offset: offset || "" });
@@ -159,12 +167,12 @@ function toolbar(page, totals) {
   ];
 }
 
-/** @param {FullestLimit | undefined} limit */
-function use(limit) {
+/** @param {TargetSummary} target */
+function use({ fullest: limit, condition }) {
   if (!limit) return h("span", { class: "note" }, "No shared limit in use");
   const { used, cap, dimension, models } = limit;
   return [
-    meter({ used, cap, label: `Use of ${limit.name}` }),
+    meter({ used, cap, label: `Use of ${limit.name}`, tone: condition === "CONDITION_AT_CAP" ? "warn" : undefined }),
     h(
       "div",
       { class: "note" },
@@ -204,7 +212,7 @@ function targets(page, data, busy) {
     columns: [
       { title: "Target", width: "22%", order: order("name"), cell: (it) => targetLink(it.name) },
       { title: "Condition", width: "13%", order: order("condition"), wide: true, cell: condition },
-      { title: "Fullest limit", width: "26%", order: order("use"), wide: true, cell: (it) => use(it.fullest) },
+      { title: "Fullest limit", width: "26%", order: order("use"), wide: true, cell: (it) => use(it) },
       { title: "Waiting", width: "10%", numeric: true, order: order("waiting"), cell: (it) => cell(it.waiting, calls) },
       { title: "Admitted", width: "11%", numeric: true, cell: (it) => cell(it.rates?.admitted_per_minute, perMinute) },
       {
