@@ -231,7 +231,8 @@ impl<S: Subject> Stock<S> {
         }
         let now = Instant::now();
         let debt = self.paid_at.map_or(Duration::ZERO, |at| at - now);
-        if debt > FIRST_SUMMARY_DEBT_MAX {
+        // A shelf with one subject never refuses it: that is new only after a minute without readers.
+        if debt > FIRST_SUMMARY_DEBT_MAX && !self.slots.is_empty() {
             let message = "this node has lately searched its targets for too many different tenants; the quota of one target is cheaper to read";
             let error = WireError::new(Reason::Overloaded, message);
             return Err(error.retry_after(debt - FIRST_SUMMARY_DEBT_MAX));

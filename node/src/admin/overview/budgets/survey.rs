@@ -223,3 +223,43 @@ fn work_of_copy(policy: &Policy) -> u64 {
     let prices: usize = policy.prices.values().map(|it| it.len()).sum();
     work_of_quota(policy) + WORK_PER_TENANT * names as u64 + WORK_PER_LIMIT * prices as u64
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use weir_admission::{CalendarUnit, DimensionName, LimitName, Principal, ScopedKind};
+
+    fn budget(name: &str, unit: CalendarUnit) -> ScopedLimit {
+        let dimension = DimensionName::new("micro_usd").unwrap();
+        ScopedLimit {
+            kind: ScopedKind::Fixed,
+            calendar: Some(unit),
+            ..ScopedLimit::new(LimitName::new(name).unwrap(), dimension, 1)
+        }
+    }
+
+    #[test]
+    fn a_limit_is_as_old_as_the_first_version_that_counted_alike() {
+        let (month, day) = (CalendarUnit::Month, CalendarUnit::Day);
+        for (remembered, expected) in [
+            (vec![(2, month), (1, month)], Some(99)),
+            (vec![(3, month), (2, month), (1, day)], Some(98)),
+            // Its use has outlasted a version without it.
+            (vec![(3, month), (2, day), (1, month)], Some(99)),
+            (vec![(21, month), (20, day)], Some(79)),
+            (vec![(21, month), (20, month)], None),
+        ] {
+            let version = |(version, unit)| PolicyVersion {
+                version,
+                put_by: Principal::new("ops").unwrap(),
+                age: 100 - version,
+                policy: Policy {
+                    scoped_limits: vec![budget(&format!("renamed-{version}"), unit)],
+                    ..Policy::default()
+                },
+            };
+            let versions = Vec::from_iter(remembered.into_iter().map(version));
+            assert_eq!(age(&budget("now", month), &versions), expected);
+        }
+    }
+}

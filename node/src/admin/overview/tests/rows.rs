@@ -159,6 +159,16 @@ fn calls_that_wait_for_their_own_limit_are_no_shortage() {
     gate.fill("a");
     let row = gate.after(SECOND);
     assert_eq!((row.condition(), row.waiting), (Condition::Active, 1));
+    let (tenant, state) = (Tenant(TenantName::new("a").unwrap()), &gate.state);
+    let presence = tenant.presence(state, &gate.name, gate.now, &mut 0);
+    let own = tenant.row(state, &gate.name, gate.now, &presence.unwrap());
+    let queue = wire::TenantQueue {
+        priority: "p".into(),
+        waiting: 0,
+        blocked: 1,
+        running: 2,
+    };
+    assert_eq!(own.unwrap().queues, [queue]);
     // Its account lets it through, but its caller is not back yet.
     gate.now = gate.now.after(9 * SECOND + 1000);
     gate.ask("b", 1);

@@ -218,6 +218,24 @@ async fn use_and_budgets_are_told_to_those_who_may_know() {
     check_confinement(&caller).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_budget_without_a_ledger_is_found_by_the_calls_of_its_tenant() {
+    let keys = "priority = [{ name = 'high', weight = 1 }]
+        limit = [{ dimension = 'micro_usd', kind = 'fixed', cap = 100, per = '1d', each = 'tenant' }]";
+    let cluster = start_with_policy(1, keys).await;
+    let caller = Caller::of(&cluster, NodeId(1));
+    let used_up = async || {
+        // Again each time, in case a day has just ended.
+        let call = call(json!({"cost": {"micro_usd": 100}, "deadline_ms": 1000}));
+        caller.post("admit", &call).await;
+        Some(caller.whole("budgets").await["budgets"].take()).filter(|it| *it != json!([]))
+    };
+    let budgets = eventually("a budget", used_up).await;
+    let fields = ["tenant", "used_micro_usd", "runs_out_in_us"];
+    assert_eq!(columns(&budgets, &fields), ["acme 100 0"]);
+    assert!(budgets[0]["resets_in_us"].as_u64() <= Some(86_400_000_000));
+}
+
 async fn check_confinement(anyone: &Caller) {
     let [idle_team, acme_team, bound] = confined(anyone).await;
     assert_eq!(idle_team.whole("overview").await["totals"]["targets"], 1);
