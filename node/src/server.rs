@@ -25,7 +25,7 @@ use crate::net::tls::{Port, PresentLayer, Transport};
 use crate::process::full_disk::SpaceCollector;
 use crate::region::branch::Branches;
 use crate::region::home_region;
-use crate::request::shards::Shards;
+use crate::request::shards::{Recordings, Shards};
 use crate::request::wakes::Wakes;
 use crate::request::{Handler, LoadedProfiles};
 use crate::telemetry::admin_port::{self, AdminConnections};
@@ -112,7 +112,7 @@ pub struct Server {
     client: AbortOnDropHandle<()>,
     /// The listeners for peers and for metrics and probes.
     _others: [AbortOnDropHandle<()>; 2],
-    _background: [AbortOnDropHandle<()>; 8],
+    _background: [AbortOnDropHandle<()>; 9],
     _space: AbortOnDropHandle<()>,
     _duties: AbortOnDropHandle<()>,
     /// Cancelled to close the client port: clients are asked to disconnect, and no new ones are accepted.
@@ -144,7 +144,8 @@ impl Server {
         transport.register(&metrics);
         let dir = parts.config.data_dir.join(HISTORY_DIR);
         let history = History::start(dir, parts.config.history, &parts.host, metrics.history());
-        let shards = Shards::start(groups.clone(), &metrics, &history.recorder(), profiles);
+        let (counts, calls) = (history.recorder(), Recordings::new(parts.config.replay));
+        let shards = Shards::start(groups.clone(), &metrics, &counts, calls, profiles);
         metrics.collect(Box::new(ShardCollector(shards.clone())));
         metrics.collect(Box::new(SpaceCollector(groups.space().clone())));
         let (reporter, health_service) = tonic_health::server::health_reporter();
@@ -277,13 +278,13 @@ impl Server {
     }
 }
 
-/// The tasks that await a rescue, track health, wake waiting calls and warn of late grants.
+/// The tasks that await a rescue, track health, wake waiting calls, free old recordings and warn of late grants.
 fn background_tasks(
     shards: &Shards,
     health: &Health,
     wakes: &Wakes,
     config: &Config,
-) -> [AbortOnDropHandle<()>; 8] {
+) -> [AbortOnDropHandle<()>; 9] {
     [
         spawn(
             shards
@@ -300,6 +301,7 @@ fn background_tasks(
             shards.groups().clone(),
             shards.demand().clone(),
         )),
+        spawn(shards.recordings().clone().expire(shards.groups().clone())),
         spawn(late_grants::watch(shards.clone())),
     ]
 }

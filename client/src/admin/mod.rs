@@ -16,6 +16,7 @@ mod cluster;
 pub(crate) mod history;
 pub(crate) mod ledger;
 mod members;
+mod replay;
 mod targets;
 pub(crate) mod tenants;
 

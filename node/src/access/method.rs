@@ -49,6 +49,7 @@ methods! {
     TargetsService/PutTarget: POLICY_ADMIN;
     TargetsService/DeleteTarget: POLICY_ADMIN;
     TargetsService/ResumeTarget: POLICY_ADMIN;
+    ReplayService/Replay: POLICY_ADMIN;
     // Applications show their users what is left.
     AccountsService/GetQuota: ANY_ROLE;
     AccountsService/UpdateTenant: POLICY_ADMIN;

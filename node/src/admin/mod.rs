@@ -70,7 +70,7 @@ use self::overview::Summaries;
 use self::targets::{TargetLocks, TenantTrail};
 use crate::access::{Caller, Method};
 use crate::history::History;
-use crate::limits::BACKUP_PARTS_AT_ONCE;
+use crate::limits::{BACKUP_PARTS_AT_ONCE, REPLAYS_AT_ONCE};
 use crate::region::branch::Branches;
 use crate::request::shards::Shards;
 use std::sync::Arc;
@@ -98,6 +98,8 @@ pub(crate) struct Admin {
     backup_permits: Arc<Semaphore>,
     /// `None` without TLS.
     certificates: Option<Tls>,
+    /// One permit for each replay that may run.
+    replay_permits: Arc<Semaphore>,
     started: Instant,
 }
 
@@ -114,6 +116,7 @@ impl Admin {
             peer_status: PeerStatus::new(shards),
             backup_permits: Arc::new(Semaphore::new(BACKUP_PARTS_AT_ONCE)),
             certificates: None,
+            replay_permits: Arc::new(Semaphore::new(REPLAYS_AT_ONCE)),
             started: Instant::now(),
         }
     }

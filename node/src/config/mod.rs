@@ -71,6 +71,9 @@ const HISTORY_HOURS_MAX: u32 = 744;
 /// Range of `history.max_mib`.
 const HISTORY_MIB: std::ops::RangeInclusive<u32> = 1..=65_536;
 
+/// Largest `replay.max_mib`: enough for 800 targets that are all at their own bound.
+const REPLAY_MIB_MAX: u32 = 4_096;
+
 /// What [`is_collector`] requires.
 const COLLECTOR_RULE: &str = "must be http://host:port, for gRPC without TLS";
 
@@ -101,6 +104,8 @@ pub struct Config {
     pub election_max_ms: u64,
     /// Retention of the usage history.
     pub history: HistoryConfig,
+    /// The recording of calls for replays.
+    pub replay: ReplayConfig,
     /// How the callers of the HTTP API and proxies are served.
     pub http: HttpConfig,
     /// Log settings.
@@ -121,6 +126,29 @@ pub struct Member {
     pub peer: String,
     /// For metrics and health over HTTP.
     pub admin: String,
+}
+
+/// The recording of calls for replays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default, expecting = "a table")]
+#[non_exhaustive]
+pub struct ReplayConfig {
+    /// Memory in MiB for all targets together; 0 records nothing.
+    pub max_mib: u32,
+}
+
+impl Default for ReplayConfig {
+    fn default() -> ReplayConfig {
+        ReplayConfig { max_mib: 64 }
+    }
+}
+
+impl ReplayConfig {
+    fn check(self) -> Result<(), (String, String)> {
+        rule(self.max_mib <= REPLAY_MIB_MAX, "replay.max_mib", || {
+            format!("must be 0 to {REPLAY_MIB_MAX}, is {}", self.max_mib)
+        })
+    }
 }
 
 /// Retention of the usage history.
@@ -231,6 +259,7 @@ impl Config {
         self.check_membership()?;
         self.check_raft()?;
         self.check_history()?;
+        self.replay.check()?;
         self.http.check()?;
         self.check_trace()?;
         filter::parse(&self.log.filter)

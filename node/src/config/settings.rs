@@ -7,8 +7,8 @@ use super::address::Addresses;
 use super::founding::{self, Purpose};
 use super::membership::MembershipConfig;
 use super::{
-    Config, DEFAULT_CONFIG, HistoryConfig, HttpConfig, LogConfig, Member, TlsConfig, TraceConfig,
-    rule, tilde,
+    Config, DEFAULT_CONFIG, HistoryConfig, HttpConfig, LogConfig, Member, ReplayConfig, TlsConfig,
+    TraceConfig, rule, tilde,
 };
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -24,6 +24,7 @@ pub(super) struct Settings {
     listen: Member,
     raft: RaftSection,
     history: HistoryConfig,
+    replay: ReplayConfig,
     http: HttpConfig,
     log: LogConfig,
     tls: TlsConfig,
@@ -115,6 +116,7 @@ impl Settings {
             election_min_ms: self.raft.election_min_ms,
             election_max_ms: self.raft.election_max_ms,
             history: self.history,
+            replay: self.replay,
             http: self.http,
             log: self.log,
             tls: self.tls.checked()?,

@@ -86,6 +86,7 @@ fn the_defaults_are_those_of_the_parts() {
     assert_eq!(defaults.election_min_ms, timing.election_min_ms);
     assert_eq!(defaults.election_max_ms, timing.election_max_ms);
     assert_eq!(defaults.history, HistoryConfig::default());
+    assert_eq!(defaults.replay, ReplayConfig::default());
     assert_eq!(defaults.shards, 16);
     assert_eq!(defaults.listen.client, "127.0.0.1:7400");
 }
@@ -191,6 +192,7 @@ const MISTAKES: &[Mistake] = &[
     ("[raft]\nheartbeat_ms = 300", &[], &["raft.election_min_ms: must be at least twice raft.heartbeat_ms (300), is 400"]),
     ("[raft]\nelection_max_ms = 400", &[], &["raft.election_max_ms: must be above raft.election_min_ms (400), is 400"]),
     ("[history]\nretention_hours = 745", &[], &["history.retention_hours: must be 0 to 744, is 745"]),
+    ("[replay]\nmax_mib = 4097", &[], &["replay.max_mib: must be 0 to 4096, is 4097"]),
     ("[history]\nmax_mib = 0", &[], &["history.max_mib: must be 1 to 65 536, is 0"]),
     ("[trace]\notlp_endpoint = \"https://a:4317\"", &[], &["trace.otlp_endpoint: must be http://host:port, for gRPC without TLS, is \"https://a:4317\""]),
     ("[trace]\notlp_endpoint = \"http://a\"", &[], &["trace.otlp_endpoint: must be http://host:port"]),

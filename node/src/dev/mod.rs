@@ -167,6 +167,7 @@ impl Cluster {
                     election_min_ms: options.timing.election_min_ms,
                     election_max_ms: options.timing.election_max_ms,
                     history: HistoryConfig::default(),
+                    replay: crate::config::ReplayConfig::default(),
                     http: crate::config::HttpConfig::default(),
                     log: LogConfig {
                         format: LogFormat::Auto,

@@ -4,6 +4,7 @@ use super::counts::{Counts, Key, Minute};
 use super::{Recorder, Shared};
 use crate::region::branch::Source;
 use crate::request::batch::Propose;
+use crate::request::shards::Recordings;
 use crate::telemetry::metrics::{EstimateMetrics, Measured};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -21,6 +22,8 @@ pub(crate) struct Counted {
     pub(crate) recorder: Recorder,
     /// Accuracy of estimates, counted even if no history is kept.
     pub(crate) estimates: EstimateMetrics,
+    /// The calls for replays, likewise.
+    pub(crate) recordings: Recordings,
 }
 
 impl Propose for Counted {
@@ -32,6 +35,7 @@ impl Propose for Counted {
 
     async fn propose(&self, batch: Vec<Operation>) -> Result<Self::Pending, ProposeError> {
         let pending = self.group.submit(batch).await?;
+        let pending = self.recordings.record(&self.group, pending);
         let (history, estimates) = (self.recorder.0.clone(), self.estimates.clone());
         let group = self.group.clone();
         let counted = async move {

@@ -12,6 +12,7 @@ mod forward;
 mod http;
 mod operators;
 mod overview;
+mod replay;
 
 pub use self::branch::*;
 pub use self::connections::*;
@@ -20,6 +21,7 @@ pub use self::forward::*;
 pub use self::http::*;
 pub use self::operators::*;
 pub use self::overview::*;
+pub use self::replay::*;
 
 use std::time::Duration;
 use weir_admission::limits::{BATCH_OPERATIONS_MAX, DIMENSIONS_MAX, RETRY_IN_MAX};

@@ -7,6 +7,7 @@ mod input;
 mod operators;
 mod outage;
 mod polls;
+mod what_if;
 
 use crate::accounts::parsed;
 use crate::support::*;

@@ -144,6 +144,7 @@ async fn node(dir: &std::path::Path) -> (Server, String) {
         election_min_ms: options.timing.election_min_ms,
         election_max_ms: options.timing.election_max_ms,
         history: HistoryConfig::default(),
+        replay: Default::default(),
         http: weir_node::config::HttpConfig::default(),
         log: LogConfig {
             format: LogFormat::Auto,

@@ -14,6 +14,7 @@ mod history;
 mod members;
 mod policy;
 mod providers;
+mod replay;
 mod status;
 mod targets;
 
@@ -23,6 +24,7 @@ pub use self::calls::*;
 pub use self::history::*;
 pub use self::members::*;
 pub use self::policy::*;
+pub use self::replay::*;
 pub use self::status::*;
 pub use self::targets::*;
 

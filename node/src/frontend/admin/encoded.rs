@@ -19,6 +19,7 @@ use weir_proto::v1::cluster_service_server::ClusterService;
 use weir_proto::v1::history_service_server::HistoryService;
 use weir_proto::v1::members_service_server::MembersService;
 use weir_proto::v1::overview_service_server::OverviewService;
+use weir_proto::v1::replay_service_server::ReplayService;
 use weir_proto::v1::targets_service_server::TargetsService;
 
 /// The descriptors of the whole schema. The build has checked them, and a test that they are read.
@@ -66,6 +67,7 @@ pub(crate) async fn call(
         Method::PutTarget => call.to(|request| it.put_target(request)).await,
         Method::DeleteTarget => call.to(|request| it.delete_target(request)).await,
         Method::ResumeTarget => call.to(|request| it.resume_target(request)).await,
+        Method::Replay => call.to(|request| it.replay(request)).await,
         Method::GetQuota => call.to(|request| it.get_quota(request)).await,
         Method::UpdateTenant => call.to(|request| it.update_tenant(request)).await,
         Method::ReadLedger => call.to(|request| it.read_ledger(request)).await,

@@ -39,6 +39,7 @@ use weir_proto::v1::cluster_service_server::ClusterServiceServer;
 use weir_proto::v1::history_service_server::HistoryServiceServer;
 use weir_proto::v1::members_service_server::MembersServiceServer;
 use weir_proto::v1::overview_service_server::OverviewServiceServer;
+use weir_proto::v1::replay_service_server::ReplayServiceServer;
 use weir_proto::v1::targets_service_server::TargetsServiceServer;
 
 /// Implements each of the services.
@@ -62,6 +63,8 @@ pub(crate) fn add_to(routes: Routes, admin: &Admin) -> Routes {
     let overview = OverviewServiceServer::new(service())
         .max_decoding_message_size(small)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
+    let replay =
+        ReplayServiceServer::new(service()).max_decoding_message_size(POLICY_MESSAGE_BYTES_MAX);
     // A page of a ledger is smaller than a policy.
     let accounts = AccountsServiceServer::new(service())
         .max_decoding_message_size(POLICY_MESSAGE_BYTES_MAX)
@@ -74,6 +77,7 @@ pub(crate) fn add_to(routes: Routes, admin: &Admin) -> Routes {
         .add_service(backup)
         .add_service(cluster)
         .add_service(members)
+        .add_service(replay)
         .add_service(LargeResponses::new(history, history::LARGE))
         .add_service(LargeResponses::new(targets, targets::LARGE));
     reflection::add_to(routes)

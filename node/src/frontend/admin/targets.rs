@@ -1,4 +1,4 @@
-//! `TargetsService`: policies of targets, their holds and their use.
+//! `TargetsService`: policies of targets, their holds and their use. `ReplayService`: what another policy would have done.
 
 use super::AdminService;
 use crate::access::Caller;
@@ -8,6 +8,7 @@ use weir_admission::Rules;
 use weir_proto::convert::page::Page;
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
+use weir_proto::v1::replay_service_server::ReplayService;
 use weir_proto::v1::targets_service_server::TargetsService;
 
 /// The methods with large responses.
@@ -84,6 +85,20 @@ impl TargetsService for AdminService {
         let (caller, asked) = (Caller::of(&request)?, request.into_inner());
         let answer = self.0.explain(&caller, asked, deadline).await?;
         Ok(Response::new(answer))
+    }
+}
+
+#[tonic::async_trait]
+impl ReplayService for AdminService {
+    async fn replay(
+        &self,
+        request: Request<wire::ReplayRequest>,
+    ) -> Result<Response<wire::ReplayResponse>, Status> {
+        let deadline = deadline_of(request.metadata());
+        let (caller, asked) = (Caller::of(&request)?, request.into_inner());
+        Ok(Response::new(
+            self.0.replay(&caller, asked, deadline).await?,
+        ))
     }
 }
 

@@ -129,6 +129,10 @@ fn for_operators(route: &Route, schemas: &mut Schemas) -> Result<Value, WireErro
             "ApplyPolicies",
             Some("Applies a policy file, or tells what that would change."),
         ),
+        Way::WhatIf => (
+            "ReplayPolicies",
+            Some("Replays recent calls under the policies of a file, and changes nothing."),
+        ),
         Way::Targets => (
             method.name(),
             Some("Lists one page of the targets of all shards."),
@@ -165,7 +169,7 @@ fn for_operators(route: &Route, schemas: &mut Schemas) -> Result<Value, WireErro
     } else {
         operation["parameters"] = schemas.query(&request, route.required).into();
     }
-    if route.way == Way::Apply {
+    if route.has_file_body() {
         operation["requestBody"] = body(TOML, file);
     }
     Ok(operation)

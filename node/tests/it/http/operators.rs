@@ -22,7 +22,7 @@ impl Caller {
     }
 
     /// Repeats it while nothing happens, which a busy machine can cause.
-    async fn operate(&self, line: &str, body: impl ToString) -> Reply {
+    pub(super) async fn operate(&self, line: &str, body: impl ToString) -> Reply {
         let body = body.to_string();
         let answer =
             async || Some(self.try_operate(line, &body).await).filter(|it| it.status != 503);
@@ -35,7 +35,7 @@ impl Caller {
 }
 
 /// A cluster, and a caller of a node that does not lead the test target.
-async fn at_follower() -> (Cluster, NodeId, Caller) {
+pub(super) async fn at_follower() -> (Cluster, NodeId, Caller) {
     let cluster = start_with_target(3).await;
     let leader = leader_now(&cluster).await;
     let caller = Caller::of(&cluster, NodeId(leader.0 % 3 + 1));
@@ -167,7 +167,7 @@ async fn calls_outlast_a_leader_and_say_what_is_missing() {
 }
 
 /// Turns access control on, with a cluster admin, a policy admin of some targets, and a worker of one tenant.
-async fn principals(anyone: &Caller) -> [Caller; 3] {
+pub(super) async fn principals(anyone: &Caller) -> [Caller; 3] {
     let with_token = |token| Caller {
         token: Some(token),
         ..anyone.clone()

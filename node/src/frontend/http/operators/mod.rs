@@ -5,7 +5,7 @@
 //! confinement, checks and the audit trail are therefore the same for both protocols.
 //!
 //! Where a gRPC client makes several calls, this node makes them: `gather` lists the targets of all shards and sums the history
-//! of all nodes, and `policy_file` applies and exports files.
+//! of all nodes, and `policy_file` applies, replays and exports files.
 //! The `summaries` that consoles poll are merged from the answers of all `leaders`.
 
 mod gather;
@@ -127,7 +127,7 @@ impl Operators {
         let query = request.uri().query().unwrap_or_default().to_owned();
         let body = body::read(request, route.body_bytes_max()).await?;
         if !route.has_json_body() {
-            if !body.is_empty() && route.way != Way::Apply {
+            if !body.is_empty() && !route.has_file_body() {
                 let rule = "must be empty; send the fields in the query";
                 return Err(Failure::malformed("body", rule));
             }
@@ -173,6 +173,7 @@ impl Operators {
             Way::History => (self.read_history(caller, &typed(&request)?).await).map(encoded),
             Way::Export => self.export(caller, typed(&request)?).await,
             Way::Apply => Ok(encoded(self.apply(caller, typed(&request)?, file).await?)),
+            Way::WhatIf => Ok(encoded(self.what_if(caller, file).await?)),
         };
         answer.map_err(Failure::verbatim)
     }

@@ -5,7 +5,7 @@ use super::{Failure, Operators};
 use crate::access::{Caller, Method};
 use crate::admin::targets::summary::Planned;
 use crate::admin::targets::warnings;
-use crate::limits::{APPLY_AT_ONCE, APPLY_MISTAKES_MAX, APPLY_TARGETS_MAX};
+use crate::limits::{APPLY_AT_ONCE, APPLY_MISTAKES_MAX, APPLY_TARGETS_MAX, REPLAY_TARGETS_MAX};
 use crate::request::error::malformed;
 use crate::text::plural::counted;
 use crate::text::toml_text;
@@ -59,7 +59,7 @@ impl Operators {
         request: wire::ApplyPoliciesRequest,
         file: Bytes,
     ) -> Result<wire::ApplyPoliciesResponse, Failure> {
-        let targets = self.offload(move || read(&file)).await;
+        let targets = self.offload(move || read(&file, APPLY_TARGETS_MAX)).await;
         let targets = targets.map_err(Failure::verbatim)??;
         if request.expected_version.is_some() && targets.len() != 1 {
             let rule = "needs a file with exactly one target";
@@ -79,6 +79,25 @@ impl Operators {
             return Ok(wire::ApplyPoliciesResponse { targets });
         }
         self.put_all(caller, plans).await
+    }
+
+    /// Replays each target of a file at its leader. They take turns, since a node runs few replays at once.
+    pub(super) async fn what_if(
+        &self,
+        caller: &Caller,
+        file: Bytes,
+    ) -> Result<wire::ReplayPoliciesResponse, Failure> {
+        let parsed = self.offload(move || read(&file, REPLAY_TARGETS_MAX)).await;
+        let mut targets = Vec::new();
+        for target in parsed.map_err(Failure::verbatim)?? {
+            let request = wire::ReplayRequest {
+                policy: Some(target.spelt_out().unwrap_or(target.policy)),
+                target: target.name,
+            };
+            let answer = self.read(caller, Method::Replay, &request).anywhere().await;
+            targets.push(answer.and_then(decode).map_err(Failure::verbatim)?);
+        }
+        Ok(wire::ReplayPoliciesResponse { targets })
     }
 
     /// The members, if a policy names a home. They only serve a warning.
@@ -162,7 +181,7 @@ impl Operators {
 }
 
 /// The targets of a file, or its mistakes by line.
-fn read(file: &[u8]) -> Result<Vec<FileTarget>, Failure> {
+fn read(file: &[u8], targets_max: usize) -> Result<Vec<FileTarget>, Failure> {
     let text = toml_text::decode(file).map_err(|it| mistaken(vec![it]))?;
     if text.trim_start().starts_with('{') {
         let rule = "must be a policy file in TOML; PUT /v1/target takes JSON";
@@ -176,9 +195,9 @@ fn read(file: &[u8]) -> Result<Vec<FileTarget>, Failure> {
         return Err(Failure::malformed("body", rule));
     }
     let targets = targets?;
-    if !(1..=APPLY_TARGETS_MAX).contains(&targets.len()) {
+    if !(1..=targets_max).contains(&targets.len()) {
         let rule = format!(
-            "must have 1 to {APPLY_TARGETS_MAX} [[target]], has {}",
+            "must have 1 to {targets_max} [[target]], has {}",
             targets.len()
         );
         return Err(Failure::malformed("body", &rule));

@@ -50,6 +50,8 @@ pub(in crate::frontend::http) enum Way {
     Export,
     /// The policies of the file in the body are put.
     Apply,
+    /// Recent calls are replayed under the policies of the file in the body.
+    WhatIf,
 }
 
 /// One thing that an operator can ask over HTTP.
@@ -96,6 +98,7 @@ routes! {
     Get    "/v1/target/versions" ListVersions  Brief   LARGE [target];
     Get    "/v1/policy"          ListVersions  Export  LARGE [target];
     Post   "/v1/policy"          PutTarget     Apply   LARGE [];
+    Post   "/v1/policy/what-if"  Replay        WhatIf  PAGE  [];
     Get    "/v1/explain"         Explain       Here    SMALL [target];
     Get    "/v1/quota"           GetQuota      Here    SMALL [target];
     Post   "/v1/tenant"          UpdateTenant  Here    SMALL [target tenant];
@@ -123,12 +126,17 @@ routes! {
 impl Route {
     /// True if its fields are JSON in the body. Otherwise they are in the query.
     pub(in crate::frontend::http) fn has_json_body(&self) -> bool {
-        matches!(self.verb, Verb::Post | Verb::Put) && self.way != Way::Apply
+        matches!(self.verb, Verb::Post | Verb::Put) && !self.has_file_body()
+    }
+
+    /// True if its body is a policy file.
+    pub(in crate::frontend::http) fn has_file_body(&self) -> bool {
+        matches!(self.way, Way::Apply | Way::WhatIf)
     }
 
     pub(super) fn body_bytes_max(&self) -> usize {
         let has_lists = [Method::PutTarget, Method::UpdateTenant, Method::TakeLedger];
-        if has_lists.contains(&self.method) {
+        if has_lists.contains(&self.method) || self.has_file_body() {
             POLICY_BODY_BYTES_MAX
         } else {
             BODY_BYTES_MAX
@@ -155,6 +163,7 @@ impl Route {
             Way::Budgets => message("weir.v1.ClusterBudgetsRequest"),
             Way::Export => message("weir.v1.ExportPolicyRequest"),
             Way::Apply => message("weir.v1.ApplyPoliciesRequest"),
+            Way::WhatIf => message("weir.v1.ReplayPoliciesRequest"),
             Way::Here | Way::AtNode | Way::Targets | Way::History => {
                 Ok(descriptor_of(self.method)?.input())
             }
@@ -169,6 +178,7 @@ impl Route {
             }
             Way::Export => Ok(None),
             Way::Apply => message("weir.v1.ApplyPoliciesResponse").map(Some),
+            Way::WhatIf => message("weir.v1.ReplayPoliciesResponse").map(Some),
             Way::History => message("weir.v1.ClusterHistory").map(Some),
             Way::Here | Way::AtNode | Way::Targets => {
                 Ok(Some(descriptor_of(self.method)?.output()))

@@ -14,6 +14,7 @@ mod keys;
 mod members;
 mod policy;
 mod providers;
+mod replay;
 mod status;
 mod target;
 #[cfg(test)]
@@ -30,6 +31,7 @@ pub(super) use self::hold::*;
 pub(super) use self::keys::*;
 pub(super) use self::members::*;
 pub(super) use self::policy::*;
+pub(super) use self::replay::what_if;
 pub(super) use self::status::*;
 pub(super) use self::target::*;
 pub(super) use self::watch::*;

@@ -37,6 +37,10 @@ pub(in crate::ctl) struct ApplyArgs {
     /// Only validate the file. Needs no cluster.
     #[arg(long, conflicts_with = "ChangeArgs")]
     check: bool,
+    /// Show what would change, and what the new policies would have done with the calls of the last minutes. Changes
+    /// nothing.
+    #[arg(long, conflicts_with_all = ["check", "expect_version", "yes"])]
+    what_if: bool,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -146,7 +150,35 @@ pub(in crate::ctl) async fn apply(
             planned.push(plan);
         }
     }
+    if args.what_if {
+        return what_if(client, &planned, args.change.defaults, form).await;
+    }
     carry_out(client, planned, &args.change, form).await
+}
+
+/// Replays the targets that would change. If none would, it replays all, which shows how near a replay comes.
+async fn what_if(
+    client: &Client,
+    planned: &[Planned],
+    defaults: bool,
+    form: Form,
+) -> Result<(String, Exit), CtlError> {
+    check_nodes(client, planned).await?;
+    let _progress = Progress::start("the replays");
+    let is_unchanged = |plan: &Planned| plan.changes.is_empty();
+    let replays_all = planned.iter().all(is_unchanged);
+    let mut replays = Vec::new();
+    for plan in planned {
+        replays.push(if is_unchanged(plan) && !replays_all {
+            None
+        } else {
+            Some(client.replay(&plan.target, plan.policy.clone()).await?)
+        });
+    }
+    Ok((
+        show::what_if(planned, &replays, defaults, form),
+        Exit::Success,
+    ))
 }
 
 pub(in crate::ctl) async fn rollback(

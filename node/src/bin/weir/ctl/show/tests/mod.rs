@@ -4,6 +4,7 @@ mod accounts;
 mod calls;
 mod cluster;
 mod providers;
+mod replay;
 mod targets;
 
 use super::*;

@@ -1,4 +1,8 @@
-//! The shards of this node: submits operations to them and reads their state.
+//! The shards of this node: submits operations to them and reads their state. What they commit is kept in a `recording`.
+
+mod recording;
+
+pub use self::recording::Recordings;
 
 use crate::access::Access;
 use crate::history::{Counted, Recorder};
@@ -26,14 +30,17 @@ pub struct Shards {
     batchers: Arc<BTreeMap<ShardId, Batcher>>,
     demand: Demand,
     profiles: LoadedProfiles,
+    recordings: Recordings,
 }
 
 impl Shards {
-    /// Starts a batcher for each group. Decisions are counted by `recorder`, and responses are parsed by `profiles`.
+    /// Starts a batcher for each group. Decisions are counted by `recorder` and kept in `recordings`, and responses are
+    /// parsed by `profiles`.
     pub fn start(
         groups: Groups,
         metrics: &Metrics,
         recorder: &Recorder,
+        recordings: Recordings,
         profiles: LoadedProfiles,
     ) -> Shards {
         let batchers = groups
@@ -43,6 +50,7 @@ impl Shards {
                     group: group.clone(),
                     recorder: recorder.clone(),
                     estimates: metrics.estimates(),
+                    recordings: recordings.clone(),
                 };
                 (group.shard(), Batcher::start(counted, metrics.batch()))
             })
@@ -53,6 +61,7 @@ impl Shards {
             batchers: Arc::new(batchers),
             demand: Demand::default(),
             profiles,
+            recordings,
         }
     }
 
@@ -89,6 +98,11 @@ impl Shards {
     /// The profiles by which this node parses responses.
     pub(crate) fn profiles(&self) -> &LoadedProfiles {
         &self.profiles
+    }
+
+    /// The recent calls of the targets that this node leads.
+    pub(crate) fn recordings(&self) -> &Recordings {
+        &self.recordings
     }
 
     /// The shard that serves a target.

@@ -1,0 +1,361 @@
+//! What is recorded of an operation, and its bytes.
+
+use super::tape::{Reader, Tape};
+use std::hash::BuildHasher;
+use weir_admission::{
+    Admit, AdmitOutcome, Amounts, AskName, CallOutcome, DimensionName, GrantId, LabelName,
+    LabelValue, Labels, LimitName, Micros, PriorityName, ProviderCounts, Rejected, Release, Report,
+    TenantName,
+};
+
+const ASK: u8 = 1;
+const RELEASE: u8 = 2;
+const CANCEL: u8 = 3;
+const REPORT: u8 = 4;
+const REPEAT: u8 = 5;
+const HEARTBEAT: u8 = 6;
+
+/// Stands for a tenant and the id of one of its calls.
+pub(crate) type CallKey = u64;
+
+fn key_of(tenant: &TenantName, id: &[u8]) -> CallKey {
+    foldhash::quality::FixedState::default().hash_one((tenant, id))
+}
+
+/// All by which a policy tells calls apart.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    pub(crate) tenant: TenantName,
+    pub(crate) priority: PriorityName,
+    pub(crate) labels: Labels,
+}
+
+/// What an ask wants.
+#[derive(Clone, Debug)]
+pub(crate) struct Wish {
+    pub(crate) cost: Amounts,
+    pub(crate) cost_max: Amounts,
+    pub(crate) wake: bool,
+    pub(crate) answer_within: Micros,
+}
+
+#[derive(Debug)]
+pub(crate) struct Ask {
+    pub(crate) key: CallKey,
+    /// Enough of the attempt's number to tell it from the one before.
+    pub(crate) attempt: u16,
+    pub(crate) is_first: bool,
+    pub(crate) caller: Caller,
+    pub(crate) wish: Wish,
+    pub(crate) deadline: Option<Micros>,
+    pub(crate) answer: Answer,
+}
+
+#[derive(Debug)]
+pub(crate) enum Answer {
+    Granted {
+        grant: GrantId,
+        start_in: Micros,
+        extend_every: Micros,
+        charged: Amounts,
+    },
+    Deferred(Deferral),
+    Rejected(Option<LimitName>),
+    /// The policy lacks its priority, its price or a dimension.
+    Refused,
+}
+
+#[derive(Debug)]
+pub(crate) struct Deferral {
+    pub(crate) retry_in: Micros,
+    pub(crate) limit: Option<LimitName>,
+}
+
+/// How a call has ended.
+#[derive(Clone, Debug)]
+pub(crate) struct Ending {
+    pub(crate) outcome: CallOutcome,
+    pub(crate) actual: Amounts,
+    pub(crate) sent_late: Option<Micros>,
+    /// What the provider has counted, if its response was passed on.
+    pub(crate) counted: Option<Amounts>,
+    /// The dimensions in which it counts upper bounds.
+    pub(crate) reserved: Vec<DimensionName>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Event {
+    Ask(Ask),
+    Release(GrantId, Ending),
+    Cancel(CallKey),
+    Report {
+        key: CallKey,
+        caller: Caller,
+        actual: Amounts,
+        age: Micros,
+        /// The call had a grant after all.
+        settles: bool,
+    },
+    /// A later ask of a call that goes on waiting.
+    Repeat(CallKey, Deferral),
+    Heartbeat(GrantId),
+}
+
+/// The limit that a rejection names.
+pub(crate) fn limit_of(rejected: &Rejected) -> Option<&LimitName> {
+    match rejected {
+        Rejected::NeverFits { limit, .. } => Some(limit),
+        Rejected::QueueMax { limit, .. } => limit.as_ref(),
+        Rejected::Deadline {
+            own_limit,
+            of_provider,
+            ..
+        } => (own_limit.as_ref().map(|it| &it.0)).or(of_provider.as_ref()),
+        Rejected::QueueFull { .. }
+        | Rejected::Shed
+        | Rejected::AccountsFull
+        | Rejected::ModelsFull
+        | Rejected::IdConflict
+        | Rejected::Stale => None,
+    }
+}
+
+/// Each method writes one event of the entry that [`Tape::begin`] has named.
+impl Tape {
+    /// An ask at this `offset` of its entry, which was refused if it has no `outcome`.
+    pub(super) fn ask(&mut self, ask: &Admit, offset: u32, outcome: Option<&AdmitOutcome>) {
+        self.byte(ASK);
+        self.bytes(key_of(&ask.tenant, &ask.admission_id).to_le_bytes());
+        self.bytes((ask.attempt as u16).to_le_bytes());
+        self.byte(u8::from(ask.ask == 1) | u8::from(ask.wake) << 1);
+        self.caller(&ask.tenant, &ask.priority, &ask.labels);
+        self.amounts(&ask.cost);
+        self.amounts(&ask.cost_max);
+        self.number(ask.answer_within);
+        self.optional(ask.deadline);
+        match outcome {
+            Some(AdmitOutcome::Admitted(admitted)) => {
+                self.byte(0);
+                self.number(offset.into());
+                self.number(admitted.start_in);
+                self.number(admitted.extend_every);
+                self.amounts(&admitted.charged);
+            }
+            Some(AdmitOutcome::Deferred(deferred)) => {
+                self.byte(1);
+                self.number(deferred.retry_in);
+                self.limit(deferred.limit.as_ref());
+            }
+            Some(AdmitOutcome::Rejected(rejected)) => {
+                self.byte(2);
+                self.limit(limit_of(rejected));
+            }
+            None => self.byte(3),
+        }
+    }
+
+    pub(super) fn release(&mut self, release: &Release) {
+        self.byte(RELEASE);
+        self.grant(release.grant);
+        self.number(match release.outcome {
+            CallOutcome::Ok => 0,
+            CallOutcome::Failed => 1,
+            CallOutcome::NotSent => 2,
+            CallOutcome::Throttled { retry_after } => retry_after.saturating_add(3),
+        });
+        self.amounts(&release.actual);
+        self.optional(release.sent_late);
+        let Some(response) = &release.response else {
+            return self.optional(None);
+        };
+        let readings = response.readings.iter();
+        let reserved = readings.filter(|it| it.counts == ProviderCounts::Reservation);
+        self.optional(Some(reserved.clone().count() as u64));
+        reserved.for_each(|it| self.name(it.dimension.as_str()));
+        self.amounts(&response.counted);
+    }
+
+    pub(super) fn cancel(&mut self, ask: &AskName) {
+        self.byte(CANCEL);
+        self.bytes(key_of(&ask.tenant, &ask.admission_id).to_le_bytes());
+    }
+
+    pub(super) fn report(&mut self, report: &Report, settles: bool) {
+        self.byte(REPORT);
+        self.bytes(key_of(&report.tenant, &report.admission_id).to_le_bytes());
+        self.caller(&report.tenant, &report.priority, &report.labels);
+        self.amounts(&report.actual);
+        self.number(report.age);
+        self.byte(settles.into());
+    }
+
+    pub(super) fn repeat(&mut self, ask: &Admit, retry_in: Micros, limit: Option<&LimitName>) {
+        self.byte(REPEAT);
+        self.bytes(key_of(&ask.tenant, &ask.admission_id).to_le_bytes());
+        self.number(retry_in);
+        self.limit(limit);
+    }
+
+    pub(super) fn heartbeat(&mut self, grant: GrantId) {
+        self.byte(HEARTBEAT);
+        self.grant(grant);
+    }
+
+    fn grant(&mut self, grant: GrantId) {
+        self.number(self.index().wrapping_sub(grant.index));
+        self.number(grant.offset.into());
+    }
+
+    fn optional(&mut self, number: Option<u64>) {
+        self.number(number.map_or(0, |it| it.saturating_add(1)));
+    }
+
+    fn limit(&mut self, limit: Option<&LimitName>) {
+        self.byte(limit.is_some().into());
+        if let Some(limit) = limit {
+            self.name(limit.as_str());
+        }
+    }
+
+    fn caller(&mut self, tenant: &TenantName, priority: &PriorityName, labels: &Labels) {
+        self.name(tenant.as_str());
+        self.name(priority.as_str());
+        self.number(labels.as_slice().len() as u64);
+        for (name, value) in labels.as_slice() {
+            self.name(name.as_str());
+            self.name(value.as_str());
+        }
+    }
+
+    fn amounts(&mut self, amounts: &Amounts) {
+        self.number(amounts.len() as u64);
+        for (dimension, units) in amounts.iter() {
+            self.name(dimension.as_str());
+            self.number(units);
+        }
+    }
+}
+
+impl Reader<'_> {
+    /// The event that begins with this byte.
+    pub(super) fn event(&mut self, tag: u8) -> Option<Event> {
+        Some(match tag {
+            ASK => Event::Ask(self.ask()?),
+            RELEASE => Event::Release(self.grant()?, self.ending()?),
+            CANCEL => Event::Cancel(self.key()?),
+            REPORT => Event::Report {
+                key: self.key()?,
+                caller: self.caller()?,
+                actual: self.amounts()?,
+                age: self.number()?,
+                settles: self.byte()? != 0,
+            },
+            REPEAT => Event::Repeat(self.key()?, self.deferral()?),
+            HEARTBEAT => Event::Heartbeat(self.grant()?),
+            _ => return None,
+        })
+    }
+
+    fn ask(&mut self) -> Option<Ask> {
+        let (key, attempt) = (self.key()?, u16::from_le_bytes(self.bytes()?));
+        let flags = self.byte()?;
+        Some(Ask {
+            key,
+            attempt,
+            is_first: flags & 1 != 0,
+            caller: self.caller()?,
+            wish: Wish {
+                cost: self.amounts()?,
+                cost_max: self.amounts()?,
+                wake: flags & 2 != 0,
+                answer_within: self.number()?,
+            },
+            deadline: self.number()?.checked_sub(1),
+            answer: self.answer()?,
+        })
+    }
+
+    fn answer(&mut self) -> Option<Answer> {
+        Some(match self.byte()? {
+            0 => Answer::Granted {
+                grant: GrantId {
+                    index: self.index(),
+                    offset: self.number()?.try_into().ok()?,
+                },
+                start_in: self.number()?,
+                extend_every: self.number()?,
+                charged: self.amounts()?,
+            },
+            1 => Answer::Deferred(self.deferral()?),
+            2 => Answer::Rejected(self.limit()?),
+            _ => Answer::Refused,
+        })
+    }
+
+    fn deferral(&mut self) -> Option<Deferral> {
+        Some(Deferral {
+            retry_in: self.number()?,
+            limit: self.limit()?,
+        })
+    }
+
+    fn ending(&mut self) -> Option<Ending> {
+        let mut ending = Ending {
+            outcome: match self.number()? {
+                0 => CallOutcome::Ok,
+                1 => CallOutcome::Failed,
+                2 => CallOutcome::NotSent,
+                number => CallOutcome::Throttled {
+                    retry_after: number - 3,
+                },
+            },
+            actual: self.amounts()?,
+            sent_late: self.number()?.checked_sub(1),
+            counted: None,
+            reserved: Vec::new(),
+        };
+        if let Some(count) = self.number()?.checked_sub(1) {
+            let reserved = (0..count).map(|_| self.dimension());
+            ending.reserved = reserved.collect::<Option<_>>()?;
+            ending.counted = Some(self.amounts()?);
+        }
+        Some(ending)
+    }
+
+    fn key(&mut self) -> Option<CallKey> {
+        self.bytes().map(u64::from_le_bytes)
+    }
+
+    fn grant(&mut self) -> Option<GrantId> {
+        Some(GrantId {
+            index: self.index().wrapping_sub(self.number()?),
+            offset: self.number()?.try_into().ok()?,
+        })
+    }
+
+    fn limit(&mut self) -> Option<Option<LimitName>> {
+        match self.byte()? {
+            0 => Some(None),
+            _ => LimitName::new(self.name()?).ok().map(Some),
+        }
+    }
+
+    fn caller(&mut self) -> Option<Caller> {
+        let tenant = TenantName::new(self.name()?).ok()?;
+        let priority = PriorityName::new(self.name()?).ok()?;
+        let labels = (0..self.number()?).map(|_| {
+            let name = LabelName::new(self.name()?).ok()?;
+            Some((name, LabelValue::new(self.name()?).ok()?))
+        });
+        Some(Caller {
+            tenant,
+            priority,
+            labels: Labels::new(labels.collect::<Option<_>>()?)?,
+        })
+    }
+
+    fn amounts(&mut self) -> Option<Amounts> {
+        let list = (0..self.number()?).map(|_| Some((self.dimension()?, self.number()?)));
+        Amounts::new(list.collect::<Option<_>>()?).ok()
+    }
+}

@@ -1,0 +1,200 @@
+//! A state with one target and its own time.
+
+use crate::record::event::{Caller, Ending, Wish};
+use crate::{Present, ReplayError};
+use weir_admission::limits::CALENDAR_EVERY;
+use weir_admission::{
+    AdminOutcome, Admit, Amounts, AskName, Calendar, CalendarPeriod, GrantId, LimitName, Micros,
+    Operation, Outcome, Policy, PolicyOutcome, Principal, PutPolicy, Release, Report, Response,
+    ScopedKind, Stamp, State, SystemOperation, TargetName, UpdateTenant, WallTime, WorkerOperation,
+};
+
+pub(crate) struct World<'a> {
+    pub(crate) state: State,
+    pub(crate) present: &'a Present,
+    pub(crate) principal: Principal,
+    pub(crate) now: Micros,
+    /// The time of the [`Present`].
+    end: Micros,
+    index: u64,
+    /// When it last got a calendar.
+    calendar_at: Micros,
+}
+
+impl<'a> World<'a> {
+    /// A state without a policy, long before the `present`, which is at the time `end`.
+    pub(crate) fn new(present: &'a Present, end: Micros) -> Result<World<'a>, ReplayError> {
+        let principal = Principal::new(Principal::ANONYMOUS).map_err(ReplayError::broken)?;
+        Ok(World {
+            state: State::with_rules(present.rules),
+            present,
+            principal,
+            now: 0,
+            end,
+            index: 0,
+            calendar_at: 0,
+        })
+    }
+
+    pub(crate) fn copy(&self) -> Result<World<'a>, ReplayError> {
+        Ok(World {
+            state: State::decode(&self.state.encode()).map_err(ReplayError::broken)?,
+            principal: self.principal.clone(),
+            ..*self
+        })
+    }
+
+    pub(crate) fn target(&self) -> &'a TargetName {
+        &self.present.target
+    }
+
+    pub(crate) fn stamp(&self) -> Stamp {
+        Stamp::from_micros(self.now)
+    }
+
+    pub(crate) fn wall_at(&self, time: Micros) -> WallTime {
+        (self.present.wall + time).saturating_sub(self.end)
+    }
+
+    pub(crate) fn time_of(&self, wall: WallTime) -> Micros {
+        (self.end + wall).saturating_sub(self.present.wall)
+    }
+
+    /// Lets time pass, and tells the fixed windows of it as a leader does.
+    pub(crate) fn advance(&mut self, to: Micros) {
+        self.now = self.now.max(to);
+        if self.now >= self.calendar_at + CALENDAR_EVERY {
+            self.tell_calendar();
+        }
+    }
+
+    fn tell_calendar(&mut self) {
+        self.calendar_at = self.now;
+        let Some(periods) = self.state.calendar_periods() else {
+            return;
+        };
+        let wall = self.wall_at(self.now);
+        let ends =
+            |period: CalendarPeriod| (self.present.ends)(&period, wall).map(|it| (period, it));
+        let ends = periods.into_iter().filter_map(ends).collect();
+        self.apply(Calendar { wall, ends });
+    }
+
+    pub(crate) fn apply(&mut self, operation: impl Into<Operation>) -> Option<Outcome> {
+        self.index += 1;
+        let batch = [operation.into()];
+        self.state.apply(self.index, self.stamp(), &batch).pop()
+    }
+
+    pub(crate) fn put(&mut self, policy: Policy) -> Result<(), ReplayError> {
+        if policy.rules_needed() > self.state.rules() {
+            self.apply(Operation::System(SystemOperation::Upgrade(
+                policy.rules_needed(),
+            )));
+        }
+        let has_windows = (policy.scoped_limits.iter()).any(|it| it.kind == ScopedKind::Fixed);
+        let outcome = self.apply(PutPolicy {
+            target: self.target().clone(),
+            principal: self.principal.clone(),
+            policy,
+            expected_version: None,
+        });
+        let Some(Outcome::Admin(AdminOutcome::Policy(PolicyOutcome::Put { .. }))) = outcome else {
+            return Err(ReplayError::broken(outcome));
+        };
+        if has_windows {
+            self.tell_calendar();
+        }
+        Ok(())
+    }
+
+    /// Gives the tenants those of their terms that the policy in force has a use for. Terms outlast their tiers and limits,
+    /// so another policy may bring more of them to life.
+    pub(crate) fn set_terms(&mut self, policy: &Policy) {
+        let has_each = |name: &LimitName| {
+            let mut limits = policy.scoped_limits.iter();
+            limits.any(|it| it.name == *name && it.each.is_some())
+        };
+        for (tenant, terms) in &self.present.terms {
+            let tier = terms
+                .tier
+                .clone()
+                .filter(|it| policy.tiers.contains_key(it));
+            let caps = terms.caps.iter().filter(|(name, _)| has_each(name));
+            self.apply(UpdateTenant {
+                target: self.target().clone(),
+                tenant: tenant.clone(),
+                tier: tier.map(Some),
+                caps: caps.map(|(name, cap)| (name.clone(), Some(*cap))).collect(),
+                reset: Default::default(),
+                reset_all: false,
+                labels: Default::default(),
+            });
+        }
+    }
+
+    /// An id that no recorded call has.
+    pub(crate) fn unused_id(&self) -> u64 {
+        u64::MAX - self.index
+    }
+
+    /// The ask with this `number` of the call `id`.
+    pub(crate) fn ask_of(&self, (id, number): (u64, u32), caller: &Caller, wish: &Wish) -> Admit {
+        Admit {
+            target: self.target().clone(),
+            tenant: caller.tenant.clone(),
+            principal: self.principal.clone(),
+            priority: caller.priority.clone(),
+            admission_id: id.to_le_bytes().into(),
+            attempt: 1,
+            ask: number,
+            cost: wish.cost.clone(),
+            cost_max: wish.cost_max.clone(),
+            labels_digest: 0,
+            deadline: None,
+            dry_run: false,
+            wake: wish.wake,
+            answer_within: wish.answer_within,
+            labels: caller.labels.clone(),
+        }
+    }
+
+    pub(crate) fn cancel(&mut self, (id, number): (u64, u32), caller: &Caller) {
+        let name = AskName {
+            target: self.target().clone(),
+            tenant: caller.tenant.clone(),
+            principal: self.principal.clone(),
+            admission_id: id.to_le_bytes().into(),
+            attempt: 1,
+            ask: number,
+        };
+        self.apply(Operation::Worker(WorkerOperation::Cancel(Box::new(name))));
+    }
+
+    pub(crate) fn release(&mut self, grant: GrantId, ending: &Ending, response: Option<Response>) {
+        self.apply(Release {
+            target: self.target().clone(),
+            principal: self.principal.clone(),
+            grant,
+            actual: ending.actual.clone(),
+            outcome: ending.outcome,
+            sent_late: ending.sent_late,
+            response: response.map(Box::new),
+        });
+    }
+
+    /// Charges a call that was sent `age` ago.
+    pub(crate) fn report(&mut self, caller: &Caller, actual: Amounts, age: Micros) {
+        self.apply(Report {
+            target: self.target().clone(),
+            tenant: caller.tenant.clone(),
+            principal: self.principal.clone(),
+            priority: caller.priority.clone(),
+            admission_id: self.unused_id().to_le_bytes().into(),
+            attempt: 1,
+            actual,
+            age,
+            labels: caller.labels.clone(),
+        });
+    }
+}

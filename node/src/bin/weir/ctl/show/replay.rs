@@ -1,0 +1,153 @@
+//! What a policy would have done, beside what the one in force does.
+
+use super::{Form, json_text, lines, span, table};
+use weir_admission::DimensionName;
+use weir_node::admin::json;
+use weir_node::admin::targets::summary::Planned;
+use weir_node::plural::counted;
+use weir_proto::v1 as wire;
+
+/// Each plan, followed by the replay of its target if it has one.
+pub(in crate::ctl) fn what_if(
+    planned: &[Planned],
+    replays: &[Option<wire::ReplayResponse>],
+    defaults: bool,
+    form: Form,
+) -> String {
+    if form == Form::Json {
+        return json_text(&json::what_if(planned, replays));
+    }
+    let texts = planned.chunks(1).zip(replays).map(|(plan, replay)| {
+        let replay = replay.as_ref().map(replay_text).unwrap_or_default();
+        super::planned(plan, defaults, form) + &replay
+    });
+    Vec::from_iter(texts).join("\n")
+}
+
+fn replay_text(replay: &wire::ReplayResponse) -> String {
+    let notes = String::from_iter(replay.notes.iter().map(|it| format!("note: {it}\n")));
+    let (Some(observed), Some(current), Some(proposed)) =
+        (&replay.observed, &replay.current, &replay.proposed)
+    else {
+        return notes;
+    };
+    let (calls, time) = (counted(replay.calls, "call"), span(replay.span_us));
+    let parts = [
+        format!(
+            "\nreplayed {calls} over {time}; a -> b is the policy in force, then the proposed one\n"
+        ),
+        totals([observed, current, proposed]),
+        by_name("PRIORITY", &current.priorities, &proposed.priorities),
+        by_name("TENANT", &current.tenants, &proposed.tenants),
+        limits(&current.limits, &proposed.limits),
+        notes,
+    ];
+    Vec::from_iter(parts.into_iter().filter(|it| !it.is_empty())).join("\n")
+}
+
+/// The heading of a figure in the totals, and its text.
+type Figure = (&'static str, fn(&wire::ReplayedCalls) -> String);
+
+const FIGURES: [Figure; 7] = [
+    ("admitted", |it| it.admitted.to_string()),
+    ("rejected", |it| it.rejected.to_string()),
+    ("given up", |it| it.given_up.to_string()),
+    ("waiting", |it| it.waiting.to_string()),
+    ("deferred", |it| it.deferred.to_string()),
+    ("wait p50", |it| span(it.wait_p50_us)),
+    ("wait p95", |it| span(it.wait_p95_us)),
+];
+
+fn totals(results: [&wire::ReplayResult; 3]) -> String {
+    let mut table = table(&["ALL CALLS", "OBSERVED", "IN FORCE", "PROPOSED"]);
+    for (name, figure) in FIGURES {
+        let cells = results.map(|it| or_dash(it.all.as_ref().map(figure)));
+        table.add_row([name.to_owned()].into_iter().chain(cells));
+    }
+    let used = results
+        .iter()
+        .flat_map(|it| &it.used)
+        .filter(|it| *it.1 > 0);
+    for dimension in std::collections::BTreeSet::from_iter(used.map(|it| it.0)) {
+        let cells =
+            results.map(|it| or_dash(it.used.get(dimension).map(|it| units(dimension, *it))));
+        let name = match dimension.as_str() {
+            DimensionName::MICRO_USD => "spent".to_owned(),
+            name => format!("{name} used"),
+        };
+        table.add_row([name].into_iter().chain(cells));
+    }
+    lines(&table)
+}
+
+fn by_name(heading: &str, old: &[wire::ReplayedCalls], new: &[wire::ReplayedCalls]) -> String {
+    let head = [
+        heading, "CALLS", "ADMITTED", "REJECTED", "GIVEN UP", "WAITING", "WAIT P50", "WAIT P95",
+        "HELD BY",
+    ];
+    let mut table = table(&head);
+    for new in new.iter().filter(|it| it.calls > 0) {
+        let old = old.iter().find(|it| it.name == new.name);
+        let figures = FIGURES
+            .iter()
+            .filter(|it| it.0 != "deferred")
+            .map(|it| it.1);
+        let held_by: fn(&wire::ReplayedCalls) -> String =
+            |it| or_dash(Some(it.limit.clone()).filter(|it| !it.is_empty()));
+        let changes = figures
+            .chain([held_by])
+            .map(|it| change(old.map(it), Some(it(new))));
+        table.add_row(
+            [new.name.clone(), new.calls.to_string()]
+                .into_iter()
+                .chain(changes),
+        );
+    }
+    lines(&table)
+}
+
+fn limits(old: &[wire::ReplayedLimit], new: &[wire::ReplayedLimit]) -> String {
+    let mut table = table(&["LIMIT", "DIMENSION", "CAP", "PEAK", "HELD CALLS"]);
+    let removed = old
+        .iter()
+        .filter(|old| new.iter().all(|it| it.name != old.name));
+    for limit in new.iter().chain(removed) {
+        let [old, new] = [old, new].map(|all| all.iter().find(|it| it.name == limit.name));
+        let figures: [fn(&wire::ReplayedLimit) -> String; 3] = [
+            |it| units(&it.dimension, it.cap),
+            |it| units(&it.dimension, it.peak),
+            |it| it.held.to_string(),
+        ];
+        let changes = figures.map(|it| change(old.map(it), new.map(it)));
+        table.add_row(
+            [limit.name.clone(), limit.dimension.clone()]
+                .into_iter()
+                .chain(changes),
+        );
+    }
+    if table.is_empty() {
+        String::new()
+    } else {
+        lines(&table)
+    }
+}
+
+fn units(dimension: &str, units: u64) -> String {
+    if dimension != DimensionName::MICRO_USD {
+        return units.to_string();
+    }
+    let exact = format!("${}.{:06}", units / 1_000_000, units % 1_000_000);
+    let cents = exact.len() - 4;
+    exact[..exact.trim_end_matches('0').len().max(cents)].to_owned()
+}
+
+fn or_dash(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "-".into())
+}
+
+fn change(old: Option<String>, new: Option<String>) -> String {
+    match (or_dash(old), or_dash(new)) {
+        (old, new) if old == new => new,
+        (old, new) => format!("{old} -> {new}"),
+    }
+}
