@@ -77,4 +77,5 @@ pub use telemetry::otlp;
 pub use telemetry::traceparent;
 pub use text::list;
 pub use text::plural;
+pub use text::spreadsheet;
 pub use text::toml_text;

@@ -115,6 +115,8 @@ pub struct Server {
     _background: [AbortOnDropHandle<()>; 9],
     _space: AbortOnDropHandle<()>,
     _duties: AbortOnDropHandle<()>,
+    /// Notes for the history when this node leads.
+    _leading: AbortOnDropHandle<()>,
     /// Cancelled to close the client port: clients are asked to disconnect, and no new ones are accepted.
     closing: CancellationToken,
     /// The same for the peer port.
@@ -184,6 +186,7 @@ impl Server {
         let admin = spawn(serve_admin(parts.admin, router, counters, cut.clone()));
         Ok(Server {
             _background: background_tasks(&shards, &health, &wakes, &parts.config),
+            _leading: spawn(history.clone().follow_leaders(groups.clone())),
             _duties: spawn(departure::keep(&groups, &branches, &history)),
             shards,
             handler,

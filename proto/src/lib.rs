@@ -41,6 +41,7 @@ pub mod region;
 pub mod response;
 pub mod spelling;
 pub mod stored;
+pub mod waits;
 #[cfg(feature = "zones")]
 pub mod zones;
 

@@ -101,6 +101,32 @@ impl Caller {
         Ok(())
     }
 
+    /// The same for a request that covers all of the caller's targets or tenants unless it names one.
+    pub(crate) fn confine_filters(
+        &self,
+        target: &str,
+        tenant: &mut String,
+    ) -> Result<(), WireError> {
+        if !target.is_empty() && !self.sees(target) {
+            return Err(self.forbidden("target", target));
+        }
+        *tenant = self.tenant_for(std::mem::take(tenant));
+        if !tenant.is_empty() && !self.sees_tenant(tenant) {
+            return Err(self.forbidden("tenant", tenant));
+        }
+        Ok(())
+    }
+
+    /// A text that two callers have in common only if they see the same targets and tenants.
+    pub(crate) fn confinement(&self) -> String {
+        format!("{:?}", self.rights().map(|it| (&it.targets, &it.tenants)))
+    }
+
+    /// True if it is not confined to some targets.
+    pub(crate) fn sees_all_targets(&self) -> bool {
+        self.rights().is_none_or(|it| it.targets.is_all())
+    }
+
     /// The tenant that is charged when it names this one.
     pub(crate) fn tenant_for(&self, named: String) -> String {
         match self.rights().map(|it| &it.tenants) {

@@ -61,6 +61,9 @@ methods! {
     OverviewService/GetBriefTarget: ANY_ROLE;
     OverviewService/ListBriefVersions: OBSERVER;
     HistoryService/ReadHistory: OBSERVER;
+    SharesService/ReadTenantSums: OBSERVER;
+    SpendService/ReadSpend: OBSERVER;
+    SpendService/ExportSpend: OBSERVER;
     MembersService/ListMembers: OBSERVER;
     MembersService/AddMember: CLUSTER_ADMIN;
     MembersService/RemoveMember: CLUSTER_ADMIN;

@@ -139,6 +139,11 @@ impl Admin {
         self.shards.access().authorize(caller, method)
     }
 
+    /// Where long work runs.
+    pub(crate) fn threads(&self) -> &weir_raft::host::Threads {
+        &self.groups().host().threads
+    }
+
     fn groups(&self) -> &Groups {
         self.shards.groups()
     }

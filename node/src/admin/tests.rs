@@ -165,6 +165,9 @@ async fn every_method_refuses_a_lesser_role() {
         refusal(admin.list_targets(it, page).await),
         refusal(admin.list_versions(it, target).await),
         refusal(admin.read_history(it, Default::default()).await),
+        refusal(admin.read_tenant_sums(it, Default::default()).await),
+        refusal(admin.read_spend(it, Default::default()).await),
+        refusal(admin.export_spend(it, Default::default()).await),
         refusal(admin.list_members(it).await),
     ];
     check("worker", "observer", &refusals);

@@ -68,7 +68,9 @@ const ELECTION_MS_MAX: u64 = 60_000;
 
 /// Longest `history.retention_hours`: 31 days.
 const HISTORY_HOURS_MAX: u32 = 744;
-/// Range of `history.max_mib`.
+/// Longest `history.spend_days`: ten years.
+const SPEND_DAYS_KEPT_MAX: u32 = 3_660;
+/// Range of `history.max_mib` and `history.spend_max_mib`.
 const HISTORY_MIB: std::ops::RangeInclusive<u32> = 1..=65_536;
 
 /// Largest `replay.max_mib`: enough for 800 targets that are all at their own bound.
@@ -159,14 +161,20 @@ pub struct HistoryConfig {
     pub retention_hours: u32,
     /// Size limit in MiB of rows; the oldest are removed first.
     pub max_mib: u32,
+    /// Retention time of the spend in days; 0 keeps none.
+    pub spend_days: u32,
+    /// Size limit in MiB of the rows of spend; the oldest months are removed first.
+    pub spend_max_mib: u32,
 }
 
 impl Default for HistoryConfig {
-    /// A week, 256 MiB.
+    /// A week of use in 256 MiB, and 400 days of spend in 1 GiB.
     fn default() -> HistoryConfig {
         HistoryConfig {
             retention_hours: 168,
             max_mib: 256,
+            spend_days: 400,
+            spend_max_mib: 1024,
         }
     }
 }
@@ -294,6 +302,8 @@ impl Config {
         let HistoryConfig {
             retention_hours,
             max_mib,
+            spend_days,
+            spend_max_mib,
         } = self.history;
         rule(
             retention_hours <= HISTORY_HOURS_MAX,
@@ -302,7 +312,17 @@ impl Config {
         )?;
         rule(HISTORY_MIB.contains(&max_mib), "history.max_mib", || {
             format!("must be 1 to 65 536, is {max_mib}")
-        })
+        })?;
+        rule(
+            spend_days <= SPEND_DAYS_KEPT_MAX,
+            "history.spend_days",
+            || format!("must be 0 to {SPEND_DAYS_KEPT_MAX}, is {spend_days}"),
+        )?;
+        rule(
+            HISTORY_MIB.contains(&spend_max_mib),
+            "history.spend_max_mib",
+            || format!("must be 1 to 65 536, is {spend_max_mib}"),
+        )
     }
 
     fn check_trace(&self) -> Result<(), (String, String)> {

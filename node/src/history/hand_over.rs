@@ -1,13 +1,14 @@
 //! Moves the history of a node that leaves to one that stays. Readers add the counts of all nodes, so it does not matter
 //! which has a row, as long as only one does.
 
-use super::row::{decode_counts, decode_key};
-use super::store::Row;
-use super::{Command, History};
+use super::History;
+use super::spend::Entry;
+use super::store::spend::decode_entries;
+use super::store::table::{Row, Table, roll_up};
+use super::store::{Store, StoreError};
 use crate::limits::{
     HISTORY_ADD_WITHIN, HISTORY_BATCH_MAX, HISTORY_HAND_OVER_BYTES, HISTORY_HAND_OVER_WITHIN,
 };
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
@@ -18,6 +19,9 @@ use weir_proto::peer::v1::history_hand_over_service_server::{
 use weir_proto::peer::v1::{AddRowsRequest, AddRowsResponse, HistoryRow};
 use weir_raft::catalog::MemberState;
 use weir_raft::{Groups, NodeId};
+
+/// The name under which spend travels. Its rows have no key, and entries of the journal as their value.
+const SPEND: &str = "spend";
 
 /// Why rows stay with the node that leaves.
 #[derive(Debug, thiserror::Error)]
@@ -30,38 +34,80 @@ pub(crate) enum HandOverError {
     Unconfirmed(NodeId, String),
     #[error("there was only time for the newest part")]
     TooLong,
+    #[error("node {0} is too old to take the spend and the waits")]
+    TooOld(NodeId),
 }
 
 impl History {
-    /// Moves all rows to another node, the newest first, for about [`HISTORY_HAND_OVER_WITHIN`] at most.
+    /// Moves all rows to another node, for about [`HISTORY_HAND_OVER_WITHIN`] at most: first the spend, and of each table
+    /// first the newest.
     pub(crate) async fn hand_over(&self, groups: &Groups) -> Result<(), HandOverError> {
         if self.shared.is_none() {
             return Ok(());
         }
         let until = Instant::now() + HISTORY_HAND_OVER_WITHIN - HISTORY_ADD_WITHIN;
-        let mut successor = None;
-        while Instant::now() < until {
-            let rows = self.ask(Command::TakeNewest).await;
-            let rows = rows.ok_or(HandOverError::Store)?;
-            if rows.is_empty() {
-                return Ok(());
-            }
-            if successor.is_none() {
-                successor = Successor::find(groups, until).await;
-            }
-            let sent = match &mut successor {
-                Some(successor) => successor.add(groups, rows.clone()).await,
-                None => Err(HandOverError::NoSuccessor),
-            };
-            if let Err(error) = sent {
-                // The removal may yet be taken back. Rows that may have arrived would then count twice.
-                if let (HandOverError::NoSuccessor, Some(rows)) = (&error, decode(&rows)) {
-                    self.ask(|done| Command::Add(rows, done)).await;
+        let successor = Successor::find(groups, until).await;
+        let mut successor = successor.ok_or(HandOverError::NoSuccessor)?;
+        let tables = if successor.takes_tables {
+            Vec::from_iter([None].into_iter().chain(Table::ALL.map(Some)))
+        } else {
+            // The series is only dropped: it would count twice if the removal were taken back.
+            vec![Some(Table::Minutes), Some(Table::Tenants)]
+        };
+        for table in tables {
+            loop {
+                if Instant::now() >= until {
+                    return Err(HandOverError::TooLong);
                 }
-                return Err(error);
+                let rows = self.take_newest(table).await.ok_or(HandOverError::Store)?;
+                if rows.is_empty() {
+                    break;
+                }
+                // They are not put back after an error. If they have arrived, they would count twice.
+                if successor.takes_tables || table == Some(Table::Tenants) {
+                    successor.add(groups, rows).await?;
+                }
             }
         }
-        Err(HandOverError::TooLong)
+        let too_old = HandOverError::TooOld(successor.node);
+        successor.takes_tables.then_some(()).ok_or(too_old)
+    }
+
+    /// Removes the newest rows of a table, or without one of the spend. `None` if the store is unavailable.
+    pub(super) async fn take_newest(&self, table: Option<Table>) -> Option<Vec<HistoryRow>> {
+        let row = |table: &str, key: Vec<u8>, counts: Vec<u8>| HistoryRow {
+            key: key.into(),
+            counts: counts.into(),
+            table: table.into(),
+        };
+        let take = move |store: &mut Store| match table {
+            Some(table) => {
+                let rows = store.take_newest(table)?.into_iter();
+                Ok(rows.map(|it| row(table.name(), it.key, it.value)).collect())
+            }
+            None => {
+                let rows = store.spend.take_newest()?.into_iter();
+                Ok(rows.map(|it| row(SPEND, Vec::new(), it)).collect())
+            }
+        };
+        self.ask(move |worker| worker.change(take)).await.ok()?
+    }
+
+    /// Adds the rows of another node.
+    pub(super) async fn take_over(&self, rows: &[HistoryRow]) -> Result<(), Status> {
+        let decoded = decode(rows).filter(|_| rows.len() <= HISTORY_BATCH_MAX);
+        let (rows, entries) = decoded.ok_or_else(|| {
+            Status::invalid_argument(format!(
+                "rows must be at most {HISTORY_BATCH_MAX}, in a format that this node knows"
+            ))
+        })?;
+        let add = move |store: &mut Store| -> Result<(), StoreError> {
+            store.add(&rows)?;
+            store.spend.add(&entries)
+        };
+        let added = self.ask(move |worker| worker.change(add)).await;
+        (added.ok().flatten())
+            .ok_or_else(|| Status::unavailable("this node cannot store a history"))
     }
 
     /// The service that takes over the history of other nodes, for the peer port.
@@ -70,55 +116,73 @@ impl History {
         HistoryHandOverServiceServer::new(Intake { history, groups })
             .max_decoding_message_size(2 * HISTORY_HAND_OVER_BYTES)
     }
-
-    /// The thread's answer to a command; `None` if it or its store is unavailable.
-    async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Option<T> {
-        let (answer, answered) = oneshot::channel();
-        self.commands.try_send(command(answer)).ok()?;
-        answered.await.ok()
-    }
 }
 
-fn decode(rows: &[HistoryRow]) -> Option<Vec<Row>> {
-    let decode = |row: &HistoryRow| {
-        let (minute, key) = decode_key(&row.key).ok()?;
-        Some((minute, key, decode_counts(&row.counts).ok()?))
-    };
-    rows.iter().map(decode).collect()
+fn decode(sent: &[HistoryRow]) -> Option<(Vec<Row>, Vec<Entry>)> {
+    let (mut rows, mut older, mut entries) = (Vec::new(), Vec::new(), Vec::new());
+    for row in sent {
+        let (table, list) = match row.table.as_str() {
+            SPEND => {
+                entries.extend(decode_entries(&row.counts).ok()?);
+                continue;
+            }
+            "" => (Table::Tenants, &mut older),
+            name => (*Table::ALL.iter().find(|it| it.name() == name)?, &mut rows),
+        };
+        let (key, value) = (row.key.to_vec(), row.counts.to_vec());
+        table.check(&key, &value).ok()?;
+        list.push(Row { table, key, value });
+    }
+    let series = roll_up(&older).ok()?;
+    Some(([rows, older, series].concat(), entries))
 }
 
 /// The node that gets the rows.
 struct Successor {
     node: NodeId,
     client: HistoryHandOverServiceClient<Channel>,
+    /// False for an older program.
+    takes_tables: bool,
 }
 
 impl Successor {
-    /// The first node that says that it would take them. Edge nodes come last: they are given up more lightly.
+    /// The first node that says that it would take them. Edge nodes come later, since they are given up more lightly, and older
+    /// programs last.
     async fn find(groups: &Groups, until: Instant) -> Option<Successor> {
         let answering = groups.peers();
         let mut members = Vec::from_iter(groups.members());
         members.retain(|(node, _)| answering.contains_key(node));
         members.sort_by_key(|(_, profile)| profile.edge);
+        let mut older = None;
         for (node, profile) in members.into_iter().take_while(|_| Instant::now() < until) {
             let Ok(endpoint) = Endpoint::from_shared(format!("http://{}", profile.peer)) else {
                 continue;
             };
             let channel = (groups.host().connector)(endpoint, Some(node));
             let client = HistoryHandOverServiceClient::new(channel);
-            let mut successor = Successor { node, client };
+            let mut successor = Successor {
+                node,
+                client,
+                takes_tables: false,
+            };
             if successor.add(groups, Vec::new()).await.is_ok() {
-                return Some(successor);
+                if successor.takes_tables {
+                    return Some(successor);
+                }
+                older.get_or_insert(successor);
             }
         }
-        None
+        older
     }
 
     async fn add(&mut self, groups: &Groups, rows: Vec<HistoryRow>) -> Result<(), HandOverError> {
         let sender = Some(groups.introduce(self.node));
         let added = self.client.add_rows(AddRowsRequest { sender, rows });
         let why = match tokio::time::timeout(HISTORY_ADD_WITHIN, added).await {
-            Ok(Ok(_)) => return Ok(()),
+            Ok(Ok(answer)) => {
+                self.takes_tables = answer.get_ref().takes_tables;
+                return Ok(());
+            }
             Ok(Err(status)) => status.message().to_owned(),
             Err(elapsed) => elapsed.to_string(),
         };
@@ -146,14 +210,7 @@ impl HistoryHandOverService for Intake {
         if state != Some(MemberState::Active) {
             return Err(Status::failed_precondition("this node is leaving too"));
         }
-        let rows = decode(&rows).filter(|rows| rows.len() <= HISTORY_BATCH_MAX);
-        let rows = rows.ok_or_else(|| {
-            Status::invalid_argument(format!(
-                "rows must be at most {HISTORY_BATCH_MAX}, in a format that this node knows"
-            ))
-        })?;
-        let added = self.history.ask(|done| Command::Add(rows, done)).await;
-        added.ok_or_else(|| Status::unavailable("this node cannot store a history"))?;
-        Ok(Response::new(AddRowsResponse {}))
+        self.history.take_over(&rows).await?;
+        Ok(Response::new(AddRowsResponse { takes_tables: true }))
     }
 }

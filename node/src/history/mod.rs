@@ -1,4 +1,4 @@
-//! The usage history: this node's decisions by target, priority, tenant and minute.
+//! The usage history: this node's decisions by target, priority, tenant and time, and the money that they spent.
 //!
 //! The history answers an operator's question of who used how much, and when. No decision depends on it. It is therefore not
 //! replicated, it may be lost, and its errors do not stop the node; only a panic inside sled would, since release builds
@@ -6,37 +6,39 @@
 //!
 //! A count takes these steps:
 //!
-//! 1. When an entry that this node proposed returns from the log, the `recorder` counts its outcomes. Only the leader gets
-//!    an entry back in this way, so each decision is counted once in the cluster, and not again when a log is replayed. What a
-//!    release or a cancel corrects in an earlier charge comes back with its outcome, as the rules computed it.
-//! 2. The `counts` of each minute are kept in memory. Callers choose tenant names, so the number of rows is bounded, and
-//!    whatever is beyond the bound is added to the row [`OTHER`]. The totals stay right.
-//! 3. Every few seconds a thread of its own (`store_worker`) encodes the counts (`row`), adds them to the `store`, and removes
-//!    what is too old or too much. The thread that decides never waits for this disk. While the store is unavailable the last
-//!    minutes stay in memory, and a damaged store is moved aside.
+//! 1. When an entry that this node proposed returns from the log, `record` counts its outcomes. Only the leader gets an entry
+//!    back in this way, so each decision is counted once in the cluster, and not again when a log is replayed. What a release
+//!    or a cancel corrects in an earlier charge comes back with its outcome, as the rules computed it.
+//! 2. The counts of each minute are kept in memory, in steps of five seconds. Callers choose tenant names, so the number of
+//!    rows is bounded, and whatever is beyond the bound is added to the row [`OTHER`] of its target and priority. The totals
+//!    stay right. `spend` has a far higher bound, since it counts whole days.
+//! 3. Every few seconds a thread of its own (`store_worker`) adds the counts to the `store`, and removes what is too old or too
+//!    much. The thread that decides never waits for this disk. While the store is unavailable the last minutes stay in memory,
+//!    and a damaged store is moved aside.
 //! 4. The same thread serves each `read`, from the store and from the counts that are not written yet.
 //!
-//! Leadership moves, so every node has a part of a target's history, and a client adds up the answers of all nodes. It does
-//! not matter which node has a row, as long as only one does: a node that leaves its cluster gives its rows to one that stays
-//! (`hand_over`).
+//! Leadership moves, so every node has a part of a target's history, and a client adds up the answers of all nodes. Each node
+//! also tells the `spans` of time that it knows, and what nobody knows is a gap. It does not matter which node has a row, as
+//! long as only one does: a node that leaves its cluster gives its rows to one that stays (`hand_over`).
 //!
-//! Minutes follow the wall clock of the node that counts.
+//! Times follow the wall clock of the node that counts.
 
-mod counts;
 mod hand_over;
 mod read;
-mod recorder;
-mod row;
+mod record;
+mod spans;
+pub(crate) mod spend;
 mod store;
 mod store_worker;
 #[cfg(test)]
 mod tests;
 
 pub use self::read::{Answer, OTHER, ReadError};
-pub(crate) use self::recorder::Counted;
+pub(crate) use self::record::recorder::Counted;
+pub(crate) use self::spans::Spans;
 
-use self::counts::{Minutes, Taken};
-use self::store::Row;
+use self::record::Recorded;
+use self::spend::{ReadSpend, Unwritten};
 use self::store_worker::StoreWorker;
 use crate::config::HistoryConfig;
 use crate::limits::{HISTORY_CLOSE_WITHIN, HISTORY_COMMANDS_MAX};
@@ -46,9 +48,13 @@ use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
+use weir_admission::ShardId;
 use weir_proto::convert::history::ReadHistory;
-use weir_proto::peer::v1::HistoryRow;
+use weir_proto::v1 as wire;
 use weir_raft::host::{Host, WallClock};
+
+/// The trouble of a node that keeps no history.
+const DISABLED: &str = "disabled by history.retention_hours = 0";
 
 /// The history of one node. Cheap to clone. When all clones are dropped, the thread ends without writing.
 #[derive(Clone)]
@@ -64,38 +70,26 @@ pub struct Recorder(Option<Arc<Shared>>);
 
 /// Commands for the thread.
 enum Command {
-    Read(ReadHistory, oneshot::Sender<Result<Answer, ReadError>>),
-    /// Remove the newest rows from the store and return them; none if it is empty. Not answered if it is unavailable.
-    TakeNewest(oneshot::Sender<Vec<HistoryRow>>),
-    /// Add rows to the store. Not answered if it is unavailable.
-    Add(Vec<Row>, oneshot::Sender<()>),
+    /// Do something with the store.
+    Run(Box<dyn FnOnce(&mut StoreWorker) + Send>),
     /// Write everything and end.
     Close(oneshot::Sender<()>),
 }
 
 /// State shared by the recorders and the thread.
 struct Shared {
-    minutes: Mutex<Minutes>,
+    recorded: Mutex<Recorded>,
     wall: WallClock,
 }
 
 impl Shared {
-    fn minutes(&self) -> MutexGuard<'_, Minutes> {
+    fn recorded(&self) -> MutexGuard<'_, Recorded> {
         // The counts are consistent wherever a panic can occur.
-        self.minutes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn now_s(&self) -> u64 {
         (self.wall)().as_secs()
-    }
-
-    /// The current minute, counted from 1970.
-    fn now(&self) -> u32 {
-        u32::try_from(self.now_s() / 60).unwrap_or(u32::MAX)
-    }
-
-    fn take(&self) -> Taken {
-        self.minutes().take(self.now())
     }
 }
 
@@ -116,12 +110,13 @@ impl History {
             };
         }
         let shared = Arc::new(Shared {
-            minutes: Mutex::default(),
+            recorded: Mutex::new(Recorded {
+                spend: (config.spend_days > 0).then(Unwritten::default),
+                ..Recorded::default()
+            }),
             wall: Arc::clone(&host.wall),
         });
-        let retention = config.retention_hours.saturating_mul(60);
-        let bytes_max = u64::from(config.max_mib) * 1024 * 1024;
-        let worker = StoreWorker::new(dir, retention, bytes_max, shared.clone(), metrics);
+        let worker = StoreWorker::new(dir, config, shared.clone(), metrics);
         let thread = host.threads.spawn("history", move || worker.run(&received));
         match thread {
             Ok(_runs) => History {
@@ -143,20 +138,62 @@ impl History {
         Recorder(self.shared.clone())
     }
 
-    /// Reads this node's history, including counts that are not written yet.
+    /// Reads this node's history of a target in that shard, including counts that are not written yet.
     ///
     /// # Errors
     /// See [`ReadError`].
-    pub async fn read(&self, read: ReadHistory) -> Result<Answer, ReadError> {
+    pub async fn read(&self, read: ReadHistory, shard: ShardId) -> Result<Answer, ReadError> {
         if self.shared.is_none() {
             return Ok(Answer {
-                trouble: "disabled by history.retention_hours = 0".into(),
+                trouble: DISABLED.into(),
                 ..Answer::default()
             });
         }
+        self.ask(move |worker| worker.read(&read, shard)).await?
+    }
+
+    /// The sums of each tenant over the range of a read, without the policy's terms.
+    pub(crate) async fn read_sums(
+        &self,
+        read: ReadHistory,
+        shard: ShardId,
+    ) -> Result<wire::ReadTenantSumsResponse, ReadError> {
+        if self.shared.is_none() {
+            return Ok(wire::ReadTenantSumsResponse {
+                trouble: DISABLED.into(),
+                ..Default::default()
+            });
+        }
+        self.ask(move |it| it.read_sums(&read, shard)).await?
+    }
+
+    /// What was spent by this node's decisions.
+    pub(crate) async fn read_spend(
+        &self,
+        read: ReadSpend,
+    ) -> Result<wire::ExportSpendResponse, ReadError> {
+        if self.shared.is_none() {
+            return Ok(wire::ExportSpendResponse {
+                trouble: DISABLED.into(),
+                ..Default::default()
+            });
+        }
+        self.ask(move |worker| worker.read_spend(&read)).await?
+    }
+
+    /// Has the thread do some work, unless the caller has left by its turn.
+    async fn ask<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut StoreWorker) -> T + Send + 'static,
+    ) -> Result<T, ReadError> {
         let (answer, received) = oneshot::channel();
-        match self.commands.try_send(Command::Read(read, answer)) {
-            Ok(()) => received.await.unwrap_or(Err(ReadError::Stopped)),
+        let run = move |worker: &mut StoreWorker| {
+            if !answer.is_closed() {
+                let _sent = answer.send(work(worker));
+            }
+        };
+        match self.commands.try_send(Command::Run(Box::new(run))) {
+            Ok(()) => received.await.map_err(|_| ReadError::Stopped),
             Err(TrySendError::Full(_)) => Err(ReadError::Busy),
             Err(TrySendError::Disconnected(_)) => Err(ReadError::Stopped),
         }

@@ -9,6 +9,7 @@ mod branch;
 mod connections;
 mod delegate;
 mod forward;
+mod history;
 mod http;
 mod operators;
 mod overview;
@@ -18,13 +19,14 @@ pub use self::branch::*;
 pub use self::connections::*;
 pub use self::delegate::*;
 pub use self::forward::*;
+pub use self::history::*;
 pub use self::http::*;
 pub use self::operators::*;
 pub use self::overview::*;
 pub use self::replay::*;
 
 use std::time::Duration;
-use weir_admission::limits::{BATCH_OPERATIONS_MAX, DIMENSIONS_MAX, RETRY_IN_MAX};
+use weir_admission::limits::{BATCH_OPERATIONS_MAX, RETRY_IN_MAX};
 use weir_proto::limits::FRAME_OPERATIONS_MAX;
 
 /// Operations of one log entry. An entry costs about a hundred times as much as an operation, so entries should be few
@@ -284,41 +286,6 @@ pub const DIMENSIONS_REFRESH_MIN: Duration = Duration::from_secs(1);
 /// `other`.
 pub const METRIC_HISTOGRAMS_MAX: usize = 200;
 
-/// Combinations of target, priority and tenant with their own row in one minute of the usage history: about 5 MB.
-/// Further ones are counted with their target.
-pub const HISTORY_KEYS_MAX: usize = 8_192;
-/// Targets with such a common row in one minute, including the row for all other targets.
-pub const HISTORY_TARGETS_MAX: usize = 1_024;
-/// Dimensions of one row: enough for two consecutive policies within a minute. Further ones are counted together.
-pub const HISTORY_DIMENSIONS_MAX: usize = 2 * DIMENSIONS_MAX;
-/// Minutes waiting to be written; if there are more, the oldest are dropped. Two are normal.
-pub const HISTORY_MINUTES_MAX: usize = 5;
-/// How often they are written. A crash loses the counts since the last write.
-pub const HISTORY_INTERVAL: Duration = Duration::from_secs(10);
-/// Milliseconds between fsyncs of the store, each of which competes with the Raft log for the disk. A power failure
-/// loses as much more than a crash.
-pub const HISTORY_SYNC_EVERY_MS: u64 = 10_000;
-/// Rows written or removed in one batch.
-pub const HISTORY_BATCH_MAX: usize = 1_000;
-/// Batches of rows removed per [`HISTORY_INTERVAL`]: twice as many rows as can be added in it.
-pub const HISTORY_TRIM_BATCHES_MAX: usize = 20;
-/// Delay before reopening a store after an error.
-pub const HISTORY_REOPEN: Duration = Duration::from_secs(10);
-/// Delay before reopening a store that a previous instance of the node in this process has not released yet.
-pub const HISTORY_REOPEN_IN_USE: Duration = Duration::from_millis(200);
-/// Cache size of the store.
-pub const HISTORY_CACHE_BYTES: u64 = 8 * 1024 * 1024;
-/// Waiting reads of the history: there are few operators. Further ones are refused.
-pub const HISTORY_COMMANDS_MAX: usize = 16;
-/// Part of [`STOP_WITHIN`] for writing the history.
-pub const HISTORY_CLOSE_WITHIN: Duration = Duration::from_millis(500);
-/// How long a leaving node hands over its history, the newest rows first. The rest is lost with it.
-pub const HISTORY_HAND_OVER_WITHIN: Duration = Duration::from_secs(25);
-/// How long the node that stays may take for one request: a round trip around the world, and a busy disk.
-pub const HISTORY_ADD_WITHIN: Duration = Duration::from_secs(5);
-/// Bytes of rows after which such a request is full: a whole batch of usual rows fits, and its message is at most twice that.
-pub const HISTORY_HAND_OVER_BYTES: usize = 512 * 1024;
-
 /// Parts of backups that a node sends at once. Each keeps the encoded state of a shard in memory.
 pub const BACKUP_PARTS_AT_ONCE: usize = 2;
 /// Bytes of one message of a backup: well below the 4 MiB that gRPC clients accept by default.
@@ -368,7 +335,4 @@ const _: () = assert!(
         + CLOSE_WITHIN.as_millis()
         + OTLP_CLOSE_WITHIN.as_millis()
         < STOP_WITHIN.as_millis()
-);
-const _: () = assert!(
-    HISTORY_TRIM_BATCHES_MAX * HISTORY_BATCH_MAX > 2 * (HISTORY_KEYS_MAX + HISTORY_TARGETS_MAX)
 );

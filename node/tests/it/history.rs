@@ -152,7 +152,7 @@ async fn a_history_can_be_plotted_and_invalid_ranges_name_their_fields() {
         target: TARGET.into(),
         from_unix_s: 61,
         to_unix_s: 60,
-        step_s: 30,
+        step_s: 31,
         ..wire::ReadHistoryRequest::default()
     };
     let mut client = HistoryServiceClient::new(channel(&cluster, node));

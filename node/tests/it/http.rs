@@ -3,6 +3,7 @@
 mod access;
 mod calls;
 mod console;
+mod history;
 mod input;
 mod operators;
 mod outage;

@@ -209,6 +209,7 @@ named! {
     v1::ReadHistoryRequest => { tenant: tenant, priority: priority }
     v1::GetQuotaRequest => { tenant: tenant, priority: priority }
     v1::UpdateTenantRequest => { tenant: tenant }
+    v1::ReadTenantSumsRequest => {}
     v1::ReadLedgerRequest => {}
     v1::TakeLedgerRequest => {}
     v1::PutTargetRequest => {}

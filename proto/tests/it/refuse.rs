@@ -632,6 +632,10 @@ fn history_requests_are_checked() {
         (|r| r.to_unix_s = r.from_unix_s, &["to_unix_s must be above from_unix_s"]),
         (|r| r.step_s = 0, &["step_s must be a multiple of 60, at least 60"]),
         (|r| r.step_s = 90, &["step_s must be a multiple of 60, at least 60"]),
+        (|r| { r.tenant.clear(); r.step_s = 61 }, &["step_s must be a multiple of 5, at least 5"]),
+        (|r| { r.tenant.clear(); r.from_unix_s += 5; r.to_unix_s += 1 }, &["to_unix_s must be a multiple of 5"]),
+        (|r| { r.tenant.clear(); r.step_s = 55 }, &["step_s must be at least 60: a range has at most 1440 steps"]),
+        (|r| { r.tenant.clear(); r.set_by(v1::HistoryBy::Tenant); r.step_s = 65 }, &["step_s must be a multiple of 60, at least 60"]),
         (|r| r.to_unix_s += 60, &["step_s must be at least 120: a range has at most 1440 steps"]),
         (|r| r.by = 9, &["by must be one that this node knows"]),
         (|r| { r.target.clear(); r.to_unix_s = 1; r.step_s = 1 }, &[

@@ -20,6 +20,8 @@ use weir_proto::v1::history_service_server::HistoryService;
 use weir_proto::v1::members_service_server::MembersService;
 use weir_proto::v1::overview_service_server::OverviewService;
 use weir_proto::v1::replay_service_server::ReplayService;
+use weir_proto::v1::shares_service_server::SharesService;
+use weir_proto::v1::spend_service_server::SpendService;
 use weir_proto::v1::targets_service_server::TargetsService;
 
 /// The descriptors of the whole schema. The build has checked them, and a test that they are read.
@@ -77,7 +79,13 @@ pub(crate) async fn call(
         Method::ReadBudgets => call.to(|request| it.read_budgets(request)).await,
         Method::GetBriefTarget => call.to(|request| it.get_brief_target(request)).await,
         Method::ListBriefVersions => call.to(|request| it.list_brief_versions(request)).await,
-        Method::ReadHistory => call.to(|request| it.read_history(request)).await,
+        Method::ReadHistory => call.at_length(admin, |asked| it.read_history(asked)).await,
+        Method::ReadTenantSums => {
+            call.at_length(admin, |asked| it.read_tenant_sums(asked))
+                .await
+        }
+        Method::ReadSpend => call.to(|request| it.read_spend(request)).await,
+        Method::ExportSpend => call.at_length(admin, |asked| it.export_spend(asked)).await,
         Method::ListMembers => call.to(|request| it.list_members(request)).await,
         Method::AddMember => call.to(|request| it.add_member(request)).await,
         Method::RemoveMember => call.to(|request| it.remove_member(request)).await,
@@ -104,6 +112,25 @@ impl Encoded<'_> {
         self,
         method: impl FnOnce(Request<Q>) -> BoxFuture<'a, Result<Response<A>, Status>>,
     ) -> Result<Bytes, WireError> {
+        Ok(self.serve(method).await?.encode_to_vec().into())
+    }
+
+    /// The same for a response whose encoding could hold up the workers' requests.
+    async fn at_length<'a, Q: Message + Default, A: Message + 'static>(
+        self,
+        admin: &Admin,
+        method: impl FnOnce(Request<Q>) -> BoxFuture<'a, Result<Response<A>, Status>>,
+    ) -> Result<Bytes, WireError> {
+        let response = self.serve(method).await?;
+        let encode = move || Ok(response.encode_to_vec().into());
+        let encoded = admin.threads().offload(encode).await;
+        encoded.map_err(|error| internal(&error.to_string()))
+    }
+
+    async fn serve<'a, Q: Message + Default, A: Message>(
+        self,
+        method: impl FnOnce(Request<Q>) -> BoxFuture<'a, Result<Response<A>, Status>>,
+    ) -> Result<A, WireError> {
         let message = Q::decode(self.request).map_err(|error| internal(&error.to_string()))?;
         let mut request = Request::new(message);
         request.extensions_mut().insert(self.caller.clone());
@@ -111,6 +138,6 @@ impl Encoded<'_> {
         let response = method(request).await.map_err(|status| {
             WireError::from_status(&status).unwrap_or_else(|| internal(status.message()))
         })?;
-        Ok(response.get_ref().encode_to_vec().into())
+        Ok(response.into_inner())
     }
 }

@@ -40,6 +40,8 @@ use weir_proto::v1::history_service_server::HistoryServiceServer;
 use weir_proto::v1::members_service_server::MembersServiceServer;
 use weir_proto::v1::overview_service_server::OverviewServiceServer;
 use weir_proto::v1::replay_service_server::ReplayServiceServer;
+use weir_proto::v1::shares_service_server::SharesServiceServer;
+use weir_proto::v1::spend_service_server::SpendServiceServer;
 use weir_proto::v1::targets_service_server::TargetsServiceServer;
 
 /// Implements each of the services.
@@ -55,6 +57,12 @@ pub(crate) fn add_to(routes: Routes, admin: &Admin) -> Routes {
     let cluster = ClusterServiceServer::new(service()).max_decoding_message_size(small);
     let members = MembersServiceServer::new(service()).max_decoding_message_size(small);
     let history = HistoryServiceServer::new(service())
+        .max_decoding_message_size(small)
+        .max_encoding_message_size(ANSWER_BYTES_MAX);
+    let shares = SharesServiceServer::new(service())
+        .max_decoding_message_size(small)
+        .max_encoding_message_size(ANSWER_BYTES_MAX);
+    let spend = SpendServiceServer::new(service())
         .max_decoding_message_size(small)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
     let targets = TargetsServiceServer::new(service())
@@ -79,6 +87,8 @@ pub(crate) fn add_to(routes: Routes, admin: &Admin) -> Routes {
         .add_service(members)
         .add_service(replay)
         .add_service(LargeResponses::new(history, history::LARGE))
+        .add_service(LargeResponses::new(shares, history::LARGE))
+        .add_service(LargeResponses::new(spend, history::LARGE))
         .add_service(LargeResponses::new(targets, targets::LARGE));
     reflection::add_to(routes)
 }

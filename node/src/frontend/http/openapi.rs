@@ -118,9 +118,12 @@ fn post<Q: ToSchema, A: ToSchema>(id: &str, summary: &str) -> Value {
     }})
 }
 
-fn for_operators(route: &Route, schemas: &mut Schemas) -> Result<Value, WireError> {
-    let method = descriptor_of(route.method)?;
-    let (name, summary) = match route.way {
+/// The name of a route's operation, and its summary unless that of its method fits.
+fn name_and_summary<'a>(
+    route: &Route,
+    method: &'a prost_reflect::MethodDescriptor,
+) -> (&'a str, Option<&'static str>) {
+    match route.way {
         Way::Export => (
             "ExportPolicy",
             Some("Reads one version of a target's policy as a file."),
@@ -141,6 +144,20 @@ fn for_operators(route: &Route, schemas: &mut Schemas) -> Result<Value, WireErro
             method.name(),
             Some("Reads the use of a target, summed over all nodes."),
         ),
+        Way::Shares => (
+            "ReadShares",
+            Some(
+                "Reads the share of a target that each priority and top tenant got, and was owed.",
+            ),
+        ),
+        Way::Spend => (
+            method.name(),
+            Some("Reads one page of what was spent, summed over all nodes."),
+        ),
+        Way::SpendFile => (
+            method.name(),
+            Some("Reads what was spent as a CSV file, summed over all nodes."),
+        ),
         Way::AtNode if route.method == Method::Drain => (
             method.name(),
             Some(
@@ -150,7 +167,12 @@ fn for_operators(route: &Route, schemas: &mut Schemas) -> Result<Value, WireErro
         Way::AtNode => (method.name(), Some("Lets a node lead again.")),
         Way::Brief | Way::Overview | Way::Tenant | Way::Budgets => (method.name(), None),
         Way::Here => (method.name(), None),
-    };
+    }
+}
+
+fn for_operators(route: &Route, schemas: &mut Schemas) -> Result<Value, WireError> {
+    let method = descriptor_of(route.method)?;
+    let (name, summary) = name_and_summary(route, &method);
     let summary = summary.map(str::to_owned);
     let (initial, rest) = name.split_at_checked(1).unwrap_or_default();
     let file = json!({"type": "string", "description": "A policy file in TOML."});
@@ -160,6 +182,7 @@ fn for_operators(route: &Route, schemas: &mut Schemas) -> Result<Value, WireErro
         "tags": ["operators"],
         "responses": match route.answer()? {
             Some(answer) => responses(JSON, schemas.answer(&answer)),
+            None if route.way == Way::SpendFile => responses("text/csv", json!({"type": "string"})),
             None => responses(TOML, file.clone()),
         },
     });

@@ -1,6 +1,7 @@
 //! The history of generated calls agrees with the answers that the rules gave them.
 
 use super::*;
+use crate::history::record::recorder::terms;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use weir_admission::{
@@ -181,7 +182,7 @@ impl World {
         };
         let committed = self.apply(operation);
         self.count(act, &committed.outcomes[0]);
-        history.count(&committed, &Default::default());
+        history.count(SHARD, &committed, &terms(&self.state, &committed));
     }
 
     fn sum(&mut self, call: usize) -> &mut Sum {
@@ -390,7 +391,7 @@ async fn recorded(fixture: &Fixture) -> BTreeMap<Place, Sum> {
             priority: Some(priority(who / 2)),
             ..all(HistoryBy::Nothing)
         };
-        for point in fixture.history.read(read).await.unwrap().points {
+        for point in fixture.history.read(read, SHARD).await.unwrap().points {
             let place = (point.start_unix_s / 60, who);
             recorded.insert(place, sum_of(&point));
         }
@@ -420,8 +421,8 @@ async fn check(acts: &[Act]) -> Result<(), TestCaseError> {
         match act {
             Act::Wait(us) => world.now += us,
             Act::Minute => {
-                // A read writes all counts, which otherwise happens too rarely for minutes this short.
-                fixture.read(HistoryBy::Nothing).await;
+                // That otherwise happens too rarely for minutes this short.
+                fixture.write().await;
                 world.minute += 1;
                 fixture.at(world.minute);
             }
@@ -450,14 +451,62 @@ async fn check(acts: &[Act]) -> Result<(), TestCaseError> {
     let minutes = fixture.read(HistoryBy::Nothing).await;
     for (by, step_minutes) in [(HistoryBy::Tenant, 7), (HistoryBy::Priority, 1_000_000)] {
         let read = ReadHistory {
-            step_minutes,
+            step_s: step_minutes * 60,
             ..all(by)
         };
-        let answer = fixture.history.read(read).await.unwrap();
+        let answer = fixture.history.read(read, SHARD).await.unwrap();
         prop_assert_eq!(total(&answer.points), total(&minutes.points));
     }
     fixture.close().await;
     Ok(())
+}
+
+#[tokio::test]
+async fn a_wait_lasts_from_the_first_ask_to_the_start_unless_the_call_is_cancelled() {
+    for is_cancelled in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let fixture = Fixture::start(&dir.path().join("history"), HistoryConfig::default(), START);
+        let mut world = World::new();
+        let ask = |world: &mut World, call| {
+            let ask = world.ask(call, 900, false);
+            let committed = world.apply(ask);
+            fixture.shared().count(SHARD, &committed, &[]);
+            committed.outcomes[0].clone()
+        };
+        ask(&mut world, 0);
+        let (mut since, mut deferrals) = (world.now, 0);
+        let start_in = loop {
+            let outcome = ask(&mut world, 2);
+            match outcome {
+                Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(it))) => {
+                    break it.start_in;
+                }
+                Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(it))) => {
+                    world.now += it.retry_in.min(3_000_000);
+                    deferrals += 1;
+                }
+                Outcome::Worker(_)
+                | Outcome::Admin(_)
+                | Outcome::System(_)
+                | Outcome::Refused(_) => {
+                    panic!("{outcome:?}")
+                }
+            }
+            if is_cancelled && deferrals == 1 {
+                let call = world.calls[2];
+                world.act(&Act::Cancel { call: 2 }, fixture.shared());
+                (world.calls[2], since) = (call, world.now);
+            }
+        };
+        assert!(deferrals > 1);
+        let points = fixture.read(HistoryBy::Priority).await.points;
+        let [at_once, waited] = [0, 1].map(|it| points[it].waits.clone().unwrap());
+        assert_eq!(at_once.buckets, BTreeMap::from([(0, 1)]));
+        let bucket = weir_proto::waits::bucket_us(world.now - since + start_in);
+        assert_eq!(waited.buckets, BTreeMap::from([(bucket, 1)]));
+        assert_eq!(fixture.read(HistoryBy::Tenant).await.points[0].waits, None);
+        fixture.close().await;
+    }
 }
 
 proptest! {

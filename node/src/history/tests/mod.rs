@@ -1,9 +1,12 @@
 //! A history with a clock of its own, for the tests of each subject.
 
 mod answers;
+mod series;
+mod spend;
 mod store;
 
-use super::counts::{Counts, Key};
+use super::record::counts::{Counts, Key};
+use super::store::table::Table;
 use super::*;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,19 +19,22 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// A minute of the year 2026.
 const START: u64 = 29_700_000;
 
+/// The shard of all targets.
+const SHARD: ShardId = ShardId(3);
+
 /// A history with a manual clock.
 struct Fixture {
     history: History,
-    minute: Arc<AtomicU64>,
+    now_s: Arc<AtomicU64>,
     metrics: HistoryMetrics,
 }
 
 impl Fixture {
     fn start(dir: &Path, config: HistoryConfig, minute: u64) -> Fixture {
-        let minute = Arc::new(AtomicU64::new(minute));
+        let now_s = Arc::new(AtomicU64::new(minute * 60 + 59));
         let metrics = HistoryMetrics::default();
-        let clock = minute.clone();
-        let wall = Arc::new(move || Duration::from_secs(clock.load(Ordering::Relaxed) * 60 + 59));
+        let clock = now_s.clone();
+        let wall = Arc::new(move || Duration::from_secs(clock.load(Ordering::Relaxed)));
         let host = Host {
             wall,
             ..Host::real()
@@ -36,7 +42,7 @@ impl Fixture {
         let history = History::start(dir.to_owned(), config, &host, metrics.clone());
         Fixture {
             history,
-            minute,
+            now_s,
             metrics,
         }
     }
@@ -68,25 +74,44 @@ impl Fixture {
     }
 
     fn at(&self, minute: u64) {
-        self.minute.store(minute, Ordering::Relaxed);
+        self.at_s(minute * 60 + 59);
+    }
+
+    fn at_s(&self, now_s: u64) {
+        self.now_s.store(now_s, Ordering::Relaxed);
+    }
+
+    /// Does what the thread does every few seconds.
+    async fn write(&self) {
+        let work = |worker: &mut StoreWorker| {
+            worker.write();
+            worker.trim();
+        };
+        self.history.ask(work).await.unwrap();
+    }
+
+    /// Moves all rows to another history.
+    async fn give_to(&self, other: &Fixture) {
+        for table in [None].into_iter().chain(Table::ALL.map(Some)) {
+            while let rows @ [_, ..] = &self.history.take_newest(table).await.unwrap()[..] {
+                other.history.take_over(rows).await.unwrap();
+            }
+        }
     }
 
     /// Counts admitted asks of a tenant in the current minute.
     fn count(&self, tenant: &str, admitted: u64) {
         let key = Key::of(&target(), &TenantName::new(tenant).unwrap(), &priority(0));
-        let counts = Counts {
-            admitted,
-            ..Counts::default()
-        };
-        self.shared()
-            .minutes()
-            .at(self.shared().now())
-            .row(key)
-            .add(&counts);
+        self.count_for(key, admitted);
+    }
+
+    fn count_for(&self, key: Key, admitted: u64) {
+        let (now_s, mut recorded) = (self.shared().now_s(), self.shared().recorded());
+        recorded.minutes.at(now_s).row(key).admitted += admitted;
     }
 
     async fn read(&self, by: HistoryBy) -> Answer {
-        self.history.read(all(by)).await.unwrap()
+        self.history.read(all(by), SHARD).await.unwrap()
     }
 
     /// Start minute and admitted asks of every point.
@@ -105,9 +130,9 @@ fn all(by: HistoryBy) -> ReadHistory {
         target: target(),
         tenant: None,
         priority: None,
-        from_minute: 0,
-        to_minute: u64::from(u32::MAX),
-        step_minutes: 1,
+        from_s: 0,
+        to_s: u64::from(u32::MAX) * 60,
+        step_s: 60,
         by,
     }
 }

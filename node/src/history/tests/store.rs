@@ -1,6 +1,8 @@
 //! The store: restarts, damage, retention and its bounds.
 
 use super::*;
+use crate::history::store::table::Row;
+use crate::history::store::{Store, StoreError, row};
 use crate::limits::{HISTORY_BATCH_MAX, HISTORY_MINUTES_MAX};
 
 #[tokio::test]
@@ -107,7 +109,7 @@ async fn a_disabled_history_counts_nothing_and_reports_it() {
         HistoryMetrics::default(),
     );
     assert!(history.recorder().0.is_none());
-    let answer = history.read(all(HistoryBy::Nothing)).await.unwrap();
+    let answer = history.read(all(HistoryBy::Nothing), SHARD).await.unwrap();
     assert_eq!(
         (answer.points.len(), answer.trouble.as_str()),
         (0, "disabled by history.retention_hours = 0")
@@ -117,18 +119,18 @@ async fn a_disabled_history_counts_nothing_and_reports_it() {
 }
 
 /// Rows of different tenants in one minute.
-fn rows(minute: u64, count: usize) -> Vec<(u32, Key, Counts)> {
+pub(super) fn rows(minute: u64, count: usize) -> Vec<Row> {
     let row = |number: usize| {
         let tenant = TenantName::new(&format!("{number:05}")).unwrap();
         let counts = Counts {
             admitted: 1,
             ..Counts::default()
         };
-        (
-            minute as u32,
-            Key::of(&target(), &tenant, &priority(0)),
-            counts,
-        )
+        Row {
+            table: Table::Tenants,
+            key: row::encode_key(minute as u32, &Key::of(&target(), &tenant, &priority(0))),
+            value: row::encode_counts(&counts).unwrap(),
+        }
     };
     (0..count).map(row).collect()
 }
@@ -136,7 +138,7 @@ fn rows(minute: u64, count: usize) -> Vec<(u32, Key, Counts)> {
 #[test]
 fn trimming_removes_the_oldest_rows_in_batches() {
     let dir = tempfile::tempdir().unwrap();
-    let mut store = crate::history::store::Store::open(&dir.path().join("history")).unwrap();
+    let mut store = Store::open(&dir.path().join("history")).unwrap();
     let count = HISTORY_BATCH_MAX + HISTORY_BATCH_MAX / 2;
     for minute in START..START + 3 {
         for batch in rows(minute, count).chunks(HISTORY_BATCH_MAX) {
@@ -144,27 +146,35 @@ fn trimming_removes_the_oldest_rows_in_batches() {
         }
     }
     let (all, of_minute) = (store.bytes(), store.bytes() / 3);
-    let counts = |store: &crate::history::store::Store| {
-        let rows = |minute: u64| store.rows(minute as u32, &target()).count();
+    let counts = |store: &Store| {
+        let rows = |minute: u64| {
+            let (prefix, mut rows) = (row::prefix(minute as u32, Some(&target())), 0);
+            let count = |_: &[u8], _: &[u8]| {
+                rows += 1;
+                Ok::<(), StoreError>(())
+            };
+            store.scan(Table::Tenants, &prefix, count).unwrap();
+            rows
+        };
         [rows(START), rows(START + 1), rows(START + 2)]
     };
     let first = START as u32;
-    assert!(!store.trim(first, all).unwrap());
+    assert!(!store.trim(Table::Tenants, first, all).unwrap());
     assert_eq!(counts(&store), [count; 3], "all rows are recent and fit");
     assert!(
-        store.trim(first + 1, all).unwrap(),
+        store.trim(Table::Tenants, first + 1, all).unwrap(),
         "one batch does not remove all old rows"
     );
     assert_eq!(counts(&store), [count - HISTORY_BATCH_MAX, count, count]);
-    assert!(!store.trim(first + 1, all).unwrap());
+    assert!(!store.trim(Table::Tenants, first + 1, all).unwrap());
     assert_eq!(counts(&store), [0, count, count]);
     assert_eq!(store.bytes(), 2 * of_minute);
-    while store.trim(first, of_minute / 2).unwrap() {}
+    while store.trim(Table::Tenants, first, of_minute / 2).unwrap() {}
     assert_eq!(counts(&store)[1], 0);
     assert!(store.bytes() <= of_minute / 2 && counts(&store)[2] >= count / 2 - 1);
     let bytes = store.bytes();
     drop(store);
-    let store = crate::history::store::Store::open(&dir.path().join("history")).unwrap();
+    let store = Store::open(&dir.path().join("history")).unwrap();
     assert_eq!(store.bytes(), bytes, "opening a store measures its size");
 }
 
@@ -174,23 +184,24 @@ async fn a_read_with_too_many_points_is_refused() {
     let fixture = Fixture::start(&dir.path().join("history"), HistoryConfig::default(), START);
     for minute in START..START + 4 {
         fixture.at(minute);
-        for (_, key, counts) in rows(minute, 6_000) {
-            fixture
-                .shared()
-                .minutes()
-                .at(minute as u32)
-                .row(key)
-                .add(&counts);
+        for tenant in 0..6_000 {
+            fixture.count(&tenant.to_string(), 1);
         }
     }
-    let refused = fixture.history.read(all(HistoryBy::Tenant)).await;
+    let refused = fixture.history.read(all(HistoryBy::Tenant), SHARD).await;
     assert_eq!(refused, Err(ReadError::TooManyPoints));
     let longer = ReadHistory {
-        step_minutes: 1_000_000,
+        step_s: 60_000_000,
         ..all(HistoryBy::Tenant)
     };
     assert_eq!(
-        fixture.history.read(longer).await.unwrap().points.len(),
+        fixture
+            .history
+            .read(longer, SHARD)
+            .await
+            .unwrap()
+            .points
+            .len(),
         6_000
     );
     assert_eq!(fixture.admitted().await.len(), 4);

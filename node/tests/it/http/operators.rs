@@ -11,7 +11,7 @@ const MANUAL: &str = include_str!("../../../../docs/reference/http-operators.md"
 
 impl Caller {
     /// Sends a request such as `GET targets` once.
-    async fn try_operate(&self, line: &str, body: &str) -> Reply {
+    pub(super) async fn try_operate(&self, line: &str, body: &str) -> Reply {
         let (verb, path) = line.split_once(' ').unwrap();
         let verb = Method::from_bytes(verb.as_bytes()).unwrap();
         let mut request = self.http.request(verb, format!("{}/v1/{path}", self.url));
@@ -29,7 +29,7 @@ impl Caller {
         eventually(line, answer).await
     }
 
-    async fn read(&self, path: &str) -> Value {
+    pub(super) async fn read(&self, path: &str) -> Value {
         self.operate(&format!("GET {path}"), "").await.ok()
     }
 }

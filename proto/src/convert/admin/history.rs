@@ -3,12 +3,16 @@
 use crate::convert::Violations;
 use crate::convert::fields::Fields;
 use crate::limits::HISTORY_STEPS_MAX;
-use crate::v1;
+use crate::{v1, waits};
 use std::collections::BTreeMap;
 use weir_admission::{PriorityName, TargetName, TenantName};
 
-/// Seconds per minute, the finest step.
+/// Seconds per minute, the finest step by tenant and beyond the last hour.
 const MINUTE_S: u64 = 60;
+/// Seconds of the finest step.
+pub const FINE_STEP_S: u64 = 5;
+/// Seconds of the longest range of shares: a day.
+const SHARES_RANGE_S_MAX: u64 = 86_400;
 /// Latest second allowed in a request: the end of the year 9999.
 const UNIX_S_MAX: u64 = 253_402_300_800;
 
@@ -32,14 +36,31 @@ pub struct ReadHistory {
     pub tenant: Option<TenantName>,
     /// Only this priority.
     pub priority: Option<PriorityName>,
-    /// First minute since 1970.
-    pub from_minute: u64,
-    /// End of the range, exclusive; above `from_minute`.
-    pub to_minute: u64,
-    /// Minutes of one step, at least 1; the range has at most [`HISTORY_STEPS_MAX`] of them.
-    pub step_minutes: u64,
+    /// Start of the range in Unix time.
+    pub from_s: u64,
+    /// End of the range, exclusive; above `from_s`.
+    pub to_s: u64,
+    /// Seconds of one step, above 0; the range has at most [`HISTORY_STEPS_MAX`] of them.
+    pub step_s: u64,
     /// How to split the steps.
     pub by: HistoryBy,
+}
+
+impl ReadHistory {
+    /// True if whole minutes cannot answer it. Its times are then multiples of [`FINE_STEP_S`], and it is not about tenants.
+    pub fn is_fine(&self) -> bool {
+        is_fine([self.from_s, self.to_s, self.step_s])
+    }
+
+    /// True if it names a tenant or is split by tenant.
+    pub fn is_about_tenants(&self) -> bool {
+        self.tenant.is_some() || self.by == HistoryBy::Tenant
+    }
+}
+
+/// True if any of these seconds is not a whole minute.
+pub fn is_fine(times_s: [u64; 3]) -> bool {
+    times_s.iter().any(|it| !it.is_multiple_of(MINUTE_S))
 }
 
 /// Reads a history request.
@@ -57,57 +78,102 @@ pub fn read(request: &v1::ReadHistoryRequest) -> Result<ReadHistory, Violations>
         "" => Some(None),
         priority => fields.name("priority", priority).map(Some),
     };
-    let from = instant(&mut fields, "from_unix_s", request.from_unix_s);
-    let to = instant(&mut fields, "to_unix_s", request.to_unix_s);
-    if let (Some(from), Some(to)) = (from, to)
-        && to <= from
-    {
-        fields.refuse("to_unix_s", "must be above from_unix_s");
-    }
-    let step = step(&mut fields, request.step_s, from.zip(to));
+    let unit = if request.tenant.is_empty() && request.by() != v1::HistoryBy::Tenant {
+        FINE_STEP_S
+    } else {
+        MINUTE_S
+    };
+    let (from, to) = range(&mut fields, request.from_unix_s, request.to_unix_s, unit);
+    let step = step(&mut fields, request.step_s, from.zip(to), unit);
     let by = by(&mut fields, request.by);
     let read = || {
         Some(ReadHistory {
             target: target?,
             tenant: tenant?,
             priority: priority?,
-            from_minute: from?,
-            to_minute: to?,
-            step_minutes: step?,
+            from_s: from?,
+            to_s: to?,
+            step_s: step?,
             by: by?,
         })
     };
     fields.finish(read())
 }
 
-/// Converts Unix time to minutes; it must be a whole minute.
-fn instant(fields: &mut Fields<'_>, field: &str, unix_s: u64) -> Option<u64> {
-    if !unix_s.is_multiple_of(MINUTE_S) {
-        fields.refuse(field, "must be a multiple of 60");
+/// Reads a request for the sums of tenants, as a history of one step.
+///
+/// # Errors
+/// Every field that breaks a rule.
+pub fn read_sums(request: &v1::ReadTenantSumsRequest) -> Result<ReadHistory, Violations> {
+    let mut fields = Fields::new();
+    let target = fields.name("target", &request.target);
+    let (from, to) = range(
+        &mut fields,
+        request.from_unix_s,
+        request.to_unix_s,
+        MINUTE_S,
+    );
+    let step_s = from.zip(to).map_or(0, |(from, to)| to.saturating_sub(from));
+    if step_s > SHARES_RANGE_S_MAX {
+        let rule = format!("must be at most {SHARES_RANGE_S_MAX} above from_unix_s");
+        fields.refuse("to_unix_s", &rule);
+    }
+    let read = || {
+        Some(ReadHistory {
+            target: target?,
+            tenant: None,
+            priority: None,
+            from_s: from?,
+            to_s: to?,
+            step_s,
+            by: HistoryBy::Tenant,
+        })
+    };
+    fields.finish(read())
+}
+
+fn range(fields: &mut Fields<'_>, from: u64, to: u64, unit: u64) -> (Option<u64>, Option<u64>) {
+    let from = instant(fields, "from_unix_s", from, unit);
+    let to = instant(fields, "to_unix_s", to, unit);
+    if let (Some(from), Some(to)) = (from, to)
+        && to <= from
+    {
+        fields.refuse("to_unix_s", "must be above from_unix_s");
+    }
+    (from, to)
+}
+
+/// Checks a Unix time, which must be a multiple of `unit`.
+fn instant(fields: &mut Fields<'_>, field: &str, unix_s: u64, unit: u64) -> Option<u64> {
+    if !unix_s.is_multiple_of(unit) {
+        fields.refuse(field, &format!("must be a multiple of {unit}"));
         None
     } else if unix_s > UNIX_S_MAX {
         fields.refuse(field, &format!("must be at most {UNIX_S_MAX}"));
         None
     } else {
-        Some(unix_s / MINUTE_S)
+        Some(unix_s)
     }
 }
 
-fn step(fields: &mut Fields<'_>, step_s: u64, range: Option<(u64, u64)>) -> Option<u64> {
-    if step_s == 0 || !step_s.is_multiple_of(MINUTE_S) {
-        fields.refuse("step_s", "must be a multiple of 60, at least 60");
+fn step(fields: &mut Fields<'_>, step_s: u64, range: Option<(u64, u64)>, unit: u64) -> Option<u64> {
+    if step_s == 0 || !step_s.is_multiple_of(unit) {
+        let rule = format!("must be a multiple of {unit}, at least {unit}");
+        fields.refuse("step_s", &rule);
         return None;
     }
-    let step = step_s / MINUTE_S;
-    let minutes = range.map_or(0, |(from, to)| to.saturating_sub(from));
-    if minutes.div_ceil(step) > HISTORY_STEPS_MAX {
-        let least = minutes.div_ceil(HISTORY_STEPS_MAX) * MINUTE_S;
+    let seconds = range.map_or(0, |(from, to)| to.saturating_sub(from));
+    if seconds.div_ceil(step_s) > HISTORY_STEPS_MAX {
+        // Finer steps are not kept for so long a range.
+        let least = seconds
+            .div_ceil(HISTORY_STEPS_MAX)
+            .next_multiple_of(MINUTE_S);
         let rule =
             format!("must be at least {least}: a range has at most {HISTORY_STEPS_MAX} steps");
         fields.refuse("step_s", &rule);
         return None;
     }
-    Some(step)
+    Some(step_s)
 }
 
 fn by(fields: &mut Fields<'_>, by: i32) -> Option<HistoryBy> {
@@ -174,6 +240,14 @@ fn add(sum: &mut v1::HistoryPoint, more: v1::HistoryPoint) {
         starts.block = starts.block.saturating_add(more.block);
         starts.home = starts.home.saturating_add(more.home);
         starts.alone = starts.alone.saturating_add(more.alone);
+    }
+    if let Some(more) = more.waits {
+        let mut buckets = sum.waits.take().unwrap_or_default().buckets;
+        for (bound_us, calls) in more.buckets {
+            let sum = buckets.entry(bound_us).or_default();
+            *sum = sum.saturating_add(calls);
+        }
+        sum.waits = waits::summary(buckets);
     }
     for (dimension, units) in more.charged {
         let sum = sum.charged.entry(dimension).or_default();

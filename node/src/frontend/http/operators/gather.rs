@@ -3,11 +3,8 @@
 use super::Operators;
 use super::relay::decode;
 use crate::access::{Caller, Method};
-use crate::limits::HISTORY_NODES_AT_ONCE;
-use futures::{StreamExt, stream};
 use std::collections::BTreeMap;
 use weir_admission::{ShardId, TargetName};
-use weir_proto::convert::history::Sum;
 use weir_proto::convert::page::Page;
 use weir_proto::error::{Reason, Retry, WireError};
 use weir_proto::limits::PAGE_TARGETS_MAX;
@@ -72,44 +69,6 @@ impl Operators {
         };
         let call = self.read(caller, Method::ListTargets, request);
         call.follow(leader, accept).await
-    }
-
-    /// The sum of what all nodes have recorded. Those that do not answer are named.
-    pub(super) async fn read_history(
-        &self,
-        caller: &Caller,
-        request: &wire::ReadHistoryRequest,
-    ) -> Result<wire::ClusterHistory, WireError> {
-        let own = self.shards.identity().node;
-        let call = &self.read(caller, Method::ReadHistory, request);
-        // This node checks the request, and its errors are the answer.
-        let first = (own, Ok(call.only_at(own).await?));
-        let others = self.shards.members().into_keys().filter(|it| *it != own);
-        let others = stream::iter(Vec::from_iter(others));
-        let others = others.map(|node| async move { (node, call.only_at(node).await) });
-        let answers = stream::iter([first]).chain(others.buffered(HISTORY_NODES_AT_ONCE));
-        let mut answers = Box::pin(answers);
-        let (mut history, mut sum) = (wire::ClusterHistory::default(), Sum::default());
-        while let Some((node, answer)) = answers.next().await {
-            let answer: wire::ReadHistoryResponse = match answer {
-                Ok(response) => decode(response)?,
-                Err(error) if is_fault(&error) => return Err(error),
-                Err(_) => {
-                    history.missing_nodes.push(node.0);
-                    continue;
-                }
-            };
-            let oldest = [history.oldest_unix_s, answer.oldest_unix_s].into_iter();
-            history.oldest_unix_s = oldest.filter(|it| *it > 0).min().unwrap_or(0);
-            if !answer.trouble.is_empty() {
-                let (node_id, trouble) = (node.0, answer.trouble);
-                let troubled = wire::TroubledNode { node_id, trouble };
-                history.troubled_nodes.push(troubled);
-            }
-            sum.add(answer.points);
-        }
-        history.points = sum.into_points();
-        Ok(history)
     }
 }
 

@@ -4,13 +4,15 @@
 //! is read as the method's message. `relay` takes that to the node that can serve it, where the gRPC service does so. Roles,
 //! confinement, checks and the audit trail are therefore the same for both protocols.
 //!
-//! Where a gRPC client makes several calls, this node makes them: `gather` lists the targets of all shards and sums the history
-//! of all nodes, and `policy_file` applies, replays and exports files.
+//! Where a gRPC client makes several calls, this node makes them: `gather` lists the targets of all shards, `history` sums what
+//! all nodes have recorded and keeps `recent` answers, and `policy_file` applies, replays and exports files.
 //! The `summaries` that consoles poll are merged from the answers of all `leaders`.
 
 mod gather;
+mod history;
 mod leaders;
 mod policy_file;
+mod recent;
 mod relay;
 pub(super) mod routes;
 mod summaries;
@@ -46,6 +48,7 @@ pub(crate) struct Operators {
     peers: Peers,
     /// One permit for each call that is with another node.
     forwards: Semaphore,
+    recent: history::RecentAnswers,
     pages: ResponseBudget,
     /// For answers that may take half of a budget each. Two slow ones must not keep every page waiting.
     large_answers: ResponseBudget,
@@ -112,6 +115,7 @@ impl Operators {
             shards: shards.clone(),
             peers: peers.clone(),
             forwards: Semaphore::new(OPERATOR_FORWARDS_MAX),
+            recent: history::RecentAnswers::default(),
             pages: ResponseBudget::new(),
             large_answers: ResponseBudget::new(),
         }
@@ -170,7 +174,10 @@ impl Operators {
             Way::Tenant => (self.read_tenant(caller, typed(&request)?).await).map(encoded),
             Way::Budgets => (self.read_budgets(caller, typed(&request)?).await).map(encoded),
             Way::Targets => (self.list_targets(caller, typed(&request)?).await).map(encoded),
-            Way::History => (self.read_history(caller, &typed(&request)?).await).map(encoded),
+            Way::History => self.read_history(caller, typed(&request)?).await,
+            Way::Shares => (self.read_shares(caller, typed(&request)?).await).map(encoded),
+            Way::Spend => (self.read_spend(caller, typed(&request)?).await).map(encoded),
+            Way::SpendFile => self.export_spend(caller, typed(&request)?).await,
             Way::Export => self.export(caller, typed(&request)?).await,
             Way::Apply => Ok(encoded(self.apply(caller, typed(&request)?, file).await?)),
             Way::WhatIf => Ok(encoded(self.what_if(caller, file).await?)),
@@ -185,7 +192,7 @@ impl Operators {
         answer: Bytes,
     ) -> Result<(&'static str, Bytes), WireError> {
         let Some(descriptor) = route.answer()? else {
-            return Ok(("application/toml", answer));
+            return Ok((route.file_type(), answer));
         };
         let length = answer.len();
         let write =

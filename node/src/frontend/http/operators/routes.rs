@@ -46,6 +46,12 @@ pub(in crate::frontend::http) enum Way {
     Targets,
     /// All nodes tell their history.
     History,
+    /// All nodes tell the sums of a target's tenants.
+    Shares,
+    /// All nodes tell their spend, of which a page is made.
+    Spend,
+    /// The same, of which a CSV file is made.
+    SpendFile,
     /// One version of a policy is written as a file.
     Export,
     /// The policies of the file in the body are put.
@@ -105,6 +111,9 @@ routes! {
     Get    "/v1/ledger"          ReadLedger    Here    PAGE  [target];
     Post   "/v1/ledger/take"     TakeLedger    Here    SMALL [target number];
     Get    "/v1/history"         ReadHistory   History PAGE  [target from_unix_s to_unix_s step_s];
+    Get    "/v1/shares"          ReadTenantSums Shares PAGE  [target from_unix_s to_unix_s];
+    Get    "/v1/spend"           ReadSpend     Spend   PAGE  [];
+    Get    "/v1/spend.csv"       ExportSpend   SpendFile PAGE [];
     Get    "/v1/status"          Status        Here    SMALL [];
     Get    "/v1/routes"          Routes        Here    SMALL [];
     Post   "/v1/transfer"        Transfer      Here    SMALL [shard to];
@@ -164,19 +173,32 @@ impl Route {
             Way::Export => message("weir.v1.ExportPolicyRequest"),
             Way::Apply => message("weir.v1.ApplyPoliciesRequest"),
             Way::WhatIf => message("weir.v1.ReplayPoliciesRequest"),
+            Way::Shares => message("weir.v1.ReadSharesRequest"),
+            Way::Spend | Way::SpendFile => Ok(descriptor_of(self.method)?.input()),
             Way::Here | Way::AtNode | Way::Targets | Way::History => {
                 Ok(descriptor_of(self.method)?.input())
             }
         }
     }
 
-    /// The message of its answer; `None` if that is a policy file.
+    /// The media type of its answer, if that is a file.
+    pub(super) fn file_type(&self) -> &'static str {
+        if self.way == Way::SpendFile {
+            "text/csv; charset=utf-8"
+        } else {
+            "application/toml"
+        }
+    }
+
+    /// The message of its answer; `None` if that is a file.
     pub(in crate::frontend::http) fn answer(&self) -> Result<Option<MessageDescriptor>, WireError> {
         match self.way {
             Way::Brief | Way::Overview | Way::Tenant | Way::Budgets => {
                 Ok(Some(descriptor_of(self.brief_method())?.output()))
             }
-            Way::Export => Ok(None),
+            Way::Export | Way::SpendFile => Ok(None),
+            Way::Shares => message("weir.v1.Shares").map(Some),
+            Way::Spend => Ok(Some(descriptor_of(self.method)?.output())),
             Way::Apply => message("weir.v1.ApplyPoliciesResponse").map(Some),
             Way::WhatIf => message("weir.v1.ReplayPoliciesResponse").map(Some),
             Way::History => message("weir.v1.ClusterHistory").map(Some),

@@ -7,6 +7,7 @@ use std::io;
 use weir_client::{Ledger, LedgerRow};
 use weir_node::admin::targets::summary::total_pico_usd;
 use weir_node::plural::counted;
+use weir_node::spreadsheet::{self, as_text};
 use weir_proto::money::{self, PICO};
 
 /// What each tenant has spent.
@@ -35,10 +36,8 @@ pub(in crate::ctl) fn ledger(ledger: &Ledger, form: Form) -> String {
 
 /// The same as CSV. The overflow row has an empty tenant.
 pub(in crate::ctl) fn ledger_csv(ledger: &Ledger) -> io::Result<String> {
-    let mut csv = csv::WriterBuilder::new()
-        .quote_style(csv::QuoteStyle::NonNumeric)
-        .from_writer(Vec::new());
-    csv.write_record([
+    // A byte order mark may stand before the first column, so that is the one which scripts need least.
+    let header = [
         "target",
         "tenant",
         "value",
@@ -46,9 +45,9 @@ pub(in crate::ctl) fn ledger_csv(ledger: &Ledger) -> io::Result<String> {
         "settled_usd",
         "estimated_usd",
         "total_usd",
-    ])?;
-    for row in ledger.rows() {
-        csv.write_record([
+    ];
+    let rows = ledger.rows().iter().map(|row| {
+        [
             as_text(ledger.target()),
             as_text(row.tenant.as_deref().unwrap_or_default()),
             as_text(row.value.as_deref().unwrap_or_default()),
@@ -56,36 +55,9 @@ pub(in crate::ctl) fn ledger_csv(ledger: &Ledger) -> io::Result<String> {
             money::decimal(row.settled_pico_usd, PICO),
             money::decimal(row.estimated_pico_usd, PICO),
             money::decimal(row.total_pico_usd(), PICO),
-        ])?;
-    }
-    let bytes = csv.into_inner().map_err(|error| error.into_error())?;
-    let text = String::from_utf8(bytes).map_err(io::Error::other)?;
-    // Without the mark, Excel reads UTF-8 in a local code page. It stands before the column that scripts need least.
-    let mark = if text.is_ascii() { "" } else { "\u{feff}" };
-    Ok(format!("{mark}{text}"))
-}
-
-/// Puts an apostrophe before a name that a spreadsheet would take for a formula, or would shorten as a number. One that begins
-/// with an apostrophe gets a second, so that removing the first always gives the name.
-fn as_text(name: &str) -> String {
-    // Where the comma is the decimal sign, spreadsheets begin a new cell after a semicolon.
-    Vec::from_iter(name.split(';').map(cell_as_text)).join(";")
-}
-
-fn cell_as_text(name: &str) -> String {
-    /// Digits of a number that a spreadsheet keeps.
-    const DIGITS_KEPT: usize = 15;
-    let is_formula = name.starts_with(['\'', '\t', '\r'])
-        || (name.trim_start_matches(|it: char| it.is_whitespace() || it == '"'))
-            .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-    let is_kept = |number: u64| number.to_string() == name && name.len() <= DIGITS_KEPT;
-    let is_number =
-        name.trim().parse::<f64>().is_ok() && name.contains(|it: char| it.is_ascii_digit());
-    if is_formula || (is_number && !name.parse().is_ok_and(is_kept)) {
-        format!("'{name}")
-    } else {
-        name.to_owned()
-    }
+        ]
+    });
+    spreadsheet::csv([header.map(String::from)].into_iter().chain(rows))
 }
 
 /// Which of the rows that were written are to be billed.
@@ -131,23 +103,4 @@ pub(in crate::ctl) fn taken(ledger: &Ledger) -> String {
 fn sum(rows: &[LedgerRow]) -> String {
     let total = money::pico_usd(total_pico_usd(rows));
     format!("{} with {total}", counted(rows.len(), "row"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_names_that_a_spreadsheet_would_change_get_an_apostrophe() {
-        let changed = "=1+1|+49|-x|@a| =1|\tx|＝1|'x|007|1e5|4.10|1234567890123456";
-        for name in changed.split('|') {
-            assert_eq!(as_text(name), format!("'{name}"));
-        }
-        assert_eq!(as_text("x;=1+1;y"), "x;'=1+1;y");
-        for name in [
-            "", "a;b", "acme", "a=b", "o'neil", "42", "gpt-4.1", "nan", "東京",
-        ] {
-            assert_eq!(as_text(name), name);
-        }
-    }
 }

@@ -1,6 +1,6 @@
 //! Encoding of one row: the counts of one key in one minute.
 
-use super::counts::{Counts, Key, Units};
+use crate::history::record::counts::{Counts, Key, Units};
 use serde::{Deserialize, Serialize};
 use weir_admission::{DimensionName, NameError, PriorityName, TargetName, TenantName};
 use weir_proto::stored::{Kind, StoredError, decode_versioned, encode_versioned, format_of};
@@ -24,6 +24,11 @@ const COUNTS_AND_WOULD_HOLD: Kind = Kind {
     ..COUNTS
 };
 
+const OWN_LIMITS: Kind = Kind {
+    name: "deferrals for own limits",
+    format: 1,
+};
+
 /// Counts in format 1.
 #[derive(Serialize, Deserialize)]
 struct CountsV1 {
@@ -38,7 +43,7 @@ struct CountsV1 {
 
 /// Why a row cannot be decoded.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum RowError {
+pub(in crate::history) enum RowError {
     #[error("malformed key")]
     Key,
     #[error("a name {0}")]
@@ -48,7 +53,7 @@ pub(super) enum RowError {
 }
 
 /// Encodes a row's key. Rows are ordered by minute, target, priority and tenant; an empty name stands for all others.
-pub(super) fn encode_key(minute: u32, key: &Key) -> Vec<u8> {
+pub(in crate::history) fn encode_key(minute: u32, key: &Key) -> Vec<u8> {
     let mut bytes = prefix(minute, key.target.as_ref());
     put(&mut bytes, key.priority.as_ref().map(PriorityName::as_str));
     put(&mut bytes, key.tenant.as_ref().map(TenantName::as_str));
@@ -56,51 +61,85 @@ pub(super) fn encode_key(minute: u32, key: &Key) -> Vec<u8> {
 }
 
 /// The common prefix of a target's rows in one minute.
-pub(super) fn prefix(minute: u32, target: Option<&TargetName>) -> Vec<u8> {
+pub(in crate::history) fn prefix(minute: u32, target: Option<&TargetName>) -> Vec<u8> {
     let mut bytes = minute.to_be_bytes().to_vec();
     put(&mut bytes, target.map(TargetName::as_str));
     bytes
 }
 
-fn put(bytes: &mut Vec<u8>, name: Option<&str>) {
+/// Appends a name after its length.
+pub(in crate::history) fn put(bytes: &mut Vec<u8>, name: Option<&str>) {
     let name = name.unwrap_or_default();
     // Names have at most 128 bytes.
     bytes.push(u8::try_from(name.len()).unwrap_or(u8::MAX));
     bytes.extend_from_slice(name.as_bytes());
 }
 
+/// Reads the parts of a key from its front.
+pub(in crate::history) struct Names<'a>(&'a [u8]);
+
+impl<'a> Names<'a> {
+    /// Those after so many bytes.
+    pub(in crate::history) fn after(skipped: usize, key: &'a [u8]) -> Names<'a> {
+        Names(key.get(skipped..).unwrap_or_default())
+    }
+
+    /// The next bytes.
+    pub(in crate::history) fn bytes<const N: usize>(&mut self) -> Result<[u8; N], RowError> {
+        let (bytes, rest) = self.0.split_first_chunk().ok_or(RowError::Key)?;
+        self.0 = rest;
+        Ok(*bytes)
+    }
+
+    /// The next name that [`put`] has appended.
+    pub(in crate::history) fn take(&mut self) -> Result<Option<&'a str>, RowError> {
+        let [length] = self.bytes()?;
+        let split = self.0.split_at_checked(usize::from(length));
+        let (name, rest) = split.ok_or(RowError::Key)?;
+        self.0 = rest;
+        let name = std::str::from_utf8(name).map_err(|_| RowError::Key)?;
+        Ok(Some(name).filter(|name| !name.is_empty()))
+    }
+
+    /// Fails if any bytes are left.
+    pub(in crate::history) fn end(self) -> Result<(), RowError> {
+        self.0.is_empty().then_some(()).ok_or(RowError::Key)
+    }
+}
+
+/// The minute of a Unix time, counted from 1970.
+pub(in crate::history) fn minute(unix_s: u64) -> u32 {
+    u32::try_from(unix_s / 60).unwrap_or(u32::MAX)
+}
+
 /// The minute of a row.
-pub(super) fn minute_of(key: &[u8]) -> Result<u32, RowError> {
+pub(in crate::history) fn minute_of(key: &[u8]) -> Result<u32, RowError> {
     let minute = key.first_chunk().ok_or(RowError::Key)?;
     Ok(u32::from_be_bytes(*minute))
 }
 
 /// Decodes the result of [`encode_key`].
-pub(super) fn decode_key(bytes: &[u8]) -> Result<(u32, Key), RowError> {
+pub(in crate::history) fn decode_key(bytes: &[u8]) -> Result<(u32, Key), RowError> {
     let minute = minute_of(bytes)?;
-    let mut rest = bytes.get(4..).unwrap_or_default();
-    let mut name = || -> Result<Option<&str>, RowError> {
-        let (length, after) = rest.split_first().ok_or(RowError::Key)?;
-        let (name, after) = after
-            .split_at_checked(usize::from(*length))
-            .ok_or(RowError::Key)?;
-        rest = after;
-        let name = std::str::from_utf8(name).map_err(|_| RowError::Key)?;
-        Ok(Some(name).filter(|name| !name.is_empty()))
-    };
+    let mut names = Names::after(4, bytes);
     let key = Key {
-        target: name()?.map(TargetName::new).transpose()?,
-        priority: name()?.map(PriorityName::new).transpose()?,
-        tenant: name()?.map(TenantName::new).transpose()?,
+        target: names.take()?.map(TargetName::new).transpose()?,
+        priority: names.take()?.map(PriorityName::new).transpose()?,
+        tenant: names.take()?.map(TenantName::new).transpose()?,
     };
-    if rest.is_empty() {
-        Ok((minute, key))
-    } else {
-        Err(RowError::Key)
-    }
+    names.end()?;
+    Ok((minute, key))
 }
 
-pub(super) fn encode_counts(counts: &Counts) -> Result<Vec<u8>, RowError> {
+pub(in crate::history) fn encode_own_limits(deferred: u64) -> Result<Vec<u8>, RowError> {
+    Ok(encode_versioned(OWN_LIMITS, &deferred)?.to_vec())
+}
+
+pub(in crate::history) fn decode_own_limits(bytes: &[u8]) -> Result<u64, RowError> {
+    Ok(decode_versioned(OWN_LIMITS, bytes)?)
+}
+
+pub(in crate::history) fn encode_counts(counts: &Counts) -> Result<Vec<u8>, RowError> {
     let units = counts.units.iter().map(|(dimension, units)| {
         let name = dimension.as_ref().map_or("", DimensionName::as_str);
         (name.to_owned(), units.charged, units.corrected)
@@ -123,7 +162,7 @@ pub(super) fn encode_counts(counts: &Counts) -> Result<Vec<u8>, RowError> {
 }
 
 /// Decodes the result of [`encode_counts`].
-pub(super) fn decode_counts(bytes: &[u8]) -> Result<Counts, RowError> {
+pub(in crate::history) fn decode_counts(bytes: &[u8]) -> Result<Counts, RowError> {
     let format = format_of(COUNTS, bytes)?;
     let (stored, [block, home, alone], would_hold): (CountsV1, _, _) = if format <= COUNTS.format {
         (decode_versioned(COUNTS, bytes)?, [0; 3], 0)
@@ -141,7 +180,7 @@ pub(super) fn decode_counts(bytes: &[u8]) -> Result<Counts, RowError> {
         ungated: stored.ungated,
         would_hold,
         starts: Starts { block, home, alone },
-        units: Default::default(),
+        ..Counts::default()
     };
     for (name, charged, corrected) in stored.units {
         let dimension = match name.as_str() {
@@ -189,6 +228,7 @@ mod tests {
                 would_hold: would_hold.unwrap_or_default(),
                 starts: Starts { block, home, alone },
                 units,
+                ..Counts::default()
             }
         })
     }

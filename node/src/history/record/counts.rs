@@ -1,0 +1,128 @@
+//! What is counted for each tenant.
+
+use super::waits::Histogram;
+use crate::limits::HISTORY_DIMENSIONS_MAX;
+use std::collections::BTreeMap;
+use weir_admission::{DimensionName, PriorityName, TargetName, TenantName};
+use weir_proto::v1::Starts;
+
+/// What counts belong to. `None` stands for all entries beyond the bounds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(in crate::history) struct Key {
+    pub(in crate::history) target: Option<TargetName>,
+    pub(in crate::history) priority: Option<PriorityName>,
+    pub(in crate::history) tenant: Option<TenantName>,
+}
+
+impl Key {
+    /// The key of one tenant and priority.
+    pub(in crate::history) fn of(
+        target: &TargetName,
+        tenant: &TenantName,
+        priority: &PriorityName,
+    ) -> Key {
+        Key {
+            target: Some(target.clone()),
+            priority: Some(priority.clone()),
+            tenant: Some(tenant.clone()),
+        }
+    }
+}
+
+/// Units of one dimension.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::history) struct Units {
+    /// Charged by grants and by reported calls.
+    pub(in crate::history) charged: u64,
+    /// Adjustments of charges by releases and refunds.
+    pub(in crate::history) corrected: i64,
+}
+
+/// The counts of one key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::history) struct Counts {
+    /// Asks admitted.
+    pub(in crate::history) admitted: u64,
+    /// Asks deferred.
+    pub(in crate::history) deferred: u64,
+    /// Those of them that a limit of the tenant's own has deferred.
+    pub(in crate::history) deferred_own: u64,
+    /// Asks rejected.
+    pub(in crate::history) rejected: u64,
+    /// Grants released as throttled.
+    pub(in crate::history) throttled: u64,
+    /// Calls reported after they were let through without a decision.
+    pub(in crate::history) ungated: u64,
+    /// Grants that a limit would have held, if it were enforced.
+    pub(in crate::history) would_hold: u64,
+    /// Calls that this node admitted as a branch.
+    pub(in crate::history) starts: Starts,
+    /// How long the admitted calls had waited. It is not stored by tenant.
+    pub(in crate::history) waits: Histogram,
+    /// Units by dimension; `None` stands for all dimensions beyond the bound.
+    pub(in crate::history) units: BTreeMap<Option<DimensionName>, Units>,
+}
+
+impl Counts {
+    /// Adds units of one dimension.
+    pub(in crate::history) fn count(
+        &mut self,
+        dimension: &DimensionName,
+        charged: u64,
+        corrected: i64,
+    ) {
+        let more = Units { charged, corrected };
+        self.add_units(Some(dimension.clone()), more);
+    }
+
+    /// Adds other counts.
+    pub(in crate::history) fn add(&mut self, more: &Counts) {
+        for (count, more) in [
+            (&mut self.admitted, more.admitted),
+            (&mut self.deferred, more.deferred),
+            (&mut self.deferred_own, more.deferred_own),
+            (&mut self.rejected, more.rejected),
+            (&mut self.throttled, more.throttled),
+            (&mut self.ungated, more.ungated),
+            (&mut self.would_hold, more.would_hold),
+            (&mut self.starts.block, more.starts.block),
+            (&mut self.starts.home, more.starts.home),
+            (&mut self.starts.alone, more.starts.alone),
+        ] {
+            *count = count.saturating_add(more);
+        }
+        self.waits.add(&more.waits);
+        for (dimension, units) in &more.units {
+            self.add_units(dimension.clone(), *units);
+        }
+    }
+
+    fn add_units(&mut self, dimension: Option<DimensionName>, more: Units) {
+        let room = self.units.len() < HISTORY_DIMENSIONS_MAX;
+        let own = room || self.units.contains_key(&dimension);
+        let dimension = dimension.filter(|_| own);
+        let units = self.units.entry(dimension).or_default();
+        units.charged = units.charged.saturating_add(more.charged);
+        units.corrected = units.corrected.saturating_add(more.corrected);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dimensions_beyond_the_bound_are_counted_together() {
+        let mut counts = Counts::default();
+        for number in 0..HISTORY_DIMENSIONS_MAX + 3 {
+            let dimension = DimensionName::new(&format!("{number:03}")).unwrap();
+            counts.count(&dimension, 1, -1);
+        }
+        let rest = Units {
+            charged: 3,
+            corrected: -3,
+        };
+        assert_eq!(counts.units.get(&None), Some(&rest));
+        assert_eq!(counts.units.len(), HISTORY_DIMENSIONS_MAX + 1);
+    }
+}

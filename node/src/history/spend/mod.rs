@@ -1,0 +1,102 @@
+//! Money by day, target, tenant and model.
+//!
+//! The recorder adds each charge and each correction to its [`Account`] in [`Unwritten`]. The store (`store::spend`) keeps
+//! them by month, and `read` sums them as a request asks. A `day` is one in UTC.
+
+mod day;
+mod read;
+
+pub(crate) use self::day::Day;
+pub(crate) use self::read::ReadSpend;
+pub(super) use self::read::export;
+
+use super::OTHER;
+use crate::limits::SPEND_UNWRITTEN_MAX;
+use foldhash::fast::RandomState;
+use std::collections::HashMap;
+use weir_admission::{LabelValue, TargetName, TenantName};
+
+/// Whose money it is. The order is that of the store.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Account {
+    /// `None` for all beyond the bounds.
+    pub(super) tenant: Option<TenantName>,
+    pub(super) target: TargetName,
+    /// The value of the priced label.
+    pub(super) model: Option<LabelValue>,
+    pub(super) day: Day,
+}
+
+impl Account {
+    /// The one that stands for it beyond the bounds. Callers choose the names of tenants and models, but not of targets.
+    pub(super) fn among_others(self) -> Account {
+        Account {
+            tenant: None,
+            model: LabelValue::new(OTHER).ok(),
+            ..self
+        }
+    }
+}
+
+/// Money and the calls that spent it. A refund makes them negative.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Amount {
+    pub(super) micro_usd: i64,
+    pub(super) calls: i64,
+}
+
+impl Amount {
+    /// One call at this price.
+    pub(super) fn call(micro_usd: u64) -> Amount {
+        Amount {
+            micro_usd: i64::try_from(micro_usd).unwrap_or(i64::MAX),
+            calls: 1,
+        }
+    }
+
+    pub(super) fn add(&mut self, more: Amount) {
+        self.micro_usd = self.micro_usd.saturating_add(more.micro_usd);
+        self.calls = self.calls.saturating_add(more.calls);
+    }
+
+    pub(super) fn negated(self) -> Amount {
+        Amount {
+            micro_usd: self.micro_usd.saturating_neg(),
+            calls: self.calls.saturating_neg(),
+        }
+    }
+
+    pub(super) fn is_zero(self) -> bool {
+        self == Amount::default()
+    }
+}
+
+/// What is added to an account.
+pub(super) type Entry = (Account, Amount);
+
+/// The spend that is not in the store yet.
+#[derive(Debug, Default)]
+pub(super) struct Unwritten {
+    amounts: HashMap<Account, Amount, RandomState>,
+    overflowed: u64,
+}
+
+impl Unwritten {
+    pub(super) fn add(&mut self, mut account: Account, amount: Amount) {
+        if self.amounts.len() >= SPEND_UNWRITTEN_MAX && !self.amounts.contains_key(&account) {
+            self.overflowed += 1;
+            account = account.among_others();
+        }
+        self.amounts.entry(account).or_default().add(amount);
+    }
+
+    /// How often something was counted without an account of its own.
+    pub(super) fn overflowed(&self) -> u64 {
+        self.overflowed
+    }
+
+    /// In no order.
+    pub(super) fn into_entries(self) -> Vec<Entry> {
+        self.amounts.into_iter().collect()
+    }
+}

@@ -1,0 +1,146 @@
+//! The tables of use, and how counts become their rows.
+//!
+//! Every key begins with a minute, so the oldest rows come first, and goes on with a target. Two values of one key can be
+//! added, so it does not matter how often a row is written to, or by which node.
+
+use super::row::{self, RowError};
+use super::series;
+use crate::history::record::counts::Counts;
+use crate::history::record::minutes::Taken;
+use std::collections::BTreeMap;
+
+/// A tree of the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::history) enum Table {
+    /// By minute, target, priority and tenant. This is sled's default tree, the only one that older programs read.
+    Tenants,
+    /// Under the same keys, the deferrals for a limit of the tenant's own.
+    OwnLimits,
+    /// The [`series`] of each target by minute.
+    Minutes,
+    /// The same by fine step.
+    Steps,
+}
+
+/// An encoded row.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::history) struct Row {
+    pub(in crate::history) table: Table,
+    pub(in crate::history) key: Vec<u8>,
+    pub(in crate::history) value: Vec<u8>,
+}
+
+impl Table {
+    /// All tables, those first that a node which leaves hands over first.
+    pub(in crate::history) const ALL: [Table; 4] = [
+        Table::Minutes,
+        Table::Tenants,
+        Table::OwnLimits,
+        Table::Steps,
+    ];
+
+    /// Its name in the store and between nodes.
+    pub(in crate::history) fn name(self) -> &'static str {
+        match self {
+            Table::Tenants => "tenants",
+            Table::OwnLimits => "own-limits",
+            Table::Minutes => "minutes",
+            Table::Steps => "steps",
+        }
+    }
+
+    /// Minutes whose rows of one target stand together, and are found with one search. Keys begin with the first of them.
+    pub(in crate::history) fn block_minutes(self) -> u32 {
+        match self {
+            Table::Tenants | Table::OwnLimits | Table::Steps => 1,
+            Table::Minutes => 10,
+        }
+    }
+
+    /// Decodes a row, only to see that it can be.
+    pub(in crate::history) fn check(self, key: &[u8], value: &[u8]) -> Result<(), RowError> {
+        match self {
+            Table::Tenants => row::decode_key(key).and(row::decode_counts(value).map(drop)),
+            Table::OwnLimits => row::decode_key(key).and(row::decode_own_limits(value).map(drop)),
+            Table::Minutes | Table::Steps => series::check(key, value),
+        }
+    }
+
+    /// Adds two values of one key.
+    pub(super) fn sum(self, key: &[u8], one: &[u8], two: &[u8]) -> Result<Vec<u8>, RowError> {
+        match self {
+            Table::Tenants => {
+                let mut sum = row::decode_counts(one)?;
+                sum.add(&row::decode_counts(two)?);
+                row::encode_counts(&sum)
+            }
+            Table::OwnLimits => {
+                let (one, two) = (row::decode_own_limits(one)?, row::decode_own_limits(two)?);
+                row::encode_own_limits(one.saturating_add(two))
+            }
+            Table::Minutes | Table::Steps => series::sum(key, one, two),
+        }
+    }
+}
+
+/// Counts by the key of their row.
+type Sums = BTreeMap<Vec<u8>, Counts>;
+
+/// The rows that these counts add. Those that say when a shard was led come last, so that a crash cannot leave them without
+/// the counts for which they vouch.
+pub(in crate::history) fn rows_of(taken: &Taken) -> Result<Vec<Row>, RowError> {
+    let mut sums = BTreeMap::<Table, Sums>::new();
+    let mut add = |table, key, counts| {
+        let sum = sums.entry(table).or_default().entry(key).or_default();
+        sum.add(counts);
+    };
+    for (key, steps) in &taken.rows {
+        for (step_s, counts) in steps {
+            let own = row::encode_key(row::minute(*step_s), key);
+            if counts.deferred_own > 0 {
+                add(Table::OwnLimits, own.clone(), counts);
+            }
+            add(Table::Tenants, own, counts);
+            for (table, at_s) in [(Table::Minutes, step_s / 60 * 60), (Table::Steps, *step_s)] {
+                if let Some(key) = series::key(table, at_s, key) {
+                    add(table, key, counts);
+                }
+            }
+        }
+    }
+    let mut rows = encode(sums)?;
+    for (shard, led) in &taken.led {
+        for table in [Table::Minutes, Table::Steps] {
+            rows.extend(series::led_row(table, *shard, led)?);
+        }
+    }
+    Ok(rows)
+}
+
+/// The rows of [`Table::Minutes`] for rows of tenants that an older program has written.
+pub(in crate::history) fn roll_up(tenants: &[Row]) -> Result<Vec<Row>, RowError> {
+    let mut sums = Sums::new();
+    for Row { key, value, .. } in tenants {
+        let (minute, key) = row::decode_key(key)?;
+        if let Some(key) = series::key(Table::Minutes, u64::from(minute) * 60, &key) {
+            let sum = sums.entry(key).or_default();
+            sum.add(&row::decode_counts(value)?);
+        }
+    }
+    encode(BTreeMap::from([(Table::Minutes, sums)]))
+}
+
+fn encode(sums: BTreeMap<Table, Sums>) -> Result<Vec<Row>, RowError> {
+    let mut rows = Vec::new();
+    for (table, sums) in sums {
+        for (key, counts) in sums {
+            let value = match table {
+                Table::Tenants => row::encode_counts(&counts)?,
+                Table::OwnLimits => row::encode_own_limits(counts.deferred_own)?,
+                Table::Minutes | Table::Steps => series::encode_counts(&counts)?,
+            };
+            rows.push(Row { table, key, value });
+        }
+    }
+    Ok(rows)
+}
