@@ -185,24 +185,35 @@ test("steady use is level in every range, also in the last step and beside a gap
       const from = now - Math.floor(random() * lengthS);
       const gap: [number, number] = [from, Math.min(from + Math.floor(random() * 4 * stepS), now)];
       const timeline = steady(name as keyof typeof RANGES, now, gap);
-      const rates = timeline.rates(tokens, 60, windowOf(60, stepS));
+      const rates = timeline.rates(tokens, 60, { window: windowOf(60, stepS) });
       const expected = rates.map((_, index) => {
         const start = timeline.axis.from + index * stepS;
         return start >= gap[0] && Math.min(start + stepS, now) <= gap[1] ? null : 600;
       });
       assert.deepEqual(rates, expected, `${name} at ${now} without ${gap.join()}`);
-      assert.ok(rates.length >= lengthS / stepS - 1);
+      assert.ok(rates.length >= lengthS / stepS - 1 || gap[0] <= timeline.axis.from);
       assert.equal(timeline.axis.lastIsOpen, timeline.axis.from + rates.length * stepS > now);
     }
   }
 });
 
 test("a burst counts for one period of its limit, and not as a multiple of itself", () => {
-  const rates = steady("5m", 1_800_000_003, [0, 0], 100).rates(tokens, 60, windowOf(60, 5));
+  const rates = steady("5m", 1_800_000_003, [0, 0], 100).rates(tokens, 60, { window: windowOf(60, 5), isCapped: true });
   assert.deepEqual(
     rates.filter((it) => it !== 600),
     Array<number>(12).fill(700),
   );
+});
+
+test("the first seconds on record are not scaled up beyond the cap, and the charts begin with them", () => {
+  const now = 1_800_000_003;
+  const young = steady("5m", now, [0, now - 43]);
+  assert.deepEqual(young.rates(tokens, 60, { window: 12, isCapped: true }), [50, 100, 150, 200, 250, 300, 350, 400]);
+  assert.deepEqual(
+    [young.recordedFrom, young.axis.from, young.isWhole(7, 12), young.isWhole(7, 8)],
+    [now - 43, now - 43, false, true],
+  );
+  assert.deepEqual(new Set(steady("1h", now + 17).rates(tokens, 60, { isCapped: true })), new Set([600]));
 });
 
 test("a budget binds only once it is used up, and a limit that is not enforced never", () => {

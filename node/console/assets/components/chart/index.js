@@ -31,6 +31,7 @@ import { colorOf, measure, plot } from "./plot.js";
  * @property {readonly { label: string, value: number }[]} [caps] Dashed lines.
  * @property {readonly { from: number, to: number }[]} [gaps] Times without a record, which are hatched.
  * @property {boolean} [lastIsOpen] The last step is not over yet.
+ * @property {(index: number) => string} [remark] Something to know about the values of a step.
  * @property {boolean} [days] The steps are days in UTC.
  * @property {boolean} [isDuration] The values are microseconds.
  * @property {number} [height] In pixels.
@@ -45,12 +46,12 @@ function stepName({ from, step, days }, index) {
 }
 
 /** What the reader should know about a step's values. @param {ChartProps} props @param {number} index */
-function caveat({ from, step, series, gaps = [], lastIsOpen }, index) {
+function caveat({ from, step, series, gaps = [], lastIsOpen, remark }, index) {
   const start = from + index * step;
   if (gaps.some((it) => it.from < start + step && it.to > start)) {
     return series.some((it) => typeof it.values[index] === "number") ? "Partly not recorded" : "Not recorded";
   }
-  return lastIsOpen && index === (series[0]?.values.length ?? 0) - 1 ? "Not over yet" : "";
+  return lastIsOpen && index === (series[0]?.values.length ?? 0) - 1 ? "Not over yet" : (remark?.(index) ?? "");
 }
 
 /** @param {ChartProps} props @param {Series} series @param {number} index */

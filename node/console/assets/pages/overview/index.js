@@ -32,6 +32,7 @@ export const stylesheet = new URL("style.css", import.meta.url);
 const PAGE_SIZE = 50;
 const EVERY_MS = 2000;
 const SECOND_LOOK_MS = 1100;
+const RATES = "Rates are averages over the last minute. If nobody was looking before, they take that long to settle.";
 /** The link's values are the names of the totals. */
 const FILTERS = /** @type {const} */ ({
   held: "CONDITION_HELD",
@@ -79,7 +80,7 @@ export default function overview(page) {
   return () => {
     const totals = poll.data?.totals;
     const onchange = (/** @type {number} */ offset) => page.set({ offset: offset || "" });
-    const footer = pager({ offset: page.number("offset"), size: PAGE_SIZE, total: poll.data?.matching ?? 0, onchange });
+    const pages = pager({ offset: page.number("offset"), size: PAGE_SIZE, total: poll.data?.matching ?? 0, onchange });
     return [
       pageHeader({
         title: "Overview",
@@ -87,7 +88,10 @@ export default function overview(page) {
       }),
       figures(totals),
       card(
-        { actions: toolbar(page, totals), footer: poll.data && footer },
+        {
+          actions: toolbar(page, totals),
+          footer: Boolean(poll.data?.matching) && h("div", { class: "row apart" }, h("span", null, RATES), pages),
+        },
         loaded(poll, (data) => (data.targets.length > 0 ? targets(page, data, poll.isLoading) : nothing(page, data))),
       ),
     ];

@@ -35,11 +35,14 @@ function prioritiesOf(target, timeline) {
   return [...new Set([...target.priorities.map((it) => it.name), ...timeline.points.map((it) => it.priority)])];
 }
 
-/** @param {Target} target @param {Timeline} timeline @param {string} dimension @param {number} perS */
-function byPriority(target, timeline, dimension, perS, window = 1) {
+/**
+ * @param {Target} target @param {Timeline} timeline @param {string} dimension @param {number} perS
+ * @param {{ window: number, isCapped?: boolean }} how
+ */
+function byPriority(target, timeline, dimension, perS, how) {
   return prioritiesOf(target, timeline).map((priority) => ({
     name: priority || "no priority",
-    values: timeline.rates((it) => (it.priority === priority ? usedBy(it, dimension) : 0), perS, window),
+    values: timeline.rates((it) => (it.priority === priority ? usedBy(it, dimension) : 0), perS, how),
   }));
 }
 
@@ -80,7 +83,8 @@ export function useChart(target, timeline, { row, title, capLabel }) {
   const { dimension, cap } = row;
   const [periodS, { step }] = [periodOf(row), timeline.axis];
   const window = row.kind === "fixed" ? 1 : windowOf(periodS, step);
-  const highest = Math.max(...timeline.rates((it) => usedBy(it, dimension), periodS, window).map((it) => it ?? 0));
+  const how = { window, isCapped: true };
+  const highest = Math.max(...timeline.rates((it) => usedBy(it, dimension), periodS, how).map((it) => it ?? 0));
   const isFar = cap > Number.MAX_SAFE_INTEGER || (highest > 0 && cap > FAR_CAP * highest);
   const isPace = window === 1 && periodS > step;
   return card(
@@ -102,7 +106,8 @@ export function useChart(target, timeline, { row, title, capLabel }) {
       label: `Use of ${dimension} ${period(row)}, by priority`,
       kind: "area",
       height: HEIGHT,
-      series: byPriority(target, timeline, dimension, periodS, window),
+      series: byPriority(target, timeline, dimension, periodS, how),
+      remark: (index) => (timeline.isWhole(index, window) ? "" : "Its period is partly not recorded"),
       caps: isFar ? [] : [{ label: capLabel, value: cap }],
       format: (value) => `${amount(value, dimension)} ${period(row)}`,
       axis: (value) => shortFigure(value, dimension),
@@ -129,7 +134,7 @@ export function spendChart(target, timeline) {
       label: "Spend per hour, by priority",
       kind: "area",
       height: HEIGHT,
-      series: byPriority(target, timeline, MONEY, 3600, window),
+      series: byPriority(target, timeline, MONEY, 3600, { window }),
       format: (value) => `${dollars(value)} per hour`,
       axis: shortDollars,
     }),

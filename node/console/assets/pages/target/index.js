@@ -10,7 +10,7 @@ import { targetPicker } from "../../components/picker.js";
 import { name } from "../../components/text.js";
 import { post } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { MONEY, NONE, compact, dollars, list, plural } from "../../lib/format.js";
+import { MONEY, NONE, compact, dateTime, dollars, list, plural } from "../../lib/format.js";
 import { link } from "../../lib/link.js";
 import { session } from "../../lib/session.js";
 import { callsChart, cappedOf, hasSpend, spendChart, useChart, waitsChart } from "./charts.js";
@@ -218,6 +218,12 @@ function charts(page, target, { timeline }) {
   const percentile = page.choice("waits", ["p50", "p95"], "p95");
   const toggle = () => page.set({ charts: showsAll ? "" : "all" });
   return [
+    timeline.recordedFrom !== undefined &&
+      h(
+        "p",
+        { class: "note" },
+        `Nothing in this range is on record before ${dateTime(timeline.recordedFrom, { seconds: true })}.`,
+      ),
     h(
       "div",
       { class: "columns charts" },

@@ -18,6 +18,8 @@ export const RANGES = /** @satisfies {Record<string, Range>} */ ({
 
 /** The most steps that an average spans: a minute in steps of 5 s. */
 const WINDOW_MAX = 12;
+/** The fewest steps that a chart shows. */
+const STEPS_LEAST = 6;
 /** A node tells the time in whole seconds, so a rate over less than this would be a guess. */
 const OPEN_STEP_LEAST_S = 10;
 
@@ -46,58 +48,71 @@ export class Timeline {
   #lead;
 
   /** @param {ClusterHistory} history @param {Span} span */
-  constructor({ points, gaps, now_unix_s: now }, { from, to, step, lead }) {
+  constructor({ points, gaps, now_unix_s: now, missing_nodes }, { from, to, step, lead }) {
     const begun = now - (now % step);
     const end = Math.max(
       Math.min(to, now - begun < OPEN_STEP_LEAST_S ? begun : begun + step),
       from + (lead + 1) * step,
     );
-    this.#lead = lead;
     this.#steps = Array.from({ length: (end - from) / step }, (_, index) => {
       const [start, stop] = [from + index * step, Math.min(from + (index + 1) * step, now)];
-      const missing = gaps.map((it) => Math.max(Math.min(it.to_unix_s, stop) - Math.max(it.from_unix_s, start), 0));
-      const seconds = Math.max(
-        missing.reduce((rest, it) => rest - it, stop - start),
+      const missing = gaps.reduce(
+        (sum, it) => sum + Math.max(Math.min(it.to_unix_s, stop) - Math.max(it.from_unix_s, start), 0),
         0,
       );
+      const seconds = Math.max(stop - start - missing, 0);
       const own = points.filter((it) => it.start_unix_s === start);
       // Use within a gap was recorded by a node that cannot vouch for the whole step.
-      return { points: own, seconds: seconds === 0 && own.length > 0 ? Math.max(stop - start, 1) : seconds };
+      return {
+        points: own,
+        isWhole: missing === 0,
+        seconds: seconds === 0 && own.length > 0 ? Math.max(stop - start, 1) : seconds,
+      };
     });
+    // A young cluster would have charts that are hatched nearly all over. What a missing node has recorded stays marked.
+    const firstOnRecord = missing_nodes.length === 0 ? this.#steps.findIndex((it) => it.seconds > 0) : 0;
+    this.#lead = Math.max(lead, Math.min(firstOnRecord, this.#steps.length - STEPS_LEAST));
+    /** Where the record begins, if the steps before that are left out. */
+    this.recordedFrom = this.#lead > lead ? gaps[0]?.to_unix_s : undefined;
+    const first = from + this.#lead * step;
     /** What a chart needs to know of the time. */
     this.axis = {
-      from: from + lead * step,
+      from: first,
       step,
       lastIsOpen: end > now,
       gaps: gaps
-        .map((it) => ({ from: Math.max(it.from_unix_s, from + lead * step), to: Math.min(it.to_unix_s, end) }))
+        .map((it) => ({ from: Math.max(it.from_unix_s, first), to: Math.min(it.to_unix_s, end) }))
         .filter((it) => it.from < it.to),
     };
     /** Those of the range, also of a step that is too young to be drawn. */
-    this.points = points.filter((it) => it.start_unix_s >= this.axis.from);
+    this.points = points.filter((it) => it.start_unix_s >= first);
   }
 
   /**
    * Units for each `perS` seconds, averaged over what is on record of the last `window` steps. A step without a record is null.
    * @param {(point: HistoryPoint) => number} units @param {number} perS
+   * @param {{ window?: number, isCapped?: boolean }} how
+   *   With `isCapped`, a part of a period is not scaled up to the whole. A burst in it would seem to have passed the cap.
    */
-  rates(units, perS, window = 1) {
-    const sums = this.#steps.map((it) => it.points.reduce((sum, point) => sum + units(point), 0));
-    const rates = this.#steps.map(({ seconds }, index) => {
+  rates(units, perS, { window = 1, isCapped = false } = {}) {
+    const steps = this.#steps.map((it) => ({ ...it, sum: it.points.reduce((sum, point) => sum + units(point), 0) }));
+    const leastS = isCapped ? Math.min(perS, window * this.axis.step) : 0;
+    const rates = steps.map(({ seconds }, index) => {
       if (seconds === 0) return null;
-      const first = Math.max(index + 1 - window, 0);
-      const time = this.#steps.slice(first, index + 1).reduce((sum, it) => sum + it.seconds, 0);
+      // The step that is not over yet borrows the rest of its period from the one before.
+      const borrows = this.axis.lastIsOpen && index === steps.length - 1 && (window > 1 || seconds < leastS);
+      const own = steps.slice(Math.max(index + 1 - window - Number(borrows), 0), index + 1);
+      const [sum, time] = [own.reduce((sum, it) => sum + it.sum, 0), own.reduce((sum, it) => sum + it.seconds, 0)];
       // Refunds for calls of an earlier step can outweigh the use of this one.
-      return (
-        (Math.max(
-          sums.slice(first, index + 1).reduce((sum, it) => sum + it, 0),
-          0,
-        ) *
-          perS) /
-        time
-      );
+      return (Math.max(sum, 0) * perS) / Math.max(time, leastS);
     });
     return rates.slice(this.#lead);
+  }
+
+  /** True if the `window` steps up to this one are all on record. @param {number} index @param {number} window */
+  isWhole(index, window) {
+    const end = this.#lead + index + 1;
+    return this.#steps.slice(Math.max(end - window, 0), end).every((it) => it.isWhole);
   }
 
   /** A percentile of the waits of a priority; null where it had no call admitted. @param {string} priority @param {"p50_us" | "p95_us"} which */

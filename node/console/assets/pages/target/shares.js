@@ -22,6 +22,7 @@ const SHARE_COLUMNS = [
   {
     title: "Got",
     width: "40%",
+    numeric: true,
     cell: (it) =>
       meter({ used: it.got_ppm, cap: WHOLE, mark: it.owed_ppm, tone: "info", label: `Share of ${it.name}` }),
   },
@@ -68,7 +69,7 @@ export function priorityShares(target, poll) {
   };
   const about = poll.data && measured(poll.data.shares, poll.data.words);
   return card(
-    { title: "Priorities", about, class: "shares", footer: OWED },
+    { title: "Priorities", about, class: "shares priorities", footer: OWED },
     loaded(poll, (read) => (read.shares.priorities.length > 0 ? view(read) : noCalls())),
   );
 }

@@ -35,6 +35,11 @@ export function modelsOf({ models }) {
   ];
 }
 
+/** The same within a sentence. @param {ProviderAccount} account */
+function subjectOf(account) {
+  return account.models.length === 1 ? ["the model ", quoted(account.models[0] ?? "")] : modelsOf(account);
+}
+
 /** "1,180 of 1,200 requests per minute". @param {Row | FollowedLimit} limit */
 export function usage(limit) {
   return [figure(limit.used ?? 0, limit.dimension), " of ", units(limit.cap, limit.dimension), ` ${period(limit)}`];
@@ -71,7 +76,7 @@ function hold(target) {
   const holds = [
     ...target.provider_accounts.map((it) => ({
       us: it.held_for_us,
-      subject: ["The account for ", modelsOf(it)],
+      subject: ["The account for ", subjectOf(it)],
       reason: HOLD_REASONS[it.hold],
     })),
     ...(target.accounts?.limits ?? []).map((it) => ({
@@ -100,7 +105,7 @@ function binding(target, rows) {
     const why = source(followed, account, target.policy?.share ?? 0);
     return {
       condition,
-      title: ["The provider's limit on ", name(followed.dimension), " for ", modelsOf(account), " binds"],
+      title: ["The provider's limit on ", name(followed.dimension), " for ", subjectOf(account), " binds"],
       text: [
         `${wait(account.waiting)} for it. It allows `,
         units(followed.pace, followed.dimension),
@@ -137,7 +142,7 @@ function binding(target, rows) {
 function room(target, rows) {
   const own = foremost(rows, false);
   const followed = target.provider_accounts.flatMap((account) =>
-    account.limits.map((limit) => ({ limit, subject: ["the provider's for ", modelsOf(account)] })),
+    account.limits.map((limit) => ({ limit, subject: ["the provider's for ", subjectOf(account)] })),
   );
   const fullest = [...(own ? [{ limit: own, subject: quoted(own.name) }] : []), ...followed].sort(
     (a, b) => partOf(b.limit) - partOf(a.limit),
@@ -145,7 +150,7 @@ function room(target, rows) {
   const part = fullest ? partOf(fullest.limit) : 0;
   const waiting = waitingIn(target);
   const text = fullest &&
-    part > 0 && ["The fullest shared limit is ", fullest.subject, ` at ${percent(part)}: `, usage(fullest.limit), "."];
+    part > 0 && ["The fullest shared limit is ", fullest.subject, `, at ${percent(part)}: `, usage(fullest.limit), "."];
   const condition = part >= AT_CAP ? "CONDITION_AT_CAP" : "CONDITION_ACTIVE";
   if (waiting > 0) return { condition, title: `${wait(waiting)} for a tenant's own limit or another scoped one`, text };
   if (text || target.grants > 0) return { condition, title: "No limit binds, and no call waits", text };
