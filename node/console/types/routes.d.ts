@@ -24,7 +24,7 @@ export interface Reads {
 /** Reads whose answer is a file. */
 export interface Files {
   "v1/policy": Api.ExportPolicyRequest;
-  "v1/spend.csv": Api.ReadSpendRequest;
+  "v1/spend.csv": Api.ExportSpendRequest;
 }
 
 /** Changes with a JSON body. */

@@ -77,8 +77,8 @@ export function audit(page) {
       "div",
       { class: "pager" },
       button({ disabled: before() === 0, onclick: show(0) }, "Newest"),
-      button({ icon: "left", disabled: isNewest, onclick: show(before() + RECORDS) }, "Newer"),
-      button({ icon: "right", disabled: oldest <= 1, onclick: show(oldest) }, "Older"),
+      button({ disabled: isNewest, onclick: show(before() + RECORDS) }, "Newer"),
+      button({ disabled: oldest <= 1, onclick: show(oldest) }, "Older"),
     );
     const none = empty(
       { title: "No records", icon: "clock" },

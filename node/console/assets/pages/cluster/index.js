@@ -3,7 +3,7 @@
 import { card, pageHeader, stat, stats } from "../../components/card.js";
 import { failure, loaded, notice } from "../../components/notice.js";
 import { pager } from "../../components/table.js";
-import { name, names } from "../../components/text.js";
+import { names } from "../../components/text.js";
 import { h } from "../../lib/dom.js";
 import { NONE, count } from "../../lib/format.js";
 import { audit } from "./audit.js";
@@ -25,7 +25,13 @@ export default function cluster(page) {
   const members = page.read("v1/members", () => ({}), EVERY_MS);
   const trail = audit(page);
   return () => [
-    pageHeader({ title: "Cluster", about: status.data && ["Its id is ", name(status.data.cluster_id), "."] }),
+    pageHeader({
+      title: "Cluster",
+      about: [
+        "Which nodes answer, who leads each shard, and who changed what.",
+        status.data && [" Its id is ", h("code", null, status.data.cluster_id), "."],
+      ],
+    }),
     members.error && !members.error.isOutage && failure(members.error, "The members and their placement are not known"),
     loaded(status, (it) => state(page, it, members.data?.membership, Math.floor(status.at / 1000))),
     trail(),

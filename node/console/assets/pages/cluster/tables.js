@@ -80,9 +80,10 @@ export function nodesTable({ nodes }, members, nowS) {
       {
         title: "Leads",
         numeric: true,
-        cell: ifUp(
-          (it) =>
-            `${count(it.groups.filter((group) => leads(it.node_id, group)).length)} of ${plural(it.groups.length, "shard")}`,
+        cell: ifUp((it) =>
+          it.groups.length === 0
+            ? "None"
+            : `${count(it.groups.filter((group) => leads(it.node_id, group)).length)} of ${plural(it.groups.length, "shard")}`,
         ),
       },
     ],

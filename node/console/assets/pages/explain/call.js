@@ -1,6 +1,7 @@
 // The call that is explained. Its fields follow from the target's policy, and their values are in the link.
 
 import { MONEY } from "../../lib/format.js";
+import { session } from "../../lib/session.js";
 
 /** @import { Target } from "../../../types/api.js" */
 /** @typedef {ReturnType<typeof callOf>} Call */
@@ -63,6 +64,12 @@ function filled(names, given) {
   return new Map([...names.map((it) => /** @type {const} */ ([it, ""])), ...given]);
 }
 
+/** A principal that is confined to some tenants may not ask for the default one. */
+function usualTenant() {
+  if (session.hasAllTenants) return "";
+  return session.boundTenant || (session.principal?.tenants.find((it) => !it.endsWith("*")) ?? "");
+}
+
 /** The texts of all fields. A link without any cost gets the usual costs and labels. @param {Target} target @param {URLSearchParams} params */
 export function callOf(target, params) {
   const [dimensions, suggestions] = [dimensionsOf(target), labelsOf(target)];
@@ -75,7 +82,7 @@ export function callOf(target, params) {
   const priorities = target.priorities.map((it) => it.name);
   return {
     target: target.name,
-    tenant: params.get("tenant") ?? "",
+    tenant: params.get("tenant") ?? usualTenant(),
     priority: params.get("priority") ?? priorities[0] ?? "",
     id: params.get("id") ?? "",
     costs: filled(dimensions, costs),

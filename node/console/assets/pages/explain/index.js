@@ -90,7 +90,7 @@ function invitation(targets, linkTo) {
 
 /** @param {ExplainResponse} answer @param {Target} target @param {Call} call */
 function explanation(answer, target, call) {
-  const { tone, title, reasons } = verdictOf(answer, call.id);
+  const { tone, title, reasons, asides = [] } = verdictOf(answer, call.id);
   const links = [
     h("a", { href: link("target", { name: target.name }) }, "Open the target"),
     h("a", { href: link("tenant", { name: call.tenant || "default" }) }, "Open the tenant"),
@@ -113,7 +113,16 @@ function explanation(answer, target, call) {
           "div",
           null,
           h("h2", null, title),
-          reasons.map((it) => h("p", null, it)),
+          h(
+            "p",
+            null,
+            reasons.map((it) => it && [it, " "]),
+          ),
+          h(
+            "p",
+            { class: "muted" },
+            asides.map((it) => it && [it, " "]),
+          ),
         ),
       ),
       // The figures change with each refresh, and only a new kind of answer is worth interrupting for.
@@ -161,7 +170,7 @@ function limits(answer) {
   });
 }
 
-/** The answer has only the policy's limits. Those that are learned are in the target. @param {Target} target @param {Call} call */
+/** Where the caps that follow the provider come from. @param {Target} target @param {Call} call */
 function providerCard({ policy, provider_accounts }, { labels }) {
   if (!policy?.provider) return undefined;
   const provider = policy.provider === "any" ? (labels.get("provider") ?? "") : policy.provider;
@@ -169,38 +178,25 @@ function providerCard({ policy, provider_accounts }, { labels }) {
   const account = provider_accounts.find(
     (it) => it.provider === provider && (model ? it.models.includes(model) : it.models.length === 0),
   );
-  const title = "The provider's limits";
+  const title = "What is known of the provider";
   if (!account?.limits.length)
-    return card(
-      { title },
-      h(
-        "p",
-        { class: "muted" },
-        "No call with this provider and model was seen lately, so nothing is known of them yet.",
-      ),
-    );
+    return card({ title }, h("p", { class: "muted" }, "No call with this provider and model was seen lately."));
   return card(
-    { title, about: account.models.length > 0 && ["For ", names(account.models)] },
+    { title, about: account.models.length > 0 && ["For the model ", names(account.models)] },
     table({
       label: title,
       rows: account.limits,
       key: (it) => it.name,
       columns: [
-        { title: "Limit", cell: (it) => name(it.name) },
+        { title: "Limit", cell: (it) => twoLines(name(it.name), name(`${it.dimension} ${period(it)}`)) },
         {
-          title: "Used",
-          width: "45%",
-          cell: (it) =>
-            twoLines(
-              meter({ ...it, label: `Use of ${it.name}` }),
-              name(`${count(it.used)} of ${amount(it.cap, it.dimension)} ${period(it)}`),
-            ),
-        },
-        {
-          title: "The provider reports",
+          title: "It reports",
           numeric: true,
-          cell: (it) => (it.reported === undefined ? "Nothing" : `${count(it.reported)} ${period(it)}`),
+          cell: (it) => (it.reported === undefined ? "Nothing" : count(it.reported)),
         },
+        { title: "Others use", numeric: true, cell: (it) => count(it.outside) },
+        { title: "Cap in force", numeric: true, cell: (it) => count(it.cap) },
+        { title: "Pace of starts", numeric: true, cell: (it) => count(it.pace) },
       ],
     }),
   );

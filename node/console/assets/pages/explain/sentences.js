@@ -6,7 +6,7 @@ import { MONEY, amount, count, dollars, duration, figure, plural, sentence } fro
 /** @import { Admitted, Deferred, ExplainResponse, Holding, Rejected } from "../../../types/api.js" */
 /** @import { Tone } from "../../components/text.js" */
 /** @import { Child } from "../../lib/dom.js" */
-/** @typedef {{ tone: Tone, title: string, reasons: Child[] }} Verdict */
+/** @typedef {{ tone: Tone, title: string, reasons: Child[], asides?: Child[] }} Verdict */
 
 /** What a deferral names in place of a limit while the call's model is held. */
 const HOLDS = new Map([
@@ -39,7 +39,7 @@ function whyLimit(answer, limit) {
   const { used, cap, ahead, cost, lent, dimension } = found;
   const isPaced = used + lent + ahead + cost <= cap;
   return [
-    ["The limit ", name(limit), ` binds. Of its ${amount(cap, dimension)}, ${figure(used, dimension)} are used`],
+    ["The limit ", name(limit), ` binds: ${figure(used, dimension)} of its ${amount(cap, dimension)} are used`],
     lent > 0 && ` and ${figure(lent, dimension)} are lent to other regions`,
     ahead > 0 ? `. The calls ahead need ${figure(ahead, dimension)}, and this one` : ". This call",
     ` needs ${figure(cost, dimension)}.`,
@@ -77,6 +77,8 @@ function whyDeferred({ earliest_in_us, retry_in_us, place, limit, own_limit }, a
         `The hold lasts another ${duration(answer.held_for_us)}, unless a policy admin ends it.`,
       own_limit?.each && "That limit is this tenant's own, so other tenants do not wait for it.",
       place > 0 ? `It ${is} behind ${plural(place, "call")}.` : `No call ${is} ahead of it.`,
+    ],
+    asides: [
       `Its caller ${is} told to ask again in ${duration(retry_in_us)}. Later calls of other tenants or priorities may still go first.`,
     ],
   };
@@ -126,12 +128,9 @@ export function verdictOf(answer, id) {
   const known = answer.known
     ? `${HOLDINGS[answer.known.holds]}.`
     : "is not known for this tenant, so it is explained as a new call.";
-  const reasons = [
-    id && ["The call ", name(id), ` ${known}`],
-    ...verdict.reasons,
-    price !== undefined && !rejected && `It is priced at ${dollars(price)}.`,
-  ];
-  return { ...verdict, reasons: reasons.filter(Boolean) };
+  const reasons = [id && ["The call ", name(id), ` ${known}`], ...verdict.reasons];
+  const asides = [...(verdict.asides ?? []), price !== undefined && !rejected && `It is priced at ${dollars(price)}.`];
+  return { ...verdict, reasons, asides };
 }
 
 /** @param {ExplainResponse} answer */

@@ -30,10 +30,7 @@ export class Draft {
     if (session.can("policy-admin")) this.#restore();
     page.hasUnsavedChanges = () => this.isChanged;
     // A user who leaves while signed in has agreed to lose the text. One who is signed out has not been asked.
-    page.signal.addEventListener(
-      "abort",
-      () => session.state === "signed-in" && session.can("policy-admin") && this.#store(""),
-    );
+    page.signal.addEventListener("abort", () => session.state === "signed-in" && this.#store(""));
   }
 
   get isChanged() {
@@ -88,6 +85,8 @@ export class Draft {
 
   /** @param {string} value */
   #store(value) {
+    // What a reader does must leave an admin's text alone.
+    if (!session.can("policy-admin")) return;
     kept.set(this.#key, value);
     // If the storage has no room, it must not go on holding older text.
     remember("sessionStorage", this.#key, "");

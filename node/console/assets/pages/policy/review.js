@@ -142,7 +142,7 @@ export function applyDialog({ title, action, checked: { text, plans }, target, o
     "div",
     { class: "stack" },
     scopeNotice(plans, target),
-    plansView(plans, target),
+    plansView(plans, ""),
     h("p", { class: "muted" }, "It takes effect at once.", hasComments && " The comments in your text are not stored."),
   );
   return confirmDialog({ title, text: body, action, onconfirm, onclose });

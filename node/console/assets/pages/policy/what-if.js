@@ -109,10 +109,7 @@ function replayCard({ target, version, calls, span_us, observed, current, propos
     totals(observed, current, proposed),
     part("By priority", groups("Priority", current.priorities, proposed.priorities, name)),
     proposed.tenants.length > 0 &&
-      part(
-        "Tenants, those for which most changes first",
-        groups("Tenant", current.tenants, proposed.tenants, tenantLink),
-      ),
+      part("By tenant, the most affected first", groups("Tenant", current.tenants, proposed.tenants, tenantLink)),
     proposed.limits.length + current.limits.length > 0 && part("By limit", limits(current.limits, proposed.limits)),
   );
 }
@@ -136,7 +133,7 @@ function nearness({ all: real }, { all: replayed }) {
       : "";
   return (
     `As a check, the replay of the unchanged policy admits ${plural(replayed.admitted, "call")} against ${count(real.admitted)} observed${off}. ` +
-    `Its p95 is ${duration(replayed.wait_p95_us)} against ${duration(real.wait_p95_us)}. A smaller difference than that means little.`
+    `Its p95 is ${duration(replayed.wait_p95_us)} against ${duration(real.wait_p95_us)}. Read the differences with that error in mind.`
   );
 }
 
@@ -150,6 +147,7 @@ function totals(observed, current, proposed) {
     format: field.endsWith("_us") ? duration : count,
   });
   const dimensions = [...new Set([current, proposed].flatMap((it) => Object.keys(it.used)))];
+  dimensions.sort((a, b) => Number(a === MONEY) - Number(b === MONEY));
   /** @type {Measure[]} */
   const rows = [
     measure("Calls admitted", "admitted", 1),

@@ -37,6 +37,7 @@ export function budgets(page) {
     card(
       {
         title: "Budgets that run out before their reset",
+        class: "budgets",
         about: "A forecast from each budget's average pace so far. Of the filters, only the target applies here.",
         footer: poll.data && footer(poll.data),
       },

@@ -50,7 +50,7 @@ export default function spend(page) {
         about: "What calls have cost at the prices in the policies, in US dollars.",
         actions: csv.button(),
       }),
-      csv.problem(),
+      csv.problem(missing.size > 0),
       card({}, filters(page, suggestions)),
       fault && notice({ tone: "bad", role: "alert" }, fault),
       missingNodes([...missing]),
@@ -129,15 +129,16 @@ function download(page) {
   let busy = false;
   /** @type {ApiError | undefined} */
   let error;
-  const onclick = async () => {
+  /** @param {boolean} partial Whether to do without the nodes that do not answer. */
+  const save = async (partial) => {
     const query = chosenQuery(page);
     if (!query) return;
     [busy, error] = [true, undefined];
     try {
-      const href = URL.createObjectURL(await getFile("v1/spend.csv", query, page.signal));
+      const href = URL.createObjectURL(await getFile("v1/spend.csv", { ...query, partial }, page.signal));
       Object.assign(document.createElement("a"), {
         href,
-        download: `weir-spend-${query.from_day}-to-${query.to_day}.csv`,
+        download: `weir-spend-${query.from_day}-to-${query.to_day}${partial ? "-incomplete" : ""}.csv`,
       }).click();
       setTimeout(() => URL.revokeObjectURL(href), DOWNLOAD_WITHIN_MS);
     } catch (thrown) {
@@ -146,7 +147,16 @@ function download(page) {
     busy = false;
   };
   return {
-    button: () => button({ icon: "download", busy, disabled: !chosenQuery(page), onclick }, "Download CSV"),
-    problem: () => error && failure(error, "The file was not downloaded"),
+    button: () =>
+      button({ icon: "download", busy, disabled: !chosenQuery(page), onclick: () => save(false) }, "Download CSV"),
+    problem: (/** @type {boolean} */ isNodeMissing) => {
+      const title = "The file was not downloaded";
+      if (!error?.isOutage || !isNodeMissing) return error && failure(error, title);
+      const action = button({ icon: "download", onclick: () => save(true) }, "Download it incomplete");
+      return notice(
+        { tone: "bad", title, role: "alert", action },
+        "It would lack what a node has recorded, and nothing in a CSV file can say so.",
+      );
+    },
   };
 }

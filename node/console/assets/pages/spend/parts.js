@@ -21,9 +21,9 @@ export const OTHER = "(other)";
 export const TITLES = { tenant: "Tenant", model: "Model", target: "Target" };
 
 /** Every node reads its history for an answer, so a page waits this many times as long as that took before it asks again. */
-const PAUSE_FACTOR = 200;
+const PAUSE_FACTOR = 100;
 const PAUSE_MIN_MS = 5000;
-const PAUSE_MAX_MS = 60_000;
+const PAUSE_MAX_MS = 30_000;
 
 /**
  * Keeps spend fresh. The answer comes with its days, so that an old one is never drawn on a new axis.

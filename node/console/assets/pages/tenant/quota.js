@@ -6,7 +6,7 @@ import { table } from "../../components/table.js";
 import { badge, meter, name, targetLink, twoLines } from "../../components/text.js";
 import { entry } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { NONE, amount, count, dateTime, duration, figure, period, plural } from "../../lib/format.js";
+import { MONEY, NONE, amount, count, dateTime, duration, figure, period, plural } from "../../lib/format.js";
 import { link } from "../../lib/link.js";
 import { session } from "../../lib/session.js";
 import { ownLimits } from "./terms.js";
@@ -84,9 +84,12 @@ function limits({ target, quota, periods }, at) {
         cell: (it) =>
           isUsedUp(it)
             ? badge({ tone: it.extent?.each ? "bad" : "warn" }, "Used up")
-            : h("strong", null, name(amount(it.remaining, it.dimension))),
+            : twoLines(
+                h("strong", null, figure(it.remaining, it.dimension)),
+                it.dimension !== MONEY && name(it.dimension),
+              ),
       },
-      { title: "Resets", wide: true, cell: (it) => reset(it, at) },
+      { title: "Resets", cell: (it) => reset(it, at) },
     ],
   });
 }
@@ -110,6 +113,7 @@ export function quotaCard(tenant, within, at, onchange) {
   return card(
     {
       key: target,
+      class: "quota",
       title: h("span", { class: "row" }, session.can("unbound") ? targetLink(target) : name(target), tier),
       actions: [
         session.can("unbound") &&
