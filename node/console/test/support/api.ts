@@ -53,6 +53,23 @@ export class Api {
     await this.post("policy", file);
   }
 
+  /** Makes a call that ends at once. */
+  async call(call: {
+    target: string;
+    tenant: string;
+    priority?: string;
+    cost: object;
+    labels?: object;
+  }): Promise<void> {
+    const { grant } = await this.post<{ grant: string }>("admit", { ...call, wait_ms: 60_000 });
+    await this.post("release", { grant, actual: call.cost });
+  }
+
+  /** The version of a target's policy. */
+  async version(target: string): Promise<number> {
+    return (await this.get<{ target: { version: number } }>("target", { target })).target.version;
+  }
+
   /** Creates a principal, and returns its token. */
   async principal(name: string, rights: Rights): Promise<string> {
     const roles = rights.roles.map((it) => `ROLE_${it.toUpperCase().replace("-", "_")}`);

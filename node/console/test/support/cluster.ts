@@ -125,6 +125,9 @@ export class Servers {
     return {
       WEIR__NODE__ID: String(id),
       WEIR__NODE__DATA_DIR: join(this.#data, String(id)),
+      // Longer than the stalls of a busy machine, so that only a test ends a leadership.
+      WEIR__RAFT__ELECTION_MIN_MS: "1500",
+      WEIR__RAFT__ELECTION_MAX_MS: "2000",
       WEIR__CLUSTER__SHARDS: String(shards),
       WEIR__CLUSTER__MEMBER: `[${members.join(", ")}]`,
       ...(certs !== undefined && {

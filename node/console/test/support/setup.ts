@@ -6,7 +6,8 @@ const ends: (() => unknown)[] = [];
 
 export async function globalSetup(): Promise<void> {
   delete process.env.WEIR_TOKEN;
-  process.env.CONSOLE_URL ??= (await dev({ after: (end) => ends.push(end) }, "--traffic")).url;
+  // One node has no elections, which on a busy machine would fail requests in any test.
+  process.env.CONSOLE_URL ??= (await dev({ after: (end) => ends.push(end) }, "--traffic", "--nodes", "1")).url;
 }
 
 export async function globalTeardown(): Promise<void> {
