@@ -24,7 +24,7 @@ try {
   });
   await tab.go("#/target?name=demo/assistant");
   await tab.sees("binds");
-  await tab.page.getByRole("group", { name: /^Waits/ }).hover({ position: { x: 330, y: 80 } });
+  await tab.page.getByRole("group", { name: /^Calls/ }).hover({ position: { x: 270, y: 80 } });
   await tab.page.screenshot({ path });
   if (statSync(path).size > BYTES_MAX) throw new Error(`${path} has more than ${BYTES_MAX} bytes`);
 } finally {

@@ -26,7 +26,7 @@ import { usage } from "./verdict.js";
 /** @import { Timeline } from "./series.js" */
 /** @typedef {{ row: Row, title: Child, capLabel: string }} Capped */
 
-const HEIGHT = 176;
+const HEIGHT = 192;
 /** A cap this many times the highest use would flatten it, so it is not drawn. */
 const FAR_CAP = 50;
 

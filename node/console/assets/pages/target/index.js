@@ -96,7 +96,7 @@ export default function targetPage(page) {
         figures(target, past.data),
         session.can("observer") && !session.hasAllTenants && confinement(page),
         past.isLive && loaded(past, (data) => [incomplete(data.history), charts(page, target, data)]),
-        shares.isLive && h("div", { class: "columns" }, priorityShares(target, shares), tenantShares(shares)),
+        shares.isLive && h("div", { class: "columns division" }, priorityShares(target, shares), tenantShares(shares)),
         providerCard(target),
         limitsCard(target),
         regionsCard(target, past.data?.timeline, past.data?.range.words ?? ""),
