@@ -158,7 +158,7 @@ impl Join {
         let call = *self.by_key.get(&ask.key)?;
         let fate = &self.fates[call];
         let is_unused = fate.start().is_some() && fate.released.is_none();
-        let is_again = is_unused && !ask.is_first && self.presences[call].attempt == ask.attempt;
+        let is_again = is_unused && self.presences[call].attempt == ask.attempt;
         (fate.decided.is_none() || is_again).then_some(call)
     }
 
@@ -199,11 +199,12 @@ impl Join {
 
     fn open(&mut self, at: Micros, ask: &Ask) -> usize {
         let start = self.start.unwrap_or(at);
-        let is_unseen = !ask.is_first && !self.by_key.contains_key(&ask.key);
+        let is_unseen = !self.by_key.contains_key(&ask.key);
         let repeated = self.first_repeats.get(&ask.key).filter(|_| is_unseen);
         let seen = repeated.map_or(at, |it| at.min(*it)).max(start.min(at));
         // Otherwise its first ask was lost on its way.
-        let is_early = is_unseen && seen < self.earlier_calls_seen_by;
+        let is_early =
+            is_unseen && (seen < at || !ask.may_be_first) && seen < self.earlier_calls_seen_by;
         self.has_earlier_calls |= is_early;
         let caller = self.position_of(ask.caller.clone());
         self.calls.push(Call {

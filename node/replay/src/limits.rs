@@ -18,6 +18,11 @@ pub(crate) const CHUNK_BYTES_MIN: usize = 512;
 /// Bytes at which a chunk is closed at the latest. References to names have 15 bits, and an event has less than 16 KiB.
 pub(crate) const CHUNK_BYTES_MAX: usize = 16 << 10;
 
+/// The number of a call's first ask if its caller leaves a branch the numbers below. Other clients begin with 1.
+pub const FIRST_ASK_IN_STRIDES: u32 = 1_024;
+/// From here on, a node has numbered an ask by its clock, and it may or may not be the first of its call.
+pub const CLOCK_ASKS_FROM: u32 = 1 << 31;
+
 /// The longest lead-in: the usual period of a limit. It fills the limits and the queue of a recording that begins in the
 /// middle of traffic, and its calls are not compared.
 pub const LEAD_IN_MAX: Micros = 60 * SECOND;

@@ -27,6 +27,8 @@ const ASKS_PER_REQUEST: u32 = 1 << 14;
 const SEQUENCE_MAX: u64 = 100_000;
 /// Numbers from the clock begin here, above those of all numbered requests.
 const CLOCK_ASKS_FROM: u32 = 1 << 31;
+const _: () = assert!(FIRST_ASK == weir_replay::limits::FIRST_ASK_IN_STRIDES);
+const _: () = assert!(CLOCK_ASKS_FROM == weir_replay::limits::CLOCK_ASKS_FROM);
 /// The clock's part of a number has so many bits. They last for four months, which is one era.
 const CLOCK_BITS: u32 = 30;
 const TICK_MS: u128 = 10;

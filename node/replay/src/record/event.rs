@@ -1,6 +1,7 @@
 //! What is recorded of an operation, and its bytes.
 
 use super::tape::{Reader, Tape};
+use crate::limits::{CLOCK_ASKS_FROM, FIRST_ASK_IN_STRIDES};
 use std::hash::BuildHasher;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, AskName, CallOutcome, DimensionName, GrantId, LabelName,
@@ -44,7 +45,8 @@ pub(crate) struct Ask {
     pub(crate) key: CallKey,
     /// Enough of the attempt's number to tell it from the one before.
     pub(crate) attempt: u16,
-    pub(crate) is_first: bool,
+    /// False if its number shows that the call has asked before.
+    pub(crate) may_be_first: bool,
     pub(crate) caller: Caller,
     pub(crate) wish: Wish,
     pub(crate) deadline: Option<Micros>,
@@ -127,7 +129,8 @@ impl Tape {
         self.byte(ASK);
         self.bytes(key_of(&ask.tenant, &ask.admission_id).to_le_bytes());
         self.bytes((ask.attempt as u16).to_le_bytes());
-        self.byte(u8::from(ask.ask == 1) | u8::from(ask.wake) << 1);
+        let may_be_first = matches!(ask.ask, 1 | FIRST_ASK_IN_STRIDES | CLOCK_ASKS_FROM..);
+        self.byte(u8::from(may_be_first) | u8::from(ask.wake) << 1);
         self.caller(&ask.tenant, &ask.priority, &ask.labels);
         self.amounts(&ask.cost);
         self.amounts(&ask.cost_max);
@@ -262,7 +265,7 @@ impl Reader<'_> {
         Some(Ask {
             key,
             attempt,
-            is_first: flags & 1 != 0,
+            may_be_first: flags & 1 != 0,
             caller: self.caller()?,
             wish: Wish {
                 cost: self.amounts()?,

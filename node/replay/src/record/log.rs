@@ -25,6 +25,9 @@ pub(super) struct Log {
     /// Repeated asks and heartbeats. They only tell whether a caller is still there.
     pub(super) repeats: Tape,
     pub(super) marks: Marks,
+    /// Tickets are numbered upwards, so this tells a call that begins to wait from one that asks again. The number of an ask
+    /// does not.
+    newest_ticket: Option<u64>,
     /// The stamp of its last operation.
     pub(super) until: Micros,
     /// The size for which it is counted.
@@ -40,6 +43,7 @@ impl Log {
             calls,
             repeats: Tape::new(),
             marks: Marks::default(),
+            newest_ticket: None,
             until: 0,
             counted: 0,
         }
@@ -90,7 +94,7 @@ impl Log {
                     changed: true,
                 })),
             ) => match version {
-                1 => self.marks.created = now,
+                1 => (self.marks.created, self.newest_ticket) = (now, None),
                 _ => self.marks.policy_changed = now,
             },
             (_, Outcome::Admin(AdminOutcome::Tenant(TenantOutcome::Updated(_)))) => {
@@ -140,11 +144,17 @@ impl Log {
             // An earlier grant was given again.
             AdmitOutcome::Admitted(admitted) if admitted.grant != Some(own) => {}
             AdmitOutcome::Rejected(Rejected::Stale | Rejected::IdConflict) => {}
-            AdmitOutcome::Deferred(deferred) if ask.ask > 1 => {
+            AdmitOutcome::Deferred(deferred)
+                if ask.ask > 1 && deferred.ticket <= self.newest_ticket =>
+            {
                 let tape = self.repeats.begin(at);
                 tape.repeat(ask, deferred.retry_in, deferred.limit.as_ref());
             }
-            AdmitOutcome::Admitted(_) | AdmitOutcome::Deferred(_) | AdmitOutcome::Rejected(_) => {
+            AdmitOutcome::Deferred(deferred) => {
+                self.newest_ticket = self.newest_ticket.max(deferred.ticket);
+                self.calls.begin(at).ask(ask, offset, Some(outcome));
+            }
+            AdmitOutcome::Admitted(_) | AdmitOutcome::Rejected(_) => {
                 self.calls.begin(at).ask(ask, offset, Some(outcome));
             }
         }

@@ -4,6 +4,7 @@ use crate::fleet::{Call, Fleet};
 use crate::names::*;
 use std::cell::Cell;
 use weir_admission::*;
+use weir_replay::limits::{CLOCK_ASKS_FROM, FIRST_ASK_IN_STRIDES};
 use weir_replay::{Comparison, ReplayError, compare};
 
 /// One call in each `step`, of two tenants in turn.
@@ -230,4 +231,23 @@ fn a_call_whose_first_ask_was_lost_has_not_waited_since_the_start() {
     fleet.run_until(30 * SECOND).apply(second.into());
     let all = fleet.what_if(&policy).observed.all;
     assert_eq!((all.admitted, all.deferred, all.wait_p95), (2, 0, 0));
+}
+
+#[test]
+fn it_does_not_matter_how_callers_number_their_asks() {
+    let policy = policy(10, 100_000);
+    let numbered_from = |first| {
+        let mut calls = steady(40, 200 * MS);
+        calls.iter_mut().for_each(|it| it.ask.ask = first);
+        let mut fleet = Fleet::new(&policy, &calls);
+        fleet.term += 1;
+        fleet.run_until(20 * SECOND).what_if(&policy)
+    };
+    let plain = numbered_from(1);
+    assert!(
+        plain.calls == 40 && plain.observed.all.waiting > 0,
+        "{plain:?}"
+    );
+    assert_eq!(numbered_from(FIRST_ASK_IN_STRIDES), plain);
+    assert_eq!(numbered_from(CLOCK_ASKS_FROM + 12_345), plain);
 }

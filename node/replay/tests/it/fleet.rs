@@ -196,7 +196,7 @@ impl Fleet {
                 principal: ask.principal,
                 admission_id: ask.admission_id,
                 attempt: ask.attempt,
-                ask: asks,
+                ask: ask.ask + asks - 1,
             },
         ))));
     }
@@ -208,7 +208,7 @@ impl Fleet {
             .deadline
             .map(|it| (call.at + it).saturating_sub(self.now));
         let ask = Admit {
-            ask: asks,
+            ask: call.ask.ask + asks - 1,
             deadline,
             ..call.ask.clone()
         };
