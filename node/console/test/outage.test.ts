@@ -46,6 +46,8 @@ test("a chart goes on across leaders and marks what is missing, and old figures 
   };
   const ledByTwo = await newest();
   await lead(3);
+  // Node 3 has to lead for a whole step, since a shorter gap may not be reported.
+  await nextStep();
   await nextStep();
   assert.equal(await withCalls.filter({ hasText: ledByTwo }).count(), 1, "the first leader's step is still there");
 
@@ -55,7 +57,7 @@ test("a chart goes on across leaders and marks what is missing, and old figures 
     const all = await rows.allInnerTexts();
     const first = all.findIndex((it) => it.startsWith(ledByTwo));
     const gap = all.findIndex((it) => /not recorded/i.test(it));
-    return gap > 0 && gap <= first && all.slice(0, gap).some((it) => /[1-9][\d,.]* per minute/.test(it));
+    return gap > 0 && gap < first && all.slice(0, gap).some((it) => /[1-9][\d,.]* per minute/.test(it));
   }, "a gap, and calls after it");
   assert.ok((await page.locator("rect.gap").count()) > 0);
 

@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { after, test, type TestContext } from "node:test";
-import { launch, Servers, Tab } from "./support/index.ts";
+import type { ClusterHistory } from "../types/api.js";
+import { launch, Servers, Tab, until } from "./support/index.ts";
 
 const browser = await launch({ after });
 const root = await (await Servers.start({ after }, { nodes: 1, shards: 1 })).api(1).secured();
@@ -72,7 +73,14 @@ test("a principal that is bound to a tenant sees only its history, and as a clie
   const tab = await open(t, `#/target?name=${target}`);
   await signIn(tab, await root.principal("acme's own", { roles: ["observer"], bound_tenant: "acme" }));
   await tab.sees("count only the tenant acme");
-  await tab.sees(/^Admitted in 1 h\s*1 call$/);
+  // A grant that came too late counts again, so the node has to say how many there were.
+  const to = (Math.floor(Date.now() / 60_000) + 1) * 60;
+  const query = { target, tenant: "acme", from_unix_s: to - 3600, to_unix_s: to, step_s: 3600 };
+  const own = await until(
+    async () => (await root.get<ClusterHistory>("history", query)).points[0]?.admitted,
+    "acme's call",
+  );
+  await tab.sees(new RegExp(`^Admitted in 1 h\\s*${own} calls?$`));
   assert.ok(!(await tab.page.locator("body").innerText()).includes("globex"));
 
   // The page learns of the change from the refusal.

@@ -63,14 +63,17 @@ test("a target tells what binds, and a refresh leaves focus, selection and open 
   await newest.filter({ hasText: /[1-9][\d,.]* per minute/ }).waitFor();
   const chart = page.getByRole("group", { name: /^Use of input_tokens per minute/ });
   await page.getByRole("heading", { level: 1 }).selectText();
-  await chart.press("End");
-  const reading = /\d\d:\d\d:\d\d–\S+ UTC/.exec(await chart.innerText())?.[0];
-  assert.match(await chart.innerText(), /interactive\s+[\d,]+\sinput_tokens per minute/);
+  const reading = await until(async () => {
+    await chart.press("End");
+    return /(\d\d:\d\d:\d\d–\S+ UTC)\s+interactive\s+[\d,.]+\sinput_tokens per minute/.exec(
+      await chart.innerText(),
+    )?.[1];
+  }, "the values of the last step");
 
   const before = await newest.innerText();
   await until(async () => (await newest.innerText()).split("UTC")[0] !== before.split("UTC")[0], "the next step");
   assert.ok(await chart.evaluate((it) => it === document.activeElement));
-  assert.ok(reading && (await chart.innerText()).includes(reading));
+  assert.ok((await chart.innerText()).includes(reading));
   assert.equal(await page.evaluate(() => getSelection()?.toString().trim()), "demo/assistant");
 
   await page.getByRole("button", { name: "7 d" }).click();
@@ -99,7 +102,7 @@ test("charts end at the node's time, however wrong the browser's clock is", asyn
 test("an admin ends a hold", async (t) => {
   const target = "held/one";
   await api.apply(policy(target));
-  const { grant } = await api.post<{ grant: string }>("admit", { target, cost: { requests: 1 } });
+  const { grant } = await api.post<{ grant: string }>("admit", { target, cost: { requests: 1 }, wait_ms: 30_000 });
   await api.post("release", { grant, outcome: "throttled", retry_after_ms: 3_000_000 });
   const tab = await Tab.open(t, browser, api.url);
   await tab.go(`#/target?name=${target}`);

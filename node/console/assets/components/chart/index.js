@@ -32,6 +32,7 @@ import { colorOf, measure, plot } from "./plot.js";
  * @property {readonly { from: number, to: number }[]} [gaps] Times without a record, which are hatched.
  * @property {boolean} [lastIsOpen] The last step is not over yet.
  * @property {(index: number) => string} [remark] Something to know about the values of a step.
+ * @property {string | false} [nothing] Shown over the chart, to say why it is flat.
  * @property {boolean} [days] The steps are days in UTC.
  * @property {boolean} [isDuration] The values are microseconds.
  * @property {number} [height] In pixels.
@@ -201,6 +202,7 @@ export const chart = component((signal) => {
         onkeydown,
       },
       width > 0 && plot(props, frame, id, reached),
+      props.nothing && h("p", { class: "chart-nothing" }, props.nothing),
       h(
         "div",
         { "aria-live": cursor && "time" in cursor ? "polite" : "off" },

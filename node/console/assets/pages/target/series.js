@@ -80,6 +80,7 @@ export class Timeline {
       from: first,
       step,
       lastIsOpen: end > now,
+      nothing: points.every((it) => it.start_unix_s < first) && "No calls on record in this range",
       gaps: gaps
         .map((it) => ({ from: Math.max(it.from_unix_s, first), to: Math.min(it.to_unix_s, end) }))
         .filter((it) => it.from < it.to),
