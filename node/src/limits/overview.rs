@@ -53,6 +53,8 @@ pub const SELECT_INLINE_MAX: usize = 1000;
 pub const RATE_SPAN_MAX: Micros = 60_000_000;
 /// The shortest. In less, a single call would look like a flood.
 pub const RATE_SPAN_MIN: Micros = 500_000;
+/// How long a 429 counts for a reader who has only just come: the least that rates cover for one who keeps polling.
+pub const THROTTLED_MEMORY: Duration = Duration::from_micros(RATE_SPAN_MAX / 2);
 /// A shared limit of which this many millionths are used counts as reached.
 pub const AT_CAP_PPM: u64 = 950_000;
 /// Calls at the front of a queue that are tried, to tell whether it waits for a limit or only for its callers.

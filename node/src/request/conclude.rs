@@ -83,6 +83,7 @@ impl Handler {
                     let named = metadata.throttled();
                     let dimensions = || self.shards.dimensions(&release.target);
                     self.metrics.throttled(&release.target, named, dimensions);
+                    self.shards.throttles().note(&release.target);
                 }
             }
         }

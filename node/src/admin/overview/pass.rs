@@ -1,12 +1,13 @@
 //! One walk over a shard's state, in slices.
 
 use crate::limits::{WORK_PER_LIMIT, WORK_PER_QUOTA, WORK_PER_SLICE, WORK_PER_TARGET};
+use crate::request::shards::Shards;
 use weir_admission::{Policy, Stamp, State, TargetView};
-use weir_raft::{Group, Groups};
+use weir_raft::Group;
 
 /// Reads a shard piece by piece, and counts the work. The state may change between two pieces.
 pub(super) struct Pass {
-    groups: Groups,
+    shards: Shards,
     group: Group,
     /// The shard's time at the beginning of this slice.
     now: Stamp,
@@ -16,9 +17,9 @@ pub(super) struct Pass {
 }
 
 impl Pass {
-    pub(super) fn new(groups: &Groups, group: &Group) -> Pass {
+    pub(super) fn new(shards: &Shards, group: &Group) -> Pass {
         Pass {
-            groups: groups.clone(),
+            shards: shards.clone(),
             group: group.clone(),
             now: group.now(),
             work: 0,
@@ -41,8 +42,8 @@ impl Pass {
         self.work
     }
 
-    pub(super) fn groups(&self) -> &Groups {
-        &self.groups
+    pub(super) fn shards(&self) -> &Shards {
+        &self.shards
     }
 }
 

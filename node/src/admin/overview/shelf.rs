@@ -8,6 +8,7 @@ use crate::limits::{
     SUMMARY_CHANGES_MAX, SUMMARY_GRACE, SUMMARY_MEMORY, SUMMARY_PAUSE_MIN, SUMMARY_REFRESH_WAIT,
 };
 use crate::request::error::internal;
+use crate::request::shards::Shards;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use weir_admission::{AdminOperation, Operation, ShardId, TargetName, TenantName};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
-use weir_raft::{Groups, Leadership};
+use weir_raft::Leadership;
 
 /// What an operator has changed.
 pub(in crate::admin) struct Change {
@@ -126,11 +127,11 @@ impl<S: Subject> Shelf<S> {
     /// `OVERLOADED` if the subject is new, and too many others were lately.
     pub(super) async fn read(
         &self,
-        groups: &Groups,
+        shards: &Shards,
         subject: &S,
         leads: Vec<Lead>,
     ) -> Result<Vec<Summary<S::Entry>>, WireError> {
-        let refresh = self.refresh(groups, subject, &leads);
+        let refresh = self.refresh(shards, subject, &leads);
         let are_recent = lock(&self.stock).are_recent(subject, &leads);
         if are_recent {
             let refreshed = timeout(SUMMARY_REFRESH_WAIT, refresh).await;
@@ -168,7 +169,7 @@ impl<S: Subject> Shelf<S> {
     }
 
     /// Makes what is due. Once that has begun, it goes on for the next reader if this one leaves.
-    async fn refresh(&self, groups: &Groups, subject: &S, leads: &[Lead]) -> Result<(), WireError> {
+    async fn refresh(&self, shards: &Shards, subject: &S, leads: &[Lead]) -> Result<(), WireError> {
         let turn = self.turn.clone().lock_owned().await;
         let (is_new, jobs) = {
             let mut stock = lock(&self.stock);
@@ -181,11 +182,11 @@ impl<S: Subject> Shelf<S> {
         if jobs.is_empty() {
             return Ok(());
         }
-        let (stock, groups, subject) = (self.stock.clone(), groups.clone(), subject.clone());
+        let (stock, shards, subject) = (self.stock.clone(), shards.clone(), subject.clone());
         let work = async move {
             let _turn = turn;
             for (lead, job) in jobs {
-                let (mut pass, began) = (Pass::new(&groups, &lead.group), Instant::now());
+                let (mut pass, began) = (Pass::new(&shards, &lead.group), Instant::now());
                 let is_whole = matches!(job, Job::Whole(_));
                 let entries = Arc::new(job.run(&subject, &mut pass).await);
                 let whole = is_whole.then_some((began, pass.work()));

@@ -31,7 +31,7 @@ impl Admin {
         let leads = kept
             .leaderships
             .confirm(&self.shards, request.part.as_ref());
-        let summaries = kept.targets.read(self.groups(), &Targets, leads.await);
+        let summaries = kept.targets.read(&self.shards, &Targets, leads.await);
         let summaries = summaries.await?;
         let coverage = Some(coverage(&summaries));
         let count = summaries.iter().map(|it| it.entries.len()).sum();
@@ -65,7 +65,9 @@ impl Subject for Targets {
     const HAS_RATES: bool = true;
 
     async fn look(&self, pass: &mut Pass, name: &TargetName, before: Option<&Row>) -> Option<Row> {
-        let read = |state: &State, now, work: &mut u64| Row::of(state, name, now, before, work);
+        let drew_429 = pass.shards().throttles().has_recent(name);
+        let read =
+            |state: &State, now, work: &mut u64| Row::of(state, name, now, before, drew_429, work);
         pass.read(read).await
     }
 
@@ -75,16 +77,20 @@ impl Subject for Targets {
 }
 
 impl Row {
+    /// `drew_429` tells of a recent one, which the trend lacks if it began later.
     pub(super) fn of(
         state: &State,
         name: &TargetName,
         now: Stamp,
         before: Option<&Row>,
+        drew_429: bool,
         work: &mut u64,
     ) -> Option<Row> {
         let view = state.borrowed_view(name, now)?;
         *work += work_of_view(&view);
         let trend = Trend::after(before.map(|it| &it.trend), now, Counters::of(&view));
+        let mut lately = trend.lately();
+        lately.throttled = lately.throttled.max(drew_429.into());
         let queue_waits = || {
             *work += WORK_PER_QUEUE;
             let tried = usize::try_from(view.waiting.min(QUEUE_TRIED_MAX)).unwrap_or(0);
@@ -92,7 +98,7 @@ impl Row {
         };
         let summary = wire::TargetSummary {
             name: String::new(),
-            condition: condition(&view, trend.lately(), queue_waits).into(),
+            condition: condition(&view, lately, queue_waits).into(),
             fullest: fullest(shared(&view)),
             waiting: view.waiting.saturating_add(view.accounts.blocked),
             running: view.grants,

@@ -16,8 +16,8 @@ use crate::request::error::malformed;
 use crate::request::normalize::tenant_under;
 use std::sync::Arc;
 use weir_admission::{
-    LabelName, Labels, LimitName, Policy, Quota, ScopedLimit, Stamp, State, TargetName,
-    TenantCalls, TenantName, Terms,
+    DimensionName, LabelName, Labels, LimitName, Policy, Quota, ScopedLimit, Stamp, State,
+    TargetName, TenantCalls, TenantName, Terms,
 };
 use weir_proto::convert::accounts::write_quota;
 use weir_proto::error::WireError;
@@ -39,10 +39,10 @@ impl Admin {
         let leads = kept
             .leaderships
             .confirm(&self.shards, request.part.as_ref());
-        let summaries = kept.tenants.read(self.groups(), &tenant, leads.await);
+        let summaries = kept.tenants.read(&self.shards, &tenant, leads.await);
         let summaries = Arc::new(summaries.await?);
         let count = summaries.iter().map(|it| it.entries.len()).sum();
-        let all = summaries.clone();
+        let (all, sees_money) = (summaries.clone(), caller.sees_all_tenants());
         let select = move || query.select(&caller, &all);
         let (matching, page) = aside(self.groups(), count, select).await?;
         let row = |(at, listed): &(usize, Arc<Listed<Presence>>)| {
@@ -50,7 +50,8 @@ impl Admin {
             let mut row = wire::TenantInTarget::default();
             if !is_sample {
                 let now = group.now();
-                row = group.peek(|state| tenant.row(state, name, now, &listed.entry))?;
+                row =
+                    group.peek(|state| tenant.row(state, name, now, &listed.entry, sees_money))?;
             }
             (row.target, row.is_known) = (name.as_str().into(), listed.entry.is_known);
             Some(row)
@@ -178,17 +179,24 @@ impl Tenant {
         })
     }
 
-    /// The row of a target as it is now, without what rows are ordered by.
+    /// The row of a target as it is now, without what rows are ordered by. Unless the caller `sees_money` of all tenants,
+    /// it has no limit in money that they share: less its own spending, the use would be that of the others.
     pub(super) fn row(
         &self,
         state: &State,
         name: &TargetName,
         now: Stamp,
         presence: &Presence,
+        sees_money: bool,
     ) -> Option<wire::TenantInTarget> {
         let view = state.borrowed_view(name, now)?;
         let (policy, tenant) = (view.policy, tenant_under(view.policy, &self.0));
-        let quota = state.quota(name, &tenant, None, &Labels::NONE, now)?;
+        let mut quota = state.quota(name, &tenant, None, &Labels::NONE, now)?;
+        quota.limits.retain(|it| {
+            sees_money
+                || it.extent.each.is_some()
+                || it.dimension.as_str() != DimensionName::MICRO_USD
+        });
         let queues = if view.tenants <= LIVE_TENANTS_MAX {
             queues(state, name, policy, &tenant).unwrap_or_default()
         } else {

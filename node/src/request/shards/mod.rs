@@ -1,9 +1,12 @@
-//! The shards of this node: submits operations to them and reads their state. What they commit is kept in a `recording`.
+//! The shards of this node: submits operations to them and reads their state. What they commit is kept in a `recording`,
+//! and when a target last drew a 429 in `throttles`.
 
 mod recording;
+mod throttles;
 
 pub use self::recording::Recordings;
 
+use self::throttles::Throttles;
 use crate::access::Access;
 use crate::history::{Counted, Recorder};
 use crate::region::home_region::Demand;
@@ -31,6 +34,7 @@ pub struct Shards {
     demand: Demand,
     profiles: LoadedProfiles,
     recordings: Recordings,
+    throttles: Throttles,
 }
 
 impl Shards {
@@ -62,6 +66,7 @@ impl Shards {
             demand: Demand::default(),
             profiles,
             recordings,
+            throttles: Throttles::default(),
         }
     }
 
@@ -93,6 +98,11 @@ impl Shards {
     /// Where the calls come from that this node admits.
     pub(crate) fn demand(&self) -> &Demand {
         &self.demand
+    }
+
+    /// The targets that have lately drawn a 429 while this node led them.
+    pub(crate) fn throttles(&self) -> &Throttles {
+        &self.throttles
     }
 
     /// The profiles by which this node parses responses.

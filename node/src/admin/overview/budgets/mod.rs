@@ -89,7 +89,7 @@ impl Admin {
                 return Err(self.unknown(&caller, target));
             }
         }
-        let summaries = kept.budgets.read(self.groups(), &Budgets, leads).await?;
+        let summaries = kept.budgets.read(&self.shards, &Budgets, leads).await?;
         let coverage = Some(coverage(&summaries));
         let times = Vec::from_iter(summaries.iter().map(|it| it.lead.group.now()));
         let count = if caller.sees_all_tenants() {

@@ -43,7 +43,7 @@ impl Subject for Budgets {
         let pages = survey.pages;
         let count = pages.iter().map(|(_, accounts)| accounts.len()).sum();
         let bind = move || Vec::from_iter(pages.into_iter().map(|it| Book::new(it.0, it.1)));
-        aside(pass.groups(), count, bind).await.ok()
+        aside(pass.shards().groups(), count, bind).await.ok()
     }
 
     fn concerns(&self, _: &TenantName) -> bool {

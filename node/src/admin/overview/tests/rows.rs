@@ -118,7 +118,14 @@ impl Gate {
     /// The row some time later.
     fn after(&mut self, time: Micros) -> wire::TargetSummary {
         self.now = self.now.after(time);
-        self.row = Row::of(&self.state, &self.name, self.now, self.row.as_ref(), &mut 0);
+        self.row = Row::of(
+            &self.state,
+            &self.name,
+            self.now,
+            self.row.as_ref(),
+            false,
+            &mut 0,
+        );
         self.row.as_ref().unwrap().write(&self.name, true)
     }
 
@@ -161,7 +168,7 @@ fn calls_that_wait_for_their_own_limit_are_no_shortage() {
     assert_eq!((row.condition(), row.waiting), (Condition::Active, 1));
     let (tenant, state) = (Tenant(TenantName::new("a").unwrap()), &gate.state);
     let presence = tenant.presence(state, &gate.name, gate.now, &mut 0);
-    let own = tenant.row(state, &gate.name, gate.now, &presence.unwrap());
+    let own = tenant.row(state, &gate.name, gate.now, &presence.unwrap(), true);
     let queue = wire::TenantQueue {
         priority: "p".into(),
         waiting: 0,

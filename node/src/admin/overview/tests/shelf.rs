@@ -57,10 +57,7 @@ impl Leader {
     async fn looks(&self, subject: u8) -> Result<Vec<u32>, WireError> {
         let leads = Leaderships::default().confirm(&self.shards, None).await;
         let subject = Costly(subject);
-        let summaries = self
-            .shelf
-            .read(self.shards.groups(), &subject, leads)
-            .await?;
+        let summaries = self.shelf.read(&self.shards, &subject, leads).await?;
         Ok(summaries[0].entries.iter().map(|it| it.entry).collect())
     }
 

@@ -206,6 +206,9 @@ async fn use_and_budgets_are_told_to_those_who_may_know() {
         "own other  10000 10000",
     ];
     assert_eq!(used_up(&budgets), expected);
+    let acme = caller.whole("tenant?tenant=acme").await;
+    let limits = columns(&acme["targets"][0]["quota"]["limits"], &["name", "used"]);
+    assert_eq!(limits[1..3], ["all 30000", "own 20000"]);
     let gold = json!({"target": TARGET, "tenant": "acme", "tier": "gold"});
     caller.operate("POST tenant", gold).await.ok();
     caller
@@ -234,6 +237,21 @@ async fn a_budget_without_a_ledger_is_found_by_the_calls_of_its_tenant() {
     let fields = ["tenant", "used_micro_usd", "runs_out_in_us"];
     assert_eq!(columns(&budgets, &fields), ["acme 100 0"]);
     assert!(budgets[0]["resets_in_us"].as_u64() <= Some(86_400_000_000));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_reader_learns_of_an_earlier_429() {
+    let keys = "priority = [{ name = 'high', weight = 1 }]
+        limit = [{ dimension = 'requests', cap = 1000, per = '1d', enforced_by = 'us' }]";
+    let cluster = start_with_policy(1, keys).await;
+    let caller = Caller::of(&cluster, NodeId(1));
+    let call = call(json!({"wait_ms": 30_000}));
+    let admitted = caller.post("admit", &call).await.ok();
+    let throttled = json!({"outcome": "throttled", "retry_after_ms": 1});
+    caller.release(&admitted, throttled).await;
+    let is_free = |it: &Value| it["totals"]["held"] == 0;
+    let overview = caller.summary("overview", is_free).await;
+    assert_eq!(overview["targets"][0]["condition"], "CONDITION_THROTTLED");
 }
 
 async fn check_confinement(anyone: &Caller) {
@@ -268,7 +286,9 @@ async fn check_confinement(anyone: &Caller) {
         ["acme", "gold"]
     );
     let month = json!({"per_us": 0, "calendar": "CALENDAR_UNIT_MONTH", "zone": "UTC"});
-    assert_eq!(own["targets"][0]["periods"][2], month);
+    assert_eq!(own["targets"][0]["periods"][1], month);
+    let limits = &own["targets"][0]["quota"]["limits"];
+    assert_eq!(columns(limits, &["name"]), ["rpd", "own", "model"]);
     assert_eq!(own["targets"][0]["tiers"], json!(["gold", "poor"]));
 }
 
