@@ -88,7 +88,7 @@ test("a policy is edited, previewed, applied and rolled back", async (t) => {
 });
 
 test("a conflict overwrites nothing and loses no text", async (t) => {
-  const { target, tab, press, replace, shows, exported, apply } = await open(t);
+  const { target, tab, area, press, replace, shows, exported, apply } = await open(t);
   tab.expectFailures(/^409 v1\/policy\?expected_version=1$/);
   await replace("cap = 6000", "cap = 111");
   await press("Apply…");
@@ -110,6 +110,16 @@ test("a conflict overwrites nothing and loses no text", async (t) => {
   await apply();
   await tab.sees("Applied as version 3.");
   assert.match(await exported(), /cap = 111/);
+
+  tab.expectFailures(/^40[49] v1\/(policy|target)/);
+  await until(async () => (await area.inputValue()) === (await exported()), "the text as it is stored");
+  await replace("cap = 111", "cap = 112");
+  await api.send("DELETE", "target", { target });
+  await tab.sees("This target was deleted while you were editing");
+  await press("Keep my text");
+  await apply();
+  await tab.sees("In force");
+  assert.match(await exported(), /cap = 112/);
 });
 
 test("unsaved text outlives a reload, and leaving asks first", async (t) => {

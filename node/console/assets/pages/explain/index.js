@@ -163,7 +163,7 @@ function limits(answer) {
             name(`${figure(it.used, it.dimension)} of ${amount(it.cap, it.dimension)}`),
           ),
       },
-      { title: "Calls ahead need", numeric: true, cell: (it) => figure(it.ahead, it.dimension) },
+      { title: "Needed ahead", numeric: true, cell: (it) => figure(it.ahead, it.dimension) },
       { title: "It needs", numeric: true, cell: (it) => figure(it.cost, it.dimension) },
       { title: "Has room", numeric: true, cell: start },
     ],

@@ -55,7 +55,7 @@ estimate = "reserve"
 tiers = { premium = [] }
 priority = [{ name = "normal", weight = 1 }]
 
-# US dollars per million tokens, by the label "model". "*" stands for all others.
+# US dollars per million tokens, by model. "*" stands for all others.
 prices.model."*" = { input_tokens = "1.00", output_tokens = "5.00" }
 
 [[target.limit]]
@@ -65,7 +65,8 @@ kind = "fixed"
 per = "month"
 cap = "$50"
 caps = { "tier:premium" = "$500" }
-queue_max = 0  # A call over the budget is rejected, and does not wait for the reset.
+# A call over the budget is rejected, and does not wait for the reset.
+queue_max = 0
 `,
   },
   {
@@ -81,7 +82,8 @@ name = "running jobs"
 dimension = "requests"
 kind = "slots"
 cap = 8
-ttl = "30s"  # A slot is freed this long after its worker's last heartbeat.
+# A slot is freed this long after its worker's last heartbeat.
+ttl = "30s"
 `,
   },
 ];
