@@ -344,14 +344,14 @@ fn trim_use(store: &mut Store, minute: u32, config: HistoryConfig) -> Result<boo
         let bytes_max = u64::from(config.max_mib) * MIB;
         let mut share = bytes_max / 4 * quarters;
         if table == Table::Tenants {
-            share = share.saturating_sub(store.bytes_of(Table::OwnLimits));
+            share = share.saturating_sub(store.bytes_of(Table::NoBacklog));
         }
         let excess = store.bytes().saturating_sub(bytes_max);
         let keep = store.bytes_of(table).saturating_sub(excess).max(share);
         more |= store.trim(table, first, keep)?;
     }
     let first = store.span(Table::Tenants)?.map_or(minute, |it| it.0);
-    Ok(store.trim(Table::OwnLimits, first, u64::MAX)? || more)
+    Ok(store.trim(Table::NoBacklog, first, u64::MAX)? || more)
 }
 
 /// Renames a damaged store, so that an operator can inspect it. Only the latest one is kept.

@@ -70,6 +70,9 @@ pub const HISTORY_CACHED_FOR_S: u64 = 600;
 
 /// Combinations of priority and tenant that a node tells apart for the shares of a target: those of the largest clusters.
 pub const SHARES_TENANTS_MAX: usize = 100_000;
+/// Microseconds that a call has waited or is expected to, from which its deferral shows a backlog. At a busy target, even a
+/// tenant that gets all it asks for is often deferred for less.
+pub const SHARES_BACKLOG_FROM_US: u64 = 1_000_000;
 /// Tenants in an answer with shares, unless the request says otherwise ...
 pub const SHARES_TOP_DEFAULT: usize = 10;
 /// ... and at most.
@@ -103,6 +106,8 @@ pub const RECENT_ROWS_MIN: u64 = 2_000;
 pub const RECENT_FOR_ROW: Duration = Duration::from_micros(400);
 /// ... and at most.
 pub const RECENT_FOR_MAX: Duration = Duration::from_secs(60);
+/// Answers of each kind that are made at once, at most. One may hold 100 MB, but a distant node must not make all wait in turn.
+pub const RECENT_MADE_AT_ONCE: usize = 4;
 /// Such answers that are kept of each kind: a few for each of ten consoles.
 pub const RECENT_ANSWERS_MAX: usize = 64;
 

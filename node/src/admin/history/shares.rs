@@ -2,7 +2,7 @@
 //!
 //! What is owed is the weighted max-min division of all that was used: first among the priorities, and then among the tenants
 //! of each. A tenant's demand is not recorded, so it is taken as its use, and one further call for each time that a shared limit
-//! deferred it. A tenant that waited once in an hour is thus not owed a whole share.
+//! deferred it for long. A tenant that waited once in an hour is thus not owed a whole share.
 
 use std::collections::BTreeMap;
 use weir_admission::{State, TargetName};

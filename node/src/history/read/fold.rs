@@ -70,11 +70,15 @@ impl Fold<'_> {
             if !range.contains(&at_s) {
                 return Ok(());
             }
+            let counts = series::decode_counts(value)?;
             self.vouch(at_s..at_s + length_s);
+            // In the minute of an upgrade, the older program's part shows as grants without waits.
+            if counts.admitted > counts.waits.calls() {
+                self.known.insert(at_s..at_s + length_s);
+            }
             if !self.wants(priority) {
                 return Ok(());
             }
-            let counts = series::decode_counts(value)?;
             if read.is_about_tenants() {
                 let calls = self.unexplained.entry(at_s).or_default();
                 *calls = calls.saturating_add(asks(&counts));

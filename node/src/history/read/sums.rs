@@ -17,14 +17,14 @@ pub(in crate::history) fn tenant_sums(
     // By the end of their keys, so that a known tenant costs no allocation.
     let (mut sums, mut rows_read) = (BTreeMap::<Vec<u8>, Counts>::new(), 0);
     let (range, prefix) = (read.from_s..read.to_s, row::prefix(0, Some(&read.target)));
-    for table in [Table::Tenants, Table::OwnLimits] {
+    for table in [Table::Tenants, Table::NoBacklog] {
         source.rows(table, &range, &read.target, |key, value| {
             rows_read += 1;
             let counts = if table == Table::Tenants {
                 row::decode_counts(value)?
             } else {
                 Counts {
-                    deferred_own: row::decode_own_limits(value)?,
+                    no_backlog: row::decode_no_backlog(value)?,
                     ..Counts::default()
                 }
             };
@@ -60,7 +60,7 @@ fn sum(names: &[u8], counts: &Counts) -> Result<wire::TenantSum, Failure> {
         priority: names.take()?.unwrap_or_default().into(),
         tenant: names.take()?.unwrap_or_default().into(),
         admitted: counts.admitted,
-        backlogged: counts.deferred.saturating_sub(counts.deferred_own),
+        backlogged: counts.deferred.saturating_sub(counts.no_backlog),
         used: used.collect(),
     })
 }

@@ -45,8 +45,8 @@ pub(in crate::history) struct Counts {
     pub(in crate::history) admitted: u64,
     /// Asks deferred.
     pub(in crate::history) deferred: u64,
-    /// Those of them that a limit of the tenant's own has deferred.
-    pub(in crate::history) deferred_own: u64,
+    /// Those of them that show no backlog: the wait is brief, or for a limit of the tenant's own.
+    pub(in crate::history) no_backlog: u64,
     /// Asks rejected.
     pub(in crate::history) rejected: u64,
     /// Grants released as throttled.
@@ -80,7 +80,7 @@ impl Counts {
         for (count, more) in [
             (&mut self.admitted, more.admitted),
             (&mut self.deferred, more.deferred),
-            (&mut self.deferred_own, more.deferred_own),
+            (&mut self.no_backlog, more.no_backlog),
             (&mut self.rejected, more.rejected),
             (&mut self.throttled, more.throttled),
             (&mut self.ungated, more.ungated),

@@ -6,6 +6,7 @@ use super::minutes::Minute;
 use super::waits::Waiting;
 use crate::history::spend::{Account, Amount, Day, Unwritten};
 use crate::history::{Recorder, Shared};
+use crate::limits::SHARES_BACKLOG_FROM_US;
 use crate::region::branch::Source;
 use crate::request::batch::Propose;
 use crate::request::shards::Recordings;
@@ -260,8 +261,9 @@ impl Entry<'_> {
             AdmitOutcome::Deferred(deferred) => {
                 let row = self.minute.row(key);
                 row.deferred += 1;
-                row.deferred_own += u64::from(terms.is_own_limit);
-                self.waiting.defer(call, self.stamp, deferred.place_until);
+                let waited = self.waiting.defer(call, self.stamp, deferred.place_until);
+                let is_brief = waited.saturating_add(deferred.earliest_in) < SHARES_BACKLOG_FROM_US;
+                row.no_backlog += u64::from(terms.is_own_limit || is_brief);
             }
             AdmitOutcome::Rejected(_) => {
                 self.minute.row(key).rejected += 1;

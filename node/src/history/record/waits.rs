@@ -46,6 +46,11 @@ impl Histogram {
         at_once.into_iter().chain(self.later.iter().copied())
     }
 
+    /// The number of all its calls.
+    pub(in crate::history) fn calls(&self) -> u64 {
+        self.buckets().map(|it| it.1).fold(0, u64::saturating_add)
+    }
+
     /// As in a response; `None` if it is empty.
     pub(in crate::history) fn to_wire(&self) -> Option<wire::Waits> {
         summary(self.buckets().collect())
@@ -71,17 +76,21 @@ struct Wait {
 }
 
 impl Waiting {
-    /// Notes a deferral that keeps the call's place for so long.
-    pub(super) fn defer(&mut self, call: Call<'_>, now: Micros, place_until: Micros) {
+    /// Notes a deferral that keeps the call's place for so long, and tells how long it has waited.
+    pub(super) fn defer(&mut self, call: Call<'_>, now: Micros, place_until: Micros) -> Micros {
         let key = self.calls.hasher().hash_one(call);
         let until = (now.saturating_add(place_until)).saturating_add(HISTORY_WAIT_GRACE_US);
         let has_room = self.calls.len() < HISTORY_WAITING_MAX;
         match self.calls.get_mut(&key) {
-            Some(wait) if wait.until >= now => wait.until = until,
+            Some(wait) if wait.until >= now => {
+                wait.until = until;
+                return now.saturating_sub(wait.since);
+            }
             Some(wait) => *wait = Wait { since: now, until },
             None if has_room => drop(self.calls.insert(key, Wait { since: now, until })),
             None => {}
         }
+        0
     }
 
     /// Forgets a call, and tells how long it has waited.
@@ -136,7 +145,7 @@ mod tests {
         let mut waiting = Waiting::default();
         let call = |id: &'static [u8]| (&target, &tenant, &caller, id);
         waiting.defer(call(b"back"), 10, 100);
-        waiting.defer(call(b"back"), 50, 100);
+        assert_eq!(waiting.defer(call(b"back"), 50, 100), 40);
         assert_eq!(waiting.end(call(b"back"), 70), 60);
         assert_eq!(waiting.end(call(b"back"), 80), 0);
         let late = 201 + HISTORY_WAIT_GRACE_US;

@@ -103,7 +103,7 @@ impl Store {
         let mut store = Store {
             trees: [
                 (*db).clone(),
-                tree(Table::OwnLimits)?,
+                tree(Table::NoBacklog)?,
                 tree(Table::Minutes)?,
                 tree(Table::Steps)?,
             ],

@@ -24,8 +24,8 @@ const COUNTS_AND_WOULD_HOLD: Kind = Kind {
     ..COUNTS
 };
 
-const OWN_LIMITS: Kind = Kind {
-    name: "deferrals for own limits",
+const NO_BACKLOG: Kind = Kind {
+    name: "deferrals without a backlog",
     format: 1,
 };
 
@@ -131,12 +131,12 @@ pub(in crate::history) fn decode_key(bytes: &[u8]) -> Result<(u32, Key), RowErro
     Ok((minute, key))
 }
 
-pub(in crate::history) fn encode_own_limits(deferred: u64) -> Result<Vec<u8>, RowError> {
-    Ok(encode_versioned(OWN_LIMITS, &deferred)?.to_vec())
+pub(in crate::history) fn encode_no_backlog(deferred: u64) -> Result<Vec<u8>, RowError> {
+    Ok(encode_versioned(NO_BACKLOG, &deferred)?.to_vec())
 }
 
-pub(in crate::history) fn decode_own_limits(bytes: &[u8]) -> Result<u64, RowError> {
-    Ok(decode_versioned(OWN_LIMITS, bytes)?)
+pub(in crate::history) fn decode_no_backlog(bytes: &[u8]) -> Result<u64, RowError> {
+    Ok(decode_versioned(NO_BACKLOG, bytes)?)
 }
 
 pub(in crate::history) fn encode_counts(counts: &Counts) -> Result<Vec<u8>, RowError> {

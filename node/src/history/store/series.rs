@@ -136,7 +136,7 @@ mod tests {
         let mut counts = Counts {
             admitted: 3,
             deferred: 2,
-            deferred_own: 1,
+            no_backlog: 1,
             ..Counts::default()
         };
         counts.waits.count(0, 2);
@@ -153,7 +153,7 @@ mod tests {
                 b"\0\0\0\x0b\x03a/x\x01p\x01t",
                 b"\x01\x03\x02\0\0\0\0",
             ),
-            ("own-limits", b"\0\0\0\x0b\x03a/x\x01p\x01t", b"\x01\x01"),
+            ("no-backlog", b"\0\0\0\x0b\x03a/x\x01p\x01t", b"\x01\x01"),
             ("minutes", b"\0\0\0\x0a\x03a/x\0\x3c\x01p", series),
             ("steps", b"\0\0\0\x0b\x03a/x\0\x05\x01p", series),
             ("minutes", b"\0\0\0\x0a\0\0\0\0\x07", led),

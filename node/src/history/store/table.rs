@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 pub(in crate::history) enum Table {
     /// By minute, target, priority and tenant. This is sled's default tree, the only one that older programs read.
     Tenants,
-    /// Under the same keys, the deferrals for a limit of the tenant's own.
-    OwnLimits,
+    /// Under the same keys, the deferrals that show no backlog.
+    NoBacklog,
     /// The [`series`] of each target by minute.
     Minutes,
     /// The same by fine step.
@@ -35,7 +35,7 @@ impl Table {
     pub(in crate::history) const ALL: [Table; 4] = [
         Table::Minutes,
         Table::Tenants,
-        Table::OwnLimits,
+        Table::NoBacklog,
         Table::Steps,
     ];
 
@@ -43,7 +43,7 @@ impl Table {
     pub(in crate::history) fn name(self) -> &'static str {
         match self {
             Table::Tenants => "tenants",
-            Table::OwnLimits => "own-limits",
+            Table::NoBacklog => "no-backlog",
             Table::Minutes => "minutes",
             Table::Steps => "steps",
         }
@@ -52,7 +52,7 @@ impl Table {
     /// Minutes whose rows of one target stand together, and are found with one search. Keys begin with the first of them.
     pub(in crate::history) fn block_minutes(self) -> u32 {
         match self {
-            Table::Tenants | Table::OwnLimits | Table::Steps => 1,
+            Table::Tenants | Table::NoBacklog | Table::Steps => 1,
             Table::Minutes => 10,
         }
     }
@@ -61,7 +61,7 @@ impl Table {
     pub(in crate::history) fn check(self, key: &[u8], value: &[u8]) -> Result<(), RowError> {
         match self {
             Table::Tenants => row::decode_key(key).and(row::decode_counts(value).map(drop)),
-            Table::OwnLimits => row::decode_key(key).and(row::decode_own_limits(value).map(drop)),
+            Table::NoBacklog => row::decode_key(key).and(row::decode_no_backlog(value).map(drop)),
             Table::Minutes | Table::Steps => series::check(key, value),
         }
     }
@@ -74,9 +74,9 @@ impl Table {
                 sum.add(&row::decode_counts(two)?);
                 row::encode_counts(&sum)
             }
-            Table::OwnLimits => {
-                let (one, two) = (row::decode_own_limits(one)?, row::decode_own_limits(two)?);
-                row::encode_own_limits(one.saturating_add(two))
+            Table::NoBacklog => {
+                let (one, two) = (row::decode_no_backlog(one)?, row::decode_no_backlog(two)?);
+                row::encode_no_backlog(one.saturating_add(two))
             }
             Table::Minutes | Table::Steps => series::sum(key, one, two),
         }
@@ -97,8 +97,8 @@ pub(in crate::history) fn rows_of(taken: &Taken) -> Result<Vec<Row>, RowError> {
     for (key, steps) in &taken.rows {
         for (step_s, counts) in steps {
             let own = row::encode_key(row::minute(*step_s), key);
-            if counts.deferred_own > 0 {
-                add(Table::OwnLimits, own.clone(), counts);
+            if counts.no_backlog > 0 {
+                add(Table::NoBacklog, own.clone(), counts);
             }
             add(Table::Tenants, own, counts);
             for (table, at_s) in [(Table::Minutes, step_s / 60 * 60), (Table::Steps, *step_s)] {
@@ -136,7 +136,7 @@ fn encode(sums: BTreeMap<Table, Sums>) -> Result<Vec<Row>, RowError> {
         for (key, counts) in sums {
             let value = match table {
                 Table::Tenants => row::encode_counts(&counts)?,
-                Table::OwnLimits => row::encode_own_limits(counts.deferred_own)?,
+                Table::NoBacklog => row::encode_no_backlog(counts.no_backlog)?,
                 Table::Minutes | Table::Steps => series::encode_counts(&counts)?,
             };
             rows.push(Row { table, key, value });

@@ -107,7 +107,9 @@ impl Fixture {
 
     fn count_for(&self, key: Key, admitted: u64) {
         let (now_s, mut recorded) = (self.shared().now_s(), self.shared().recorded());
-        recorded.minutes.at(now_s).row(key).admitted += admitted;
+        let row = recorded.minutes.at(now_s).row(key);
+        row.admitted += admitted;
+        row.waits.count(0, admitted);
     }
 
     async fn read(&self, by: HistoryBy) -> Answer {

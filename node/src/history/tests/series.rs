@@ -117,6 +117,9 @@ async fn a_successor_knows_what_it_was_handed_also_by_an_older_program() {
     let all = (vec![(0, 10), (120, 3)], vec![(0, 10), (120, 180)]);
     assert_eq!(staying.seen(steps(0..300, 60)).await, all);
     assert_eq!(staying.seen(steps(0..300, 5)).await, both);
+    // The minute of an upgrade.
+    staying.lead(170..175);
+    assert_eq!(staying.seen(steps(120..180, 60)).await.1, [(120, 180)]);
     tokio::join!(leaving.close(), staying.close());
 }
 

@@ -60,6 +60,31 @@ fn is_gap(history: &Value, second: u64) -> bool {
     gaps.any(|it| (it["from_unix_s"].as_u64()..it["to_unix_s"].as_u64()).contains(&Some(second)))
 }
 
+/// Each of the four rows of the ledger has as many calls in the spend, and as much money but for the rounding of each.
+async fn check_against_ledger(caller: &Caller) {
+    let ledger = caller.read(&format!("ledger?target={TARGET}")).await;
+    assert_eq!(ledger["rows"].as_array().unwrap().len(), 4, "{ledger}");
+    for row in ledger["rows"].as_array().unwrap() {
+        let tenant = row["tenant"]
+            .as_str()
+            .unwrap()
+            .replace('+', "%2B")
+            .replace('=', "%3D");
+        let model = row["value"].as_str().unwrap();
+        let spend = format!("spend?{}&tenant={tenant}&model={model}", days());
+        let spend = caller.of_all_nodes(&spend).await;
+        let pico = |field: &str| row[field].as_str().unwrap().parse::<i64>().unwrap();
+        let rounding = spend["micro_usd"].as_i64().unwrap() * 1_000_000
+            - pico("settled_pico_usd")
+            - pico("estimated_pico_usd");
+        assert_eq!(spend["calls"], row["calls"], "{spend} {row}");
+        assert!(
+            (0..row["calls"].as_i64().unwrap() * 1_000_000).contains(&rounding),
+            "{spend} {row}"
+        );
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn across_a_failover_the_spend_agrees_with_the_ledger_and_the_history_tells_its_gaps() {
     let mut cluster = start_with_policy(3, PRICED).await;
@@ -110,27 +135,7 @@ async fn across_a_failover_the_spend_agrees_with_the_ledger_and_the_history_tell
     let after = eventually("the store of the first leader", open).await;
     assert!(!is_gap(&after, began), "{after}");
     assert!(sum(&after["points"], "admitted") >= 6, "{after}");
-    let ledger = caller.read(&format!("ledger?target={TARGET}")).await;
-    assert_eq!(ledger["rows"].as_array().unwrap().len(), 4, "{ledger}");
-    for row in ledger["rows"].as_array().unwrap() {
-        let tenant = row["tenant"]
-            .as_str()
-            .unwrap()
-            .replace('+', "%2B")
-            .replace('=', "%3D");
-        let model = row["value"].as_str().unwrap();
-        let spend = format!("spend?{}&tenant={tenant}&model={model}", days());
-        let spend = caller.of_all_nodes(&spend).await;
-        let pico = |field: &str| row[field].as_str().unwrap().parse::<i64>().unwrap();
-        let rounding = spend["micro_usd"].as_i64().unwrap() * 1_000_000
-            - pico("settled_pico_usd")
-            - pico("estimated_pico_usd");
-        assert_eq!(spend["calls"], row["calls"], "{spend} {row}");
-        assert!(
-            (0..row["calls"].as_i64().unwrap() * 1_000_000).contains(&rounding),
-            "{spend} {row}"
-        );
-    }
+    check_against_ledger(&caller).await;
     let whole = async || Some(caller.csv(&file).await).filter(|it| it.0 == 200);
     let (_, csv) = eventually("a whole file", whole).await;
     assert!(
@@ -220,8 +225,8 @@ async fn only_a_wait_for_a_shared_limit_is_a_backlog() {
     let keys = "
         priority = [{ name = 'high', weight = 1 }]
         limit = [
-          { name = 'own', each = 'tenant', dimension = 'requests', kind = 'slots', cap = 1, ttl = '5m' },
-          { name = 'all', dimension = 'requests', kind = 'slots', cap = 2, ttl = '5m' },
+          { name = 'own', each = 'tenant', dimension = 'requests', kind = 'bucket', cap = 1, per = '100s', enforced_by = 'us' },
+          { name = 'all', dimension = 'requests', kind = 'bucket', cap = 2, per = '200s', enforced_by = 'us' },
         ]";
     let cluster = start_with_policy(1, keys).await;
     let caller = Caller::of(&cluster, leader_now(&cluster).await);
@@ -241,7 +246,7 @@ async fn only_a_wait_for_a_shared_limit_is_a_backlog() {
             Some(caller.read(&path).await).filter(is_deferred)
         })
         .await;
-        poll
+        poll.abort_handle()
     };
     let path = format!("shares?target={TARGET}&{range}&top=2");
     admit("greedy").await;
@@ -260,5 +265,5 @@ async fn only_a_wait_for_a_shared_limit_is_a_backlog() {
     let unknown = format!("GET shares?target=no/such&{range}");
     let unknown = caller.operate(&unknown, "");
     unknown.await.problem(404, "TARGET_UNKNOWN");
-    polls.iter().for_each(tokio::task::JoinHandle::abort);
+    polls.iter().for_each(tokio::task::AbortHandle::abort);
 }

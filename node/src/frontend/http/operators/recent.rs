@@ -1,7 +1,9 @@
 //! Keeps answers that took long to make, for a time in proportion to that. However often one is asked for, making it then
 //! takes a small part of a processor. Cheap answers are always fresh.
 
-use crate::limits::{RECENT_ANSWERS_MAX, RECENT_FOR_MAX, RECENT_FOR_ROW, RECENT_ROWS_MIN};
+use crate::limits::{
+    RECENT_ANSWERS_MAX, RECENT_FOR_MAX, RECENT_FOR_ROW, RECENT_MADE_AT_ONCE, RECENT_ROWS_MIN,
+};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -11,7 +13,8 @@ use weir_raft::host::Threads;
 
 /// Answers by their requests, the oldest first.
 pub(super) struct Recent<T> {
-    /// Locked while an answer is made, so that those who ask together share it, and only one takes memory.
+    /// One of these is locked while an answer is made, always the same for one request. So those who ask together share it.
+    making: [Mutex<()>; RECENT_MADE_AT_ONCE],
     answers: Mutex<VecDeque<Kept<T>>>,
     /// The most rows in all answers but the latest.
     rows_max: u64,
@@ -36,6 +39,7 @@ pub(super) struct Made<T> {
 impl<T: Send + Sync + 'static> Recent<T> {
     pub(super) fn new(rows_max: u64) -> Recent<T> {
         Recent {
+            making: Default::default(),
             answers: Mutex::default(),
             rows_max,
         }
@@ -48,12 +52,14 @@ impl<T: Send + Sync + 'static> Recent<T> {
         threads: &Threads,
         make: impl Future<Output = Result<Made<T>, WireError>>,
     ) -> Result<Arc<T>, WireError> {
-        let (mut answers, now) = (self.answers.lock().await, Instant::now());
-        let is_fresh = |it: &&Kept<T>| it.request == request && now < it.until;
-        if let Some(kept) = answers.iter().find(is_fresh) {
+        let sum: usize = request.iter().map(|it| usize::from(*it)).sum();
+        let _making = self.making[sum % RECENT_MADE_AT_ONCE].lock().await;
+        let is_fresh = |it: &&Kept<T>| it.request == request && Instant::now() < it.until;
+        if let Some(kept) = self.answers.lock().await.iter().find(is_fresh) {
             return Ok(kept.answer.clone());
         }
         let made = make.await?;
+        let (mut answers, now) = (self.answers.lock().await, Instant::now());
         let (mut kept, mut old): (VecDeque<_>, VecDeque<_>) =
             answers.drain(..).partition(|it| now < it.until);
         while kept.len() >= RECENT_ANSWERS_MAX
@@ -66,7 +72,7 @@ impl<T: Send + Sync + 'static> Recent<T> {
             let rows_read = u32::try_from(made.rows_read).unwrap_or(u32::MAX);
             kept.push_back(Kept {
                 request,
-                until: Instant::now() + (RECENT_FOR_ROW * rows_read).min(RECENT_FOR_MAX),
+                until: now + (RECENT_FOR_ROW * rows_read).min(RECENT_FOR_MAX),
                 rows: made.rows,
                 answer: answer.clone(),
             });
