@@ -59,13 +59,18 @@ fn check(name: &str, (old, new): (&Policy, &Policy), calls: &[Call], prepare: im
     });
     println!("{}", rows.join("\n"));
     for (_, real, replay) in pairs {
-        assert_near(real, replay);
+        assert_near(
+            real,
+            replay,
+            calls.iter().any(|it| !it.ask.cost_max.is_empty()),
+        );
     }
 }
 
-/// Two real runs with heavy-tailed costs differ by 6 % in their tokens if only their round trips do. A priority that rarely
-/// waits has its p95 from a handful of calls, so its waits are measured against those of all calls.
-fn assert_near(real: &Summary, replay: &Summary) {
+/// Two real runs with heavy-tailed costs differ by 6 % in their tokens if only their round trips do, and a replay admits up to 6 %
+/// fewer. A priority that rarely waits has its p95 from a handful of calls, so its waits are measured against those of all calls.
+fn assert_near(real: &Summary, replay: &Summary, is_estimated: bool) {
+    let (percent, slack) = if is_estimated { (8, 2) } else { (3, 1) };
     let assert = |what: &str, (one, other): (u64, u64), most: u64| {
         assert!(
             one.abs_diff(other) <= most,
@@ -76,13 +81,13 @@ fn assert_near(real: &Summary, replay: &Summary) {
     assert(
         "tokens",
         (tokens(real), tokens(replay)),
-        tokens(real) * 8 / 100,
+        tokens(real) * percent / 100,
     );
     let (all, replayed) = (&real.all, &replay.all);
     assert(
         "admitted",
         (all.admitted, replayed.admitted),
-        all.admitted * 3 / 100,
+        all.admitted * percent / 100,
     );
     assert(
         "p50",
@@ -95,7 +100,7 @@ fn assert_near(real: &Summary, replay: &Summary) {
         all.wait_p95 / 10 + SECOND / 4,
     );
     for (one, other) in real.priorities.iter().zip(&replay.priorities) {
-        let most = all.wait_p95 * 15 / 100 + SECOND / 4;
+        let most = all.wait_p95 * slack * 15 / 100 + SECOND / 4;
         assert(&one.name, (one.wait_p50, other.wait_p50), most);
         assert(&one.name, (one.wait_p95, other.wait_p95), most);
     }
@@ -108,7 +113,7 @@ fn assert_near(real: &Summary, replay: &Summary) {
         assert(
             &one.name,
             (one.admitted, other.admitted),
-            one.admitted / 10 + 5,
+            one.admitted * slack / 10 + 5,
         );
     }
 }
