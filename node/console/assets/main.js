@@ -12,3 +12,4 @@ mount(document.getElementById("app") ?? document.body, () => {
   return session.state === "starting" ? starting() : signIn({});
 });
 void session.start();
+addEventListener("pageshow", (event) => event.persisted && void session.resume());

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runs, stack, timeTicks, valueTicks } from "../assets/components/chart/scale.js";
-import { entry, queryString } from "../assets/lib/api.js";
+import { ApiError, entry, queryString } from "../assets/lib/api.js";
 import * as format from "../assets/lib/format.js";
 import { link, parseLink } from "../assets/lib/link.js";
 import { pauseMs } from "../assets/lib/poll.js";
@@ -61,6 +61,7 @@ test("less than a cent is not shown as nothing", () => {
   cases(format.shortDollars, [
     [0, "$0"],
     [25_000, "$0.025"],
+    [125_000, "$0.125"],
     [500_000, "$0.50"],
     [20e6, "$20"],
     [1500e6, "$1.5K"],
@@ -112,6 +113,17 @@ test("a failing poll slows down, but never by much", () => {
   assert.deepEqual(
     [0, 1, 2, 3, 4, 2000].map((it) => pauseMs(Infinity, it)),
     [Infinity, 1000, 2000, 4000, 8000, 8000],
+  );
+});
+
+test("a node that is overloaded is asked no more often than one that is well", () => {
+  const failures = [new ApiError(503, { reason: "OVERLOADED" }), new ApiError(503, { reason: "NO_QUORUM" })];
+  assert.deepEqual(
+    failures.map((it) => [60_000, Infinity].map((everyMs) => pauseMs(everyMs, 1, it.isStrain))),
+    [
+      [60_000, 1000],
+      [1000, 1000],
+    ],
   );
 });
 

@@ -83,6 +83,7 @@ test("spend adds up, filters by click and downloads, in any time zone", async (t
     ["south", "big", 1000],
   ] as const;
   for (const [tenant, model, tokens] of calls) await api.call({ target, tenant, labels: { model }, cost: { tokens } });
+  await api.hasSpent(target, 3_250_000);
   const total = (tab: Tab, text: string) =>
     tab.page.locator(".stat", { hasText: "Total spend" }).getByText(text).waitFor();
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, test, type TestContext } from "node:test";
 import type { Rights } from "./support/api.ts";
-import { dev, launch, link, pagesOf, priced, signIn, Tab, until, visit } from "./support/index.ts";
+import { dev, launch, link, pagesOf, priced, signIn, Tab, visit } from "./support/index.ts";
 
 const browser = await launch({ after });
 const root = await (await dev({ after }, "--nodes", "1")).secured();
@@ -86,19 +86,72 @@ test("a confined observer learns nothing of other tenants and targets", async (t
   }
 });
 
-test("unsaved text waits through a sign-in for one who may apply it", async (t) => {
-  const name = crypto.randomUUID();
+test("a bound observer's spend is never shown as another tenant's", async (t) => {
+  const tab = await as(
+    t,
+    { roles: ["observer"], bound_tenant: "ours" },
+    link("spend", { range: "week", tenant: "rival" }),
+  );
+  await tab.sees("$2.00");
+  await tab.sees(/only the tenant ours.*The link names another one/);
+  assert.equal(await tab.page.getByRole("combobox", { name: "Tenant" }).count(), 0);
+});
+
+/** Makes the page poll now. */
+const poke = (tab: Tab) => tab.page.evaluate(() => dispatchEvent(new Event("online")));
+
+test("unsaved text waits for its author, and ends with signing out", async (t) => {
+  const author = `${crypto.randomUUID()} of ops`;
   const tab = await Tab.open(t, browser, root.url);
   const area = tab.page.getByLabel("Policy file");
+  const asked: string[] = [];
+  let agrees = false;
+  tab.page.on("dialog", (it) => {
+    asked.push(it.message());
+    void (agrees ? it.accept() : it.dismiss());
+  });
+  const enter = async (name: string, role: Rights["roles"][number]) => {
+    await signIn(tab, await root.principal(name, { roles: [role] }));
+    return area.inputValue();
+  };
+  const revoke = async (name: string) => {
+    await root.post("access", { remove_principal: name });
+    await poke(tab);
+  };
+  const signOut = () => tab.page.getByRole("button", { name: "Sign out" }).click();
+  tab.expectFailures(/^40[13] /);
   await tab.go(link("policy", { name: TARGET }));
-  await signIn(tab, await root.principal(name, { roles: ["policy-admin"] }));
-  tab.expectFailures(/^401 /);
-  await area.waitFor();
-  await root.post("access", { remove_principal: name });
-  await area.fill(`${await area.inputValue()}# not saved`);
-  await signIn(tab, await root.principal(crypto.randomUUID(), { roles: ["observer"] }));
-  assert.doesNotMatch(await area.inputValue(), /not saved/);
-  await tab.page.getByRole("button", { name: "Sign out" }).click();
-  await signIn(tab, root.token);
-  await until(async () => (await area.inputValue()).endsWith("# not saved"), "the text");
+  await area.fill(`${await enter(author, "policy-admin")}# not saved`);
+  await revoke(author);
+  assert.doesNotMatch(await enter("another admin", "policy-admin"), /not saved/);
+  await revoke("another admin");
+  assert.match(await enter(author, "policy-admin"), /# not saved$/);
+
+  // One who loses the role cannot stay, and so is not asked.
+  await root.post("access", { set_principal: { name: author, roles: ["ROLE_CLIENT"] } });
+  await tab.page.evaluate(() => (location.hash += "&version=1"));
+  await tab.sees("Your role does not include this page");
+  await revoke(author);
+  await tab.page.reload();
+  assert.match(await enter(author, "policy-admin"), /# not saved$/);
+
+  await signOut();
+  assert.match(await area.inputValue(), /# not saved$/);
+  agrees = true;
+  await signOut();
+  await tab.sees("Sign in to Weir");
+  assert.equal(await tab.page.evaluate(() => sessionStorage.length), 0);
+  assert.doesNotMatch(await enter(author, "policy-admin"), /not saved/);
+  assert.deepEqual(asked, Array(2).fill("Sign out and discard your changes?"));
+});
+
+test("Back does not undo signing out", async (t) => {
+  const tab = await as(t, { roles: ["observer"] });
+  await tab.sees(TARGET);
+  // A later document of the tab has signed out, and this one returns from the cache, which an automated browser lacks.
+  await tab.page.evaluate(() => {
+    sessionStorage.clear();
+    dispatchEvent(new PageTransitionEvent("pageshow", { persisted: true }));
+  });
+  await tab.sees("Sign in to Weir");
 });

@@ -86,7 +86,8 @@ test("a principal that is bound to a tenant sees only its history, and as a clie
   // The page learns of the change from the refusal.
   tab.expectFailures(/^403 v1\/history/);
   await root.post("access", { set_principal: { name: "acme's own", roles: ["ROLE_CLIENT"] } });
-  await tab.page.getByRole("button", { name: "6 h" }).click();
+  // This hastens the next poll. A click could come too late, after the page has gone.
+  await tab.page.evaluate(() => dispatchEvent(new Event("online")));
   await tab.page.getByRole("navigation").getByRole("link", { name: "Overview" }).waitFor({ state: "detached" });
   await tab.sees("Your role does not include this page");
   await tab.page.getByRole("link", { name: "Go to the first page" }).click();

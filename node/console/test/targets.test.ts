@@ -106,7 +106,7 @@ test("an admin ends a hold", async (t) => {
   await api.post("release", { grant, outcome: "throttled", retry_after_ms: 3_000_000 });
   const tab = await Tab.open(t, browser, api.url);
   await tab.go(`#/target?name=${target}`);
-  await tab.sees(/The target is held for \d+\smin.* after a Retry-After/);
+  await tab.sees(/The target is held for another \d+\smin.* after a Retry-After/);
   await tab.page.getByRole("button", { name: "Resume" }).click();
   await tab.page.getByRole("dialog").getByRole("button", { name: "Resume" }).click();
   await tab.page.getByText("is held for").waitFor({ state: "detached" });

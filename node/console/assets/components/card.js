@@ -67,12 +67,3 @@ export function stat({ label, value, unit, note, tone, icon: symbol }) {
     note && h("dd", { class: "note" }, note),
   );
 }
-
-/** Terms with their values. @param {([string, Child] | false | undefined)[]} pairs */
-export function facts(pairs) {
-  return h(
-    "dl",
-    { class: "facts" },
-    pairs.map((pair) => pair && h("div", null, h("dt", null, pair[0]), h("dd", null, pair[1]))),
-  );
-}

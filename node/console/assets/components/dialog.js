@@ -44,7 +44,13 @@ export const confirmDialog = component(() => {
     };
     return h(
       "dialog",
-      { "aria-labelledby": id, ref: open, onclose, oncancel: (event) => isBusy && event.preventDefault() },
+      {
+        "aria-labelledby": id,
+        ref: open,
+        oncancel: (event) => isBusy && event.preventDefault(),
+        // A browser closes it on a second Escape all the same, and then nobody would learn how the change ends.
+        onclose: () => (isBusy ? dialog?.showModal() : onclose()),
+      },
       h("h2", { id }, title),
       h("div", { class: "stack" }, h("div", null, text), error && failure(error)),
       h(

@@ -1,7 +1,7 @@
 // Names, badges and meters: what stands within a line.
 
 import { classes, h } from "../lib/dom.js";
-import { fullness, percent } from "../lib/format.js";
+import { count, fullness, percent } from "../lib/format.js";
 import { link } from "../lib/link.js";
 import { icon } from "./icon.js";
 
@@ -11,15 +11,20 @@ import { icon } from "./icon.js";
 
 /** From here on a limit counts as at its cap, as in the overview's conditions. */
 export const AT_CAP = 0.95;
+/** The row that sums up what a node did not record by name. */
+export const OTHER = "(other)";
 
 /** A name that somebody else chose. It wraps anywhere, and its direction stays within it. @param {string} text */
 export function name(text) {
   return h("bdi", { class: "name" }, text);
 }
 
-/** Several names with commas between them. @param {readonly string[]} texts */
-export function names(texts) {
-  return texts.map((it, index) => [index > 0 && ", ", name(it)]);
+/** Several names with commas between them. Those beyond the `most` are only counted. @param {readonly string[]} texts */
+export function names(texts, most = Infinity) {
+  return [
+    texts.slice(0, most).map((it, index) => [index > 0 && ", ", name(it)]),
+    texts.length > most && ` and ${count(texts.length - most)} more`,
+  ];
 }
 
 /** @param {string} target */
@@ -29,7 +34,7 @@ export function targetLink(target) {
 
 /** The sum of the tenants that a node did not record has no page. @param {string} tenant */
 export function tenantLink(tenant) {
-  return tenant === "(other)" ? name(tenant) : h("a", { href: link("tenant", { name: tenant }) }, name(tenant));
+  return tenant === OTHER ? name(tenant) : h("a", { href: link("tenant", { name: tenant }) }, name(tenant));
 }
 
 /** A state in a word. Each tone but the neutral one has its own sign. @param {{ tone?: Tone, icon?: IconName }} props @param {Child[]} text */

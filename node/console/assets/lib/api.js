@@ -9,7 +9,7 @@ const READ_TIMEOUT_MS = 12_000;
 /** Files and replays are large, and a change should be heard out. */
 const LONG_TIMEOUT_MS = 90_000;
 
-/** What the node has refused, or with the status 0 and the reason `UNREACHABLE`, that no answer came. */
+/** What the node has refused, or with the status 0 and the reason `UNREACHABLE` or `TIMEOUT`, that no answer came. */
 export class ApiError extends Error {
   /** @param {number} status @param {Problem} problem */
   constructor(status, problem) {
@@ -23,7 +23,12 @@ export class ApiError extends Error {
 
   /** True if the same request may succeed later. */
   get isOutage() {
-    return this.reason === "UNREACHABLE" || this.status === 503 || this.status === 504;
+    return this.reason === "UNREACHABLE" || this.isStrain || this.status === 503 || this.status === 504;
+  }
+
+  /** True if the node may have too much to do, so that asking sooner would do harm. */
+  get isStrain() {
+    return this.reason === "TIMEOUT" || this.reason === "OVERLOADED";
   }
 }
 
@@ -122,7 +127,7 @@ async function send(route, query, request, timeoutMs, signal, read) {
       ? `The node has not answered within ${timeoutMs / 1000} s.`
       : "The node does not answer.";
     const doubt = request.method ? " If this was a change, it may have been made: look before you repeat it." : "";
-    throw new ApiError(0, { reason: "UNREACHABLE", detail: what + doubt });
+    throw new ApiError(0, { reason: timeout.aborted ? "TIMEOUT" : "UNREACHABLE", detail: what + doubt });
   }
   if ((error.status === 401 || error.status === 403) && token === credential.token) credential.onDenied(error, route);
   throw error;

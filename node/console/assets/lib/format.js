@@ -1,6 +1,6 @@
 // Numbers, money and times as text with their units. A number and its unit are joined by a space that does not break.
 
-/** @import { CalendarUnit } from "../../types/api.js" */
+/** @import { CalendarUnit, Coverage } from "../../types/api.js" */
 
 const NBSP = "\u00a0";
 /** Stands for a figure that is not known. */
@@ -16,6 +16,7 @@ const COMPACT = numbers({ notation: "compact", maximumSignificantDigits: 3 });
 const SCIENTIFIC = numbers({ notation: "scientific", maximumSignificantDigits: 3 });
 const CENTS = numbers({ style: "currency", currency: "USD" });
 const SUB_CENT = numbers({ style: "currency", currency: "USD", maximumSignificantDigits: 2 });
+const FINE_DOLLARS = numbers({ style: "currency", currency: "USD", maximumSignificantDigits: 3 });
 const SHORT_DOLLARS = numbers({ style: "currency", currency: "USD", notation: "compact", maximumSignificantDigits: 3 });
 
 /** "1,234,567". JSON's numbers above 2^53 arrive rounded, so they are shown as "1.84e19". @param {number} value */
@@ -45,7 +46,7 @@ export function dollars(microUsd) {
 export function shortDollars(microUsd) {
   const isShort = Math.abs(microUsd) >= 1e8 || microUsd % 1e6 === 0;
   if (isShort) return SHORT_DOLLARS.format(microUsd / 1e6);
-  return Math.abs(microUsd) < 100_000 && microUsd % 10_000 !== 0 ? SUB_CENT.format(microUsd / 1e6) : dollars(microUsd);
+  return Math.abs(microUsd) < 1e6 && microUsd % 10_000 !== 0 ? FINE_DOLLARS.format(microUsd / 1e6) : dollars(microUsd);
 }
 
 /** Units of a dimension without its name: "12,000" or "$3.00". @param {number} value @param {string} dimension */
@@ -104,6 +105,11 @@ export function duration(us) {
 /** "12 s ago", in whole seconds. @param {number} us */
 export function ago(us) {
   return us < 1e6 ? "just now" : `${duration(Math.floor(us / 1e6) * 1e6)} ago`;
+}
+
+/** A further sentence if a leader's summary is old, as it may be in a large cluster. @param {Coverage | undefined} coverage */
+export function ageOf(coverage) {
+  return coverage && coverage.age_us >= 10e6 ? ` The figures are up to ${duration(coverage.age_us)} old.` : "";
 }
 
 const PERIODS = new Map([

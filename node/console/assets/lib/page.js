@@ -65,11 +65,13 @@ export class Page {
    * Reads a route, again whenever its query changes, and every so often. While the query is null, nothing is read.
    * @template {keyof Reads} R
    * @param {R} route @param {() => Fields<Reads[R][0]> | null} query
+   * @param {() => string} [subject] See `Source`.
    */
-  read(route, query, everyMs = Infinity) {
+  read(route, query, everyMs = Infinity, subject) {
     return this.poll({
       read: (signal) => get(route, query() ?? {}, signal),
       key: () => (query() === null ? null : JSON.stringify(query())),
+      subject,
       everyMs,
     });
   }
@@ -77,10 +79,12 @@ export class Page {
   /**
    * The same for several requests, or for a query that depends on the time. `key` says what is asked for.
    * @template T
-   * @param {{ read: (signal: AbortSignal) => Promise<T>, key?: () => string | null, everyMs?: number | (() => number) }} source
+   * @param {{ read: (signal: AbortSignal) => Promise<T>, key?: () => string | null,
+   *   subject?: (() => string) | undefined, everyMs?: number | (() => number) }} source
    */
-  poll({ read, key = () => "", everyMs = Infinity }) {
-    const poll = new Poll({ read, key, everyMs: typeof everyMs === "number" ? () => everyMs : everyMs }, this.signal);
+  poll({ read, key = () => "", subject = () => "", everyMs = Infinity }) {
+    const pace = typeof everyMs === "number" ? () => everyMs : everyMs;
+    const poll = new Poll({ read, key, subject, everyMs: pace }, this.signal);
     this.polls.push(poll);
     return poll;
   }

@@ -6,17 +6,34 @@ import { redraw } from "./dom.js";
 /** @import { Coverage } from "../../types/api.js" */
 
 const RETRY_FIRST_MS = 1000;
-/** A page recovers at most this long after the cluster. */
+/** A page recovers at most this long after a cluster that was down. */
 const RETRY_MAX_MS = 8000;
+/** Figures count as old this long after their refresh was due. A node tells of a lost quorum before that. */
+const LATE_MS = 5000;
+/** After a pause, as in a hidden tab, the first request gets this long. */
+const LATE_LEAST_MS = 1000;
+/** An answer about another subject stays this long, so that a fast node causes no flicker. */
+const FOREIGN_MS = 250;
+
+/**
+ * @template T
+ * @typedef {object} Source
+ * @property {(signal: AbortSignal) => Promise<T>} read
+ * @property {() => string | null} key A new key starts a new request, and with null there is none.
+ * @property {() => string} subject The part of the key that says whose figures they are, if the answer does not.
+ * @property {() => number} everyMs With Infinity, only outages are repeated.
+ */
 
 /** The pause after a request. @param {number} everyMs @param {number} failures Outages in a row. */
-export function pauseMs(everyMs, failures) {
-  return failures === 0 ? everyMs : Math.min(RETRY_FIRST_MS * 2 ** (failures - 1), RETRY_MAX_MS);
+export function pauseMs(everyMs, failures, isStrained = false) {
+  if (failures === 0) return everyMs;
+  const backoff = Math.min(RETRY_FIRST_MS * 2 ** (failures - 1), RETRY_MAX_MS);
+  return isStrained && everyMs < Infinity ? Math.max(backoff, everyMs) : backoff;
 }
 
 /** @template T */
 export class Poll {
-  /** The last answer. It stays through an outage, and while that for a new key is on its way. @type {T | undefined} */
+  /** The last answer. It stays through an outage, and while that for a new key of the same subject is on its way. @type {T | undefined} */
   data;
   /** Why the last request has failed. @type {ApiError | undefined} */
   error;
@@ -29,7 +46,9 @@ export class Poll {
   #key = null;
   /** @type {string | null} */
   #keyOfData = null;
+  #subjectOfData = "";
   #failures = 0;
+  #isSlow = false;
   /** @type {AbortController | undefined} */
   #request;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -37,11 +56,7 @@ export class Poll {
   #source;
   #life;
 
-  /**
-   * @param {{ read: (signal: AbortSignal) => Promise<T>, key: () => string | null, everyMs: () => number }} source
-   *   A new key starts a new request, and with null there is none. With Infinity, only outages are repeated.
-   * @param {AbortSignal} life
-   */
+  /** @param {Source<T>} source @param {AbortSignal} life */
   constructor(source, life) {
     this.#source = source;
     this.#life = life;
@@ -58,6 +73,11 @@ export class Poll {
     return this.#key !== null && this.#source.everyMs() < Infinity;
   }
 
+  /** True if `data` should have been renewed by now, although no request has failed yet. */
+  get isLate() {
+    return this.#isSlow && this.data !== undefined;
+  }
+
   /** What a summary covers. */
   get coverage() {
     return coverageOf(this.data);
@@ -71,6 +91,7 @@ export class Poll {
     this.isLoading = key !== null;
     if (key === null || !this.error?.isOutage) this.error = undefined;
     if (key === null) this.data = undefined;
+    else if (this.data !== undefined) setTimeout(() => this.#dropForeign(), FOREIGN_MS);
     void this.refresh();
   }
 
@@ -79,18 +100,36 @@ export class Poll {
     this.#stop();
     if (this.#key === null || this.#life.aborted) return;
     const request = (this.#request = new AbortController());
+    const subject = this.#source.subject();
+    if (this.isLive) this.#watchLateness();
     try {
       const data = await this.#source.read(request.signal);
       if (request.signal.aborted) return;
       this.#accept(data);
+      this.#subjectOfData = subject;
     } catch (error) {
       if (request.signal.aborted) return;
       this.#fail(asApiError(error));
     }
-    this.#request = undefined;
-    this.isLoading = false;
-    const pause = pauseMs(this.#source.everyMs(), this.#failures);
+    clearTimeout(this.#timer);
+    [this.#request, this.isLoading, this.#isSlow] = [undefined, false, false];
+    const pause = pauseMs(this.#source.everyMs(), this.#failures, this.error?.isStrain);
     if (pause < Infinity) this.#timer = setTimeout(() => document.hidden || void this.refresh(), pause);
+    redraw();
+  }
+
+  #watchLateness() {
+    const leftMs = this.at + this.#source.everyMs() + LATE_MS - Date.now();
+    const mark = () => {
+      this.#isSlow = true;
+      redraw();
+    };
+    this.#timer = setTimeout(mark, Math.min(Math.max(leftMs, LATE_LEAST_MS), LATE_MS));
+  }
+
+  #dropForeign() {
+    if (this.#life.aborted || this.#source.subject() === this.#subjectOfData) return;
+    [this.data, this.at] = [undefined, 0];
     redraw();
   }
 

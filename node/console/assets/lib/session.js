@@ -43,6 +43,12 @@ class Session {
     return this.isOpen ? "" : (this.principal?.bound_tenant ?? "");
   }
 
+  /** For a principal that is confined to some tenants, one of them; empty if it has all, or only patterns. */
+  get usualTenant() {
+    if (this.hasAllTenants) return "";
+    return this.boundTenant || (this.principal?.tenants.find((it) => !it.endsWith("*")) ?? "");
+  }
+
   get hasAllTenants() {
     return this.isOpen || (this.principal?.tenants.includes("*") ?? false);
   }
@@ -77,6 +83,14 @@ class Session {
         else await new Promise((resolve) => setTimeout(resolve, pauseMs(0, failures)));
       }
     }
+  }
+
+  /** For a page that Back has brought out of the browser's cache. The user may have signed out in a later one of this tab. */
+  async resume() {
+    if (credential.token === recall("sessionStorage", TOKEN_KEY)) return;
+    [this.state, this.#who, this.error] = ["starting", undefined, undefined];
+    redraw();
+    await this.start();
   }
 
   /** Sets `error` if the token is refused. @param {string} token */

@@ -9,6 +9,7 @@ import { clock, duration, list, sentence, zone } from "../lib/format.js";
 const TITLES = new Map([
   ["NO_QUORUM", "The cluster has no quorum"],
   ["UNREACHABLE", "This node does not answer"],
+  ["TIMEOUT", "This node does not answer"],
   ["STOPPING", "This node is stopping"],
   ["OVERLOADED", "This node is overloaded"],
 ]);
@@ -41,6 +42,12 @@ function outage(polls) {
 }
 
 /** @param {Poll<unknown>[]} polls */
+function lateness(polls) {
+  const at = Math.min(...polls.filter((it) => it.isLate).map((it) => it.at));
+  return at < Infinity ? notice({ tone: "warn", title: "Waiting for this node" }, age({ at })) : undefined;
+}
+
+/** @param {Poll<unknown>[]} polls */
 function missingShards(polls) {
   const shards = [...new Set(polls.flatMap((it) => it.coverage?.missing_shards ?? []))];
   if (shards.length === 0) return undefined;
@@ -61,13 +68,13 @@ export function banner(polls) {
   return h(
     "div",
     { class: "banner", role: "status", "aria-label": "Connection" },
-    outage(polls) ?? missingShards(polls),
+    outage(polls) ?? lateness(polls) ?? missingShards(polls),
   );
 }
 
 /** A small sign that the page refreshes itself. @param {Poll<unknown>[]} polls */
 export function pulse(polls) {
   if (!polls.some((it) => it.isLive)) return undefined;
-  const isStale = polls.some((it) => it.error?.isOutage);
+  const isStale = polls.some((it) => it.isLate || it.error?.isOutage);
   return h("span", { class: isStale ? "pulse stale" : "pulse" }, isStale ? "Reconnecting" : "Live");
 }

@@ -8,6 +8,7 @@ import { h } from "../lib/dom.js";
 import { list } from "../lib/format.js";
 import { link } from "../lib/link.js";
 import { session } from "../lib/session.js";
+import { drafts } from "../lib/storage.js";
 import { banner, pulse } from "./freshness.js";
 import { ROUTES, router } from "./router.js";
 import { themeSwitch } from "./theme.js";
@@ -71,7 +72,17 @@ function navigation() {
   return h("nav", { "aria-label": "Pages" }, links);
 }
 
+function signOut() {
+  if (!router.mayLeave("Sign out")) return;
+  session.signOut();
+  drafts.clear();
+}
+
 function account() {
+  return [who(), session.hasToken && button({ kind: "quiet", icon: "leave", onclick: signOut }, "Sign out")];
+}
+
+function who() {
   if (session.isOpen) {
     return h(
       "div",
@@ -81,22 +92,35 @@ function account() {
     );
   }
   const roles = session.principal?.roles.map((it) => it.slice("ROLE_".length).toLowerCase().replace("_", "-")) ?? [];
-  return [
-    h(
-      "div",
-      { class: "who" },
-      h("strong", null, name(session.principal?.name ?? "")),
-      h("span", { class: "who-detail" }, roles.join(", "), session.boundTenant && [" for ", name(session.boundTenant)]),
-    ),
-    session.hasToken && button({ kind: "quiet", icon: "leave", onclick: () => session.signOut() }, "Sign out"),
-  ];
+  return h(
+    "div",
+    { class: "who" },
+    h("strong", null, name(session.principal?.name ?? "")),
+    h("span", { class: "who-detail" }, roles.join(", "), session.boundTenant && [" for ", name(session.boundTenant)]),
+  );
+}
+
+/** @param {string} title @param {string} text */
+function broken(title, text) {
+  const action = button({ onclick: () => location.reload() }, "Reload");
+  return empty({ title, level: "h1", icon: "warn", action }, text);
+}
+
+/** A view that throws would otherwise leave its last figures on the screen, as if they were current. */
+function view() {
+  try {
+    return router.view?.();
+  } catch (error) {
+    reportError(error);
+    return broken("This page cannot show the answer", "If the cluster was upgraded while it was open, reload it.");
+  }
 }
 
 function page() {
   const home = h("a", { class: "button", href: "#/" }, "Go to the first page");
   switch (router.state) {
     case "shown":
-      return router.view?.();
+      return view();
     case "loading":
       return loading();
     case "unknown":
@@ -110,14 +134,9 @@ function page() {
       );
     case "failed":
       // A browser never asks again for a module that it has failed to load.
-      return empty(
-        {
-          title: "This page could not be loaded",
-          level: "h1",
-          icon: "warn",
-          action: button({ onclick: () => location.reload() }, "Reload"),
-        },
-        "The node that serves the console has not answered. Reload when it is back, or open the console on another node.",
+      return broken(
+        "This page could not be loaded",
+        "The node that serves the console has not answered, or was upgraded. Reload when it is back, or open the console on another node.",
       );
   }
 }

@@ -78,10 +78,12 @@ class Router {
       params.get("name") ?? "",
       params.get("new") ?? "",
       route && session.can(route.need),
+      session.boundTenant,
     ]);
     if (identity === this.identity) {
       if (this.page) this.page.params = params;
-    } else if (this.page?.hasUnsavedChanges?.() && !confirm("Leave this page and discard your changes?")) {
+    } else if (this.page && location.hash !== this.#hash && !this.mayLeave("Leave this page")) {
+      // A page that ends because the principal's rights have changed cannot be kept, so nobody is asked then.
       history.pushState(null, "", this.#hash);
       this.page.params = parseLink(this.#hash).params;
     } else {
@@ -91,6 +93,11 @@ class Router {
     this.#hash = location.hash;
     this.page?.misread.clear();
     for (const poll of this.page?.polls ?? []) poll.follow();
+  }
+
+  /** Asks the user if changes would be lost. @param {string} action Such as "Sign out". */
+  mayLeave(action) {
+    return !this.page?.hasUnsavedChanges?.() || confirm(`${action} and discard your changes?`);
   }
 
   /** @param {string} identity */

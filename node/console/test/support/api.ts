@@ -1,6 +1,7 @@
 /** The HTTP API of a node, with which tests prepare a cluster and check what a page has done. */
 
 import { createHash, randomBytes } from "node:crypto";
+import { until } from "./process.ts";
 
 type Query = Record<string, string | number | boolean>;
 
@@ -63,6 +64,13 @@ export class Api {
   }): Promise<void> {
     const { grant } = await this.post<{ grant: string }>("admit", { ...call, wait_ms: 60_000 });
     await this.post("release", { grant, actual: call.cost });
+  }
+
+  /** Waits until the record has a target's spend. A page that has seen only a part of it may not ask again for a minute. */
+  async hasSpent(target: string, microUsd: number): Promise<void> {
+    const from_day = new Date(Date.now() - 86_400_000).toISOString().slice(0, 10);
+    const spent = async () => (await this.get<{ micro_usd: number }>("spend", { target, from_day })).micro_usd;
+    await until(async () => (await spent()) === microUsd, `the spend of ${target}`);
   }
 
   /** The version of a target's policy. */

@@ -64,12 +64,6 @@ function filled(names, given) {
   return new Map([...names.map((it) => /** @type {const} */ ([it, ""])), ...given]);
 }
 
-/** A principal that is confined to some tenants may not ask for the default one. */
-function usualTenant() {
-  if (session.hasAllTenants) return "";
-  return session.boundTenant || (session.principal?.tenants.find((it) => !it.endsWith("*")) ?? "");
-}
-
 /** The texts of all fields. A link without any cost gets the usual costs and labels. @param {Target} target @param {URLSearchParams} params */
 export function callOf(target, params) {
   const [dimensions, suggestions] = [dimensionsOf(target), labelsOf(target)];
@@ -82,7 +76,8 @@ export function callOf(target, params) {
   const priorities = target.priorities.map((it) => it.name);
   return {
     target: target.name,
-    tenant: params.get("tenant") ?? usualTenant(),
+    // A node answers a bound principal for its own tenant, and refuses a confined one the default.
+    tenant: session.boundTenant || (params.get("tenant") ?? session.usualTenant),
     priority: params.get("priority") ?? priorities[0] ?? "",
     id: params.get("id") ?? "",
     costs: filled(dimensions, costs),

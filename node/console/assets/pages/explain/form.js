@@ -20,7 +20,11 @@ function input(parameter, value, change, more = {}) {
     autocomplete: "off",
     autocapitalize: "off",
     spellcheck: "false",
-    onchange: (event) => change(parameter, event.currentTarget.value),
+    onchange: ({ currentTarget }) => {
+      change(parameter, currentTarget.value);
+      // An emptied field may get its usual value again. If that is the old one, a redraw would see nothing to do.
+      if (currentTarget.value === "") currentTarget.value = value;
+    },
     ...more,
   });
 }
@@ -66,7 +70,6 @@ function labelFields({ labels, suggestions }, change) {
 export function callForm(call, change, again) {
   const { priority, id } = call;
   const options = [...new Set([...call.priorities, priority])].map((value) => ({ value, label: value }));
-  const bound = session.boundTenant;
   /** @param {Event} event */
   const onsubmit = (event) => {
     event.preventDefault();
@@ -80,7 +83,7 @@ export function callForm(call, change, again) {
       { class: "pairs" },
       field(
         { label: "Tenant" },
-        input("tenant", bound || call.tenant, change, { placeholder: "default", readonly: bound !== "" }),
+        input("tenant", call.tenant, change, { placeholder: "default", readonly: session.boundTenant !== "" }),
       ),
       field({ label: "Priority" }, select({ value: priority, options, onchange: (it) => change("priority", it) })),
     ),

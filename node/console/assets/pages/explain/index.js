@@ -39,7 +39,7 @@ export default function explain(page) {
     const call = current()?.call;
     return call ? queryOf(call) : null;
   };
-  const answer = page.read("v1/explain", query, EVERY_MS);
+  const answer = page.read("v1/explain", query, EVERY_MS, () => JSON.stringify(query()));
   /** Priorities, costs and labels belong to one target, and a tenant to all. @param {string} to */
   const linkTo = (to) => link("explain", { target: to, tenant: page.param("tenant") });
   /** @param {Call} call */

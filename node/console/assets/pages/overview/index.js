@@ -11,6 +11,7 @@ import { h } from "../../lib/dom.js";
 import {
   MONEY,
   NONE,
+  ageOf,
   compact,
   count,
   dollars,
@@ -72,7 +73,11 @@ export default function overview(page) {
   };
   let answers = 0;
   const poll = page.poll({
-    read: (signal) => get("v1/overview", query(), signal).finally(() => answers++),
+    // The answer comes with its search, so that the headline never tells old totals of a new one.
+    read: async (signal) => {
+      const asked = query();
+      return { ...(await get("v1/overview", asked, signal).finally(() => answers++)), search: asked.search };
+    },
     key: () => JSON.stringify(query()),
     // After a quiet time, a leader has rates only once it has looked a second time.
     everyMs: () => (answers === 1 ? SECOND_LOOK_MS : EVERY_MS),
@@ -84,7 +89,7 @@ export default function overview(page) {
     return [
       pageHeader({
         title: "Overview",
-        about: poll.data && totals ? headline(totals, page.param("search"), poll.data) : "\u00a0",
+        about: poll.data && totals ? headline(totals, poll.data.search, poll.data) : "\u00a0",
       }),
       figures(totals),
       card(
@@ -107,13 +112,12 @@ function headline({ targets, held, throttled, at_cap }, search, { coverage }) {
     ...clause(throttled, "draws 429s", "draw 429s"),
     ...clause(at_cap, "is at its cap", "are at their caps"),
   ];
-  const age = coverage?.age_us ?? 0;
   return [
     targets > 0 ? `Of ${plural(targets, "target")}` : "There are no targets",
     search && [" with “", name(search), "” in the name"],
     targets > 0 && `, ${list(troubles) || "none is held, draws 429s or is at its cap"}`,
     ".",
-    age >= 10e6 && ` The figures are up to ${duration(age)} old.`,
+    ageOf(coverage),
   ];
 }
 
@@ -183,11 +187,7 @@ function use({ fullest: limit, condition }) {
       `${shortFigure(used, dimension)} of ${shortFigure(cap, dimension)} `,
       dimension !== MONEY && name(dimension),
       ` ${period(limit)}`,
-      models.length > 0 && [
-        " for ",
-        names(models.slice(0, 1)),
-        models.length > 1 && ` and ${count(models.length - 1)} more`,
-      ],
+      models.length > 0 && [" for ", names(models, 1)],
     ),
   ];
 }
@@ -204,7 +204,7 @@ function targets(page, data, busy) {
   /** @param {TargetSummary} it */
   const condition = (it) => [
     conditionBadge(it.condition),
-    it.held_for_us > 0 && h("div", { class: "note" }, `for ${duration(it.held_for_us)}`),
+    it.held_for_us > 0 && h("div", { class: "note" }, `for another ${duration(it.held_for_us)}`),
   ];
   /** @param {number} value */
   const calls = (value) => plural(value, "call");

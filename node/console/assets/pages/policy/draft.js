@@ -1,13 +1,13 @@
 // The text in the editor, and the version that it began from. No answer of the node ever replaces text that is not saved.
 
 import { session } from "../../lib/session.js";
-import { recall, remember } from "../../lib/storage.js";
+import { drafts } from "../../lib/storage.js";
 
 /** @import { Page } from "../../lib/page.js" */
 /** @typedef {{ text: string, version: number }} Source A policy file. The version is 0 if the target does not exist. */
 
-/** The same as in the tab's storage, for where that is off or too small. @type {Map<string, string>} */
-const kept = new Map();
+/** A text may name any target, so only its author gets it back. @param {string} subject @param {string} author */
+const keyOf = (subject, author) => JSON.stringify([subject, author]);
 
 export class Draft {
   text;
@@ -23,13 +23,12 @@ export class Draft {
 
   /** @param {Page} page @param {string} subject Tells this draft from others. @param {Source} base */
   constructor(page, subject, base) {
-    this.#key = `weir.draft.${subject}`;
+    this.#key = keyOf(subject, session.isOpen ? "" : (session.principal?.name ?? ""));
     this.base = base;
     this.text = base.text;
-    // Only to one who may read and change all of this policy anyway.
-    if (session.can("policy-admin")) this.#restore();
+    if (session.can("policy-admin")) this.#restore(keyOf(subject, ""));
     page.hasUnsavedChanges = () => this.isChanged;
-    // A user who leaves while signed in has agreed to lose the text. One who is signed out has not been asked.
+    // A user who leaves while signed in has agreed to lose the text. One whose token is refused has not been asked.
     page.signal.addEventListener("abort", () => session.state === "signed-in" && this.#store(""));
   }
 
@@ -76,8 +75,10 @@ export class Draft {
     this.edit(text);
   }
 
-  #restore() {
-    const [, version, text] = /^(\d+) (.*)$/s.exec(kept.get(this.#key) ?? recall("sessionStorage", this.#key)) ?? [];
+  /** @param {string} nameless The key of text from before access control was turned on, which is anybody's. */
+  #restore(nameless) {
+    const [, version, text] = /^(\d+) (.*)$/s.exec(drafts.get(this.#key) || drafts.get(nameless)) ?? [];
+    drafts.set(nameless, "");
     if (text === undefined || text === this.text) return;
     this.#resume({ text, version: Number(version) });
     this.isRestored = true;
@@ -86,10 +87,6 @@ export class Draft {
   /** @param {string} value */
   #store(value) {
     // What a reader does must leave an admin's text alone.
-    if (!session.can("policy-admin")) return;
-    kept.set(this.#key, value);
-    // If the storage has no room, it must not go on holding older text.
-    remember("sessionStorage", this.#key, "");
-    remember("sessionStorage", this.#key, value);
+    if (session.can("policy-admin")) drafts.set(this.#key, value);
   }
 }

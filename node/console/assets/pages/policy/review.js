@@ -131,6 +131,8 @@ export function applyDialog({ title, action, checked: { text, plans }, target, o
       const error = asApiError(thrown);
       if (error.reason !== "VERSION_CONFLICT") throw error;
       onconflict();
+      // Of several targets some may have been applied, which the node tells.
+      if (error.errors.length > 0) throw error;
       throw new ApiError(409, {
         detail:
           "Somebody has changed the policy since it was compared, so nothing was applied. Cancel to see what is in force now. Your text is kept.",

@@ -121,7 +121,7 @@ function upshot({ all: before }, { all: after }) {
   const admitted =
     more === 0 ? "the same number of calls" : plural(Math.abs(more), more > 0 ? "more call" : "fewer call");
   const [was, is] = [duration(before.wait_p95_us), duration(after.wait_p95_us)];
-  return `Your policy would have admitted ${admitted}, and the p95 of waits would have ${was === is ? `stayed at ${is}` : `gone from ${was} to ${is}`}.`;
+  return `Your policy would have admitted ${admitted}, and 95% of the calls would have waited at most ${is}, ${was === is ? "as now" : `instead of ${was}`}.`;
 }
 
 /** How far the replay can be trusted. @param {ReplayResult} observed @param {ReplayResult} current */

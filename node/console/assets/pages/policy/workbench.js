@@ -5,7 +5,7 @@ import { button } from "../../components/controls.js";
 import { empty, loaded, notice } from "../../components/notice.js";
 import { badge, name, names } from "../../components/text.js";
 import { h } from "../../lib/dom.js";
-import { count, plural } from "../../lib/format.js";
+import { plural } from "../../lib/format.js";
 import { link } from "../../lib/link.js";
 import { session } from "../../lib/session.js";
 import { checks, readHead, readVersion } from "./check.js";
@@ -40,12 +40,7 @@ function appliedNotice(target) {
   return notice(
     { tone: "good", role: "status" },
     own && `Applied as version ${own.version}. `,
-    others.length > 0 && [
-      own ? "Also applied: " : "Applied: ",
-      names(others.slice(0, 10)),
-      others.length > 10 && ` and ${count(others.length - 10)} more`,
-      ".",
-    ],
+    others.length > 0 && [own ? "Also applied: " : "Applied: ", names(others, 10), "."],
   );
 }
 
@@ -59,7 +54,7 @@ function editorCard(draft, mistakes, saved) {
   return card(
     {
       title: "Policy file",
-      actions: mayEdit ? discard : badge({ icon: "lock" }, "Read-only"),
+      actions: [discard, !mayEdit && badge({ icon: "lock" }, "Read-only")],
       footer: mayEdit
         ? [
             "The cluster stores the settings and not this text, so comments and layout are not kept. ",
@@ -90,6 +85,7 @@ function tools(page, target, draft, inForce, refresh) {
   let confirming;
   /** @param {AppliedPolicy[]} plans */
   const onapplied = async (plans) => {
+    if (page.signal.aborted) return;
     const [own, made] = [draft(), plans.find((it) => it.target === target && it.changed)];
     // The applied text stays in view until the node's form of it has come.
     own?.reset(made ? { text: own.text, version: made.version } : own.base);
@@ -189,7 +185,7 @@ export function existing(page) {
   const { mistakes, review, replay } = tools(page, target, draft, inForce, refresh);
   /** @param {AppliedPolicy[]} plans */
   const onrolledback = (plans) => {
-    applied = plans;
+    if (!page.signal.aborted) applied = plans;
     return refresh();
   };
   const history = versions(page, target, inForce, onrolledback, refresh);

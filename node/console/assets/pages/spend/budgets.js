@@ -6,7 +6,7 @@ import { loaded, notice } from "../../components/notice.js";
 import { table } from "../../components/table.js";
 import { badge, meter, name, targetLink, tenantLink, twoLines } from "../../components/text.js";
 import { h } from "../../lib/dom.js";
-import { count, dollars, duration, plural } from "../../lib/format.js";
+import { ageOf, count, dollars, duration, plural } from "../../lib/format.js";
 
 /** @import { BudgetForecast, ReadBudgetsResponse } from "../../../types/api.js" */
 /** @import { Page } from "../../lib/page.js" */
@@ -23,6 +23,7 @@ export function budgets(page) {
     "v1/budgets",
     () => ({ target: page.param("target"), page_size: isLong() ? MANY : FEW }),
     EVERY_MS,
+    () => page.param("target"),
   );
   /** @param {ReadBudgetsResponse} answer */
   const footer = ({ budgets, at_risk }) =>
@@ -38,7 +39,10 @@ export function budgets(page) {
       {
         title: "Budgets that run out before their reset",
         class: "budgets",
-        about: "A forecast from each budget's average pace so far. Of the filters, only the target applies here.",
+        about: [
+          "A forecast from each budget's average pace so far. Of the filters, only the target applies here.",
+          ageOf(poll.coverage),
+        ],
         footer: poll.data && footer(poll.data),
       },
       loaded(poll, (it) => (it.budgets.length > 0 ? forecasts(it.budgets) : none(it.in_use))),
@@ -88,7 +92,7 @@ function forecasts(rows) {
       },
       { title: "Runs out", cell: end },
       { title: "Resets in", numeric: true, cell: (it) => duration(it.resets_in_us) },
-      { title: "Would need", numeric: true, cell: (it) => dollars(it.forecast_micro_usd) },
+      { title: "Needs in all", numeric: true, cell: (it) => dollars(it.forecast_micro_usd) },
     ],
   });
 }

@@ -3,6 +3,7 @@
 import { button, field, segments } from "../../components/controls.js";
 import { targetPicker } from "../../components/picker.js";
 import { h } from "../../lib/dom.js";
+import { session } from "../../lib/session.js";
 import { PRESETS, daysOf, faultOf, isDay } from "./days.js";
 import { TITLES } from "./parts.js";
 
@@ -14,6 +15,9 @@ import { TITLES } from "./parts.js";
 export const SPLITS = /** @type {const} */ (["tenant", "model", "target"]);
 /** Other days or filters have other rows, so each table begins at its top again. */
 export const FIRST_ROWS = Object.fromEntries(SPLITS.map((it) => [`${it}_offset`, ""]));
+
+/** A node answers a bound principal for its own tenant, whichever the filter names. */
+const offered = () => SPLITS.filter((it) => it !== "tenant" || !session.boundTenant);
 
 /** A preset stays relative to today, so that a shared link does too. @param {Page} page @returns {Days & { preset?: Preset }} */
 export function chosenDays(page) {
@@ -76,12 +80,12 @@ export function filters(page, suggestions) {
         options: PRESETS,
         onchange: (range) => set({ range, from: "", to: "" }),
       }),
-      SPLITS.some((it) => page.param(it)) &&
+      offered().some((it) => page.param(it)) &&
         button(
           { kind: "quiet", icon: "close", onclick: () => set({ tenant: "", model: "", target: "" }) },
           "Clear filters",
         ),
     ),
-    h("div", { class: "filters" }, day("from", "First day (UTC)"), day("to", "Last day (UTC)"), SPLITS.map(filter)),
+    h("div", { class: "filters" }, day("from", "First day (UTC)"), day("to", "Last day (UTC)"), offered().map(filter)),
   );
 }

@@ -10,6 +10,7 @@ import { asApiError, getFile } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { NONE, count, dollars } from "../../lib/format.js";
 import { link } from "../../lib/link.js";
+import { session } from "../../lib/session.js";
 import { budgets } from "./budgets.js";
 import { DAYS_MAX, describe, faultOf, lengthOf } from "./days.js";
 import { FIRST_ROWS, SPLITS, chosenDays, chosenQuery, filters } from "./filters.js";
@@ -53,6 +54,7 @@ export default function spend(page) {
       csv.problem(missing.size > 0),
       card({}, filters(page, suggestions)),
       fault && notice({ tone: "bad", role: "alert" }, fault),
+      confinement(page),
       missingNodes([...missing]),
       !fault && loaded(byDay, (it) => summary(it, splits.tenant.data?.matching, forecast.poll.data)),
       forecast.view(),
@@ -67,6 +69,19 @@ export default function spend(page) {
       ),
     ];
   };
+}
+
+/** Says so if the totals are not those of the whole cluster. @param {Page} page */
+function confinement(page) {
+  const [bound, named] = [session.boundTenant, page.param("tenant")];
+  if (session.hasAllTenants && (session.isOpen || session.principal?.targets.includes("*"))) return undefined;
+  return notice(
+    { tone: "info" },
+    bound
+      ? ["These figures count only the tenant ", name(bound), ", to which your credential is bound."]
+      : "These figures count only the targets and tenants that your credential may see.",
+    bound && named && named !== bound && " The link names another one.",
+  );
 }
 
 /** @param {NonNullable<SpendPoll["data"]>} spend @param {number | undefined} tenants @param {ReadBudgetsResponse | undefined} forecast */

@@ -3,8 +3,8 @@
 import { chart } from "../../components/chart/index.js";
 import { notice } from "../../components/notice.js";
 import { table } from "../../components/table.js";
-import { meter, name } from "../../components/text.js";
-import { get } from "../../lib/api.js";
+import { OTHER, meter, name } from "../../components/text.js";
+import { asApiError, get } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { count, dollars, list, shortDollars } from "../../lib/format.js";
 import { DAY_S, dayOf, lengthOf, startOf, today } from "./days.js";
@@ -16,8 +16,6 @@ import { DAY_S, dayOf, lengthOf, startOf, today } from "./days.js";
 /** @import { Days } from "./days.js" */
 /** @typedef {"tenant" | "model" | "target"} Split */
 
-/** The row that sums up what a node did not record by name. */
-export const OTHER = "(other)";
 export const TITLES = { tenant: "Tenant", model: "Model", target: "Target" };
 
 /** Every node reads its history for an answer, so a page waits this many times as long as that took before it asks again. */
@@ -33,10 +31,14 @@ export function readSpend(page, query) {
   let tookMs = 0;
   return page.poll({
     key: () => query() && JSON.stringify(query()),
+    subject: () => JSON.stringify({ ...query(), offset: 0 }),
     everyMs: () => Math.min(Math.max(tookMs * PAUSE_FACTOR, PAUSE_MIN_MS), PAUSE_MAX_MS),
     read: async (signal) => {
       const [asked, began] = [query() ?? {}, performance.now()];
-      const answer = await get("v1/spend", asked, signal);
+      const answer = await get("v1/spend", asked, signal).catch((/** @type {unknown} */ error) => {
+        if (asApiError(error).reason === "TIMEOUT") tookMs = Infinity;
+        throw error;
+      });
       // The first answer may well be empty, and is slow only because the page is loading.
       tookMs = answer.matching === 0 ? 0 : performance.now() - began;
       return { ...answer, days: { from: asked.from_day ?? "", to: asked.to_day ?? "" } };

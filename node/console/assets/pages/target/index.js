@@ -42,9 +42,7 @@ const rangeName = (page) => page.choice("range", rangeNames(), session.hasAllTen
 /** The tenant whose history is shown to a principal that may not see all. @param {Page} page */
 function tenantOf(page) {
   if (session.hasAllTenants) return "";
-  return (
-    session.boundTenant || page.param("tenant") || (session.principal?.tenants.find((it) => !it.endsWith("*")) ?? "")
-  );
+  return session.boundTenant || page.param("tenant") || session.usualTenant;
 }
 
 /** @param {Page} page */
@@ -58,6 +56,7 @@ function pollsOf(page) {
   const past = page.poll({
     read: (signal) => readPast(subject(), signal),
     key: () => (mayRead() && (session.hasAllTenants || tenantOf(page)) ? JSON.stringify(subject()) : null),
+    subject: () => tenantOf(page),
     everyMs: pace(2500),
   });
   const shares = page.poll({

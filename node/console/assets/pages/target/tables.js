@@ -37,13 +37,7 @@ const note = (...text) => h("div", { class: "note" }, text);
 /** Which calls it counts together. @param {Row} row */
 function scopeOf({ scope }) {
   const only = Object.entries(scope?.only ?? {}).map(([label, { names: values }]) =>
-    note(
-      "only ",
-      name(label),
-      " ",
-      names(values.slice(0, NAMES_SHOWN)),
-      values.length > NAMES_SHOWN && ` and ${count(values.length - NAMES_SHOWN)} more`,
-    ),
+    note("only ", name(label), " ", names(values, NAMES_SHOWN)),
   );
   if (scope?.each === undefined) return ["Shared", only];
   return [scope.each === "tenant" ? "Each tenant" : ["Each tenant and ", name(scope.each)], only];
@@ -82,7 +76,7 @@ function limitName({ name: text, kind, scope, seen }) {
       { class: "row" },
       name(text),
       scope?.enforce === false && badge({}, "Not enforced"),
-      seen && seen.held_for_us > 0 && badge({ tone: "bad", icon: "pause" }, `Held for ${duration(seen.held_for_us)}`),
+      seen && seen.held_for_us > 0 && badge({ tone: "bad", icon: "pause" }, `Held, ${duration(seen.held_for_us)} left`),
     ),
     note(KINDS.get(kind), seen?.resets_in_us !== undefined && `, resets in ${duration(seen.resets_in_us)}`),
     tenants.length > 0 &&
@@ -126,7 +120,7 @@ function accountState(account) {
   } = account;
   return [
     held > 0 && [
-      badge({ tone: "bad", icon: "pause" }, `Held for ${duration(held)}`),
+      badge({ tone: "bad", icon: "pause" }, `Held, ${duration(held)} left`),
       note(
         `It is held ${HOLD_REASONS[account.hold]}.`,
         probe < held &&

@@ -29,10 +29,7 @@ export const units = (value, dimension) => [figure(value, dimension), dimension 
 /** The models of a provider account. @param {ProviderAccount} account */
 export function modelsOf({ models }) {
   if (models.length === 0) return "calls without a model";
-  return [
-    names(models.slice(0, MODELS_SHOWN)),
-    models.length > MODELS_SHOWN && ` and ${count(models.length - MODELS_SHOWN)} more`,
-  ];
+  return names(models, MODELS_SHOWN);
 }
 
 /** The same within a sentence. @param {ProviderAccount} account */
@@ -69,7 +66,7 @@ function hold(target) {
   if (target.held_for_us > 0) {
     return {
       condition,
-      title: `The target is held for ${duration(target.held_for_us)} after a Retry-After`,
+      title: `The target is held for another ${duration(target.held_for_us)} after a Retry-After`,
       text: waiting,
     };
   }
@@ -91,7 +88,7 @@ function hold(target) {
     others.length > 0 && `There ${others.length === 1 ? "is" : "are"} ${plural(others.length, "more hold")}. `;
   return {
     condition,
-    title: [longest.subject, ` is held for ${duration(longest.us)} ${longest.reason}`],
+    title: [longest.subject, ` is held for another ${duration(longest.us)} ${longest.reason}`],
     text: [more, waiting],
   };
 }

@@ -38,7 +38,8 @@ export default function tenantPage(page) {
   const picker = tenantPicker();
   return () => [
     pageHeader({
-      title: name(tenant),
+      // If the principal was bound anew since it signed in, the node answers for that tenant.
+      title: name(poll.data?.tenant ?? tenant),
       about: "What this tenant may use, what it has left, and which of its calls wait.",
       back: bound ? undefined : { href: link("tenant"), label: "Tenants" },
       actions: !bound && picker({ label: "Go to another tenant", placeholder: "Go to another tenant" }),

@@ -6,10 +6,10 @@ import { table } from "../../components/table.js";
 import { badge, meter, name, targetLink, twoLines } from "../../components/text.js";
 import { entry } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { MONEY, NONE, amount, count, dateTime, duration, figure, period, plural } from "../../lib/format.js";
+import { MONEY, NONE, amount, count, dateTime, duration, figure, plural } from "../../lib/format.js";
 import { link } from "../../lib/link.js";
 import { session } from "../../lib/session.js";
-import { ownLimits } from "./terms.js";
+import { limitsIn, ownLimits } from "./terms.js";
 
 /** @import { LimitLeft, TenantInTarget, TenantQueue } from "../../../types/api.js" */
 
@@ -45,8 +45,8 @@ function reset({ kind, resets_in_us }, at) {
 }
 
 /** @param {TenantInTarget} within @param {number} at */
-function limits({ target, quota, periods }, at) {
-  const all = (quota?.limits ?? []).map((it, index) => ({ ...it, per: period(periods[index] ?? {}) }));
+function limits(within, at) {
+  const [{ target, quota }, all] = [within, limitsIn(within)];
   if (all.length === 0)
     return h(
       "p",

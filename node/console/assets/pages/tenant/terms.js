@@ -11,10 +11,14 @@ import { capText, parseCap } from "./caps.js";
 /** @import { LimitLeft, TenantInTarget } from "../../../types/api.js" */
 /** @typedef {{ tenant: string, within: TenantInTarget, onchanged: () => Promise<void>, onclose: () => unknown }} TermsProps */
 
+/** Each with its period in words. @param {TenantInTarget} within */
+export function limitsIn({ quota, periods }) {
+  return (quota?.limits ?? []).map((it, index) => ({ ...it, per: period(periods[index] ?? {}) }));
+}
+
 /** The limits in which a tenant can have a cap of its own. @param {TenantInTarget} within */
-export function ownLimits({ quota, periods }) {
-  const limits = (quota?.limits ?? []).map((it, index) => ({ ...it, per: period(periods[index] ?? {}) }));
-  return limits.filter((it) => it.extent?.each);
+export function ownLimits(within) {
+  return limitsIn(within).filter((it) => it.extent?.each);
 }
 
 /** @param {LimitLeft} limit @param {string | undefined} text */
