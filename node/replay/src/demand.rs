@@ -9,6 +9,8 @@ use weir_admission::{Amounts, CallOutcome, DimensionName, LimitName, Micros, Pol
 /// What a target's callers wanted during a recording, and what became of it.
 #[derive(Debug)]
 pub struct Demand {
+    /// From here on, the recording has every call.
+    pub(crate) recorded_from: Micros,
     /// The first arrival.
     pub(crate) start: Micros,
     /// The end of the lead-in, or `start` if none is needed.

@@ -44,8 +44,13 @@ struct Join {
 impl Demand {
     /// The calls of a recording. Takes time in proportion to its size.
     pub fn of(recording: &Recording) -> Demand {
-        let (from, end) = (recording.from + ORIGIN, recording.until + ORIGIN);
-        let is_new = (recording.marks.created).is_some_and(|it| it >= recording.from);
+        // Calls from before that belong to a deleted target of the same name.
+        let created = (recording.marks.created).filter(|it| *it >= recording.from);
+        let (from, is_new) = (
+            created.unwrap_or(recording.from) + ORIGIN,
+            created.is_some(),
+        );
+        let end = recording.until + ORIGIN;
         let lost_until = recording.repeats_lost_until.map(|it| it + ORIGIN);
         let mut join = Join::default();
         if !is_new {
@@ -78,6 +83,7 @@ impl Demand {
         let mut busiest = Vec::from_iter(0..counts.len());
         busiest.sort_by_key(|caller| Reverse(counts[*caller]));
         Demand {
+            recorded_from: from,
             start,
             compared_from: if is_cut { start + lead_in } else { start },
             end,

@@ -41,7 +41,16 @@ pub(crate) fn without_calls(demand: &Demand) -> String {
         Some(Cut::Room) => "since its earlier ones were dropped for lack of room".to_owned(),
         Some(Cut::Age) | None => format!("in the last {}", span(SPAN_MAX)),
     };
-    format!("There is nothing to replay: no call has asked this target {when}.")
+    let mut note = format!("There is nothing to replay: no new call has asked this target {when}.");
+    if demand.left_out > 0 {
+        let count = calls(demand.left_out);
+        note += &format!(" The recording lacks {count} that began to wait before then.");
+    }
+    if !demand.ungated.is_empty() {
+        let count = calls(demand.ungated.len());
+        note += &format!(" No policy can hold the {count} that went out ungated.");
+    }
+    note
 }
 
 pub(crate) fn of_refusals<'a>(refusals: impl Iterator<Item = &'a Refusal>) -> Vec<String> {
@@ -216,7 +225,25 @@ pub(crate) fn of_callers(demand: &Demand, comparison: &Comparison) -> Vec<String
 
 pub(crate) fn of_provider(demand: &Demand, present: &Present, proposed: &Policy) -> Vec<String> {
     let mut notes = Vec::new();
-    if present.policy.provider.is_some() {
+    let follows = present.policy.provider.is_some();
+    // Without a provider, a recorded 429 causes its hold again.
+    if present.is_held && (follows || !demand.has_throttled()) {
+        notes.push(
+            "A hold is in force now. The replays begin without it, so they may admit calls that really wait for its end."
+                .into(),
+        );
+    }
+    if follows && proposed.provider.is_none() {
+        notes.push(
+            "The proposed policy follows no provider, so its replay may admit calls that the provider would refuse."
+                .into(),
+        );
+    } else if follows && proposed.provider != present.policy.provider {
+        notes.push(
+            "The limits of the proposed provider are unknown. Its replay assumes those that the target follows now."
+                .into(),
+        );
+    } else if follows {
         notes.push("Both replays assume the provider's limits that the target follows now, and that it refuses no further call.".into());
         let mut limits = present.provider_accounts.iter().flat_map(|it| &it.limits);
         if limits.any(|it| it.per > PACED_PERIOD_MAX && it.used > 0) {

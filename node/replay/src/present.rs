@@ -35,6 +35,8 @@ pub struct Present {
     pub(crate) terms: BTreeMap<TenantName, Terms>,
     /// True if tenants differ in more than their calls.
     pub(crate) has_tenants: bool,
+    /// True if the target, one of its limits or one of its models is on hold.
+    pub(crate) is_held: bool,
     now: Stamp,
 }
 
@@ -65,7 +67,11 @@ impl Present {
         // Without a fixed window, the shard's last calendar may be very old.
         let has_windows = view.accounts.limits.iter().any(|it| it.resets_in.is_some());
         let own_wall = state.wall_time(now).filter(|_| has_windows);
+        let is_held = view.held_for > 0
+            || view.accounts.limits.iter().any(|it| it.held_for > 0)
+            || view.provider_accounts.iter().any(|it| it.held_for > 0);
         Some(Present {
+            is_held,
             target: target.clone(),
             version: view.version,
             rules: state.rules(),

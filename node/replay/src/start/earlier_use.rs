@@ -11,7 +11,7 @@
 use super::counter::Counter;
 use crate::ReplayError;
 use crate::demand::{Demand, priced};
-use crate::limits::SECOND;
+use crate::limits::{LEAD_IN_MAX, SECOND};
 use crate::present::Account;
 use crate::record::event::Caller;
 use crate::world::World;
@@ -88,7 +88,11 @@ pub(super) fn plan(
             ScopedKind::Fixed => it.from + it.per,
             ScopedKind::Sliding | ScopedKind::Bucket | ScopedKind::Slots => demand.start + it.per,
         };
-        demand.cut.is_some() && it.from_at_end > demand.start && lasts_until > demand.compared_from
+        // A recording that begins in a pause says nothing of the earlier part of a long period, such as a day that ends in it.
+        let is_long = !demand.is_new && it.per > LEAD_IN_MAX && it.from < demand.recorded_from;
+        (demand.cut.is_some() || is_long)
+            && it.from_at_end > demand.start
+            && lasts_until > demand.compared_from
     };
     let unknown = counters.iter().filter(is_unknown);
     Ok(Plan {
@@ -168,7 +172,11 @@ fn use_at_start(
         let refill = scaled(now.cap, span, counter.per);
         // A bucket that lacks less than its refill may have been full in between, which has wiped out its past.
         let is_refilled = counter.kind == ScopedKind::Bucket && now.used > refill;
-        let stays = (now.used + if is_refilled { refill } else { 0 }).saturating_sub(sum);
+        let used = now
+            .used
+            .saturating_add(if is_refilled { refill } else { 0 });
+        // Reports can raise a use without bound, but no cap is higher than this.
+        let stays = used.saturating_sub(sum).min(UNITS_MAX);
         steps.insert((account.clone(), STEPS), stays);
         let expired = scaled(stays, span, counter.per.saturating_sub(span)).min(sum);
         let own = charged.range((account.clone(), 0)..(account.clone(), STEPS));

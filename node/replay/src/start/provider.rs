@@ -126,7 +126,7 @@ fn counts(account: &ProviderAccount, caller: &Caller, present: &Present) -> bool
 /// The limit to report, so that a target with this `share` comes to the present cap. A quota for more than an hour is
 /// smaller by what it has used beyond the recording's `charged` units.
 fn size_of(limit: &FollowedLimit, is_searched: bool, share: u32, charged: u64) -> u64 {
-    let whole = |units: u64| (units * u64::from(SHARE_MAX)).div_ceil(share.into());
+    let whole = |units: u64| (units.min(UNITS_MAX) * u64::from(SHARE_MAX)).div_ceil(share.into());
     let size = match limit.bound {
         Bound::Outside | Bound::Backoff => whole(limit.pace),
         Bound::Search if is_searched => whole(limit.pace),

@@ -1,11 +1,12 @@
 //! How near a replay comes. Each fleet runs for 100 s, and gets a new leader after 40 s, so that its recording begins in the
-//! middle of its traffic. With `--nocapture` the tests print the rows of the table in `docs/guides/what-if.md`.
+//! middle of its traffic. The table in `docs/guides/what-if.md` must have the rows that they print.
 
 use crate::fleet::{Call, Fleet};
 use crate::names::*;
 use weir_admission::*;
 use weir_replay::Summary;
 
+const GUIDE: &str = include_str!("../../../../docs/guides/what-if.md");
 const RECORDED_FROM: Micros = 40 * SECOND;
 const END: Micros = 100 * SECOND;
 
@@ -63,6 +64,12 @@ fn check(name: &str, (old, new): (&Policy, &Policy), calls: &[Call], prepare: im
             real,
             replay,
             calls.iter().any(|it| !it.ask.cost_max.is_empty()),
+        );
+    }
+    for row in rows {
+        assert!(
+            GUIDE.contains(&row),
+            "put this into the guide's table: {row}"
         );
     }
 }

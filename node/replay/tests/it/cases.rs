@@ -8,7 +8,7 @@ use weir_replay::limits::{CLOCK_ASKS_FROM, FIRST_ASK_IN_STRIDES};
 use weir_replay::{Comparison, ReplayError, compare};
 
 /// One call in each `step`, of two tenants in turn.
-fn steady(count: u64, step: Micros) -> Vec<Call> {
+pub(crate) fn steady(count: u64, step: Micros) -> Vec<Call> {
     let call = |id| {
         let (tenant, priority, model) =
             [("a", "high", "small"), ("b", "low", "large")][id as usize % 2];
@@ -18,7 +18,7 @@ fn steady(count: u64, step: Micros) -> Vec<Call> {
 }
 
 #[track_caller]
-fn assert_noted(comparison: &Comparison, text: &str) {
+pub(crate) fn assert_noted(comparison: &Comparison, text: &str) {
     let notes = &comparison.notes;
     assert!(notes.iter().any(|it| it.contains(text)), "{notes:#?}");
 }

@@ -6,3 +6,4 @@ mod bounds;
 mod cases;
 mod fleet;
 mod names;
+mod past;
