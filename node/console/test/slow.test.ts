@@ -38,6 +38,29 @@ test("one tenant's answer does not stay on the screen as another's", async (t) =
   }
 });
 
+test("the total of spend changes only together with the tables below it", async (t) => {
+  const target = `together/${crypto.randomUUID().slice(0, 8)}`;
+  await api.apply(priced(target));
+  await api.call({ target, tenant: "north", cost: { tokens: 1250 } });
+  await api.hasSpent(target, 1_250_000);
+  const tab = await Tab.open(t, browser, api.url);
+  await tab.go(link("spend", { range: "week", target }));
+  await tab.page.getByRole("table", { name: "Spend by model" }).getByText("$1.25").waitFor();
+  const release = await delay(tab, /by=SPEND_BY_MODEL/);
+  await api.call({ target, tenant: "north", cost: { tokens: 2000 } });
+  await api.hasSpent(target, 3_250_000);
+  // A page reads at once when the network is back.
+  const answer = tab.page.waitForResponse(/by=SPEND_BY_DAY/);
+  await tab.page.evaluate(() => dispatchEvent(new Event("online")));
+  await (await answer).finished();
+  await tab.page.evaluate(async () => {
+    for (let frame = 0; frame < 2; frame++) await new Promise(requestAnimationFrame);
+  });
+  assert.equal(await tab.page.getByText("$3.25").count(), 0);
+  release();
+  await tab.page.locator(".stat", { hasText: "Total spend" }).getByText("$3.25").waitFor();
+});
+
 test("figures tell their age after a sleep, before any request has failed", async (t) => {
   const tab = await Tab.open(t, browser, api.url);
   await tab.go(link("overview", { search: target }));

@@ -12,15 +12,14 @@ import { NONE, count, dollars } from "../../lib/format.js";
 import { link } from "../../lib/link.js";
 import { session } from "../../lib/session.js";
 import { budgets } from "./budgets.js";
-import { DAYS_MAX, describe, faultOf, lengthOf } from "./days.js";
+import { describe, faultOf, lengthOf } from "./days.js";
 import { FIRST_ROWS, SPLITS, chosenDays, chosenQuery, filters } from "./filters.js";
-import { among, dayChart, missingNodes, readSpend, splitTable } from "./parts.js";
+import { BY_DAY, among, dayChart, missingNodes, readSpend, splitTable } from "./parts.js";
 
 /** @import { ReadBudgetsResponse } from "../../../types/api.js" */
 /** @import { ApiError } from "../../lib/api.js" */
 /** @import { Page } from "../../lib/page.js" */
-/** @import { Split } from "./parts.js" */
-/** @typedef {ReturnType<typeof readSpend>} SpendPoll */
+/** @import { Spend, Split } from "./parts.js" */
 
 export const stylesheet = new URL("style.css", import.meta.url);
 
@@ -31,34 +30,35 @@ const DOWNLOAD_WITHIN_MS = 60_000;
 
 /** @param {Page} page */
 export default function spend(page) {
-  /** @param {() => object} more */
-  const read = (more) => readSpend(page, () => chosenQuery(page) && { ...chosenQuery(page), ...more() });
   /** @param {Split} it */
-  const split = (it) => read(() => ({ by: BY[it], offset: page.number(`${it}_offset`), page_size: ROWS }));
-  const byDay = read(() => ({ by: "SPEND_BY_DAY", page_size: DAYS_MAX }));
-  const splits = { tenant: split("tenant"), model: split("model"), target: split("target") };
+  const split = (it) => ({ by: BY[it], offset: page.number(`${it}_offset`), page_size: ROWS });
+  const poll = readSpend(
+    page,
+    () => chosenQuery(page),
+    () => ({ day: BY_DAY, tenant: split("tenant"), model: split("model"), target: split("target") }),
+  );
   const forecast = budgets(page);
   const csv = download(page);
   /** @param {Split} it */
-  const suggestions = (it) => among(() => splits[it].data?.rows.map((row) => row[it]) ?? []);
+  const suggestions = (it) => among(() => poll.data?.[it].rows.map((row) => row[it]) ?? []);
   return () => {
     const fault = faultOf(chosenDays(page));
-    const missing = new Set([byDay, ...Object.values(splits)].flatMap((it) => it.data?.missing_nodes ?? []));
-    const [tenants, ...others] = SPLITS.map((it) => splitCard(page, it, splits[it]));
+    const missing = missingNodes(poll.data);
+    const [tenants, ...others] = SPLITS.map((it) => poll.data && splitCard(page, it, poll.data[it], poll.isLoading));
     return [
       pageHeader({
         title: "Spend",
         about: "What calls have cost at the prices in the policies, in US dollars.",
         actions: csv.button(),
       }),
-      csv.problem(missing.size > 0),
+      csv.problem(missing !== undefined),
       card({}, filters(page, suggestions)),
       fault && notice({ tone: "bad", role: "alert" }, fault),
       confinement(page),
-      missingNodes([...missing]),
-      !fault && loaded(byDay, (it) => summary(it, splits.tenant.data?.matching, forecast.poll.data)),
+      missing,
+      !fault && loaded(poll, (it) => summary(it.day, it.tenant.matching, forecast.poll.data)),
       forecast.view(),
-      Boolean(byDay.data?.matching) && h("div", { class: "columns" }, tenants, h("div", { class: "stack" }, others)),
+      Boolean(poll.data?.day.matching) && h("div", { class: "columns" }, tenants, h("div", { class: "stack" }, others)),
       h(
         "p",
         { class: "note" },
@@ -84,13 +84,13 @@ function confinement(page) {
   );
 }
 
-/** @param {NonNullable<SpendPoll["data"]>} spend @param {number | undefined} tenants @param {ReadBudgetsResponse | undefined} forecast */
+/** @param {Spend} spend @param {number} tenants @param {ReadBudgetsResponse | undefined} forecast */
 function summary(spend, tenants, forecast) {
   const { micro_usd, calls, days } = spend;
   const figures = stats(
     stat({ label: "Total spend", value: dollars(micro_usd), note: `${describe(days)} (UTC)` }),
     stat({ label: "Calls", value: count(calls), note: calls > 0 && `${dollars(micro_usd / calls)} on average` }),
-    stat({ label: "Tenants", value: tenants === undefined ? NONE : count(tenants), note: "with spend on these days" }),
+    stat({ label: "Tenants", value: count(tenants), note: "with spend on these days" }),
     stat({
       label: "Budgets that run out",
       value: forecast ? count(forecast.at_risk) : NONE,
@@ -106,8 +106,8 @@ function summary(spend, tenants, forecast) {
   return [figures, card({}, empty({ title: "No spend on these days", icon: "spend" }, why))];
 }
 
-/** @param {Page} page @param {Split} split @param {SpendPoll} poll */
-function splitCard(page, split, poll) {
+/** @param {Page} page @param {Split} split @param {Spend} spend @param {boolean} busy */
+function splitCard(page, split, spend, busy) {
   const key = `${split}_offset`;
   /** @param {string} text */
   const cell = (text) =>
@@ -127,15 +127,13 @@ function splitCard(page, split, poll) {
           icon("right"),
         ),
     );
-  const total = poll.data?.matching ?? 0;
+  const total = spend.matching;
   return card(
     {
       title: `By ${split}`,
-      footer:
-        poll.data &&
-        pager({ offset: page.number(key), size: ROWS, total, onchange: (it) => page.set({ [key]: it || "" }) }),
+      footer: pager({ offset: page.number(key), size: ROWS, total, onchange: (it) => page.set({ [key]: it || "" }) }),
     },
-    loaded(poll, (it) => splitTable(it, split, cell, poll.isLoading)),
+    splitTable(spend, split, cell, busy),
   );
 }
 

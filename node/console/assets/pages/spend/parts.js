@@ -7,7 +7,7 @@ import { OTHER, meter, name } from "../../components/text.js";
 import { asApiError, get } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { count, dollars, list, shortDollars } from "../../lib/format.js";
-import { DAY_S, dayOf, lengthOf, startOf, today } from "./days.js";
+import { DAYS_MAX, DAY_S, dayOf, lengthOf, startOf, today } from "./days.js";
 
 /** @import { ReadSpendRequest, ReadSpendResponse } from "../../../types/api.js" */
 /** @import { Fields } from "../../../types/routes.js" */
@@ -15,8 +15,11 @@ import { DAY_S, dayOf, lengthOf, startOf, today } from "./days.js";
 /** @import { Page } from "../../lib/page.js" */
 /** @import { Days } from "./days.js" */
 /** @typedef {"tenant" | "model" | "target"} Split */
+/** @typedef {ReadSpendResponse & { days: Days }} Spend */
 
 export const TITLES = { tenant: "Tenant", model: "Model", target: "Target" };
+/** The split that `dayChart` draws. */
+export const BY_DAY = /** @type {const} */ ({ by: "SPEND_BY_DAY", page_size: DAYS_MAX });
 
 /** Every node reads its history for an answer, so a page waits this many times as long as that took before it asks again. */
 const PAUSE_FACTOR = 100;
@@ -24,30 +27,37 @@ const PAUSE_MIN_MS = 5000;
 const PAUSE_MAX_MS = 30_000;
 
 /**
- * Keeps spend fresh. The answer comes with its days, so that an old one is never drawn on a new axis.
- * @param {Page} page @param {() => Fields<ReadSpendRequest> | null} query
+ * Keeps some splits of the same spend fresh. They are read together, since their sums would otherwise drift apart. Each answer
+ * comes with its days, so that an old one is never drawn on a new axis.
+ * @template {string} K
+ * @param {Page} page @param {() => Fields<ReadSpendRequest> | null} query What the splits have in common.
+ * @param {() => Record<K, Fields<ReadSpendRequest>>} splits
  */
-export function readSpend(page, query) {
+export function readSpend(page, query, splits) {
   let tookMs = 0;
   return page.poll({
-    key: () => query() && JSON.stringify(query()),
-    subject: () => JSON.stringify({ ...query(), offset: 0 }),
+    key: () => query() && JSON.stringify([query(), splits()]),
+    subject: () => JSON.stringify(query()),
     everyMs: () => Math.min(Math.max(tookMs * PAUSE_FACTOR, PAUSE_MIN_MS), PAUSE_MAX_MS),
     read: async (signal) => {
       const [asked, began] = [query() ?? {}, performance.now()];
-      const answer = await get("v1/spend", asked, signal).catch((/** @type {unknown} */ error) => {
+      const days = { from: asked.from_day ?? "", to: asked.to_day ?? "" };
+      /** @param {[string, Fields<ReadSpendRequest>]} entry @returns {Promise<[string, Spend]>} */
+      const read = async ([key, split]) => [key, { ...(await get("v1/spend", { ...asked, ...split }, signal)), days }];
+      const answers = await Promise.all(Object.entries(splits()).map(read)).catch((/** @type {unknown} */ error) => {
         if (asApiError(error).reason === "TIMEOUT") tookMs = Infinity;
         throw error;
       });
       // The first answer may well be empty, and is slow only because the page is loading.
-      tookMs = answer.matching === 0 ? 0 : performance.now() - began;
-      return { ...answer, days: { from: asked.from_day ?? "", to: asked.to_day ?? "" } };
+      tookMs = answers.every(([, it]) => it.matching === 0) ? 0 : performance.now() - began;
+      return /** @type {Record<K, Spend>} */ (Object.fromEntries(answers));
     },
   });
 }
 
-/** @param {readonly number[]} nodes Those that have not answered. */
-export function missingNodes(nodes) {
+/** Names the nodes that have not answered. @param {Record<string, Spend> | undefined} splits */
+export function missingNodes(splits = {}) {
+  const nodes = [...new Set(Object.values(splits).flatMap((it) => it.missing_nodes))];
   if (nodes.length === 0) return undefined;
   const [who, they] = nodes.length > 1 ? [`Nodes ${list(nodes)} have`, "they"] : [`Node ${list(nodes)} has`, "it"];
   return notice(
@@ -56,7 +66,7 @@ export function missingNodes(nodes) {
   );
 }
 
-/** @param {ReadSpendResponse & { days: Days }} spend Split by day. */
+/** @param {Spend} spend Split by day. */
 export function dayChart({ rows, days, oldest_day }) {
   const spent = new Map(rows.map((it) => [it.day, it.micro_usd]));
   const from = startOf(days.from);

@@ -44,7 +44,11 @@ export function tenantPicker() {
 /** @param {Page} page */
 export function choose(page) {
   const picker = tenantPicker();
-  const top = readSpend(page, () => (session.can("observer") ? topSpenders(SHOWN) : null));
+  const poll = readSpend(
+    page,
+    () => (session.can("observer") ? topSpenders(SHOWN) : null),
+    () => ({ top: {} }),
+  );
   const none = empty(
     { title: "No tenant has spent anything lately", icon: "tenant" },
     "Type a tenant's name above. It need not have made a call yet.",
@@ -62,11 +66,11 @@ export function choose(page) {
         ),
       ),
     ),
-    missingNodes(top.data?.missing_nodes ?? []),
+    missingNodes(poll.data),
     session.can("observer") &&
       card(
         { title: "Top spenders", about: "In the last 7 days (UTC)" },
-        loaded(top, (it) => (it.matching > 0 ? splitTable(it, "tenant", tenantLink) : none)),
+        loaded(poll, ({ top }) => (top.matching > 0 ? splitTable(top, "tenant", tenantLink) : none)),
       ),
   ];
 }

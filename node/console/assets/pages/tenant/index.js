@@ -9,8 +9,8 @@ import { h } from "../../lib/dom.js";
 import { NONE, count, dollars, plural } from "../../lib/format.js";
 import { link } from "../../lib/link.js";
 import { session } from "../../lib/session.js";
-import { DAYS_MAX, daysOf, describe } from "../spend/days.js";
-import { dayChart, missingNodes, readSpend, splitTable } from "../spend/parts.js";
+import { daysOf, describe } from "../spend/days.js";
+import { BY_DAY, dayChart, missingNodes, readSpend, splitTable } from "../spend/parts.js";
 import { choose, tenantPicker } from "./choose.js";
 import { isUsedUp, quotaCard } from "./quota.js";
 import { ownLimits, termsDialog } from "./terms.js";
@@ -103,8 +103,7 @@ function targets(page, tenant, poll) {
 /** @param {Page} page @param {string} tenant */
 function spending(page, tenant) {
   const month = () => ({ tenant, from_day: daysOf("month").from, to_day: daysOf("month").to });
-  const byDay = readSpend(page, () => ({ ...month(), by: "SPEND_BY_DAY", page_size: DAYS_MAX }));
-  const byModel = readSpend(page, () => ({ ...month(), by: "SPEND_BY_MODEL", page_size: MODELS }));
+  const poll = readSpend(page, month, () => ({ day: BY_DAY, model: { by: "SPEND_BY_MODEL", page_size: MODELS } }));
   /** @param {string} model */
   const modelLink = (model) => h("a", { href: link("spend", { tenant, model }) }, name(model));
   const all = h("a", { href: link("spend", { tenant }) }, "All its spend");
@@ -112,19 +111,22 @@ function spending(page, tenant) {
     figure: () =>
       stat({
         label: "Spend this month",
-        value: byDay.data ? dollars(byDay.data.micro_usd) : NONE,
+        value: poll.data ? dollars(poll.data.day.micro_usd) : NONE,
         note: `${describe(daysOf("month"))} (UTC)`,
       }),
     cards: () => [
-      missingNodes(byDay.data?.missing_nodes ?? []),
-      byDay.data?.matching !== 0 &&
+      missingNodes(poll.data),
+      poll.data?.day.matching !== 0 &&
         h(
           "div",
           { class: "columns" },
-          card({ title: "Spend by day", about: "This month (UTC)" }, loaded(byDay, dayChart)),
+          card(
+            { title: "Spend by day", about: "This month (UTC)" },
+            loaded(poll, (it) => dayChart(it.day)),
+          ),
           card(
             { title: "Spend by model", about: "This month (UTC)", actions: all },
-            loaded(byModel, (it) => splitTable(it, "model", modelLink)),
+            loaded(poll, (it) => splitTable(it.model, "model", modelLink)),
           ),
         ),
     ],
