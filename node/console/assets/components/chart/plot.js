@@ -13,6 +13,9 @@ const RIGHT = 6;
 /** About the width of a digit on an axis, and the room for a time. */
 const DIGIT = 7;
 const TIME_LABEL = 84;
+/** A time that is nearer to the right edge than this would be cut off. */
+const HALF_LABEL = 20;
+const HALF_LABEL_WITH_SECONDS = 28;
 const BAR_MAX = 40;
 
 /** @param {number} value */
@@ -62,7 +65,7 @@ function axes({ from, step, days = false }, { left, right, bottom, length, ticks
   };
   const places = times.ticks
     .map((time) => ({ time, at: x(days ? time + step / 2 : time) }))
-    .filter(({ at }) => at < width - 20);
+    .filter(({ at }) => at < width - (times.step < 60 ? HALF_LABEL_WITH_SECONDS : HALF_LABEL));
   return [
     ticks.map(({ value, label }) => [
       h("line", { class: value === 0 ? "axis" : "grid-line", x1: left, x2: right, y1: y(value), y2: y(value) }),
