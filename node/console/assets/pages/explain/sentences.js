@@ -15,6 +15,9 @@ const HOLDS = new Map([
   ["provider:unpaid", "the provider's billing refuses calls"],
 ]);
 
+/** A hold that ends sooner than this lets no probe through. */
+const PROBE_EVERY_US = 60_000_000;
+
 /** @type {Record<Holding, string>} */
 const HOLDINGS = {
   HOLDING_UNSPECIFIED: "is known",
@@ -75,6 +78,9 @@ function whyDeferred({ earliest_in_us, retry_in_us, place, limit, own_limit }, a
         : "The whole target is held, because the provider has asked for a pause with Retry-After.",
       answer.held_for_us > 0 &&
         `The hold lasts another ${duration(answer.held_for_us)}, unless a policy admin ends it.`,
+      HOLDS.has(limit) &&
+        earliest_in_us < answer.held_for_us - PROBE_EVERY_US &&
+        "This call may go sooner, since one call a minute is let through as a probe, whose success ends the hold.",
       own_limit?.each && "That limit is this tenant's own, so other tenants do not wait for it.",
       place > 0 ? `It ${is} behind ${plural(place, "call")}.` : `No call ${is} ahead of it.`,
     ],

@@ -58,7 +58,7 @@ export function priorityShares(target, poll) {
     /** @param {Share} share */
     const subject = (share) => {
       const waiting = target.priorities.find((it) => it.name === share.name)?.waiting ?? 0;
-      return [name(share.name), h("div", { class: "note" }, `${plural(waiting, "call")} waiting`)];
+      return [name(share.name), h("div", { class: "note" }, `${plural(waiting, "call")} in the queue`)];
     };
     return table({
       label: "Shares of priorities",

@@ -98,7 +98,7 @@ function limits(within, at) {
 function calls({ priority, waiting, blocked, running }) {
   const parts = [
     waiting > 0 && `${plural(waiting, "call")} waiting in the queue`,
-    blocked > 0 && `${plural(blocked, "call")} waiting for a quota or a model's limit`,
+    blocked > 0 && `${plural(blocked, "call")} waiting for a quota, a slot or a model's limit`,
     running > 0 && `${count(running)} running`,
   ];
   return h("li", { key: priority }, h("strong", null, name(priority)), ": ", parts.filter(Boolean).join(", "));
